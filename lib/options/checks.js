@@ -6,6 +6,8 @@
 // No error shows a text that may be an address, a password or a certificate. So an error about a wrong type names only the
 // type: the value may be a URL where an object is wanted.
 
+const { UNTIL_BY_KIND, destroyStream, streamKindOf } = require('./streams')
+
 /** Native code takes times and counts as 32-bit integers. 2^31 - 1 ms is 24.8 days. */
 const MAX_MS = 2_147_483_647
 
@@ -60,31 +62,14 @@ function lockedFunction(fn) {
   if (fn[Symbol.toStringTag]?.endsWith('GeneratorFunction')) throw wrongValue('fn', 'not be a generator', fn)
 }
 
-/** The option `until` that fits a stream or an Observable, or undefined for other results. */
-function untilOf(result) {
-  // A mock has each property, but only once it was read.
-  if ('getStream' in result) return 'async (release, file) => finished((await file).getStream(), release)'
-  if ('pipe' in result) {
-    if ('subscribe' in result) return 'async (release, rows) => (await rows).pipe(finalize(release))'
-    // After response.json(), a response of Express has all its data. Responses of some HTTP clients are streams that have ended.
-    const isLive = result.readable || (result.writable && !result.writableEnded)
-    return isLive && !result.destroyed ? 'async (release, rows) => finished(await rows, release)' : undefined
-  }
-  if ('getReader' in result || 'getWriter' in result) return 'async (release, rows) => finished(await rows, release)'
-  const isGenerator = Symbol.asyncIterator in result || Object.prototype.toString.call(result) === '[object Generator]'
-  return isGenerator
-    ? 'async (release, rows) => finished(await rows, release), and return Readable.from(rows)'
-    : undefined
-}
-
 /** Checks what that function returned. In an interceptor of NestJS, an Observable calls the controller. */
 function lockedResult(result, name = 'the result of fn') {
   if (result === null || typeof result !== 'object') return result
-  const until = untilOf(result)
-  if (until === undefined) return result
-  if ('getStream' in result) result.getStream().destroy()
-  if ('destroy' in result) result.destroy()
-  const cure = `Return its data, or add the option until: ${until}. In NestJS, see quorlock/docs/nestjs.md#streams`
+  const kind = streamKindOf(result)
+  if (kind === undefined) return result
+
+  destroyStream(result, kind)
+  const cure = `Return its data, or add the option until: ${UNTIL_BY_KIND[kind]}. In NestJS, see quorlock/docs/nestjs.md#streams`
   const wanted = 'not be a stream, whose work would go on without the lock'
   throw described(TypeError, 'ERR_INVALID_ARG_VALUE', name, wanted, `${show(result)}. ${cure}`)
 }
