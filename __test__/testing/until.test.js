@@ -44,6 +44,13 @@ test('if the promise of `until` rejects, the lock ends with the function, and a 
   assert.equal(redlock.stats().held, 0)
 })
 
+test('a result with a method named `subscribe` is not taken for an Observable', async (t) => {
+  const user = { subscribe: () => assert.fail('the user was subscribed') }
+  // The caller would wait for this promise if the result were an Observable.
+  const until = () => new Promise(never)
+  assert.equal(await open(t).withLock('key', 1000, () => user, { until }), user)
+})
+
 test('until must be a function', async (t) => {
   const message = /^until must be a function, like \(release\) => runOnTransactionComplete\(release\); got true$/
   await assert.rejects(open(t).withLock('key', 1000, assert.fail, { until: true }), { name: 'TypeError', message })

@@ -5,6 +5,7 @@
 
 const errors = require('../errors')
 const { warn, textOf } = require('../events')
+const { isObservable } = require('../options/streams')
 
 /**
  * @param {(section: (lock: object) => Promise<void>, options: object) => Promise<unknown>} withLock of a provider, without `until`
@@ -40,8 +41,6 @@ async function answerOf(lock, result, given, whenLost) {
   const own = await given // only an Observable that `until` makes can tell when its subscriber is done
   return isObservable(own) ? own : value
 }
-
-const isObservable = (value) => typeof value?.subscribe === 'function'
 
 /** An `until` that waits for the result rejects with the function's error, which the caller gets. */
 async function releaseIfRejected(given, result, release) {

@@ -35,7 +35,9 @@ function nextTick(container, method) {
 function jobsIn(container) {
   for (const { providers } of container?.values() ?? []) {
     for (const [token, { instance }] of providers) {
-      if (token?.name === 'SchedulerRegistry') return instance?.getCronJobs() ?? []
+      // The application may have a class of its own with this name.
+      const isRegistry = token?.name === 'SchedulerRegistry' && typeof instance?.getCronJobs === 'function'
+      if (isRegistry) return instance.getCronJobs()
     }
   }
   return []
