@@ -25,6 +25,8 @@ mod plan;
 mod process;
 mod progress;
 mod queue;
+#[cfg(test)]
+mod regressions;
 mod rng;
 mod run;
 mod serving;
