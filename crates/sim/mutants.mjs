@@ -317,7 +317,7 @@ export const mutants = {
   ],
   LateUnnoticed: [
     'Nobody checks whether the process that was called takes the lock.',
-    ['waiting/queue.rs', 'self.callings.push(Calling { node, keys, seat: *seat, may_be_late: true, since, at });', ''],
+    ['waiting/queue.rs', 'self.skip_if_late(node, key, *seat, self.now);', ''],
   ],
   LateStaysFirst: [
     'A process that was called and does not react stays the first one.',

@@ -385,6 +385,7 @@ impl Attempt {
         self.drop_lock(context, call);
         let refused = self.round.ballot().votes().iter().any(|vote| vote.no != 0);
         self.contended |= refused;
+        self.yield_unused_keys(context);
         if self.call.limit > 1 {
             // Another call of this process may ask for the place.
             context.lines.leave_place(call, &self.spot);

@@ -84,6 +84,26 @@ impl Attempt {
         }
     }
 
+    /// Passes on each key that the last round got but had to give back, because another key of the call was taken. The call may be
+    /// at the head of that key's queue, and nobody else would notify the waiters behind it. It keeps its position for as long as a
+    /// notified waiter does, because it would starve if it could never wait for both keys at once.
+    pub(super) fn yield_unused_keys(&self, context: &mut CallContext<'_>) {
+        let votes = self.round.ballot().votes();
+        let granted = votes.iter().fold(0, |granted, vote| granted | vote.yes);
+        let refused = votes.iter().fold(0, |refused, vote| refused | vote.no);
+        if !self.is_queued || refused == 0 {
+            return;
+        }
+
+        let unused = granted & !refused;
+        for (_, key) in self.keys.iter_arcs().enumerate().filter(|(index, _)| unused >> index & 1 == 1) {
+            if let Some(node) = context.queue_of(&key) {
+                let seat = context.seat_at(node, context.call);
+                context.skip_if_late(node, key, seat, self.round.sent_at());
+            }
+        }
+    }
+
     /// The call leaves the queues, if one is given. Then the nodes call the first one, if a key is free.
     fn call_next(&self, context: &mut Context, leaving: Option<SlotKey>) {
         for (_, keys) in self.queues(context) {
