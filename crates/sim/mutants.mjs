@@ -209,6 +209,11 @@ export const mutants = {
     'A lock stays on the nodes that granted it, although others are up.',
     ['redlock/lock.rs', 'is_reachable && promise.may_lack', 'false'],
   ],
+  RepairInsteadOfRenewal: [
+    'After each timeout, the client verifies its keys on the node instead of extending them.',
+    ['redlock/lock.rs', 'comeback != Comeback::Resumed || !has_all_keys', 'true'],
+    ['redlock/lock.rs', 'self.promises[node].confirmed < self.last_extension', 'false'],
+  ],
   TokenOnMajority: [
     'A token stays on the nodes that granted the lock, if the holder leaves soon.',
     ['release.rs', 'has_answered || context.nodes.is_reachable(node)', 'false'],

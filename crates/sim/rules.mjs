@@ -15,7 +15,7 @@ export const rules = {
   I13: 'A call that fails says for each node why.',
   I15: 'When too few nodes still have the key for a quorum, the holder knows that the lock is lost.',
   I16: 'A kept lock cannot be acquired until its ttl has passed since the grant.',
-  I19: 'A restart of the only node loses no lock.',
+  I19: 'No lock is lost because the only node restarts, or because nodes answer later than `nodeTimeout`.',
   I21: 'If a process dies, its lock ends within its ttl, even if another call of the process had it before.',
   I20: 'While servers are closed to a version, it acquires no lock on them.',
   I22: 'While no server loses keys, no holder hears that its keys are gone.',

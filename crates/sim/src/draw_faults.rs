@@ -72,6 +72,10 @@ fn draw_what(rng: &mut Rng, plan: &Plan) -> Option<What> {
         }
         3 => What::Stall { process, span },
         4 => What::Crash { process, span },
+        5 | 6 if rng.percent(30) => {
+            let timeout = plan.config.node_timeout.as_nanos() as Time;
+            What::Lag { server, delay: rng.between(timeout / 2, 5 * timeout), span: 2 * span }
+        }
         5 | 6 => What::Stop { server, span },
         // Without a guard, no client notices that a restart has lost data.
         7..10 if is_assumed && guard == RestartGuard::Off => return None,

@@ -56,6 +56,10 @@ impl History {
                 self.sites[server].is_stopped = self.sites[server].is_up;
                 Some(over(span))
             }
+            What::Lag { server, delay, span } => {
+                self.sites[server].lag = delay;
+                Some(over(span))
+            }
             What::Restart { server, span, forgets } => {
                 if self.sites[server].is_up {
                     self.kill(server, span, forgets);
@@ -146,6 +150,7 @@ impl History {
             What::Stall { process, .. } => self.unblock(process),
             What::Crash { process, .. } => self.revive(process),
             What::Stop { server, .. } => self.proceed(server),
+            What::Lag { server, .. } => self.sites[server].lag = 0,
             What::Hold { process, node, there, back, .. } => {
                 let link = self.link(process, node);
                 link.held_there = link.held_there.saturating_sub(u32::from(there));

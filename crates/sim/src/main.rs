@@ -34,6 +34,7 @@ mod shrink;
 mod site;
 mod stage;
 mod stage_one_server;
+mod stage_overload;
 mod stage_restarts;
 mod stage_turns;
 mod trace;

@@ -151,6 +151,8 @@ pub(crate) enum What {
     Crash { process: usize, span: Time },
     /// A server stops for a while. Then it carries out the requests that arrived meanwhile.
     Stop { server: usize, span: Time },
+    /// A server answers every request, but `delay` later.
+    Lag { server: usize, delay: Time, span: Time },
     /// A server is killed. It starts again later, and may have lost data.
     Restart { server: usize, span: Time, forgets: Forgets },
     /// A connection breaks. Requests on their way are lost, or arrive later.

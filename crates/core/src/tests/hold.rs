@@ -145,7 +145,7 @@ fn a_node_that_lost_the_key_gets_it_back_and_counts_from_the_next_round_on() {
     script.deliver(2);
     script.advance(ms(1));
     let fill = script.take(2).remove(0);
-    assert!(matches!(fill.command, Command::Fill { ttl_ms } if ttl_ms < 750), "for the rest of the lease: {fill:?}");
+    assert!(fill.command == Command::Fill { ttl_ms: 1050 }, "the repair is also the renewal: {fill:?}");
     script.execute(2, &fill);
     script.deliver(0);
     assert!(script.remaining(slot) < ms(700), "only one node of three has confirmed the renewal");
