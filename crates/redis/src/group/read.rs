@@ -3,7 +3,7 @@
 use quorlock_core::{Command, Reply, Request, TaggedReply};
 use redis::Value;
 
-use super::{is_listed, is_one_call, key_count};
+use super::{is_listed, is_one_call, key_count, share_of};
 use crate::script::CallMode;
 use crate::{command, node_lists};
 
@@ -22,20 +22,25 @@ pub(crate) fn read(
         return None;
     }
     let errors = || values.iter().filter_map(server_error);
+    // Whatever has succeeded beside an error must not be taken for lost when it is repeated. The script for shared locks may also fail
+    // after it has removed a holder.
+    let has_run_in_part =
+        errors().count() < values.len() || share_of(group).is_some_and(|_| !errors().all(is_refused_unrun));
+    let repeat = CallMode { again: mode.again || has_run_in_part, ..mode };
     // A server cannot lack a script that was sent as text.
     if !mode.source && errors().any(|error| error.code() == "NOSCRIPT") {
-        return Some(CallMode { source: true, ..mode });
+        return Some(CallMode { source: true, ..repeat });
     }
     // A server may refuse the queue. Then the lock ends without it.
     if group.iter().any(|request| command::seat_of(request, mode).is_some()) && errors().next().is_some() {
-        return Some(CallMode { alone: true, ..mode });
+        return Some(CallMode { alone: true, ..repeat });
     }
     let is_release = matches!(group, [first, ..] if first.command == Command::Release);
     let single: Vec<Value>;
     let mut rest = values;
     if is_one_call(group, mode) {
         if errors().next().is_some() {
-            return Some(CallMode { alone: true, ..mode });
+            return Some(CallMode { alone: true, ..repeat });
         }
         rest = match values {
             [Value::Array(answers)] if answers.len() == key_count(group) => answers,
@@ -74,6 +79,11 @@ fn only(value: &Value) -> Value {
         Value::ServerError(error) => Value::ServerError(error.clone()),
         _ => Value::Array(Vec::new()),
     }
+}
+
+/// Whether the server has refused a script before running any of it.
+fn is_refused_unrun(error: &redis::ServerError) -> bool {
+    matches!(error.code(), "NOSCRIPT" | "NOPERM")
 }
 
 fn server_error(value: &Value) -> Option<&redis::ServerError> {
@@ -176,6 +186,15 @@ mod tests {
         let alone = CallMode { alone: true, ..HASH };
         assert_eq!(read_all(&group, HASH, &[error("NOPERM No permissions to access a key")]), Err(alone));
         assert_eq!(read_all(&group, alone, &[Value::Int(1)]), Ok(vec![YES]));
+    }
+
+    #[test]
+    fn a_release_that_has_succeeded_for_one_of_its_keys_does_not_report_that_key_as_gone_when_it_is_repeated() {
+        let keys = Keys::many(vec!["a".into(), "b".into()]);
+        let group = [Request { seat: Some(Id::NIL), ..request(Command::Release, keys) }];
+        let repeat = read_all(&group, HASH, &[Value::Int(1), error("NOPERM no")]).unwrap_err();
+        let reply = Reply::Voted { yes: 0b10, no: 0, fault: None };
+        assert_eq!(read_all(&group, repeat, &[Value::Int(0), Value::Int(1)]), Ok(vec![reply]));
     }
 
     #[test]
