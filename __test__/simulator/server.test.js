@@ -24,6 +24,7 @@ const mistakes = [
   'SharingIgnoresLock',
   'FirstLeavesAll',
   'SharedEndsEarly',
+  'RestoresBlindly',
 ]
 
 const skip = withoutClock()

@@ -224,7 +224,12 @@ export const mutants = {
   ],
   GoneStaysVoter: [
     'A node that has lost the key still counts for the lease.',
-    ['redlock/lock.rs', '(had | yes) & !no', 'had | yes'],
+    ['redlock/lock.rs', 'self.ballot.cast(node, has, all & !has, fault.clone());', 'self.ballot.cast(node, had | has, all & !(had | has), fault.clone());'],
+    ['redlock/lock.rs', 'had & !has != 0', 'false'],
+  ],
+  RestoresBlindly: [
+    'A holder restores its key on a restarted server that has granted it to another client meanwhile.',
+    ['server.rs', 'self.is_marked(wall, request)', 'false'],
   ],
   NoDrift: [
     'The validity does not allow for clocks that run at different speeds.',

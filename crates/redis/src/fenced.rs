@@ -28,9 +28,13 @@ pub(super) fn pack(parts: &[Part<'_>], mode: CallMode, process: &str) -> Option<
         Command::Fill { .. } => &FILL,
         _ => &ACQUIRE_FENCED,
     };
-    let mut cmd = script.call(mode, 2 * parts.len(), bytes);
+    let mark = parts.first()?.request.unless_marked.as_deref();
+    let mut cmd = script.call(mode, 2 * parts.len() + usize::from(mark.is_some()), bytes);
     for part in parts {
         cmd.arg(part.key).arg(KeyWith(part.key, FENCE));
+    }
+    if let Some(mark) = mark {
+        cmd.arg(&*mark.key);
     }
     cmd.arg(BLOCK - 1);
     for Part { request, .. } in parts {
@@ -40,6 +44,9 @@ pub(super) fn pack(parts: &[Part<'_>], mode: CallMode, process: &str) -> Option<
         {
             cmd.arg(LockValue { id: request.id, process, shared: false }).arg(ttl_ms).arg(last);
         }
+    }
+    if let Some(mark) = mark {
+        cmd.arg(&*mark.incarnation);
     }
     Some(cmd)
 }
@@ -80,7 +87,8 @@ mod tests {
         for (command, script) in [(ACQUIRE, &ACQUIRE_FENCED), (NUMBER, &RECORD_TOKENS)] {
             let keys = Keys::many(vec!["a".into(), "b".into()]);
             let tag = Tag { slot: 0, generation: 0, number: 0 };
-            let group = [Request { tag, command, keys, id: Id::NIL, tokens: Some(TOKENS), seat: None }];
+            let group =
+                [Request { tag, command, keys, id: Id::NIL, tokens: Some(TOKENS), seat: None, unless_marked: None }];
             let cmd = pack(&parts(&group), CallMode::default(), "").unwrap();
             let text = String::from_utf8(cmd.get_packed_command()).unwrap();
             let words = text.split("\r\n").filter(|word| !word.is_empty() && !word.starts_with(['*', '$']));

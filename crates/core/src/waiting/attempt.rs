@@ -339,6 +339,7 @@ impl Attempt {
         let extra = Extra { shared: self.spot.shared, tokens, is_called, ..Extra::default() };
         let key_ttl = self.key_ttl(context);
         let lock = context.new_lock(self.keys.clone(), extra, key_ttl);
+        context.leave_marks();
         self.round = Round::begin(context, lock, self.call.ttl);
         (self.told, self.gives_way, self.ahead, self.phase) = (Vec::new(), false, None, Phase::Asking);
         self.rounds += 1;

@@ -7,10 +7,13 @@
 -- lock, and those who share it can stay.
 -- returns for each id 2 if it shares the lock from now on, and 1 if it did so before; -1 if an operator has taken the lock away; else 0.
 -- Instead of 1, the last ones that leave get the seat that was called after that.
+-- To restore one id after a restart, KEYS[4] is the key of the grant mark, and ARGV ends with the server's incarnation. If the mark has that
+-- value, another client may have held the lock meanwhile. Then an id that does not share the lock is left out, and its answer is -2.
 local value, ttl = redis.pcall('GET', KEYS[1]), tonumber(ARGV[1])
 local longer = math.min(math.floor(ttl / 8), 50)
-local gate, queue = ttl > 0 and KEYS[3], ttl == 0 and KEYS[3]
-local count = queue and (#ARGV - 1) / 2 or #ARGV - 1
+local mark = KEYS[4]
+local gate, queue = ttl > 0 and not mark and KEYS[3], ttl == 0 and KEYS[3]
+local count = mark and 1 or queue and (#ARGV - 1) / 2 or #ARGV - 1
 local answers = {}
 local function all(answer)
   for i = 2, count + 1 do
@@ -28,6 +31,12 @@ local function ended()
 end
 if queue then
   redis.pcall('ZREM', queue, unpack(ARGV, count + 2))
+end
+if mark and redis.pcall('GET', mark) == ARGV[#ARGV] then
+  local is_shared = type(value) == 'string' and string.sub(value, -7) == ' shared'
+  if not is_shared or not redis.call('ZRANK', KEYS[2], ARGV[2]) then
+    return all(-2)
+  end
 end
 if type(value) == 'table' then
   return string.find(value.err, 'WRONGTYPE', 1, true) and all(0) or value
