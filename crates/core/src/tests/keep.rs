@@ -168,3 +168,38 @@ fn a_client_that_closes_leaves_its_kept_lock_to_its_ttl_even_if_the_job_still_ru
         assert_eq!((script.holders("k"), script.core.leftovers()), (0, (0, 0)));
     }
 }
+
+#[test]
+fn a_renewed_lock_is_shortened_before_its_call_ends_and_after_the_pending_renewal() {
+    let mut script = Script::new(3);
+    let slot = script.grant(Call { renew: true, ..once(5000) });
+    let first_end = script.now + ms(5000);
+    script.pass(1400);
+    script.advance(ms(300));
+    let renewal = script.take(0);
+    script.settle();
+
+    script.keep(slot);
+    assert_eq!(script.drain(), [], "node 0 has not shortened its key");
+    script.execute(0, &renewal[0]);
+    script.settle();
+    assert_eq!(script.drain(), [(slot, KEPT)]);
+
+    // The process may exit now, so the keys have to expire by themselves.
+    for node in &script.nodes {
+        let expiry = node.expiry("k").unwrap();
+        assert!(first_end < expiry && expiry < first_end + ms(100), "{:?}", expiry.since(first_end));
+    }
+}
+
+#[test]
+fn a_silent_node_delays_the_end_of_a_kept_lock_by_two_timeouts_at_most() {
+    let mut script = Script::new(3);
+    let slot = script.grant(Call { renew: true, ..once(5000) });
+    script.pass(2000);
+
+    script.step(Event::Keep { slot });
+    script.take(0);
+    script.pass(500);
+    assert_eq!(script.drain(), [(slot, KEPT)]);
+}
