@@ -359,7 +359,8 @@ function sendAcquire(client, key, ttl, isTry, renew, keys, retry, more) {
   const flags =
     (renew ? RENEW : 0) + (isTry ? NO_WAIT : 0) + (more.whenDone === 'keep' ? KEEP : 0) + (more.shared ? SHARED : 0)
   const { limit, maxHold } = more
-  if (keys !== null || limit > 1 || maxHold !== undefined || retry?.outageWait !== undefined) {
+  const hasRareRetry = retry !== null && (retry.outageWait !== undefined || retry.retryCount !== undefined)
+  if (keys !== null || limit > 1 || maxHold !== undefined || hasRareRetry) {
     return client.nativeClient.acquireWith(keys ?? [key], ttl, flags, retry ?? client.settings.retry, {
       limit,
       maxHold,

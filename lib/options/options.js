@@ -210,7 +210,7 @@ const USUAL = Object.freeze({ ...RARE })
  * The parsed options of a call. `retry: null` means: as the instance.
  *
  * @typedef {{ retry: Retry | null, signal: AbortSignal | null, renew: boolean, more: typeof USUAL }} CallOptions
- * @typedef {{ wait: number, retryDelay: number, retryDelayMax: number, outageWait?: number }} Retry
+ * @typedef {{ wait: number, retryDelay: number, retryDelayMax: number, outageWait?: number, retryCount?: number }} Retry
  * @typedef {CallOptions & { key: string | readonly string[], keys: string[] | null, ttl: number }} Request
  */
 
@@ -260,8 +260,8 @@ function checkShared({ limit, whenDone }, fencing) {
 }
 
 /**
- * Options of a call override those of the instance, which override the defaults. `retryCount` stands for a `wait` as long as that many
- * delays, before their random part.
+ * Options of a call override those of the instance, which override the defaults. `retryCount` limits the retries by polling. Without
+ * a `wait`, it also sets the deadline: the sum of that many delays, before jitter.
  *
  * @returns {Retry | null} null if there are none
  */
@@ -269,8 +269,8 @@ function retryOf({ wait, retryCount, retryDelay }, base) {
   if (wait === undefined && retryCount === undefined && retryDelay === undefined) return null
   const delay = retryDelay ?? base.retryDelay
   const retry = { retryDelay: delay, retryDelayMax: Math.max(base.retryDelayMax, delay) }
-  if (wait !== undefined) return { ...retry, wait }
-  return retryCount === undefined ? { ...base, ...retry } : { ...retry, wait: sumOfDelays(retryCount, retry) }
+  if (retryCount !== undefined) return { ...retry, retryCount, wait: wait ?? sumOfDelays(retryCount, retry) }
+  return wait === undefined ? { ...base, ...retry } : { ...retry, wait }
 }
 
 /**
@@ -308,4 +308,5 @@ module.exports = {
   parseRequest,
   checkCallOptions,
   hasWait,
+  sumOfDelays,
 }

@@ -1,6 +1,7 @@
 //! Tests of the engine, with scripted nodes and a clock that the test moves.
 
 mod acquire;
+mod backoff;
 mod connections;
 mod contact;
 mod extend;

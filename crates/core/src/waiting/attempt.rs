@@ -74,6 +74,8 @@ pub(crate) struct Attempt {
     pub(crate) rounds: u32,
     /// How often the call has looked by itself whether the keys are free.
     polls: u32,
+    /// How many rounds it has begun on its own initiative after the first, which [`Retry::max_retries`](crate::Retry) limits.
+    retries: u32,
     deadline: Moment,
     began: Moment,
     /// Since when this call wants the keys on behalf of this process.
@@ -115,6 +117,7 @@ impl Attempt {
             gives_way: false,
             rounds: 0,
             polls: 0,
+            retries: 0,
             deadline,
             began: context.now,
             leads_since: context.now,
@@ -271,7 +274,7 @@ impl Attempt {
             Phase::Parked => Step::OutOfTime,
             Phase::Ready if self.rounds == 0 => Step::OutOfTime,
             Phase::Ready => self.end(context),
-            Phase::Sleeping { .. } if context.now >= self.wait_limit() => self.end_once_told(context),
+            Phase::Sleeping { .. } if context.now >= self.wait_limit() => self.try_a_last_time(context),
             Phase::Sleeping { poll, expiry, wakeup } if context.node_lists.are_awaited() => {
                 // A node will say in a moment which lists of nodes are in use.
                 let soon = context.now + SLEEP_FLOOR;
@@ -285,20 +288,19 @@ impl Attempt {
                 if self.is_queued && !self.is_called && others_ask {
                     return self.look_at_queues(context);
                 }
-                self.stand_ready()
+                if self.is_called { self.stand_ready() } else { self.retry(context) }
+            }
+            // A waiter in a queue only checks that it is still there. The one at the head also asks for the lock, because the queue's node
+            // may be the only one that still has the key.
+            Phase::Sleeping { .. } if self.hears_calls() && self.rounds > 0 && self.ahead != Some(0) => {
+                self.sleep(context);
+                self.look_at_queues(context)
             }
             Phase::Sleeping { .. } => {
                 self.polls = self.polls.saturating_add(1);
-                // A round at the end of the wait shows who has the keys. The first call in a queue also asks before that: the queue's node may
-                // be the only one that still has the key.
-                let is_last = self.wait_limit().since(context.now) <= self.call.retry.delay_max;
-                if self.hears_calls() && self.rounds > 0 && !is_last && self.ahead != Some(0) {
-                    self.sleep(context);
-                    return self.look_at_queues(context);
-                }
                 // Another place may be free before the one that is expected to expire.
                 self.free_place = None;
-                self.stand_ready()
+                self.retry(context)
             }
             Phase::Probing { .. } => self.end(context),
             Phase::Granted { .. } | Phase::Aside { .. } => Step::Wait(Moment::NEVER),
@@ -458,8 +460,6 @@ impl Attempt {
 const SLEEP_FLOOR: Duration = Duration::from_millis(1);
 /// A call in a queue looks at least this often whether it is still there. A node keeps a queue for a minute.
 const QUEUE_POLL: Duration = Duration::from_secs(2);
-/// When less than this is left of a wait, the call begins no further round before its end.
-const LAST_POLL: Duration = Duration::from_millis(10);
 /// If JavaScript gives no sign of life for this long after a grant, others get the lock.
 const TIME_TO_ACCEPT: Duration = Duration::from_millis(300);
 /// The call asks for an expired key after a random delay of at most this length.
@@ -500,6 +500,10 @@ impl Attempt {
 
     /// Computes when the holders' keys expire, as far as is known.
     fn update_expiry(&mut self, context: &mut CallContext<'_>) {
+        // A limited number of retries is spread over the whole wait, and not spent on the expiries of a holder that renews its lock.
+        if self.call.retry.max_retries.is_some() && !self.is_queued {
+            return;
+        }
         if let Some(free) = self.last_failed.as_ref().and_then(|ballot| ballot.free_at(context.quorum())) {
             let at = free + context.random_between(Duration::ZERO, EXPIRY_JITTER);
             if self.expect(at.max(context.now + SLEEP_FLOOR)) {
@@ -509,7 +513,43 @@ impl Attempt {
     }
 
     fn may_retry(&self, context: &Context) -> bool {
-        self.waits_for_others() && context.now < self.wait_limit()
+        let may_be_notified = || self.contended && self.call.keys.iter().all(|key| context.queue_of(key).is_some());
+        let has_chance = self.retries_left() > 0 || may_be_notified();
+        self.waits_for_others() && context.now < self.wait_limit() && has_chance
+    }
+
+    fn retries_left(&self) -> u32 {
+        self.call.retry.max_retries.map_or(u32::MAX, |max| max.saturating_sub(self.retries))
+    }
+
+    /// Begins a round that no notification has asked for, if the call may still retry.
+    fn retry(&mut self, context: &mut CallContext<'_>) -> Step {
+        if self.rounds == 0 {
+            return self.stand_ready();
+        }
+
+        // A waiter in a queue saves its last retry for the deadline.
+        if self.is_queued && self.retries_left() <= 1 {
+            self.sleep(context);
+            return self.look_at_queues(context);
+        }
+        if self.retries_left() == 0 {
+            return self.end_once_told(context);
+        }
+        self.retries += 1;
+        self.stand_ready()
+    }
+
+    /// The wait is over. The call makes one last attempt, which also shows who has the keys, unless its process has slept through that.
+    fn try_a_last_time(&mut self, context: &mut CallContext<'_>) -> Step {
+        let is_on_time = context.now.since(self.wait_limit()) <= context.config.patience(self.call.ttl);
+        let may_retry = self.rounds == 0 || self.is_called || self.retries_left() > 0;
+        if !is_on_time || !may_retry || context.node_lists.are_awaited() {
+            return self.end_once_told(context);
+        }
+
+        self.retries += u32::from(self.rounds > 0 && !self.is_called);
+        self.stand_ready()
     }
 
     /// Whether nodes call this one when it is its turn. Then it only polls to keep its seat, and in case that the queue is lost. But only a
@@ -525,15 +565,18 @@ impl Attempt {
         Step::Wait(self.timer())
     }
 
+    /// Exponential backoff with jitter: each delay is drawn from the upper half of its nominal value. No poll is later than the deadline.
     fn next_poll(&self, context: &mut CallContext<'_>) -> Moment {
         let retry = &self.call.retry;
-        let rarely = (retry.delay_max * 2).min(QUEUE_POLL);
-        let delay = if self.hears_calls() { rarely } else { retry.nominal_delay(self.polls) };
-        let poll = context.now + context.random_between(delay / 2, delay).max(SLEEP_FLOOR);
-        let end = self.wait_limit();
-        let left = end.since(context.now);
-        let last = if left <= LAST_POLL { end } else { context.now + left / 2 };
-        if poll < end { poll } else { last }
+        let only_listens = self.hears_calls() || self.is_queued && self.retries_left() <= 1;
+        let delay = if only_listens { (retry.delay_max * 2).min(QUEUE_POLL) } else { retry.nominal_delay(self.polls) };
+        let mut poll = context.now + context.random_between(delay / 2, delay).max(SLEEP_FLOOR);
+
+        // The last of a limited number of retries makes up for the time that jitter has taken off the others.
+        if let Some(max) = retry.max_retries.filter(|_| !self.is_queued && self.retries_left() == 1) {
+            poll = poll.max(self.began + retry.total_delay(max));
+        }
+        poll.min(self.wait_limit())
     }
 }
 

@@ -1,0 +1,55 @@
+//! How a call polls if no node can notify it: exponential backoff with jitter, and one last attempt at the deadline.
+
+use std::time::Duration;
+
+use super::script::{Script, Seeded, call, ms};
+use super::wake::OTHER;
+use crate::{Call, Event, NoticeKind, Retry};
+
+/// The times of a call's attempts for a key that stays taken, and the time at which it fails.
+fn attempts(seed: u64, retry: Retry) -> (Vec<Duration>, Duration) {
+    let mut script = Script::new(3);
+    script.entropy = Seeded::new(seed);
+    let began = script.now;
+    script.nodes.iter_mut().for_each(|node| node.set("k", OTHER, began + ms(100_000)));
+    script.acquire(Call { retry, ..call("k", ms(5000)) });
+
+    let mut times = Vec::new();
+    loop {
+        for request in script.take(0) {
+            times.extend(request.command.is_new().then(|| script.now.since(began)));
+            script.execute(0, &request);
+        }
+        script.settle();
+        if let [(_, NoticeKind::Failed(_))] = script.drain()[..] {
+            return (times, script.now.since(began));
+        }
+        script.now = script.core.next_timer();
+        script.step(Event::Tick);
+    }
+}
+
+#[test]
+fn delays_double_up_to_the_cap_and_the_last_attempt_is_at_the_deadline() {
+    let retry = Retry::new(ms(6000), ms(50), ms(1000));
+    for seed in 0..20 {
+        let (times, end) = attempts(seed, retry);
+        let (last, polls) = times.split_last().unwrap();
+        for (poll, pair) in (0..).zip(polls.windows(2)) {
+            let nominal = retry.nominal_delay(poll);
+            assert!((nominal / 2..=nominal).contains(&(pair[1] - pair[0])), "{times:?}");
+        }
+        assert_eq!((*last, end), (ms(6000), ms(6000)));
+    }
+}
+
+#[test]
+fn a_limited_number_of_retries_ends_after_the_sum_of_their_delays_or_at_the_deadline() {
+    for (wait, max_retries, end) in [(350, 3, 350), (10_000, 3, 350), (10_000, 0, 0), (6550, 10, 6550)] {
+        for seed in 0..20 {
+            let retry = Retry { max_retries: Some(max_retries), ..Retry::new(ms(wait), ms(50), ms(1000)) };
+            let (times, ended) = attempts(seed, retry);
+            assert_eq!((times.len(), ended), (1 + max_retries as usize, ms(end)), "{times:?}");
+        }
+    }
+}
