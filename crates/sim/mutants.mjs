@@ -199,7 +199,7 @@ export const mutants = {
   ],
   BlockedLoopKeepsLock: [
     'A lock stays with a process whose blocked event loop does not take it.',
-    ['waiting/attempt.rs', 'TIME_TO_ACCEPT * 2u32.saturating_pow(self.misses)', 'Duration::from_secs(3600)'],
+    ['lease.rs', 'self.is_accepted || context.now < *by', '{ *by = (*by).max(context.now + *silence); true }'],
   ],
   LongerTtlInherited: [
     'A call takes over a lock that lasts for longer than it has asked for.',

@@ -371,7 +371,7 @@ function sendAcquire(client, key, ttl, isTry, renew, keys, retry, more) {
   return client.native.acquireWaiting(client.id, key, ttl, flags, wait, retryDelay, retryDelayMax)
 }
 
-const NO_DETAIL = { attempts: 0, foreign: false, votes: [], inspections: [] }
+const NO_DETAIL = { attempts: 0, foreign: false, connecting: false, votes: [], inspections: [] }
 
 /**
  * The details of a record. This also frees the slot of a failed call or an inspection, so it must be called even if the caller
@@ -414,7 +414,10 @@ function errorOf(call, kind, detail, client) {
     const known = { ...details, isHeld, isOwn, idTime, waited: client.clock.now() - call.since }
     return errors.contended(key, known, names.length, native.nodes[0].memory, more)
   }
-  if (kind === record.UNAVAILABLE) return errors.unavailable(key, details, names.length, native.quorum)
+  if (kind === record.UNAVAILABLE) {
+    const error = errors.unavailable(key, details, names.length, native.quorum)
+    return detail.connecting ? errors.whileConnecting(error) : error
+  }
   return errors.notConnected(ttl, details, names.length, native.quorum)
 }
 

@@ -100,6 +100,20 @@ fn a_single_round_waits_only_once_for_connections_that_do_not_come_back() {
 }
 
 #[test]
+fn a_single_round_has_one_deadline_however_often_its_connection_breaks() {
+    let mut script = Script::new(1);
+    let (slot, began) = (script.acquire(once("k")), script.now);
+    while script.drain().is_empty() {
+        assert!(script.now.since(began) <= script.core.context.config.connect_timeout + ms(100));
+        let requests = script.take(0);
+        script.advance(ms(100));
+        cut(&mut script, 0, &requests);
+        connect(&mut script, 0, 7);
+    }
+    assert_eq!(script.kinds, [(slot, super::script::UNAVAILABLE)]);
+}
+
+#[test]
 fn a_node_that_was_down_votes_only_once_it_is_connected() {
     let mut script = Script::new(3);
     let mut is_down = |step: fn(&mut Script)| {

@@ -77,7 +77,11 @@ pub(crate) struct Attempt {
     /// How many rounds it has begun on its own initiative after the first, which [`Retry::max_retries`](crate::Retry) limits.
     retries: u32,
     deadline: Moment,
+    /// A call that only tries once waits for connections until then, however often they break.
+    connect_deadline: Moment,
     began: Moment,
+    /// The deadlines have been moved by the part of [`Context::startup`] that lies before this moment.
+    discounted_until: Moment,
     /// Since when this call wants the keys on behalf of this process.
     leads_since: Moment,
     /// It is the turn of this call, as a node has said since its last round.
@@ -99,6 +103,7 @@ pub(crate) struct Attempt {
     pub(crate) contended: bool,
     /// How many locks JavaScript did not accept in time.
     misses: u32,
+    time_to_accept: Duration,
     /// A call that never waits has asked for a second place.
     has_asked_twice: bool,
     /// For each place of the key, the nodes on which it is free. Only a call that never waits asks for that.
@@ -119,7 +124,9 @@ impl Attempt {
             polls: 0,
             retries: 0,
             deadline,
+            connect_deadline: context.now + context.config.connect_timeout,
             began: context.now,
+            discounted_until: context.now,
             leads_since: context.now,
             is_called: false,
             is_queued: false,
@@ -131,6 +138,7 @@ impl Attempt {
             last_failed: None,
             contended: false,
             misses: 0,
+            time_to_accept: TIME_TO_ACCEPT,
             spot,
             keys: call.keys.clone(),
             has_asked_twice: false,
@@ -189,6 +197,7 @@ impl Attempt {
 
     /// The call is first in this process. It asks the nodes, or first lets other processes try.
     pub(crate) fn lead(&mut self, context: &mut CallContext<'_>) -> Step {
+        self.discount_startup(context);
         if self.misses == 0 {
             self.leads_since = context.now;
         }
@@ -207,9 +216,48 @@ impl Attempt {
             self.phase = Phase::Sleeping { poll: Moment::NEVER, expiry: Moment::NEVER, wakeup: turn.closed_until };
             return Step::Wait(self.timer());
         }
-        let end = self.deadline.max(context.first_contact_end());
-        self.phase = Phase::Contact { until: (context.now + context.config.connect_timeout).min(end) };
+        let until = (context.now + context.config.connect_timeout).min(self.connections_deadline());
+        self.phase = Phase::Contact { until };
         self.begin_first_round(context)
+    }
+
+    /// Until when the call may wait for connections.
+    fn connections_deadline(&self) -> Moment {
+        if self.waits_for_others() { self.deadline } else { self.connect_deadline }
+    }
+
+    /// Servers that have just started grant no locks for a second. That time does not count against the call's deadlines.
+    fn discount_startup(&mut self, context: &Context) {
+        let Some(startup) = context.startup.as_ref().filter(|startup| startup.end > self.discounted_until) else {
+            return;
+        };
+        let span = startup.end.since(startup.start.max(self.discounted_until));
+        self.discounted_until = startup.end;
+
+        self.postpone(span);
+        if let Phase::Contact { until } = &mut self.phase {
+            *until = *until + span;
+        }
+    }
+
+    fn postpone(&mut self, span: Duration) {
+        self.began = self.began + span;
+        self.deadline = self.deadline + span;
+        self.connect_deadline = self.connect_deadline + span;
+    }
+
+    /// The wait has ended while the call was waiting for nodes. If a quorum votes by now, the call makes its last attempt, and waits
+    /// for the nodes' records as it would for their votes.
+    fn end_contact(&mut self, context: &mut CallContext<'_>) -> Step {
+        let until = self.deadline + context.config.patience(self.call.ttl);
+        if context.nodes.voting() < context.quorum() || context.now >= until {
+            return self.end(context);
+        }
+        if !context.node_lists.are_awaited() {
+            return self.stand_ready();
+        }
+        self.phase = Phase::Contact { until };
+        Step::Wait(until)
     }
 
     /// The last complete round that failed, of this call or of those before it.
@@ -219,7 +267,9 @@ impl Attempt {
 
     /// Begins the first round, once it is known which nodes can be asked.
     pub(crate) fn begin_first_round(&mut self, context: &mut CallContext<'_>) -> Step {
+        self.discount_startup(context);
         match self.phase {
+            Phase::Contact { .. } if context.now >= self.deadline => self.end_contact(context),
             Phase::Contact { until } if !context.is_settled() && context.now < until => {
                 let patience_end = if context.now < context.patience_end() { context.patience_end() } else { until };
                 Step::Wait(until.min(patience_end))
@@ -260,11 +310,11 @@ impl Attempt {
     }
 
     pub(crate) fn tick(&mut self, context: &mut CallContext<'_>) -> Step {
+        self.discount_startup(context);
         if context.now < self.timer() && !self.awaits_contact() {
             return Step::Wait(self.timer());
         }
         match self.phase {
-            Phase::Contact { until } if context.now >= until.max(self.deadline) => self.end(context),
             Phase::Contact { .. } => self.begin_first_round(context),
             Phase::Asking => {
                 self.round.time_out();
@@ -393,7 +443,7 @@ impl Attempt {
             // Another call of this process may ask for the place.
             context.lines.leave_place(call, &self.spot);
         }
-        let return_end = context.return_end();
+        let return_end = context.return_end().min(self.connections_deadline());
         if context.now < self.deadline.min(return_end) {
             return self.wait_for_connections(return_end);
         }
@@ -448,9 +498,8 @@ impl Attempt {
         if !self.waits_for_others() {
             self.deadline = Moment::NEVER;
         }
-        let until = return_end.min(self.deadline);
-        self.phase = Phase::Contact { until };
-        Step::Wait(until)
+        self.phase = Phase::Contact { until: return_end };
+        Step::Wait(return_end)
     }
 }
 
@@ -618,9 +667,10 @@ impl Attempt {
         self.leave_queues(context, call);
     }
 
-    /// How long JavaScript has to accept the lock. An event loop that is always slow needs more time than that, so each miss doubles it.
+    /// How long JavaScript has to accept the lock. An event loop that has missed one will probably be as slow again, so after a miss
+    /// this is twice as long as the loop was blocked.
     pub(crate) fn time_to_accept(&self) -> Duration {
-        TIME_TO_ACCEPT * 2u32.saturating_pow(self.misses)
+        self.time_to_accept
     }
 
     /// JavaScript did not accept the lock in time.
@@ -634,8 +684,11 @@ impl Attempt {
         let Phase::Aside { since } = self.phase else { return None };
         self.phase = Phase::Parked;
         let missed = now.since(since);
-        self.began = self.began + missed;
-        self.deadline = if self.waits_for_others() { self.deadline + missed } else { Moment::NEVER };
+        self.postpone(missed);
+        if !self.waits_for_others() {
+            self.deadline = Moment::NEVER;
+        }
+        self.time_to_accept = 2 * missed.max(self.time_to_accept);
         Some(self.deadline)
     }
 
@@ -664,6 +717,7 @@ impl Attempt {
         Failure {
             rounds: self.rounds,
             retry_after: retry_at.map(|at| at.since(now)),
+            is_connecting: is_unavailable && context.is_first_contact_pending(),
             is_foreign: ballot.is_foreign(quorum, self.gives_way),
             votes: ballot.seen(now),
         }
