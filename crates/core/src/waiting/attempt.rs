@@ -203,7 +203,7 @@ impl Attempt {
         }
         if self.call.limit == 1 && !self.spot.shared && self.waits_for_others() {
             // The votes may come from the calls before this one.
-            self.last_failed = context.lines.failed_round(&self.spot).cloned();
+            self.last_failed = context.lines.failed_round(&self.spot, context.now).cloned();
         }
         if context.now >= self.wait_limit() {
             return self.end(context);
@@ -459,6 +459,7 @@ impl Attempt {
         if ballot.verdict(context.quorum()) == FailureKind::Unavailable {
             let before = self.last_failed.as_ref().and_then(|before| before.lacks_votes_since);
             ballot.lacks_votes_since = before.or(Some(self.note_outage(context)));
+            ballot.lacked_votes_at = Some(context.now);
         } else {
             context.outage = None;
         }
