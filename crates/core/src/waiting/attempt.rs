@@ -104,9 +104,11 @@ pub(crate) struct Attempt {
     /// How many locks JavaScript did not accept in time.
     misses: u32,
     time_to_accept: Duration,
-    /// A call that never waits has asked for a second place.
+    /// After the last round, the nodes were asked about all places of the key.
+    probes_all_places: bool,
+    /// The call has asked for a second place since its last poll.
     has_asked_twice: bool,
-    /// For each place of the key, the nodes on which it is free. Only a call that never waits asks for that.
+    /// For each place of the key, the nodes on which it is free.
     free_on: Vec<NodeSet>,
     gate: Option<Lock>,
 }
@@ -141,6 +143,7 @@ impl Attempt {
             time_to_accept: TIME_TO_ACCEPT,
             spot,
             keys: call.keys.clone(),
+            probes_all_places: false,
             has_asked_twice: false,
             free_on: Vec::new(),
             gate: None,
@@ -447,6 +450,7 @@ impl Attempt {
         if context.now < self.deadline.min(return_end) {
             return self.wait_for_connections(return_end);
         }
+        self.plan_probe(context);
         let keys = self.places_to_probe(context);
         for (node, vote) in self.round.ballot().votes().iter().enumerate() {
             // A node that granted one place, or has not answered yet, still knows which other places are free.
@@ -536,6 +540,11 @@ impl Attempt {
         if matches!(self.phase, Phase::Probing { .. }) && self.knows_enough(context) {
             return self.try_free_place(context).unwrap_or_else(|| self.end(context));
         }
+        if self.is_asleep()
+            && let Some(step) = self.try_free_place(context)
+        {
+            return step;
+        }
         self.update_expiry(context);
         Step::Wait(self.timer())
     }
@@ -574,6 +583,7 @@ impl Attempt {
 
     /// Begins a round that no notification has asked for, if the call may still retry.
     fn retry(&mut self, context: &mut CallContext<'_>) -> Step {
+        self.has_asked_twice = false;
         if self.rounds == 0 {
             return self.stand_ready();
         }

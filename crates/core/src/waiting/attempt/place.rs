@@ -19,9 +19,19 @@ impl Attempt {
         is_chosen
     }
 
-    /// After a round that failed, a call that never waits asks the nodes about all places.
+    /// Decides whether the call looks at all places after the round that has just failed. A queue would name a free place, so only a
+    /// call that cannot be in one does that: it never waits, or it has to poll.
+    pub(super) fn plan_probe(&mut self, context: &CallContext<'_>) {
+        let has_queue = || {
+            let was_refused_by_queue = self.rounds > 1 && !self.is_queued;
+            !was_refused_by_queue && self.call.keys.iter().all(|key| context.queue_of(key).is_some())
+        };
+        self.probes_all_places = self.call.limit > 1 && !(self.waits_for_others() && has_queue());
+        self.free_on.clear();
+    }
+
     pub(super) fn asks_about_all_places(&self) -> bool {
-        self.call.limit > 1 && !self.waits_for_others()
+        self.probes_all_places
     }
 
     pub(super) fn places_to_probe(&self, context: &CallContext<'_>) -> Keys {
@@ -40,10 +50,19 @@ impl Attempt {
         if self.spot.place < found.len() { vec![found.swap_remove(self.spot.place)] } else { found }
     }
 
-    /// A call that never waits may have asked for a taken place while others are free. It asks once more.
+    /// The call may have asked for a taken place while others are free. Then it asks for one of those at once, but only once between
+    /// two polls. It picks at random, so that processes that look at the same time do not all ask for the same place.
     pub(super) fn try_free_place(&mut self, context: &mut CallContext<'_>) -> Option<Step> {
-        self.free_place = self.free_on.iter().position(|nodes| nodes.len() >= context.quorum());
-        let asks = self.free_place.is_some() && !core::mem::replace(&mut self.has_asked_twice, true);
-        asks.then(|| self.stand_ready())
+        let is_free = |place: &usize| {
+            self.free_on[*place].len() >= context.quorum() && !context.lines.is_place_used(&self.spot, *place)
+        };
+        let free: Vec<usize> = (0..self.free_on.len()).filter(is_free).collect();
+        if free.is_empty() || self.has_asked_twice || context.now >= self.wait_limit() && self.waits_for_others() {
+            return None;
+        }
+
+        self.has_asked_twice = true;
+        self.free_place = Some(free[(context.system.bits() % free.len() as u64) as usize]);
+        Some(self.stand_ready())
     }
 }
