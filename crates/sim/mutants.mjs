@@ -195,7 +195,7 @@ export const mutants = {
   ],
   AllRestartedWait: [
     'After a restart of all servers, running processes wait for the longest ttl, and new ones do not.',
-    ['redlock/nodes.rs', 'now < first && last.since(first) < TOGETHER', 'false'],
+    ['redlock/nodes.rs', 'oldest - youngest < TOGETHER', 'false'],
   ],
   BlockedLoopKeepsLock: [
     'A lock stays with a process whose blocked event loop does not take it.',
