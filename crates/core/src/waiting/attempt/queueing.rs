@@ -168,8 +168,15 @@ impl Attempt {
                 // The node may keep the key of a process that has died, while a quorum has it free.
                 return self.wake(context, Duration::ZERO);
             }
-            if let (0, Phase::Sleeping { wakeup, .. }) = (ahead, &mut self.phase) {
-                *wakeup = context.now + context.now.since(self.round.sent_at()).clamp(*LOOKS.start(), *LOOKS.end());
+            // The first seat may belong to the holder, or to a call that gives up, and nobody tells a waiter that it has moved up. So each
+            // waiter looks, and less often the further back it is.
+            let since_round = context.now.since(self.round.sent_at());
+            let pause = match ahead {
+                0 => since_round.clamp(*LOOKS.start(), *LOOKS.end()),
+                _ => *LOOKS.end() * ahead.min(AHEAD_MAX),
+            };
+            if let Phase::Sleeping { wakeup, .. } = &mut self.phase {
+                *wakeup = if ahead == 0 { context.now + pause } else { (*wakeup).min(context.now + pause) };
             }
             // Unless this process has just passed the key on, the first seat may belong to a holder whose lock has expired.
             let is_stuck = is_free && context.now.since(context.lines.turn(&self.spot).granted_at) > *LOOKS.end();
