@@ -432,6 +432,10 @@ function openNativeClient(native, { native: config, names, lab }, mailbox) {
   try {
     return new native.Client(config, mailbox.number)
   } catch (error) {
+    if (error.code === 'QueueFull') {
+      const message = `${error.message}. Close the instances that you no longer need`
+      throw Object.assign(new RangeError(message), { code: 'ERR_OUT_OF_RANGE' })
+    }
     if (error.code !== 'GenericFailure') throw error
     throw errors.notStarted(error.message, names)
   }

@@ -13,7 +13,6 @@ use quorlock_client::Client;
 
 pub(super) struct JsClient {
     client: Client,
-    mailbox: u32,
     prefix: String,
     retry: Retry,
 }
@@ -27,13 +26,8 @@ impl Deref for JsClient {
 }
 
 impl JsClient {
-    pub(super) fn new(client: Client, mailbox: u32, prefix: String, retry: Retry) -> Rc<Self> {
-        Rc::new(Self { client, mailbox, prefix, retry })
-    }
-
-    /// The number of the mailbox that gets the client's records.
-    pub(super) fn mailbox(&self) -> u32 {
-        self.mailbox
+    pub(super) fn new(client: Client, prefix: String, retry: Retry) -> Rc<Self> {
+        Rc::new(Self { client, prefix, retry })
     }
 
     pub(super) fn prefix(&self) -> &str {

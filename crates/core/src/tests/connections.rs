@@ -38,7 +38,7 @@ fn cut_in_a_single_round() -> (Script, Slot) {
 #[test]
 fn changes_of_nodes_do_not_pile_up_for_a_client_that_has_left() {
     let mut script = Script::new(1);
-    let client = script.core.join(script.now, "");
+    let client = script.core.join(script.now, "").unwrap();
     script.core.quit(client);
     script.down(0);
     assert!(!script.core.has_changes(client));
@@ -155,4 +155,20 @@ fn a_lost_round_is_released_where_it_may_have_the_key() {
     assert_eq!(acquired(&unanswered).len(), 1);
     let mut releases = |node| script.commands(node).contains(&Command::Release);
     assert_eq!([0, 1, 2].map(&mut releases), [false, false, true]);
+}
+
+#[test]
+fn only_the_client_with_news_is_named_however_many_are_idle() {
+    let mut script = Script::new(1);
+    for _ in 1..crate::MAX_CLIENTS {
+        script.core.join(script.now, "").unwrap();
+    }
+    assert_eq!(script.core.join(script.now, ""), None);
+    while script.core.next_notified().is_some() {}
+
+    script.grant(once("k"));
+    assert_eq!([script.core.next_notified(), script.core.next_notified()], [Some(0), None]);
+
+    script.core.quit(7);
+    assert_eq!(script.core.join(script.now, ""), Some(7));
 }

@@ -48,7 +48,7 @@ fn late_replies_to_renewals_do_not_count_as_grants() {
 #[test]
 fn a_grant_that_expires_at_a_blocked_thread_does_not_keep_the_others_waiting() {
     let mut script = Script::new(3);
-    let other = script.core.join(script.now, "");
+    let other = script.core.join(script.now, "").unwrap();
     let blocked = script.core.reserve(other);
     script.step(Event::Acquire { slot: blocked, call: call("k", ms(100)) });
     let slot = script.acquire(call("k", ms(1000)));
