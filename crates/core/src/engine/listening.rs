@@ -4,7 +4,6 @@ use alloc::sync::Arc;
 
 use crate::engine::{Engine, Entry};
 use crate::message::System;
-use crate::prelude::*;
 use crate::types::{Id, Keys};
 use crate::waiting::attempt::Attempt;
 use crate::waiting::queue::{Calling, call_with};
@@ -30,14 +29,7 @@ impl Engine {
         if let Some(Entry::Attempt(attempt)) = self.slots.get_mut(call)
             && let Some(step) = attempt.on_called(&mut self.context.of(call, system), &key)
         {
-            let shared = attempt.spot.shared;
-            self.apply_step(system, call, step);
-            // All calls of this process that share the key may ask now.
-            let others = if shared { self.context.lines.leaders(&key) } else { Vec::new() };
-            for other in others.into_iter().filter(|other| *other != call) {
-                self.step_attempt(system, other, Attempt::on_other_called);
-            }
-            return;
+            return self.apply_step(system, call, step);
         }
         self.context.callings.push(Calling::first(self.context.now, node, Keys::One(key), seat));
         // The call may still wait, for another place.

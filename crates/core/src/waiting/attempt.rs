@@ -86,6 +86,8 @@ pub(crate) struct Attempt {
     leads_since: Moment,
     /// It is the turn of this call, as a node has said since its last round.
     is_called: bool,
+    /// The call shares its key, and was parked behind the delegate of its line.
+    is_follower: bool,
     /// The call stands in the queues of the nodes.
     is_queued: bool,
     /// The nodes on which it may stand in a queue.
@@ -131,6 +133,7 @@ impl Attempt {
             discounted_until: context.now,
             leads_since: context.now,
             is_called: false,
+            is_follower: false,
             is_queued: false,
             queued_on: NodeSet::default(),
             ahead: None,
@@ -201,7 +204,7 @@ impl Attempt {
     /// The call is first in this process. It asks the nodes, or first lets other processes try.
     pub(crate) fn lead(&mut self, context: &mut CallContext<'_>) -> Step {
         self.discount_startup(context);
-        if self.misses == 0 {
+        if self.misses == 0 && !self.is_follower {
             self.leads_since = context.now;
         }
         if self.call.limit == 1 && !self.spot.shared && self.waits_for_others() {
@@ -211,8 +214,18 @@ impl Attempt {
         if context.now >= self.wait_limit() {
             return self.end(context);
         }
+        if let Some(parked) = self.follow_delegate(context) {
+            return parked;
+        }
+
+        // A delegate that has got the lock has got the turn for its followers, too.
+        let call = context.call;
+        let has_turn = core::mem::take(&mut self.is_follower) && !context.lines.is_delegate(call, &self.spot);
+        self.is_called |= has_turn;
         let turn = context.lines.turn(&self.spot);
-        if self.waits_for_others() && turn.is_wanted && context.is_settled() && self.enter_queues(context) {
+        let must_queue = self.waits_for_others() && turn.is_wanted && context.is_settled();
+        if must_queue && !has_turn && self.enter_queues(context) {
+            context.lines.offer_delegate(call, &self.spot);
             return self.sleep(context);
         }
         if self.waits_for_others() && context.now < turn.closed_until && turn.closed_until < self.deadline {
@@ -382,6 +395,9 @@ impl Attempt {
 
     /// There is room to ask the nodes.
     pub(crate) fn begin_round(&mut self, context: &mut CallContext<'_>) -> Step {
+        if let Some(parked) = self.follow_delegate(context) {
+            return parked;
+        }
         if !self.waits_for_others() {
             self.deadline = context.now + context.config.patience(self.call.ttl);
         }
@@ -450,6 +466,13 @@ impl Attempt {
         if context.now < self.deadline.min(return_end) {
             return self.wait_for_connections(return_end);
         }
+        if refused && self.may_retry(context) {
+            context.lines.offer_delegate(call, &self.spot);
+            if let Some(parked) = self.follow_delegate(context) {
+                return parked;
+            }
+        }
+
         self.plan_probe(context);
         let keys = self.places_to_probe(context);
         for (node, vote) in self.round.ballot().votes().iter().enumerate() {

@@ -237,9 +237,19 @@ impl Attempt {
         Step::Wait(self.timer())
     }
 
-    /// Another call of this process was called, and shares the key with this one.
-    pub(crate) fn on_other_called(&mut self, context: &mut CallContext<'_>) -> Step {
-        self.wake(context, Duration::ZERO)
+    /// Parks a shared waiter if another one already waits for the key on behalf of this process.
+    pub(super) fn follow_delegate(&mut self, context: &mut CallContext<'_>) -> Option<Step> {
+        let call = context.call;
+        if !self.spot.shared || !self.waits_for_others() || !context.lines.follow_delegate(call, &self.spot) {
+            return None;
+        }
+
+        self.is_follower = true;
+        self.is_called = false;
+        self.contended = true;
+        self.last_failed = None;
+        self.phase = Phase::Parked;
+        Some(Step::Wait(self.timer()))
     }
 
     /// Notes when a lock should have expired. Returns whether no other one is known to expire before.
