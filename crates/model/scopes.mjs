@@ -1,5 +1,11 @@
 // What `npm run every-history` searches. `npm run every-history -- help` lists the words of a scope.
 
+/** The only server restarts while the holder is suspended, for long enough that another process gets the lock. */
+const lateHolder = 'servers=0 restarts=1 pauses=1 ttl=4000 longest=4000 step=1000 until=4000'
+/** Processes start at any time, each on its own side of a partition, and a server restarts. */
+const newcomer =
+  'records=1 starts=1 partitions=2 restarts=1 pauses=1 calls=1/0 fencing=0 ttl=3000 longest=3000 step=1000 until=2000'
+
 /** CI searches these, in less than three minutes on one core. */
 export const scopes = [
   // Two requests arrive late or never: with two processes, and with three.
@@ -19,6 +25,8 @@ export const scopes = [
   'servers=0 restarts=2 extensions=1 step=500 until=4000',
   'restarts=2 step=1000 until=6000',
   'restarts=3 together=1 step=500 until=2500',
+  lateHolder,
+  newcomer,
   // `restartGuard: 'strict'`
   'guard=3 late=1 restarts=1 step=250',
   // Calls of one process hand their lock over, with fencing tokens.
@@ -63,6 +71,8 @@ export const mistakes = {
   PromiseAtOnce: lateVotes,
   PromiseAfterOwnRound: lateVotes.replace('ttl=300', 'ttl=600'),
   LatecomerTrusts: latecomer,
+  RestoresBlindly: lateHolder,
+  NewcomerTrustsBehindPartition: newcomer,
   ShortQuarantine: shortQuarantine,
   NeverFilled: 'late=1',
   DeletedAtDeadline: 'late=1',

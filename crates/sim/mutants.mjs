@@ -172,6 +172,10 @@ export const mutants = {
     'A new process asks servers for locks at once that have just started without their data.',
     ['redlock/guard.rs', 'uptime < RECLAIM + GRANULARITY', 'uptime < Duration::ZERO'],
   ],
+  NewcomerTrustsBehindPartition: [
+    'A new process trusts a young server although it cannot read the record that would tell of its restart.',
+    ['probation.rs', 'nodes.clone().all(|other| self.has_read(other, node))', 'true'],
+  ],
   QuarantinedGrantCounted: [
     'The vote of a node in quarantine counts.',
     ['redlock/round.rs', 'net.nodes.next() != Moment::NEVER', 'false'],

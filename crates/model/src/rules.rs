@@ -7,6 +7,7 @@ pub(crate) const ONE_HOLDER: &str = "a key never has two valid locks at once";
 pub(crate) const QUORUM: &str = "the holder stops relying on the lock before any of these nodes lets the key expire";
 pub(crate) const NOTICED: &str = "`lock.isHeld` and `lock.signal.aborted` notice an expired lock";
 pub(crate) const HEARD: &str = "a holder hears that its lock has ended before another process acquires it";
+pub(crate) const TOO_LATE: &str = "a holder that comes back too late learns that it has lost its lock";
 pub(crate) const EVERYWHERE: &str = "For up to half a second, a new lock may exist on only two of three servers";
 pub(crate) const FREED: &str = "a released key is free at once";
 pub(crate) const DEATH: &str = "If a process dies, its locks expire within their `ttl` plus 0.1 s";
@@ -20,9 +21,18 @@ impl World<'_> {
     /// Returns a rule that is broken. `is_quiet`: nothing more happens at this time.
     pub(crate) fn check(&mut self, is_quiet: bool) -> Option<&'static str> {
         self.note_ends();
+        self.note_superseded();
         for index in 0..self.processes.len() {
             for held in self.processes[index].held.iter().filter(|held| held.until > self.now) {
-                for rival in self.rivals(index).flat_map(|other| &other.held).filter(|rival| rival.id != held.id) {
+                if held.is_superseded && is_quiet && self.reaches_restarted_servers(index) {
+                    return Some(TOO_LATE);
+                }
+                if held.has_missed_restart {
+                    continue;
+                }
+
+                let is_rival = |rival: &&Held| rival.id != held.id && !rival.has_missed_restart && !rival.is_superseded;
+                for rival in self.rivals(index).flat_map(|other| &other.held).filter(is_rival) {
                     if rival.until > self.now {
                         return Some(ONE_HOLDER);
                     }
@@ -51,6 +61,20 @@ impl World<'_> {
                     self.broken = Some(NOTICED);
                 } else if end != until {
                     self.process(index).held[number].until = end;
+                }
+            }
+        }
+    }
+
+    /// Notes the locks that another process has got while their holders were missing a restart.
+    fn note_superseded(&mut self) {
+        for index in 0..self.processes.len() {
+            for number in 0..self.processes[index].held.len() {
+                let held = &self.processes[index].held[number];
+                let is_later = |rival: &Held| rival.id != held.id && rival.since > held.since;
+                let may_be_new = held.has_missed_restart && !held.is_superseded;
+                if may_be_new && self.rivals(index).flat_map(|other| &other.held).any(is_later) {
+                    self.process(index).held[number].is_superseded = true;
                 }
             }
         }

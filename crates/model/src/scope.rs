@@ -8,16 +8,19 @@ use crate::clock::{Clock, MS, Time};
 use crate::world::{LIMITED, What};
 
 /// The words of a scope, with their usual numbers. `/` separates processes, and the last number counts for all further ones.
-const WORDS: [(&str, &str, &str); 25] = [
+const WORDS: [(&str, &str, &str); 28] = [
     // In the order of `What`.
     ("late", "0", "how many requests arrive late or never. Those behind them on their connection wait, too"),
     ("replies", "0", "the same for replies and new connections"),
     ("cuts", "0", "how many connections end"),
+    ("partitions", "0", "how many times a process cannot reach a server for a while, and reports it as down"),
     ("restarts", "0", "how many times a server restarts without its data"),
     ("deaths", "0", "how many processes die"),
     ("pauses", "0", "how many times a process is suspended"),
     ("extensions", "0", "how many times a holder extends its lock"),
     ("calls", "1/1", "calls of each process"),
+    ("starts", "0", "1: the process starts at any time, instead of at the beginning"),
+    ("records", "0", "1: the servers record which nodes are in use, as they do outside the search"),
     ("keys", "1", "the keys that each process locks. 12: keys 1 and 2"),
     ("ttl", "1000/700", "`ttl`, in ms"),
     ("extend", "1000/300", "`ttl` of an extension, in ms"),
@@ -45,6 +48,7 @@ pub(crate) struct Program {
     pub(crate) config: Config,
     pub(crate) clock: Clock,
     pub(crate) calls: i64,
+    pub(crate) starts_late: bool,
     pub(crate) call: Call,
     /// The `ttl` of an extension.
     pub(crate) extension: Duration,
@@ -89,6 +93,7 @@ impl Scope {
                 fencing: of("fencing", process) == 1,
                 drift_factor: of("drift", process) as f64 / 1000.0,
                 restart_guard: *guard.unwrap_or(&usual.restart_guard),
+                has_records: of("records", 0) == 1,
                 ..usual
             };
             let keys = of("keys", process).to_string().chars().map(|key| String::from(key).into()).collect();
@@ -97,6 +102,7 @@ impl Scope {
                 config,
                 clock: clock(process, of("ahead", process)),
                 calls: of("calls", process),
+                starts_late: of("starts", process) == 1,
                 call: Call::new(Keys::many(keys), ms("ttl", process), false, retry),
                 extension: ms("extend", process),
             }
@@ -115,6 +121,15 @@ impl Scope {
 }
 
 impl Scope {
+    pub(crate) fn has_records(&self) -> bool {
+        self.programs[0].config.has_records
+    }
+
+    /// Whether restarted servers may vote again before the locks that they have forgotten have expired.
+    pub(crate) fn has_brief_quarantine(&self) -> bool {
+        self.together || self.programs[0].config.restart_guard == RestartGuard::Reclaim
+    }
+
     /// The condition of `docs/guarantees.md` that does not hold here.
     pub(crate) fn missing_condition(&self) -> Option<&'static str> {
         let speeds = || self.programs.iter().map(|program| program.clock.ppm);

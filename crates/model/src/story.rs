@@ -42,6 +42,8 @@ fn told(before: &World<'_>, after: &World<'_>, Action(what, on): Action) -> Opti
                 Command::Fill { .. } => "to keep its lock, or set it again",
                 Command::RecordTokens { .. } => "to record larger tokens",
                 Command::Release => "to delete its lock",
+                Command::Mark(_) => "to note that it grants locks",
+                Command::Register(_) | Command::ReadRecords => "which nodes are in use",
                 Command::Probe => "who has the lock",
                 _ => "for something else",
             };
@@ -54,6 +56,8 @@ fn told(before: &World<'_>, after: &World<'_>, Action(what, on): Action) -> Opti
         What::DelayReply => format!("what server {server} sends to {process} is late"),
         What::Resume => format!("what was late between {process} and server {server} arrives"),
         What::Cut => format!("the connection of {process} to server {server} ends"),
+        What::Partition => format!("{process} cannot reach server {server}"),
+        What::Start => format!("{} starts", name(on)),
         What::Restart => format!("server {} restarts without its data", on + 1),
         What::Die => format!("{} dies", name(on)),
         What::Pause => format!("{} is suspended", name(on)),

@@ -15,6 +15,7 @@ mod lines;
 mod node;
 mod outdated;
 mod places;
+mod probation;
 mod queue;
 mod refusing;
 mod release;

@@ -60,7 +60,14 @@ fn a_new_process_asks_new_nodes_for_no_lock_before_it_has_read_their_records() {
     let mut script = with_uptime(Duration::ZERO);
     let slot = script.acquire(call("k", ms(5000)));
     script.advance(ms(1000));
-    assert!(script.core.context.node_lists.are_awaited());
+    while script.core.context.node_lists.is_new {
+        for node in 0..3 {
+            for request in script.take(node) {
+                assert!(!request.command.is_new() || !script.core.context.node_lists.is_new);
+                script.execute(node, &request);
+            }
+        }
+    }
     assert_eq!(script.run(slot, ms(0)), NoticeKind::Granted);
 }
 

@@ -16,7 +16,7 @@ pub(crate) fn read(
     answers: &mut Vec<TaggedReply>,
 ) -> Option<CallMode> {
     if let [request] = group
-        && let Command::Register(_) = request.command
+        && node_lists::is_about_records(request)
     {
         answers.push(TaggedReply { tag: request.tag, reply: node_lists::read(request, values) });
         return None;
