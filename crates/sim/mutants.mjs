@@ -228,7 +228,11 @@ export const mutants = {
   ],
   GoneStaysVoter: [
     'A node that has lost the key still counts for the lease.',
-    ['redlock/lock.rs', 'self.ballot.cast(node, has, all & !has, fault.clone());', 'self.ballot.cast(node, had | has, all & !(had | has), fault.clone());'],
+    [
+      'redlock/lock.rs',
+      'self.ballot.cast(node, has, all & !has, fault.clone());',
+      'self.ballot.cast(node, had | has, all & !(had | has), fault.clone());',
+    ],
     ['redlock/lock.rs', 'had & !has != 0', 'false'],
   ],
   RestoresBlindly: [
