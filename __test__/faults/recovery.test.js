@@ -1,0 +1,138 @@
+'use strict'
+
+// Faults that a healthy lock must survive, and that a call must not be misled by: slow servers, connections that a NAT has
+// forgotten, requests that have to be sent twice, and outages that are already over.
+
+const { describe, test } = require('node:test')
+const assert = require('node:assert/strict')
+const { isFree, isOnAllNodes, lockByHand, setUp, startCluster, stateOf, PATIENT } = require('./fault')
+const { proxies, urlsOf } = require('../support/cluster')
+const { allUp, connected, elsewhere, open, uniqueKey, LockContendedError } = require('../support/quorlock')
+const { sleep, until, within } = require('../support/until')
+
+const TTL = 9000
+
+/** Waits until the lock has been renewed, and fails if it is lost first. */
+async function renewal(lock) {
+  let least = lock.remaining
+  await until(() => {
+    least = Math.min(least, lock.remaining)
+    return !lock.isHeld || lock.remaining > least + 500
+  })
+  assert.ok(lock.isHeld, `the lock was lost: ${lock.signal.reason}`)
+}
+
+describe('a renewed lock stays held', { concurrency: true }, () => {
+  for (const count of [1, 3]) {
+    test(`${count} of ${count} servers answer later than nodeTimeout`, async (t) => {
+      const between = await proxies(t, await startCluster(t, count))
+      const redlock = await allUp(t, urlsOf(between), { nodeTimeout: 200 })
+      const lock = await redlock.acquire(uniqueKey(), TTL, { renew: true, wait: 30_000 })
+      for (const proxy of between) proxy.toClient.delay(300)
+      for (let i = 0; i < 3; i++) await renewal(lock)
+    })
+  }
+
+  test('a NAT forgets every connection, and lets new ones through', async (t) => {
+    const { redlock, nodes } = await setUp(t)
+    const lock = await redlock.acquire(uniqueKey(), TTL, { renew: true, wait: 30_000 })
+    for (const { proxy } of nodes) proxy.vanish()
+    await renewal(lock)
+  })
+
+  test('each of its two keys is on a different pair of servers', async (t) => {
+    const { redlock, cluster } = await setUp(t, { options: PATIENT })
+    const keys = [uniqueKey(), uniqueKey()]
+    await lockByHand([cluster.servers[0]], keys[0])
+    await lockByHand([cluster.servers[2]], keys[1])
+    const lock = await redlock.acquire(keys, TTL, { renew: true, wait: 30_000 })
+    for (let i = 0; i < 2; i++) await renewal(lock)
+    assert.equal(await lock.release(), 'released')
+  })
+})
+
+test('a release is sent again because another one in its pipeline failed: it is not reported as lost', async (t) => {
+  const aclfile = 'user default on nopass ~* &* +@all\nuser app on >secret ~a* ~b ~:quorlock:* &* +@all\n'
+  const { urls } = await startCluster(t, 1, { aclfile })
+  const redlock = await connected(t, [{ url: urls[0], username: 'app', password: 'secret' }], {
+    ...PATIENT,
+    fencing: false,
+  })
+  for (let i = 0; i < 3; i++) {
+    const locks = await Promise.all(['a', 'b'].map((key) => redlock.acquire(key, 20_000, { wait: 30_000 })))
+    const [result] = await Promise.all(locks.map((lock) => lock.release()))
+    assert.equal(result, 'released')
+  }
+})
+
+test('an outage has ended while calls wait for a held key: they get the lock', async (t) => {
+  const { redlock, nodes, cluster } = await setUp(t, { options: PATIENT })
+  const key = uniqueKey()
+  const theirs = await (await allUp(t, cluster.urls, { ...PATIENT, ...elsewhere })).acquire(key, 60_000)
+  await Promise.all(nodes.map(({ proxy }) => proxy.refuse()))
+  await until(() => nodes.every((_, node) => stateOf(redlock, node) === 'down'))
+  const impatient = redlock.withLock(key, 10_000, assert.fail, { wait: 200 })
+  // With a shorter ttl, the last call cannot take over the lock of the one before it, and has to ask the servers itself.
+  const waiting = Promise.all([10_000, 5000].map((ttl) => redlock.withLock(key, ttl, () => 'ran')))
+  await assert.rejects(impatient, { code: 'ERR_QUORUM_UNAVAILABLE' })
+  await Promise.all(nodes.map(({ proxy }) => proxy.accept()))
+  await sleep(8000)
+  await theirs.release()
+  assert.deepEqual(await waiting, ['ran', 'ran'])
+})
+
+test('a call that has to poll finds the last free permits of a semaphore', async (t) => {
+  const aclfile = 'user default on nopass ~* &* +@all\nuser app on >secret ~* resetchannels +@all\n'
+  const { urls } = await startCluster(t, 3, { aclfile })
+  const holder = await allUp(t, urls, { ...PATIENT, ...elsewhere })
+  const nodes = urls.map((url) => ({ url, username: 'app', password: 'secret' }))
+  const polling = await allUp(t, nodes, PATIENT)
+  for (let i = 0; i < 3; i++) {
+    const key = uniqueKey()
+    const options = { limit: 100, wait: 30_000 }
+    await Promise.all(Array.from({ length: 99 }, () => holder.acquire(key, 60_000, options)))
+    assert.equal(await polling.withLock(key, 5000, () => 'ran', { ...options, retryCount: 3 }), 'ran')
+  }
+})
+
+test('retryCount limits the attempts of a call that has to poll', async (t) => {
+  const aclfile = 'user default on nopass ~* &* +@all\nuser app on >secret ~* resetchannels +@all\n'
+  const { urls, servers } = await startCluster(t, 1, { aclfile })
+  const redlock = await allUp(t, [{ url: urls[0], username: 'app', password: 'secret' }], PATIENT)
+  const key = uniqueKey()
+  await lockByHand(servers, key)
+  const calling = redlock.acquire(key, 5000, { retryCount: 3, retryDelay: 10, wait: 120_000 })
+  await assert.rejects(within(30_000, calling), (error) => error instanceof LockContendedError && error.attempts === 4)
+})
+
+test('a new process keeps to a short wait, although its servers never answer', async (t) => {
+  const between = await proxies(t, await startCluster(t))
+  for (const proxy of between) proxy.halfOpen()
+  const calling = open(t, urlsOf(between), { connectTimeout: 60_000 }).acquire(uniqueKey(), 5000, { wait: 100 })
+  await assert.rejects(within(20_000, calling), { code: 'ERR_QUORUM_UNAVAILABLE' })
+})
+
+describe("whenDone: 'keep' after a renewal", { concurrency: true }, () => {
+  const keep = { whenDone: 'keep', wait: 30_000 }
+
+  test('the key expires with its first ttl', async (t) => {
+    const { redlock, cluster } = await setUp(t, { options: PATIENT })
+    const key = uniqueKey()
+    const work = async (lock) => {
+      await isOnAllNodes(cluster, key)
+      await renewal(lock)
+    }
+    await redlock.withLock(key, TTL, work, keep)
+    // The renewal came after a third of the ttl. The call has resolved, so a quorum has already shortened the key.
+    const left = await cluster.all('PTTL', key)
+    assert.ok(left.filter((ms) => ms <= (TTL * 2) / 3 + 500).length >= 2, `${left} ms are left`)
+  })
+
+  test('the key is released if the work has outlasted that ttl', async (t) => {
+    const { redlock, cluster } = await setUp(t, { options: PATIENT })
+    const key = uniqueKey()
+    await redlock.withLock(key, TTL, () => sleep(TTL + 500), keep)
+    assert.ok((await cluster.holding(key)) <= 1)
+    await isFree(cluster, key)
+  })
+})
