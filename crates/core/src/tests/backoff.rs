@@ -53,3 +53,18 @@ fn a_limited_number_of_retries_ends_after_the_sum_of_their_delays_or_at_the_dead
         }
     }
 }
+
+#[test]
+fn a_shared_call_behind_a_delegate_that_polls_rarely_makes_its_own_last_attempt() {
+    let mut script = Script::new(3);
+    let began = script.now;
+    script.nodes.iter_mut().for_each(|node| node.set("k", OTHER, began + ms(100_000)));
+    let shared = |retry| Call { shared: true, retry, ..call("k", ms(5000)) };
+    script.acquire(shared(Retry::new(ms(60_000), ms(20_000), ms(20_000))));
+    script.settle();
+    let follower = script.acquire(shared(Retry::new(ms(1500), ms(50), ms(1000))));
+    script.settle();
+
+    script.nodes.iter_mut().for_each(|node| node.set("k", OTHER, began + ms(200)));
+    assert_eq!(script.run(follower, ms(1600)), NoticeKind::Granted);
+}

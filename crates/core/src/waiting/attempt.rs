@@ -336,6 +336,8 @@ impl Attempt {
                 self.round.time_out();
                 self.decide(context)
             }
+            // A delegate that has to poll may not have asked since the key became free.
+            Phase::Parked if self.is_follower && !self.may_be_notified(context) => self.try_a_last_time(context),
             // The engine looks up which votes to report, since this call has asked no node.
             Phase::Parked => Step::OutOfTime,
             Phase::Ready if self.rounds == 0 => Step::OutOfTime,
@@ -595,9 +597,12 @@ impl Attempt {
     }
 
     fn may_retry(&self, context: &Context) -> bool {
-        let may_be_notified = || self.contended && self.call.keys.iter().all(|key| context.queue_of(key).is_some());
-        let has_chance = self.retries_left() > 0 || may_be_notified();
+        let has_chance = self.retries_left() > 0 || self.may_be_notified(context);
         self.waits_for_others() && context.now < self.wait_limit() && has_chance
+    }
+
+    fn may_be_notified(&self, context: &Context) -> bool {
+        self.contended && self.call.keys.iter().all(|key| context.queue_of(key).is_some())
     }
 
     fn retries_left(&self) -> u32 {

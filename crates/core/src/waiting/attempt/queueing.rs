@@ -240,7 +240,8 @@ impl Attempt {
     /// Parks a shared waiter if another one already waits for the key on behalf of this process.
     pub(super) fn follow_delegate(&mut self, context: &mut CallContext<'_>) -> Option<Step> {
         let call = context.call;
-        if !self.spot.shared || !self.waits_for_others() || !context.lines.follow_delegate(call, &self.spot) {
+        let can_wait = self.waits_for_others() && context.now < self.deadline;
+        if !self.spot.shared || !can_wait || !context.lines.follow_delegate(call, &self.spot) {
             return None;
         }
 
