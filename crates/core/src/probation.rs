@@ -5,7 +5,7 @@
 //! the server is put on *probation*: it casts no vote until the quarantine is over, or until the [records](crate::node_lists) of the
 //! nodes show that waiting is needless. They do so in one of three ways:
 //!
-//! 1. A record lists the server as a voter. Another process has already decided to trust it.
+//! 1. For each key prefix in use, a record lists the server as a voter. Another process has already decided to trust it.
 //! 2. The records of all nodes have been read. A forgotten lock was also on some other node, whose record tells of it.
 //! 3. A quorum, including this server, started within [`COLD_START`]. That is taken for a cold start, so that locking can begin while
 //!    a node is missing. It is the one guess here, and `docs/guarantees.md` names the restarts for which it is wrong.
@@ -57,7 +57,7 @@ impl Context {
 
     fn is_vouched_for(&self, node: usize) -> bool {
         let Some((run, uptime)) = self.nodes.run_and_uptime(node, self.now) else { return false };
-        if self.node_lists.live_lists(self.now).any(|list| list.servers().contains(&run)) {
+        if self.node_lists.lists_as_voter(run, self.now) {
             return true;
         }
 
