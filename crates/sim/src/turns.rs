@@ -30,6 +30,14 @@ impl History {
         }
     }
 
+    /// A call was granted a lock that it no longer wants. All permits of a semaphore share one turn, which this grant has begun anew.
+    pub(crate) fn note_unused_grant(&mut self, index: usize) {
+        let op = &self.calls.list[index].op;
+        if op.limit > 1 {
+            self.processes[op.process].turns.remove(&op.keys);
+        }
+    }
+
     /// A holder releases its lock.
     pub(crate) fn end_turn(&mut self, index: usize) {
         let call = &self.calls.list[index];
