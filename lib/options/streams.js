@@ -30,7 +30,11 @@ function streamKindOf(value) {
 
   const tag = Symbol.toStringTag in value ? value[Symbol.toStringTag] : undefined
   if (tag === 'ReadableStream' || tag === 'WritableStream') return 'web'
-  return tag === 'Generator' || Symbol.asyncIterator in value ? 'iterator' : undefined
+  if (tag === 'Generator') return 'iterator'
+
+  // Packages such as readable-stream have a Stream class of their own, and their streams may have ended, too.
+  const hasEnded = () => 'pipe' in value && 'readable' in value && !isOpen(value)
+  return Symbol.asyncIterator in value && !hasEnded() ? 'iterator' : undefined
 }
 
 /** An Express response has all its data after `json()`, and some HTTP clients return streams that have already ended. */
@@ -45,9 +49,9 @@ function isObservable(value) {
   return isTagged && 'pipe' in value
 }
 
-/** Compares the name of the class, because NestJS is an optional peer that this file must not load. */
+/** Compares the name and the members of the class, because NestJS is an optional peer that this file must not load. */
 function isStreamableFile(value) {
-  if (!('getStream' in value)) return false
+  if (!('getStream' in value && 'getHeaders' in value && 'errorHandler' in value)) return false
 
   for (let prototype = Object.getPrototypeOf(value); prototype !== null; prototype = Object.getPrototypeOf(prototype)) {
     if (prototype.constructor?.name === 'StreamableFile') return true
