@@ -12,7 +12,7 @@ pub(crate) const EVERYWHERE: &str = "For up to half a second, a new lock may exi
 pub(crate) const FREED: &str = "a released key is free at once";
 pub(crate) const DEATH: &str = "If a process dies, its locks expire within their `ttl` plus 0.1 s";
 pub(crate) const TOKENS: &str = "each holder has a larger token than earlier ones";
-pub(crate) const AVAILABLE: &str = "Locking continues while a majority of servers votes";
+pub(crate) const AVAILABLE: &str = "Locking continues while a quorum of servers votes";
 
 /// How long an event loop may be busy before it hears that a lock has ended.
 const BUSY: Time = 35 * MS;
