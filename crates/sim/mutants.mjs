@@ -377,5 +377,5 @@ export const mutants = {
 
 /** Where the search for rare mistakes begins: at the first seed that found them. If one takes long again, write its new seed here. */
 export const firstSeeds = {
-  LockBeforeRecord: 49_977,
+  DeadOneCalled: 19_406,
 }

@@ -37,6 +37,8 @@ pub(crate) struct Link {
     pub(crate) outstanding: VecDeque<Sent>,
     pub(crate) silent: Option<Moment>,
     pub(crate) is_supervised: bool,
+    /// When the process next checks whether the node has fallen silent.
+    pub(crate) next_check: Time,
     pub(crate) delay: Time,
     there_last: Time,
     back_last: Time,
@@ -62,6 +64,7 @@ impl Link {
             outstanding: VecDeque::new(),
             silent: None,
             is_supervised: false,
+            next_check: 0,
             delay: RECONNECT,
             there_last: 0,
             back_last: 0,
