@@ -168,15 +168,15 @@ impl Attempt {
                 // The node may keep the key of a process that has died, while a quorum has it free.
                 return self.wake(context, Duration::ZERO);
             }
-            // The first seat may belong to the holder, or to a call that gives up, and nobody tells a waiter that it has moved up. So each
-            // waiter looks, and less often the further back it is.
-            let since_round = context.now.since(self.round.sent_at());
-            let pause = match ahead {
-                0 => since_round.clamp(*LOOKS.start(), *LOOKS.end()),
-                _ => *LOOKS.end() * ahead.min(AHEAD_MAX),
-            };
+            // The first seat may belong to the holder, so the second waiter looks, too. Those further back only poll, which keeps the
+            // traffic low.
             if let Phase::Sleeping { wakeup, .. } = &mut self.phase {
-                *wakeup = if ahead == 0 { context.now + pause } else { (*wakeup).min(context.now + pause) };
+                let since_round = context.now.since(self.round.sent_at());
+                match ahead {
+                    0 => *wakeup = context.now + since_round.clamp(*LOOKS.start(), *LOOKS.end()),
+                    1 => *wakeup = (*wakeup).min(context.now + *LOOKS.end()),
+                    _ => {}
+                }
             }
             // Unless this process has just passed the key on, the first seat may belong to a holder whose lock has expired.
             let is_stuck = is_free && context.now.since(context.lines.turn(&self.spot).granted_at) > *LOOKS.end();
