@@ -52,6 +52,8 @@ test('health: up, degraded, and down without a quorum or without memory; the ind
     await until(isSo, { what: `${voting} nodes vote` })
     return answer
   }
+  // New servers are trusted only once their records have been read, which needs a quorum of them to answer.
+  await app.get(RedlockService, { strict: false }).connect({ timeout: 60_000 })
   const { nodes: shown, ...rest } = await becomes(3)
   assert.deepEqual(rest, { http: 200, status: 'up', voting: 3, quorum: 2 })
   assert.deepEqual(Object.values(shown ?? {}), ['up', 'up', 'up'])
