@@ -30,7 +30,7 @@ impl History {
         }
     }
 
-    /// A call was granted a lock that it no longer wants. All permits of a semaphore share one turn, which this grant has begun anew.
+    /// A call was granted a lock that it no longer wants. All permits of a semaphore share one turn, which this grant has restarted.
     pub(crate) fn note_unused_grant(&mut self, index: usize) {
         let op = &self.calls.list[index].op;
         if op.limit > 1 {
