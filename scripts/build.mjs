@@ -1,4 +1,6 @@
-// Builds the addon into native/. `--quick` makes a build for tests, in seconds after a change. `--if-stale` does
+// Builds the addon into native/, and compiles lib/ into dist/ if it has changed.
+//
+// `--quick` makes a build for tests, in seconds after a change. `--if-stale` does
 // nothing if the optimised addon is newer than its sources. All other words (`--target x`, `--use-napi-cross`,
 // `--cross-compile`) go to the napi CLI.
 
@@ -7,6 +9,7 @@ import { join } from 'node:path'
 import { addonPath, isAddonFresh, root } from './support/addon.mjs'
 import { runCommand } from './support/command.mjs'
 import { ensurePackages } from './support/prepare.mjs'
+import { ensureDist } from './support/start.mjs'
 
 const words = process.argv.slice(2)
 // In CI, a Cargo.lock that does not match Cargo.toml is an error. Elsewhere cargo updates it.
@@ -28,7 +31,7 @@ if (words.includes('--quick')) {
     // No generated loader: index.js is the only entry, so nobody can depend on the private binding. And a missing file
     // gives our own error.
     '--no-js',
-    // The types of the private binding, with which `npm run lint` checks the JavaScript. They are not shipped.
+    // The types of the private binding, against which lib/ is compiled. They are not shipped.
     '--dts=../../src/binding/binding.d.ts',
     ...words.filter((word) => word !== '--if-stale'),
     ...(locked.length > 0 ? ['--', ...locked] : []),
@@ -36,6 +39,8 @@ if (words.includes('--quick')) {
   const built = readdirSync(join(root, output)).filter((name) => name.endsWith('.node'))
   for (const name of built) install(join(root, output, name), join(root, 'native', name))
 }
+
+await ensureDist()
 
 async function run(program, args) {
   const { code, output } = await runCommand(program, args, { stream: true })

@@ -7,7 +7,6 @@ import { ensurePackages } from './support/prepare.mjs'
 
 const quick = {
   'JS, TS, JSON, YAML': 'npx --no-install biome check --error-on-warnings .',
-  'types in JavaScript': 'node node_modules/typescript-latest/bin/tsc --project lib/jsconfig.json',
   'lock files': 'node scripts/lock-files.mjs',
   'published types': 'node scripts/types.mjs --quick',
   'cargo fmt': 'cargo fmt --check',

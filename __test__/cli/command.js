@@ -7,7 +7,7 @@ const path = require('node:path')
 const { Child } = require('../support/child')
 const { within } = require('../support/until')
 
-const main = path.join(__dirname, '..', '..', 'lib', 'cli', 'main.js')
+const main = path.join(__dirname, '..', '..', 'dist', 'cli', 'main.js')
 
 /**
  * @param {string[]} urls the nodes

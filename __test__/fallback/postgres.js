@@ -4,7 +4,7 @@
 
 const { before, after } = require('node:test')
 const { Pool, Client } = require('../recipes/node_modules/pg')
-const { PostgresLockProvider } = require('../../lib/postgres')
+const { PostgresLockProvider } = require('../../dist/postgres')
 
 // The server stops at the 'exit' event, which does not come when a signal ends the process.
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))

@@ -8,7 +8,7 @@ const { rootCertificates } = require('node:tls')
 const path = require('node:path')
 const { createRequire } = require('node:module')
 const { test } = require('node:test')
-const { parseNodes } = require('../../lib/options/nodes')
+const { parseNodes } = require('../../dist/options/nodes')
 const { open } = require('../support/quorlock')
 const { RedisServer } = require('../support/redis-server')
 

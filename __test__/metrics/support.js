@@ -2,7 +2,7 @@
 
 const { subscribe, unsubscribe } = require('node:diagnostics_channel')
 const client = require('prom-client')
-const { observeWithProm } = require('../../lib/metrics')
+const { observeWithProm } = require('../../dist/metrics')
 
 /** The messages on `channel` about `redlock`, while test `t` runs. */
 function messages(t, channel, redlock) {

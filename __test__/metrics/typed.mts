@@ -4,9 +4,9 @@ import { type DynamicModule, Module } from '@nestjs/common'
 import { type Meter, metrics } from '@opentelemetry/api'
 import { MeterProvider } from '@opentelemetry/sdk-metrics'
 import * as client from 'prom-client'
-import { Redlock } from '../../lib/index.mjs'
-import { observeWithOpenTelemetry, observeWithProm } from '../../lib/metrics/index.mjs'
-import { RedlockMetricsModule } from '../../lib/nestjs/metrics/index.mjs'
+import { Redlock } from '../../dist/index.mjs'
+import { observeWithOpenTelemetry, observeWithProm } from '../../dist/metrics/index.mjs'
+import { RedlockMetricsModule } from '../../dist/nestjs/metrics/index.mjs'
 
 export const redlock = new Redlock({ nodes: 'memory' })
 const register = new client.Registry()

@@ -45,6 +45,7 @@ test('`npm pack` in a clone: npm does not warn of scripts when somebody installs
   const [clone, project] = [temporaryFolder('clone'), temporaryFolder('project')]
   for (const name of ['package.json', 'index.js', 'lib', 'scripts', 'src', 'crates', 'Cargo.toml', 'Cargo.lock'])
     fs.cpSync(path.join(root, name), path.join(clone, name), { recursive: true })
+  fs.cpSync(path.join(root, 'dist'), path.join(clone, 'dist'), { recursive: true }) // last, so that it is up to date
   const { addonPath } = await import(pathToFileURL(path.join(clone, 'scripts/support/addon.mjs')).href)
   fs.mkdirSync(path.join(clone, 'native'))
   fs.writeFileSync(addonPath(), addons['linux-x64-gnu']) // so there is nothing to compile
@@ -99,7 +100,7 @@ describe('packing a release', () => {
     const [tarball, redlock] = fs.readdirSync(elsewhere).sort()
     assert.match(redlock, /^quorlock-redlock-/)
     const files = execFileSync('tar', ['-tzf', tarball], { cwd: elsewhere, encoding: 'utf8' }).split('\n')
-    const loader = fs.readFileSync(path.join(root, 'lib/load-native.js'), 'utf8')
+    const loader = fs.readFileSync(path.join(root, 'lib/load-native.ts'), 'utf8')
     const loaded = Array.from(loader.matchAll(/require\('\.\.\/(native\/.+)'\)/g), ([, name]) => `package/${name}`)
     assert.equal(loaded.length, 7)
     assert.deepEqual(files.filter((name) => name.endsWith('.node')).sort(), loaded.sort())

@@ -4,7 +4,7 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { TestRedlock } = require('../../lib/testing')
+const { TestRedlock } = require('../../dist/testing')
 const { openWithFallback } = require('./support')
 
 const KEY = 'lock:novel'

@@ -2,7 +2,7 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { callWith, currentLock } = require('../../lib/current-lock')
+const { callWith, currentLock } = require('../../dist/current-lock')
 const { open, uniqueKey } = require('../support/quorlock')
 const { until } = require('../support/until')
 

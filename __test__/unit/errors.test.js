@@ -4,7 +4,7 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const errors = require('../../lib/errors')
+const errors = require('../../dist/errors')
 
 const { LockError, LockLostError, isLockError, votesFromDetail } = errors
 

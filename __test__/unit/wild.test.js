@@ -6,8 +6,8 @@
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { inspect } = require('node:util')
-const { nodesFromEnv, parseNodes } = require('../../lib/options/nodes')
-const { parseOptions } = require('../../lib/options/options')
+const { nodesFromEnv, parseNodes } = require('../../dist/options/nodes')
+const { parseOptions } = require('../../dist/options/options')
 const { randomFrom } = require('../safety/random')
 
 const FIRST = Number(process.env.QUORLOCK_FUZZ_SEED ?? 1)

@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os'
 import { join, posix } from 'node:path'
 import { root } from '../support/addon.mjs'
 import { copyFiles } from '../support/copy-package.mjs'
+import { ensureDist } from '../support/start.mjs'
 import { addonNames, findFaults } from './addons.mjs'
 
 /** Seven addons of 1.6 MB each make 11 MB. A quarter more than that is a mistake, not growth. */
@@ -20,6 +21,7 @@ if (!repository) fail(['Set GITHUB_REPOSITORY to owner/name: on npm, the links o
 const faults = findFaults(addons)
 if (faults.length > 0) fail(faults)
 
+await ensureDist()
 const { filename, size } = pack('.', (folder) => {
   mkdirSync(join(root, 'native'), { recursive: true })
   copyFiles(folder)

@@ -1,19 +1,31 @@
-// The built addon: its path, its size limit, and whether it is newer than its sources.
+// What the build produces: the addon's path and size limit, and whether the addon and `dist/` are newer than their sources.
 
 import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import native from '../../lib/load-native.js'
 
 export const root = fileURLToPath(new URL('../../', import.meta.url))
 
 /** Size limit of the stripped addon. A debug build is several times larger. */
 export const sizeLimitBytes = 4.25 * 1024 * 1024
 
-const sources = ['src', 'crates', 'Cargo.toml', 'Cargo.lock', 'lib/engine/answer-format.js']
+const sources = ['src', 'crates', 'Cargo.toml', 'Cargo.lock', 'lib/engine/answer-format.ts']
 
 export function addonPath() {
-  return join(root, 'native', `quorlock.${native.platformName()}.node`)
+  return join(root, 'native', `quorlock.${platformName()}.node`)
+}
+
+/**
+ * The platform as the addon's file name has it. `lib/load-native.ts` finds the same name in a faster way, but these scripts run
+ * before it has been compiled.
+ */
+function platformName() {
+  const { platform, arch } = process
+  if (platform === 'win32') return `win32-${arch}-msvc`
+  if (platform !== 'linux') return `${platform}-${arch}`
+
+  process.report.excludeNetwork = true // otherwise the report looks up the name of each open socket
+  return `linux-${arch}-${process.report.getReport().header.glibcVersionRuntime ? 'gnu' : 'musl'}`
 }
 
 /** Whether the addon is newer than every source. Without `release`, a debug build will do. */
@@ -21,6 +33,12 @@ export function isAddonFresh({ release = true } = {}) {
   const addon = statSync(addonPath(), { throwIfNoEntry: false })
   if (!addon || (release && addon.size >= sizeLimitBytes)) return false
   return sources.every((name) => newestMs(join(root, name)) <= addon.mtimeMs)
+}
+
+/** Whether `dist/` is newer than the TypeScript sources. The compilation writes `index.d.mts` last. */
+export function isDistFresh() {
+  const last = statSync(join(root, 'dist', 'index.d.mts'), { throwIfNoEntry: false })
+  return last !== undefined && newestMs(join(root, 'lib')) <= last.mtimeMs
 }
 
 function newestMs(path) {

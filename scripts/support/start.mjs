@@ -1,6 +1,6 @@
 // Starts a program of this repository that needs the addon, and builds the addon first if necessary.
 
-import { addonPath, isAddonFresh } from './addon.mjs'
+import { addonPath, isAddonFresh, isDistFresh } from './addon.mjs'
 import { runCommand } from './command.mjs'
 import { ensureCompiler, ensureNode, ensurePackages, ensureRust } from './prepare.mjs'
 import { StageError } from './stages.mjs'
@@ -12,6 +12,7 @@ export async function startWithAddon(script, { words = process.argv.slice(2), pr
   try {
     ensureNode()
     if (!isAddonFresh()) await buildAddon()
+    await ensureDist()
     await prepare?.()
   } catch (error) {
     if (!(error instanceof StageError)) throw error
@@ -31,4 +32,13 @@ export async function buildAddon({ install = true } = {}) {
   process.stderr.write('Building the addon. The first time takes a few minutes.\n')
   const { code } = await runCommand(process.execPath, ['scripts/build.mjs'], { stream: true })
   if (code !== 0) throw new StageError(`The build failed; ${addonPath()} is missing or old.`)
+}
+
+/** Compiles the TypeScript sources, unless `dist/` is up to date. */
+export async function ensureDist() {
+  if (isDistFresh()) return
+
+  await ensurePackages()
+  const { code, output } = await runCommand(process.execPath, ['scripts/compile.mjs'])
+  if (code !== 0) throw new StageError(output)
 }

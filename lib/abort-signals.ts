@@ -1,0 +1,88 @@
+// The abort signals of users, and those of locks. A user's signal may end thousands of calls, for example at a shutdown, so
+// all its calls share one listener.
+
+/** Signal -> what each waiting call does when it aborts. */
+const listeners = new WeakMap()
+
+export function listen(signal, call, onAbort) {
+  call.signal = signal
+  let waiting = listeners.get(signal)
+  if (waiting === undefined) {
+    waiting = new Map()
+    waiting.heard = () => {
+      for (const hear of [...waiting.values()]) hear()
+    }
+    listeners.set(signal, waiting)
+    signal.addEventListener('abort', waiting.heard, { once: true })
+  }
+  waiting.set(call, onAbort)
+}
+
+export function unlisten(call) {
+  const { signal } = call
+  if (signal === null) return
+  call.signal = null
+  const waiting = listeners.get(signal)
+  waiting.delete(call)
+  if (waiting.size > 0) return
+  listeners.delete(signal)
+  signal.removeEventListener('abort', waiting.heard)
+}
+
+/** The very object the user aborted with; polyfills may have none. */
+export const reasonOf = (signal) =>
+  signal.reason === undefined ? new DOMException('This operation was aborted', 'AbortError') : signal.reason
+
+/** Aborts with the first of its signals, as far as calls need that. AbortSignal.any() takes much longer, and keeps memory for each call. */
+export class EitherSignal {
+  #signals
+  #calls = []
+
+  constructor(...signals) {
+    this.#signals = signals
+  }
+
+  get aborted() {
+    return this.#signals.some(({ aborted }) => aborted)
+  }
+
+  get reason() {
+    return reasonOf(this.#signals.find(({ aborted }) => aborted))
+  }
+
+  addEventListener(_name, listener) {
+    this.#calls = this.#signals.map((signal) => {
+      const call = { signal: null }
+      listen(signal, call, listener)
+      return call
+    })
+  }
+
+  removeEventListener() {
+    for (const call of this.#calls) unlisten(call)
+  }
+}
+
+const CHECK = Symbol('check')
+
+/**
+ * The prototype of lock signals, which costs less than a property on each. `aborted` and `reason` stay as they are: `AbortSignal.any()`
+ * reads them, and in Node.js it fails with ERR_INTERNAL_ASSERTION if a signal aborts meanwhile.
+ */
+const checkingSignal = Object.create(AbortSignal.prototype, {
+  throwIfAborted: {
+    value() {
+      this[CHECK]()
+      if (this.aborted) throw this.reason
+    },
+  },
+})
+
+/**
+ * Makes `throwIfAborted()` call `check` first. A blocked event loop delays the news of a loss, and code that has only the lock's
+ * signal may ask it on the very next line.
+ */
+export function checkBeforeThrowing(signal, check) {
+  signal[CHECK] = check
+  Object.setPrototypeOf(signal, checkingSignal)
+}

@@ -1,0 +1,497 @@
+// The client of one Redlock: sends its calls to native code, and settles them with the answers. Calls and locks stand
+// in arrays by slot, which is native code's number for them. After the final record of a call, its slot is free again, if
+// the record's details have been taken. Nothing is sent before `flush`, which runs once for a burst of calls.
+//
+// Benchmarks measure the path of acquire and release. It takes one native call, one promise and one small object for
+// each.
+
+import * as errors from '../errors'
+import { SUSPICIOUS_TTL } from '../options/checks'
+import { isFirstWarning, warnInternal, channels, recordGrant, publishLost, tellRefusal } from '../events'
+import { FencedLock, IS_RELEASED, Lock, internals } from '../lock'
+import { openMailbox } from './mailbox'
+import { USUAL } from '../options/options'
+import { reportTaker } from './node-reports'
+import { record } from './answer-format'
+import { listen, unlisten, reasonOf } from '../abort-signals'
+import { parseValue } from '../servers/lock-value'
+
+// kinds of calls
+const ACQUIRE = 0 // contention is an error
+const TRY = 1 // contention is null
+const CONNECT = 2
+const INSPECT = 3
+
+/** What a call of each kind does, for error texts. */
+const WHAT = ['lock', 'lock', 'connect', 'inspect']
+
+/** A longer burst is sent in parts. Otherwise the first call would wait for the last one. */
+const BURST = 1024
+
+/** Native code returns this instead of a slot after a panic. */
+const NO_SLOT = 0xffffffff
+
+const SETTLED = Promise.resolve()
+
+// `new Promise` calls `capture` at once. A closure for each promise would cost more. After taking the two functions, a
+// method must call `forget`: they refer to the promise, and through it to the lock.
+let settle = null
+let refuse = null
+const capture = (resolve, reject) => {
+  settle = resolve
+  refuse = reject
+}
+const forget = () => capture(null, null)
+
+class Call {
+  constructor(kind, key, ttl, resolve, reject, more, renew) {
+    this.kind = kind
+    this.key = key
+    this.ttl = ttl
+    this.resolve = resolve
+    this.reject = reject
+    this.more = more
+    this.renew = renew
+    this.gone = false // whether it was aborted or closed; then nobody hears of its record
+    this.since = 0
+    this.signal = null
+  }
+}
+
+export class Client {
+  calls = []
+  locks = []
+  live = 0 // locks that are not released yet, even if their caller has gone
+  running = new Map() // the locks of running sections, each with its option `throwIfLost`
+  isClosing = false
+  isShut = false
+  isInLab // whether it belongs to a TestRedlock, whose clock is manual
+  onQuiet = null // close() waits with it for locks and records
+  #isFlushPlanned = false
+  #burstSince = 0 // reading the clock for each call would take too long
+  #unsent = 0 // calls since the last flush
+  #hasMail = false // whether a flush in the middle of a burst has brought answers
+  #flush = () => this.#flushNow()
+  #takeReports
+  #Handle
+
+  /** @param {import('../options/options').Settings} settings */
+  constructor(settings, emitter, redlock) {
+    const { native, mailbox } = openMailbox()
+    this.mailbox = mailbox
+    this.redlock = redlock // for messages of the diagnostics channels
+    this.settings = settings
+    this.clock = settings.clock
+    this.isInLab = settings.lab !== null
+    this.#Handle = settings.native.fencing ? FencedLock : Lock
+    this.emitter = emitter
+    this.native = native
+    this.nativeClient = openNativeClient(native, settings, mailbox) // a `Client` of `src/binding/client.rs`
+    this.id = this.nativeClient.id
+    this.route = mailbox.addRoute(this.id, this, !this.isInLab)
+    this.#takeReports = reportTaker(this)
+  }
+
+  // -- calls
+
+  acquire(key, ttl, isTry, renew, keys, retry, signal, more = USUAL) {
+    if (ttl < SUSPICIOUS_TTL) this.#warnOfShortTtl(ttl)
+    const slot = sendAcquire(this, key, ttl, isTry, renew, keys, retry, more)
+    return this.#track(isTry ? TRY : ACQUIRE, key, ttl, slot, signal, more, renew)
+  }
+
+  #warnOfShortTtl(ttl) {
+    if (!isFirstWarning('TTL')) return
+    const risk = 'A lock this short is lost whenever a process or a server pauses for that long'
+    this.emitter.warn(
+      'TTL',
+      `ttl is in milliseconds, and a call has ${ttl}. ${risk}. For ${ttl} seconds, write ${ttl * 1000}`,
+    )
+  }
+
+  /** The same for a parsed request. */
+  ask({ key, keys, ttl, retry, signal, renew, more }, isTry) {
+    return this.acquire(key, ttl, isTry, renew, keys, retry, signal, more)
+  }
+
+  connect(timeout) {
+    return this.#track(CONNECT, undefined, timeout, this.nativeClient.connect(timeout), null)
+  }
+
+  inspect(key) {
+    return this.#track(INSPECT, key, 0, this.nativeClient.inspect(key), null)
+  }
+
+  #track(kind, key, ttl, slot, signal, more = USUAL, renew = false) {
+    if (slot === NO_SLOT) return Promise.reject(errors.broken(WHAT[kind], key))
+    const promise = new Promise(capture)
+    const call = new Call(kind, key, ttl, settle, refuse, more, renew)
+    forget()
+    this.calls[slot] = call
+    if (signal !== null) listen(signal, call, () => this.abandonCall(slot, call, reasonOf(signal)))
+    this.#expectRecord()
+    call.since = this.#burstSince
+    return promise
+  }
+
+  extend(slot, ttl) {
+    if (ttl < SUSPICIOUS_TTL) this.#warnOfShortTtl(ttl)
+    this.nativeClient.extend(slot, ttl)
+    this.#expectRecord()
+  }
+
+  /** Called by the lock. The client may have released a lost one already. */
+  release(lock, slot) {
+    return internals.answer(lock) ?? this.#sendRelease(lock, slot)
+  }
+
+  /** With `holdForTtl: true`, the lock stays taken for its ttl, although the section has to stop. */
+  takeAway(lock, slot) {
+    return this.keep(lock, slot).then((outcome) => (outcome === 'kept' ? 'released' : outcome))
+  }
+
+  /** Nobody else gets the lock before its ttl has passed since the grant. */
+  keep(lock, slot) {
+    return internals.answer(lock) ?? this.#sendRelease(lock, slot, this.native.keep)
+  }
+
+  #sendRelease(lock, slot, send = this.native.release) {
+    const promise = new Promise(capture)
+    internals.releasing(lock, promise, settle)
+    forget()
+    this.#expectRecord()
+    try {
+      send(this.id, slot)
+    } catch (error) {
+      warnInternal('a lock could not be released', error) // must not replace the result of the user's function
+      this.#released(slot, record.UNKNOWN)
+    }
+    return promise
+  }
+
+  remaining(slot) {
+    return this.native.remaining(this.id, slot)
+  }
+
+  /**
+   * The slot of the lock by which this client holds one of the keys: that with this id if one is given, and one that it shares with
+   * others or has alone if `shared` says so.
+   */
+  slotOf(key, id, shared) {
+    const slots = [key].flat().map((one) => this.nativeClient.holder(one, shared))
+    return slots.find((slot) => this.locks[slot]?.isHeld && (id === undefined || this.locks[slot].id === id))
+  }
+
+  hear() {
+    this.native.expire(this.id)
+    this.mailbox.collectNow()
+  }
+
+  /** Rejects the call now. Native code releases what the nodes have granted, and then frees the slot. */
+  abandonCall(slot, call, reason) {
+    if (call.gone) return
+    call.gone = true
+    unlisten(call)
+    call.reject(reason)
+    this.nativeClient.cancel(slot)
+    if (isQuery(call)) this.#recordArrived() // it holds nothing, so close() need not wait for its record
+    this.planFlush()
+  }
+
+  /** @param {(what: string, key: string | readonly string[] | undefined) => Error} errorFor */
+  rejectCalls(errorFor) {
+    this.calls.forEach((call, slot) => {
+      if (call !== undefined && !call.gone) this.abandonCall(slot, call, errorFor(WHAT[call.kind], call.key))
+    })
+  }
+
+  planFlush() {
+    if (this.#isFlushPlanned) return
+    this.#isFlushPlanned = true
+    this.#burstSince = this.clock.now()
+    SETTLED.then(this.#flush)
+  }
+
+  // -- answers
+
+  take(words, at) {
+    const slot = words[at + record.SLOT]
+    switch (words[at + record.KIND]) {
+      case record.GRANTED:
+        return this.#granted(slot, words, at)
+      case record.RELEASED:
+        return this.#released(slot, words[at + record.CODE])
+      case record.CONTENDED:
+      case record.UNAVAILABLE:
+      case record.CONNECT_FAILED:
+      case record.INSPECTED:
+        return this.#answered(slot, words[at + record.KIND], detailOf(this.nativeClient, slot))
+      case record.CANCELLED:
+      case record.CONNECTED:
+        return this.#answered(slot, words[at + record.KIND], null)
+      case record.EXTENDED:
+        return this.#extended(slot, words[at + record.TTL])
+      case record.EXTEND_FAILED:
+        return this.#extended(slot, null)
+      case record.LOST:
+        return this.#lost(slot, errors.LOST_REASONS[words[at + record.CODE]])
+      case record.REPORTS:
+        return this.#takeReports()
+      default:
+        throw new Error(`unknown kind of record ${words[at + record.KIND]}`)
+    }
+  }
+
+  #granted(slot, words, at) {
+    const call = this.calls[slot]
+    this.calls[slot] = undefined
+    this.live += 1
+    this.#recordArrived()
+    if (call.signal !== null) unlisten(call)
+    const lock = new this.#Handle(this, slot, call.key, words, at, call.renew)
+    this.locks[slot] = lock
+    if (channels.release.hasSubscribers) recordGrant(lock)
+    call.resolve(lock)
+  }
+
+  #released(slot, code) {
+    const lock = this.locks[slot]
+    this.locks[slot] = undefined
+    this.live -= 1
+    if (lock !== undefined) {
+      if (internals.hasExtension(lock)) this.#recordArrived() // no other record follows for this slot
+      internals.released(lock, code)
+    }
+    this.#recordArrived()
+  }
+
+  /** Settles a call that got no lock. */
+  #answered(slot, kind, detail) {
+    const call = this.calls[slot]
+    this.calls[slot] = undefined
+    if (call === undefined) return
+    if (!(isQuery(call) && call.gone)) this.#recordArrived() // abandonCall() has counted an abandoned query
+    if (call.gone) return
+    unlisten(call)
+    settleCall(call, kind, detail, this)
+  }
+
+  #extended(slot, ttl) {
+    const lock = this.locks[slot]
+    if (lock === undefined || !internals.hasExtension(lock)) return
+    this.#recordArrived()
+    if (ttl === null) internals.notExtended(lock)
+    else internals.extended(lock, ttl)
+  }
+
+  #lost(slot, reason) {
+    const lock = this.locks[slot]
+    if (lock === undefined) return
+    const isReleased = lock[IS_RELEASED] // then another call may have the slot already, and its details
+    const { votes } = isReleased ? NO_DETAIL : detailOf(this.nativeClient, slot)
+    if (!internals.lose(lock, reason, errors.votesFromDetail(votes, this.settings.names))) return
+    this.mailbox.afterBatch(() => {
+      this.tellLoss(lock, reason)
+      // The nodes may keep the key for the longer ttl of an earlier holder, and the present one may hang. It hears of the loss
+      // first, since the release lets the next one in.
+      if (internals.answer(lock) === null) this.#sendRelease(lock, slot)
+    })
+    if (this.onQuiet !== null) this.onQuiet()
+  }
+
+  /** Runs user code: abort listeners and listeners of `lost`. */
+  tellLoss(lock, reason) {
+    if (channels.lost.hasSubscribers || this.emitter.hears('lost')) internals.markObserved(lock)
+    if (channels.lost.hasSubscribers) publishLost(this.redlock, lock, reason)
+    internals.abort(lock)
+    this.emitter.emit('lost', { key: lock.key, id: lock.id, reason })
+    // release() tells the holder of a lock that has no function.
+    if (this.running.get(lock) === false) internals.warnIfUnobserved(lock)
+  }
+
+  // -- what is alive
+
+  #expectRecord() {
+    if (!this.#isFlushPlanned) this.planFlush()
+    this.#unsent += 1
+    if (this.#unsent >= BURST) this.#send()
+    const { route } = this
+    route.pending += 1
+    if (route.pending === 1) this.mailbox.awaited(route, this)
+  }
+
+  #recordArrived() {
+    this.route.pending -= 1
+    if (this.onQuiet !== null) this.onQuiet()
+  }
+
+  #send() {
+    this.#unsent = 0
+    if (this.isShut) return
+    try {
+      if (this.native.flush(this.id)) this.#hasMail = true
+    } catch (error) {
+      warnInternal('calls could not be sent', error)
+    }
+  }
+
+  #flushNow() {
+    this.#isFlushPlanned = false
+    this.#send()
+    if (!this.#hasMail) return
+    this.#hasMail = false
+    this.mailbox.collect()
+  }
+}
+
+/** @typedef {Client} RedlockClient for other files */
+
+const isQuery = ({ kind }) => kind === CONNECT || kind === INSPECT
+
+/**
+ * Calls the native function with the fewest arguments, since each one costs time.
+ *
+ * @param {import('../../src/binding/binding').RetryConfig | null} retry null: as the instance, whose settings native code knows
+ * @returns {number} the slot
+ */
+function sendAcquire(client, key, ttl, isTry, renew, keys, retry, more) {
+  const { RENEW, NO_WAIT, KEEP, SHARED } = record
+  const flags = (renew ? RENEW : 0) + (isTry ? NO_WAIT : 0) + (more.holdForTtl ? KEEP : 0) + (more.shared ? SHARED : 0)
+  const { limit, maxHold } = more
+  const hasRareRetry = retry !== null && (retry.outageWait !== undefined || retry.retryCount !== undefined)
+  if (keys !== null || limit > 1 || maxHold !== undefined || hasRareRetry) {
+    return client.nativeClient.acquireWith(keys ?? [key], ttl, flags, retry ?? client.settings.retry, {
+      limit,
+      maxHold,
+    })
+  }
+  if (retry === null) return client.native.acquire(client.id, key, ttl, flags)
+  const { wait, retryDelay, retryDelayMax } = retry
+  return client.native.acquireWaiting(client.id, key, ttl, flags, wait, retryDelay, retryDelayMax)
+}
+
+const NO_DETAIL = { attempts: 0, foreign: false, connecting: false, votes: [], inspections: [] }
+
+/**
+ * The details of a record. This also frees the slot of a failed call or an inspection, so it must be called even if the caller
+ * has gone. If the details cannot be read, the call still fails with its error.
+ */
+function detailOf(nativeClient, slot) {
+  try {
+    return nativeClient.takeDetail(slot) ?? NO_DETAIL
+  } catch (error) {
+    warnInternal('the details of an answer could not be read', error)
+    return NO_DETAIL
+  }
+}
+
+/** Settles a call with a value, null or an error. `detail` is null for records without details. */
+function settleCall(call, kind, detail, client) {
+  if (kind === record.CONTENDED) markData(detail, client.settings.native)
+  if (kind === record.CONTENDED && call.kind === TRY && !detail.foreign) call.resolve(null)
+  else if (kind === record.CONNECTED) call.resolve(undefined)
+  else if (kind === record.INSPECTED) call.resolve(inspectionsOf(detail.inspections ?? [], client.settings.names))
+  else call.resolve(errors.failWith(() => failureOf(call, kind, detail, client)))
+}
+
+/** Lock libraries write ids, perhaps with names. None that we know writes quotes, brackets, control characters or binary data. */
+const DATA = /["{}[\]<>\p{Cc}\uFFFD]/u
+
+/**
+ * Native code takes every string with an expiry for some client's lock. If a value looks like data, and also lives far longer than
+ * any lock may, it is reported as `NOT_A_LOCK` instead. Either sign alone could be a lock of another library.
+ */
+function markData(detail, { maxTtl, quorum }) {
+  const isData = ({ holder, remaining }) => remaining > 2 * maxTtl && DATA.test(holder) && parseValue(holder) === null
+  const data = detail.votes.filter((vote) => vote.holder != null && isData(vote))
+  const found = {
+    code: 'NOT_A_LOCK',
+    message: 'the key holds data that outlives maxTtl',
+    holder: null,
+    remaining: null,
+  }
+  for (const vote of data) Object.assign(vote, found)
+  if (data.length > 0 && data.length > detail.votes.length - quorum) detail.foreign = true
+}
+
+function failureOf(call, kind, detail, client) {
+  const error = errorOf(call, kind, detail, client)
+  return isQuery(call) ? error : tellRefusal(client.emitter, call.more, error)
+}
+
+function errorOf(call, kind, detail, client) {
+  const { key, ttl, more } = call
+  const { names, native } = client.settings
+  if (kind === record.CANCELLED) return errors.closed('lock', key)
+  const { attempts, foreign, idTime } = detail
+  const retryAfter = detail.retryAfter == null ? undefined : Math.ceil(detail.retryAfter)
+  const votes = errors.votesFromDetail(detail.votes, names, key)
+  const details = { attempts, retryAfter, foreign, votes }
+  if (kind === record.CONTENDED) {
+    const isHeld = errors.isHeld(detail.votes, native.quorum)
+    const { holder, shared } = errors.holderIn(votes) ?? {}
+    const isOwn = client.slotOf(key, shared ? undefined : holder, shared) !== undefined
+    // A holder that the nodes have named earlier is still the best explanation.
+    if (detail.unanswered && errors.countVotes(votes, 'refused') === 0)
+      return errors.unanswered(key, details, client.clock.now() - call.since)
+
+    const known = { ...details, isHeld, isOwn, idTime, waited: client.clock.now() - call.since }
+    return errors.contended(key, known, names.length, native.nodes[0].memory, more)
+  }
+  if (kind === record.UNAVAILABLE) {
+    const error = errors.unavailable(key, details, names.length, native.quorum)
+    return detail.connecting ? errors.unprovenOutage(error) : error
+  }
+  return errors.notConnected(ttl, details, names.length, native.quorum)
+}
+
+/**
+ * The settings have been checked. But the first engine of a process starts the I/O thread, which fails if the system
+ * has no descriptors or threads left. Native code reports that as a generic failure.
+ *
+ * @returns {import('../../src/binding/binding').Client}
+ */
+function openNativeClient(native, { native: config, names, lab }, mailbox) {
+  if (lab !== null) return lab.startEngine(config, mailbox)
+  try {
+    return new native.Client(config, mailbox.number)
+  } catch (error) {
+    if (error.code === 'QueueFull') {
+      const message = `${error.message}. Close the instances that you no longer need`
+      throw Object.assign(new RangeError(message), { code: 'ERR_OUT_OF_RANGE' })
+    }
+    if (error.code !== 'GenericFailure') throw error
+    throw errors.notStarted(error.message, names)
+  }
+}
+
+export function statsOf(detail, { names, native: { quorum } }) {
+  const { held, waiting, acquired, contended, timedOut, aborted, lost, extended, renewedLate, released } = detail
+  const nodes = detail.nodes.map(({ state, code, message, p50, p99 }, i) => {
+    const node = { name: names[i], state, rtt: { p50, p99 } }
+    if (code != null || message != null) node.error = [code, message].filter(Boolean).join(' ')
+    return node
+  })
+  const calls = { held, waiting, acquired, contended, timedOut, aborted }
+  const locks = { lost, extended, renewedLate, released }
+  const stats = { ...calls, ...locks, degraded: false, quorum, nodes, otherNodes: detail.otherNodes }
+  return detail.oldest == null ? stats : { ...stats, oldest: detail.oldest }
+}
+
+/** stats() after close(): the counters stay. */
+export const closedStats = (stats) => ({
+  ...stats,
+  held: 0,
+  waiting: 0,
+  nodes: stats.nodes.map(({ name, rtt }) => ({ name, state: 'closed', rtt })),
+})
+
+function inspectionsOf(inspections, names) {
+  return inspections.map(({ node, held, value, remaining, error }) => {
+    const made = { node: names[node], held }
+    if (value != null) Object.assign(made, parseValue(value) ?? { id: value })
+    if (remaining != null) made.remaining = remaining
+    if (error != null) made.error = error.replace(/^(\S+) (?=\1 )/, '') // the server's text may begin with the code, too
+    return made
+  })
+}

@@ -1,0 +1,19 @@
+// The entry for ES modules, which exports the same objects as `require('quorlock')`. It does not import the CommonJS entry,
+// because on Node.js 20 an error that a CommonJS file throws while it is being imported ends the process, even if the importer
+// catches it.
+
+import { loadNative } from './load-native.js'
+
+loadNative()
+
+export { currentLock } from './current-lock.js'
+export {
+  LockError,
+  LockContendedError,
+  QuorumUnavailableError,
+  LockLostError,
+  RedlockClosedError,
+  isLockError,
+} from './errors.js'
+export { FallbackLock } from './fallback-lock.js'
+export { Redlock } from './redlock.js'

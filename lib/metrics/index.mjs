@@ -1,5 +1,0 @@
-import otel from './otel.js'
-import prom from './prom.js'
-
-export const { observeWithProm } = prom
-export const { observeWithOpenTelemetry } = otel

@@ -1,3 +1,0 @@
-import module from './module.js'
-
-export const { RedlockMetricsModule } = module

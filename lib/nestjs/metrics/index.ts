@@ -1,0 +1,3 @@
+// The metrics of an instance in a Nest application.
+
+export { RedlockMetricsModule } from './module'

@@ -1,5 +1,0 @@
-'use strict'
-
-// The entry for CommonJS applications.
-
-module.exports = require('./health')

@@ -1,0 +1,3 @@
+// The entry for CommonJS applications.
+
+export { RedlockHealthIndicator } from './health'

@@ -1,0 +1,3 @@
+// The entry `quorlock/postgres`. Loads neither pg nor the native addon.
+
+export { PostgresLockProvider } from './provider'

@@ -1,0 +1,334 @@
+// The public class. It checks the arguments, and passes the call to the client. Methods that return promises never throw.
+
+import {
+  MAX_MS,
+  abortSignal,
+  callback,
+  plainObject,
+  onlyKnown,
+  integer,
+  lockedFunction,
+  checkTtl,
+  checkKey,
+} from './options/checks'
+import { TICK, listLocks } from './servers/find-locks'
+import { createBatch } from './calls/batch'
+import { isLocked } from './servers/is-locked'
+import { campaign } from './calls/leader-election'
+import { listen, reasonOf, unlisten } from './abort-signals'
+import { hasWait, optionsOf, MAX_LIMIT, MAX_TTL, USUAL, parseOptions, parseRequest } from './options/options'
+import { CLOSE_TIMEOUT, DRAIN, IS_DRAINED, closeClient, drainClient, shutClient, watchExit } from './engine/close'
+import { Client, statsOf, closedStats } from './engine/client'
+import { channels, traceAcquire, quietly, Emitter, SELF, WARN } from './events'
+import { createLock } from './reusable-lock'
+import { PendingCalls } from './calls/pending'
+import { nodesFromEnv } from './options/nodes'
+import * as errors from './errors'
+import { runSection } from './calls/with-lock'
+import { runOrSkip } from './calls/try-with-lock'
+import { withDeferredRelease } from './calls/defer-release'
+
+const CONNECT_TIMEOUT = 10_000
+
+const OF_SECTION = optionsOf('withLock')
+
+/** `@OncePerTick` calls the method with this name. All copies of this package share the symbol. */
+export const CLAIM = Symbol.for('quorlock.claim')
+
+/** The `defaultTtl` of an instance, for decorators without a ttl. They may belong to another copy of this package. */
+export const DEFAULT_TTL = Symbol.for('quorlock.defaultTtl')
+
+/** The settings of an instance, for a lock that is made of it. */
+export const SETTINGS = Symbol('settings')
+
+/** @import { Redlock as Api } from '../index' */
+/** @implements {Api<boolean>} */
+export class Redlock {
+  /** @type {import('./options/options').Settings} */
+  #settings
+  /** @type {import('./engine/client').RedlockClient} */
+  #client
+  #isRefusing = false // whether it was drained or closed
+  #skipping = null // the pauses of calls that may be skipped
+  #candidates = new Set() // the running calls of runAsLeader()
+  #closing = null
+  #lastStats = null
+
+  constructor(options) {
+    this.#settings = parseOptions(options)
+    this.#client = new Client(this.#settings, new Emitter(), this)
+    watchExit()
+  }
+
+  static fromEnv(env = process.env, overrides = {}) {
+    onlyKnown('overrides', plainObject('overrides', overrides), optionsOf('Redlock'))
+    return new this({ ...overrides, nodes: overrides.nodes === undefined ? nodesFromEnv(env) : overrides.nodes })
+  }
+
+  get maxTtl() {
+    return this.#settings.maxTtl
+  }
+
+  get [DEFAULT_TTL]() {
+    return this.#settings.defaultTtl
+  }
+
+  get [SETTINGS]() {
+    return this.#settings
+  }
+
+  acquire(key, ttl, options) {
+    const answer = this.#acquire(key, ttl, options, false)
+    return channels.acquire.hasSubscribers ? traceAcquire(this, { key, ttl, ...options }, answer) : answer
+  }
+
+  tryAcquire(key, ttl, options) {
+    if (hasWait(options)) return this.#acquireInTime(key, ttl, options)
+    const answer = this.#acquire(key, ttl, options, true)
+    return channels.acquire.hasSubscribers ? traceAcquire(this, { key, ttl, ...options }, answer) : answer
+  }
+
+  withLock(key, ttl, fn, options) {
+    return this.#withLock(key, ttl, fn, options, false)
+  }
+
+  tryWithLock(key, ttl, fn, options) {
+    return this.#withLock(key, ttl, fn, options, true)
+  }
+
+  #withLock(key, ttl, fn, options, isTry) {
+    try {
+      lockedFunction(fn)
+      const parsed = this.#parse(key, ttl, options, true, OF_SECTION)
+      if (parsed.more.deferRelease !== undefined)
+        return withDeferredRelease((section, others) => this.#withLock(key, ttl, section, others, isTry), fn, options)
+
+      const request = isTry ? asTry(parsed) : parsed
+      const refusal = this.#refusal(request.key, request.signal)
+      if (refusal !== null) return channels.acquire.hasSubscribers ? traceAcquire(this, request, refusal) : refusal
+      return isTry ? this.#runOrSkip(request, fn, hasWait(options)) : runSection(this.#client, request, fn)
+    } catch (error) {
+      return Promise.reject(error)
+    }
+  }
+
+  async runAsLeader(key, ttl, fn, options = {}) {
+    checkKey(key)
+    checkTtl(ttl, this.#settings.maxTtl)
+    callback('fn', fn, 'be a function, as in runAsLeader(key, ttl, fn, options)')
+    lockedFunction(fn)
+    onlyKnown('options', plainObject('options', options), ['signal'])
+    const { signal } = options
+    if (signal !== undefined && abortSignal('signal', signal).aborted) return
+    if (this.#isRefusing) throw errors.closed('lock', key)
+
+    const stop = new AbortController()
+    const candidate = { key, stop, signal: null }
+    if (signal !== undefined) listen(signal, candidate, () => stop.abort(reasonOf(signal)))
+    this.#candidates.add(candidate)
+    try {
+      const instance = {
+        withLock: (term, own) => this.#withLock(key, ttl, term, own, false),
+        tryWithLock: (term, own) => this.#withLock(key, ttl, term, own, true),
+        clock: this.#settings.clock,
+        warn: (message) => this.#client.emitter.warn('LEADER', message),
+      }
+      await campaign(instance, fn, stop.signal)
+    } finally {
+      unlisten(candidate)
+      this.#candidates.delete(candidate)
+    }
+  }
+
+  batch(key, ttl, fn, options) {
+    return createBatch(this.#settings, lock.bind(this), { key, ttl, fn, options })
+  }
+
+  createLock(resource, options) {
+    return createLock(this.#settings, this, resource, options)
+  }
+
+  connect(options = {}) {
+    try {
+      plainObject('options', options)
+      onlyKnown('options', options, ['timeout'])
+      const { timeout = CONNECT_TIMEOUT } = options
+      integer('timeout', timeout, 0, MAX_MS)
+      if (this.#isRefusing) throw errors.closed('connect')
+      return this.#client.connect(timeout)
+    } catch (error) {
+      return Promise.reject(error)
+    }
+  }
+
+  inspectLock(key) {
+    try {
+      checkKey(key)
+      if (this.#isRefusing) throw errors.closed('inspect', key)
+      return this.#client.inspect(key)
+    } catch (error) {
+      return Promise.reject(error)
+    }
+  }
+
+  async isLocked(key, options = {}) {
+    checkKey(key)
+    onlyKnown('options', plainObject('options', options), ['limit'])
+    const { limit = 1 } = options
+    integer('limit', limit, 1, MAX_LIMIT, { unit: '' })
+    if (this.#isRefusing) throw errors.closed('inspect', key)
+    return isLocked(this.#client, key, limit)
+  }
+
+  stats() {
+    return this.#lastStats ?? statsOf(this.#client.nativeClient.stats(), this.#settings)
+  }
+
+  heldLocks() {
+    return this.#lastStats === null ? this.#client.nativeClient.locks() : []
+  }
+
+  async listLocks(pattern = '*') {
+    checkKey(pattern, 'pattern')
+    if (this.#isRefusing) throw errors.closed('list the locks')
+    return listLocks(this.#settings, pattern)
+  }
+
+  on(name, listener) {
+    this.#client.emitter.on(name, listener)
+    return this
+  }
+
+  once(name, listener) {
+    this.#client.emitter.once(name, listener)
+    return this
+  }
+
+  off(name, listener) {
+    this.#client.emitter.off(name, listener)
+    return this
+  }
+
+  removeListener(name, listener) {
+    return this.off(name, listener)
+  }
+
+  [DRAIN]() {
+    this.#drain()
+  }
+
+  #drain() {
+    if (this.#isRefusing) return
+    this.#isRefusing = true
+    for (const { key, stop } of this.#candidates) stop.abort(errors.closed('keep the leadership of', key))
+    drainClient(this.#client)
+    this.#skipping?.rejectAll(errors.closed)
+  }
+
+  get [IS_DRAINED]() {
+    return this.#isRefusing
+  }
+
+  [WARN](code, message) {
+    this.#client.emitter.warn(code, message)
+  }
+
+  get [SELF]() {
+    return this
+  }
+
+  close(options = {}) {
+    try {
+      plainObject('options', options)
+      onlyKnown('options', options, ['timeout'])
+      const { timeout = CLOSE_TIMEOUT } = options
+      integer('timeout', timeout, 0, MAX_MS)
+      this.#drain()
+      this.#closing ??= this.#close(timeout)
+      return this.#closing
+    } catch (error) {
+      return Promise.reject(error)
+    }
+  }
+
+  async #close(timeout) {
+    try {
+      await closeClient(this.#client, timeout)
+    } finally {
+      this.#lastStats = closedStats(this.stats())
+      shutClient(this.#client)
+      this.#client.emitter.clear()
+    }
+  }
+
+  /**
+   * Resolves with true for the first call of all processes for a tick of a job, and with false for the others.
+   *
+   * The nodes record the tick until `next` and for another `ttl`, since the clocks of the processes differ. A restarted node may
+   * forget it: the quarantine only lasts as long as locks do, for `maxTtl`.
+   *
+   * @param {string | readonly string[]} key of the job
+   * @param {number} next when the next tick is due, in ms since 1970. It tells one tick from another
+   * @returns {Promise<boolean>}
+   */
+  async [CLAIM](key, next, ttl) {
+    const more = { ...USUAL, holdForTtl: true, isTry: true }
+    const life = Math.min(next - Date.now() + ttl, MAX_TTL)
+    // A job that gets a new name has both for a while, and each must be free.
+    const keys = [...new Set([key].flat())].map((name) => `${name}${TICK}${next}`)
+    const request = { key: keys, keys, ttl: life, retry: null, signal: null, renew: false, more }
+    await this.#refusal(key, null)
+    const isFirst = await this.#runOrSkip(request, () => true, false)
+    if (!isFirst && channels.acquire.hasSubscribers) traceAcquire(this, { key, ttl }, Promise.resolve(null))
+    return isFirst === true
+  }
+
+  #runOrSkip(request, fn, waits) {
+    this.#skipping ??= new PendingCalls()
+    const run = (asked, start) => quietly(() => runSection(this.#client, asked, start))
+    return runOrSkip(this.#client, this.#skipping, request, fn, waits, run)
+  }
+
+  /** `tryAcquire` with a wait of its own. */
+  async #acquireInTime(key, ttl, options) {
+    try {
+      const request = asTry(this.#parse(key, ttl, options, false))
+      const answer = this.#refusal(request.key, request.signal) ?? this.#client.ask(request, false)
+      return await (channels.acquire.hasSubscribers ? traceAcquire(this, request, answer) : answer)
+    } catch (error) {
+      if (errors.isTaken(error)) return null
+      throw error
+    }
+  }
+
+  #acquire(key, ttl, options, isTry) {
+    try {
+      if (options !== undefined || typeof key !== 'string') {
+        const request = this.#parse(key, ttl, options, false)
+        return this.#refusal(request.key, request.signal) ?? this.#client.ask(request, isTry)
+      }
+      checkKey(key)
+      checkTtl(ttl, this.#settings.maxTtl)
+      return this.#refusal(key, null) ?? this.#client.acquire(key, ttl, isTry, false, null, null, null)
+    } catch (error) {
+      return Promise.reject(error)
+    }
+  }
+
+  #parse(key, ttl, options, renewDefault, names = undefined) {
+    return parseRequest(this.#settings, key, ttl, options, renewDefault, names)
+  }
+
+  /** The answer of a call that needs no node, or null. */
+  #refusal(key, signal) {
+    if (this.#isRefusing) return Promise.reject(errors.closed('lock', key))
+    if (signal?.aborted) return Promise.reject(reasonOf(signal))
+    return null
+  }
+}
+
+/** Marks a request whose caller expects contention, so that messages and logs do not report it as a failure. */
+const asTry = (request) => ({ ...request, more: { ...request.more, isTry: true } })
+
+/** A subclass sees one call, even if that call has options for which this class calls itself. */
+const lock = Redlock.prototype.withLock

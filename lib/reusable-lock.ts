@@ -1,0 +1,100 @@
+// The locks that createLock() makes. One object stands for one resource, and can be acquired and released many times.
+// It holds at most one lock. If the lock is taken or lost, its methods return false instead of an error.
+
+import { MAX_MS, plainObject, onlyKnown, integer, abortSignal, checkTtl } from './options/checks'
+import { optionsOf, parseRequest } from './options/options'
+import * as errors from './errors'
+
+/** @import { DistributedLock as Api } from '../index' */
+/** @implements {Api} */
+export class DistributedLock {
+  #redlock
+  #resource
+  #ttl
+  #maxTtl
+  #options
+  #lock = null
+  #attempt = null
+
+  constructor(redlock, resource, { ttl, maxTtl, options }) {
+    this.#redlock = redlock
+    this.#resource = resource
+    this.#ttl = ttl
+    this.#maxTtl = maxTtl
+    this.#options = options
+  }
+
+  get resource() {
+    return this.#resource
+  }
+
+  get isHeld() {
+    return this.#lock?.isHeld === true
+  }
+
+  /** With fencing. */
+  get fencingToken() {
+    return this.#lock?.fencingToken
+  }
+
+  async tryAcquire(timeout = 0, options = {}) {
+    integer('timeout', timeout, 0, MAX_MS)
+    plainObject('options', options)
+    onlyKnown('options', options, ['signal'])
+    const signal = options.signal === undefined ? undefined : abortSignal('signal', options.signal)
+    if (this.#attempt !== null) throw errors.alreadyTaken(this.#resource, 'is being acquired')
+    if (this.isHeld) throw errors.alreadyTaken(this.#resource, 'holds it already')
+
+    const lost = this.#lock
+    this.#lock = null
+    this.#attempt = this.#take(lost, timeout, signal)
+    try {
+      this.#lock = await this.#attempt
+    } finally {
+      this.#attempt = null
+    }
+    return this.#lock !== null
+  }
+
+  async extend(duration = this.#ttl) {
+    checkTtl(duration, this.#maxTtl, 'duration')
+    if (this.#lock === null) return false
+    try {
+      await this.#lock.extend(duration)
+      return true
+    } catch (error) {
+      if (error instanceof errors.LockLostError) return false
+      throw error
+    }
+  }
+
+  async release() {
+    if (this.#attempt !== null) await this.#attempt.catch(() => null)
+    const lock = this.#lock
+    this.#lock = null
+    // The caller gets no result, so disposing of the lock reports a loss. A fallback's lock may only have release().
+    await (lock?.[Symbol.asyncDispose] ?? lock?.release)?.call(lock)
+  }
+
+  [Symbol.asyncDispose]() {
+    return this.release()
+  }
+
+  /** Releases a lost lock first. Some nodes may still have it, and would refuse the new one. */
+  async #take(lost, timeout, signal) {
+    await lost?.release()
+    return this.#redlock.tryAcquire(this.#resource, this.#ttl, { ...this.#options, signal, wait: timeout })
+  }
+}
+
+const OPTION_NAMES = optionsOf('createLock')
+
+/** Checks the arguments of `createLock()`, and returns an object that acquires its locks from `provider`. */
+export function createLock(settings, provider, resource, options = {}) {
+  plainObject('options', options)
+  onlyKnown('options', options, OPTION_NAMES)
+
+  const { ttl = settings.defaultTtl, renew = false, ...others } = options
+  const { key } = parseRequest(settings, resource, ttl, { ...others, renew }, false)
+  return new DistributedLock(provider, key, { ttl, maxTtl: settings.maxTtl, options: { ...others, renew } })
+}
