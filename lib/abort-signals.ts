@@ -4,7 +4,7 @@
 /** Signal -> what each waiting call does when it aborts. */
 const listeners = new WeakMap()
 
-export function listen(signal, call, onAbort) {
+export function listenForAbort(signal, call, onAbort) {
   call.signal = signal
   let waiting = listeners.get(signal)
   if (waiting === undefined) {
@@ -18,7 +18,7 @@ export function listen(signal, call, onAbort) {
   waiting.set(call, onAbort)
 }
 
-export function unlisten(call) {
+export function stopListeningForAbort(call) {
   const { signal } = call
   if (signal === null) return
   call.signal = null
@@ -30,11 +30,11 @@ export function unlisten(call) {
 }
 
 /** The very object the user aborted with; polyfills may have none. */
-export const reasonOf = (signal) =>
+export const getAbortReason = (signal) =>
   signal.reason === undefined ? new DOMException('This operation was aborted', 'AbortError') : signal.reason
 
 /** Aborts with the first of its signals, as far as calls need that. AbortSignal.any() takes much longer, and keeps memory for each call. */
-export class EitherSignal {
+export class CombinedSignal {
   #signals
   #calls = []
 
@@ -47,19 +47,19 @@ export class EitherSignal {
   }
 
   get reason() {
-    return reasonOf(this.#signals.find(({ aborted }) => aborted))
+    return getAbortReason(this.#signals.find(({ aborted }) => aborted))
   }
 
   addEventListener(_name, listener) {
     this.#calls = this.#signals.map((signal) => {
       const call = { signal: null }
-      listen(signal, call, listener)
+      listenForAbort(signal, call, listener)
       return call
     })
   }
 
   removeEventListener() {
-    for (const call of this.#calls) unlisten(call)
+    for (const call of this.#calls) stopListeningForAbort(call)
   }
 }
 
@@ -69,7 +69,7 @@ const CHECK = Symbol('check')
  * The prototype of lock signals, which costs less than a property on each. `aborted` and `reason` stay as they are: `AbortSignal.any()`
  * reads them, and in Node.js it fails with ERR_INTERNAL_ASSERTION if a signal aborts meanwhile.
  */
-const checkingSignal = Object.create(AbortSignal.prototype, {
+const lockSignalPrototype = Object.create(AbortSignal.prototype, {
   throwIfAborted: {
     value() {
       this[CHECK]()
@@ -84,5 +84,5 @@ const checkingSignal = Object.create(AbortSignal.prototype, {
  */
 export function checkBeforeThrowing(signal, check) {
   signal[CHECK] = check
-  Object.setPrototypeOf(signal, checkingSignal)
+  Object.setPrototypeOf(signal, lockSignalPrototype)
 }

@@ -17,7 +17,7 @@ export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms))
 export const now = (Object.getPrototypeOf(performance).now ?? performance.now).bind(performance)
 
 /** The clock of an instance, unless a test has made a manual one. */
-export const PROCESS = Object.freeze({
+export const systemClock = Object.freeze({
   now,
 
   /**
@@ -35,7 +35,7 @@ export const PROCESS = Object.freeze({
  * Waits for a promise, but not longer than `ms`. Then it rejects, and says `what` has happened. After a blocked event loop, Node.js
  * runs timers before it reads sockets. So an answer that has arrived meanwhile still counts.
  */
-export async function within(ms, promise, what) {
+export async function withTimeout(ms, promise, what) {
   let timer
   const late = new Promise((_, reject) => {
     const error = Object.assign(new Error(`${what} within ${ms} ms`), { code: 'TIMEOUT' })
@@ -49,10 +49,10 @@ export async function within(ms, promise, what) {
 }
 
 /** The name of a private option: the lab of a TestRedlock (testing/lab.js). */
-export const LAB = Symbol('lab')
+export const FAKE_CLUSTER = Symbol('lab')
 
 /**
  * The name of an instance's flag: its clock is manual, so a wait for it may never end. All copies of this package share
  * it.
  */
-export const MANUAL_CLOCK = Symbol.for('quorlock.timeByHand')
+export const MANUAL_CLOCK = Symbol.for('quorlock.manualClock')

@@ -8,17 +8,17 @@ import { IS_RELEASED } from './lock'
 const contexts = new AsyncLocalStorage()
 
 /** Calls `fn` in an async context in which currentLock() gives the lock. `call` describes the call that has acquired it. */
-export function callWith(lock, fn, call = {}) {
+export function runInLockContext(lock, fn, call = {}) {
   // Each call may start the next one from within its own context for ever, so locks that have ended are left out.
-  const outer = enclosingLocks().filter((held) => held.lock?.isHeld)
+  const outer = getEnclosingLocks().filter((held) => held.lock?.isHeld)
   return contexts.run([{ lock, call }, ...outer], fn)
 }
 
 /** The lock may be lost. */
 export function currentLock() {
-  const lock = enclosingLocks()[0]?.lock
+  const lock = getEnclosingLocks()[0]?.lock
   return lock?.[IS_RELEASED] ? undefined : lock
 }
 
 /** The locks around the running code with their calls, innermost first. */
-export const enclosingLocks = () => contexts.getStore() ?? []
+export const getEnclosingLocks = () => contexts.getStore() ?? []

@@ -1,8 +1,8 @@
 // The error classes, one for each way in which a caller can react; the texts of all errors; and the nodes' votes, which
 // the errors contain. Native code makes no errors: it reports plain values.
 
-import { errorText, quote } from './options/checks'
-import { REVOKED, parseValue, heldFor } from './servers/lock-value'
+import { redactErrorMessage, quote } from './options/checks'
+import { REVOKED_ID, parseLockValue, computeHeldFor } from './servers/lock-value'
 
 export const NO_VOTES = Object.freeze([])
 
@@ -82,7 +82,7 @@ brand(RedlockClosedError)
  * Whether another holds the lock. Reentrant calls and keys that hold something else are mistakes: another try does not
  * help.
  */
-export const isTaken = (error) => error instanceof LockContendedError && !error.reentrant && !error.foreign
+export const isContention = (error) => error instanceof LockContendedError && !error.reentrant && !error.foreign
 
 /** Whether any copy of this package has made the error. */
 export const isLockError = (error) => hasBrand(error, brandOf('LockError'))
@@ -91,7 +91,7 @@ const KEYS_SHOWN = 3
 
 export const LOST_REASONS = ['expired', 'gone', 'maxHold', 'stalled', 'revoked', 'closed', 'broken']
 
-const LOST_WORDS = {
+const LOSS_MESSAGES = {
   expired: 'its validity ran out, and no quorum of nodes had confirmed a renewal',
   gone: 'its keys are gone or held by another on too many nodes',
   maxHold: 'it was held for maxHold, after which it is not renewed any more',
@@ -107,11 +107,11 @@ const LOST_WORDS = {
  * when the user's `await` is linked to it. So its stack names the user's async functions, and calls that succeed pay
  * nothing.
  */
-export async function failWith(make) {
+export async function rejectWithAsyncStack(make) {
   await undefined
   await undefined
   const error = make()
-  Error.captureStackTrace(error, failWith) // leaves out our own frames
+  Error.captureStackTrace(error, rejectWithAsyncStack) // leaves out our own frames
   throw error
 }
 
@@ -120,18 +120,18 @@ export async function failWith(make) {
  * keeps its host name and process id. `memory` is the name after `'memory:'`, if the process itself is the node. Without a name,
  * tests share it by mistake, each with a Redlock of its own.
  */
-export function contended(key, details, nodes, memory, { limit = 1, shared = false } = {}) {
+export function contendedError(key, details, nodes, memory, { limit = 1, shared = false } = {}) {
   const { attempts, foreign, votes, waited, isHeld, isOwn, idTime } = details
   const refused = countVotes(votes, 'refused')
-  const holder = limit > 1 || foreign ? undefined : holderIn(votes)
-  const which = holder?.key === undefined ? '' : `${inQuotes(holder.key)} is `
-  const byHolder = `${which}${verb(holder)} by ${holder?.heldBy ?? 'another'}${since(holder, idTime)}`
+  const holder = limit > 1 || foreign ? undefined : findMajorityHolder(votes)
+  const which = holder?.key === undefined ? '' : `${formatKeys(holder.key)} is `
+  const byHolder = `${which}${formatMode(holder)} by ${holder?.heldBy ?? 'another'}${formatHeldFor(holder, idTime)}`
   const byOne = holder && isRevoked(holder) ? `${which}taken away by an operator, and not free yet` : byHolder
   // Nodes refuse to share a key that nobody holds, while a call waits to have it alone.
   const saysWhy = (one) => one.vote === 'refused' && (one.code ?? one.holder ?? one.remaining) !== undefined
   const others = limit > 1 ? `all ${limit} permits are held` : shared && !votes.some(saysWhy) ? 'refused' : byOne
   const isStrange = foreign || (refused > 0 && countVotes(votes, 'refused', 'NOT_A_LOCK') === refused)
-  const who = isStrange ? strange(votes) : others
+  const who = isStrange ? formatForeignValue(votes) : others
   const by = refused > 0 ? `${who} on ${refused} of ${nodes} nodes` : 'not granted in time'
   const advice = isStrange
     ? FOR_DATA
@@ -142,9 +142,9 @@ export function contended(key, details, nodes, memory, { limit = 1, shared = fal
         : memory === ''
           ? UNNAMED
           : ''
-  const text = `could not lock ${inQuotes(key)}: ${by}${after(attempts, waited)}${advice}${list(votes, holder)}`
+  const text = `could not lock ${formatKeys(key)}: ${by}${formatAttempts(attempts, waited)}${advice}${formatVoteList(votes, holder)}`
   const error = new LockContendedError(text, { key, attempts, votes, foreign })
-  return isHeld || foreign ? error : undecided(error)
+  return isHeld || foreign ? error : markSplitVote(error)
 }
 
 /**
@@ -152,29 +152,29 @@ export function contended(key, details, nodes, memory, { limit = 1, shared = fal
  *
  * @param {{ holder?: string | null }[]} votes as native code reports them, with the whole value of the key
  */
-export function isHeld(votes, quorum) {
+export function quorumNamesHolder(votes, quorum) {
   const holders = votes.flatMap(({ holder }) => (holder == null ? [] : holder.endsWith(' shared') ? 'shared' : holder))
   return holders.some((one) => holders.filter((other) => other === one).length >= quorum)
 }
 
 /** An id that a process made has its name beside it. */
-const isRevoked = ({ holder, heldBy }) => holder === REVOKED && heldBy === undefined
+const isRevoked = ({ holder, heldBy }) => holder === REVOKED_ID && heldBy === undefined
 
-const verb = (vote) => (vote?.shared ? 'shared' : 'held')
+const formatMode = (vote) => (vote?.shared ? 'shared' : 'held')
 
-function strange(votes) {
+function formatForeignValue(votes) {
   const key = votes?.find(({ code }) => code === 'NOT_A_LOCK')?.key
-  return `${key === undefined ? 'the key' : inQuotes(key)} already holds other data`
+  return `${key === undefined ? 'the key' : formatKeys(key)} already holds other data`
 }
 
 /** For how long a holder has had the lock, if that is known. */
-function since(vote, idTime) {
-  const ms = vote && heldFor(vote.holder, vote.heldBy, idTime)
+function formatHeldFor(vote, idTime) {
+  const ms = vote && computeHeldFor(vote.holder, vote.heldBy, idTime)
   return ms === undefined ? '' : ` for ${(ms / 1000).toFixed(1)} s`
 }
 
 /** A vote that names the holder whom most votes name. Undefined if none does. */
-export function holderIn(votes = []) {
+export function findMajorityHolder(votes = []) {
   const named = votes.filter(({ holder }) => holder !== undefined)
   const count = ({ holder }) => named.filter((vote) => vote.holder === holder).length
   return named.length === 0 ? undefined : named.reduce((a, b) => (count(b) > count(a) ? b : a))
@@ -189,45 +189,45 @@ function forOwnLock({ shared }) {
 
 const UNNAMED = ". The whole process shares 'memory': in tests, use 'memory:<unique name>' or a TestRedlock"
 
-const UNDECIDED = Symbol.for('quorlock.ofNobody') // which every copy of this package understands
+const SPLIT_VOTE = Symbol.for('quorlock.splitVote') // which every copy of this package understands
 
 /**
  * Marks an error that does not prove that another holds the lock: the votes were split, or the lock expired before its use.
  */
-const undecided = (error) => Object.defineProperty(error, UNDECIDED, { value: true, configurable: true })
-export const isUndecided = (error) => error[UNDECIDED] === true
+const markSplitVote = (error) => Object.defineProperty(error, SPLIT_VOTE, { value: true, configurable: true })
+export const isSplitVote = (error) => error[SPLIT_VOTE] === true
 /** The nodes have named the holder after all. */
-export const decide = (error) => delete error[UNDECIDED]
+export const clearSplitVote = (error) => delete error[SPLIT_VOTE]
 
 /** Others have the lock, so they do the work. */
-export const isHeldByOthers = (error) => isTaken(error) && !isUndecided(error)
+export const isConfirmedContention = (error) => isContention(error) && !isSplitVote(error)
 
-export function unavailable(key, { attempts, retryAfter = undefined, votes }, nodes, quorum) {
-  const text = `could not lock ${inQuotes(key)}: ${noQuorum(votes, nodes, quorum, after(attempts))}`
-  return new QuorumUnavailableError(text + hint(retryAfter), { key, attempts, retryAfter, votes })
+export function unavailableError(key, { attempts, retryAfter = undefined, votes }, nodes, quorum) {
+  const text = `could not lock ${formatKeys(key)}: ${formatQuorum(votes, nodes, quorum, formatAttempts(attempts))}`
+  return new QuorumUnavailableError(text + formatRetryAfter(retryAfter), { key, attempts, retryAfter, votes })
 }
 
 /** The nodes may only be slower than this call's wait, so the error proves no outage, and does not lead to a fallback. */
-export function unanswered(key, { attempts, votes }, waited) {
-  const text = `could not lock ${inQuotes(key)}: no node has answered within ${Math.round(waited)} ms${list(votes)}`
-  return unprovenOutage(new QuorumUnavailableError(text, { key, attempts, votes }))
+export function noReplyError(key, { attempts, votes }, waited) {
+  const text = `could not lock ${formatKeys(key)}: no node has answered within ${Math.round(waited)} ms${formatVoteList(votes)}`
+  return markUnprovenOutage(new QuorumUnavailableError(text, { key, attempts, votes }))
 }
 
 const UNPROVEN_OUTAGE = Symbol.for('quorlock.unprovenOutage')
 
 /** Marks an error that does not prove an outage: the call's wait has ended before the nodes have answered or failed. */
-export const unprovenOutage = (error) => Object.defineProperty(error, UNPROVEN_OUTAGE, { value: true })
+export const markUnprovenOutage = (error) => Object.defineProperty(error, UNPROVEN_OUTAGE, { value: true })
 
 /** Whether the nodes have failed, as opposed to not having been reached yet. */
 export const isOutage = (error) => error instanceof QuorumUnavailableError && error[UNPROVEN_OUTAGE] !== true
 
-export function notConnected(timeout, { attempts, retryAfter = undefined, votes }, nodes, quorum) {
-  const text = `could not connect within ${timeout} ms: ${noQuorum(votes, nodes, quorum)}`
-  return new QuorumUnavailableError(text + hint(retryAfter), { attempts, retryAfter, votes })
+export function connectTimeoutError(timeout, { attempts, retryAfter = undefined, votes }, nodes, quorum) {
+  const text = `could not connect within ${timeout} ms: ${formatQuorum(votes, nodes, quorum)}`
+  return new QuorumUnavailableError(text + formatRetryAfter(retryAfter), { attempts, retryAfter, votes })
 }
 
 /** @param {{ name: string, error?: string }[]} failed with texts that begin with a code, as native code writes them */
-export function notListed(failed, nodes, what = 'list the locks') {
+export function noMajorityError(failed, nodes, what = 'list the locks') {
   /** @type {any} */
   const votes = failed.map(({ name, error }) => {
     const code = FAULTS.find((fault) => error.startsWith(`${fault} `))
@@ -235,11 +235,11 @@ export function notListed(failed, nodes, what = 'list the locks') {
     return Object.freeze({ node: name, vote: 'faulted', ...known })
   })
   const text = `could not ${what}: ${nodes - votes.length} of ${nodes} nodes answered, and a majority is needed`
-  return new QuorumUnavailableError(text + list(votes), { votes })
+  return new QuorumUnavailableError(text + formatVoteList(votes), { votes })
 }
 
 /** The system has no descriptors or threads left, so no node can be reached. */
-export function notStarted(message, names) {
+export function startupError(message, names) {
   const votes = names.map((node) => Object.freeze({ node, vote: 'faulted', code: 'CONNECT', message }))
   return new QuorumUnavailableError(`could not start: ${message}`, { votes })
 }
@@ -249,57 +249,57 @@ export function notStarted(message, names) {
  * @param {unknown} fallback its rejection
  * @param {string} words the text of that rejection
  */
-export function bothUnavailable(key, nodes, fallback, words) {
-  const why = errorText(fallback, words)
-  const text = `could not lock ${inQuotes(key)}: no quorum of nodes, and the fallback has failed: ${why}`
+export function fallbackFailedError(key, nodes, fallback, words) {
+  const why = redactErrorMessage(fallback, words)
+  const text = `could not lock ${formatKeys(key)}: no quorum of nodes, and the fallback has failed: ${why}`
   return new QuorumUnavailableError(text, { key, attempts: nodes.attempts, votes: nodes.votes, cause: fallback })
 }
 
 /** With a single node, a count of votes would only hide the reason. */
-function noQuorum(votes, nodes, quorum, when = '') {
+function formatQuorum(votes, nodes, quorum, when = '') {
   const [only] = votes
   if (nodes === 1 && only?.vote === 'faulted')
-    return `Redis at ${only.node} is unavailable${when}: ${faultInWords(only)}`
+    return `Redis at ${only.node} is unavailable${when}: ${formatFault(only)}`
 
   const voted = nodes - countVotes(votes, 'faulted')
-  return `no quorum, ${voted} of ${nodes} nodes could vote and ${quorum} are needed${when}${list(votes)}`
+  return `no quorum, ${voted} of ${nodes} nodes could vote and ${quorum} are needed${when}${formatVoteList(votes)}`
 }
 
 /** The nodes are not to blame for the end of a lock that nobody has tried to extend. */
-export function ranOut(key, ttl, attempts, votes) {
-  const text = `lost the lock ${inQuotes(key)}: it expired after its ttl of ${ttl} ms. To have it renewed, pass renew: true`
+export function ttlExpiredError(key, ttl, attempts, votes) {
+  const text = `lost the lock ${formatKeys(key)}: it expired after its ttl of ${ttl} ms. To have it renewed, pass renew: true`
   return new LockLostError(text, { key, reason: 'expired', attempts, votes })
 }
 
-export function lost(key, reason, attempts, votes, words = LOST_WORDS) {
-  const text = `lost the lock ${inQuotes(key)}: ${words[reason]}${list(votes)}`
+export function lostError(key, reason, attempts, votes, words = LOSS_MESSAGES) {
+  const text = `lost the lock ${formatKeys(key)}: ${words[reason]}${formatVoteList(votes)}`
   return new LockLostError(text, { key, reason, attempts, votes })
 }
 
-export function lostMeanwhile(key, reason, attempts, votes, result, words = LOST_WORDS) {
-  const text = `lost the lock ${inQuotes(key)} before its release: ${words[reason]}${list(votes)}`
+export function lostBeforeReleaseError(key, reason, attempts, votes, result, words = LOSS_MESSAGES) {
+  const text = `lost the lock ${formatKeys(key)} before its release: ${words[reason]}${formatVoteList(votes)}`
   return new LockLostError(text, { key, reason, attempts, votes, result })
 }
 
 /** The error of a lost lock's signal, with the result of the function that had the lock. */
-export function lostWith({ message, key, reason, attempts, votes }, result) {
+export function withResult({ message, key, reason, attempts, votes }, result) {
   return new LockLostError(message, { key, reason, attempts, votes, result })
 }
 
-export function notExtended(key, reason, attempts, votes, words = LOST_WORDS) {
-  const text = `could not extend the lock ${inQuotes(key)}: ${words[reason]}${list(votes)}`
+export function extendFailedError(key, reason, attempts, votes, words = LOSS_MESSAGES) {
+  const text = `could not extend the lock ${formatKeys(key)}: ${words[reason]}${formatVoteList(votes)}`
   return new LockLostError(text, { key, reason, attempts, votes })
 }
 
 /** A `DistributedLock` holds at most one lock. */
-export function alreadyTaken(key, state) {
-  const text = `could not lock ${inQuotes(key)}: this DistributedLock ${state}; release() it first, or use another one`
+export function alreadyAcquiredError(key, state) {
+  const text = `could not lock ${formatKeys(key)}: this DistributedLock ${state}; release() it first, or use another one`
   return new LockContendedError(text, { key, reentrant: true })
 }
 
 /** Replaces the error of a call that has timed out while its own caller held the lock. */
-export function selfDeadlock({ key, attempts, votes }, explanation) {
-  return new LockContendedError(`could not lock ${inQuotes(key)}: ${explanation}`, {
+export function selfDeadlockError({ key, attempts, votes }, explanation) {
+  return new LockContendedError(`could not lock ${formatKeys(key)}: ${explanation}`, {
     key,
     attempts,
     votes,
@@ -308,38 +308,38 @@ export function selfDeadlock({ key, attempts, votes }, explanation) {
 }
 
 /** The lock was lost before its use, for example since the event loop was blocked, and no time is left to try again. */
-export function grantedTooLate(key, attempts) {
-  const text = `could not lock ${inQuotes(key)}: it was granted, but lost before the function could start`
-  return undecided(new LockContendedError(`${text}${after(attempts)}`, { key, attempts }))
+export function lostBeforeUseError(key, attempts) {
+  const text = `could not lock ${formatKeys(key)}: it was granted, but lost before the function could start`
+  return markSplitVote(new LockContendedError(`${text}${formatAttempts(attempts)}`, { key, attempts }))
 }
 
 /** Makes the errors of calls that nobody will answer. The caller wanted to lock, connect or inspect. */
 const ended = (why) => (what, key) => {
-  const name = key === undefined ? '' : ` ${inQuotes(key)}`
+  const name = key === undefined ? '' : ` ${formatKeys(key)}`
   return new RedlockClosedError(`could not ${what}${name}: ${why}`, { key })
 }
 
-export const closed = ended('this Redlock was closed, or drained to be closed')
+export const closedError = ended('this Redlock was closed, or drained to be closed')
 /** After a panic of native code. */
-export const broken = ended(
+export const panicError = ended(
   'a bug in quorlock has stopped this Redlock. Create a new one, and report the process warning',
 )
 /** After reset() of a TestRedlock. */
-export const reset = ended('reset() was called meanwhile')
+export const resetError = ended('reset() was called meanwhile')
 
 /** The shortest wait that a text tells, in ms. */
 const SHOWN_WAIT = 50
 
-export function after(attempts, waited = 0) {
+export function formatAttempts(attempts, waited = 0) {
   const rounds = attempts === 0 ? '' : ` after ${attempts} attempt${attempts === 1 ? '' : 's'}`
   return waited < SHOWN_WAIT ? rounds : `${rounds} ${rounds === '' ? 'after' : 'in'} ${(waited / 1000).toFixed(1)} s`
 }
 
-const list = (votes, told) => (votes.length === 0 ? '' : ` (${votesInWords(votes, told)})`)
+const formatVoteList = (votes, told) => (votes.length === 0 ? '' : ` (${formatVotes(votes, told)})`)
 
-const hint = (retryAfter) => (retryAfter === undefined ? '' : `; try again in ${retryAfter} ms`)
+const formatRetryAfter = (retryAfter) => (retryAfter === undefined ? '' : `; try again in ${retryAfter} ms`)
 
-export function inQuotes(key) {
+export function formatKeys(key) {
   if (typeof key === 'string') return quote(key)
   const shown = key.slice(0, KEYS_SHOWN).map(quote)
   return key.length > KEYS_SHOWN ? `${shown.join(', ')} and ${key.length - KEYS_SHOWN} more` : shown.join(', ')
@@ -371,14 +371,14 @@ const inOrder = (keys) =>
     .map(String)
 
 /** Reads the details of a failed call for the key or keys that it `wanted`. */
-export function votesFromDetail(details, names, wanted) {
+export function decodeVotes(details, names, wanted) {
   const keys = Array.isArray(wanted) ? inOrder(wanted) : []
   return Object.freeze(
     details.map(({ node, vote, code, message, holder, key, remaining }) => {
       const made = { node: names[node], vote: WORDS[vote] }
       if (code != null) made.code = code
       if (message != null) made.message = message
-      const value = holder == null ? null : parseValue(holder)
+      const value = holder == null ? null : parseLockValue(holder)
       if (keys.length > 1 && key != null) made.key = keys[key]
       if (value !== null) made.holder = value.id
       if (value?.heldBy !== undefined) made.heldBy = value.heldBy
@@ -394,23 +394,23 @@ export function votesFromDetail(details, names, wanted) {
  *
  * @param {{ heldBy?: string }} [told] a vote whose holder the text has named already
  */
-export const votesInWords = (votes, told) => votes.map((vote) => inWords(vote, told?.heldBy)).join('; ')
+export const formatVotes = (votes, told) => votes.map((vote) => formatVote(vote, told?.heldBy)).join('; ')
 
 /** The last characters of an id are enough to find it in the logs of all processes. The first ones are its time. */
 const SHOWN_ID = 8
 
 /** The code and the text of a fault. The server's own text may begin with the code. */
-export const faultInWords = ({ code = '', message = '' }) =>
+export const formatFault = ({ code = '', message = '' }) =>
   message.startsWith(code) ? message : `${code} ${message}`.trim()
 
-function inWords(given, told) {
+function formatVote(given, told) {
   const { node, vote, holder, heldBy, remaining } = given
-  const fault = faultInWords(given)
+  const fault = formatFault(given)
   const words = `${node} ${vote}${fault && `: ${fault}`}`
   const isNamed = holder !== undefined && !isRevoked(given) && (heldBy === undefined || heldBy !== told)
   const by = isNamed ? ` by ${heldBy ?? holder.slice(-SHOWN_ID)}` : ''
   const left = remaining === undefined ? '' : ` for another ${Math.ceil(remaining)} ms`
-  return by + left === '' ? words : `${words}, ${verb(given)}${by}${left}`
+  return by + left === '' ? words : `${words}, ${formatMode(given)}${by}${left}`
 }
 
 export const countVotes = (votes, kind, reason) =>

@@ -8,7 +8,7 @@
 import { channel } from 'node:diagnostics_channel'
 import { EventEmitter } from 'node:events'
 import { isPromise } from 'node:util/types'
-import { RESERVED, wrongValue, callback } from './options/checks'
+import { RESERVED_INFIX, invalidArgValue, validateFunction } from './options/checks'
 import * as errors from './errors'
 import { now } from './clock'
 
@@ -29,9 +29,9 @@ export function isFirstWarning(name) {
 }
 
 /** Reports a defect of this package, whose error must not reach the user's code. */
-export const warnInternal = (what, error) => warn('INTERNAL', `${what}: ${textOf(error)}`, error)
+export const warnInternal = (what, error) => warn('INTERNAL', `${what}: ${getErrorMessage(error)}`, error)
 
-export function textOf(error) {
+export function getErrorMessage(error) {
   try {
     return String(error instanceof Error ? error.message : error)
   } catch {
@@ -42,7 +42,7 @@ export function textOf(error) {
 const EVENT_NAMES = ['lost', 'nodeDown', 'nodeUp', 'degraded']
 
 /** Two events for the log of `quorlock/nestjs`. A call got no lock: it gives the call's error. */
-export const REFUSED = 'refused'
+export const ACQUIRE_FAILED = 'refused'
 /** There is a warning, which then is no process warning. It gives the text. */
 export const WARNED = 'warned'
 
@@ -54,15 +54,15 @@ export class Emitter {
   #listeners = new EventEmitter()
 
   on(name, listener) {
-    this.#listeners.on(known(name), callback('listener', listener))
+    this.#listeners.on(validateEventName(name), validateFunction('listener', listener))
   }
 
   once(name, listener) {
-    this.#listeners.once(known(name), callback('listener', listener))
+    this.#listeners.once(validateEventName(name), validateFunction('listener', listener))
   }
 
   off(name, listener) {
-    this.#listeners.off(known(name), callback('listener', listener))
+    this.#listeners.off(validateEventName(name), validateFunction('listener', listener))
   }
 
   clear() {
@@ -71,7 +71,7 @@ export class Emitter {
 
   emit(name, payload) {
     for (const listener of this.#listeners.rawListeners(name)) {
-      tell(name, () => listener.call(this.#listeners, payload))
+      callListener(name, () => listener.call(this.#listeners, payload))
     }
   }
 
@@ -86,14 +86,14 @@ export class Emitter {
 }
 
 /** Tells the log of `quorlock/nestjs`, unless the caller expects that others have the lock. */
-export function tellRefusal(emitter, { isTry }, error) {
+export function emitAcquireFailed(emitter, { isTry }, error) {
   const isRefusal = error instanceof errors.LockContendedError || error instanceof errors.QuorumUnavailableError
-  if (isRefusal && !isTry) emitter.emit(REFUSED, error)
+  if (isRefusal && !isTry) emitter.emit(ACQUIRE_FAILED, error)
   return error
 }
 
 /** Calls a listener, whose error must not reach anybody else. */
-export function tell(name, listener) {
+export function callListener(name, listener) {
   try {
     const answer = listener()
     // Other thenables are left alone: calling `then` on a query builder, such as Knex's, would run its query.
@@ -103,14 +103,14 @@ export function tell(name, listener) {
   }
 }
 
-function known(name) {
+function validateEventName(name) {
   // `events.once()` and `events.on()` also listen to 'error', which is never emitted.
-  if (name !== REFUSED && name !== WARNED && name !== 'error' && !EVENT_NAMES.includes(name))
-    throw wrongValue('event', `be one of ${EVENT_NAMES.join(', ')}`, name)
+  if (name !== ACQUIRE_FAILED && name !== WARNED && name !== 'error' && !EVENT_NAMES.includes(name))
+    throw invalidArgValue('event', `be one of ${EVENT_NAMES.join(', ')}`, name)
   return name
 }
 
-const failed = (name, error) => warn('LISTENER', `a listener of "${name}" failed: ${textOf(error)}`, error)
+const failed = (name, error) => warn('LISTENER', `a listener of "${name}" failed: ${getErrorMessage(error)}`, error)
 
 export const channels = {
   acquire: channel('quorlock:acquire'),
@@ -126,20 +126,20 @@ const OUTCOMES = {
 }
 
 /** A Redlock returns itself for this name. All copies of this package share the symbol. */
-export const SELF = Symbol.for('quorlock.self')
+export const TARGET = Symbol.for('quorlock.target')
 
 /**
  * The instance that messages name. Tools for tracing wrap each provider of Nest in a proxy, and so does Nest's alias for it. A stand-in of
  * a test has no such name.
  */
-export const unwrapped = (redlock) => redlock[SELF] ?? redlock
+export const unwrapProxy = (redlock) => redlock[TARGET] ?? redlock
 
 /** The method by which an instance passes a warning to its log. All copies of this package share the symbol. */
 export const WARN = Symbol.for('quorlock.warn')
 
 /** Warns through the log of an instance, or of the process if the instance is a test's mock. */
 export function warnThrough(redlock, code, message) {
-  const instance = unwrapped(redlock)
+  const instance = unwrapProxy(redlock)
   if (typeof instance[WARN] === 'function') instance[WARN](code, message)
   else warn(code, message)
 }
@@ -148,7 +148,7 @@ export function warnThrough(redlock, code, message) {
 const silent = new WeakSet()
 
 /** The reason for which `batch` ends the wait of a call: it has served the call under the lock of another one. */
-export class ServedByOther extends Error {
+export class ServedByBatch extends Error {
   constructor(lock) {
     super('another call of this batch has acquired the lock')
     this.lock = lock
@@ -156,17 +156,17 @@ export class ServedByOther extends Error {
 }
 
 /** Publishes nothing about this instance. */
-export const mute = (redlock) => silent.add(redlock)
+export const disableTracing = (redlock) => silent.add(redlock)
 
 function publish(channel, message) {
-  const isOurs = message.key?.includes(RESERVED) // not a lock of the user
+  const isOurs = message.key?.includes(RESERVED_INFIX) // not a lock of the user
   if (!silent.has(message.redlock) && !isOurs) channel.publish(message)
 }
 
 let isQuiet = false
 
 /** Calls `ask`, whose calls for a lock publish no `acquire` message. Its caller publishes one. */
-export function quietly(ask) {
+export function withoutTracing(ask) {
   const before = isQuiet
   isQuiet = true
   try {
@@ -200,15 +200,15 @@ export async function traceAcquire(redlock, request, answer) {
     else sendGrant(lock)
     return lock
   } catch (error) {
-    if (signal?.reason instanceof ServedByOther) {
+    if (signal?.reason instanceof ServedByBatch) {
       sendGrant(signal.reason.lock)
       throw error
     }
-    const isSkipped = more?.isTry && errors.isHeldByOthers(error)
+    const isSkipped = more?.isTry && errors.isConfirmedContention(error)
     const outcome = isSkipped ? 'skipped' : outcomeOf(error, signal)
     const isCounted = outcome !== 'aborted' && outcome !== 'closed'
     if (outcome === undefined) throw error
-    const named = errors.holderIn(error.votes)
+    const named = errors.findMajorityHolder(error.votes)
     if (isCounted) send(outcome, error.attempts, false, named && { holder: named.holder })
     else send(outcome, undefined, false)
     throw error
@@ -220,7 +220,7 @@ export async function traceAcquire(redlock, request, answer) {
  *
  * @param {(start: (lock: object) => Promise<unknown>) => Promise<unknown>} run
  */
-export function traceSection(redlock, request, fn, run) {
+export function traceWithLock(redlock, request, fn, run) {
   let granted
   let failed
   const grant = new Promise((resolve, reject) => {

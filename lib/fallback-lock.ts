@@ -4,35 +4,42 @@
 // ends before the first connections are made: other processes may well be locking on these nodes.
 
 import { createHash } from 'node:crypto'
-import { abortSignal, described, lockedFunction, plainObject, show, wrongType } from './options/checks'
-import { LAB, MANUAL_CLOCK } from './clock'
-import { DRAIN, IS_DRAINED } from './engine/close'
+import {
+  validateAbortSignal,
+  argError,
+  validateCallback,
+  validateObject,
+  describeValue,
+  invalidArgType,
+} from './options/checks'
+import { FAKE_CLUSTER, MANUAL_CLOCK } from './clock'
+import { DRAIN, IS_DRAINING } from './engine/close'
 import * as errors from './errors'
 import {
-  REFUSED,
-  SELF,
+  ACQUIRE_FAILED,
+  TARGET,
   Emitter,
   channels,
-  mute,
-  quietly,
-  tellRefusal,
-  textOf,
+  disableTracing,
+  withoutTracing,
+  emitAcquireFailed,
+  getErrorMessage,
   traceAcquire,
-  traceSection,
+  traceWithLock,
 } from './events'
-import { hasWait, optionsOf, parseRequest } from './options/options'
+import { hasWait, allowedOptions, parseRequest } from './options/options'
 import { createBatch } from './calls/batch'
 import { createLock } from './reusable-lock'
 import { PendingCalls } from './calls/pending'
-import { CLAIM, DEFAULT_TTL, Redlock, SETTINGS } from './redlock'
-import { EitherSignal, reasonOf } from './abort-signals'
+import { CLAIM_TICK, DEFAULT_TTL, Redlock, SETTINGS } from './redlock'
+import { CombinedSignal, getAbortReason } from './abort-signals'
 import { withDeferredRelease } from './calls/defer-release'
 
-const OF_ACQUIRE = optionsOf('acquire')
-const OF_SECTION = optionsOf('withLock')
+const OF_ACQUIRE = allowedOptions('acquire')
+const OF_SECTION = allowedOptions('withLock')
 
 /** Only tests change these times, in milliseconds. */
-export const TIMES = {
+export const TIMING = {
   /**
    * For how long no quorum could vote before waiting calls go to the fallback. That is enough for a new connection, and short for a
    * waiting customer.
@@ -56,7 +63,7 @@ export class FallbackLock {
   #stopCheck = null // while no quorum can vote, before calls go to the fallback
 
   constructor(redlock, fallback) {
-    if (!(redlock instanceof Redlock)) throw wrongType('the first argument', 'be a Redlock', redlock)
+    if (!(redlock instanceof Redlock)) throw invalidArgType('the first argument', 'be a Redlock', redlock)
     this.#redlock = redlock
     this.#settings = redlock[SETTINGS]
     this.#fallback = fallback === 'local' ? inThisProcess(this.#settings) : checkProvider(fallback, redlock.maxTtl)
@@ -77,7 +84,7 @@ export class FallbackLock {
       const inTime = hasWait(options) ? options : { ...options, wait: 0 }
       return await this.#acquire(key, ttl, inTime, { isTry: true })
     } catch (error) {
-      if (errors.isTaken(error)) return null
+      if (errors.isContention(error)) return null
       throw error
     }
   }
@@ -97,14 +104,16 @@ export class FallbackLock {
   }
 
   async #withLock(key, ttl, fn, options, isTry) {
-    lockedFunction(fn)
+    validateCallback(fn)
     if (options?.deferRelease !== undefined) {
       this.#parse({ key, ttl, options, take: takeSection })
       return withDeferredRelease((section, others) => this.#withLock(key, ttl, section, others, isTry), fn, options)
     }
     const more = { ...options, isTry }
     const run = (start) => this.#serve({ key, ttl, options, more, take: takeSection, fn: start, isStarted: false })
-    return channels.acquire.hasSubscribers ? traceSection(this.#redlock, { key, ttl, ...more, more }, fn, run) : run(fn)
+    return channels.acquire.hasSubscribers
+      ? traceWithLock(this.#redlock, { key, ttl, ...more, more }, fn, run)
+      : run(fn)
   }
 
   /** Never falls back, since every process could then be the leader. */
@@ -166,13 +175,13 @@ export class FallbackLock {
   }
 
   #emitterOf(name) {
-    return name === 'degraded' || name === REFUSED ? this.#emitter : this.#redlock
+    return name === 'degraded' || name === ACQUIRE_FAILED ? this.#emitter : this.#redlock
   }
 
   [DRAIN]() {
     this.#redlock[DRAIN]()
     this.#fallback[DRAIN]?.()
-    this.#pending.rejectAll(errors.closed)
+    this.#pending.rejectAll(errors.closedError)
   }
 
   /** By default it does not wait for holders in a test, whose clock does not move. */
@@ -185,7 +194,7 @@ export class FallbackLock {
     return this.#settings.defaultTtl
   }
 
-  get [SELF]() {
+  get [TARGET]() {
     return this.#redlock
   }
 
@@ -194,9 +203,9 @@ export class FallbackLock {
   }
 
   /** The fallback records no ticks of jobs. So this resolves with undefined if too few nodes can vote. */
-  async [CLAIM](key, next, ttl) {
+  async [CLAIM_TICK](key, next, ttl) {
     try {
-      return await this.#redlock[CLAIM](key, next, ttl)
+      return await this.#redlock[CLAIM_TICK](key, next, ttl)
     } catch (error) {
       if (error instanceof errors.QuorumUnavailableError) return undefined
       throw error
@@ -207,7 +216,7 @@ export class FallbackLock {
 
   async #serve(call) {
     const since = this.#settings.clock.now()
-    if (call.options !== undefined) plainObject('options', call.options)
+    if (call.options !== undefined) validateObject('options', call.options)
     const canFallBack = !(call.options?.limit > 1) || this.#fallback instanceof Redlock
     try {
       if (!canFallBack) return await this.#ask(call, call.options)
@@ -225,7 +234,7 @@ export class FallbackLock {
       call.isStarted = true
       return call.fn(lock)
     }
-    return quietly(() => call.take(this.#redlock, call, options, start))
+    return withoutTracing(() => call.take(this.#redlock, call, options, start))
   }
 
   /** Asks the nodes until the call's wait ends, or until there has been no quorum for a while. */
@@ -233,7 +242,7 @@ export class FallbackLock {
     const { options } = call
     const outage = this.#outage.signal
     const own = options?.signal
-    const signal = own === undefined ? outage : new EitherSignal(abortSignal('signal', own), outage)
+    const signal = own === undefined ? outage : new CombinedSignal(validateAbortSignal('signal', own), outage)
     return this.#ask(call, { ...options, signal })
   }
 
@@ -241,7 +250,7 @@ export class FallbackLock {
   async #askAgain(call, cause) {
     const now = this.#settings.clock.now()
     if (now < this.#nextAsk) throw cause
-    this.#nextAsk = now + TIMES.askEvery
+    this.#nextAsk = now + TIMING.askEvery
     try {
       const result = await this.#ask(call, { ...call.options, wait: 0 })
       if (call.isStarted) return result
@@ -249,7 +258,7 @@ export class FallbackLock {
       this.#setCause(null) // a quorum named the holder, so the call was skipped
       if (!hasWait(call.options)) return result
     } catch (error) {
-      if (call.isStarted || !errors.isTaken(error)) throw error
+      if (call.isStarted || !errors.isContention(error)) throw error
       // This process may have refused the call itself, because it holds the key. That says nothing about the nodes.
       const voted = error.votes.length - errors.countVotes(error.votes, 'faulted')
       if (voted < this.#settings.native.quorum) throw cause
@@ -270,10 +279,10 @@ export class FallbackLock {
     const check = () => {
       this.#stopCheck = null
       const away = this.#nodesAway()
-      if (away === null || this.#redlock[IS_DRAINED]) return
-      this.#outage.abort(errors.notListed(away, this.#redlock.stats().nodes.length, 'lock'))
+      if (away === null || this.#redlock[IS_DRAINING]) return
+      this.#outage.abort(errors.noMajorityError(away, this.#redlock.stats().nodes.length, 'lock'))
     }
-    this.#stopCheck ??= this.#settings.clock.after(TIMES.fallbackAfter, check, { unref: true })
+    this.#stopCheck ??= this.#settings.clock.after(TIMING.fallbackAfter, check, { unref: true })
   }
 
   /** The nodes that cannot vote, or null if a quorum can. */
@@ -287,7 +296,7 @@ export class FallbackLock {
     const request = this.#parse(call)
     const { retry, renew, more } = request
     this.#setCause(cause)
-    if (this.#redlock[IS_DRAINED]) throw errors.closed('lock', call.key) // a listener of `degraded` may have closed it
+    if (this.#redlock[IS_DRAINING]) throw errors.closedError('lock', call.key) // a listener of `degraded` may have closed it
     const left = (retry ?? this.#settings.retry).wait - (this.#settings.clock.now() - since)
     // A call of tryAcquire() has its own `wait` by now, and turns the error into null itself.
     const isSkipped = call.take === takeSection && call.more.isTry
@@ -299,7 +308,7 @@ export class FallbackLock {
     try {
       return await this.#pending.run(request, (signal, leave) => {
         const start = (lock) => {
-          if (signal.aborted) throw reasonOf(signal)
+          if (signal.aborted) throw getAbortReason(signal)
           leave()
           call.isStarted = true
           return call.fn(this.#mark(lock))
@@ -308,7 +317,7 @@ export class FallbackLock {
       })
     } catch (error) {
       if (call.isStarted) throw error
-      if (isSkipped && errors.isTaken(error)) return undefined
+      if (isSkipped && errors.isContention(error)) return undefined
       throw this.#tellRefusal(call, failed(error, request, cause))
     }
   }
@@ -332,7 +341,7 @@ export class FallbackLock {
   }
 
   #tellRefusal({ more }, error) {
-    return tellRefusal(this.#emitter, more, error)
+    return emitAcquireFailed(this.#emitter, more, error)
   }
 }
 
@@ -358,7 +367,7 @@ function takeSection(source, { key, ttl, more: { throwIfLost, holdForTtl, isTry 
 function failed(error, { key, signal }, cause) {
   const isAnswer = errors.isLockError(error) && !(error instanceof errors.QuorumUnavailableError)
   if (isAnswer || signal?.aborted) return error
-  return errors.bothUnavailable(key, cause, error, textOf(error) || String(error.code)) // Node.js has errors without a text
+  return errors.fallbackFailedError(key, cause, error, getErrorMessage(error) || String(error.code)) // Node.js has errors without a text
 }
 
 /**
@@ -367,9 +376,9 @@ function failed(error, { key, signal }, cause) {
  */
 function inThisProcess({ scope, lab, native: { keyPrefix, maxTtl, maxHold, driftFactor } }) {
   const name = createHash('sha256').update(scope).digest('hex').slice(0, 32)
-  const nodes = { nodes: `memory:fallback ${name}`, restartGuard: false, [LAB]: lab?.beside(scope) }
+  const nodes = { nodes: `memory:fallback ${name}`, restartGuard: false, [FAKE_CLUSTER]: lab?.beside(scope) }
   const local = new Redlock({ ...nodes, keyPrefix, maxTtl, maxHold, driftFactor })
-  mute(local)
+  disableTracing(local)
   return local
 }
 
@@ -377,10 +386,10 @@ function inThisProcess({ scope, lab, native: { keyPrefix, maxTtl, maxHold, drift
 function checkProvider(provider, ttl) {
   if (typeof provider?.acquire !== 'function' || typeof provider.withLock !== 'function') {
     const wanted = "be 'local' or a FallbackProvider (an object with acquire and withLock)"
-    throw wrongType('the fallback', wanted, provider)
+    throw invalidArgType('the fallback', wanted, provider)
   }
   const { maxTtl = Infinity } = provider
   if (maxTtl >= ttl) return provider
-  const got = `one whose own maxTtl is ${show(maxTtl)}`
-  throw described(RangeError, 'ERR_OUT_OF_RANGE', 'the fallback', `take every ttl up to maxTtl (${ttl})`, got)
+  const got = `one whose own maxTtl is ${describeValue(maxTtl)}`
+  throw argError(RangeError, 'ERR_OUT_OF_RANGE', 'the fallback', `take every ttl up to maxTtl (${ttl})`, got)
 }

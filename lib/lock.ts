@@ -7,10 +7,17 @@
 // besides, and a host in Postgres `lostWords`: its own texts about a loss.
 
 import { randomFillSync } from 'node:crypto'
-import { checkTtl } from './options/checks'
-import { NO_VOTES, failWith, lost, lostMeanwhile, notExtended, ranOut } from './errors'
+import { validateTtl } from './options/checks'
+import {
+  NO_VOTES,
+  rejectWithAsyncStack,
+  lostError,
+  lostBeforeReleaseError,
+  extendFailedError,
+  ttlExpiredError,
+} from './errors'
 import { channels, isFirstWarning, traceRelease, warn } from './events'
-import { record } from './engine/answer-format'
+import { Completion } from './engine/answer-format'
 import { checkBeforeThrowing } from './abort-signals'
 
 /** Whether release() was called, by the user or at the end of a section. Also of a lost lock. */
@@ -20,7 +27,7 @@ export const IS_RELEASED = Symbol('released')
  * Takes the lock from its holder, and aborts its signal with 'closed' or another reason. close() and tests do that.
  * All copies of this package share the symbol.
  */
-export const TAKE_AWAY = Symbol.for('quorlock.takeAway')
+export const REVOKE = Symbol.for('quorlock.revoke')
 
 const HELD = 0
 const LOST = 1
@@ -62,13 +69,13 @@ export class Lock {
     this.#host = host
     this.#slot = slot
     this.#key = key
-    this.#ttl = words[at + record.TTL]
-    this.#attempts = words[at + record.CODE]
-    this.#id0 = words[at + record.ID]
-    this.#id1 = words[at + record.ID + 1]
-    this.#id2 = words[at + record.ID + 2]
-    this.#id3 = words[at + record.ID + 3]
-    this.#permit = words[at + record.PERMIT]
+    this.#ttl = words[at + Completion.TTL]
+    this.#attempts = words[at + Completion.CODE]
+    this.#id0 = words[at + Completion.ID]
+    this.#id1 = words[at + Completion.ID + 1]
+    this.#id2 = words[at + Completion.ID + 2]
+    this.#id3 = words[at + Completion.ID + 3]
+    this.#permit = words[at + Completion.PERMIT]
   }
 
   get key() {
@@ -133,7 +140,7 @@ export class Lock {
 
   extend(ttl = this.#ttl) {
     try {
-      checkTtl(ttl, this.#host.settings.maxTtl)
+      validateTtl(ttl, this.#host.settings.maxTtl)
     } catch (error) {
       return Promise.reject(error)
     }
@@ -155,7 +162,7 @@ export class Lock {
   }
 
   /** The signal tells the holder. Its own release() returns the same promise as this method. */
-  [TAKE_AWAY](why = 'closed') {
+  [REVOKE](why = 'closed') {
     const reason = why === 'closed' && !this.isHeld ? EXPIRED : why // close() may come before the record of a loss
     const isLost = this.#state === HELD && this.#lose(reason, NO_VOTES)
     const answer = this.#released ?? this.#end(this.#host.takeAway(this, this.#slot, reason))
@@ -202,7 +209,7 @@ export class Lock {
   }
 
   #extendNow(ttl) {
-    if (this.#state !== HELD) return failWith(() => this.#notExtended())
+    if (this.#state !== HELD) return rejectWithAsyncStack(() => this.#notExtended())
     return new Promise((resolve) => {
       this.#extension = resolve
       this.#wasToBeExtended = true
@@ -223,7 +230,7 @@ export class Lock {
 
   #notExtended() {
     const votes = this.#lost?.votes ?? NO_VOTES
-    return notExtended(this.#key, this.#lossReason(), this.#attempts, votes, this.#host.lostWords)
+    return extendFailedError(this.#key, this.#lossReason(), this.#attempts, votes, this.#host.lostWords)
   }
 
   /** Why the host refused to extend. The record of the loss may have come already, or may follow. */
@@ -246,8 +253,9 @@ export class Lock {
   }
 
   #lossError(reason, votes) {
-    if (reason === EXPIRED && !this.#wasToBeExtended) return ranOut(this.#key, this.#ttl, this.#attempts, votes)
-    return lost(this.#key, reason, this.#attempts, votes, this.#host.lostWords)
+    if (reason === EXPIRED && !this.#wasToBeExtended)
+      return ttlExpiredError(this.#key, this.#ttl, this.#attempts, votes)
+    return lostError(this.#key, reason, this.#attempts, votes, this.#host.lostWords)
   }
 
   /** Rejects if the lock is lost, or was lost before its release. */
@@ -255,7 +263,7 @@ export class Lock {
     const answer = this.#state === RELEASED ? await this.release() : null
     if (answer === null ? this.isHeld : answer !== EXPIRED && this.#state !== LOST) return
     const { reason, votes } = this.#lost ?? { reason: EXPIRED, votes: NO_VOTES }
-    throw lostMeanwhile(this.#key, reason, this.#attempts, votes, result, this.#host.lostWords)
+    throw lostBeforeReleaseError(this.#key, reason, this.#attempts, votes, result, this.#host.lostWords)
   }
 
   static {
@@ -264,7 +272,7 @@ export class Lock {
       /** The answer of the nodes once a release was sent, whoever sent it. Null before. */
       answer: (lock) => lock.#answer,
       extended: (lock, ttl) => lock.#extended(ttl),
-      notExtended: (lock) => lock.#settleExtension(failWith(() => lock.#notExtended())),
+      notExtended: (lock) => lock.#settleExtension(rejectWithAsyncStack(() => lock.#notExtended())),
       lose: (lock, reason, votes) => lock.#lose(reason, votes),
       keep: (lock) => lock.#keep(),
       /** The signal for this package's own use, which does not count as observing it. A fallback's lock may be the user's. */
@@ -304,7 +312,7 @@ export class FencedLock extends Lock {
 
   constructor(host, slot, key, words, at, renew) {
     super(host, slot, key, words, at, renew)
-    this.#token = words[at + record.TOKEN + 1] * WORD + (words[at + record.TOKEN] >>> 0)
+    this.#token = words[at + Completion.TOKEN + 1] * WORD + (words[at + Completion.TOKEN] >>> 0)
   }
 
   get fencingToken() {
@@ -316,16 +324,16 @@ export class FencedLock extends Lock {
  * A grant in the form of a record, for locks that native code does not know. It has an id like theirs, a UUID of version 7,
  * and the token -1, which stores refuse, since the nodes' tokens are positive.
  */
-export function recordOfGrant(ttl, attempts) {
-  const words = new Int32Array(record.WORDS)
-  words[record.TTL] = ttl
-  words[record.CODE] = attempts
-  randomFillSync(words, record.ID, 4)
+export function createGrantCompletion(ttl, attempts) {
+  const words = new Int32Array(Completion.WORDS)
+  words[Completion.TTL] = ttl
+  words[Completion.CODE] = attempts
+  randomFillSync(words, Completion.ID, 4)
   const ms = Date.now()
-  words[record.ID] = Math.floor(ms / 2 ** 16)
-  words[record.ID + 1] = (ms << 16) | 0x7000 | (words[record.ID + 1] & 0xfff)
-  words[record.ID + 2] = (words[record.ID + 2] & 0x3fffffff) | 0x80000000
-  return words.fill(-1, record.TOKEN, record.PERMIT)
+  words[Completion.ID] = Math.floor(ms / 2 ** 16)
+  words[Completion.ID + 1] = (ms << 16) | 0x7000 | (words[Completion.ID + 1] & 0xfff)
+  words[Completion.ID + 2] = (words[Completion.ID + 2] & 0x3fffffff) | 0x80000000
+  return words.fill(-1, Completion.TOKEN, Completion.PERMIT)
 }
 
 /** A rejected `extend()` must not end the process if nobody handles it, since the signal reports the loss, too. */

@@ -2,38 +2,54 @@
 
 import {
   MAX_MS,
-  abortSignal,
-  callback,
-  plainObject,
-  onlyKnown,
-  integer,
-  lockedFunction,
-  checkTtl,
-  checkKey,
+  validateAbortSignal,
+  validateFunction,
+  validateObject,
+  validateKnownOptions,
+  validateInteger,
+  validateCallback,
+  validateTtl,
+  validateKey,
 } from './options/checks'
-import { TICK, listLocks } from './servers/find-locks'
+import { TICK_INFIX, listLocks } from './servers/find-locks'
 import { createBatch } from './calls/batch'
 import { isLocked } from './servers/is-locked'
 import { campaign } from './calls/leader-election'
-import { listen, reasonOf, unlisten } from './abort-signals'
-import { hasWait, optionsOf, MAX_LIMIT, MAX_TTL, USUAL, parseOptions, parseRequest } from './options/options'
-import { CLOSE_TIMEOUT, DRAIN, IS_DRAINED, closeClient, drainClient, shutClient, watchExit } from './engine/close'
-import { Client, statsOf, closedStats } from './engine/client'
-import { channels, traceAcquire, quietly, Emitter, SELF, WARN } from './events'
+import { listenForAbort, getAbortReason, stopListeningForAbort } from './abort-signals'
+import {
+  hasWait,
+  allowedOptions,
+  MAX_LIMIT,
+  MAX_TTL_MS,
+  DEFAULT_CALL_OPTIONS,
+  parseOptions,
+  parseRequest,
+} from './options/options'
+import {
+  DEFAULT_CLOSE_TIMEOUT_MS,
+  DRAIN,
+  IS_DRAINING,
+  closeClient,
+  drainClient,
+  disconnect,
+  watchExit,
+} from './engine/close'
+import { Client, decodeStats, toClosedStats } from './engine/client'
+import { channels, traceAcquire, withoutTracing, Emitter, TARGET, WARN } from './events'
 import { createLock } from './reusable-lock'
 import { PendingCalls } from './calls/pending'
 import { nodesFromEnv } from './options/nodes'
 import * as errors from './errors'
-import { runSection } from './calls/with-lock'
+import { runWithLock } from './calls/with-lock'
 import { runOrSkip } from './calls/try-with-lock'
 import { withDeferredRelease } from './calls/defer-release'
 
 const CONNECT_TIMEOUT = 10_000
 
-const OF_SECTION = optionsOf('withLock')
+const WITH_LOCK_OPTIONS = allowedOptions('withLock')
 
 /** `@OncePerTick` calls the method with this name. All copies of this package share the symbol. */
-export const CLAIM = Symbol.for('quorlock.claim')
+export const CLAIM_TICK = Symbol.for('quorlock.claimTick')
 
 /** The `defaultTtl` of an instance, for decorators without a ttl. They may belong to another copy of this package. */
 export const DEFAULT_TTL = Symbol.for('quorlock.defaultTtl')
@@ -61,7 +77,7 @@ export class Redlock {
   }
 
   static fromEnv(env = process.env, overrides = {}) {
-    onlyKnown('overrides', plainObject('overrides', overrides), optionsOf('Redlock'))
+    validateKnownOptions('overrides', validateObject('overrides', overrides), allowedOptions('Redlock'))
     return new this({ ...overrides, nodes: overrides.nodes === undefined ? nodesFromEnv(env) : overrides.nodes })
   }
 
@@ -98,33 +114,33 @@ export class Redlock {
 
   #withLock(key, ttl, fn, options, isTry) {
     try {
-      lockedFunction(fn)
-      const parsed = this.#parse(key, ttl, options, true, OF_SECTION)
+      validateCallback(fn)
+      const parsed = this.#parse(key, ttl, options, true, WITH_LOCK_OPTIONS)
       if (parsed.more.deferRelease !== undefined)
         return withDeferredRelease((section, others) => this.#withLock(key, ttl, section, others, isTry), fn, options)
 
       const request = isTry ? asTry(parsed) : parsed
       const refusal = this.#refusal(request.key, request.signal)
       if (refusal !== null) return channels.acquire.hasSubscribers ? traceAcquire(this, request, refusal) : refusal
-      return isTry ? this.#runOrSkip(request, fn, hasWait(options)) : runSection(this.#client, request, fn)
+      return isTry ? this.#runOrSkip(request, fn, hasWait(options)) : runWithLock(this.#client, request, fn)
     } catch (error) {
       return Promise.reject(error)
     }
   }
 
   async runAsLeader(key, ttl, fn, options = {}) {
-    checkKey(key)
-    checkTtl(ttl, this.#settings.maxTtl)
-    callback('fn', fn, 'be a function, as in runAsLeader(key, ttl, fn, options)')
-    lockedFunction(fn)
-    onlyKnown('options', plainObject('options', options), ['signal'])
+    validateKey(key)
+    validateTtl(ttl, this.#settings.maxTtl)
+    validateFunction('fn', fn, 'be a function, as in runAsLeader(key, ttl, fn, options)')
+    validateCallback(fn)
+    validateKnownOptions('options', validateObject('options', options), ['signal'])
     const { signal } = options
-    if (signal !== undefined && abortSignal('signal', signal).aborted) return
-    if (this.#isRefusing) throw errors.closed('lock', key)
+    if (signal !== undefined && validateAbortSignal('signal', signal).aborted) return
+    if (this.#isRefusing) throw errors.closedError('lock', key)
 
     const stop = new AbortController()
     const candidate = { key, stop, signal: null }
-    if (signal !== undefined) listen(signal, candidate, () => stop.abort(reasonOf(signal)))
+    if (signal !== undefined) listenForAbort(signal, candidate, () => stop.abort(getAbortReason(signal)))
     this.#candidates.add(candidate)
     try {
       const instance = {
@@ -135,13 +151,13 @@ export class Redlock {
       }
       await campaign(instance, fn, stop.signal)
     } finally {
-      unlisten(candidate)
+      stopListeningForAbort(candidate)
       this.#candidates.delete(candidate)
     }
   }
 
   batch(key, ttl, fn, options) {
-    return createBatch(this.#settings, lock.bind(this), { key, ttl, fn, options })
+    return createBatch(this.#settings, baseWithLock.bind(this), { key, ttl, fn, options })
   }
 
   createLock(resource, options) {
@@ -150,11 +166,11 @@ export class Redlock {
 
   connect(options = {}) {
     try {
-      plainObject('options', options)
-      onlyKnown('options', options, ['timeout'])
+      validateObject('options', options)
+      validateKnownOptions('options', options, ['timeout'])
       const { timeout = CONNECT_TIMEOUT } = options
-      integer('timeout', timeout, 0, MAX_MS)
-      if (this.#isRefusing) throw errors.closed('connect')
+      validateInteger('timeout', timeout, 0, MAX_MS)
+      if (this.#isRefusing) throw errors.closedError('connect')
       return this.#client.connect(timeout)
     } catch (error) {
       return Promise.reject(error)
@@ -163,8 +179,8 @@ export class Redlock {
 
   inspectLock(key) {
     try {
-      checkKey(key)
-      if (this.#isRefusing) throw errors.closed('inspect', key)
+      validateKey(key)
+      if (this.#isRefusing) throw errors.closedError('inspect', key)
       return this.#client.inspect(key)
     } catch (error) {
       return Promise.reject(error)
@@ -172,16 +188,16 @@ export class Redlock {
   }
 
   async isLocked(key, options = {}) {
-    checkKey(key)
-    onlyKnown('options', plainObject('options', options), ['limit'])
+    validateKey(key)
+    validateKnownOptions('options', validateObject('options', options), ['limit'])
     const { limit = 1 } = options
-    integer('limit', limit, 1, MAX_LIMIT, { unit: '' })
-    if (this.#isRefusing) throw errors.closed('inspect', key)
+    validateInteger('limit', limit, 1, MAX_LIMIT, { unit: '' })
+    if (this.#isRefusing) throw errors.closedError('inspect', key)
     return isLocked(this.#client, key, limit)
   }
 
   stats() {
-    return this.#lastStats ?? statsOf(this.#client.nativeClient.stats(), this.#settings)
+    return this.#lastStats ?? decodeStats(this.#client.nativeClient.stats(), this.#settings)
   }
 
   heldLocks() {
@@ -189,8 +205,8 @@ export class Redlock {
   }
 
   async listLocks(pattern = '*') {
-    checkKey(pattern, 'pattern')
-    if (this.#isRefusing) throw errors.closed('list the locks')
+    validateKey(pattern, 'pattern')
+    if (this.#isRefusing) throw errors.closedError('list the locks')
     return listLocks(this.#settings, pattern)
   }
 
@@ -220,12 +236,12 @@ export class Redlock {
   #drain() {
     if (this.#isRefusing) return
     this.#isRefusing = true
-    for (const { key, stop } of this.#candidates) stop.abort(errors.closed('keep the leadership of', key))
+    for (const { key, stop } of this.#candidates) stop.abort(errors.closedError('keep the leadership of', key))
     drainClient(this.#client)
-    this.#skipping?.rejectAll(errors.closed)
+    this.#skipping?.rejectAll(errors.closedError)
   }
 
-  get [IS_DRAINED]() {
+  get [IS_DRAINING]() {
     return this.#isRefusing
   }
 
@@ -233,16 +249,16 @@ export class Redlock {
     this.#client.emitter.warn(code, message)
   }
 
-  get [SELF]() {
+  get [TARGET]() {
     return this
   }
 
   close(options = {}) {
     try {
-      plainObject('options', options)
-      onlyKnown('options', options, ['timeout'])
-      const { timeout = CLOSE_TIMEOUT } = options
-      integer('timeout', timeout, 0, MAX_MS)
+      validateObject('options', options)
+      validateKnownOptions('options', options, ['timeout'])
+      const { timeout = DEFAULT_CLOSE_TIMEOUT_MS } = options
+      validateInteger('timeout', timeout, 0, MAX_MS)
       this.#drain()
       this.#closing ??= this.#close(timeout)
       return this.#closing
@@ -255,8 +271,8 @@ export class Redlock {
     try {
       await closeClient(this.#client, timeout)
     } finally {
-      this.#lastStats = closedStats(this.stats())
-      shutClient(this.#client)
+      this.#lastStats = toClosedStats(this.stats())
+      disconnect(this.#client)
       this.#client.emitter.clear()
     }
   }
@@ -271,11 +287,11 @@ export class Redlock {
    * @param {number} next when the next tick is due, in ms since 1970. It tells one tick from another
    * @returns {Promise<boolean>}
    */
-  async [CLAIM](key, next, ttl) {
-    const more = { ...USUAL, holdForTtl: true, isTry: true }
-    const life = Math.min(next - Date.now() + ttl, MAX_TTL)
+  async [CLAIM_TICK](key, next, ttl) {
+    const more = { ...DEFAULT_CALL_OPTIONS, holdForTtl: true, isTry: true }
+    const life = Math.min(next - Date.now() + ttl, MAX_TTL_MS)
     // A job that gets a new name has both for a while, and each must be free.
-    const keys = [...new Set([key].flat())].map((name) => `${name}${TICK}${next}`)
+    const keys = [...new Set([key].flat())].map((name) => `${name}${TICK_INFIX}${next}`)
     const request = { key: keys, keys, ttl: life, retry: null, signal: null, renew: false, more }
     await this.#refusal(key, null)
     const isFirst = await this.#runOrSkip(request, () => true, false)
@@ -285,7 +301,7 @@ export class Redlock {
 
   #runOrSkip(request, fn, waits) {
     this.#skipping ??= new PendingCalls()
-    const run = (asked, start) => quietly(() => runSection(this.#client, asked, start))
+    const run = (asked, start) => withoutTracing(() => runWithLock(this.#client, asked, start))
     return runOrSkip(this.#client, this.#skipping, request, fn, waits, run)
   }
 
@@ -296,7 +312,7 @@ export class Redlock {
       const answer = this.#refusal(request.key, request.signal) ?? this.#client.ask(request, false)
       return await (channels.acquire.hasSubscribers ? traceAcquire(this, request, answer) : answer)
     } catch (error) {
-      if (errors.isTaken(error)) return null
+      if (errors.isContention(error)) return null
       throw error
     }
   }
@@ -307,8 +323,8 @@ export class Redlock {
         const request = this.#parse(key, ttl, options, false)
         return this.#refusal(request.key, request.signal) ?? this.#client.ask(request, isTry)
       }
-      checkKey(key)
-      checkTtl(ttl, this.#settings.maxTtl)
+      validateKey(key)
+      validateTtl(ttl, this.#settings.maxTtl)
       return this.#refusal(key, null) ?? this.#client.acquire(key, ttl, isTry, false, null, null, null)
     } catch (error) {
       return Promise.reject(error)
@@ -321,8 +337,8 @@ export class Redlock {
 
   /** The answer of a call that needs no node, or null. */
   #refusal(key, signal) {
-    if (this.#isRefusing) return Promise.reject(errors.closed('lock', key))
-    if (signal?.aborted) return Promise.reject(reasonOf(signal))
+    if (this.#isRefusing) return Promise.reject(errors.closedError('lock', key))
+    if (signal?.aborted) return Promise.reject(getAbortReason(signal))
     return null
   }
 }
@@ -331,4 +347,4 @@ export class Redlock {
 const asTry = (request) => ({ ...request, more: { ...request.more, isTry: true } })
 
 /** A subclass sees one call, even if that call has options for which this class calls itself. */
-const lock = Redlock.prototype.withLock
+const baseWithLock = Redlock.prototype.withLock

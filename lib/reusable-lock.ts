@@ -1,8 +1,15 @@
 // The locks that createLock() makes. One object stands for one resource, and can be acquired and released many times.
 // It holds at most one lock. If the lock is taken or lost, its methods return false instead of an error.
 
-import { MAX_MS, plainObject, onlyKnown, integer, abortSignal, checkTtl } from './options/checks'
-import { optionsOf, parseRequest } from './options/options'
+import {
+  MAX_MS,
+  validateObject,
+  validateKnownOptions,
+  validateInteger,
+  validateAbortSignal,
+  validateTtl,
+} from './options/checks'
+import { allowedOptions, parseRequest } from './options/options'
 import * as errors from './errors'
 
 /** @import { DistributedLock as Api } from '../index' */
@@ -38,12 +45,12 @@ export class DistributedLock {
   }
 
   async tryAcquire(timeout = 0, options = {}) {
-    integer('timeout', timeout, 0, MAX_MS)
-    plainObject('options', options)
-    onlyKnown('options', options, ['signal'])
-    const signal = options.signal === undefined ? undefined : abortSignal('signal', options.signal)
-    if (this.#attempt !== null) throw errors.alreadyTaken(this.#resource, 'is being acquired')
-    if (this.isHeld) throw errors.alreadyTaken(this.#resource, 'holds it already')
+    validateInteger('timeout', timeout, 0, MAX_MS)
+    validateObject('options', options)
+    validateKnownOptions('options', options, ['signal'])
+    const signal = options.signal === undefined ? undefined : validateAbortSignal('signal', options.signal)
+    if (this.#attempt !== null) throw errors.alreadyAcquiredError(this.#resource, 'is being acquired')
+    if (this.isHeld) throw errors.alreadyAcquiredError(this.#resource, 'holds it already')
 
     const lost = this.#lock
     this.#lock = null
@@ -57,7 +64,7 @@ export class DistributedLock {
   }
 
   async extend(duration = this.#ttl) {
-    checkTtl(duration, this.#maxTtl, 'duration')
+    validateTtl(duration, this.#maxTtl, 'duration')
     if (this.#lock === null) return false
     try {
       await this.#lock.extend(duration)
@@ -87,12 +94,12 @@ export class DistributedLock {
   }
 }
 
-const OPTION_NAMES = optionsOf('createLock')
+const OPTION_NAMES = allowedOptions('createLock')
 
 /** Checks the arguments of `createLock()`, and returns an object that acquires its locks from `provider`. */
 export function createLock(settings, provider, resource, options = {}) {
-  plainObject('options', options)
-  onlyKnown('options', options, OPTION_NAMES)
+  validateObject('options', options)
+  validateKnownOptions('options', options, OPTION_NAMES)
 
   const { ttl = settings.defaultTtl, renew = false, ...others } = options
   const { key } = parseRequest(settings, resource, ttl, { ...others, renew }, false)

@@ -2,7 +2,7 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { callWith, currentLock } = require('../../dist/current-lock')
+const { runInLockContext, currentLock } = require('../../dist/current-lock')
 const { open, uniqueKey } = require('../support/quorlock')
 const { until } = require('../support/until')
 
@@ -11,8 +11,8 @@ test('currentLock() is the innermost lock that a method holds, until that lock i
   const [outer, inner] = await Promise.all([uniqueKey(), uniqueKey()].map((key) => redlock.acquire(key, 5000)))
   assert.equal(currentLock(), undefined)
   let later
-  await callWith(outer, async () => {
-    await callWith(inner, async () => {
+  await runInLockContext(outer, async () => {
+    await runInLockContext(inner, async () => {
       await new Promise(setImmediate)
       assert.equal(currentLock(), inner)
       await inner.release()
@@ -29,7 +29,7 @@ test('currentLock() is the innermost lock that a method holds, until that lock i
 test('currentLock() is also a lost lock', async (t) => {
   const redlock = open(t, 'memory')
   const lock = await redlock.acquire(uniqueKey(), 100)
-  await callWith(lock, async () => {
+  await runInLockContext(lock, async () => {
     await until(() => lock.signal.aborted)
     assert.equal(currentLock(), lock)
   })

@@ -6,7 +6,7 @@ const assert = require('node:assert/strict')
 const { test } = require('node:test')
 const errors = require('../../dist/errors')
 
-const { LockError, LockLostError, isLockError, votesFromDetail } = errors
+const { LockError, LockLostError, isLockError, decodeVotes } = errors
 
 test('isLockError() is false for errors of others, also if they have the same code', () => {
   for (const other of [undefined, null, 'ERR_LOCK_LOST', {}, new Error('x'), { code: 'ERR_LOCK_LOST' }, () => {}]) {
@@ -32,11 +32,11 @@ test('loggers do not write what the function of a lost lock returned', () => {
 test('a value that no lock client wrote stays out of errors', () => {
   const texts = ['a customer record', `${'e'.repeat(32)} `, `${'e'.repeat(32)} Jane Doe`, `x${'e'.repeat(32)}`]
   for (const holder of texts) {
-    assert.deepEqual(votesFromDetail([{ node: 0, vote: 1, holder }], ['n0']), [{ node: 'n0', vote: 'refused' }])
+    assert.deepEqual(decodeVotes([{ node: 0, vote: 1, holder }], ['n0']), [{ node: 'n0', vote: 'refused' }])
   }
 })
 
-const contended = (votes, memory, isOwn) => errors.contended('k', { attempts: 1, votes, isOwn }, 3, memory)
+const contended = (votes, memory, isOwn) => errors.contendedError('k', { attempts: 1, votes, isOwn }, 3, memory)
 const [granted, refused, faulted] = ['granted', 'refused', 'faulted'].map((vote) => ({ node: 'n0', vote }))
 
 test('another holds a lock only if a quorum of nodes names it', () => {
@@ -52,30 +52,30 @@ test('another holds a lock only if a quorum of nodes names it', () => {
     [[], false],
   ]) {
     const votes = holders.map((holder) => ({ holder }))
-    assert.equal(errors.isHeld(votes, 2), expected, `${holders}`)
+    assert.equal(errors.quorumNamesHolder(votes, 2), expected, `${holders}`)
   }
 })
 
 test('tryWithLock() skips a call only if another surely holds the lock', () => {
   const held = { attempts: 1, votes: [refused, refused], isHeld: true }
   for (const [error, expected] of [
-    [errors.contended('k', held, 3), true],
-    [errors.contended('k', { ...held, foreign: true }, 3), false],
+    [errors.contendedError('k', held, 3), true],
+    [errors.contendedError('k', { ...held, foreign: true }, 3), false],
     [contended([refused, refused]), false],
     [contended([refused, faulted]), false],
     [new errors.LockContendedError('held, says a provider of the user', { key: 'k' }), true],
     [contended([granted, faulted]), false],
     [contended([]), false],
-    [errors.grantedTooLate('k', 1), false],
-    [errors.alreadyTaken('k', 'holds it already'), false],
+    [errors.lostBeforeUseError('k', 1), false],
+    [errors.alreadyAcquiredError('k', 'holds it already'), false],
     [new errors.QuorumUnavailableError('no quorum', { key: 'k' }), false],
   ]) {
-    assert.equal(errors.isHeldByOthers(error), expected, error.message)
+    assert.equal(errors.isConfirmedContention(error), expected, error.message)
   }
 })
 
 const inTheFuture = `${'f'.repeat(32)} orders@pod-7f9c:17`
-const sharing = votesFromDetail(
+const sharing = decodeVotes(
   ['orders@pod-7f9c:17 ', 'stock@pod-2a11:9 ', ''].map((process, node) => {
     return { node, vote: 1, holder: `${String(node + 7).repeat(32)} ${process}shared` }
   }),
@@ -96,14 +96,14 @@ test('a vote says whether the holder shares the key', () => {
 const NESTED = 'Locks are not reentrant, so check that this call is not nested in the holder'
 
 test('an error about a shared key says who shares it', () => {
-  const text = (isOwn) => errors.contended('k', { attempts: 1, votes: sharing, isOwn }, 3).message
+  const text = (isOwn) => errors.contendedError('k', { attempts: 1, votes: sharing, isOwn }, 3).message
   const by = 'could not lock "k": shared by orders@pod-7f9c:17 on 3 of 3 nodes after 1 attempt'
   const votes = ' (n0 refused; n1 refused, shared by stock@pod-2a11:9; n2 refused, shared by 99999999)'
   assert.equal(text(), by + votes)
   assert.equal(text(true), `${by}. This process shares it, too. ${NESTED}${votes}`)
 })
 
-const inMemory = votesFromDetail([{ node: 0, vote: 1, holder: 'e'.repeat(32) }], ['memory'])
+const inMemory = decodeVotes([{ node: 0, vote: 1, holder: 'e'.repeat(32) }], ['memory'])
 const heldInMemory = (advice) =>
   `could not lock "k": held by another on 1 of 3 nodes after 1 attempt. ${advice} (memory refused, held by eeeeeeee)`
 
@@ -114,9 +114,9 @@ for (const [error, text] of [
   ],
   [contended(inMemory, '', true), heldInMemory(`That is this process. ${NESTED}`)],
   [
-    errors.unavailable(
+    errors.unavailableError(
       'k',
-      { attempts: 7, votes: votesFromDetail([{ node: 0, vote: 2, code: 'CONNECT', message: 'refused' }], ['h:6379']) },
+      { attempts: 7, votes: decodeVotes([{ node: 0, vote: 2, code: 'CONNECT', message: 'refused' }], ['h:6379']) },
       1,
       1,
     ),
@@ -125,11 +125,11 @@ for (const [error, text] of [
   [contended([], ''), 'could not lock "k": not granted in time after 1 attempt'],
   [contended([granted]), 'could not lock "k": not granted in time after 1 attempt (n0 granted)'],
   [
-    contended(votesFromDetail([{ node: 0, vote: 1, holder: inTheFuture }], ['n0'])),
+    contended(decodeVotes([{ node: 0, vote: 1, holder: inTheFuture }], ['n0'])),
     'could not lock "k": held by orders@pod-7f9c:17 on 1 of 3 nodes after 1 attempt (n0 refused)',
   ],
   [
-    errors.closed('lock', ['a', 'b', 'x'.repeat(100), 'd', 'e']),
+    errors.closedError('lock', ['a', 'b', 'x'.repeat(100), 'd', 'e']),
     `could not lock "a", "b", "${'x'.repeat(80)}…" and 2 more: this Redlock was closed, or drained to be closed`,
   ],
 ]) {

@@ -8,14 +8,14 @@ const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
 const { test } = require('node:test')
-const { parseValue, processName } = require('../../dist/servers/lock-value')
+const { parseLockValue, createClientName } = require('../../dist/servers/lock-value')
 
 test('a value has at most 128 bytes, which is what a refused call reads', (t) => {
   t.mock.method(os, 'hostname', () => 'h'.repeat(200))
-  const heldBy = processName('x'.repeat(200)).replace(/\d+$/, '4294967295') // the longest id of a process
+  const heldBy = createClientName('x'.repeat(200)).replace(/\d+$/, '4294967295') // the longest id of a process
   const [id, value] = ['f'.repeat(32), `${'f'.repeat(32)} ${heldBy} shared`]
   assert.equal(value.length, 128)
-  assert.deepEqual(parseValue(value), { id, heldBy, shared: true })
+  assert.deepEqual(parseLockValue(value), { id, heldBy, shared: true })
 })
 
 test('processes on hosts with long names have different names', (t) => {
@@ -27,7 +27,7 @@ test('processes on hosts with long names have different names', (t) => {
     `${'p'.repeat(50)}-2`,
     `a${'p'.repeat(50)}-1`,
   ]
-  const names = hosts.map((host) => t.mock.method(os, 'hostname', () => host) && processName('orders'))
+  const names = hosts.map((host) => t.mock.method(os, 'hostname', () => host) && createClientName('orders'))
   assert.equal(new Set(names).size, hosts.length, names.join())
 })
 
@@ -39,7 +39,7 @@ test('a process has the name by which operators know its service', (t) => {
   write('package.json', '{ "name": "@acme/shop" }')
   write('dist/package.json', '{ "type": "commonjs" }')
   const value = JSON.stringify(path.join(__dirname, '..', '..', 'dist', 'servers', 'lock-value.js'))
-  write('dist/main.js', `process.stdout.write(require(${value}).processName())`)
+  write('dist/main.js', `process.stdout.write(require(${value}).createClientName())`)
   write('starter.js', 'require(process.env.pm_exec_path)') // as PM2 does
 
   const main = path.join(folder, 'dist', 'main.js')

@@ -3,19 +3,26 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { isNativeError } from 'node:util/types'
-import { abortSignal, checkKey, lockedFunction, onlyKnown, plainObject, wrongValue } from '../options/checks'
-import { optionsOf, parseRequest } from '../options/options'
-import { ServedByOther } from '../events'
-import { listen, reasonOf, unlisten } from '../abort-signals'
+import {
+  validateAbortSignal,
+  validateKey,
+  validateCallback,
+  validateKnownOptions,
+  validateObject,
+  invalidArgValue,
+} from '../options/checks'
+import { allowedOptions, parseRequest } from '../options/options'
+import { ServedByBatch } from '../events'
+import { listenForAbort, getAbortReason, stopListeningForAbort } from '../abort-signals'
 
 /** The options of one caller. */
 const CALLER_NAMES = ['wait', 'signal']
-const BATCH_NAMES = optionsOf('batch')
+const BATCH_NAMES = allowedOptions('batch')
 
 /** Checks the arguments of `batch()`, and returns the function that callers use. `withLock` is that of the instance. */
 export function createBatch(settings, withLock, { key, ttl, fn, options }) {
-  lockedFunction(fn)
-  if (typeof key !== 'function') checkKey(key)
+  validateCallback(fn)
+  if (typeof key !== 'function') validateKey(key)
   const { more } = parseRequest(settings, 'any', ttl, options, true, BATCH_NAMES)
 
   const { max, ...shared } = options ?? {}
@@ -36,7 +43,7 @@ function batch(withLock, keyOf, fn, max) {
   const runOutside = AsyncLocalStorage.snapshot()
 
   function leave(caller) {
-    unlisten(caller)
+    stopListeningForAbort(caller)
     const line = lines.get(caller.key)
     if (line?.delete(caller) && line.size === 0) lines.delete(caller.key)
   }
@@ -51,7 +58,7 @@ function batch(withLock, keyOf, fn, max) {
     const served = [...new Set([first, ...lines.get(first.key)])].slice(0, max)
     first.served = served
     leave(first)
-    const reason = new ServedByOther(lock)
+    const reason = new ServedByBatch(lock)
     for (const other of served.slice(1)) end(other, reason)
     // If `fn` could sort the items, callers would get each other's results.
     const items = Object.freeze(served.map(({ item }) => item))
@@ -60,22 +67,22 @@ function batch(withLock, keyOf, fn, max) {
 
   return (item, options = {}) =>
     new Promise((resolve, reject) => {
-      onlyKnown('options', plainObject('options', options), CALLER_NAMES)
+      validateKnownOptions('options', validateObject('options', options), CALLER_NAMES)
       const { wait, signal } = options
-      if (signal !== undefined && abortSignal('signal', signal).aborted) throw reasonOf(signal)
+      if (signal !== undefined && validateAbortSignal('signal', signal).aborted) throw getAbortReason(signal)
       const key = keyOf(item)
-      checkKey(key)
+      validateKey(key)
       const caller = { key, item, resolve, reject, signal: null, end: new AbortController(), served: [] }
       caller.served.push(caller)
       lines.set(key, (lines.get(key) ?? new Set()).add(caller))
-      if (signal !== undefined) listen(signal, caller, () => end(caller, reasonOf(signal)))
+      if (signal !== undefined) listenForAbort(signal, caller, () => end(caller, getAbortReason(signal)))
       const own = { ...(wait !== undefined && { wait }), signal: caller.end.signal }
       withLock(key, (lock) => serve(caller, lock), own).then(
         (results) => {
           for (const [i, one] of caller.served.entries()) answer(one, results[i])
         },
         (error) => {
-          if (caller.end.signal.reason instanceof ServedByOther) return // the other call answers
+          if (caller.end.signal.reason instanceof ServedByBatch) return // the other call answers
           leave(caller)
           for (const one of caller.served) one.reject(error)
         },
@@ -88,7 +95,7 @@ async function settled(results, length) {
   const all = await Promise.allSettled(Array.isArray(results) ? results : [])
   if (Array.isArray(results) && results.length === length) return all
   const wanted = `be an array of ${length}: a result or an Error for each item, in the same order`
-  throw wrongValue('the result of fn', wanted, results)
+  throw invalidArgValue('the result of fn', wanted, results)
 }
 
 function answer({ resolve, reject }, { status, value, reason }) {

@@ -2,7 +2,7 @@
 // close() need no rules of their own. The caller gets the answer when its function has ended.
 
 import * as errors from '../errors'
-import { warn, textOf } from '../events'
+import { warn, getErrorMessage } from '../events'
 import { internals } from '../lock'
 import { isObservable } from '../options/streams'
 
@@ -36,7 +36,7 @@ export function withDeferredRelease(withLock, fn, { deferRelease, ...options }) 
 
 async function answerOf(lock, result, given, throwIfLost) {
   const value = await result
-  if (throwIfLost && lock.signal.aborted) throw errors.lostWith(lock.signal.reason, value)
+  if (throwIfLost && lock.signal.aborted) throw errors.withResult(lock.signal.reason, value)
   if (!isObservable(value)) return value
   const own = await given // only an Observable that `deferRelease` makes can tell when its subscriber is done
   return isObservable(own) ? own : value
@@ -51,7 +51,7 @@ async function releaseIfRejected(given, result, release) {
     if (error !== (await result.catch((failure) => failure)))
       warn(
         'DEFER_RELEASE',
-        `the function \`deferRelease\` of a lock failed, so the lock ends with its function: ${textOf(error)}`,
+        `the function \`deferRelease\` of a lock failed, so the lock ends with its function: ${getErrorMessage(error)}`,
         error,
       )
   }

@@ -2,7 +2,7 @@
 // queue, without a deadline. A term lasts as long as the user's function runs, so the lock is never released while the function may
 // still be acting as the leader.
 
-import { listen, reasonOf, unlisten } from '../abort-signals'
+import { listenForAbort, getAbortReason, stopListeningForAbort } from '../abort-signals'
 import * as errors from '../errors'
 import { internals } from '../lock'
 import { MAX_MS } from '../options/checks'
@@ -42,9 +42,9 @@ export async function campaign({ withLock, tryWithLock, clock, warn }, fn, stop)
     } catch (error) {
       if (isElected) throw error
       if (stop.aborted) return
-      if (!(error instanceof errors.QuorumUnavailableError || errors.isTaken(error))) throw error
+      if (!(error instanceof errors.QuorumUnavailableError || errors.isContention(error))) throw error
 
-      if (!isFirst) await pause(clock, stop)
+      if (!isFirst) await sleepUnlessAborted(clock, stop)
       else if (errors.isOutage(error))
         warn(`this process cannot become the leader yet, and keeps trying: ${error.message}`)
     }
@@ -54,15 +54,15 @@ export async function campaign({ withLock, tryWithLock, clock, warn }, fn, stop)
 /** Resolves with true if `fn` has given up the leadership itself, by returning or by releasing the lock. */
 async function serveTerm(lock, fn, stop, clock) {
   const subscription = { signal: null }
-  const interrupt = () => internals.interrupt(lock, reasonOf(stop))
-  listen(stop, subscription, interrupt)
+  const interrupt = () => internals.interrupt(lock, getAbortReason(stop))
+  listenForAbort(stop, subscription, interrupt)
   if (stop.aborted) interrupt()
 
   // Whatever still runs under the signal must stop before another process can lead.
   let hasReleased = false
   internals.beforeRelease(lock, () => {
     hasReleased = !lock.signal.aborted
-    internals.interrupt(lock, errors.lost(lock.key, 'released', lock.attempts, errors.NO_VOTES))
+    internals.interrupt(lock, errors.lostError(lock.key, 'released', lock.attempts, errors.NO_VOTES))
   })
 
   // A held lock does not keep the process alive, and `fn` may be waiting for nothing but its signal.
@@ -75,7 +75,7 @@ async function serveTerm(lock, fn, stop, clock) {
     throw error
   } finally {
     allowExit()
-    unlisten(subscription)
+    stopListeningForAbort(subscription)
   }
 }
 
@@ -92,7 +92,7 @@ function isCausedByAbort(error, { signal, key }) {
 }
 
 /** Resolves after the retry delay, or as soon as `stop` aborts. */
-export function pause(clock, stop) {
+export function sleepUnlessAborted(clock, stop) {
   return new Promise((resolve) => {
     const end = () => {
       cancel()

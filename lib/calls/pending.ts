@@ -1,4 +1,4 @@
-import { listen, unlisten, reasonOf } from '../abort-signals'
+import { listenForAbort, stopListeningForAbort, getAbortReason } from '../abort-signals'
 
 /**
  * Calls that native code does not know: they ask a provider or Postgres, or wait until this process has released a key.
@@ -13,12 +13,12 @@ export class PendingCalls {
 
   /** Runs `work(signal, leave)`. The signal tells `work` that the call has ended. After `leave()`, only `work` ends it. */
   run({ key, signal }, work) {
-    if (signal?.aborted) return Promise.reject(reasonOf(signal))
+    if (signal?.aborted) return Promise.reject(getAbortReason(signal))
     return new Promise((resolve, reject) => {
       const controller = new AbortController()
       const call = { key, signal: null } // as `listen` needs it
       const leave = () => {
-        unlisten(call)
+        stopListeningForAbort(call)
         this.#calls.delete(call)
       }
       const end = (reason) => {
@@ -26,7 +26,7 @@ export class PendingCalls {
         reject(reason)
         controller.abort(reason)
       }
-      if (signal !== null) listen(signal, call, () => end(reasonOf(signal)))
+      if (signal !== null) listenForAbort(signal, call, () => end(getAbortReason(signal)))
       this.#calls.set(call, end)
       const done = (async () => work(controller.signal, leave))()
       done.then(resolve, reject).finally(leave)

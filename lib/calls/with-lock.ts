@@ -2,17 +2,17 @@
 // unchanged, even if the release fails. Only with `throwIfLost: true`, a result without the lock is refused.
 // A *section* is the user's function while it runs under its lock.
 
-import { lockedResult } from '../options/checks'
+import { rejectLazyResult } from '../options/checks'
 import * as errors from '../errors'
 import { channels, traceAcquire } from '../events'
 import { internals } from '../lock'
-import { reasonOf } from '../abort-signals'
+import { getAbortReason } from '../abort-signals'
 
 /**
  * @param {import('../engine/client').RedlockClient} client
  * @param {import('../options/options').Request} request
  */
-export async function runSection(client, request, fn) {
+export async function runWithLock(client, request, fn) {
   const { holdForTtl, throwIfLost } = request.more
   const since = client.clock.now()
   let lock
@@ -26,7 +26,7 @@ export async function runSection(client, request, fn) {
   client.running.set(lock, throwIfLost)
   let result
   try {
-    result = lockedResult(await fn(lock))
+    result = rejectLazyResult(await fn(lock))
   } finally {
     client.running.delete(lock)
     const outcome = await (holdForTtl ? internals.keep(lock) : lock.release()) // never rejects
@@ -54,10 +54,10 @@ async function acquireHeld(client, request, since, first) {
   let { attempts } = lock
   while (isStale(lock, request)) {
     await lock.release()
-    if (isAborted(request)) throw reasonOf(request.signal)
-    if (client.isClosing) throw errors.closed('lock', request.key)
+    if (isAborted(request)) throw getAbortReason(request.signal)
+    if (client.isClosing) throw errors.closedError('lock', request.key)
     const left = Math.floor(base.wait - (client.clock.now() - since))
-    if (left <= 0) throw errors.grantedTooLate(request.key, attempts)
+    if (left <= 0) throw errors.lostBeforeUseError(request.key, attempts)
     lock = await client.ask({ ...request, retry: { ...base, wait: left } }, false)
     attempts += lock.attempts
   }

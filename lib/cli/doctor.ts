@@ -1,8 +1,8 @@
 // `quorlock doctor`: whether locks can be granted, which node is ill, and which processes do not exclude the others.
 
-import { fieldsOf, isInCluster, send } from '../servers/connection'
+import { parseInfoFields, isInCluster, send } from '../servers/connection'
 import { loadNative } from '../load-native'
-import { MAX_TTL, parseOptions } from '../options/options'
+import { MAX_TTL_MS, parseOptions } from '../options/options'
 import { NO_HASH_TAG, connectNodes } from './nodes'
 import { clockTime, duration, few, list, plural, print, table } from './print'
 import { connectedProcesses, labelOf } from './processes'
@@ -98,7 +98,7 @@ async function describeServer(node) {
     const [clients, ...infos] = await send(node, ['CLIENT', 'LIST'], ...sections.map((section) => ['INFO', section]))
     const rtt = Math.min(answered - sent, performance.now() - answered)
     const [slowlog, later] = await send(node, ['SLOWLOG', 'GET', 128], ['TIME'])
-    const info = Object.assign({}, ...infos.map(fieldsOf))
+    const info = Object.assign({}, ...infos.map(parseInfoFields))
     const clock = Array.isArray(time) ? Number(time[0]) * 1000 + Number(time[1]) / 1000 - here : undefined
     const blocks = Array.isArray(slowlog) && Array.isArray(time) ? blocksIn(slowlog, Number(time[0])) : []
     const flaws = Array.isArray(time) && String(time) === String(later) ? [STOPPED] : []
@@ -124,7 +124,7 @@ const blocksIn = (slowlog, now) =>
 async function isElsewhere({ connect, info }) {
   try {
     const [server] = await send({ admin: await connect() }, ['INFO', 'server'])
-    const { run_id: run } = fieldsOf(server)
+    const { run_id: run } = parseInfoFields(server)
     return run !== undefined && info.run_id !== undefined && run !== info.run_id
   } catch {
     return false
@@ -132,7 +132,7 @@ async function isElsewhere({ connect, info }) {
 }
 
 /** Whether this process ignores the votes of restarted servers. With quorlock-redlock, whose locks may last a day, it does not. */
-const ignoresRestarted = ({ maxTtl }) => maxTtl < MAX_TTL
+const ignoresRestarted = ({ maxTtl }) => maxTtl < MAX_TTL_MS
 
 /** The settings by which locks are granted: those that the processes report, and the defaults. Times in ms. */
 function rulesOf(count, records) {

@@ -1,7 +1,7 @@
 // `quorlock inspect <key>`: shows which process holds the lock, and since when, as the nodes have it.
 
-import { idTimeOn } from '../servers/connection'
-import { heldFor, parseValue } from '../servers/lock-value'
+import { readServerTime } from '../servers/connection'
+import { computeHeldFor, parseLockValue } from '../servers/lock-value'
 import {
   REVOKED,
   doubledPrefixText,
@@ -28,14 +28,14 @@ async function run(values, name) {
   const key = keyOf(values, name)
   const nodes = await connectNodes(values)
   const found = await readKey(nodes, key)
-  const idTime = await idTimeOn(nodes)
+  const idTime = await readServerTime(nodes)
   const numbers = [...new Set(found.flatMap(({ permits }) => permits.map(({ permit }) => permit)))].sort(
     (a, b) => a - b,
   )
   const permits = numbers.map((permit) => {
     const held = holderOf(found, permit, idTime)
-    const { id, heldBy } = parseValue(held.value) ?? {}
-    return { ...held, id, heldBy, for: id && heldFor(id, heldBy, idTime) }
+    const { id, heldBy } = parseLockValue(held.value) ?? {}
+    return { ...held, id, heldBy, for: id && computeHeldFor(id, heldBy, idTime) }
   })
   const answered = found.filter(({ error }) => error === undefined).length
   const foreign = permits.find(isForeign)

@@ -1,17 +1,24 @@
 // What the nodes hold under a key.
 
 import { send } from '../servers/connection'
-import { GATE, INFIX, READ, addSharers, leftOf, mostCommon } from '../servers/find-locks'
-import { checkKey, checkPrefix } from '../options/checks'
+import {
+  INTENT_SUFFIX,
+  PERMIT_INFIX,
+  MAX_VALUE_BYTES,
+  addSharedHolders,
+  toRemainingMs,
+  mostCommon,
+} from '../servers/find-locks'
+import { validateKey, validateKeyPrefix } from '../options/checks'
 import { MAX_LIMIT } from '../options/options'
-import { REVOKED, parseValue } from '../servers/lock-value'
+import { REVOKED_ID, parseLockValue } from '../servers/lock-value'
 import { few, plural } from './print'
 import { readRecords } from './records'
 
 /** The key on the nodes. */
 export function keyOf({ prefix = '' }, name) {
-  checkKey(name)
-  return `${checkPrefix(prefix)}${name}`
+  validateKey(name)
+  return `${validateKeyPrefix(prefix)}${name}`
 }
 
 /** Services with another prefix may hold the lock. Returns lines for the screen, or none. */
@@ -39,7 +46,7 @@ export const noPatternText = (command, key) =>
   `Find the keys with npx quorlock list, and ${command} each of them.`
 
 /** With a `limit`, a key has several permits. The first one has the key's own name. */
-export const permitKey = (key, permit) => (permit === 0 ? key : `${key}${INFIX}${permit}`)
+export const permitKey = (key, permit) => (permit === 0 ? key : `${key}${PERMIT_INFIX}${permit}`)
 
 /**
  * Reads the permits of a key on each node.
@@ -65,20 +72,20 @@ async function permitsOn(node, key) {
   const numbers = Array.from({ length: MAX_LIMIT }, (_, permit) => permit)
   const [gate, ...ttls] = await send(
     node,
-    ['GETRANGE', `${key}${GATE}`, 0, READ - 1],
+    ['GETRANGE', `${key}${INTENT_SUFFIX}`, 0, MAX_VALUE_BYTES - 1],
     ...numbers.map((permit) => ['PTTL', permitKey(key, permit)]),
   )
   if (ttls[0]?.error !== undefined) throw new Error(ttls[0].error)
   const taken = numbers.filter((permit) => ttls[permit] !== -2 && ttls[permit].error === undefined)
   const permits = await Promise.all(taken.map((permit) => permitOn(node, key, permit, ttls[permit])))
   const present = permits.filter(({ type }) => type !== 'none')
-  return { permits: await addSharers(node, present, () => key), wantedBy: parseValue(gate)?.heldBy }
+  return { permits: await addSharedHolders(node, present, () => key), wantedBy: parseLockValue(gate)?.heldBy }
 }
 
 async function permitOn(node, key, permit, ttl) {
   const name = permitKey(key, permit)
-  const [value, type] = await send(node, ['GETRANGE', name, 0, READ - 1], ['TYPE', name])
-  const found = { permit, left: leftOf(ttl) }
+  const [value, type] = await send(node, ['GETRANGE', name, 0, MAX_VALUE_BYTES - 1], ['TYPE', name])
+  const found = { permit, left: toRemainingMs(ttl) }
   if (value.error !== undefined && !value.error.startsWith('WRONGTYPE')) throw new Error(value.error)
   if (value.error === undefined && value !== '') return { ...found, type: 'string', value }
   // The key has expired meanwhile, or has no text. The user of a service often has no right to ask for the type.
@@ -97,7 +104,7 @@ const EXPIRY = 60_000
  * working, so the lock expires instead.
  */
 export function foreignText({ permit, type, value, left }, key, found) {
-  const isLock = type === 'string' && parseValue(value) !== null
+  const isLock = type === 'string' && parseLockValue(value) !== null
   const noun = isLock ? 'a lock' : 'a text'
   const what = type === 'string' ? `${noun}${left === Infinity ? ' without expiry' : ''}` : `a ${type}`
   const having = found.flatMap(({ node, permits }) =>
@@ -128,4 +135,4 @@ export function holderText({ id, heldBy, sharedBy = [] }) {
   return `${heldBy ?? `the lock ${id}`}${others > 0 ? ` and ${plural(others, 'other')}` : ''}`
 }
 
-export { REVOKED }
+export { REVOKED_ID as REVOKED }

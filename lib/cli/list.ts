@@ -1,7 +1,7 @@
 // `quorlock list [pattern]`: shows the locks under all keys that match the pattern, as the nodes have them.
 
 import { findLocks } from '../servers/find-locks'
-import { checkKey, checkPrefix } from '../options/checks'
+import { validateKey, validateKeyPrefix } from '../options/checks'
 import { REVOKED, holderText } from './keys'
 import { NO_HASH_TAG, connectNodes } from './nodes'
 import { duration, list, print, table } from './print'
@@ -17,8 +17,8 @@ const LOCKS = 10_000
 const PATIENCE = 10_000
 
 async function run(values, pattern = '*') {
-  checkKey(pattern, 'pattern')
-  const prefix = checkPrefix(values.prefix ?? '')
+  validateKey(pattern, 'pattern')
+  const prefix = validateKeyPrefix(values.prefix ?? '')
   const nodes = await connectNodes(values)
   const { locks, found } = await findLocks(nodes, prefix, pattern, { ms: PATIENCE, count: LOCKS })
   const failed = found.filter(({ error }) => error !== undefined)

@@ -2,7 +2,7 @@
 
 import { readFileSync } from 'node:fs'
 import { connectAdmins } from '../servers/connection'
-import { wrongType, wrongSecret } from '../options/checks'
+import { invalidArgType, invalidArgRedacted } from '../options/checks'
 import { findNodes, parseNodes, tagNodes } from '../options/nodes'
 import { parseUrl, splitUrls } from '../options/node-urls'
 
@@ -16,7 +16,7 @@ export const NO_HASH_TAG = "give the keyPrefix of your services, with its hash t
 function nodesOf({ nodes, user, ca, cert, key }, env = process.env) {
   const given = nodes === undefined ? findNodes(env) : splitUrls(nodes)
   if (given === undefined)
-    throw wrongType('--nodes', 'name your Redis, as in redis://host:6379 (or set QUORLOCK_NODES)', undefined)
+    throw invalidArgType('--nodes', 'name your Redis, as in redis://host:6379 (or set QUORLOCK_NODES)', undefined)
   // Services never add REDIS_PASSWORD to a URL from the environment. If this command did, it would hide that they cannot log in.
   const secret = nodes === undefined && user === undefined ? undefined : env.REDIS_PASSWORD
   const tls = [ca, cert, key].every((file) => file === undefined) ? undefined : tlsOf({ ca, cert, key })
@@ -45,7 +45,7 @@ function readFile(name, file) {
   try {
     return readFileSync(file)
   } catch (error) {
-    throw wrongSecret(name, `name a file that can be read (${error.code})`) // perhaps the key itself
+    throw invalidArgRedacted(name, `name a file that can be read (${error.code})`) // perhaps the key itself
   }
 }
 

@@ -1,12 +1,12 @@
 // Tables and times for the terminal.
 
-import { visible } from '../options/checks'
+import { escapeControlChars } from '../options/checks'
 
 const WIDTH = 100
 
 /** Rows of texts below each other. The first row has the names of the columns. */
 export function table(rows) {
-  const cells = rows.map((row) => row.map((cell) => visible(String(cell))))
+  const cells = rows.map((row) => row.map((cell) => escapeControlChars(String(cell))))
   const widths = cells[0].map((_, i) => Math.max(...cells.map((row) => row[i].length)))
   const line = (row) => row.map((cell, i) => cell.padEnd(widths[i])).join('  ')
   return cells.map((row) => line(row).trimEnd()).join('\n')
@@ -62,4 +62,4 @@ export const plural = (count, one) => `${count} ${one}${count === 1 ? '' : 's'}`
 export const few = (names) =>
   names.length > 4 ? `${names.slice(0, 3).join(', ')} and ${names.length - 3} others` : names.join(', ')
 
-export const print = (text) => process.stdout.write(`${text.split('\n').map(visible).join('\n')}\n`)
+export const print = (text) => process.stdout.write(`${text.split('\n').map(escapeControlChars).join('\n')}\n`)

@@ -1,7 +1,7 @@
 // The records on the nodes: which lists of nodes are in use, for each key prefix. `crates/redis/src/node_lists.rs` describes
 // them.
 
-import { fieldsOf, send } from '../servers/connection'
+import { parseInfoFields, send } from '../servers/connection'
 
 export const KEY = ':quorlock:nodes'
 /** While this key exists, this version must take no new locks: those of a newer one would not respect them. */
@@ -33,7 +33,7 @@ async function recordsOf(node, prefix) {
   const closed = await send(node, ...prefixes.map((one) => ['PTTL', `${one}${CLOSED}`]))
   node.isOutdated = closed.some((left) => left > 0 || left === -1)
   const [info, ...records] = await send(node, ['INFO', 'server'], ...keys.map((key) => ['HGETALL', key]))
-  const { run_id: run, uptime_in_seconds } = fieldsOf(info)
+  const { run_id: run, uptime_in_seconds } = parseInfoFields(info)
   const uptime = Number(uptime_in_seconds)
   return records.flatMap((fields, i) => {
     if (!Array.isArray(fields)) return []

@@ -2,10 +2,10 @@
 // process gets the lock only when the old holder's lock has expired.
 
 import { createInterface } from 'node:readline/promises'
-import { idTimeOn, send } from '../servers/connection'
-import { integer, visible } from '../options/checks'
+import { readServerTime, send } from '../servers/connection'
+import { validateInteger, escapeControlChars } from '../options/checks'
 import { MAX_LIMIT } from '../options/options'
-import { heldFor, parseValue } from '../servers/lock-value'
+import { computeHeldFor, parseLockValue } from '../servers/lock-value'
 import {
   REVOKED,
   doubledPrefixText,
@@ -50,7 +50,7 @@ const REVOKE = `
   return left`
 
 async function run(values, name) {
-  const permit = integer('--permit', Number(values.permit ?? 0), 0, MAX_LIMIT - 1, { unit: '' })
+  const permit = validateInteger('--permit', Number(values.permit ?? 0), 0, MAX_LIMIT - 1, { unit: '' })
   const base = keyOf(values, name)
   const nodes = await connectNodes(values)
   const found = await readKey(nodes, base)
@@ -73,7 +73,7 @@ async function run(values, name) {
     return end(refusal.code, [refusal.text, ...(isFree ? await otherPrefixes(nodes, values) : [])].join('\n'))
   }
 
-  if (!values.json) print(describe(held, await idTimeOn(nodes)))
+  if (!values.json) print(describe(held, await readServerTime(nodes)))
   const key = permitKey(base, permit)
   if (!values.yes && !(await isConfirmed(name))) return end(1, 'Nothing was changed.')
 
@@ -101,14 +101,14 @@ function whyNot(held, base, found) {
   if (isForeign(held)) return { code: 1, text: foreignText(held, base, found) }
   if (value === REVOKED)
     return { code: 0, text: `It was taken away already; free at ${clockTime(left)} (in ${duration(left)}).` }
-  if (parseValue(value) !== null) return null
+  if (parseLockValue(value) !== null) return null
   const text = `${base} holds a text that is no lock of quorlock, so it stays. It ends by itself in ${duration(left)}.`
   return { code: 1, text }
 }
 
 function describe(held, idTime) {
-  const { id, heldBy, shared } = parseValue(held.value)
-  const ms = heldFor(id, heldBy, idTime)
+  const { id, heldBy, shared } = parseLockValue(held.value)
+  const ms = computeHeldFor(id, heldBy, idTime)
   const [state, signals] = shared
     ? ['Shared', 'the signals of all holders abort']
     : ['Held', "the holder's signal aborts"]
@@ -125,7 +125,7 @@ async function isConfirmed(name) {
   }
   const terminal = createInterface({ input: process.stdin, output: process.stdout })
   try {
-    const shown = visible(name).trim()
+    const shown = escapeControlChars(name).trim()
     return (await terminal.question(`Type ${shown} to confirm: `)).trim() === shown
   } catch {
     return false // Ctrl+C, or the end of the input
@@ -138,7 +138,8 @@ async function isConfirmed(name) {
 async function revoke(node, key, value) {
   if (node.admin === undefined) return null
   const [reply] = await send(node, ['EVAL', REVOKE, 1, key, value, REVOKED]).catch(() => [null])
-  if (reply?.error !== undefined) process.stderr.write(`quorlock: ${visible(`${node.name} refuses: ${reply.error}`)}\n`)
+  if (reply?.error !== undefined)
+    process.stderr.write(`quorlock: ${escapeControlChars(`${node.name} refuses: ${reply.error}`)}\n`)
   return reply?.error === undefined ? reply : null
 }
 

@@ -1,7 +1,7 @@
 // A record is one answer of native code: some int32 words in the mailbox's buffer. This table has the places of the words, the kinds
 // of records, and the flags of an acquire. The build makes Rust constants of it, so each line has one number.
 
-export const record = Object.freeze({
+export const Completion = Object.freeze({
   WORDS: 12,
 
   CLIENT: 0,

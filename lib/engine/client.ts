@@ -6,15 +6,15 @@
 // each.
 
 import * as errors from '../errors'
-import { SUSPICIOUS_TTL } from '../options/checks'
-import { isFirstWarning, warnInternal, channels, recordGrant, publishLost, tellRefusal } from '../events'
+import { SUSPICIOUS_TTL_MS } from '../options/checks'
+import { isFirstWarning, warnInternal, channels, recordGrant, publishLost, emitAcquireFailed } from '../events'
 import { FencedLock, IS_RELEASED, Lock, internals } from '../lock'
-import { openMailbox } from './mailbox'
-import { USUAL } from '../options/options'
-import { reportTaker } from './node-reports'
-import { record } from './answer-format'
-import { listen, unlisten, reasonOf } from '../abort-signals'
-import { parseValue } from '../servers/lock-value'
+import { openCompletionQueue } from './mailbox'
+import { DEFAULT_CALL_OPTIONS } from '../options/options'
+import { createReportReader } from './node-reports'
+import { Completion } from './answer-format'
+import { listenForAbort, stopListeningForAbort, getAbortReason } from '../abort-signals'
+import { parseLockValue } from '../servers/lock-value'
 
 // kinds of calls
 const ACQUIRE = 0 // contention is an error
@@ -23,7 +23,7 @@ const CONNECT = 2
 const INSPECT = 3
 
 /** What a call of each kind does, for error texts. */
-const WHAT = ['lock', 'lock', 'connect', 'inspect']
+const OPERATION_NAMES = ['lock', 'lock', 'connect', 'inspect']
 
 /** A longer burst is sent in parts. Otherwise the first call would wait for the last one. */
 const BURST = 1024
@@ -77,7 +77,7 @@ export class Client {
 
   /** @param {import('../options/options').Settings} settings */
   constructor(settings, emitter, redlock) {
-    const { native, mailbox } = openMailbox()
+    const { native, mailbox } = openCompletionQueue()
     this.mailbox = mailbox
     this.redlock = redlock // for messages of the diagnostics channels
     this.settings = settings
@@ -89,13 +89,13 @@ export class Client {
     this.nativeClient = openNativeClient(native, settings, mailbox) // a `Client` of `src/binding/client.rs`
     this.id = this.nativeClient.id
     this.route = mailbox.addRoute(this.id, this, !this.isInLab)
-    this.#takeReports = reportTaker(this)
+    this.#takeReports = createReportReader(this)
   }
 
   // -- calls
 
-  acquire(key, ttl, isTry, renew, keys, retry, signal, more = USUAL) {
-    if (ttl < SUSPICIOUS_TTL) this.#warnOfShortTtl(ttl)
+  acquire(key, ttl, isTry, renew, keys, retry, signal, more = DEFAULT_CALL_OPTIONS) {
+    if (ttl < SUSPICIOUS_TTL_MS) this.#warnOfShortTtl(ttl)
     const slot = sendAcquire(this, key, ttl, isTry, renew, keys, retry, more)
     return this.#track(isTry ? TRY : ACQUIRE, key, ttl, slot, signal, more, renew)
   }
@@ -122,20 +122,20 @@ export class Client {
     return this.#track(INSPECT, key, 0, this.nativeClient.inspect(key), null)
   }
 
-  #track(kind, key, ttl, slot, signal, more = USUAL, renew = false) {
-    if (slot === NO_SLOT) return Promise.reject(errors.broken(WHAT[kind], key))
+  #track(kind, key, ttl, slot, signal, more = DEFAULT_CALL_OPTIONS, renew = false) {
+    if (slot === NO_SLOT) return Promise.reject(errors.panicError(OPERATION_NAMES[kind], key))
     const promise = new Promise(capture)
     const call = new Call(kind, key, ttl, settle, refuse, more, renew)
     forget()
     this.calls[slot] = call
-    if (signal !== null) listen(signal, call, () => this.abandonCall(slot, call, reasonOf(signal)))
+    if (signal !== null) listenForAbort(signal, call, () => this.abandonCall(slot, call, getAbortReason(signal)))
     this.#expectRecord()
     call.since = this.#burstSince
     return promise
   }
 
   extend(slot, ttl) {
-    if (ttl < SUSPICIOUS_TTL) this.#warnOfShortTtl(ttl)
+    if (ttl < SUSPICIOUS_TTL_MS) this.#warnOfShortTtl(ttl)
     this.nativeClient.extend(slot, ttl)
     this.#expectRecord()
   }
@@ -164,7 +164,7 @@ export class Client {
       send(this.id, slot)
     } catch (error) {
       warnInternal('a lock could not be released', error) // must not replace the result of the user's function
-      this.#released(slot, record.UNKNOWN)
+      this.#released(slot, Completion.UNKNOWN)
     }
     return promise
   }
@@ -191,7 +191,7 @@ export class Client {
   abandonCall(slot, call, reason) {
     if (call.gone) return
     call.gone = true
-    unlisten(call)
+    stopListeningForAbort(call)
     call.reject(reason)
     this.nativeClient.cancel(slot)
     if (isQuery(call)) this.#recordArrived() // it holds nothing, so close() need not wait for its record
@@ -201,7 +201,7 @@ export class Client {
   /** @param {(what: string, key: string | readonly string[] | undefined) => Error} errorFor */
   rejectCalls(errorFor) {
     this.calls.forEach((call, slot) => {
-      if (call !== undefined && !call.gone) this.abandonCall(slot, call, errorFor(WHAT[call.kind], call.key))
+      if (call !== undefined && !call.gone) this.abandonCall(slot, call, errorFor(OPERATION_NAMES[call.kind], call.key))
     })
   }
 
@@ -215,30 +215,30 @@ export class Client {
   // -- answers
 
   take(words, at) {
-    const slot = words[at + record.SLOT]
-    switch (words[at + record.KIND]) {
-      case record.GRANTED:
+    const slot = words[at + Completion.SLOT]
+    switch (words[at + Completion.KIND]) {
+      case Completion.GRANTED:
         return this.#granted(slot, words, at)
-      case record.RELEASED:
-        return this.#released(slot, words[at + record.CODE])
-      case record.CONTENDED:
-      case record.UNAVAILABLE:
-      case record.CONNECT_FAILED:
-      case record.INSPECTED:
-        return this.#answered(slot, words[at + record.KIND], detailOf(this.nativeClient, slot))
-      case record.CANCELLED:
-      case record.CONNECTED:
-        return this.#answered(slot, words[at + record.KIND], null)
-      case record.EXTENDED:
-        return this.#extended(slot, words[at + record.TTL])
-      case record.EXTEND_FAILED:
+      case Completion.RELEASED:
+        return this.#released(slot, words[at + Completion.CODE])
+      case Completion.CONTENDED:
+      case Completion.UNAVAILABLE:
+      case Completion.CONNECT_FAILED:
+      case Completion.INSPECTED:
+        return this.#answered(slot, words[at + Completion.KIND], detailOf(this.nativeClient, slot))
+      case Completion.CANCELLED:
+      case Completion.CONNECTED:
+        return this.#answered(slot, words[at + Completion.KIND], null)
+      case Completion.EXTENDED:
+        return this.#extended(slot, words[at + Completion.TTL])
+      case Completion.EXTEND_FAILED:
         return this.#extended(slot, null)
-      case record.LOST:
-        return this.#lost(slot, errors.LOST_REASONS[words[at + record.CODE]])
-      case record.REPORTS:
+      case Completion.LOST:
+        return this.#lost(slot, errors.LOST_REASONS[words[at + Completion.CODE]])
+      case Completion.REPORTS:
         return this.#takeReports()
       default:
-        throw new Error(`unknown kind of record ${words[at + record.KIND]}`)
+        throw new Error(`unknown kind of record ${words[at + Completion.KIND]}`)
     }
   }
 
@@ -247,7 +247,7 @@ export class Client {
     this.calls[slot] = undefined
     this.live += 1
     this.#recordArrived()
-    if (call.signal !== null) unlisten(call)
+    if (call.signal !== null) stopListeningForAbort(call)
     const lock = new this.#Handle(this, slot, call.key, words, at, call.renew)
     this.locks[slot] = lock
     if (channels.release.hasSubscribers) recordGrant(lock)
@@ -272,7 +272,7 @@ export class Client {
     if (call === undefined) return
     if (!(isQuery(call) && call.gone)) this.#recordArrived() // abandonCall() has counted an abandoned query
     if (call.gone) return
-    unlisten(call)
+    stopListeningForAbort(call)
     settleCall(call, kind, detail, this)
   }
 
@@ -289,7 +289,7 @@ export class Client {
     if (lock === undefined) return
     const isReleased = lock[IS_RELEASED] // then another call may have the slot already, and its details
     const { votes } = isReleased ? NO_DETAIL : detailOf(this.nativeClient, slot)
-    if (!internals.lose(lock, reason, errors.votesFromDetail(votes, this.settings.names))) return
+    if (!internals.lose(lock, reason, errors.decodeVotes(votes, this.settings.names))) return
     this.mailbox.afterBatch(() => {
       this.tellLoss(lock, reason)
       // The nodes may keep the key for the longer ttl of an earlier holder, and the present one may hang. It hears of the loss
@@ -355,7 +355,7 @@ const isQuery = ({ kind }) => kind === CONNECT || kind === INSPECT
  * @returns {number} the slot
  */
 function sendAcquire(client, key, ttl, isTry, renew, keys, retry, more) {
-  const { RENEW, NO_WAIT, KEEP, SHARED } = record
+  const { RENEW, NO_WAIT, KEEP, SHARED } = Completion
   const flags = (renew ? RENEW : 0) + (isTry ? NO_WAIT : 0) + (more.holdForTtl ? KEEP : 0) + (more.shared ? SHARED : 0)
   const { limit, maxHold } = more
   const hasRareRetry = retry !== null && (retry.outageWait !== undefined || retry.retryCount !== undefined)
@@ -387,11 +387,12 @@ function detailOf(nativeClient, slot) {
 
 /** Settles a call with a value, null or an error. `detail` is null for records without details. */
 function settleCall(call, kind, detail, client) {
-  if (kind === record.CONTENDED) markData(detail, client.settings.native)
-  if (kind === record.CONTENDED && call.kind === TRY && !detail.foreign) call.resolve(null)
-  else if (kind === record.CONNECTED) call.resolve(undefined)
-  else if (kind === record.INSPECTED) call.resolve(inspectionsOf(detail.inspections ?? [], client.settings.names))
-  else call.resolve(errors.failWith(() => failureOf(call, kind, detail, client)))
+  if (kind === Completion.CONTENDED) markData(detail, client.settings.native)
+  if (kind === Completion.CONTENDED && call.kind === TRY && !detail.foreign) call.resolve(null)
+  else if (kind === Completion.CONNECTED) call.resolve(undefined)
+  else if (kind === Completion.INSPECTED)
+    call.resolve(decodeInspections(detail.inspections ?? [], client.settings.names))
+  else call.resolve(errors.rejectWithAsyncStack(() => failureOf(call, kind, detail, client)))
 }
 
 /** Lock libraries write ids, perhaps with names. None that we know writes quotes, brackets, control characters or binary data. */
@@ -402,7 +403,8 @@ const DATA = /["{}[\]<>\p{Cc}\uFFFD]/u
  * any lock may, it is reported as `NOT_A_LOCK` instead. Either sign alone could be a lock of another library.
  */
 function markData(detail, { maxTtl, quorum }) {
-  const isData = ({ holder, remaining }) => remaining > 2 * maxTtl && DATA.test(holder) && parseValue(holder) === null
+  const isData = ({ holder, remaining }) =>
+    remaining > 2 * maxTtl && DATA.test(holder) && parseLockValue(holder) === null
   const data = detail.votes.filter((vote) => vote.holder != null && isData(vote))
   const found = {
     code: 'NOT_A_LOCK',
@@ -416,33 +418,33 @@ function markData(detail, { maxTtl, quorum }) {
 
 function failureOf(call, kind, detail, client) {
   const error = errorOf(call, kind, detail, client)
-  return isQuery(call) ? error : tellRefusal(client.emitter, call.more, error)
+  return isQuery(call) ? error : emitAcquireFailed(client.emitter, call.more, error)
 }
 
 function errorOf(call, kind, detail, client) {
   const { key, ttl, more } = call
   const { names, native } = client.settings
-  if (kind === record.CANCELLED) return errors.closed('lock', key)
+  if (kind === Completion.CANCELLED) return errors.closedError('lock', key)
   const { attempts, foreign, idTime } = detail
   const retryAfter = detail.retryAfter == null ? undefined : Math.ceil(detail.retryAfter)
-  const votes = errors.votesFromDetail(detail.votes, names, key)
+  const votes = errors.decodeVotes(detail.votes, names, key)
   const details = { attempts, retryAfter, foreign, votes }
-  if (kind === record.CONTENDED) {
-    const isHeld = errors.isHeld(detail.votes, native.quorum)
-    const { holder, shared } = errors.holderIn(votes) ?? {}
+  if (kind === Completion.CONTENDED) {
+    const isHeld = errors.quorumNamesHolder(detail.votes, native.quorum)
+    const { holder, shared } = errors.findMajorityHolder(votes) ?? {}
     const isOwn = client.slotOf(key, shared ? undefined : holder, shared) !== undefined
     // A holder that the nodes have named earlier is still the best explanation.
     if (detail.unanswered && errors.countVotes(votes, 'refused') === 0)
-      return errors.unanswered(key, details, client.clock.now() - call.since)
+      return errors.noReplyError(key, details, client.clock.now() - call.since)
 
     const known = { ...details, isHeld, isOwn, idTime, waited: client.clock.now() - call.since }
-    return errors.contended(key, known, names.length, native.nodes[0].memory, more)
+    return errors.contendedError(key, known, names.length, native.nodes[0].memory, more)
   }
-  if (kind === record.UNAVAILABLE) {
-    const error = errors.unavailable(key, details, names.length, native.quorum)
-    return detail.connecting ? errors.unprovenOutage(error) : error
+  if (kind === Completion.UNAVAILABLE) {
+    const error = errors.unavailableError(key, details, names.length, native.quorum)
+    return detail.connecting ? errors.markUnprovenOutage(error) : error
   }
-  return errors.notConnected(ttl, details, names.length, native.quorum)
+  return errors.connectTimeoutError(ttl, details, names.length, native.quorum)
 }
 
 /**
@@ -461,11 +463,11 @@ function openNativeClient(native, { native: config, names, lab }, mailbox) {
       throw Object.assign(new RangeError(message), { code: 'ERR_OUT_OF_RANGE' })
     }
     if (error.code !== 'GenericFailure') throw error
-    throw errors.notStarted(error.message, names)
+    throw errors.startupError(error.message, names)
   }
 }
 
-export function statsOf(detail, { names, native: { quorum } }) {
+export function decodeStats(detail, { names, native: { quorum } }) {
   const { held, waiting, acquired, contended, timedOut, aborted, lost, extended, renewedLate, released } = detail
   const nodes = detail.nodes.map(({ state, code, message, p50, p99 }, i) => {
     const node = { name: names[i], state, rtt: { p50, p99 } }
@@ -479,17 +481,17 @@ export function statsOf(detail, { names, native: { quorum } }) {
 }
 
 /** stats() after close(): the counters stay. */
-export const closedStats = (stats) => ({
+export const toClosedStats = (stats) => ({
   ...stats,
   held: 0,
   waiting: 0,
   nodes: stats.nodes.map(({ name, rtt }) => ({ name, state: 'closed', rtt })),
 })
 
-function inspectionsOf(inspections, names) {
+function decodeInspections(inspections, names) {
   return inspections.map(({ node, held, value, remaining, error }) => {
     const made = { node: names[node], held }
-    if (value != null) Object.assign(made, parseValue(value) ?? { id: value })
+    if (value != null) Object.assign(made, parseLockValue(value) ?? { id: value })
     if (remaining != null) made.remaining = remaining
     if (error != null) made.error = error.replace(/^(\S+) (?=\1 )/, '') // the server's text may begin with the code, too
     return made

@@ -3,16 +3,16 @@
 
 import * as errors from '../errors'
 import { warnInternal } from '../events'
-import { internals, IS_RELEASED, TAKE_AWAY } from '../lock'
-import { openMailbox } from './mailbox'
-import { record } from './answer-format'
+import { internals, IS_RELEASED, REVOKE } from '../lock'
+import { openCompletionQueue } from './mailbox'
+import { Completion } from './answer-format'
 import { now, sleep } from '../clock'
 
 /** How long holders have by default. Jest and Vitest end a hook after 5 s. */
-export const CLOSE_TIMEOUT = 4000
+export const DEFAULT_CLOSE_TIMEOUT_MS = 4000
 
 /** The name of an instance's flag: whether it was drained or closed. All copies of this package share the symbol. */
-export const IS_DRAINED = Symbol.for('quorlock.isDrained')
+export const IS_DRAINING = Symbol.for('quorlock.isDraining')
 
 /** The method that rejects new and waiting calls, while held locks stay. The NestJS module calls it, perhaps from another copy. */
 export const DRAIN = Symbol.for('quorlock.drain')
@@ -34,7 +34,7 @@ const GRACE_MS = 1000
  */
 export function drainClient(client) {
   client.isClosing = true
-  client.rejectCalls(errors.closed)
+  client.rejectCalls(errors.closedError)
 }
 
 /**
@@ -45,7 +45,7 @@ export function drainClient(client) {
 export async function closeClient(client, timeout) {
   const since = client.clock.now()
   await until(client, nothingIsHeld(client), timeout)
-  takeLocksAway(client)
+  revokeAll(client)
   const answered = () => client.live === 0 && client.route.pending === 0
   const left = timeout - (client.clock.now() - since)
   await until(client, answered, Math.max(left, client.settings.native.nodeTimeout + GRACE_MS))
@@ -63,7 +63,7 @@ async function quiet(nativeClient, ms) {
  *
  * @param {import('./client').RedlockClient} client
  */
-export function shutClient(client) {
+export function disconnect(client) {
   client.isShut = true
   try {
     client.nativeClient.close()
@@ -72,9 +72,9 @@ export function shutClient(client) {
   }
   client.mailbox.removeRoute(client.route)
   for (const lock of client.locks.splice(0)) {
-    if (lock !== undefined) internals.released(lock, record.UNKNOWN)
+    if (lock !== undefined) internals.released(lock, Completion.UNKNOWN)
   }
-  for (const call of client.calls.splice(0)) call?.reject(errors.closed('lock', call.key))
+  for (const call of client.calls.splice(0)) call?.reject(errors.closedError('lock', call.key))
 }
 
 /**
@@ -95,8 +95,8 @@ function isRunning({ running }) {
   return false
 }
 
-export function takeLocksAway(client) {
-  for (const lock of client.locks) lock?.[TAKE_AWAY]()
+export function revokeAll(client) {
+  for (const lock of client.locks) lock?.[REVOKE]()
 }
 
 /** Resolves when `done()` is true, or after `ms`. Each answer of native code and each loss leads to a check. */
@@ -132,7 +132,7 @@ export function watchExit() {
 
 function releaseAll() {
   const deadline = now() + EXIT_BUDGET_MS
-  for (const client of openMailbox().mailbox.clients()) {
+  for (const client of openCompletionQueue().mailbox.clients()) {
     try {
       client.nativeClient.shutdown(Math.max(1, Math.round(deadline - now())))
     } catch (error) {

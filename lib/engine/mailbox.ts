@@ -6,7 +6,7 @@
 
 import { warnInternal } from '../events'
 import { loadNative } from '../load-native'
-import { record } from './answer-format'
+import { Completion } from './answer-format'
 import { setImmediate } from '../clock'
 
 const RECORDS = 1024
@@ -27,7 +27,7 @@ const INLINE_LIMIT = 16
  * The addon carries the mailbox. Test runners load this file several times in one environment, but the addon only once.
  * If `require.cache` is emptied, the addon is loaded again and has another mailbox.
  */
-const SHARED = Symbol.for('quorlock.mailbox')
+const SHARED = Symbol.for('quorlock.completionQueue')
 
 const SETTLED = Promise.resolve()
 
@@ -46,7 +46,7 @@ class Route {
 class Mailbox {
   batches = 0 // those with records
   #native
-  #buffer = new Int32Array(RECORDS * record.WORDS)
+  #buffer = new Int32Array(RECORDS * Completion.WORDS)
   #routes = new Map()
   #collected = new FinalizationRegistry((id) => this.#routes.delete(id))
   #busy = new Set()
@@ -136,8 +136,8 @@ class Mailbox {
       do {
         count = this.#native.takeRecords(this.number, this.#buffer)
         if (count > 0) this.batches += 1
-        const end = count * record.WORDS
-        for (let at = 0; at < end; at += record.WORDS) this.#dispatch(at)
+        const end = count * Completion.WORDS
+        for (let at = 0; at < end; at += Completion.WORDS) this.#dispatch(at)
       } while (count === RECORDS)
     } catch (error) {
       warnInternal('answers could not be read', error)
@@ -147,7 +147,7 @@ class Mailbox {
   }
 
   #dispatch(at) {
-    const route = this.#routes.get(this.#buffer[at + record.CLIENT])
+    const route = this.#routes.get(this.#buffer[at + Completion.CLIENT])
     if (route === undefined) return // closed meanwhile, or collected
     const client = route.owner ?? route.weak.deref()
     if (client === undefined) return
@@ -209,7 +209,7 @@ class Mailbox {
 }
 
 /** The addon and the mailbox of this environment, which the first call opens. */
-export function openMailbox() {
+export function openCompletionQueue() {
   const native = loadNative()
   if (native[SHARED] === undefined) Object.defineProperty(native, SHARED, { value: new Mailbox(native) })
   return { native, mailbox: native[SHARED] }

@@ -1,19 +1,19 @@
 // Reports that native code sends without a call: a node has another state, a warning, a panic, or a node needs its
 // password and certificates for a new connection.
 
-import { errorKind, showType } from '../options/checks'
+import { describeErrorType, describeType } from '../options/checks'
 import * as errors from '../errors'
 import { channels, publishNode, warnInternal } from '../events'
 import { IS_RELEASED, Lock, internals } from '../lock'
 import { parseTls } from '../options/nodes'
-import { record } from './answer-format'
+import { Completion } from './answer-format'
 
 /**
  * Returns a function that takes all reports, and handles them after the batch, since that runs user code.
  *
  * @param {import('./client').RedlockClient} client
  */
-export function reportTaker(client) {
+export function createReportReader(client) {
   const { nativeClient, mailbox } = client
   const handle = reportHandler(client)
   return () => {
@@ -73,7 +73,7 @@ const errorOf = (code, message) => Object.assign(new Error(message ?? code), { c
 
 /** If a function of the user fails or returns a wrong value, the node is down, and its error says why. */
 async function giveCredentials(askers, node, name, nativeClient) {
-  const { given, failure } = await askCredentials(askers, name)
+  const { given, failure } = await requestCredentials(askers, name)
   try {
     if (failure === undefined) nativeClient.giveCredentials(node, ...given)
     else nativeClient.lackCredentials(node, failure.isTls, failure.reason)
@@ -83,7 +83,7 @@ async function giveCredentials(askers, node, name, nativeClient) {
 }
 
 /** Calls the functions that the user has given for the passwords and the TLS options of a node. */
-export async function askCredentials({ password, tls, sentinelPassword }, name) {
+export async function requestCredentials({ password, tls, sentinelPassword }, name) {
   let failure
   const ask = async (kind, give, parse) => {
     try {
@@ -105,7 +105,7 @@ async function answerOf(give) {
   try {
     return await give()
   } catch (error) {
-    throw new Error(errorKind(error))
+    throw new Error(describeErrorType(error))
   }
 }
 
@@ -113,7 +113,9 @@ const parseGivenTls = (value) => parseTls('tls', value)
 
 function checkPassword(value) {
   if (typeof value === 'string' && value !== '') return value
-  throw new TypeError(`it must return a non-empty string; got ${value === '' ? 'an empty string' : showType(value)}`)
+  throw new TypeError(
+    `it must return a non-empty string; got ${value === '' ? 'an empty string' : describeType(value)}`,
+  )
 }
 
 /**
@@ -128,9 +130,9 @@ function breakDown(client, message) {
     if (!(lock instanceof Lock)) continue
     if (!lock[IS_RELEASED] && internals.lose(lock, 'broken', errors.NO_VOTES)) lost.push(lock)
     lock.release()
-    internals.released(lock, record.UNKNOWN)
+    internals.released(lock, Completion.UNKNOWN)
   }
-  client.rejectCalls(errors.broken)
+  client.rejectCalls(errors.panicError)
   client.calls = []
   client.live = 0
   client.route.pending = 0

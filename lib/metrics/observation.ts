@@ -2,9 +2,9 @@
 // checks the options that both kinds of metrics have.
 
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
-import { plainObject, onlyKnown, callback, wrongType } from '../options/checks'
+import { validateObject, validateKnownOptions, validateFunction, invalidArgType } from '../options/checks'
 import { LOST_REASONS } from '../errors'
-import { warn, textOf, unwrapped } from '../events'
+import { warn, getErrorMessage, unwrapProxy } from '../events'
 
 export const MS_PER_S = 1000
 
@@ -21,7 +21,7 @@ export class Observation {
   #subscriptions
 
   constructor({ redlock, name, keyClass }, recorder) {
-    this.#redlock = unwrapped(redlock)
+    this.#redlock = unwrapProxy(redlock)
     this.#name = name
     this.#classOf = keyClass && classesOf(keyClass)
     this.#recorder = recorder
@@ -66,7 +66,7 @@ export class Observation {
       } catch (error) {
         if (this.#hasWarned) return
         this.#hasWarned = true
-        warn('METRICS', `a metric could not be recorded: ${textOf(error)}. This is shown once`, error)
+        warn('METRICS', `a metric could not be recorded: ${getErrorMessage(error)}. This is shown once`, error)
       }
     }
   }
@@ -106,11 +106,11 @@ const COMMON_NAMES = ['redlock', 'name', 'keyClass']
  * test.
  */
 export function parseCommon(options, names) {
-  onlyKnown('options', plainObject('options', options), [...COMMON_NAMES, ...names])
+  validateKnownOptions('options', validateObject('options', options), [...COMMON_NAMES, ...names])
   const { redlock, name = 'default', keyClass } = options
-  if (typeof redlock?.stats !== 'function') throw wrongType('redlock', 'be a Redlock', redlock)
-  if (typeof name !== 'string' || name === '') throw wrongType('name', 'be a string, and not empty', name)
-  if (keyClass !== undefined) callback('keyClass', keyClass)
+  if (typeof redlock?.stats !== 'function') throw invalidArgType('redlock', 'be a Redlock', redlock)
+  if (typeof name !== 'string' || name === '') throw invalidArgType('name', 'be a string, and not empty', name)
+  if (keyClass !== undefined) validateFunction('keyClass', keyClass)
   return { redlock, name, keyClass }
 }
 

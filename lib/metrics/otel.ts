@@ -1,7 +1,7 @@
 // observeWithOpenTelemetry: gives figures to instruments of the user's meter, and waits to the user's tracer. Does not load
 // OpenTelemetry.
 
-import { wrongType } from '../options/checks'
+import { invalidArgType } from '../options/checks'
 import { BUCKETS, recorded, sampled, recorderInto } from './figures'
 import { Observation, parseCommon, refuseTwice } from './observation'
 
@@ -22,9 +22,9 @@ export function observeWithOpenTelemetry(options) {
   const { redlock, name } = common
   const { meter, tracer } = options
   if (typeof meter?.createHistogram !== 'function')
-    throw wrongType('meter', 'be a Meter of OpenTelemetry, like metrics.getMeter(name)', meter)
+    throw invalidArgType('meter', 'be a Meter of OpenTelemetry, like metrics.getMeter(name)', meter)
   if (tracer !== undefined && typeof tracer?.startSpan !== 'function') {
-    throw wrongType('tracer', 'be a Tracer of OpenTelemetry, like trace.getTracer(name)', tracer)
+    throw invalidArgType('tracer', 'be a Tracer of OpenTelemetry, like trace.getTracer(name)', tracer)
   }
   const present = observed.get(meter) ?? new Map()
   refuseTwice(present, common, 'meter')

@@ -1,6 +1,6 @@
 // observeWithProm: keeps figures in the user's registry of prom-client. Several observations may share one registry.
 
-import { wrongType } from '../options/checks'
+import { invalidArgType } from '../options/checks'
 import { BUCKETS, recorded, sampled, recorderInto } from './figures'
 import { WITHOUT_CLASS, Observation, parseCommon, refuseTwice, alreadyObserved } from './observation'
 
@@ -93,12 +93,13 @@ export function observeWithProm(options) {
 
 function clientOf(given = load('prom-client')) {
   const isClient = ['Histogram', 'Counter', 'Gauge'].every((name) => typeof given?.[name] === 'function')
-  if (!isClient) throw wrongType('client', 'be what prom-client exports', given)
+  if (!isClient) throw invalidArgType('client', 'be what prom-client exports', given)
   return given
 }
 
 function registerOf(given) {
-  if (typeof given?.registerMetric !== 'function') throw wrongType('register', 'be a Registry of prom-client', given)
+  if (typeof given?.registerMetric !== 'function')
+    throw invalidArgType('register', 'be a Registry of prom-client', given)
   return given
 }
 

@@ -3,9 +3,9 @@
 
 import { Inject, Optional } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
-import { SUSPICIOUS_TTL, checkTtl, integer } from '../options/checks'
+import { SUSPICIOUS_TTL_MS, validateTtl, validateInteger } from '../options/checks'
 import { isFirstWarning } from '../events'
-import { STANDARD_TTL } from '../options/options'
+import { DEFAULT_TTL_MS } from '../options/options'
 import { DEFAULT_TTL } from '../redlock'
 import { RedlockService } from './service'
 import { checkJobs } from './ticks'
@@ -66,7 +66,7 @@ const plansIn = (container) => [...new Set(Array.from(methodsIn(container), ({ p
 export function ttlOf({ ttl }, redlock) {
   if (ttl !== undefined) return ttl
   const defaultTtl = redlock[DEFAULT_TTL]
-  return typeof defaultTtl === 'number' ? defaultTtl : STANDARD_TTL
+  return typeof defaultTtl === 'number' ? defaultTtl : DEFAULT_TTL_MS
 }
 
 /** Looks for locked methods that can never run, since a job would show that only at night. */
@@ -75,11 +75,12 @@ export function checkTtls(container, name, redlock, warn) {
     .filter((plan) => plan.name === name)
     .map((plan) => ({ ...plan, ttl: ttlOf(plan, redlock) }))
   for (const { ttl, wait, isTick, needsWholeTtl, where } of plans) {
-    checkTtl(ttl, redlock.maxTtl ?? Infinity, `ttl of ${where}`, needsWholeTtl?.()) // a test's mock may have no maxTtl
-    if (isTick && wait !== undefined) integer(`wait of ${where}`, wait, 0, ttl - 1, { maxName: 'less than ttl' })
+    validateTtl(ttl, redlock.maxTtl ?? Infinity, `ttl of ${where}`, needsWholeTtl?.()) // a test's mock may have no maxTtl
+    if (isTick && wait !== undefined)
+      validateInteger(`wait of ${where}`, wait, 0, ttl - 1, { maxName: 'less than ttl' })
   }
 
-  const short = plans.filter(({ ttl }) => ttl < SUSPICIOUS_TTL).map(({ ttl, where }) => `${where} has ${ttl}`)
+  const short = plans.filter(({ ttl }) => ttl < SUSPICIOUS_TTL_MS).map(({ ttl, where }) => `${where} has ${ttl}`)
   if (short.length === 0) return
   isFirstWarning('TTL') // their calls need not repeat it
   warn(`ttl is in milliseconds, and these are below a second: ${short.join(', ')}`)

@@ -4,7 +4,7 @@
 
 import { Catch } from '@nestjs/common'
 import { throwError } from 'rxjs'
-import { isTaken, LockContendedError, QuorumUnavailableError, RedlockClosedError } from '../errors'
+import { isContention, LockContendedError, QuorumUnavailableError, RedlockClosedError } from '../errors'
 
 const CONFLICT = {
   statusCode: 409,
@@ -46,7 +46,7 @@ export class RedlockExceptionFilter {
 /** The errors that this filter handles. Nest itself handles mistakes in the code, such as a deadlock. */
 const Refusal = {
   [Symbol.hasInstance](error) {
-    return isTaken(error) || error instanceof QuorumUnavailableError || error instanceof RedlockClosedError
+    return isContention(error) || error instanceof QuorumUnavailableError || error instanceof RedlockClosedError
   },
 }
 

@@ -2,14 +2,21 @@
 // the end of each term into calls of the provider's hooks. The decorator only marks the class; RedlockModule starts the elections.
 
 import { once } from 'node:events'
-import { pause } from '../calls/leader-election'
-import { PROCESS } from '../clock'
+import { sleepUnlessAborted } from '../calls/leader-election'
+import { systemClock } from '../clock'
 import { RedlockClosedError } from '../errors'
-import { textOf } from '../events'
-import { MIN_TTL, checkKey, integer, onlyKnown, plainObject, wrongType } from '../options/checks'
-import { MAX_TTL } from '../options/options'
+import { getErrorMessage } from '../events'
+import {
+  MIN_TTL_MS,
+  validateKey,
+  validateInteger,
+  validateKnownOptions,
+  validateObject,
+  invalidArgType,
+} from '../options/checks'
+import { MAX_TTL_MS } from '../options/options'
 import { injectContainer, plansOf, ttlOf } from './applications'
-import { DEFAULT_NAME, checkName } from './tokens'
+import { DEFAULT_NAME, validateInstanceName } from './tokens'
 import { WithLock } from './with-lock'
 
 const DECORATOR = '@LeaderElection()'
@@ -18,14 +25,14 @@ const DECORATOR = '@LeaderElection()'
 const elections = new WeakMap()
 
 export function LeaderElection(key, options = {}) {
-  checkKey(key, `key of ${DECORATOR}`)
-  onlyKnown(`options of ${DECORATOR}`, plainObject(`options of ${DECORATOR}`, options), ['ttl', 'name'])
+  validateKey(key, `key of ${DECORATOR}`)
+  validateKnownOptions(`options of ${DECORATOR}`, validateObject(`options of ${DECORATOR}`, options), ['ttl', 'name'])
   const { ttl, name = DEFAULT_NAME } = options
-  if (ttl !== undefined) integer('ttl', ttl, MIN_TTL, MAX_TTL)
-  checkName(name)
+  if (ttl !== undefined) validateInteger('ttl', ttl, MIN_TTL_MS, MAX_TTL_MS)
+  validateInstanceName(name)
 
   return (type) => {
-    if (typeof type !== 'function') throw wrongType(`the target of ${DECORATOR}`, 'be a class', type)
+    if (typeof type !== 'function') throw invalidArgType(`the target of ${DECORATOR}`, 'be a class', type)
     const plan = { decorator: DECORATOR, where: type.name, key, ttl, name, isEnabled: () => WithLock.enabled }
     elections.set(type.prototype, plan)
 
@@ -75,9 +82,9 @@ async function campaignFor(instance, plan, redlock, stop, warn) {
       await redlock.runAsLeader(plan.key, ttlOf(plan, redlock), (lock) => lead(instance, lock), { signal: stop })
     } catch (error) {
       if (error instanceof RedlockClosedError && error.key === plan.key) return
-      warn(`${DECORATOR} on ${plan.where} failed, and is not the leader now: ${textOf(error)}`)
+      warn(`${DECORATOR} on ${plan.where} failed, and is not the leader now: ${getErrorMessage(error)}`)
     }
-    await pause(PROCESS, stop)
+    await sleepUnlessAborted(systemClock, stop)
   }
 }
 

@@ -2,36 +2,36 @@
 // either, and warnings.
 
 import { Logger } from '@nestjs/common'
-import { visible } from '../options/checks'
+import { escapeControlChars } from '../options/checks'
 import { setTimeout } from '../clock'
-import { QuorumUnavailableError, faultInWords, inQuotes, votesInWords } from '../errors'
-import { REFUSED, WARNED, tell } from '../events'
+import { QuorumUnavailableError, formatFault, formatKeys, formatVotes } from '../errors'
+import { ACQUIRE_FAILED, WARNED, callListener } from '../events'
 import { DEFAULT_NAME } from './tokens'
 
 /** Writes for one Redlock, to Nest's own logger unless the module got another. With `false`, it writes nothing. */
 export function logOf(name, logger = Logger) {
   const context = name === DEFAULT_NAME ? 'Redlock' : `Redlock:${name}`
   // It returns what the logger returns: the emitter reports a promise that rejects.
-  const write = (level) => (text) => (logger ? logger[level](visible(text), context) : undefined)
+  const write = (level) => (text) => (logger ? logger[level](escapeControlChars(text), context) : undefined)
   return { log: write('log'), warn: write('warn') }
 }
 
 /** Listens to a new instance. Its nodes are not connected yet, so the log of a start shows whether they are up. */
-export function writeLog(redlock, { log, warn }) {
+export function attachLogger(redlock, { log, warn }) {
   redlock.on('nodeUp', ({ node }) => log(`node ${node} is up`))
-  redlock.on('nodeDown', ({ node, state, error }) => warn(`node ${node} is ${state}: ${faultInWords(error)}`))
+  redlock.on('nodeDown', ({ node, state, error }) => warn(`node ${node} is ${state}: ${formatFault(error)}`))
   redlock.on('degraded', ({ degraded, cause }) =>
     degraded
-      ? warn(`no quorum of nodes, so calls use their fallback from now on: ${votesInWords(cause.votes)}`)
+      ? warn(`no quorum of nodes, so calls use their fallback from now on: ${formatVotes(cause.votes)}`)
       : log('a quorum of nodes votes again'),
   )
   redlock.on('lost', ({ key, reason }) => {
     const why = reason === 'closed' ? 'it was not released before the timeout of close()' : reason
-    return warn(`lost the lock ${inQuotes(key)}: ${why}`)
+    return warn(`lost the lock ${formatKeys(key)}: ${why}`)
   })
   redlock.on(WARNED, warn)
   const refused = refusalLog(warn)
-  redlock.on(REFUSED, (error) => refused(error, isOutage(redlock, error) ? OUTAGE : String(error.key)))
+  redlock.on(ACQUIRE_FAILED, (error) => refused(error, isOutage(redlock, error) ? OUTAGE : String(error.key)))
 }
 
 /** An ACL may deny a few keys only. */
@@ -62,7 +62,7 @@ function refusalLog(warn) {
   const next = (key) => {
     const { calls, error } = refused.get(key)
     refused.delete(key)
-    if (calls > 0) tell(REFUSED, () => write(key, calls, error))
+    if (calls > 0) callListener(ACQUIRE_FAILED, () => write(key, calls, error))
   }
   return (error, key) => {
     const since = refused.get(key)

@@ -4,18 +4,34 @@
 import { randomUUID } from 'node:crypto'
 import { Module } from '@nestjs/common'
 import { ApplicationConfig, ModulesContainer } from '@nestjs/core'
-import { MAX_MS, plainObject, onlyKnown, integer, flag, callback, wrongType, wrongValue } from '../options/checks'
-import { MANUAL_CLOCK, now, within } from '../clock'
-import { CLOSE_TIMEOUT, DRAIN } from '../engine/close'
-import { unwrapped } from '../events'
+import {
+  MAX_MS,
+  validateObject,
+  validateKnownOptions,
+  validateInteger,
+  validateBoolean,
+  validateFunction,
+  invalidArgType,
+  invalidArgValue,
+} from '../options/checks'
+import { MANUAL_CLOCK, now, withTimeout } from '../clock'
+import { DEFAULT_CLOSE_TIMEOUT_MS, DRAIN } from '../engine/close'
+import { unwrapProxy } from '../events'
 import { FallbackLock } from '../fallback-lock'
 import { checkTtls, closing, running, warnOfOldJobs } from './applications'
 import { RedlockExceptionFilter } from './exception-filter'
 import { warnOfFieldResolvers } from './graphql'
 import { startElections } from './leader-election'
-import { logOf, writeLog } from './log'
+import { logOf, attachLogger } from './log'
 import { RedlockService } from './service'
-import { DEFAULT_NAME, checkName, lifecycleToken, getRedlockToken, optionsToken, factoryToken } from './tokens'
+import {
+  DEFAULT_NAME,
+  validateInstanceName,
+  lifecycleToken,
+  getRedlockToken,
+  optionsToken,
+  factoryToken,
+} from './tokens'
 
 const OPTIONS_WANTED = "be an object with nodes, like { nodes: ['redis://localhost:6379'] }"
 const ASYNC_NAMES = ['imports', 'inject', 'useFactory', 'useClass', 'useExisting']
@@ -98,7 +114,7 @@ function addFilter(application) {
 
 function makeRedlock(name, { create, logger }) {
   const redlock = create()
-  if (logger !== false) writeLog(redlock, logOf(name, logger))
+  if (logger !== false) attachLogger(redlock, logOf(name, logger))
   return redlock
 }
 
@@ -144,7 +160,7 @@ class Lifecycle {
 
   /** The first hook of a shutdown. Other providers may close the Redlock in the next one. */
   onModuleDestroy() {
-    closing.add(unwrapped(this.#redlock)).add(this.#application.deref())
+    closing.add(unwrapProxy(this.#redlock)).add(this.#application.deref())
     this.#elections.abort()
   }
 
@@ -155,7 +171,7 @@ class Lifecycle {
     if (this.#redlock[MANUAL_CLOCK]) return
 
     // If a leader takes longer, close() takes its lock away and logs that.
-    await within(this.#shutdownTimeout, this.#campaigns, 'the leaders did not stop').catch(() => {})
+    await withTimeout(this.#shutdownTimeout, this.#campaigns, 'the leaders did not stop').catch(() => {})
   }
 
   /** Nest calls this for one module after the other. All instances together have one shutdownTimeout. */
@@ -181,37 +197,37 @@ function refuseSecond(name, container) {
 
 /** Takes out the options that shape the module. The Redlock checks the others, and its errors show no passwords. */
 function parseShape(options, wanted) {
-  const { name = DEFAULT_NAME, isGlobal = true, ...rest } = plainObject('options', options, wanted)
-  checkName(name)
-  return { name, isGlobal: flag('isGlobal', isGlobal), rest }
+  const { name = DEFAULT_NAME, isGlobal = true, ...rest } = validateObject('options', options, wanted)
+  validateInstanceName(name)
+  return { name, isGlobal: validateBoolean('isGlobal', isGlobal), rest }
 }
 
 function checkAsyncOptions(options) {
-  onlyKnown('options of forRootAsync', options, ASYNC_NAMES)
+  validateKnownOptions('options of forRootAsync', options, ASYNC_NAMES)
   const ways = ['useFactory', 'useClass', 'useExisting'].filter((way) => options[way] !== undefined)
   if (ways.length !== 1) {
     const got = ways.length === 0 ? undefined : ways.join(' and ')
-    throw wrongValue('options of forRootAsync', 'have one of useFactory, useClass and useExisting', got)
+    throw invalidArgValue('options of forRootAsync', 'have one of useFactory, useClass and useExisting', got)
   }
   const { useFactory, useClass, imports, inject } = options
-  if (useFactory !== undefined) callback('useFactory', useFactory)
-  if (useClass !== undefined) callback('useClass', useClass, 'be a class')
+  if (useFactory !== undefined) validateFunction('useFactory', useFactory)
+  if (useClass !== undefined) validateFunction('useClass', useClass, 'be a class')
   for (const [name, list] of Object.entries({ imports, inject })) {
-    if (list !== undefined && !Array.isArray(list)) throw wrongType(name, 'be an array', list)
+    if (list !== undefined && !Array.isArray(list)) throw invalidArgType(name, 'be an array', list)
   }
 }
 
 /** Takes the module's own options out of those that forRoot() got or a factory returned. */
 function parseInstanceOptions(options, from, given = options) {
-  const hasNodes = 'nodes' in plainObject(from, given, OPTIONS_WANTED)
-  const { shutdownTimeout = CLOSE_TIMEOUT, logger, exceptionFilter = true, fallback, ...redlock } = options
-  integer('shutdownTimeout', shutdownTimeout, 0, MAX_MS)
+  const hasNodes = 'nodes' in validateObject(from, given, OPTIONS_WANTED)
+  const { shutdownTimeout = DEFAULT_CLOSE_TIMEOUT_MS, logger, exceptionFilter = true, fallback, ...redlock } = options
+  validateInteger('shutdownTimeout', shutdownTimeout, 0, MAX_MS)
   // Nest 10 takes modules that make the same JSON for one, hence the id.
   const settings = {
     id: randomUUID(),
     shutdownTimeout,
     logger: checkLogger(logger),
-    exceptionFilter: flag('exceptionFilter', exceptionFilter),
+    exceptionFilter: validateBoolean('exceptionFilter', exceptionFilter),
   }
   // Nest calls this after `ConfigModule` has loaded the environment from a file. `nodes: undefined` is an error: a misspelt
   // setting must not lock on another Redis.
@@ -225,6 +241,6 @@ function parseInstanceOptions(options, from, given = options) {
 function checkLogger(logger) {
   if (logger === undefined || logger === false) return logger
   const has = (method) => typeof logger?.[method] === 'function'
-  if (!LOGGER_METHODS.every(has)) throw wrongType('logger', "be one of Nest's LoggerServices, or false", logger)
+  if (!LOGGER_METHODS.every(has)) throw invalidArgType('logger', "be one of Nest's LoggerServices, or false", logger)
   return logger
 }

@@ -4,10 +4,10 @@
 //
 // The holder is either a @WithLock method around the call, or an earlier call in the same transaction that has deferred its release.
 
-import { PROCESS } from '../clock'
-import { enclosingLocks } from '../current-lock'
+import { systemClock } from '../clock'
+import { getEnclosingLocks } from '../current-lock'
 import * as errors from '../errors'
-import { isFirstWarning, unwrapped, warnThrough } from '../events'
+import { isFirstWarning, unwrapProxy, warnThrough } from '../events'
 import { currentTransaction } from './transactions'
 
 const WARN_AFTER_MS = 1000
@@ -29,14 +29,14 @@ export function watchForSelfDeadlock(call, fn, withLock) {
   if (isWatching) return withLock(fn)
 
   const transaction = currentTransaction()
-  const holder = [...enclosingLocks(), ...(deferredLocks.get(transaction) ?? [])].find((held) => blocks(held, call))
+  const holder = [...getEnclosingLocks(), ...(deferredLocks.get(transaction) ?? [])].find((held) => blocks(held, call))
   const isDeferred = transaction !== undefined && call.options?.deferRelease !== undefined
   // A wrong `fn` must reach the check of the arguments as it is.
   const isOrdinary = typeof fn === 'function' && !String(fn[Symbol.toStringTag]).endsWith('GeneratorFunction')
   if (!isOrdinary || (holder === undefined && !isDeferred)) return onlyOnce(withLock, fn)
 
   let isGranted = false
-  const cancelWarning = holder && PROCESS.after(WARN_AFTER_MS, () => warnOfWait(call, holder), { unref: true })
+  const cancelWarning = holder && systemClock.after(WARN_AFTER_MS, () => warnOfWait(call, holder), { unref: true })
   const granted = (lock) => {
     isGranted = true
     cancelWarning?.()
@@ -47,8 +47,8 @@ export function watchForSelfDeadlock(call, fn, withLock) {
 
   return Promise.resolve(onlyOnce(withLock, granted))
     .catch((error) => {
-      const isOwnFault = !isGranted && errors.isTaken(error) && holder?.lock.isHeld
-      throw isOwnFault ? errors.selfDeadlock(error, describe(call, holder)) : error
+      const isOwnFault = !isGranted && errors.isContention(error) && holder?.lock.isHeld
+      throw isOwnFault ? errors.selfDeadlockError(error, describe(call, holder)) : error
     })
     .finally(cancelWarning)
 }
@@ -64,7 +64,7 @@ function onlyOnce(withLock, fn) {
 
 /** Whether the call cannot be granted while this lock is held. With a limit, another permit may become free. */
 function blocks({ lock, call: held }, { redlock, key, options }) {
-  if (!lock?.isHeld || held.redlock === undefined || unwrapped(held.redlock) !== unwrapped(redlock)) return false
+  if (!lock?.isHeld || held.redlock === undefined || unwrapProxy(held.redlock) !== unwrapProxy(redlock)) return false
   if (options?.limit > 1 || (options?.shared && held.options?.shared)) return false
 
   const wanted = [key].flat()
@@ -73,7 +73,7 @@ function blocks({ lock, call: held }, { redlock, key, options }) {
 
 function warnOfWait(call, holder) {
   if (!holder.lock.isHeld || !isFirstWarning(`REENTRANT ${call.where} ${holder.call.where}`)) return
-  const text = `a call has waited a second for the lock ${errors.inQuotes(call.key)}: ${describe(call, holder)}`
+  const text = `a call has waited a second for the lock ${errors.formatKeys(call.key)}: ${describe(call, holder)}`
   warnThrough(call.redlock, 'REENTRANT', text)
 }
 

@@ -1,6 +1,6 @@
 // The injection tokens. They are strings, so that all copies of this package in one application have the same ones.
 
-import { wrongType, wrongValue } from '../options/checks'
+import { invalidArgType, invalidArgValue } from '../options/checks'
 
 export const DEFAULT_NAME = 'default'
 
@@ -13,7 +13,7 @@ export const factoryToken = (name) => `RedlockOptionsFactory_${name}`
 
 export const lifecycleToken = (name) => `RedlockLifecycle_${name}`
 
-export function checkName(name) {
-  if (typeof name !== 'string') throw wrongType('name', 'be a string', name)
-  if (name === '') throw wrongValue('name', 'not be empty', name)
+export function validateInstanceName(name) {
+  if (typeof name !== 'string') throw invalidArgType('name', 'be a string', name)
+  if (name === '') throw invalidArgValue('name', 'not be empty', name)
 }

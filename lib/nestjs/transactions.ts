@@ -3,7 +3,7 @@
 
 import path from 'node:path'
 import { now } from '../clock'
-import { isFirstWarning, warn, textOf } from '../events'
+import { isFirstWarning, warn, getErrorMessage } from '../events'
 
 const LIBRARIES = [
   {
@@ -37,7 +37,7 @@ export function warnInTransaction(key) {
   watched ??= LIBRARIES.flatMap(ifLoaded)
   for (const library of watched) {
     if (transactionOf(library) === undefined || !isFirstWarning(`TRANSACTION ${library.name}`)) continue
-    const text = `withLock(${textOf(key)}) was called within a transaction of ${library.name}, so the lock ends before the commit`
+    const text = `withLock(${getErrorMessage(key)}) was called within a transaction of ${library.name}, so the lock ends before the commit`
     warn('TRANSACTION', `${text}. ${library.cure}. See quorlock/docs/nestjs.md#transactions. This is shown once`)
   }
 }

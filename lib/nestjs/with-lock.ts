@@ -2,27 +2,27 @@
 // application's Redlock, and that keeps the metadata which other decorators have set.
 
 import {
-  callback,
-  onlyKnown,
-  plainObject,
-  integer,
-  MIN_TTL,
-  wrongType,
-  checkKeys,
-  lockedResult,
+  validateFunction,
+  validateKnownOptions,
+  validateObject,
+  validateInteger,
+  MIN_TTL_MS,
+  invalidArgType,
+  validateLockKey,
+  rejectLazyResult,
 } from '../options/checks'
-import { callWith } from '../current-lock'
+import { runInLockContext } from '../current-lock'
 import { RedlockClosedError } from '../errors'
-import { unwrapped, warnThrough } from '../events'
-import { checkCallOptions, optionsOf, MAX_TTL } from '../options/options'
-import { CLAIM } from '../redlock'
+import { unwrapProxy, warnThrough } from '../events'
+import { validateCallOptions, allowedOptions, MAX_TTL_MS } from '../options/options'
+import { CLAIM_TICK } from '../redlock'
 import { closing, containerOf, injectContainer, plansOf, redlockFor, ttlOf } from './applications'
 import { watchForSelfDeadlock } from './self-deadlock'
 import { callerOf, schedulerOf } from './ticks'
-import { DEFAULT_NAME, checkName } from './tokens'
+import { DEFAULT_NAME, validateInstanceName } from './tokens'
 
 /** The options of the decorator hold for all calls. A signal belongs to one call, so a function gives it. */
-const CALL_NAMES = optionsOf('withLock').filter((name) => name !== 'signal')
+const CALL_NAMES = allowedOptions('withLock').filter((name) => name !== 'signal')
 
 const NAMES = ['ttl', 'name', 'signal', ...CALL_NAMES]
 
@@ -75,16 +75,20 @@ WithLock.enabled = true
 function parse(decorator, key, options) {
   const isText = typeof key === 'string' || (Array.isArray(key) && key.every((one) => typeof one === 'string'))
   if (!isText && typeof key !== 'function') {
-    throw wrongType(`key of ${decorator}`, 'be a key, an array of keys, or a function that returns one of these', key)
+    throw invalidArgType(
+      `key of ${decorator}`,
+      'be a key, an array of keys, or a function that returns one of these',
+      key,
+    )
   }
-  if (isText) checkKeys(key)
-  plainObject(`options of ${decorator}`, options, 'be an object like { ttl: 5000 }')
-  onlyKnown(`options of ${decorator}`, options, NAMES)
+  if (isText) validateLockKey(key)
+  validateObject(`options of ${decorator}`, options, 'be an object like { ttl: 5000 }')
+  validateKnownOptions(`options of ${decorator}`, options, NAMES)
   const { ttl, name = DEFAULT_NAME, signal, ...call } = options
-  if (ttl !== undefined) integer('ttl', ttl, MIN_TTL, MAX_TTL)
-  checkCallOptions(call, CALL_NAMES)
-  checkName(name)
-  if (signal !== undefined) callback('signal', signal, "be a function of the method's arguments")
+  if (ttl !== undefined) validateInteger('ttl', ttl, MIN_TTL_MS, MAX_TTL_MS)
+  validateCallOptions(call, CALL_NAMES)
+  validateInstanceName(name)
+  if (signal !== undefined) validateFunction('signal', signal, "be a function of the method's arguments")
   return {
     keyOf: typeof key === 'function' ? key : () => key,
     ttl,
@@ -114,12 +118,12 @@ function locking(method, where, property, plan) {
         const watched = { redlock, key, options: own, where }
         const run = async (lock) => {
           isRunning = true
-          const result = await callWith(lock, () => method.apply(this, args), watched)
-          return call.deferRelease === undefined ? lockedResult(result, `the result of ${where}`) : result
+          const result = await runInLockContext(lock, () => method.apply(this, args), watched)
+          return call.deferRelease === undefined ? rejectLazyResult(result, `the result of ${where}`) : result
         }
 
         const { by, next, isLate } = isTick ? callerOf(containerOf(this), this, property) : NO_JOB
-        isClaimed = by === 'tick' ? await redlock[CLAIM]?.(key, next, ttl) : undefined
+        isClaimed = by === 'tick' ? await redlock[CLAIM_TICK]?.(key, next, ttl) : undefined
         // A late tick looks just like a call by hand after the scheduler has left a tick out.
         if (isClaimed === false) return isLate ? skip('a late call', 'another process has run its tick') : undefined
         if (isClaimed && Date.now() >= next + ttl)
@@ -136,7 +140,7 @@ function locking(method, where, property, plan) {
       } catch (error) {
         if (isRunning) throw error // of the method, perhaps about another lock
         // Schedulers log every error, and a tick that ends with its application is none.
-        const isOver = error instanceof RedlockClosedError && closing.has(unwrapped(redlock))
+        const isOver = error instanceof RedlockClosedError && closing.has(unwrapProxy(redlock))
         if (isOver && isClaimed) return skip('a tick', 'the application is shutting down')
         if (isOver && (isTick || schedulerOf(this?.[property]))) return undefined
         throw error
@@ -150,11 +154,11 @@ const ONCE_NAMES = ['ttl', 'wait', 'maxHold', 'name']
 
 /** Runs the method at most once for each tick of a schedule. */
 export function OncePerTick(key, options = {}) {
-  plainObject('options of @OncePerTick()', options, 'be an object like { ttl: 30_000 }')
-  onlyKnown('options of @OncePerTick()', options, ONCE_NAMES)
+  validateObject('options of @OncePerTick()', options, 'be an object like { ttl: 30_000 }')
+  validateKnownOptions('options of @OncePerTick()', options, ONCE_NAMES)
   const { ttl, name, wait, maxHold = DAY } = options
-  if (ttl !== undefined) integer('ttl', ttl, MIN_TTL, MAX_TTL)
-  if (wait !== undefined) integer('wait', wait, 0, (ttl ?? MAX_TTL) - 1, { maxName: 'less than ttl' })
+  if (ttl !== undefined) validateInteger('ttl', ttl, MIN_TTL_MS, MAX_TTL_MS)
+  if (wait !== undefined) validateInteger('wait', wait, 0, (ttl ?? MAX_TTL_MS) - 1, { maxName: 'less than ttl' })
   const plan = parse('@OncePerTick()', key, { ttl, name, wait, maxHold, holdForTtl: true })
   return decorate(key, { ...plan, isTry: true, isTick: true })
 }

@@ -2,7 +2,7 @@
 // password.
 
 import { readFileSync } from 'node:fs'
-import { wrongSecret } from './checks'
+import { invalidArgRedacted } from './checks'
 
 /** What a URL with this scheme says about TLS, for the servers and for the Sentinels. */
 const SCHEMES = new Map([
@@ -43,7 +43,7 @@ export const splitUrls = (text) =>
 /** @returns {Record<string, any>} the options of a node, as a user would write them in an object */
 export function parseUrl(name, given) {
   const text = HOST.test(given) ? `redis://${given}` : given.trim().replace(/^\/\//, 'redis://')
-  const fail = (wanted) => wrongSecret(name, wanted)
+  const fail = (wanted) => invalidArgRedacted(name, wanted)
   if (/^\/[^,;]*$/.test(text)) return { path: text }
   if (SEVERAL.test(text)) throw fail(SEVERAL_WANTED)
   const unix = UNIX.exec(text)

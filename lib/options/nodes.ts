@@ -9,19 +9,19 @@ import { delimiter, join } from 'node:path'
 import { resolve } from 'node:path/posix'
 import { domainToASCII } from 'node:url'
 import {
-  wrongType,
-  wrongValue,
-  wrongSecret,
-  described,
-  showType,
-  onlyKnown,
-  callback,
-  flag,
+  invalidArgType,
+  invalidArgValue,
+  invalidArgRedacted,
+  argError,
+  describeType,
+  validateKnownOptions,
+  validateFunction,
+  validateBoolean,
   outOfRange,
-  plainObject,
-  integer,
+  validateObject,
+  validateInteger,
 } from './checks'
-import { hasClientOptions, isRedisClient, nodeOf, TLS_NAMES } from './redis-clients'
+import { hasClientOptions, isRedisClient, toNodeOptions, TLS_NAMES } from './redis-clients'
 import { parseUrl, splitUrls } from './node-urls'
 
 export const MAX_NODES = 15
@@ -64,8 +64,8 @@ const WANTED =
 export function parseNodes(nodes, all = 'nodes', where = (i) => `${all}[${i}]`) {
   const isOne = typeof nodes === 'string' || (typeof nodes === 'object' && nodes !== null && !Array.isArray(nodes))
   const list = isOne ? [nodes] : nodes
-  if (!Array.isArray(list)) throw wrongType(all, WANTED, nodes)
-  if (list.length === 0 || nodes === '') throw wrongValue(all, WANTED, nodes)
+  if (!Array.isArray(list)) throw invalidArgType(all, WANTED, nodes)
+  if (list.length === 0 || nodes === '') throw invalidArgValue(all, WANTED, nodes)
   if (list.length > MAX_NODES) throw outOfRange(all, `have at most ${MAX_NODES} nodes`, nodes)
 
   const nameOf = isOne ? () => all : where
@@ -81,18 +81,19 @@ export function parseNodes(nodes, all = 'nodes', where = (i) => `${all}[${i}]`) 
 }
 
 function parseNode(where, node) {
-  if (isRedisClient(node) || hasClientOptions(node)) return parseNode(where, nodeOf(where, node))
+  if (isRedisClient(node) || hasClientOptions(node)) return parseNode(where, toNodeOptions(where, node))
   if (node instanceof URL) return parseNode(where, node.href)
-  if (typeof node === 'string') return isMemory(node) ? memoryNode(where, node) : finish(where, parseUrl(where, node))
-  plainObject(where, node, 'be a URL or an object like { host, port }')
-  onlyKnown(where, node, NAMES)
-  const given = settled(node)
+  if (typeof node === 'string')
+    return isMemory(node) ? memoryNode(where, node) : buildNodeConfig(where, parseUrl(where, node))
+  validateObject(where, node, 'be a URL or an object like { host, port }')
+  validateKnownOptions(where, node, NAMES)
+  const given = normalizeNode(node)
   const fields = given.url === undefined ? fieldsOf(where, given) : fieldsOfUrl(where, given)
-  return finish(where, withCredentials(where, fields, given), given)
+  return buildNodeConfig(where, withCredentials(where, fields, given), given)
 }
 
 /** Settings often come from environment variables, in which numbers are texts. As in ioredis, an empty one counts as not set. */
-function settled(node) {
+function normalizeNode(node) {
   const entries = Object.entries(node).filter(
     ([name, value]) => value !== null && (value !== '' || !MAY_BE_EMPTY.includes(name)),
   )
@@ -104,7 +105,7 @@ const isMemory = (text) => text === 'memory' || text.startsWith('memory:')
 
 function memoryNode(where, text) {
   const name = text.slice('memory:'.length)
-  if (text !== 'memory' && name === '') throw wrongValue(where, "have a name after 'memory:'", text)
+  if (text !== 'memory' && name === '') throw invalidArgValue(where, "have a name after 'memory:'", text)
   checkName(where, text)
   return { native: { memory: name }, name: text, askers: {}, address: text, memory: true }
 }
@@ -113,16 +114,17 @@ function fieldsOf(where, node) {
   const { sentinels, cluster } = node
   if (sentinels !== undefined || cluster !== undefined) {
     if ([node.host, node.path, sentinels && cluster].some((other) => other !== undefined))
-      throw wrongValue(where, 'have either sentinels, a cluster, a host or a path', node)
+      throw invalidArgValue(where, 'have either sentinels, a cluster, a host or a path', node)
     return { sentinels, cluster }
   }
   if (node.path !== undefined) {
     if (node.host !== undefined || node.port !== undefined)
-      throw wrongValue(where, 'have either a path or a host and port, not both', node)
+      throw invalidArgValue(where, 'have either a path or a host and port, not both', node)
     return { path: text(`${where}.path`, node.path, 'be a socket path') }
   }
   const host = text(`${where}.host`, node.host, 'be a host name or address')
-  const port = node.port === undefined ? undefined : integer(`${where}.port`, node.port, 1, 65_535, { unit: '' })
+  const port =
+    node.port === undefined ? undefined : validateInteger(`${where}.port`, node.port, 1, 65_535, { unit: '' })
   return { host, port }
 }
 
@@ -144,31 +146,33 @@ function sentinelsOf(where, { sentinels, group, sentinelUsername, sentinelPasswo
 
 function hostsOf(where, hosts, defaultPort) {
   const wanted = 'be a list like [{ host, port }]'
-  if (!Array.isArray(hosts)) throw wrongType(where, wanted, hosts)
-  if (hosts.length === 0) throw wrongValue(where, wanted, hosts)
+  if (!Array.isArray(hosts)) throw invalidArgType(where, wanted, hosts)
+  if (hosts.length === 0) throw invalidArgValue(where, wanted, hosts)
   return hosts.map((one, i) => hostOf(`${where}[${i}]`, one, defaultPort))
 }
 
 function hostOf(where, one, defaultPort = DEFAULT_PORT) {
-  plainObject(where, one, 'be an object like { host, port }')
-  onlyKnown(where, one, ['host', 'port'])
+  validateObject(where, one, 'be an object like { host, port }')
+  validateKnownOptions(where, one, ['host', 'port'])
   const host = hostName(where, text(`${where}.host`, one.host, 'be a host name or address'))
-  const port = one.port === undefined ? defaultPort : integer(`${where}.port`, one.port, 1, 65_535, { unit: '' })
+  const port =
+    one.port === undefined ? defaultPort : validateInteger(`${where}.port`, one.port, 1, 65_535, { unit: '' })
   return { host, port }
 }
 
 /** @returns {{ [address: string]: { host: string, port: number } }} */
 function natMapOf(where, map) {
-  plainObject(where, map, "be an object like { '10.0.0.1:6379': { host, port } }")
+  validateObject(where, map, "be an object like { '10.0.0.1:6379': { host, port } }")
   return Object.fromEntries(Object.entries(map).map(([from, to], i) => [from, hostOf(`${where} (entry ${i + 1})`, to)]))
 }
 
 function fieldsOfUrl(where, node) {
   for (const name of ['host', 'port', 'path', 'sentinels', 'cluster']) {
-    if (node[name] !== undefined) throw wrongValue(where, `have either a url or a ${name}, not both`, node)
+    if (node[name] !== undefined) throw invalidArgValue(where, `have either a url or a ${name}, not both`, node)
   }
-  if (typeof node.url !== 'string') throw wrongType(`${where}.url`, 'be a URL like redis://host:6379', node.url)
-  if (isMemory(node.url)) throw wrongValue(`${where}.url`, "be a URL ('memory' stands alone, as a string)", node.url)
+  if (typeof node.url !== 'string') throw invalidArgType(`${where}.url`, 'be a URL like redis://host:6379', node.url)
+  if (isMemory(node.url))
+    throw invalidArgValue(`${where}.url`, "be a URL ('memory' stands alone, as a string)", node.url)
   const fields = parseUrl(`${where}.url`, node.url)
   for (const name of [
     'family',
@@ -181,7 +185,7 @@ function fieldsOfUrl(where, node) {
     'sentinelPassword',
   ]) {
     if (node[name] !== undefined && fields[name] !== undefined) {
-      throw wrongValue(where, `have its ${name} once, in the url or beside it`, node)
+      throw invalidArgValue(where, `have its ${name} once, in the url or beside it`, node)
     }
   }
   return fields
@@ -195,14 +199,14 @@ function withCredentials(where, fields, node) {
   if (node.family !== undefined) made.family = node.family
   for (const name of OF_SENTINELS) {
     if (node[name] === undefined) continue
-    if (fields.sentinels === undefined) throw wrongSecret(`${where}.${name}`, 'be absent without sentinels')
+    if (fields.sentinels === undefined) throw invalidArgRedacted(`${where}.${name}`, 'be absent without sentinels')
     made[name] = node[name]
   }
   return made
 }
 
 /** Checks the fields of a URL or an object, and makes native code's form. */
-function finish(where, fields, node = {}) {
+function buildNodeConfig(where, fields, node = {}) {
   const { host, port = DEFAULT_PORT, family, path, username, password: secret, db = 0, tls } = fields
   const natMap = node.natMap ?? fields.natMap
   const native = {}
@@ -218,16 +222,17 @@ function finish(where, fields, node = {}) {
       native.port = port
     }
     if (family !== undefined && !FAMILIES.includes(family))
-      throw wrongType(`${where}.family`, 'be 4, 6 or 0 (both)', family)
+      throw invalidArgType(`${where}.family`, 'be 4, 6 or 0 (both)', family)
     // The family chooses between the addresses of a host name. It has no meaning for an IP address.
     if (family && isIP(native.host ?? '') === 0) native.family = family
   } else {
-    if (family !== undefined) throw wrongSecret(`${where}.family`, 'be absent for a socket path')
+    if (family !== undefined) throw invalidArgRedacted(`${where}.family`, 'be absent for a socket path')
     // ioredis takes a part of some wrong URLs for a path.
-    if (!/^(\.{0,2}\/|\0)[^@\0]*$/.test(path)) throw wrongSecret(where, 'name a socket path, like /run/redis.sock')
+    if (!/^(\.{0,2}\/|\0)[^@\0]*$/.test(path))
+      throw invalidArgRedacted(where, 'name a socket path, like /run/redis.sock')
     native.path = path.startsWith('\0') ? path : resolve(path)
   }
-  native.db = integer(`${where}.db`, db, 0, MAX_DB, { unit: '' })
+  native.db = validateInteger(`${where}.db`, db, 0, MAX_DB, { unit: '' })
   if (natMap !== undefined) native.natMap = natMapOf(`${where}.natMap`, natMap)
 
   if (username !== undefined) native.username = username
@@ -236,7 +241,7 @@ function finish(where, fields, node = {}) {
   else if (username !== undefined && secret === undefined) native.password = ''
 
   if (node.tls !== undefined) {
-    if (path !== undefined) throw wrongSecret(`${where}.tls`, 'be absent for a socket path')
+    if (path !== undefined) throw invalidArgRedacted(`${where}.tls`, 'be absent for a socket path')
     native.tls = parseTls(`${where}.tls`, typeof node.tls === 'function' ? true : node.tls)
   } else if (tls) {
     native.tls = parseTls(`${where}.tls`, tls)
@@ -256,8 +261,8 @@ function finish(where, fields, node = {}) {
   if (Object.keys(askers).length > 0) native.askedOf = ids.join()
 
   const { sentinels } = native
-  const place = path === undefined ? (sentinels?.group ?? placeOf(native)) : native.path
-  const known = sentinels === undefined ? place : `${place}@${sentinels.hosts.map(placeOf).sort()}`
+  const place = path === undefined ? (sentinels?.group ?? formatAddress(native)) : native.path
+  const known = sentinels === undefined ? place : `${place}@${sentinels.hosts.map(formatAddress).sort()}`
   return {
     native,
     name: node.name === undefined ? place : checkName(`${where}.name`, node.name),
@@ -266,7 +271,7 @@ function finish(where, fields, node = {}) {
   }
 }
 
-const placeOf = ({ host, port }) => (isIPv6(host) ? `[${host}]:${port}` : `${host}:${port}`)
+const formatAddress = ({ host, port }) => (isIPv6(host) ? `[${host}]:${port}` : `${host}:${port}`)
 
 /**
  * Gives the nodes the hash tag of the key prefix. All keys of a cluster with the same hash tag are on one server.
@@ -279,7 +284,7 @@ export function tagNodes(natives, keyPrefix) {
   if (!isTagged && natives.some(({ others }) => others !== undefined)) {
     const word = /^[^{}]+$/.test(keyPrefix) ? keyPrefix.replace(/:$/, '') : 'locks'
     const wanted = `have a hash tag, since a cluster must have all locks on one server: write keyPrefix: '{${word}}:'`
-    throw wrongValue('keyPrefix', wanted, keyPrefix)
+    throw invalidArgValue('keyPrefix', wanted, keyPrefix)
   }
   return isTagged ? natives.map((native) => ({ ...native, hashTag })) : natives
 }
@@ -290,7 +295,7 @@ function hostName(where, host) {
   if (isIPv6(bare)) return bare.includes('%') ? bare : new URL(`http://[${bare}]/`).hostname.slice(1, -1)
   if (/^[\w.-]+$/.test(host)) return host
   if (/^[\p{L}\p{M}\p{N}._-]+$/u.test(host)) return domainToASCII(host)
-  throw wrongSecret(where, 'have one host name or address, without scheme, port or password')
+  throw invalidArgRedacted(where, 'have one host name or address, without scheme, port or password')
 }
 
 const password = (name, value) =>
@@ -299,20 +304,20 @@ const password = (name, value) =>
 /** The value is not empty. */
 function text(name, value, wanted) {
   if (typeof value === 'string' && value !== '') return value
-  throw described(TypeError, 'ERR_INVALID_ARG_TYPE', name, wanted, showType(value))
+  throw argError(TypeError, 'ERR_INVALID_ARG_TYPE', name, wanted, describeType(value))
 }
 
 function checkName(name, value) {
-  if (typeof value !== 'string') throw wrongType(name, `be a string of 1 to ${MAX_NAME_CHARS} characters`, value)
+  if (typeof value !== 'string') throw invalidArgType(name, `be a string of 1 to ${MAX_NAME_CHARS} characters`, value)
   if (value === '' || value.length > MAX_NAME_CHARS || /\p{Cc}|:\/\//u.test(value) || !value.isWellFormed()) {
-    throw wrongSecret(name, `be a string of 1 to ${MAX_NAME_CHARS} printable characters, and no URL`)
+    throw invalidArgRedacted(name, `be a string of 1 to ${MAX_NAME_CHARS} printable characters, and no URL`)
   }
   return value
 }
 
 function refuseMemory(parsed, where) {
   const at = parsed.findIndex(({ memory }) => memory)
-  if (at !== -1) throw wrongValue(where(at), "be a URL or an object: 'memory' stands alone", parsed[at].name)
+  if (at !== -1) throw invalidArgValue(where(at), "be a URL or an object: 'memory' stands alone", parsed[at].name)
 }
 
 function refuseRepetition(parsed, where) {
@@ -347,14 +352,14 @@ export function parseTls(name, value) {
   const given = value === true ? {} : checkTls(name, value)
   /** @type {import('../../src/binding/binding').TlsConfig} */
   const tls = { rejectUnauthorized: process.env.NODE_TLS_REJECT_UNAUTHORIZED !== '0', ...given }
-  if (tls.rejectUnauthorized) tls.ca ??= authorities()
+  if (tls.rejectUnauthorized) tls.ca ??= defaultCaCerts()
   return tls
 }
 
 let known
 
 /** What Node.js trusts. Node.js itself warns of a file that it cannot read. */
-function authorities() {
+function defaultCaCerts() {
   if (known !== undefined) return known
   /** @type {any} the types of Node.js 20 do not have all of it */
   const tls = require('node:tls')
@@ -376,14 +381,14 @@ function usesOpenSslStore() {
 function openSslStore() {
   const { SSL_CERT_FILE = '/etc/ssl/cert.pem', SSL_CERT_DIR = '/etc/ssl/certs' } = process.env
   const folders = SSL_CERT_DIR.split(delimiter)
-  const files = folders.flatMap((folder) => orNone(() => readdirSync(folder).map((file) => join(folder, file))))
+  const files = folders.flatMap((folder) => tryOrEmpty(() => readdirSync(folder).map((file) => join(folder, file))))
   // OpenSSL finds a certificate by its hash, which is the name of its file.
   return [SSL_CERT_FILE, ...files.filter((file) => /[\da-f]{8}\.\d+$/.test(file))].flatMap(certificatesIn)
 }
 
-const certificatesIn = (file) => orNone(() => readable(blocks(readFileSync(file, 'utf8'), 'CERTIFICATE')))
+const certificatesIn = (file) => tryOrEmpty(() => readable(blocks(readFileSync(file, 'utf8'), 'CERTIFICATE')))
 
-function orNone(read) {
+function tryOrEmpty(read) {
   try {
     return read()
   } catch {
@@ -394,14 +399,15 @@ function orNone(read) {
 function checkTls(name, value) {
   if (value === null || typeof value !== 'object' || Array.isArray(value)) {
     const wanted = 'be true, an object or a function that gives one (leave it out for a connection without TLS)'
-    throw described(TypeError, 'ERR_INVALID_ARG_TYPE', name, wanted, showType(value)) // a string may be a private key
+    throw argError(TypeError, 'ERR_INVALID_ARG_TYPE', name, wanted, describeType(value)) // a string may be a private key
   }
   const { ca, cert, key, passphrase, servername, rejectUnauthorized, checkServerIdentity, ...others } = value
   for (const needless of NEEDLESS_TLS_NAMES) delete others[needless]
-  onlyKnown(name, others, TLS_NAMES)
+  validateKnownOptions(name, others, TLS_NAMES)
 
   const tls = {}
-  if (rejectUnauthorized !== undefined) tls.rejectUnauthorized = flag(`${name}.rejectUnauthorized`, rejectUnauthorized)
+  if (rejectUnauthorized !== undefined)
+    tls.rejectUnauthorized = validateBoolean(`${name}.rejectUnauthorized`, rejectUnauthorized)
   if (servername !== undefined && servername !== '')
     tls.servername = hostName(`${name}.servername`, text(`${name}.servername`, servername, 'be a host name'))
   if (checkServerIdentity !== undefined)
@@ -409,44 +415,49 @@ function checkTls(name, value) {
   if (ca != null) tls.ca = certificates(`${name}.ca`, ca)
   if (cert != null) tls.cert = certificates(`${name}.cert`, cert)
   if (key != null) tls.key = privateKey(`${name}.key`, key, passphrase)
-  if (tls.cert !== undefined && tls.key === undefined) throw wrongValue(name, 'have a key when it has a cert', value)
-  if (tls.key !== undefined && tls.cert === undefined) throw wrongValue(name, 'have a cert when it has a key', value)
+  if (tls.cert !== undefined && tls.key === undefined)
+    throw invalidArgValue(name, 'have a key when it has a cert', value)
+  if (tls.key !== undefined && tls.cert === undefined)
+    throw invalidArgValue(name, 'have a cert when it has a key', value)
   return tls
 }
 
 /** Connections are made while the event loop may be blocked. So the function is asked once, about a certificate that says nothing. */
 function acceptsAnyName(name, check) {
-  callback(name, check)
-  if (orNone(() => check('quorlock.invalid', {})) === undefined) return true
-  throw wrongSecret(name, 'accept each certificate, like () => undefined (to expect another name, give servername)')
+  validateFunction(name, check)
+  if (tryOrEmpty(() => check('quorlock.invalid', {})) === undefined) return true
+  throw invalidArgRedacted(
+    name,
+    'accept each certificate, like () => undefined (to expect another name, give servername)',
+  )
 }
 
 /** Node.js reads more kinds of PEM than native code, and skips what it cannot read. */
 function certificates(name, value) {
   const found = [value].flat().map((one, i) => pem(Array.isArray(value) ? `${name}[${i}]` : name, one, 'CERTIFICATE'))
-  if (found.length === 0) throw wrongValue(name, 'have at least one certificate', value)
+  if (found.length === 0) throw invalidArgValue(name, 'have at least one certificate', value)
   const certificates = readable(found.flat())
-  if (certificates.length === 0) throw wrongSecret(name, 'have a certificate that Node.js can read')
+  if (certificates.length === 0) throw invalidArgRedacted(name, 'have a certificate that Node.js can read')
   return certificates.join('')
 }
 
-const readable = (list) => list.flatMap((one) => orNone(() => [new X509Certificate(one).toString()]))
+const readable = (list) => list.flatMap((one) => tryOrEmpty(() => [new X509Certificate(one).toString()]))
 
 function privateKey(name, value, passphrase) {
   const [key] = pem(name, [value].flat()[0], 'PRIVATE KEY')
   try {
     return createPrivateKey({ key, passphrase }).export({ type: 'pkcs8', format: 'pem' })
   } catch {
-    throw wrongSecret(name, 'be a private key that Node.js can read (an encrypted one needs its tls.passphrase)')
+    throw invalidArgRedacted(name, 'be a private key that Node.js can read (an encrypted one needs its tls.passphrase)')
   }
 }
 
 /** The blocks of this kind. */
 function pem(name, value, kind) {
   const wanted = `be PEM text ("-----BEGIN ... ${kind}-----" to "-----END ... ${kind}-----"), as a string or Buffer`
-  if (typeof value !== 'string' && !ArrayBuffer.isView(value)) throw wrongType(name, wanted, value)
+  if (typeof value !== 'string' && !ArrayBuffer.isView(value)) throw invalidArgType(name, wanted, value)
   const found = blocks(typeof value === 'string' ? value : bytesOf(value).toString('utf8'), kind)
-  if (found.length === 0) throw wrongSecret(name, wanted)
+  if (found.length === 0) throw invalidArgRedacted(name, wanted)
   return found
 }
 
@@ -475,12 +486,12 @@ const SERVICE_LINK = /^tcp:\/\/(?<host>.+):(?<port>\d+)$/
  * @returns {string | object[]} the option `nodes`
  */
 export function nodesFromEnv(env) {
-  if (env === null || typeof env !== 'object') throw wrongType('env', 'be an object like process.env', env)
+  if (env === null || typeof env !== 'object') throw invalidArgType('env', 'be an object like process.env', env)
   const nodes = findNodes(env)
   if (nodes !== undefined) return nodes
   const wanted =
     "be URLs separated by commas, or 'memory' (or set REDIS_URL, or REDIS_NODE1_HOST, REDIS_NODE1_PORT, and so on)"
-  throw wrongType('QUORLOCK_NODES', wanted, undefined)
+  throw invalidArgType('QUORLOCK_NODES', wanted, undefined)
 }
 
 /** Undefined if no variable names a node. */
@@ -523,16 +534,16 @@ function fromNumbered(env) {
 
 function portOf(name, text) {
   const port = /^\d{1,5}$/.test(text) ? Number(text) : 0
-  if (port < 1 || port > 65_535) throw wrongSecret(name, 'be a port between 1 and 65535')
+  if (port < 1 || port > 65_535) throw invalidArgRedacted(name, 'be a port between 1 and 65535')
   return port
 }
 
 const read = (env, name) => {
   const value = env[name]
   if (value === undefined || value === null) return undefined
-  if (typeof value !== 'string') throw wrongType(name, 'be a string', value)
+  if (typeof value !== 'string') throw invalidArgType(name, 'be a string', value)
   return value.trim() === '' ? undefined : value
 }
 
 /** A gap means a forgotten variable. This process would ask other nodes than its peers. */
-const unset = (name, because) => wrongValue(name, `be set, since ${because} is`, undefined)
+const unset = (name, because) => invalidArgValue(name, `be set, since ${because} is`, undefined)

@@ -3,45 +3,45 @@
 // return passwords stay in `settings.askers`. `undefined` means "not given".
 
 import {
-  wrongType,
-  wrongValue,
+  invalidArgType,
+  invalidArgValue,
   MAX_MS,
-  plainObject,
-  onlyKnown,
-  integer,
-  MIN_TTL,
-  fraction,
-  flag,
-  checkKeys,
-  checkPrefix,
-  checkTtl,
-  abortSignal,
-  callback,
+  validateObject,
+  validateKnownOptions,
+  validateInteger,
+  MIN_TTL_MS,
+  validateNumber,
+  validateBoolean,
+  validateLockKey,
+  validateKeyPrefix,
+  validateTtl,
+  validateAbortSignal,
+  validateFunction,
 } from './checks'
-import { PROCESS, LAB } from '../clock'
+import { systemClock, FAKE_CLUSTER } from '../clock'
 import { expectPrefix, isRedisClient } from './redis-clients'
 import { parseNodes, tagNodes } from './nodes'
-import { processName } from '../servers/lock-value'
+import { createClientName } from '../servers/lock-value'
 
 /** Native code has the same order. */
 const GUARDS = [false, 'observed', 'strict', 'reclaim']
 
-export const MAX_TTL = 86_400_000
+export const MAX_TTL_MS = 86_400_000
 /** The default of `defaultTtl`. */
-export const STANDARD_TTL = 5000
+export const DEFAULT_TTL_MS = 5000
 /** The most calls that can hold a key at once. */
 export const MAX_LIMIT = 128
 
-const milliseconds = (least, most) => (name, value) => integer(name, value, least, most ?? MAX_MS)
+const milliseconds = (least, most) => (name, value) => validateInteger(name, value, least, most ?? MAX_MS)
 /** For a limit that may be switched off. */
 const millisecondsOrInfinity = (least) => (name, value) =>
-  value === Infinity ? value : integer(name, value, least, MAX_MS, { unit: 'in milliseconds, or Infinity' })
-const count = (least, most) => (name, value) => integer(name, value, least, most, { unit: '' })
+  value === Infinity ? value : validateInteger(name, value, least, MAX_MS, { unit: 'in milliseconds, or Infinity' })
+const count = (least, most) => (name, value) => validateInteger(name, value, least, most, { unit: '' })
 const oneOf = (...values) => {
   const shown = values.map((value) => (typeof value === 'string' ? `'${value}'` : value))
   const wanted = `be ${shown.slice(0, -1).join(', ')} or ${shown.at(-1)}`
   return (name, value) => {
-    if (!values.includes(value)) throw wrongValue(name, wanted, value)
+    if (!values.includes(value)) throw invalidArgValue(name, wanted, value)
     return value
   }
 }
@@ -57,22 +57,22 @@ const CALLS = ['acquire', 'withLock', 'batch']
  */
 const OPTIONS = {
   nodes: { of: ['Redlock'] },
-  keyPrefix: { of: ['Redlock'], check: (_name, value) => checkPrefix(value), default: '' },
+  keyPrefix: { of: ['Redlock'], check: (_name, value) => validateKeyPrefix(value), default: '' },
   quorum: { of: ['Redlock'], check: checkQuorum, default: ({ nodes }) => majorityOf(nodes) },
-  driftFactor: { of: ['Redlock'], check: (name, value) => fraction(name, value, 0, 0.5), default: 0.01 },
+  driftFactor: { of: ['Redlock'], check: (name, value) => validateNumber(name, value, 0, 0.5), default: 0.01 },
   // Many routers give up after 30 s, so a call waits for other holders for a little less.
   wait: { of: ['Redlock', ...CALLS], postgres: true, check: millisecondsOrInfinity(0), default: 25_000 },
   retryCount: { of: ['Redlock', ...CALLS], postgres: true, check: count(0, 1_000_000), default: 0 },
   retryDelay: { of: ['Redlock', ...CALLS, 'createLock'], postgres: true, check: milliseconds(1), default: 50 },
-  signal: { of: ['acquire', 'withLock'], postgres: true, check: abortSignal },
+  signal: { of: ['acquire', 'withLock'], postgres: true, check: validateAbortSignal },
   nodeTimeout: { of: ['Redlock'], check: milliseconds(1), default: 250 },
   connectTimeout: { of: ['Redlock'], check: milliseconds(1), default: 2000 },
-  maxTtl: { of: ['Redlock'], check: milliseconds(MIN_TTL, MAX_TTL), default: 60_000 },
-  defaultTtl: { of: ['Redlock'], check: checkDefaultTtl, default: ({ maxTtl }) => Math.min(STANDARD_TTL, maxTtl) },
+  maxTtl: { of: ['Redlock'], check: milliseconds(MIN_TTL_MS, MAX_TTL_MS), default: 60_000 },
+  defaultTtl: { of: ['Redlock'], check: checkDefaultTtl, default: ({ maxTtl }) => Math.min(DEFAULT_TTL_MS, maxTtl) },
   ttl: { of: ['createLock'], postgres: true }, // checked with the key
-  renew: { of: [...CALLS, 'createLock'], postgres: true, check: flag },
-  maxHold: { of: ['Redlock', ...CALLS], check: millisecondsOrInfinity(MIN_TTL), default: 600_000 },
-  fencing: { of: ['Redlock'], check: flag, default: false },
+  renew: { of: [...CALLS, 'createLock'], postgres: true, check: validateBoolean },
+  maxHold: { of: ['Redlock', ...CALLS], check: millisecondsOrInfinity(MIN_TTL_MS), default: 600_000 },
+  fencing: { of: ['Redlock'], check: validateBoolean, default: false },
   restartGuard: {
     of: ['Redlock'],
     check: oneOf(...GUARDS.slice(1), false),
@@ -80,22 +80,22 @@ const OPTIONS = {
   },
   clientName: { of: ['Redlock'], check: checkClientName },
   limit: { of: [...CALLS, 'createLock'], check: count(1, MAX_LIMIT), default: 1 },
-  shared: { of: [...CALLS, 'createLock'], postgres: true, check: flag, default: false },
-  throwIfLost: { of: ['withLock'], postgres: true, check: flag, default: false },
-  holdForTtl: { of: ['withLock', 'batch'], postgres: true, check: flag, default: false },
+  shared: { of: [...CALLS, 'createLock'], postgres: true, check: validateBoolean, default: false },
+  throwIfLost: { of: ['withLock'], postgres: true, check: validateBoolean, default: false },
+  holdForTtl: { of: ['withLock', 'batch'], postgres: true, check: validateBoolean, default: false },
   deferRelease: { of: ['withLock'], postgres: true, check: checkDeferRelease },
   // If the process dies, this many callers do not know whether they were served.
   max: { of: ['batch'], check: count(1, Number.MAX_SAFE_INTEGER), default: 1000 },
 }
 
 /** The names of the options that a method takes. */
-export const optionsOf = (method, isPostgres = false) =>
+export const allowedOptions = (method, isPostgres = false) =>
   Object.keys(OPTIONS).filter((name) => OPTIONS[name].of.includes(method) && (!isPostgres || OPTIONS[name].postgres))
-const OF_INSTANCE = optionsOf('Redlock')
-const OF_ACQUIRE = optionsOf('acquire')
+const OF_INSTANCE = allowedOptions('Redlock')
+const OF_ACQUIRE = allowedOptions('acquire')
 
 /** Times that are the same for everybody, in milliseconds. Only tests change them. */
-export const TIMES = {
+export const TIMING = {
   /**
    * How long locks are renewed while the event loop is blocked. Work that blocks it for a shorter time keeps its locks. An
    * endless loop must not keep them for ever.
@@ -123,16 +123,16 @@ export const DEFAULT_RETRY = Object.freeze({
 
 export function parseOptions(options) {
   const wanted = "be an object with nodes, like { nodes: ['redis://localhost:6379'] }"
-  plainObject('options', options, wanted)
-  if (isRedisClient(options)) throw wrongType('options', wanted, options)
-  onlyKnown('options', options, OF_INSTANCE)
+  validateObject('options', options, wanted)
+  if (isRedisClient(options)) throw invalidArgType('options', wanted, options)
+  validateKnownOptions('options', options, OF_INSTANCE)
 
-  const lab = options[LAB] ?? null
+  const lab = options[FAKE_CLUSTER] ?? null
   const { natives, names, askers, addresses } = lab === null ? parseNodes(options.nodes) : lab.nodes
   if (options.keyPrefix === undefined) expectPrefix(options.nodes)
-  const values = valuesOf(options, natives.length)
+  const values = applyDefaults(options, natives.length)
   const { keyPrefix, maxTtl, defaultTtl, clientName } = values
-  const retry = retryOf(options, DEFAULT_RETRY) ?? DEFAULT_RETRY
+  const retry = resolveRetry(options, DEFAULT_RETRY) ?? DEFAULT_RETRY
   const native = {
     nodes: tagNodes(natives, keyPrefix),
     keyPrefix,
@@ -143,11 +143,11 @@ export function parseOptions(options) {
     connectTimeout: values.connectTimeout,
     maxTtl,
     maxHold: values.maxHold,
-    stallLimit: TIMES.stallLimit,
-    handoverLimit: TIMES.handoverLimit,
+    stallLimit: TIMING.stallLimit,
+    handoverLimit: TIMING.handoverLimit,
     fencing: values.fencing,
     restartGuard: GUARDS.indexOf(values.restartGuard),
-    process: processName(clientName),
+    process: createClientName(clientName),
     isNamed: clientName !== undefined,
   }
 
@@ -156,7 +156,7 @@ export function parseOptions(options) {
     names,
     askers,
     lab,
-    clock: lab ?? PROCESS,
+    clock: lab ?? systemClock,
     scope: JSON.stringify([[...addresses].sort(), keyPrefix]),
     retry,
     maxTtl,
@@ -165,7 +165,7 @@ export function parseOptions(options) {
 }
 
 /** The options of an instance, with the defaults. `nodes` is their number. */
-function valuesOf(options, nodes) {
+function applyDefaults(options, nodes) {
   const values = { nodes }
   for (const name of OF_INSTANCE.slice(1)) {
     const { check, default: usual } = OPTIONS[name]
@@ -179,61 +179,65 @@ function valuesOf(options, nodes) {
 const majorityOf = (nodes) => Math.floor(nodes / 2) + 1
 
 function checkQuorum(name, value, { nodes }) {
-  return integer(name, value, majorityOf(nodes), nodes, { unit: '', minName: 'the majority', maxName: 'all nodes' })
+  return validateInteger(name, value, majorityOf(nodes), nodes, {
+    unit: '',
+    minName: 'the majority',
+    maxName: 'all nodes',
+  })
 }
 
 function checkDefaultTtl(name, value, { maxTtl }) {
-  checkTtl(value, maxTtl, name)
+  validateTtl(value, maxTtl, name)
   return value
 }
 
 function checkClientName(name, value) {
-  if (typeof value !== 'string' || value === '') throw wrongType(name, 'be a string, and not empty', value)
+  if (typeof value !== 'string' || value === '') throw invalidArgType(name, 'be a string, and not empty', value)
   return value
 }
 
 function checkDeferRelease(name, value) {
-  return callback(name, value, 'be a function, like (release) => runOnTransactionComplete(release)')
+  return validateFunction(name, value, 'be a function, like (release) => runOnTransactionComplete(release)')
 }
 
 /** The options that many calls use. `more` has the others. */
-const COMMON = ['wait', 'retryCount', 'retryDelay', 'signal', 'renew']
+const HOT_PATH_OPTIONS = ['wait', 'retryCount', 'retryDelay', 'signal', 'renew']
 /** The defaults of the others. Undefined means: as the instance. */
-const RARE = Object.fromEntries(
+const EXTRA_DEFAULTS = Object.fromEntries(
   Object.entries(OPTIONS)
-    .filter(([name, { of }]) => CALLS.some((call) => of.includes(call)) && !COMMON.includes(name))
+    .filter(([name, { of }]) => CALLS.some((call) => of.includes(call)) && !HOT_PATH_OPTIONS.includes(name))
     .map(([name, option]) => [name, option.of.includes('Redlock') ? undefined : option.default]),
 )
 /** `more` of a call that uses none of them. Other calls copy `RARE`, because V8 copies frozen objects slowly. */
-export const USUAL = Object.freeze({ ...RARE })
+export const DEFAULT_CALL_OPTIONS = Object.freeze({ ...EXTRA_DEFAULTS })
 
 /**
  * The parsed options of a call. `retry: null` means: as the instance.
  *
- * @typedef {{ retry: Retry | null, signal: AbortSignal | null, renew: boolean, more: typeof USUAL }} CallOptions
+ * @typedef {{ retry: Retry | null, signal: AbortSignal | null, renew: boolean, more: typeof DEFAULT_CALL_OPTIONS }} CallOptions
  * @typedef {{ wait: number, retryDelay: number, retryDelayMax: number, outageWait?: number, retryCount?: number }} Retry
  * @typedef {CallOptions & { key: string | readonly string[], keys: string[] | null, ttl: number }} Request
  */
 
 /** @returns {CallOptions} */
 export function parseCallOptions(options, settings, renewDefault, names = OF_ACQUIRE) {
-  plainObject('options', options)
-  onlyKnown('options', options, names)
+  validateObject('options', options)
+  validateKnownOptions('options', options, names)
   /** @type {Record<string, any>} */
-  let more = USUAL
+  let more = DEFAULT_CALL_OPTIONS
   // Looking up every name is slower, but also finds inherited options.
   const isPlain = Object.getPrototypeOf(options) === Object.prototype
   for (const name of isPlain ? Object.keys(options) : names) {
     const value = options[name]
     if (value === undefined) continue
     OPTIONS[name].check(name, value)
-    if (!(name in USUAL) || value === USUAL[name]) continue
-    if (more === USUAL) more = { ...RARE }
+    if (!(name in DEFAULT_CALL_OPTIONS) || value === DEFAULT_CALL_OPTIONS[name]) continue
+    if (more === DEFAULT_CALL_OPTIONS) more = { ...EXTRA_DEFAULTS }
     more[name] = value
   }
   if (more.shared) checkShared(options, settings.native?.fencing)
   const { signal = null, renew = renewDefault } = options
-  return { retry: retryOf(options, settings.retry), signal, renew, more }
+  return { retry: resolveRetry(options, settings.retry), signal, renew, more }
 }
 
 /**
@@ -242,22 +246,26 @@ export function parseCallOptions(options, settings, renewDefault, names = OF_ACQ
  * @returns {Request}
  */
 export function parseRequest(settings, key, ttl, options, renewDefault, names = undefined) {
-  const keys = checkKeys(key)
-  checkTtl(ttl, settings.maxTtl, 'ttl', options?.holdForTtl === true)
+  const keys = validateLockKey(key)
+  validateTtl(ttl, settings.maxTtl, 'ttl', options?.holdForTtl === true)
   const given = options === undefined ? {} : options
   const parsed = parseCallOptions(given, settings, renewDefault, names)
   const isList = typeof key !== 'string'
-  if (isList && parsed.more.limit > 1) throw wrongType('key', 'be a string if there is a limit', key)
+  if (isList && parsed.more.limit > 1) throw invalidArgType('key', 'be a string if there is a limit', key)
   return { key: isList ? Object.freeze([...key]) : key, keys: isList ? keys : null, ttl, ...parsed }
 }
 
 function checkShared({ limit, holdForTtl }, fencing) {
   if (limit !== undefined)
-    throw wrongValue('limit', 'be absent with shared: true, since any number of calls may share the key', limit)
+    throw invalidArgValue('limit', 'be absent with shared: true, since any number of calls may share the key', limit)
   if (holdForTtl)
-    throw wrongValue('holdForTtl', 'be false with shared: true, since others may share the key at once', holdForTtl)
+    throw invalidArgValue(
+      'holdForTtl',
+      'be false with shared: true, since others may share the key at once',
+      holdForTtl,
+    )
   if (fencing)
-    throw wrongValue('shared', 'be false with fencing: calls that share have no order for their tokens', true)
+    throw invalidArgValue('shared', 'be false with fencing: calls that share have no order for their tokens', true)
 }
 
 /**
@@ -266,7 +274,7 @@ function checkShared({ limit, holdForTtl }, fencing) {
  *
  * @returns {Retry | null} null if there are none
  */
-function retryOf({ wait, retryCount, retryDelay }, base) {
+function resolveRetry({ wait, retryCount, retryDelay }, base) {
   if (wait === undefined && retryCount === undefined && retryDelay === undefined) return null
   const delay = retryDelay ?? base.retryDelay
   const retry = { retryDelay: delay, retryDelayMax: Math.max(base.retryDelayMax, delay) }
@@ -296,4 +304,4 @@ export const hasWait = (options) => options?.wait !== undefined || options?.retr
  * Checks options for later calls of an instance that is not known yet. Whether they are valid does not depend on the
  * instance.
  */
-export const checkCallOptions = (options, names) => parseCallOptions(options, { retry: DEFAULT_RETRY }, true, names)
+export const validateCallOptions = (options, names) => parseCallOptions(options, { retry: DEFAULT_RETRY }, true, names)

@@ -2,7 +2,7 @@
 // connections of its own.
 
 import dns from 'node:dns'
-import { described, quote, showType, wrongValue } from './checks'
+import { argError, quote, describeType, invalidArgValue } from './checks'
 import { parseUrl } from './node-urls'
 
 /** Options of a node have no methods. */
@@ -36,7 +36,8 @@ const REFUSED = {
 for (const name of ['Connector', 'crl', 'localAddress', 'lookup', 'pskCallback', 'secureContext'])
   REFUSED[name] = 'name the node { host, port }'
 
-const refusal = (where, wanted, given) => described(TypeError, 'ERR_INVALID_ARG_VALUE', where, wanted, showType(given))
+const refusal = (where, wanted, given) =>
+  argError(TypeError, 'ERR_INVALID_ARG_VALUE', where, wanted, describeType(given))
 
 function refuseOthers(where, options) {
   for (const [name, cure] of Object.entries(REFUSED)) {
@@ -45,7 +46,7 @@ function refuseOthers(where, options) {
 }
 
 /** @returns {object} the options of the node that a client uses, or to which these options of ioredis lead */
-export function nodeOf(where, given) {
+export function toNodeOptions(where, given) {
   const { options, isCluster, startupNodes, _options } = isRedisClient(given) ? given : { options: given }
   if (isCluster) return inCluster(where, startupNodes, options.redisOptions, 'natMap', options)
   if (_options?.rootNodes) return inCluster(where, _options.rootNodes, _options.defaults, 'nodeAddressMap', _options)
@@ -148,5 +149,5 @@ export function expectPrefix(nodes) {
   if (prefix === undefined) return
   const choice = `${quote(prefix)} shares locks with programs that lock through that client, '' does not`
   const wanted = `be given, since a client in nodes has one (${choice})`
-  throw wrongValue('keyPrefix', wanted, undefined)
+  throw invalidArgValue('keyPrefix', wanted, undefined)
 }

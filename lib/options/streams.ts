@@ -21,7 +21,7 @@ export const DEFER_RELEASE_BY_KIND = {
  * @param {object} value
  * @returns {keyof typeof DEFER_RELEASE_BY_KIND | undefined} undefined for ordinary data, and for a stream that has ended
  */
-export function streamKindOf(value) {
+export function getStreamKind(value) {
   if (value instanceof Stream) return isOpen(value) ? 'node' : undefined
   if (isObservable(value)) return 'observable'
   if (isStreamableFile(value)) return 'file'

@@ -2,7 +2,7 @@
 // the term. The term is a lock in memory. It has the ttl, which Postgres does not know, its renewals and maxHold.
 
 import { NO_VOTES } from '../errors'
-import { Lock, internals, recordOfGrant } from '../lock'
+import { Lock, internals, createGrantCompletion } from '../lock'
 import { now, setTimeout } from '../clock'
 
 const LOST_WORDS = {
@@ -31,7 +31,7 @@ export class PostgresLease {
     this.#term = term
     this.#turn = turn
     this.#keptUntil = now() + ttl
-    this.lock = new Lock(this, 0, key, recordOfGrant(ttl, attempts), 0, renew)
+    this.lock = new Lock(this, 0, key, createGrantCompletion(ttl, attempts), 0, renew)
     term.signal.addEventListener('abort', () => this.hear(), { once: true })
     transaction.onBroken = () => this.hear()
   }

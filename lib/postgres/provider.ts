@@ -5,20 +5,20 @@
 import { createHash, randomUUID } from 'node:crypto'
 import {
   MAX_MS,
-  plainObject,
-  onlyKnown,
-  integer,
-  lockedFunction,
-  lockedResult,
-  wrongType,
-  wrongValue,
-  errorText,
+  validateObject,
+  validateKnownOptions,
+  validateInteger,
+  validateCallback,
+  rejectLazyResult,
+  invalidArgType,
+  invalidArgValue,
+  redactErrorMessage,
 } from '../options/checks'
-import { hasWait, optionsOf, parseRequest, parseOptions, MAX_TTL, sumOfDelays } from '../options/options'
-import { IS_DRAINED } from '../engine/close'
+import { hasWait, allowedOptions, parseRequest, parseOptions, MAX_TTL_MS, sumOfDelays } from '../options/options'
+import { IS_DRAINING } from '../engine/close'
 import { DistributedLock } from '../reusable-lock'
 import * as errors from '../errors'
-import { mute } from '../events'
+import { disableTracing } from '../events'
 import { PendingCalls } from '../calls/pending'
 import { now, setTimeout } from '../clock'
 import { internals } from '../lock'
@@ -42,9 +42,9 @@ const STATEMENT_MS = 10_000
 /** Postgres does not report released locks, so waiting calls ask more often. */
 const PAUSES = { retryDelay: 20, retryDelayMax: 250 }
 
-const OF_ACQUIRE = optionsOf('acquire', true)
-const OF_SECTION = optionsOf('withLock', true)
-const OF_CREATE = optionsOf('createLock', true)
+const OF_ACQUIRE = allowedOptions('acquire', true)
+const OF_SECTION = allowedOptions('withLock', true)
+const OF_CREATE = allowedOptions('createLock', true)
 
 /** @import { PostgresLockProvider as Api } from './index' */
 /** @implements {Api} */
@@ -56,9 +56,9 @@ export class PostgresLockProvider {
   constructor(options) {
     this.#settings = parseProviderOptions(options)
     const { nodes, native } = this.#settings
-    this.#turns = new Redlock({ nodes, maxTtl: MAX_TTL, maxHold: native.maxHold, driftFactor: 0 })
-    mute(this)
-    mute(this.#turns)
+    this.#turns = new Redlock({ nodes, maxTtl: MAX_TTL_MS, maxHold: native.maxHold, driftFactor: 0 })
+    disableTracing(this)
+    disableTracing(this.#turns)
   }
 
   get maxTtl() {
@@ -74,13 +74,13 @@ export class PostgresLockProvider {
     try {
       return await this.#acquire(hasWait(options) ? request : { ...request, wait: 0 })
     } catch (error) {
-      if (errors.isTaken(error)) return null
+      if (errors.isContention(error)) return null
       throw error
     }
   }
 
   async withLock(key, ttl, fn, options) {
-    lockedFunction(fn)
+    validateCallback(fn)
     const request = this.#parse(key, ttl, options, true, OF_SECTION)
     const { deferRelease, holdForTtl, throwIfLost } = request.more
     if (deferRelease !== undefined)
@@ -88,7 +88,7 @@ export class PostgresLockProvider {
     const lock = await this.#acquire(request)
     let result
     try {
-      result = lockedResult(await fn(lock))
+      result = rejectLazyResult(await fn(lock))
     } finally {
       const outcome = await (holdForTtl ? internals.keep(lock) : lock.release())
       if (outcome === 'expired' && !throwIfLost) internals.warnIfUnobserved(lock)
@@ -98,8 +98,8 @@ export class PostgresLockProvider {
   }
 
   createLock(resource, options = {}) {
-    plainObject('options', options)
-    onlyKnown('options', options, OF_CREATE)
+    validateObject('options', options)
+    validateKnownOptions('options', options, OF_CREATE)
     const { ttl = this.#settings.defaultTtl, renew = false, ...retry } = options
     const { key } = this.#parse(resource, ttl, { ...retry, renew }, false, OF_ACQUIRE)
     return new DistributedLock(this, key, { ttl, maxTtl: this.#settings.maxTtl, options: { ...retry, renew } })
@@ -107,7 +107,7 @@ export class PostgresLockProvider {
 
   async close(options) {
     const closing = this.#turns.close(options) // ends each turn, and with it the lock
-    if (this.#turns[IS_DRAINED]) this.#pending.rejectAll((_what, key) => closed(key))
+    if (this.#turns[IS_DRAINING]) this.#pending.rejectAll((_what, key) => closed(key))
     await closing
   }
 
@@ -119,7 +119,7 @@ export class PostgresLockProvider {
   }
 
   #acquire(request) {
-    if (this.#turns[IS_DRAINED]) throw closed(request.key)
+    if (this.#turns[IS_DRAINING]) throw closed(request.key)
     const deadline = now() + request.wait
     return this.#pending.run(request, async (signal, granted) => {
       const turn = await this.#turn(request, signal)
@@ -142,9 +142,9 @@ export class PostgresLockProvider {
   /** The call keeps its turn as long as its lock. The turn has no maxHold, since the call may wait for long. */
   async #turn({ key, numbers, wait, more: { shared } }, signal) {
     try {
-      return await this.#turns.acquire(numbers, MAX_TTL, { wait, signal, shared })
+      return await this.#turns.acquire(numbers, MAX_TTL_MS, { wait, signal, shared })
     } catch (error) {
-      throw errors.isTaken(error) ? contended(key, 1, 'earlier calls of this process have it or want it') : error
+      throw errors.isContention(error) ? contended(key, 1, 'earlier calls of this process have it or want it') : error
     }
   }
 
@@ -191,17 +191,19 @@ export class PostgresLockProvider {
 }
 
 const closed = (key) =>
-  new errors.RedlockClosedError(`could not lock ${errors.inQuotes(key)}: this PostgresLockProvider is closed`, { key })
+  new errors.RedlockClosedError(`could not lock ${errors.formatKeys(key)}: this PostgresLockProvider is closed`, {
+    key,
+  })
 
 function contended(key, attempts, by = 'held by another in Postgres') {
-  const text = `could not lock ${errors.inQuotes(key)}: ${by}${errors.after(attempts)}`
+  const text = `could not lock ${errors.formatKeys(key)}: ${by}${errors.formatAttempts(attempts)}`
   return new errors.LockContendedError(text, { key, attempts })
 }
 
 function unavailable(key, attempts, cause) {
-  const message = errorText(cause, String(cause.message))
+  const message = redactErrorMessage(cause, String(cause.message))
   const votes = [Object.freeze({ node: NODE, vote: 'faulted', code: codeOf(cause), message })]
-  const text = `could not lock ${errors.inQuotes(key)}: Postgres gave no lock${errors.after(attempts)} (${errors.votesInWords(votes)})`
+  const text = `could not lock ${errors.formatKeys(key)}: Postgres gave no lock${errors.formatAttempts(attempts)} (${errors.formatVotes(votes)})`
   return new errors.QuorumUnavailableError(text, { key, attempts, votes, cause })
 }
 
@@ -222,9 +224,9 @@ function numberOf(namespace, key) {
 
 function parseProviderOptions(options) {
   const wanted = 'be an object with a pool, like { pool: new Pool() } of the package pg'
-  plainObject('options', options, wanted)
-  if (typeof options.connect === 'function') throw wrongType('options', wanted, options)
-  onlyKnown('options', options, OPTION_NAMES)
+  validateObject('options', options, wanted)
+  if (typeof options.connect === 'function') throw invalidArgType('options', wanted, options)
+  validateKnownOptions('options', options, OPTION_NAMES)
   const { pool, namespace = 'quorlock', answerTimeout = 2000, wait = 6550, ...rest } = options
   const nodes = `memory:postgres ${randomUUID()}`
   const settings = parseOptions({ ...rest, nodes, wait })
@@ -235,19 +237,20 @@ function parseProviderOptions(options) {
     names: [NODE],
     pool: checkPool(pool),
     namespace: checkNamespace(namespace),
-    answerTimeout: integer('answerTimeout', answerTimeout, 1, MAX_MS),
+    answerTimeout: validateInteger('answerTimeout', answerTimeout, 1, MAX_MS),
   })
 }
 
 function checkPool(pool) {
   const wanted = 'be a pool of the package pg, which is yours to install and to end (npm install pg; new Pool())'
-  if (typeof pool?.connect !== 'function' || typeof pool.totalCount !== 'number') throw wrongType('pool', wanted, pool)
+  if (typeof pool?.connect !== 'function' || typeof pool.totalCount !== 'number')
+    throw invalidArgType('pool', wanted, pool)
   return pool
 }
 
 function checkNamespace(namespace) {
   const wanted = `be a string of at most ${MAX_NAMESPACE_BYTES} UTF-8 bytes`
-  if (typeof namespace !== 'string') throw wrongType('namespace', wanted, namespace)
-  if (Buffer.byteLength(namespace) > MAX_NAMESPACE_BYTES) throw wrongValue('namespace', wanted, namespace)
+  if (typeof namespace !== 'string') throw invalidArgType('namespace', wanted, namespace)
+  if (Buffer.byteLength(namespace) > MAX_NAMESPACE_BYTES) throw invalidArgValue('namespace', wanted, namespace)
   return namespace
 }

@@ -2,7 +2,7 @@
 // keeps one for each open transaction. In READ COMMITTED, an idle transaction has no snapshot, so nothing in Postgres waits
 // for it.
 
-import { setTimeout, clearTimeout, within } from '../clock'
+import { setTimeout, clearTimeout, withTimeout } from '../clock'
 import { loadNative } from '../load-native'
 
 /** After this statement, Postgres ends the transaction if this process sends nothing for a minute. */
@@ -102,7 +102,7 @@ export class Transaction {
       pool.connect((error, client) => (error ? reject(error) : resolve(new Transaction(client, answerTimeout))))
     })
     try {
-      return await within(answerTimeout, connected, 'the pool had no connection')
+      return await withTimeout(answerTimeout, connected, 'the pool had no connection')
     } catch (error) {
       connected.then((transaction) => transaction.#leave(true), nothing)
       throw error
@@ -143,7 +143,7 @@ export class Transaction {
     })
     this.#previous = answer.catch(nothing)
     try {
-      return await within(ms, answer, 'no answer')
+      return await withTimeout(ms, answer, 'no answer')
     } catch (error) {
       this.#break()
       throw error

@@ -3,7 +3,7 @@
 import { loadNative } from '../load-native'
 
 /** The name of these connections. */
-export const ADMIN = 'quorlock-admin'
+export const ADMIN_CLIENT_NAME = 'quorlock-admin'
 
 /**
  * `admin` is the connection, and `connect` makes another one. `check` tries a lock as a client would. Without `admin`, `error` says why.
@@ -25,8 +25,8 @@ export const ADMIN = 'quorlock-admin'
 export function connectAdmins(natives, names, timeout, complete = (native) => native) {
   const { checkNode, connectAdmin } = loadNative()
   const connected = natives.map(async (native, i) => {
-    const connect = async () => connectAdmin(await complete(native, i), ADMIN, timeout)
-    const check = async (keyPrefix) => checkNode(await complete(native, i), ADMIN, keyPrefix, timeout)
+    const connect = async () => connectAdmin(await complete(native, i), ADMIN_CLIENT_NAME, timeout)
+    const check = async (keyPrefix) => checkNode(await complete(native, i), ADMIN_CLIENT_NAME, keyPrefix, timeout)
     const [hasHashTag, hasSentinels] = [native.hashTag !== undefined, native.sentinels !== undefined]
     const node = { name: names[i], db: native.db, hasHashTag, hasSentinels, connect, check }
     try {
@@ -51,7 +51,7 @@ export async function send(node, ...commands) {
 }
 
 /** The fields of INFO. Empty if the node refuses it. */
-export function fieldsOf(info) {
+export function parseInfoFields(info) {
   if (typeof info !== 'string') return {}
   const lines = info.split('\r\n').filter((line) => line.includes(':'))
   return Object.fromEntries(lines.map((line) => [line.slice(0, line.indexOf(':')), line.slice(line.indexOf(':') + 1)]))
@@ -68,7 +68,7 @@ const CLOSE = 1000
  *
  * @param {Node[]} nodes
  */
-export async function idTimeOn(nodes) {
+export async function readServerTime(nodes) {
   const aheadOn = async (node) => {
     const [time] = node.admin === undefined ? [] : await send(node, ['TIME']).catch(() => [])
     return Array.isArray(time) ? [time[0] * 1000 + time[1] / 1000 - Date.now()] : []

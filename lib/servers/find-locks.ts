@@ -1,31 +1,31 @@
 // Finds the locks of all processes, as the nodes have them: for `listLocks()` and `npx quorlock`.
 
 import { isDeepStrictEqual } from 'node:util'
-import { connectAdmins, fieldsOf, idTimeOn, isInCluster, send } from './connection'
-import { wrongValue } from '../options/checks'
-import { now, within } from '../clock'
-import { notListed } from '../errors'
-import { askCredentials } from '../engine/node-reports'
-import { heldFor, parseValue } from './lock-value'
+import { connectAdmins, parseInfoFields, readServerTime, isInCluster, send } from './connection'
+import { invalidArgValue } from '../options/checks'
+import { now, withTimeout } from '../clock'
+import { noMajorityError } from '../errors'
+import { requestCredentials } from '../engine/node-reports'
+import { computeHeldFor, parseLockValue } from './lock-value'
 
 /** A server looks at so many keys before it serves other clients again. */
-const STEP = 1000
+const SCAN_COUNT = 1000
 /** The search of listLocks() ends after so many ms. */
-const PATIENCE = 60_000
-const LATE = `TIMEOUT the search has not ended within ${PATIENCE} ms`
+const SCAN_TIMEOUT_MS = 60_000
+const SCAN_TIMEOUT_MESSAGE = `TIMEOUT the search has not ended within ${SCAN_TIMEOUT_MS} ms`
 /** So much of a value is read. A lock's value is not longer. */
-export const READ = 128
+export const MAX_VALUE_BYTES = 128
 
 /** The answer if the user may run the command, but not for this key. */
-export const IS_ABOUT_KEY = /^NOPERM .*to access (a key|one of the keys)/
+export const KEY_PERMISSION_ERROR = /^NOPERM .*to access (a key|one of the keys)/
 
-export const INFIX = ':quorlock:place:'
+export const PERMIT_INFIX = ':quorlock:place:'
 /** The set of those who share a key, with the ends of their locks by the server's clock. */
-const SHARED = ':quorlock:shared'
+const SHARED_SUFFIX = ':quorlock:shared'
 /** A call that waits for a shared key closes this gate: it lets nobody else share the key. */
-export const GATE = ':quorlock:gate'
+export const INTENT_SUFFIX = ':quorlock:gate'
 /** `@OncePerTick` records each tick of a job under the job's key, this text, and the time of the next tick. */
-export const TICK = ':quorlock:tick:'
+export const TICK_INFIX = ':quorlock:tick:'
 
 /**
  * What `Redlock.listLocks()` resolves with.
@@ -36,14 +36,14 @@ export const TICK = ':quorlock:tick:'
 export async function listLocks({ native, names, askers }, pattern) {
   const { nodes: natives, keyPrefix, connectTimeout } = native
   if (natives[0].memory !== undefined)
-    throw wrongValue(
+    throw invalidArgValue(
       'nodes',
       'be Redis servers if you call listLocks() (in memory, there is only heldLocks())',
       names[0],
     )
   const complete = async (node, i) => {
     const late = 'TIMEOUT the password or tls function has not answered'
-    const { given, failure } = await within(connectTimeout, askCredentials(askers[i], names[i]), late)
+    const { given, failure } = await withTimeout(connectTimeout, requestCredentials(askers[i], names[i]), late)
     if (failure !== undefined) throw new Error(`${failure.isTls ? 'TLS' : 'AUTH'} ${failure.reason}`)
     const [password = node.password, tls = node.tls, sentinelPassword = node.sentinels?.password] = given
     const sentinels = node.sentinels && { ...node.sentinels, password: sentinelPassword }
@@ -53,12 +53,14 @@ export async function listLocks({ native, names, askers }, pattern) {
   const nodes = await connectAdmins(natives, names, connectTimeout, complete)
   const expectMajority = (answers) => {
     const failed = answers.filter(({ error }) => error !== undefined)
-    if (failed.length >= nodes.length / 2) throw notListed(failed, nodes.length)
+    if (failed.length >= nodes.length / 2) throw noMajorityError(failed, nodes.length)
   }
   try {
     expectMajority(nodes)
-    const { locks, found } = await findLocks(nodes, keyPrefix, pattern, { ms: PATIENCE })
-    expectMajority(found.map(({ node: name, error, isLimited }) => ({ name, error: isLimited ? LATE : error })))
+    const { locks, found } = await findLocks(nodes, keyPrefix, pattern, { ms: SCAN_TIMEOUT_MS })
+    expectMajority(
+      found.map(({ node: name, error, isLimited }) => ({ name, error: isLimited ? SCAN_TIMEOUT_MESSAGE : error })),
+    )
     return locks.flatMap((lock) => (lock.sharedBy ?? [lock]).map((holder) => entryOf(lock, holder, keyPrefix)))
   } finally {
     for (const node of nodes) if (node.admin !== undefined) send(node, ['QUIT']).catch(() => {})
@@ -66,7 +68,7 @@ export async function listLocks({ native, names, askers }, pattern) {
 }
 
 function entryOf({ key, permit, left }, { value, for: ms, on }, { length }) {
-  const entry = { key: key.slice(length), permit, ...parseValue(value), remaining: left, nodes: on }
+  const entry = { key: key.slice(length), permit, ...parseLockValue(value), remaining: left, nodes: on }
   return ms === undefined ? entry : { ...entry, heldFor: ms }
 }
 
@@ -78,7 +80,7 @@ function entryOf({ key, permit, left }, { value, for: ms, on }, { length }) {
 export async function findLocks(nodes, prefix, pattern, limits) {
   const match = `${prefix.replace(/[\\*?[\]]/g, '\\$&')}${pattern}`
   const found = await Promise.all(nodes.map((node) => search(node, match, limits)))
-  return { locks: merge(found, await idTimeOn(nodes)), found }
+  return { locks: merge(found, await readServerTime(nodes)), found }
 }
 
 /** The locks on one node, by the names of their keys. */
@@ -88,16 +90,16 @@ async function search(node, match, { ms, count = Infinity }) {
   if (node.admin === undefined) return found
   const end = now() + ms
   // The names of a key's other permits begin with the key. A pattern that ends with `*` finds them, too.
-  const patterns = /(?<!\\)\*$/.test(match) ? [match] : [match, `${match}${INFIX}*`]
+  const patterns = /(?<!\\)\*$/.test(match) ? [match] : [match, `${match}${PERMIT_INFIX}*`]
   let cursor = '0'
   try {
     const [info] = await send(node, ['INFO', 'server'])
-    found.isPart = !node.hasHashTag && isInCluster(fieldsOf(info))
+    found.isPart = !node.hasHashTag && isInCluster(parseInfoFields(info))
     do {
-      const [page] = await send(node, ['SCAN', cursor, 'MATCH', patterns[0], 'COUNT', STEP, 'TYPE', 'string'])
+      const [page] = await send(node, ['SCAN', cursor, 'MATCH', patterns[0], 'COUNT', SCAN_COUNT, 'TYPE', 'string'])
       if (page.error !== undefined) throw new Error(page.error)
       cursor = page[0]
-      const names = page[1].filter((name) => !name.endsWith(GATE) && !name.includes(TICK))
+      const names = page[1].filter((name) => !name.endsWith(INTENT_SUFFIX) && !name.includes(TICK_INFIX))
       for (const { name, ...lock } of await read(node, names)) locks.set(name, lock)
       if (cursor === '0') patterns.shift()
     } while (patterns.length > 0 && locks.size < count && now() < end)
@@ -109,20 +111,20 @@ async function search(node, match, { ms, count = Infinity }) {
 
 /** Those of the keys that hold locks, and that the user may read. */
 async function read(node, names) {
-  const values = await ask(node, names, (name) => ['GETRANGE', name, 0, READ - 1])
-  const locks = names.flatMap((name, i) => (parseValue(values[i]) === null ? [] : [{ name, value: values[i] }]))
+  const values = await ask(node, names, (name) => ['GETRANGE', name, 0, MAX_VALUE_BYTES - 1])
+  const locks = names.flatMap((name, i) => (parseLockValue(values[i]) === null ? [] : [{ name, value: values[i] }]))
   const lefts = await ask(node, locks, ({ name }) => ['PTTL', name])
-  const held = locks.flatMap((lock, i) => (lefts[i] === -2 ? [] : [{ ...lock, left: leftOf(lefts[i]) }]))
-  return addSharers(node, held, ({ name }) => name)
+  const held = locks.flatMap((lock, i) => (lefts[i] === -2 ? [] : [{ ...lock, left: toRemainingMs(lefts[i]) }]))
+  return addSharedHolders(node, held, ({ name }) => name)
 }
 
 /** An answer to PTTL. A lock without expiry blocks its key until an operator helps. */
-export const leftOf = (ttl) => (ttl === -1 ? Infinity : ttl)
+export const toRemainingMs = (ttl) => (ttl === -1 ? Infinity : ttl)
 
 async function ask(node, items, commandOf) {
   if (items.length === 0) return []
   const replies = await send(node, ...items.map(commandOf))
-  const refusal = replies.find((reply) => reply?.error !== undefined && !IS_ABOUT_KEY.test(reply.error))
+  const refusal = replies.find((reply) => reply?.error !== undefined && !KEY_PERMISSION_ERROR.test(reply.error))
   if (refusal !== undefined) throw new Error(refusal.error)
   return replies
 }
@@ -135,15 +137,15 @@ function merge(found, idTime) {
       found.flatMap(({ locks }) => locks.get(name) ?? []),
       idTime,
     )
-    const { id, heldBy } = parseValue(lock.value)
-    return { ...permitOf(name), ...lock, id, heldBy, for: heldFor(id, heldBy, idTime) }
+    const { id, heldBy } = parseLockValue(lock.value)
+    return { ...permitOf(name), ...lock, id, heldBy, for: computeHeldFor(id, heldBy, idTime) }
   })
   const order = ({ for: ms, id, key }) => `${ms === undefined ? 1 : 0} ${id} ${key}`
   return locks.sort((a, b) => (order(a) < order(b) ? -1 : 1))
 }
 
 const permitOf = (name) => {
-  const [key, permit = 0] = name.split(INFIX)
+  const [key, permit = 0] = name.split(PERMIT_INFIX)
   return { key, permit: Number(permit) }
 }
 
@@ -153,12 +155,15 @@ const permitOf = (name) => {
  * @param {any[]} locks
  * @param {(lock: any) => string} nameOf the key of a lock
  */
-export async function addSharers(node, locks, nameOf) {
-  const shared = locks.filter(({ value }) => parseValue(value)?.shared)
+export async function addSharedHolders(node, locks, nameOf) {
+  const shared = locks.filter(({ value }) => parseLockValue(value)?.shared)
   if (shared.length === 0) return locks
   const [time] = await send(node, ['TIME'])
   const now = Array.isArray(time) ? time[0] * 1000 + Math.floor(time[1] / 1000) : 0
-  const sets = await send(node, ...shared.map((lock) => ['ZRANGE', nameOf(lock) + SHARED, now, '+inf', 'BYSCORE']))
+  const sets = await send(
+    node,
+    ...shared.map((lock) => ['ZRANGE', nameOf(lock) + SHARED_SUFFIX, now, '+inf', 'BYSCORE']),
+  )
   for (const [i, lock] of shared.entries()) {
     const isKnown = Array.isArray(sets[i]) && sets[i].length > 0 // the user may have no right to read it
     lock.sharedBy = isKnown ? sets[i] : [lock.value]
@@ -188,9 +193,9 @@ export function mostCommon(values, idTime) {
 /** Those whom at least half of the nodes have, the oldest first. Other calls have not got the lock yet, or have given it back. */
 function sharersOn(lists, idTime) {
   const sharers = [...new Set(lists.flat())].sort().map((value) => {
-    const { id, heldBy } = parseValue(value) ?? { id: value }
+    const { id, heldBy } = parseLockValue(value) ?? { id: value }
     const on = lists.filter((list) => list.includes(value)).length
-    return { value, id, heldBy, for: heldFor(id, heldBy, idTime), on }
+    return { value, id, heldBy, for: computeHeldFor(id, heldBy, idTime), on }
   })
   const sure = sharers.filter(({ on }) => on * 2 >= lists.length)
   return sure.length > 0 ? sure : sharers

@@ -1,6 +1,6 @@
 // isLocked(): whether any call holds a key, with one of the first `limit` permits.
 
-import { INFIX } from './find-locks'
+import { PERMIT_INFIX } from './find-locks'
 import * as errors from '../errors'
 
 /**
@@ -11,12 +11,12 @@ import * as errors from '../errors'
  */
 export async function isLocked(client, key, limit) {
   const { names } = client.settings
-  const permits = Array.from({ length: limit }, (_, permit) => (permit === 0 ? key : `${key}${INFIX}${permit}`))
+  const permits = Array.from({ length: limit }, (_, permit) => (permit === 0 ? key : `${key}${PERMIT_INFIX}${permit}`))
   const found = await Promise.all(permits.map((one) => client.inspect(one)))
   const faultOn = (node) => found.find((nodes) => isFault(nodes[node]))?.[node]
   const failed = names.flatMap((name, node) => (faultOn(node) ? [{ name, error: faultOn(node).error }] : []))
   if (failed.length >= names.length / 2)
-    throw errors.notListed(failed, names.length, `ask who holds ${errors.inQuotes(key)}`)
+    throw errors.noMajorityError(failed, names.length, `ask who holds ${errors.formatKeys(key)}`)
   const isFree = (node) => found.every((nodes) => !nodes[node].held && nodes[node].error === undefined)
   return names.filter((_, node) => isFree(node)).length <= names.length / 2
 }

@@ -9,13 +9,13 @@ import path from 'node:path'
 const VALUE = /^([0-9a-f]{32})(?: ([\w.-]+@[\w.-]+:\d+))?( shared)?$/
 
 /** What operators write in place of an id, to take a lock from its holder. The key stays locked until its time is over. */
-export const REVOKED = 'f'.repeat(32)
+export const REVOKED_ID = 'f'.repeat(32)
 
 /** An id begins with so many digits of its time. */
 const TIME_DIGITS = 12
 
 /** @returns {{ id: string, heldBy?: string, shared?: true } | null} null if it is no lock's value */
-export function parseValue(text) {
+export function parseLockValue(text) {
   const found = VALUE.exec(text)
   if (found === null) return null
   const [, id, heldBy, shared] = found
@@ -29,7 +29,7 @@ export function parseValue(text) {
  * @param {string | undefined} heldBy
  * @param {number | null | undefined} idTime the time with which ids begin now, by the servers' clocks, if it is known
  */
-export function heldFor(id, heldBy, idTime) {
+export function computeHeldFor(id, heldBy, idTime) {
   if (heldBy === undefined || idTime == null) return undefined
   const ms = idTime - Number.parseInt(id.slice(0, TIME_DIGITS), 16)
   return ms < 0 ? undefined : ms
@@ -39,7 +39,7 @@ export function heldFor(id, heldBy, idTime) {
 const plain = (text) => text.replace(/[^A-Za-z0-9._-]/g, '-')
 
 /** @returns {string} the name of this process. The whole value has at most 128 bytes, since a refused call reads no more */
-export function processName(service = serviceName(process.env)) {
+export function createClientName(service = serviceName(process.env)) {
   const name = plain(os.hostname())
   // What tells hosts apart is at either end, before the domain.
   const host = name.length > 44 ? name.split('.')[0] : name

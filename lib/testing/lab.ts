@@ -2,9 +2,9 @@
 // code has the nodes and the clock. This file runs the test's calls one after the other, and waits until all effects
 // have settled.
 
-import { takeLocksAway } from '../engine/close'
+import { revokeAll } from '../engine/close'
 import * as errors from '../errors'
-import { openMailbox } from '../engine/mailbox'
+import { openCompletionQueue } from '../engine/mailbox'
 import { setImmediate } from '../clock'
 
 /** After this many microtasks without an answer, all code waits. Between an answer and the next call are seldom ten. */
@@ -17,7 +17,7 @@ const loopTurn = () => new Promise((resolve) => setImmediate(resolve))
 
 let labs = 0
 
-export class Lab {
+export class FakeCluster {
   #native
   #mailbox
   #count
@@ -25,9 +25,9 @@ export class Lab {
   #beside = new Map()
   #last = Promise.resolve() // settles with the previous call
 
-  /** @param {Lab} [clock] whose timers it has */
+  /** @param {FakeCluster} [clock] whose timers it has */
   constructor(count, clock = undefined) {
-    const { native, mailbox } = openMailbox()
+    const { native, mailbox } = openCompletionQueue()
     this.#native = new native.Lab(count)
     this.#mailbox = mailbox
     this.#count = count
@@ -53,7 +53,7 @@ export class Lab {
 
   /** The lab for the locks of a 'local' fallback. It has the same time, and one node that never fails. */
   beside(name) {
-    if (!this.#beside.has(name)) this.#beside.set(name, new Lab(1, this))
+    if (!this.#beside.has(name)) this.#beside.set(name, new FakeCluster(1, this))
     return this.#beside.get(name)
   }
 
@@ -106,8 +106,8 @@ export class Lab {
     return this.#inOrder(() => {
       this.#native.fail(0)
       for (const client of this.#clients()) {
-        client.rejectCalls(errors.reset)
-        takeLocksAway(client)
+        client.rejectCalls(errors.resetError)
+        revokeAll(client)
       }
     })
   }

@@ -1,11 +1,18 @@
 // TestRedlock, for users' unit tests: the real engine with nodes in memory and a manual clock. Tests make the nodes
 // fail.
 
-import { MAX_MS, plainObject, integer, wrongType, wrongSecret, checkKey } from '../options/checks'
-import { LAB, MANUAL_CLOCK } from '../clock'
+import {
+  MAX_MS,
+  validateObject,
+  validateInteger,
+  invalidArgType,
+  invalidArgRedacted,
+  validateKey,
+} from '../options/checks'
+import { FAKE_CLUSTER, MANUAL_CLOCK } from '../clock'
 import { MAX_NODES } from '../options/nodes'
 import { Redlock } from '../redlock'
-import { Lab } from './lab'
+import { FakeCluster } from './lab'
 
 const NODES = 3
 
@@ -14,27 +21,27 @@ export class TestRedlock extends Redlock {
   #prefix
 
   constructor(options = {}) {
-    plainObject('options', options)
+    validateObject('options', options)
     const { nodes, with: other, keyPrefix = '', ...rest } = options
     const lab = TestRedlock.#labFor(nodes, other)
-    super({ ...rest, keyPrefix, [LAB]: lab })
+    super({ ...rest, keyPrefix, [FAKE_CLUSTER]: lab })
     this.#lab = lab
     this.#prefix = keyPrefix
   }
 
   static #labFor(nodes, other) {
     if (other === undefined) {
-      return new Lab(nodes === undefined ? NODES : integer('nodes', nodes, 1, MAX_NODES, { unit: '' }))
+      return new FakeCluster(nodes === undefined ? NODES : validateInteger('nodes', nodes, 1, MAX_NODES, { unit: '' }))
     }
     if (other === null || typeof other !== 'object' || !(#lab in other)) {
-      throw wrongType('with', 'be a TestRedlock, whose nodes and clock are shared', other)
+      throw invalidArgType('with', 'be a TestRedlock, whose nodes and clock are shared', other)
     }
-    if (nodes !== undefined) throw wrongSecret('nodes', 'be absent beside `with`, which brings its own')
+    if (nodes !== undefined) throw invalidArgRedacted('nodes', 'be absent beside `with`, which brings its own')
     return other.#lab
   }
 
   async advance(ms) {
-    integer('ms', ms, 0, MAX_MS)
+    validateInteger('ms', ms, 0, MAX_MS)
     await this.#lab.advance(ms)
   }
 
@@ -43,17 +50,17 @@ export class TestRedlock extends Redlock {
   }
 
   async loseLock(key) {
-    checkKey(key)
+    validateKey(key)
     await this.#lab.forget(key, this.#prefix)
   }
 
   async failNodes(count) {
-    integer('count', count, 0, this.#lab.count, { unit: '', maxName: 'all nodes' })
+    validateInteger('count', count, 0, this.#lab.count, { unit: '', maxName: 'all nodes' })
     await this.#lab.fail(count)
   }
 
   async restartNode(index) {
-    integer('index', index, 0, this.#lab.count - 1, { unit: '' })
+    validateInteger('index', index, 0, this.#lab.count - 1, { unit: '' })
     await this.#lab.restart(index)
   }
 

@@ -1,7 +1,7 @@
 // RedlockMetricsModule observes one Redlock while its application runs. This file loads nothing of Nest: a dynamic
 // module is a plain object, and life-cycle hooks are plain methods.
 
-import { plainObject, onlyKnown, wrongType } from '../../options/checks'
+import { validateObject, validateKnownOptions, invalidArgType } from '../../options/checks'
 import { observeWithOpenTelemetry } from '../../metrics/otel'
 import { observeWithProm } from '../../metrics/prom'
 import { DEFAULT_NAME, getRedlockToken } from '../tokens'
@@ -11,11 +11,11 @@ const NAMES = ['name', 'imports', 'client', 'register', 'meter', 'tracer', 'keyC
 // biome-ignore lint/complexity/noStaticOnlyClass: Nest knows a module by its class
 export class RedlockMetricsModule {
   static forRoot(options = {}) {
-    onlyKnown('options', plainObject('options', options), NAMES)
+    validateKnownOptions('options', validateObject('options', options), NAMES)
     const { name = DEFAULT_NAME, imports = [] } = options
-    if (typeof name !== 'string' || name === '') throw wrongType('name', 'be the name of a Redlock instance', name)
+    if (typeof name !== 'string' || name === '') throw invalidArgType('name', 'be the name of a Redlock instance', name)
     if (options.tracer !== undefined && options.meter === undefined)
-      throw wrongType('meter', 'be a Meter of OpenTelemetry if there is a tracer', options.meter)
+      throw invalidArgType('meter', 'be a Meter of OpenTelemetry if there is a tracer', options.meter)
     return {
       module: RedlockMetricsModule,
       imports: [...imports],

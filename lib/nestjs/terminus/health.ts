@@ -4,7 +4,7 @@
 import { Inject, Injectable } from '@nestjs/common'
 import { ModuleRef } from '@nestjs/core'
 import { HealthIndicatorService } from '@nestjs/terminus'
-import { IS_ABOUT_KEY } from '../../servers/find-locks'
+import { KEY_PERMISSION_ERROR } from '../../servers/find-locks'
 import { getRedlockToken } from '../tokens'
 
 const PROBE = 'quorlock-health'
@@ -50,7 +50,7 @@ function nodesOf(inspections, { nodes }) {
   return Object.fromEntries(
     inspections.map(({ node, error }, i) => {
       if (['quarantined', 'refusing'].includes(nodes[i].state)) return [node, nodes[i].state]
-      return [node, error === undefined || IS_ABOUT_KEY.test(error) ? 'up' : 'down']
+      return [node, error === undefined || KEY_PERMISSION_ERROR.test(error) ? 'up' : 'down']
     }),
   )
 }
