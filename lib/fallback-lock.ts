@@ -4,36 +4,25 @@
 // ends before the first connections are made: other processes may well be locking on these nodes.
 
 import { createHash } from 'node:crypto'
-import {
-  validateAbortSignal,
-  argError,
-  validateCallback,
-  validateObject,
-  describeValue,
-  invalidArgType,
-} from './options/checks'
-import { FAKE_CLUSTER, MANUAL_CLOCK } from './clock'
-import { DRAIN, IS_DRAINING } from './engine/close'
-import * as errors from './errors'
-import {
-  ACQUIRE_FAILED,
-  TARGET,
-  Emitter,
-  channels,
-  disableTracing,
-  withoutTracing,
-  emitAcquireFailed,
-  getErrorMessage,
-  traceAcquire,
-  traceWithLock,
-} from './events'
-import { hasWait, allowedOptions, parseRequest } from './options/options'
+import { CombinedSignal, getAbortReason } from './abort-listeners'
 import { createBatch } from './calls/batch'
-import { createLock } from './reusable-lock'
-import { PendingCalls } from './calls/pending'
-import { CLAIM_TICK, DEFAULT_TTL, Redlock, SETTINGS } from './redlock'
-import { CombinedSignal, getAbortReason } from './abort-signals'
 import { withDeferredRelease } from './calls/defer-release'
+import { PendingCalls } from './calls/pending-calls'
+import { FAKE_CLUSTER, MANUAL_CLOCK } from './clock'
+import { channels, disableTracing, traceAcquire, traceWithLock, withoutTracing } from './diagnostics'
+import { createLock } from './distributed-lock'
+import { ACQUIRE_FAILED, Emitter, emitAcquireFailed } from './emitter'
+import { DRAIN, IS_DRAINING } from './engine/close'
+import { argError, invalidArgType } from './errors/arguments'
+import { isContention, isLockError, isOutage, QuorumUnavailableError } from './errors/classes'
+import { closedError, fallbackFailedError, noMajorityError } from './errors/messages'
+import { describeValue } from './format'
+import { allowedOptions, hasWait, parseRequest } from './options/options'
+import { validateAbortSignal, validateCallback, validateObject } from './options/validate'
+import { TARGET } from './proxy'
+import { CLAIM_TICK, DEFAULT_TTL, Redlock, SETTINGS } from './redlock'
+import { countVotes } from './votes'
+import { getErrorMessage } from './warnings'
 
 const OF_ACQUIRE = allowedOptions('acquire')
 const OF_SECTION = allowedOptions('withLock')
@@ -84,7 +73,7 @@ export class FallbackLock {
       const inTime = hasWait(options) ? options : { ...options, wait: 0 }
       return await this.#acquire(key, ttl, inTime, { isTry: true })
     } catch (error) {
-      if (errors.isContention(error)) return null
+      if (isContention(error)) return null
       throw error
     }
   }
@@ -181,7 +170,7 @@ export class FallbackLock {
   [DRAIN]() {
     this.#redlock[DRAIN]()
     this.#fallback[DRAIN]?.()
-    this.#pending.rejectAll(errors.closedError)
+    this.#pending.rejectAll(closedError)
   }
 
   /** By default it does not wait for holders in a test, whose clock does not move. */
@@ -207,7 +196,7 @@ export class FallbackLock {
     try {
       return await this.#redlock[CLAIM_TICK](key, next, ttl)
     } catch (error) {
-      if (error instanceof errors.QuorumUnavailableError) return undefined
+      if (error instanceof QuorumUnavailableError) return undefined
       throw error
     }
   }
@@ -223,7 +212,7 @@ export class FallbackLock {
       return await (this.#cause === null ? this.#askInTime(call) : this.#askAgain(call, this.#cause))
     } catch (error) {
       if (call.isStarted) throw error // of the user's function
-      if (!canFallBack || !errors.isOutage(error)) throw this.#tellRefusal(call, error)
+      if (!canFallBack || !isOutage(error)) throw this.#tellRefusal(call, error)
       return this.#useFallback(call, error, since)
     }
   }
@@ -258,9 +247,9 @@ export class FallbackLock {
       this.#setCause(null) // a quorum named the holder, so the call was skipped
       if (!hasWait(call.options)) return result
     } catch (error) {
-      if (call.isStarted || !errors.isContention(error)) throw error
+      if (call.isStarted || !isContention(error)) throw error
       // This process may have refused the call itself, because it holds the key. That says nothing about the nodes.
-      const voted = error.votes.length - errors.countVotes(error.votes, 'faulted')
+      const voted = error.votes.length - countVotes(error.votes, 'faulted')
       if (voted < this.#settings.native.quorum) throw cause
       this.#setCause(null)
     }
@@ -280,7 +269,7 @@ export class FallbackLock {
       this.#stopCheck = null
       const away = this.#nodesAway()
       if (away === null || this.#redlock[IS_DRAINING]) return
-      this.#outage.abort(errors.noMajorityError(away, this.#redlock.stats().nodes.length, 'lock'))
+      this.#outage.abort(noMajorityError(away, this.#redlock.stats().nodes.length, 'lock'))
     }
     this.#stopCheck ??= this.#settings.clock.after(TIMING.fallbackAfter, check, { unref: true })
   }
@@ -296,7 +285,7 @@ export class FallbackLock {
     const request = this.#parse(call)
     const { retry, renew, more } = request
     this.#setCause(cause)
-    if (this.#redlock[IS_DRAINING]) throw errors.closedError('lock', call.key) // a listener of `degraded` may have closed it
+    if (this.#redlock[IS_DRAINING]) throw closedError('lock', call.key) // a listener of `degraded` may have closed it
     const left = (retry ?? this.#settings.retry).wait - (this.#settings.clock.now() - since)
     // A call of tryAcquire() has its own `wait` by now, and turns the error into null itself.
     const isSkipped = call.take === takeSection && call.more.isTry
@@ -317,7 +306,7 @@ export class FallbackLock {
       })
     } catch (error) {
       if (call.isStarted) throw error
-      if (isSkipped && errors.isContention(error)) return undefined
+      if (isSkipped && isContention(error)) return undefined
       throw this.#tellRefusal(call, failed(error, request, cause))
     }
   }
@@ -365,9 +354,9 @@ function takeSection(source, { key, ttl, more: { throwIfLost, holdForTtl, isTry 
 
 /** The error of a call that the provider has not served. Its store may be away, in whatever way it says so. */
 function failed(error, { key, signal }, cause) {
-  const isAnswer = errors.isLockError(error) && !(error instanceof errors.QuorumUnavailableError)
+  const isAnswer = isLockError(error) && !(error instanceof QuorumUnavailableError)
   if (isAnswer || signal?.aborted) return error
-  return errors.fallbackFailedError(key, cause, error, getErrorMessage(error) || String(error.code)) // Node.js has errors without a text
+  return fallbackFailedError(key, cause, error, getErrorMessage(error) || String(error.code)) // Node.js has errors without a text
 }
 
 /**

@@ -8,12 +8,12 @@ loadNative()
 
 export { currentLock } from './current-lock.js'
 export {
-  LockError,
-  LockContendedError,
-  QuorumUnavailableError,
-  LockLostError,
-  RedlockClosedError,
   isLockError,
-} from './errors.js'
+  LockContendedError,
+  LockError,
+  LockLostError,
+  QuorumUnavailableError,
+  RedlockClosedError,
+} from './errors/classes.js'
 export { FallbackLock } from './fallback-lock.js'
 export { Redlock } from './redlock.js'

@@ -4,14 +4,14 @@ import { loadNative } from './load-native'
 
 loadNative()
 
-export { Redlock } from './redlock'
-export { FallbackLock } from './fallback-lock'
 export { currentLock } from './current-lock'
 export {
-  LockError,
-  LockContendedError,
-  QuorumUnavailableError,
-  LockLostError,
-  RedlockClosedError,
   isLockError,
-} from './errors'
+  LockContendedError,
+  LockError,
+  LockLostError,
+  QuorumUnavailableError,
+  RedlockClosedError,
+} from './errors/classes'
+export { FallbackLock } from './fallback-lock'
+export { Redlock } from './redlock'

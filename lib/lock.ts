@@ -7,18 +7,14 @@
 // besides, and a host in Postgres `lostWords`: its own texts about a loss.
 
 import { randomFillSync } from 'node:crypto'
-import { validateTtl } from './options/checks'
-import {
-  NO_VOTES,
-  rejectWithAsyncStack,
-  lostError,
-  lostBeforeReleaseError,
-  extendFailedError,
-  ttlExpiredError,
-} from './errors'
-import { channels, isFirstWarning, traceRelease, warn } from './events'
-import { Completion } from './engine/answer-format'
-import { checkBeforeThrowing } from './abort-signals'
+import { channels, traceRelease } from './diagnostics'
+import { Completion } from './engine/completion'
+import { rejectWithAsyncStack } from './errors/classes'
+import { extendFailedError, lostBeforeReleaseError, lostError, ttlExpiredError } from './errors/messages'
+import { checkBeforeThrowing } from './lock-signal'
+import { validateTtl } from './options/validate'
+import { NO_VOTES } from './votes'
+import { isFirstWarning, warn } from './warnings'
 
 /** Whether release() was called, by the user or at the end of a section. Also of a lost lock. */
 export const IS_RELEASED = Symbol('released')

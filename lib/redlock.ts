@@ -1,48 +1,54 @@
 // The public class. It checks the arguments, and passes the call to the client. Methods that return promises never throw.
 
-import {
-  MAX_MS,
-  validateAbortSignal,
-  validateFunction,
-  validateObject,
-  validateKnownOptions,
-  validateInteger,
-  validateCallback,
-  validateTtl,
-  validateKey,
-} from './options/checks'
-import { TICK_INFIX, listLocks } from './servers/find-locks'
+import { getAbortReason, listenForAbort, stopListeningForAbort } from './abort-listeners'
+import { isLocked } from './admin/is-locked'
+import { listLocks } from './admin/scan'
 import { createBatch } from './calls/batch'
-import { isLocked } from './servers/is-locked'
+import { withDeferredRelease } from './calls/defer-release'
 import { campaign } from './calls/leader-election'
-import { listenForAbort, getAbortReason, stopListeningForAbort } from './abort-signals'
+import { PendingCalls } from './calls/pending-calls'
+import { runOrSkip } from './calls/try-with-lock'
+import { runWithLock } from './calls/with-lock'
+import { channels, traceAcquire, withoutTracing } from './diagnostics'
+import { createLock } from './distributed-lock'
+import { Emitter } from './emitter'
+import { Client } from './engine/client'
 import {
-  hasWait,
+  closeClient,
+  DEFAULT_CLOSE_TIMEOUT_MS,
+  DRAIN,
+  disconnect,
+  drainClient,
+  IS_DRAINING,
+  watchExit,
+} from './engine/close'
+import { decodeStats, toClosedStats } from './engine/decode'
+import { isContention } from './errors/classes'
+import { closedError } from './errors/messages'
+import { TICK_INFIX } from './key-layout'
+import { nodesFromEnv } from './options/env'
+import { validateKey } from './options/keys'
+import {
   allowedOptions,
+  DEFAULT_CALL_OPTIONS,
+  hasWait,
   MAX_LIMIT,
   MAX_TTL_MS,
-  DEFAULT_CALL_OPTIONS,
   parseOptions,
   parseRequest,
 } from './options/options'
 import {
-  DEFAULT_CLOSE_TIMEOUT_MS,
-  DRAIN,
-  IS_DRAINING,
-  closeClient,
-  drainClient,
-  disconnect,
-  watchExit,
-} from './engine/close'
-import { Client, decodeStats, toClosedStats } from './engine/client'
-import { channels, traceAcquire, withoutTracing, Emitter, TARGET, WARN } from './events'
-import { createLock } from './reusable-lock'
-import { PendingCalls } from './calls/pending'
-import { nodesFromEnv } from './options/nodes'
-import * as errors from './errors'
-import { runWithLock } from './calls/with-lock'
-import { runOrSkip } from './calls/try-with-lock'
-import { withDeferredRelease } from './calls/defer-release'
+  MAX_MS,
+  validateAbortSignal,
+  validateCallback,
+  validateFunction,
+  validateInteger,
+  validateKnownOptions,
+  validateObject,
+  validateTtl,
+} from './options/validate'
+import { TARGET } from './proxy'
+import { WARN } from './warnings'
 
 const CONNECT_TIMEOUT = 10_000
 
@@ -136,7 +142,7 @@ export class Redlock {
     validateKnownOptions('options', validateObject('options', options), ['signal'])
     const { signal } = options
     if (signal !== undefined && validateAbortSignal('signal', signal).aborted) return
-    if (this.#isRefusing) throw errors.closedError('lock', key)
+    if (this.#isRefusing) throw closedError('lock', key)
 
     const stop = new AbortController()
     const candidate = { key, stop, signal: null }
@@ -170,7 +176,7 @@ export class Redlock {
       validateKnownOptions('options', options, ['timeout'])
       const { timeout = CONNECT_TIMEOUT } = options
       validateInteger('timeout', timeout, 0, MAX_MS)
-      if (this.#isRefusing) throw errors.closedError('connect')
+      if (this.#isRefusing) throw closedError('connect')
       return this.#client.connect(timeout)
     } catch (error) {
       return Promise.reject(error)
@@ -180,7 +186,7 @@ export class Redlock {
   inspectLock(key) {
     try {
       validateKey(key)
-      if (this.#isRefusing) throw errors.closedError('inspect', key)
+      if (this.#isRefusing) throw closedError('inspect', key)
       return this.#client.inspect(key)
     } catch (error) {
       return Promise.reject(error)
@@ -192,7 +198,7 @@ export class Redlock {
     validateKnownOptions('options', validateObject('options', options), ['limit'])
     const { limit = 1 } = options
     validateInteger('limit', limit, 1, MAX_LIMIT, { unit: '' })
-    if (this.#isRefusing) throw errors.closedError('inspect', key)
+    if (this.#isRefusing) throw closedError('inspect', key)
     return isLocked(this.#client, key, limit)
   }
 
@@ -206,7 +212,7 @@ export class Redlock {
 
   async listLocks(pattern = '*') {
     validateKey(pattern, 'pattern')
-    if (this.#isRefusing) throw errors.closedError('list the locks')
+    if (this.#isRefusing) throw closedError('list the locks')
     return listLocks(this.#settings, pattern)
   }
 
@@ -236,9 +242,9 @@ export class Redlock {
   #drain() {
     if (this.#isRefusing) return
     this.#isRefusing = true
-    for (const { key, stop } of this.#candidates) stop.abort(errors.closedError('keep the leadership of', key))
+    for (const { key, stop } of this.#candidates) stop.abort(closedError('keep the leadership of', key))
     drainClient(this.#client)
-    this.#skipping?.rejectAll(errors.closedError)
+    this.#skipping?.rejectAll(closedError)
   }
 
   get [IS_DRAINING]() {
@@ -312,7 +318,7 @@ export class Redlock {
       const answer = this.#refusal(request.key, request.signal) ?? this.#client.ask(request, false)
       return await (channels.acquire.hasSubscribers ? traceAcquire(this, request, answer) : answer)
     } catch (error) {
-      if (errors.isContention(error)) return null
+      if (isContention(error)) return null
       throw error
     }
   }
@@ -337,7 +343,7 @@ export class Redlock {
 
   /** The answer of a call that needs no node, or null. */
   #refusal(key, signal) {
-    if (this.#isRefusing) return Promise.reject(errors.closedError('lock', key))
+    if (this.#isRefusing) return Promise.reject(closedError('lock', key))
     if (signal?.aborted) return Promise.reject(getAbortReason(signal))
     return null
   }

@@ -1,9 +1,9 @@
-//! Makes Rust constants of the table in `lib/engine/answer-format.ts`, so JavaScript and native code always have the same numbers.
+//! Makes Rust constants of the table in `lib/engine/completion.ts`, so JavaScript and native code always have the same numbers.
 
 use std::path::PathBuf;
 use std::{env, fs, io};
 
-const TABLE: &str = "lib/engine/answer-format.ts";
+const TABLE: &str = "lib/engine/completion.ts";
 
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=src/build.rs");

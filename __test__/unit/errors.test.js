@@ -4,9 +4,10 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const errors = require('../../dist/errors')
+const { decodeVotes, quorumNamesHolder } = require('../../dist/votes')
 
-const { LockError, LockLostError, isLockError, decodeVotes } = errors
+const errors = { ...require('../../dist/errors/classes'), ...require('../../dist/errors/messages') }
+const { LockError, LockLostError, isLockError } = errors
 
 test('isLockError() is false for errors of others, also if they have the same code', () => {
   for (const other of [undefined, null, 'ERR_LOCK_LOST', {}, new Error('x'), { code: 'ERR_LOCK_LOST' }, () => {}]) {
@@ -52,7 +53,7 @@ test('another holds a lock only if a quorum of nodes names it', () => {
     [[], false],
   ]) {
     const votes = holders.map((holder) => ({ holder }))
-    assert.equal(errors.quorumNamesHolder(votes, 2), expected, `${holders}`)
+    assert.equal(quorumNamesHolder(votes, 2), expected, `${holders}`)
   }
 })
 

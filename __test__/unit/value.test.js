@@ -8,7 +8,8 @@ const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
 const { test } = require('node:test')
-const { parseLockValue, createClientName } = require('../../dist/servers/lock-value')
+const { parseLockValue } = require('../../dist/lock-value')
+const { createClientName } = require('../../dist/client-name')
 
 test('a value has at most 128 bytes, which is what a refused call reads', (t) => {
   t.mock.method(os, 'hostname', () => 'h'.repeat(200))
@@ -38,7 +39,7 @@ test('a process has the name by which operators know its service', (t) => {
   fs.mkdirSync(path.join(folder, 'dist'))
   write('package.json', '{ "name": "@acme/shop" }')
   write('dist/package.json', '{ "type": "commonjs" }')
-  const value = JSON.stringify(path.join(__dirname, '..', '..', 'dist', 'servers', 'lock-value.js'))
+  const value = JSON.stringify(path.join(__dirname, '..', '..', 'dist', 'client-name.js'))
   write('dist/main.js', `process.stdout.write(require(${value}).createClientName())`)
   write('starter.js', 'require(process.env.pm_exec_path)') // as PM2 does
 

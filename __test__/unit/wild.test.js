@@ -6,7 +6,8 @@
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { inspect } = require('node:util')
-const { nodesFromEnv, parseNodes } = require('../../dist/options/nodes')
+const { nodesFromEnv } = require('../../dist/options/env')
+const { parseNodes } = require('../../dist/options/nodes')
 const { parseOptions } = require('../../dist/options/options')
 const { randomFrom } = require('../safety/random')
 

@@ -3,17 +3,12 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { isNativeError } from 'node:util/types'
-import {
-  validateAbortSignal,
-  validateKey,
-  validateCallback,
-  validateKnownOptions,
-  validateObject,
-  invalidArgValue,
-} from '../options/checks'
+import { getAbortReason, listenForAbort, stopListeningForAbort } from '../abort-listeners'
+import { ServedByBatch } from '../diagnostics'
+import { invalidArgValue } from '../errors/arguments'
+import { validateKey } from '../options/keys'
 import { allowedOptions, parseRequest } from '../options/options'
-import { ServedByBatch } from '../events'
-import { listenForAbort, getAbortReason, stopListeningForAbort } from '../abort-signals'
+import { validateAbortSignal, validateCallback, validateKnownOptions, validateObject } from '../options/validate'
 
 /** The options of one caller. */
 const CALLER_NAMES = ['wait', 'signal']

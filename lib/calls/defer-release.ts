@@ -1,10 +1,10 @@
 // The option `deferRelease` of withLock(). For the client, the function lasts until `release` is called, so renewals and
 // close() need no rules of their own. The caller gets the answer when its function has ended.
 
-import * as errors from '../errors'
-import { warn, getErrorMessage } from '../events'
+import { withResult } from '../errors/messages'
 import { internals } from '../lock'
-import { isObservable } from '../options/streams'
+import { getErrorMessage, warn } from '../warnings'
+import { isObservable } from './streams'
 
 /**
  * @param {(section: (lock: object) => Promise<void>, options: object) => Promise<unknown>} withLock of a provider, without `deferRelease`
@@ -36,7 +36,7 @@ export function withDeferredRelease(withLock, fn, { deferRelease, ...options }) 
 
 async function answerOf(lock, result, given, throwIfLost) {
   const value = await result
-  if (throwIfLost && lock.signal.aborted) throw errors.withResult(lock.signal.reason, value)
+  if (throwIfLost && lock.signal.aborted) throw withResult(lock.signal.reason, value)
   if (!isObservable(value)) return value
   const own = await given // only an Observable that `deferRelease` makes can tell when its subscriber is done
   return isObservable(own) ? own : value

@@ -2,10 +2,12 @@
 // queue, without a deadline. A term lasts as long as the user's function runs, so the lock is never released while the function may
 // still be acting as the leader.
 
-import { listenForAbort, getAbortReason, stopListeningForAbort } from '../abort-signals'
-import * as errors from '../errors'
+import { getAbortReason, listenForAbort, stopListeningForAbort } from '../abort-listeners'
+import { isContention, isOutage, LockLostError, QuorumUnavailableError } from '../errors/classes'
+import { lostError } from '../errors/messages'
 import { internals } from '../lock'
-import { MAX_MS } from '../options/checks'
+import { MAX_MS } from '../options/validate'
+import { NO_VOTES } from '../votes'
 
 /** The pause after a call has failed in spite of its infinite wait. */
 const RETRY_DELAY_MS = 1000
@@ -42,11 +44,10 @@ export async function campaign({ withLock, tryWithLock, clock, warn }, fn, stop)
     } catch (error) {
       if (isElected) throw error
       if (stop.aborted) return
-      if (!(error instanceof errors.QuorumUnavailableError || errors.isContention(error))) throw error
+      if (!(error instanceof QuorumUnavailableError || isContention(error))) throw error
 
       if (!isFirst) await sleepUnlessAborted(clock, stop)
-      else if (errors.isOutage(error))
-        warn(`this process cannot become the leader yet, and keeps trying: ${error.message}`)
+      else if (isOutage(error)) warn(`this process cannot become the leader yet, and keeps trying: ${error.message}`)
     }
   }
 }
@@ -62,7 +63,7 @@ async function serveTerm(lock, fn, stop, clock) {
   let hasReleased = false
   internals.beforeRelease(lock, () => {
     hasReleased = !lock.signal.aborted
-    internals.interrupt(lock, errors.lostError(lock.key, 'released', lock.attempts, errors.NO_VOTES))
+    internals.interrupt(lock, lostError(lock.key, 'released', lock.attempts, NO_VOTES))
   })
 
   // A held lock does not keep the process alive, and `fn` may be waiting for nothing but its signal.
@@ -85,7 +86,7 @@ function isCausedByAbort(error, { signal, key }) {
 
   for (let depth = 0, link = error; depth < MAX_CAUSES && link !== undefined; depth += 1, link = link?.cause) {
     const isAbortError = link?.name === 'AbortError' || link?.name === 'CanceledError'
-    const isLoss = link instanceof errors.LockLostError && link.key === key
+    const isLoss = link instanceof LockLostError && link.key === key
     if (link === signal.reason || isAbortError || isLoss) return true
   }
   return false

@@ -1,9 +1,11 @@
 // tryWithLock(). A refusal alone does not prove that another call does the work: each of three processes
 // may have the vote of one node. So a call is skipped only if a quorum of nodes names one holder. Until then it asks again.
 
-import * as errors from '../errors'
-import { channels, traceWithLock } from '../events'
+import { channels, traceWithLock } from '../diagnostics'
+import { clearSplitVote, isConfirmedContention, isSplitVote, QuorumUnavailableError } from '../errors/classes'
+import { closedError } from '../errors/messages'
 import { DEFAULT_RETRY } from '../options/options'
+import { quorumNamesHolder } from '../votes'
 
 /** A call asks again for at least this long. */
 const UNDECIDED_MS = 1000
@@ -26,7 +28,7 @@ export async function runOrSkip(client, pending, request, fn, waits, runSection)
     isRunning = true
     return fn(lock)
   }
-  const isUnknown = (error) => errors.isSplitVote(error) || (!waits && error instanceof errors.QuorumUnavailableError)
+  const isUnknown = (error) => isSplitVote(error) || (!waits && error instanceof QuorumUnavailableError)
 
   const run = async (begin) => {
     const once = { ...request, retry: { ...(request.retry ?? settings.retry), wait: 0 } }
@@ -41,13 +43,13 @@ export async function runOrSkip(client, pending, request, fn, waits, runSection)
       } catch (error) {
         if (isRunning || !isUnknown(error)) throw error
         end ??= clock.now() + UNDECIDED_MS
-        const isHeld = errors.isSplitVote(error) && (await pending.run(request, () => isHeldNow(client, request)))
-        if (isHeld) errors.clearSplitVote(error)
+        const isHeld = isSplitVote(error) && (await pending.run(request, () => isHeldNow(client, request)))
+        if (isHeld) clearSplitVote(error)
         if (isHeld || clock.now() >= end) throw error
       }
       const ms = Math.ceil(pause * Math.random())
       await pending.run(request, () => new Promise((resolve) => clock.after(ms, resolve)))
-      if (client.isClosing) throw errors.closedError('lock', request.key)
+      if (client.isClosing) throw closedError('lock', request.key)
       asked = once
     }
   }
@@ -55,7 +57,7 @@ export async function runOrSkip(client, pending, request, fn, waits, runSection)
   try {
     return await (channels.acquire.hasSubscribers ? traceWithLock(client.redlock, request, start, run) : run(start))
   } catch (error) {
-    if (!isRunning && errors.isConfirmedContention(error)) return undefined // the function's own error may come from another lock
+    if (!isRunning && isConfirmedContention(error)) return undefined // the function's own error may come from another lock
     throw error
   }
 }
@@ -66,7 +68,7 @@ async function isHeldNow(client, { key, keys, more }) {
   for (const one of keys ?? [key]) {
     const found = await client.inspect(one)
     const values = found.map(({ id, shared }) => ({ holder: shared ? `${id} shared` : id }))
-    if (errors.quorumNamesHolder(values, client.settings.native.quorum)) return true
+    if (quorumNamesHolder(values, client.settings.native.quorum)) return true
   }
   return false
 }

@@ -2,11 +2,11 @@
 // unchanged, even if the release fails. Only with `throwIfLost: true`, a result without the lock is refused.
 // A *section* is the user's function while it runs under its lock.
 
-import { rejectLazyResult } from '../options/checks'
-import * as errors from '../errors'
-import { channels, traceAcquire } from '../events'
+import { getAbortReason } from '../abort-listeners'
+import { channels, traceAcquire } from '../diagnostics'
+import { closedError, lostBeforeUseError } from '../errors/messages'
 import { internals } from '../lock'
-import { getAbortReason } from '../abort-signals'
+import { rejectLazyResult } from './lazy-result'
 
 /**
  * @param {import('../engine/client').RedlockClient} client
@@ -55,9 +55,9 @@ async function acquireHeld(client, request, since, first) {
   while (isStale(lock, request)) {
     await lock.release()
     if (isAborted(request)) throw getAbortReason(request.signal)
-    if (client.isClosing) throw errors.closedError('lock', request.key)
+    if (client.isClosing) throw closedError('lock', request.key)
     const left = Math.floor(base.wait - (client.clock.now() - since))
-    if (left <= 0) throw errors.lostBeforeUseError(request.key, attempts)
+    if (left <= 0) throw lostBeforeUseError(request.key, attempts)
     lock = await client.ask({ ...request, retry: { ...base, wait: left } }, false)
     attempts += lock.attempts
   }

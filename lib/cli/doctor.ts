@@ -1,9 +1,9 @@
 // `quorlock doctor`: whether locks can be granted, which node is ill, and which processes do not exclude the others.
 
-import { parseInfoFields, isInCluster, send } from '../servers/connection'
+import { isInCluster, parseInfoFields, send } from '../admin/connection'
 import { loadNative } from '../load-native'
 import { MAX_TTL_MS, parseOptions } from '../options/options'
-import { NO_HASH_TAG, connectNodes } from './nodes'
+import { connectNodes, NO_HASH_TAG } from './nodes'
 import { clockTime, duration, few, list, plural, print, table } from './print'
 import { connectedProcesses, labelOf } from './processes'
 import { readRecords } from './records'

@@ -1,9 +1,8 @@
 // `quorlock inspect <key>`: shows which process holds the lock, and since when, as the nodes have it.
 
-import { readServerTime } from '../servers/connection'
-import { computeHeldFor, parseLockValue } from '../servers/lock-value'
+import { readServerTime } from '../admin/connection'
+import { computeHeldFor, parseLockValue, REVOKED_ID } from '../lock-value'
 import {
-  REVOKED,
   doubledPrefixText,
   foreignText,
   holderOf,
@@ -61,7 +60,8 @@ function describe(permit, key, isOneOfMany, found) {
   const { value, id, for: ms, left, sharedBy } = permit
   const where = isOneOfMany ? `permit ${permit.permit}: ` : ''
   if (isForeign(permit)) return foreignText(permit, key, found)
-  if (value === REVOKED) return `${where}TAKEN AWAY by an operator; free at ${clockTime(left)} (in ${duration(left)})`
+  if (value === REVOKED_ID)
+    return `${where}TAKEN AWAY by an operator; free at ${clockTime(left)} (in ${duration(left)})`
   if (id === undefined) return `${where}HELD by another program, value ${JSON.stringify(value)}, ${duration(left)} left`
   const since = ms === undefined ? '' : ` for ${duration(ms)}, since ${clockTime(-ms)}`
   const state = sharedBy === undefined ? 'HELD' : 'SHARED'

@@ -1,17 +1,11 @@
 // What the nodes hold under a key.
 
-import { send } from '../servers/connection'
-import {
-  INTENT_SUFFIX,
-  PERMIT_INFIX,
-  MAX_VALUE_BYTES,
-  addSharedHolders,
-  toRemainingMs,
-  mostCommon,
-} from '../servers/find-locks'
-import { validateKey, validateKeyPrefix } from '../options/checks'
+import { send } from '../admin/connection'
+import { addSharedHolders, MAX_VALUE_BYTES, mostCommon, toRemainingMs } from '../admin/scan'
+import { INTENT_SUFFIX, PERMIT_INFIX } from '../key-layout'
+import { parseLockValue } from '../lock-value'
+import { validateKey, validateKeyPrefix } from '../options/keys'
 import { MAX_LIMIT } from '../options/options'
-import { REVOKED_ID, parseLockValue } from '../servers/lock-value'
 import { few, plural } from './print'
 import { readRecords } from './records'
 
@@ -134,5 +128,3 @@ export function holderText({ id, heldBy, sharedBy = [] }) {
   const others = sharedBy.length - 1
   return `${heldBy ?? `the lock ${id}`}${others > 0 ? ` and ${plural(others, 'other')}` : ''}`
 }
-
-export { REVOKED_ID as REVOKED }

@@ -1,9 +1,10 @@
 // `quorlock list [pattern]`: shows the locks under all keys that match the pattern, as the nodes have them.
 
-import { findLocks } from '../servers/find-locks'
-import { validateKey, validateKeyPrefix } from '../options/checks'
-import { REVOKED, holderText } from './keys'
-import { NO_HASH_TAG, connectNodes } from './nodes'
+import { findLocks } from '../admin/scan'
+import { REVOKED_ID } from '../lock-value'
+import { validateKey, validateKeyPrefix } from '../options/keys'
+import { holderText } from './keys'
+import { connectNodes, NO_HASH_TAG } from './nodes'
 import { duration, list, print, table } from './print'
 
 const options = {
@@ -52,7 +53,7 @@ async function run(values, pattern = '*') {
 }
 
 function holderOf(lock) {
-  if (lock.value === REVOKED) return 'taken away'
+  if (lock.value === REVOKED_ID) return 'taken away'
   return lock.sharedBy === undefined ? (lock.heldBy ?? lock.id) : `shared by ${holderText(lock)}`
 }
 

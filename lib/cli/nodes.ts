@@ -1,10 +1,11 @@
 // The nodes of the command line.
 
 import { readFileSync } from 'node:fs'
-import { connectAdmins } from '../servers/connection'
-import { invalidArgType, invalidArgRedacted } from '../options/checks'
-import { findNodes, parseNodes, tagNodes } from '../options/nodes'
+import { connectAdmins } from '../admin/connection'
+import { invalidArgRedacted, invalidArgType } from '../errors/arguments'
+import { findNodes } from '../options/env'
 import { parseUrl, splitUrls } from '../options/node-urls'
+import { parseNodes, tagNodes } from '../options/nodes'
 
 /** As long as services wait for a connection by default. A server that is only slow must not look as if it was down. */
 const TIMEOUT = 2000

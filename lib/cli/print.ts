@@ -1,6 +1,6 @@
 // Tables and times for the terminal.
 
-import { escapeControlChars } from '../options/checks'
+import { escapeControlChars } from '../format'
 
 const WIDTH = 100
 

@@ -1,6 +1,6 @@
 // The processes that use quorlock, as `CLIENT LIST` shows them by the names of their connections.
 
-import { ADMIN_CLIENT_NAME } from '../servers/connection'
+import { ADMIN_CLIENT_NAME } from '../admin/connection'
 
 /** The name of a connection, like `quorlock(orders@pod-7f9c:17_v0.1.0)-3fa91c2e5d7b8046`. The end is that of one process. */
 const NAME = /quorlock\(([^@\s]+@[^\s]+:\d+)_v[^)\s]+\)\S*/

@@ -1,7 +1,7 @@
 // The records on the nodes: which lists of nodes are in use, for each key prefix. `crates/redis/src/node_lists.rs` describes
 // them.
 
-import { parseInfoFields, send } from '../servers/connection'
+import { parseInfoFields, send } from '../admin/connection'
 
 export const KEY = ':quorlock:nodes'
 /** While this key exists, this version must take no new locks: those of a newer one would not respect them. */

@@ -2,12 +2,12 @@
 // process gets the lock only when the old holder's lock has expired.
 
 import { createInterface } from 'node:readline/promises'
-import { readServerTime, send } from '../servers/connection'
-import { validateInteger, escapeControlChars } from '../options/checks'
+import { readServerTime, send } from '../admin/connection'
+import { escapeControlChars } from '../format'
+import { computeHeldFor, parseLockValue, REVOKED_ID } from '../lock-value'
 import { MAX_LIMIT } from '../options/options'
-import { computeHeldFor, parseLockValue } from '../servers/lock-value'
+import { validateInteger } from '../options/validate'
 import {
-  REVOKED,
   doubledPrefixText,
   foreignText,
   holderOf,
@@ -99,7 +99,7 @@ function whyFree(found, { name, base }, givenPermit) {
 function whyNot(held, base, found) {
   const { value, left } = held
   if (isForeign(held)) return { code: 1, text: foreignText(held, base, found) }
-  if (value === REVOKED)
+  if (value === REVOKED_ID)
     return { code: 0, text: `It was taken away already; free at ${clockTime(left)} (in ${duration(left)}).` }
   if (parseLockValue(value) !== null) return null
   const text = `${base} holds a text that is no lock of quorlock, so it stays. It ends by itself in ${duration(left)}.`
@@ -137,7 +137,7 @@ async function isConfirmed(name) {
 /** Resolves to the time left: 0 if the value has changed, null if the node refuses or does not answer. */
 async function revoke(node, key, value) {
   if (node.admin === undefined) return null
-  const [reply] = await send(node, ['EVAL', REVOKE, 1, key, value, REVOKED]).catch(() => [null])
+  const [reply] = await send(node, ['EVAL', REVOKE, 1, key, value, REVOKED_ID]).catch(() => [null])
   if (reply?.error !== undefined)
     process.stderr.write(`quorlock: ${escapeControlChars(`${node.name} refuses: ${reply.error}`)}\n`)
   return reply?.error === undefined ? reply : null

@@ -5,16 +5,29 @@
 // Benchmarks measure the path of acquire and release. It takes one native call, one promise and one small object for
 // each.
 
-import * as errors from '../errors'
-import { SUSPICIOUS_TTL_MS } from '../options/checks'
-import { isFirstWarning, warnInternal, channels, recordGrant, publishLost, emitAcquireFailed } from '../events'
-import { FencedLock, IS_RELEASED, Lock, internals } from '../lock'
-import { openCompletionQueue } from './mailbox'
+import { getAbortReason, listenForAbort, stopListeningForAbort } from '../abort-listeners'
+import { channels, publishLost, recordGrant } from '../diagnostics'
+import { emitAcquireFailed } from '../emitter'
+import { LOST_REASONS, markUnprovenOutage, rejectWithAsyncStack } from '../errors/classes'
+import {
+  closedError,
+  connectTimeoutError,
+  contendedError,
+  noReplyError,
+  panicError,
+  startupError,
+  unavailableError,
+} from '../errors/messages'
+import { FencedLock, IS_RELEASED, internals, Lock } from '../lock'
+import { parseLockValue } from '../lock-value'
 import { DEFAULT_CALL_OPTIONS } from '../options/options'
+import { SUSPICIOUS_TTL_MS } from '../options/validate'
+import { countVotes, decodeVotes, findMajorityHolder, quorumNamesHolder } from '../votes'
+import { isFirstWarning, warnInternal } from '../warnings'
+import { Completion } from './completion'
+import { openCompletionQueue } from './completion-queue'
+import { decodeInspections } from './decode'
 import { createReportReader } from './node-reports'
-import { Completion } from './answer-format'
-import { listenForAbort, stopListeningForAbort, getAbortReason } from '../abort-signals'
-import { parseLockValue } from '../servers/lock-value'
 
 // kinds of calls
 const ACQUIRE = 0 // contention is an error
@@ -123,7 +136,7 @@ export class Client {
   }
 
   #track(kind, key, ttl, slot, signal, more = DEFAULT_CALL_OPTIONS, renew = false) {
-    if (slot === NO_SLOT) return Promise.reject(errors.panicError(OPERATION_NAMES[kind], key))
+    if (slot === NO_SLOT) return Promise.reject(panicError(OPERATION_NAMES[kind], key))
     const promise = new Promise(capture)
     const call = new Call(kind, key, ttl, settle, refuse, more, renew)
     forget()
@@ -234,7 +247,7 @@ export class Client {
       case Completion.EXTEND_FAILED:
         return this.#extended(slot, null)
       case Completion.LOST:
-        return this.#lost(slot, errors.LOST_REASONS[words[at + Completion.CODE]])
+        return this.#lost(slot, LOST_REASONS[words[at + Completion.CODE]])
       case Completion.REPORTS:
         return this.#takeReports()
       default:
@@ -289,7 +302,7 @@ export class Client {
     if (lock === undefined) return
     const isReleased = lock[IS_RELEASED] // then another call may have the slot already, and its details
     const { votes } = isReleased ? NO_DETAIL : detailOf(this.nativeClient, slot)
-    if (!internals.lose(lock, reason, errors.decodeVotes(votes, this.settings.names))) return
+    if (!internals.lose(lock, reason, decodeVotes(votes, this.settings.names))) return
     this.mailbox.afterBatch(() => {
       this.tellLoss(lock, reason)
       // The nodes may keep the key for the longer ttl of an earlier holder, and the present one may hang. It hears of the loss
@@ -392,7 +405,7 @@ function settleCall(call, kind, detail, client) {
   else if (kind === Completion.CONNECTED) call.resolve(undefined)
   else if (kind === Completion.INSPECTED)
     call.resolve(decodeInspections(detail.inspections ?? [], client.settings.names))
-  else call.resolve(errors.rejectWithAsyncStack(() => failureOf(call, kind, detail, client)))
+  else call.resolve(rejectWithAsyncStack(() => failureOf(call, kind, detail, client)))
 }
 
 /** Lock libraries write ids, perhaps with names. None that we know writes quotes, brackets, control characters or binary data. */
@@ -424,27 +437,27 @@ function failureOf(call, kind, detail, client) {
 function errorOf(call, kind, detail, client) {
   const { key, ttl, more } = call
   const { names, native } = client.settings
-  if (kind === Completion.CANCELLED) return errors.closedError('lock', key)
+  if (kind === Completion.CANCELLED) return closedError('lock', key)
   const { attempts, foreign, idTime } = detail
   const retryAfter = detail.retryAfter == null ? undefined : Math.ceil(detail.retryAfter)
-  const votes = errors.decodeVotes(detail.votes, names, key)
+  const votes = decodeVotes(detail.votes, names, key)
   const details = { attempts, retryAfter, foreign, votes }
   if (kind === Completion.CONTENDED) {
-    const isHeld = errors.quorumNamesHolder(detail.votes, native.quorum)
-    const { holder, shared } = errors.findMajorityHolder(votes) ?? {}
+    const isHeld = quorumNamesHolder(detail.votes, native.quorum)
+    const { holder, shared } = findMajorityHolder(votes) ?? {}
     const isOwn = client.slotOf(key, shared ? undefined : holder, shared) !== undefined
     // A holder that the nodes have named earlier is still the best explanation.
-    if (detail.unanswered && errors.countVotes(votes, 'refused') === 0)
-      return errors.noReplyError(key, details, client.clock.now() - call.since)
+    if (detail.unanswered && countVotes(votes, 'refused') === 0)
+      return noReplyError(key, details, client.clock.now() - call.since)
 
     const known = { ...details, isHeld, isOwn, idTime, waited: client.clock.now() - call.since }
-    return errors.contendedError(key, known, names.length, native.nodes[0].memory, more)
+    return contendedError(key, known, names.length, native.nodes[0].memory, more)
   }
   if (kind === Completion.UNAVAILABLE) {
-    const error = errors.unavailableError(key, details, names.length, native.quorum)
-    return detail.connecting ? errors.markUnprovenOutage(error) : error
+    const error = unavailableError(key, details, names.length, native.quorum)
+    return detail.connecting ? markUnprovenOutage(error) : error
   }
-  return errors.connectTimeoutError(ttl, details, names.length, native.quorum)
+  return connectTimeoutError(ttl, details, names.length, native.quorum)
 }
 
 /**
@@ -463,37 +476,6 @@ function openNativeClient(native, { native: config, names, lab }, mailbox) {
       throw Object.assign(new RangeError(message), { code: 'ERR_OUT_OF_RANGE' })
     }
     if (error.code !== 'GenericFailure') throw error
-    throw errors.startupError(error.message, names)
+    throw startupError(error.message, names)
   }
-}
-
-export function decodeStats(detail, { names, native: { quorum } }) {
-  const { held, waiting, acquired, contended, timedOut, aborted, lost, extended, renewedLate, released } = detail
-  const nodes = detail.nodes.map(({ state, code, message, p50, p99 }, i) => {
-    const node = { name: names[i], state, rtt: { p50, p99 } }
-    if (code != null || message != null) node.error = [code, message].filter(Boolean).join(' ')
-    return node
-  })
-  const calls = { held, waiting, acquired, contended, timedOut, aborted }
-  const locks = { lost, extended, renewedLate, released }
-  const stats = { ...calls, ...locks, degraded: false, quorum, nodes, otherNodes: detail.otherNodes }
-  return detail.oldest == null ? stats : { ...stats, oldest: detail.oldest }
-}
-
-/** stats() after close(): the counters stay. */
-export const toClosedStats = (stats) => ({
-  ...stats,
-  held: 0,
-  waiting: 0,
-  nodes: stats.nodes.map(({ name, rtt }) => ({ name, state: 'closed', rtt })),
-})
-
-function decodeInspections(inspections, names) {
-  return inspections.map(({ node, held, value, remaining, error }) => {
-    const made = { node: names[node], held }
-    if (value != null) Object.assign(made, parseLockValue(value) ?? { id: value })
-    if (remaining != null) made.remaining = remaining
-    if (error != null) made.error = error.replace(/^(\S+) (?=\1 )/, '') // the server's text may begin with the code, too
-    return made
-  })
 }

@@ -1,12 +1,12 @@
 // The end of an instance. Draining rejects waiting calls. close() drains, lets running sections finish, takes away
 // the remaining locks, and ends the connections. At the end of the process, locks are released if the nodes answer quickly.
 
-import * as errors from '../errors'
-import { warnInternal } from '../events'
-import { internals, IS_RELEASED, REVOKE } from '../lock'
-import { openCompletionQueue } from './mailbox'
-import { Completion } from './answer-format'
 import { now, sleep } from '../clock'
+import { closedError } from '../errors/messages'
+import { IS_RELEASED, internals, REVOKE } from '../lock'
+import { warnInternal } from '../warnings'
+import { Completion } from './completion'
+import { openCompletionQueue } from './completion-queue'
 
 /** How long holders have by default. Jest and Vitest end a hook after 5 s. */
 export const DEFAULT_CLOSE_TIMEOUT_MS = 4000
@@ -34,7 +34,7 @@ const GRACE_MS = 1000
  */
 export function drainClient(client) {
   client.isClosing = true
-  client.rejectCalls(errors.closedError)
+  client.rejectCalls(closedError)
 }
 
 /**
@@ -74,7 +74,7 @@ export function disconnect(client) {
   for (const lock of client.locks.splice(0)) {
     if (lock !== undefined) internals.released(lock, Completion.UNKNOWN)
   }
-  for (const call of client.calls.splice(0)) call?.reject(errors.closedError('lock', call.key))
+  for (const call of client.calls.splice(0)) call?.reject(closedError('lock', call.key))
 }
 
 /**

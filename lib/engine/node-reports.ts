@@ -1,12 +1,14 @@
 // Reports that native code sends without a call: a node has another state, a warning, a panic, or a node needs its
 // password and certificates for a new connection.
 
-import { describeErrorType, describeType } from '../options/checks'
-import * as errors from '../errors'
-import { channels, publishNode, warnInternal } from '../events'
-import { IS_RELEASED, Lock, internals } from '../lock'
-import { parseTls } from '../options/nodes'
-import { Completion } from './answer-format'
+import { channels, publishNode } from '../diagnostics'
+import { panicError } from '../errors/messages'
+import { describeErrorType, describeType } from '../format'
+import { IS_RELEASED, internals, Lock } from '../lock'
+import { parseTls } from '../options/tls'
+import { NO_VOTES } from '../votes'
+import { warnInternal } from '../warnings'
+import { Completion } from './completion'
 
 /**
  * Returns a function that takes all reports, and handles them after the batch, since that runs user code.
@@ -128,11 +130,11 @@ function breakDown(client, message) {
   const lost = []
   for (const lock of client.locks.splice(0)) {
     if (!(lock instanceof Lock)) continue
-    if (!lock[IS_RELEASED] && internals.lose(lock, 'broken', errors.NO_VOTES)) lost.push(lock)
+    if (!lock[IS_RELEASED] && internals.lose(lock, 'broken', NO_VOTES)) lost.push(lock)
     lock.release()
     internals.released(lock, Completion.UNKNOWN)
   }
-  client.rejectCalls(errors.panicError)
+  client.rejectCalls(panicError)
   client.calls = []
   client.live = 0
   client.route.pending = 0

@@ -2,9 +2,11 @@
 // checks the options that both kinds of metrics have.
 
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
-import { validateObject, validateKnownOptions, validateFunction, invalidArgType } from '../options/checks'
-import { LOST_REASONS } from '../errors'
-import { warn, getErrorMessage, unwrapProxy } from '../events'
+import { invalidArgType } from '../errors/arguments'
+import { LOST_REASONS } from '../errors/classes'
+import { validateFunction, validateKnownOptions, validateObject } from '../options/validate'
+import { unwrapProxy } from '../proxy'
+import { getErrorMessage, warn } from '../warnings'
 
 export const MS_PER_S = 1000
 

@@ -1,8 +1,8 @@
 // observeWithOpenTelemetry: gives figures to instruments of the user's meter, and waits to the user's tracer. Does not load
 // OpenTelemetry.
 
-import { invalidArgType } from '../options/checks'
-import { BUCKETS, recorded, sampled, recorderInto } from './figures'
+import { invalidArgType } from '../errors/arguments'
+import { BUCKETS, recorded, recorderInto, sampled } from './definitions'
 import { Observation, parseCommon, refuseTwice } from './observation'
 
 /** Calls that waited for a shorter time get no span, in ms. */

@@ -1,8 +1,8 @@
 // observeWithProm: keeps figures in the user's registry of prom-client. Several observations may share one registry.
 
-import { invalidArgType } from '../options/checks'
-import { BUCKETS, recorded, sampled, recorderInto } from './figures'
-import { WITHOUT_CLASS, Observation, parseCommon, refuseTwice, alreadyObserved } from './observation'
+import { invalidArgType } from '../errors/arguments'
+import { BUCKETS, recorded, recorderInto, sampled } from './definitions'
+import { alreadyObserved, Observation, parseCommon, refuseTwice, WITHOUT_CLASS } from './observation'
 
 const ACQUIRE_OUTCOMES = ['acquired', 'degraded', 'contended', 'skipped', 'foreign', 'unavailable', 'aborted', 'closed']
 

@@ -1,14 +1,14 @@
 // The entry for ES modules, which exports the same objects as `require('quorlock/nestjs')`.
 
 export {
-  RedlockExceptionFilter,
-  LeaderElection,
-  RedlockModule,
-  RequestSignal,
-  RedlockService,
-  InjectRedlock,
   getRedlockToken,
-  WithLock,
-  TryWithLock,
+  InjectRedlock,
+  LeaderElection,
   OncePerTick,
+  RedlockExceptionFilter,
+  RedlockModule,
+  RedlockService,
+  RequestSignal,
+  TryWithLock,
+  WithLock,
 } from './index.js'

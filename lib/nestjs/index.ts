@@ -1,9 +1,10 @@
 // The entry for CommonJS applications.
 
-export { RedlockExceptionFilter } from './exception-filter'
-export { LeaderElection } from './leader-election'
-export { RedlockModule } from './module'
-export { RequestSignal } from './request-signal'
-export { RedlockService, InjectRedlock } from './service'
+export { LeaderElection } from './leader-election.decorator'
+export { OncePerTick } from './once-per-tick.decorator'
+export { RedlockModule } from './redlock.module'
+export { InjectRedlock, RedlockService } from './redlock.service'
+export { RedlockExceptionFilter } from './redlock-exception.filter'
+export { RequestSignal } from './request-signal.decorator'
 export { getRedlockToken } from './tokens'
-export { WithLock, TryWithLock, OncePerTick } from './with-lock'
+export { TryWithLock, WithLock } from './with-lock.decorator'

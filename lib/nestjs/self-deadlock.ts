@@ -6,8 +6,10 @@
 
 import { systemClock } from '../clock'
 import { getEnclosingLocks } from '../current-lock'
-import * as errors from '../errors'
-import { isFirstWarning, unwrapProxy, warnThrough } from '../events'
+import { isContention } from '../errors/classes'
+import { formatKeys, selfDeadlockError } from '../errors/messages'
+import { unwrapProxy } from '../proxy'
+import { isFirstWarning, warnThrough } from '../warnings'
 import { currentTransaction } from './transactions'
 
 const WARN_AFTER_MS = 1000
@@ -47,8 +49,8 @@ export function watchForSelfDeadlock(call, fn, withLock) {
 
   return Promise.resolve(onlyOnce(withLock, granted))
     .catch((error) => {
-      const isOwnFault = !isGranted && errors.isContention(error) && holder?.lock.isHeld
-      throw isOwnFault ? errors.selfDeadlockError(error, describe(call, holder)) : error
+      const isOwnFault = !isGranted && isContention(error) && holder?.lock.isHeld
+      throw isOwnFault ? selfDeadlockError(error, describe(call, holder)) : error
     })
     .finally(cancelWarning)
 }
@@ -73,7 +75,7 @@ function blocks({ lock, call: held }, { redlock, key, options }) {
 
 function warnOfWait(call, holder) {
   if (!holder.lock.isHeld || !isFirstWarning(`REENTRANT ${call.where} ${holder.call.where}`)) return
-  const text = `a call has waited a second for the lock ${errors.formatKeys(call.key)}: ${describe(call, holder)}`
+  const text = `a call has waited a second for the lock ${formatKeys(call.key)}: ${describe(call, holder)}`
   warnThrough(call.redlock, 'REENTRANT', text)
 }
 

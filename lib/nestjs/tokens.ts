@@ -1,6 +1,6 @@
 // The injection tokens. They are strings, so that all copies of this package in one application have the same ones.
 
-import { invalidArgType, invalidArgValue } from '../options/checks'
+import { invalidArgType, invalidArgValue } from '../errors/arguments'
 
 export const DEFAULT_NAME = 'default'
 

@@ -3,7 +3,7 @@
 
 import path from 'node:path'
 import { now } from '../clock'
-import { isFirstWarning, warn, getErrorMessage } from '../events'
+import { getErrorMessage, isFirstWarning, warn } from '../warnings'
 
 const LIBRARIES = [
   {

@@ -2,7 +2,7 @@
 // password.
 
 import { readFileSync } from 'node:fs'
-import { invalidArgRedacted } from './checks'
+import { invalidArgRedacted } from '../errors/arguments'
 
 /** What a URL with this scheme says about TLS, for the servers and for the Sentinels. */
 const SCHEMES = new Map([

@@ -2,27 +2,16 @@
 // variables. All become plain values for native code. Errors show an address only as host and port, once it has been
 // understood.
 
-import { createPrivateKey, randomUUID, X509Certificate } from 'node:crypto'
-import { readdirSync, readFileSync } from 'node:fs'
+import { randomUUID } from 'node:crypto'
 import { isIP, isIPv6 } from 'node:net'
-import { delimiter, join } from 'node:path'
 import { resolve } from 'node:path/posix'
 import { domainToASCII } from 'node:url'
-import {
-  invalidArgType,
-  invalidArgValue,
-  invalidArgRedacted,
-  argError,
-  describeType,
-  validateKnownOptions,
-  validateFunction,
-  validateBoolean,
-  outOfRange,
-  validateObject,
-  validateInteger,
-} from './checks'
-import { hasClientOptions, isRedisClient, toNodeOptions, TLS_NAMES } from './redis-clients'
-import { parseUrl, splitUrls } from './node-urls'
+import { argError, invalidArgRedacted, invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
+import { describeType } from '../format'
+import { parseUrl } from './node-urls'
+import { hasClientOptions, isRedisClient, toNodeOptions } from './redis-clients'
+import { parseTls } from './tls'
+import { validateInteger, validateKnownOptions, validateObject } from './validate'
 
 export const MAX_NODES = 15
 const MAX_DB = 65_535
@@ -290,7 +279,7 @@ export function tagNodes(natives, keyPrefix) {
 }
 
 /** Writes IPv6 addresses in their shortest form without brackets, so that equal addresses have equal texts. */
-function hostName(where, host) {
+export function hostName(where, host) {
   const bare = host.startsWith('[') && host.endsWith(']') ? host.slice(1, -1) : host
   if (isIPv6(bare)) return bare.includes('%') ? bare : new URL(`http://[${bare}]/`).hostname.slice(1, -1)
   if (/^[\w.-]+$/.test(host)) return host
@@ -302,7 +291,7 @@ const password = (name, value) =>
   typeof value === 'function' ? value : text(name, value, 'be a string or a function that returns one')
 
 /** The value is not empty. */
-function text(name, value, wanted) {
+export function text(name, value, wanted) {
   if (typeof value === 'string' && value !== '') return value
   throw argError(TypeError, 'ERR_INVALID_ARG_TYPE', name, wanted, describeType(value))
 }
@@ -342,208 +331,3 @@ function distinct(names) {
     return unique
   })
 }
-
-/** Options of `tls.connect` that have no effect here: the address stands beside them, and no weak versions and ciphers are supported. */
-const NEEDLESS_TLS_NAMES = [
-  ...['ALPNProtocols', 'agent', 'ciphers', 'host', 'maxVersion', 'minVersion', 'port', 'requestCert', 'secureProtocol'],
-]
-
-export function parseTls(name, value) {
-  const given = value === true ? {} : checkTls(name, value)
-  /** @type {import('../../src/binding/binding').TlsConfig} */
-  const tls = { rejectUnauthorized: process.env.NODE_TLS_REJECT_UNAUTHORIZED !== '0', ...given }
-  if (tls.rejectUnauthorized) tls.ca ??= defaultCaCerts()
-  return tls
-}
-
-let known
-
-/** What Node.js trusts. Node.js itself warns of a file that it cannot read. */
-function defaultCaCerts() {
-  if (known !== undefined) return known
-  /** @type {any} the types of Node.js 20 do not have all of it */
-  const tls = require('node:tls')
-  const { getCACertificates = () => tls.rootCertificates } = tls
-  const own = usesOpenSslStore() ? openSslStore() : getCACertificates('default')
-  // Node.js before 22.15 does not tell those of this file.
-  known = [...own, ...certificatesIn(process.env.NODE_EXTRA_CA_CERTS)].join('\n')
-  return known
-}
-
-/** Debian's Node.js does so by default. */
-function usesOpenSslStore() {
-  const given = [process.env.NODE_OPTIONS, ...process.execArgv].join(' ')
-  const { defines = [] } = /** @type {any} */ (process.config.target_defaults)
-  const isDefault = defines.includes('NODE_OPENSSL_CERT_STORE') && !given.includes('--use-bundled-ca')
-  return isDefault || given.includes('--use-openssl-ca')
-}
-
-function openSslStore() {
-  const { SSL_CERT_FILE = '/etc/ssl/cert.pem', SSL_CERT_DIR = '/etc/ssl/certs' } = process.env
-  const folders = SSL_CERT_DIR.split(delimiter)
-  const files = folders.flatMap((folder) => tryOrEmpty(() => readdirSync(folder).map((file) => join(folder, file))))
-  // OpenSSL finds a certificate by its hash, which is the name of its file.
-  return [SSL_CERT_FILE, ...files.filter((file) => /[\da-f]{8}\.\d+$/.test(file))].flatMap(certificatesIn)
-}
-
-const certificatesIn = (file) => tryOrEmpty(() => readable(blocks(readFileSync(file, 'utf8'), 'CERTIFICATE')))
-
-function tryOrEmpty(read) {
-  try {
-    return read()
-  } catch {
-    return []
-  }
-}
-
-function checkTls(name, value) {
-  if (value === null || typeof value !== 'object' || Array.isArray(value)) {
-    const wanted = 'be true, an object or a function that gives one (leave it out for a connection without TLS)'
-    throw argError(TypeError, 'ERR_INVALID_ARG_TYPE', name, wanted, describeType(value)) // a string may be a private key
-  }
-  const { ca, cert, key, passphrase, servername, rejectUnauthorized, checkServerIdentity, ...others } = value
-  for (const needless of NEEDLESS_TLS_NAMES) delete others[needless]
-  validateKnownOptions(name, others, TLS_NAMES)
-
-  const tls = {}
-  if (rejectUnauthorized !== undefined)
-    tls.rejectUnauthorized = validateBoolean(`${name}.rejectUnauthorized`, rejectUnauthorized)
-  if (servername !== undefined && servername !== '')
-    tls.servername = hostName(`${name}.servername`, text(`${name}.servername`, servername, 'be a host name'))
-  if (checkServerIdentity !== undefined)
-    tls.anyName = acceptsAnyName(`${name}.checkServerIdentity`, checkServerIdentity)
-  if (ca != null) tls.ca = certificates(`${name}.ca`, ca)
-  if (cert != null) tls.cert = certificates(`${name}.cert`, cert)
-  if (key != null) tls.key = privateKey(`${name}.key`, key, passphrase)
-  if (tls.cert !== undefined && tls.key === undefined)
-    throw invalidArgValue(name, 'have a key when it has a cert', value)
-  if (tls.key !== undefined && tls.cert === undefined)
-    throw invalidArgValue(name, 'have a cert when it has a key', value)
-  return tls
-}
-
-/** Connections are made while the event loop may be blocked. So the function is asked once, about a certificate that says nothing. */
-function acceptsAnyName(name, check) {
-  validateFunction(name, check)
-  if (tryOrEmpty(() => check('quorlock.invalid', {})) === undefined) return true
-  throw invalidArgRedacted(
-    name,
-    'accept each certificate, like () => undefined (to expect another name, give servername)',
-  )
-}
-
-/** Node.js reads more kinds of PEM than native code, and skips what it cannot read. */
-function certificates(name, value) {
-  const found = [value].flat().map((one, i) => pem(Array.isArray(value) ? `${name}[${i}]` : name, one, 'CERTIFICATE'))
-  if (found.length === 0) throw invalidArgValue(name, 'have at least one certificate', value)
-  const certificates = readable(found.flat())
-  if (certificates.length === 0) throw invalidArgRedacted(name, 'have a certificate that Node.js can read')
-  return certificates.join('')
-}
-
-const readable = (list) => list.flatMap((one) => tryOrEmpty(() => [new X509Certificate(one).toString()]))
-
-function privateKey(name, value, passphrase) {
-  const [key] = pem(name, [value].flat()[0], 'PRIVATE KEY')
-  try {
-    return createPrivateKey({ key, passphrase }).export({ type: 'pkcs8', format: 'pem' })
-  } catch {
-    throw invalidArgRedacted(name, 'be a private key that Node.js can read (an encrypted one needs its tls.passphrase)')
-  }
-}
-
-/** The blocks of this kind. */
-function pem(name, value, kind) {
-  const wanted = `be PEM text ("-----BEGIN ... ${kind}-----" to "-----END ... ${kind}-----"), as a string or Buffer`
-  if (typeof value !== 'string' && !ArrayBuffer.isView(value)) throw invalidArgType(name, wanted, value)
-  const found = blocks(typeof value === 'string' ? value : bytesOf(value).toString('utf8'), kind)
-  if (found.length === 0) throw invalidArgRedacted(name, wanted)
-  return found
-}
-
-/** In variables and secret stores, their line breaks often are `\n`, which are two characters, or spaces. */
-function blocks(text, kind) {
-  const label = `[A-Z0-9 ]*${kind}-----`
-  const found = [...text.matchAll(new RegExp(`(-----BEGIN ${label})(.*?)(-----END ${label})`, 'gs'))]
-  // Some encrypted keys begin with headers like `DEK-Info: AES-256-CBC`, which keep their spaces.
-  const broken = (lines) => (lines.includes(':') ? lines : lines.replace(/(\\[nr]|\s)+/g, '\n'))
-  return found.map(([, begin, lines, end]) => `${begin}${broken(lines)}${end}\n`)
-}
-
-const bytesOf = (view) => Buffer.from(view.buffer, view.byteOffset, view.byteLength)
-
-/**
- * Kubernetes sets REDIS_NODE1_PORT=tcp://10.0.0.1:6379 in each container for a Service named redis-node1. So do
- * Docker's links. If the user names a host, only nodes with a host count, so that a new Service does not add a node.
- */
-const SERVICE_LINK = /^tcp:\/\/(?<host>.+):(?<port>\d+)$/
-
-/**
- * Reads QUORLOCK_NODES, or else REDIS_NODE1_HOST, REDIS_NODE1_PORT, and so on, or else REDIS_URL, which hosting
- * environments set. An empty variable counts as not set, since compose files make empty variables of missing ones. Errors
- * name the variable.
- *
- * @returns {string | object[]} the option `nodes`
- */
-export function nodesFromEnv(env) {
-  if (env === null || typeof env !== 'object') throw invalidArgType('env', 'be an object like process.env', env)
-  const nodes = findNodes(env)
-  if (nodes !== undefined) return nodes
-  const wanted =
-    "be URLs separated by commas, or 'memory' (or set REDIS_URL, or REDIS_NODE1_HOST, REDIS_NODE1_PORT, and so on)"
-  throw invalidArgType('QUORLOCK_NODES', wanted, undefined)
-}
-
-/** Undefined if no variable names a node. */
-export const findNodes = (env) => fromList(env, 'QUORLOCK_NODES') ?? fromNumbered(env) ?? fromList(env, 'REDIS_URL')
-
-function fromList(env, name) {
-  const list = read(env, name)?.trim()
-  if (list === undefined) return undefined
-  const urls = splitUrls(list)
-  const nodes = urls.length === 1 ? urls[0] : urls
-  parseNodes(nodes, name, (i) => `${name} (URL ${i + 1})`)
-  return nodes
-}
-
-function fromNumbered(env) {
-  const nodes = []
-  const password = read(env, 'REDIS_PASSWORD')
-  const hosts = Array.from({ length: MAX_NODES }, (_, i) => read(env, `REDIS_NODE${i + 1}_HOST`)?.trim())
-  const isNamed = hosts.some((host) => host !== undefined)
-  for (let n = 1; n <= MAX_NODES; n += 1) {
-    const text = read(env, `REDIS_NODE${n}_PORT`)?.trim()
-    const link = SERVICE_LINK.exec(text)?.groups
-    const host = hosts[n - 1] ?? (isNamed ? undefined : link?.host)
-    const port = link?.port ?? text
-    if (host === undefined) {
-      if (port !== undefined && link === undefined) throw unset(`REDIS_NODE${n}_HOST`, `REDIS_NODE${n}_PORT`)
-      continue
-    }
-    if (nodes.length < n - 1) {
-      throw unset(`REDIS_NODE${nodes.length + 1}_HOST`, `REDIS_NODE${n}_${isNamed ? 'HOST' : 'PORT'}`)
-    }
-    const node = { host, port: port === undefined ? 6379 : portOf(`REDIS_NODE${n}_PORT`, port) }
-    if (password !== undefined) node.password = password
-    nodes.push(node)
-  }
-  if (nodes.length === 0) return undefined
-  parseNodes(nodes, 'REDIS_NODE*', (i) => `REDIS_NODE${i + 1}_HOST`)
-  return nodes
-}
-
-function portOf(name, text) {
-  const port = /^\d{1,5}$/.test(text) ? Number(text) : 0
-  if (port < 1 || port > 65_535) throw invalidArgRedacted(name, 'be a port between 1 and 65535')
-  return port
-}
-
-const read = (env, name) => {
-  const value = env[name]
-  if (value === undefined || value === null) return undefined
-  if (typeof value !== 'string') throw invalidArgType(name, 'be a string', value)
-  return value.trim() === '' ? undefined : value
-}
-
-/** A gap means a forgotten variable. This process would ask other nodes than its peers. */
-const unset = (name, because) => invalidArgValue(name, `be set, since ${because} is`, undefined)

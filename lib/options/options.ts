@@ -2,26 +2,24 @@
 // result is the frozen `settings`, which all other files read. `settings.native` contains the passwords. Functions that
 // return passwords stay in `settings.askers`. `undefined` means "not given".
 
-import {
-  invalidArgType,
-  invalidArgValue,
-  MAX_MS,
-  validateObject,
-  validateKnownOptions,
-  validateInteger,
-  MIN_TTL_MS,
-  validateNumber,
-  validateBoolean,
-  validateLockKey,
-  validateKeyPrefix,
-  validateTtl,
-  validateAbortSignal,
-  validateFunction,
-} from './checks'
-import { systemClock, FAKE_CLUSTER } from '../clock'
-import { expectPrefix, isRedisClient } from './redis-clients'
+import { createClientName } from '../client-name'
+import { FAKE_CLUSTER, systemClock } from '../clock'
+import { invalidArgType, invalidArgValue } from '../errors/arguments'
+import { validateKeyPrefix, validateLockKey } from './keys'
 import { parseNodes, tagNodes } from './nodes'
-import { createClientName } from '../servers/lock-value'
+import { expectPrefix, isRedisClient } from './redis-clients'
+import {
+  MAX_MS,
+  MIN_TTL_MS,
+  validateAbortSignal,
+  validateBoolean,
+  validateFunction,
+  validateInteger,
+  validateKnownOptions,
+  validateNumber,
+  validateObject,
+  validateTtl,
+} from './validate'
 
 /** Native code has the same order. */
 const GUARDS = [false, 'observed', 'strict', 'reclaim']

@@ -2,7 +2,8 @@
 // connections of its own.
 
 import dns from 'node:dns'
-import { argError, quote, describeType, invalidArgValue } from './checks'
+import { argError, invalidArgValue } from '../errors/arguments'
+import { describeType, quote } from '../format'
 import { parseUrl } from './node-urls'
 
 /** Options of a node have no methods. */

@@ -1,9 +1,9 @@
 // A lock in Postgres, as the host of the user's `Lock`. It has two parts, and ends with the first of them: the transaction, and
 // the term. The term is a lock in memory. It has the ttl, which Postgres does not know, its renewals and maxHold.
 
-import { NO_VOTES } from '../errors'
-import { Lock, internals, createGrantCompletion } from '../lock'
 import { now, setTimeout } from '../clock'
+import { createGrantCompletion, internals, Lock } from '../lock'
+import { NO_VOTES } from '../votes'
 
 const LOST_WORDS = {
   expired: 'its ttl has passed without renewal',

@@ -3,27 +3,22 @@
 // of the pool, only to hear that the item is locked.
 
 import { createHash, randomUUID } from 'node:crypto'
-import {
-  MAX_MS,
-  validateObject,
-  validateKnownOptions,
-  validateInteger,
-  validateCallback,
-  rejectLazyResult,
-  invalidArgType,
-  invalidArgValue,
-  redactErrorMessage,
-} from '../options/checks'
-import { hasWait, allowedOptions, parseRequest, parseOptions, MAX_TTL_MS, sumOfDelays } from '../options/options'
-import { IS_DRAINING } from '../engine/close'
-import { DistributedLock } from '../reusable-lock'
-import * as errors from '../errors'
-import { disableTracing } from '../events'
-import { PendingCalls } from '../calls/pending'
-import { now, setTimeout } from '../clock'
-import { internals } from '../lock'
-import { Redlock } from '../redlock'
 import { withDeferredRelease } from '../calls/defer-release'
+import { rejectLazyResult } from '../calls/lazy-result'
+import { PendingCalls } from '../calls/pending-calls'
+import { now, setTimeout } from '../clock'
+import { disableTracing } from '../diagnostics'
+import { DistributedLock } from '../distributed-lock'
+import { IS_DRAINING } from '../engine/close'
+import { invalidArgType, invalidArgValue } from '../errors/arguments'
+import { isContention, LockContendedError, QuorumUnavailableError, RedlockClosedError } from '../errors/classes'
+import { formatAttempts, formatKeys } from '../errors/messages'
+import { redactErrorMessage } from '../format'
+import { internals } from '../lock'
+import { allowedOptions, hasWait, MAX_TTL_MS, parseOptions, parseRequest, sumOfDelays } from '../options/options'
+import { MAX_MS, validateCallback, validateInteger, validateKnownOptions, validateObject } from '../options/validate'
+import { Redlock } from '../redlock'
+import { formatVotes } from '../votes'
 import { PostgresLease } from './lease'
 import { Transaction } from './transaction'
 
@@ -74,7 +69,7 @@ export class PostgresLockProvider {
     try {
       return await this.#acquire(hasWait(options) ? request : { ...request, wait: 0 })
     } catch (error) {
-      if (errors.isContention(error)) return null
+      if (isContention(error)) return null
       throw error
     }
   }
@@ -144,7 +139,7 @@ export class PostgresLockProvider {
     try {
       return await this.#turns.acquire(numbers, MAX_TTL_MS, { wait, signal, shared })
     } catch (error) {
-      throw errors.isContention(error) ? contended(key, 1, 'earlier calls of this process have it or want it') : error
+      throw isContention(error) ? contended(key, 1, 'earlier calls of this process have it or want it') : error
     }
   }
 
@@ -191,20 +186,20 @@ export class PostgresLockProvider {
 }
 
 const closed = (key) =>
-  new errors.RedlockClosedError(`could not lock ${errors.formatKeys(key)}: this PostgresLockProvider is closed`, {
+  new RedlockClosedError(`could not lock ${formatKeys(key)}: this PostgresLockProvider is closed`, {
     key,
   })
 
 function contended(key, attempts, by = 'held by another in Postgres') {
-  const text = `could not lock ${errors.formatKeys(key)}: ${by}${errors.formatAttempts(attempts)}`
-  return new errors.LockContendedError(text, { key, attempts })
+  const text = `could not lock ${formatKeys(key)}: ${by}${formatAttempts(attempts)}`
+  return new LockContendedError(text, { key, attempts })
 }
 
 function unavailable(key, attempts, cause) {
   const message = redactErrorMessage(cause, String(cause.message))
   const votes = [Object.freeze({ node: NODE, vote: 'faulted', code: codeOf(cause), message })]
-  const text = `could not lock ${errors.formatKeys(key)}: Postgres gave no lock${errors.formatAttempts(attempts)} (${errors.formatVotes(votes)})`
-  return new errors.QuorumUnavailableError(text, { key, attempts, votes, cause })
+  const text = `could not lock ${formatKeys(key)}: Postgres gave no lock${formatAttempts(attempts)} (${formatVotes(votes)})`
+  return new QuorumUnavailableError(text, { key, attempts, votes, cause })
 }
 
 /** The code of a vote for an error of this package, of Postgres or of the network. */

@@ -2,7 +2,7 @@
 // keeps one for each open transaction. In READ COMMITTED, an idle transaction has no snapshot, so nothing in Postgres waits
 // for it.
 
-import { setTimeout, clearTimeout, withTimeout } from '../clock'
+import { clearTimeout, setTimeout, withTimeout } from '../clock'
 import { loadNative } from '../load-native'
 
 /** After this statement, Postgres ends the transaction if this process sends nothing for a minute. */

@@ -1,18 +1,13 @@
 // TestRedlock, for users' unit tests: the real engine with nodes in memory and a manual clock. Tests make the nodes
 // fail.
 
-import {
-  MAX_MS,
-  validateObject,
-  validateInteger,
-  invalidArgType,
-  invalidArgRedacted,
-  validateKey,
-} from '../options/checks'
 import { FAKE_CLUSTER, MANUAL_CLOCK } from '../clock'
+import { invalidArgRedacted, invalidArgType } from '../errors/arguments'
+import { validateKey } from '../options/keys'
 import { MAX_NODES } from '../options/nodes'
+import { MAX_MS, validateInteger, validateObject } from '../options/validate'
 import { Redlock } from '../redlock'
-import { FakeCluster } from './lab'
+import { FakeCluster } from './fake-cluster'
 
 const NODES = 3
 

@@ -9,7 +9,7 @@ export const root = fileURLToPath(new URL('../../', import.meta.url))
 /** Size limit of the stripped addon. A debug build is several times larger. */
 export const sizeLimitBytes = 4.25 * 1024 * 1024
 
-const sources = ['src', 'crates', 'Cargo.toml', 'Cargo.lock', 'lib/engine/answer-format.ts']
+const sources = ['src', 'crates', 'Cargo.toml', 'Cargo.lock', 'lib/engine/completion.ts']
 
 export function addonPath() {
   return join(root, 'native', `quorlock.${platformName()}.node`)

@@ -1,3 +1,3 @@
 // The metrics of an instance in a Nest application.
 
-export { RedlockMetricsModule } from './module'
+export { RedlockMetricsModule } from './redlock-metrics.module'

@@ -1,3 +1,3 @@
 // The entry for CommonJS applications.
 
-export { RedlockHealthIndicator } from './health'
+export { RedlockHealthIndicator } from './redlock.health'

@@ -4,7 +4,7 @@
 
 import { Catch } from '@nestjs/common'
 import { throwError } from 'rxjs'
-import { isContention, LockContendedError, QuorumUnavailableError, RedlockClosedError } from '../errors'
+import { isContention, LockContendedError, QuorumUnavailableError, RedlockClosedError } from '../errors/classes'
 
 const CONFLICT = {
   statusCode: 409,

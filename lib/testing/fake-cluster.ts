@@ -2,10 +2,10 @@
 // code has the nodes and the clock. This file runs the test's calls one after the other, and waits until all effects
 // have settled.
 
-import { revokeAll } from '../engine/close'
-import * as errors from '../errors'
-import { openCompletionQueue } from '../engine/mailbox'
 import { setImmediate } from '../clock'
+import { revokeAll } from '../engine/close'
+import { openCompletionQueue } from '../engine/completion-queue'
+import { resetError } from '../errors/messages'
 
 /** After this many microtasks without an answer, all code waits. Between an answer and the next call are seldom ten. */
 const HOPS = 100
@@ -106,7 +106,7 @@ export class FakeCluster {
     return this.#inOrder(() => {
       this.#native.fail(0)
       for (const client of this.#clients()) {
-        client.rejectCalls(errors.resetError)
+        client.rejectCalls(resetError)
         revokeAll(client)
       }
     })

@@ -1,9 +1,10 @@
 // RedlockMetricsModule observes one Redlock while its application runs. This file loads nothing of Nest: a dynamic
 // module is a plain object, and life-cycle hooks are plain methods.
 
-import { validateObject, validateKnownOptions, invalidArgType } from '../../options/checks'
+import { invalidArgType } from '../../errors/arguments'
 import { observeWithOpenTelemetry } from '../../metrics/otel'
 import { observeWithProm } from '../../metrics/prom'
+import { validateKnownOptions, validateObject } from '../../options/validate'
 import { DEFAULT_NAME, getRedlockToken } from '../tokens'
 
 const NAMES = ['name', 'imports', 'client', 'register', 'meter', 'tracer', 'keyClass']

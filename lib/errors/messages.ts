@@ -1,95 +1,19 @@
 // The error classes, one for each way in which a caller can react; the texts of all errors; and the nodes' votes, which
 // the errors contain. Native code makes no errors: it reports plain values.
 
-import { redactErrorMessage, quote } from './options/checks'
-import { REVOKED_ID, parseLockValue, computeHeldFor } from './servers/lock-value'
-
-export const NO_VOTES = Object.freeze([])
-
-const brandOf = (name) => Symbol.for(`quorlock.${name}`)
-
-/**
- * `instanceof` tests a registered symbol. So it recognises errors of other copies of this package, and of other vm
- * contexts. A user's subclass has the ordinary prototype test.
- */
-function brand(Class) {
-  const symbol = brandOf(Class.name)
-  Object.defineProperty(Class.prototype, 'name', { value: Class.name, configurable: true, writable: true })
-  Object.defineProperty(Class.prototype, symbol, { value: true })
-  Object.defineProperty(Class, Symbol.hasInstance, {
-    configurable: true,
-    value(candidate) {
-      if (this === Class) return hasBrand(candidate, symbol)
-      return Function.prototype[Symbol.hasInstance].call(this, candidate)
-    },
-  })
-}
-
-const hasBrand = (candidate, symbol) =>
-  candidate !== null && typeof candidate === 'object' && candidate[symbol] === true
-
-export class LockError extends Error {
-  static code = 'ERR_LOCK'
-
-  /** @param {import('../index').LockErrorDetails} [details] */
-  constructor(message, details = {}) {
-    const { key, attempts = 0, retryAfter, votes = NO_VOTES, cause } = details
-    super(message, cause === undefined ? undefined : { cause })
-    this.code = new.target.code // a user's subclass inherits it
-    this.key = key
-    this.attempts = attempts
-    if (retryAfter !== undefined) this.retryAfter = retryAfter
-    this.votes = Object.isFrozen(votes) ? votes : Object.freeze([...votes])
-  }
-}
-
-export class LockContendedError extends LockError {
-  static code = 'ERR_LOCK_CONTENDED'
-
-  constructor(message, details = {}) {
-    super(message, details)
-    if (details.reentrant) this.reentrant = true
-    if (details.foreign) this.foreign = true
-  }
-}
-
-export class QuorumUnavailableError extends LockError {
-  static code = 'ERR_QUORUM_UNAVAILABLE'
-}
-
-export class LockLostError extends LockError {
-  static code = 'ERR_LOCK_LOST'
-
-  constructor(message, details = {}) {
-    super(message, details)
-    this.reason = details.reason
-    // Loggers write what they can enumerate. This may be private, or no JSON.
-    if ('result' in details) Object.defineProperty(this, 'result', { value: details.result })
-  }
-}
-
-export class RedlockClosedError extends LockError {
-  static code = 'ERR_REDLOCK_CLOSED'
-}
-
-brand(LockError)
-brand(LockContendedError)
-brand(QuorumUnavailableError)
-brand(LockLostError)
-brand(RedlockClosedError)
-
-/**
- * Whether another holds the lock. Reentrant calls and keys that hold something else are mistakes: another try does not
- * help.
- */
-export const isContention = (error) => error instanceof LockContendedError && !error.reentrant && !error.foreign
-
-/** Whether any copy of this package has made the error. */
-export const isLockError = (error) => hasBrand(error, brandOf('LockError'))
+import { quote, redactErrorMessage } from '../format'
+import { computeHeldFor } from '../lock-value'
+import { countVotes, FAULTS, findMajorityHolder, formatFault, formatMode, formatVotes, isRevoked } from '../votes'
+import {
+  LockContendedError,
+  LockLostError,
+  markSplitVote,
+  markUnprovenOutage,
+  QuorumUnavailableError,
+  RedlockClosedError,
+} from './classes'
 
 const KEYS_SHOWN = 3
-
-export const LOST_REASONS = ['expired', 'gone', 'maxHold', 'stalled', 'revoked', 'closed', 'broken']
 
 const LOSS_MESSAGES = {
   expired: 'its validity ran out, and no quorum of nodes had confirmed a renewal',
@@ -100,19 +24,6 @@ const LOSS_MESSAGES = {
   closed: 'this Redlock was closed before it was released',
   broken: 'a bug in quorlock has stopped its Redlock',
   released: 'it has been released',
-}
-
-/**
- * To reject a call, its promise is resolved with the promise of this function. The error is made two microtasks later,
- * when the user's `await` is linked to it. So its stack names the user's async functions, and calls that succeed pay
- * nothing.
- */
-export async function rejectWithAsyncStack(make) {
-  await undefined
-  await undefined
-  const error = make()
-  Error.captureStackTrace(error, rejectWithAsyncStack) // leaves out our own frames
-  throw error
 }
 
 /**
@@ -147,21 +58,6 @@ export function contendedError(key, details, nodes, memory, { limit = 1, shared 
   return isHeld || foreign ? error : markSplitVote(error)
 }
 
-/**
- * Whether a quorum of nodes names the same holder. Those who share a key do not exclude each other, so they count as one.
- *
- * @param {{ holder?: string | null }[]} votes as native code reports them, with the whole value of the key
- */
-export function quorumNamesHolder(votes, quorum) {
-  const holders = votes.flatMap(({ holder }) => (holder == null ? [] : holder.endsWith(' shared') ? 'shared' : holder))
-  return holders.some((one) => holders.filter((other) => other === one).length >= quorum)
-}
-
-/** An id that a process made has its name beside it. */
-const isRevoked = ({ holder, heldBy }) => holder === REVOKED_ID && heldBy === undefined
-
-const formatMode = (vote) => (vote?.shared ? 'shared' : 'held')
-
 function formatForeignValue(votes) {
   const key = votes?.find(({ code }) => code === 'NOT_A_LOCK')?.key
   return `${key === undefined ? 'the key' : formatKeys(key)} already holds other data`
@@ -173,13 +69,6 @@ function formatHeldFor(vote, idTime) {
   return ms === undefined ? '' : ` for ${(ms / 1000).toFixed(1)} s`
 }
 
-/** A vote that names the holder whom most votes name. Undefined if none does. */
-export function findMajorityHolder(votes = []) {
-  const named = votes.filter(({ holder }) => holder !== undefined)
-  const count = ({ holder }) => named.filter((vote) => vote.holder === holder).length
-  return named.length === 0 ? undefined : named.reduce((a, b) => (count(b) > count(a) ? b : a))
-}
-
 const FOR_DATA = '. Give the lock a key of its own'
 
 function forOwnLock({ shared }) {
@@ -188,19 +77,6 @@ function forOwnLock({ shared }) {
 }
 
 const UNNAMED = ". The whole process shares 'memory': in tests, use 'memory:<unique name>' or a TestRedlock"
-
-const SPLIT_VOTE = Symbol.for('quorlock.splitVote') // which every copy of this package understands
-
-/**
- * Marks an error that does not prove that another holds the lock: the votes were split, or the lock expired before its use.
- */
-const markSplitVote = (error) => Object.defineProperty(error, SPLIT_VOTE, { value: true, configurable: true })
-export const isSplitVote = (error) => error[SPLIT_VOTE] === true
-/** The nodes have named the holder after all. */
-export const clearSplitVote = (error) => delete error[SPLIT_VOTE]
-
-/** Others have the lock, so they do the work. */
-export const isConfirmedContention = (error) => isContention(error) && !isSplitVote(error)
 
 export function unavailableError(key, { attempts, retryAfter = undefined, votes }, nodes, quorum) {
   const text = `could not lock ${formatKeys(key)}: ${formatQuorum(votes, nodes, quorum, formatAttempts(attempts))}`
@@ -212,14 +88,6 @@ export function noReplyError(key, { attempts, votes }, waited) {
   const text = `could not lock ${formatKeys(key)}: no node has answered within ${Math.round(waited)} ms${formatVoteList(votes)}`
   return markUnprovenOutage(new QuorumUnavailableError(text, { key, attempts, votes }))
 }
-
-const UNPROVEN_OUTAGE = Symbol.for('quorlock.unprovenOutage')
-
-/** Marks an error that does not prove an outage: the call's wait has ended before the nodes have answered or failed. */
-export const markUnprovenOutage = (error) => Object.defineProperty(error, UNPROVEN_OUTAGE, { value: true })
-
-/** Whether the nodes have failed, as opposed to not having been reached yet. */
-export const isOutage = (error) => error instanceof QuorumUnavailableError && error[UNPROVEN_OUTAGE] !== true
 
 export function connectTimeoutError(timeout, { attempts, retryAfter = undefined, votes }, nodes, quorum) {
   const text = `could not connect within ${timeout} ms: ${formatQuorum(votes, nodes, quorum)}`
@@ -344,74 +212,3 @@ export function formatKeys(key) {
   const shown = key.slice(0, KEYS_SHOWN).map(quote)
   return key.length > KEYS_SHOWN ? `${shown.join(', ')} and ${key.length - KEYS_SHOWN} more` : shown.join(', ')
 }
-
-const FAULTS = [
-  'TIMEOUT',
-  'CONNECT',
-  'TLS',
-  'AUTH',
-  'NOPERM',
-  'OOM',
-  'READONLY',
-  'LOADING',
-  'DUPLICATE',
-  'NOT_MASTER',
-  'QUARANTINED',
-  'PROTOCOL',
-  'OUTDATED',
-]
-
-const WORDS = ['granted', 'refused', 'faulted', 'pending']
-
-/** Native code numbers the keys of a call in the order of their bytes. */
-const inOrder = (keys) =>
-  [...new Set(keys)]
-    .map((key) => Buffer.from(key))
-    .sort(Buffer.compare)
-    .map(String)
-
-/** Reads the details of a failed call for the key or keys that it `wanted`. */
-export function decodeVotes(details, names, wanted) {
-  const keys = Array.isArray(wanted) ? inOrder(wanted) : []
-  return Object.freeze(
-    details.map(({ node, vote, code, message, holder, key, remaining }) => {
-      const made = { node: names[node], vote: WORDS[vote] }
-      if (code != null) made.code = code
-      if (message != null) made.message = message
-      const value = holder == null ? null : parseLockValue(holder)
-      if (keys.length > 1 && key != null) made.key = keys[key]
-      if (value !== null) made.holder = value.id
-      if (value?.heldBy !== undefined) made.heldBy = value.heldBy
-      if (value?.shared) made.shared = true
-      if (remaining != null) made.remaining = remaining
-      return Object.freeze(made)
-    }),
-  )
-}
-
-/**
- * `redis-1 refused, held by orders@pod-7f9c:17 for another 1840 ms; redis-2 granted; redis-3 faulted: CONNECT connection refused`
- *
- * @param {{ heldBy?: string }} [told] a vote whose holder the text has named already
- */
-export const formatVotes = (votes, told) => votes.map((vote) => formatVote(vote, told?.heldBy)).join('; ')
-
-/** The last characters of an id are enough to find it in the logs of all processes. The first ones are its time. */
-const SHOWN_ID = 8
-
-/** The code and the text of a fault. The server's own text may begin with the code. */
-export const formatFault = ({ code = '', message = '' }) =>
-  message.startsWith(code) ? message : `${code} ${message}`.trim()
-
-function formatVote(given, told) {
-  const { node, vote, holder, heldBy, remaining } = given
-  const fault = formatFault(given)
-  const words = `${node} ${vote}${fault && `: ${fault}`}`
-  const isNamed = holder !== undefined && !isRevoked(given) && (heldBy === undefined || heldBy !== told)
-  const by = isNamed ? ` by ${heldBy ?? holder.slice(-SHOWN_ID)}` : ''
-  const left = remaining === undefined ? '' : ` for another ${Math.ceil(remaining)} ms`
-  return by + left === '' ? words : `${words}, ${formatMode(given)}${by}${left}`
-}
-
-export const countVotes = (votes, kind, reason) =>
-  votes.filter(({ vote, code }) => vote === kind && (reason === undefined || code === reason)).length

@@ -4,10 +4,10 @@
 //
 // The mailbox also keeps the event loop alive while records are pending, and clients reachable while they have work.
 
-import { warnInternal } from '../events'
-import { loadNative } from '../load-native'
-import { Completion } from './answer-format'
 import { setImmediate } from '../clock'
+import { loadNative } from '../load-native'
+import { warnInternal } from '../warnings'
+import { Completion } from './completion'
 
 const RECORDS = 1024
 

@@ -4,33 +4,32 @@
 import { randomUUID } from 'node:crypto'
 import { Module } from '@nestjs/common'
 import { ApplicationConfig, ModulesContainer } from '@nestjs/core'
-import {
-  MAX_MS,
-  validateObject,
-  validateKnownOptions,
-  validateInteger,
-  validateBoolean,
-  validateFunction,
-  invalidArgType,
-  invalidArgValue,
-} from '../options/checks'
 import { MANUAL_CLOCK, now, withTimeout } from '../clock'
 import { DEFAULT_CLOSE_TIMEOUT_MS, DRAIN } from '../engine/close'
-import { unwrapProxy } from '../events'
+import { invalidArgType, invalidArgValue } from '../errors/arguments'
 import { FallbackLock } from '../fallback-lock'
-import { checkTtls, closing, running, warnOfOldJobs } from './applications'
-import { RedlockExceptionFilter } from './exception-filter'
+import {
+  MAX_MS,
+  validateBoolean,
+  validateFunction,
+  validateInteger,
+  validateKnownOptions,
+  validateObject,
+} from '../options/validate'
+import { unwrapProxy } from '../proxy'
+import { checkTtls, closing, running, warnOfOldJobs } from './discovery'
 import { warnOfFieldResolvers } from './graphql'
-import { startElections } from './leader-election'
-import { logOf, attachLogger } from './log'
-import { RedlockService } from './service'
+import { startElections } from './leader-election.decorator'
+import { attachLogger, logOf } from './logger'
+import { RedlockService } from './redlock.service'
+import { RedlockExceptionFilter } from './redlock-exception.filter'
 import {
   DEFAULT_NAME,
-  validateInstanceName,
-  lifecycleToken,
-  getRedlockToken,
-  optionsToken,
   factoryToken,
+  getRedlockToken,
+  lifecycleToken,
+  optionsToken,
+  validateInstanceName,
 } from './tokens'
 
 const OPTIONS_WANTED = "be an object with nodes, like { nodes: ['redis://localhost:6379'] }"

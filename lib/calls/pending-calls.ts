@@ -1,4 +1,4 @@
-import { listenForAbort, stopListeningForAbort, getAbortReason } from '../abort-signals'
+import { getAbortReason, listenForAbort, stopListeningForAbort } from '../abort-listeners'
 
 /**
  * Calls that native code does not know: they ask a provider or Postgres, or wait until this process has released a key.

@@ -4,7 +4,7 @@
 import { Inject, Injectable } from '@nestjs/common'
 import { ModuleRef } from '@nestjs/core'
 import { HealthIndicatorService } from '@nestjs/terminus'
-import { KEY_PERMISSION_ERROR } from '../../servers/find-locks'
+import { KEY_PERMISSION_ERROR } from '../../key-layout'
 import { getRedlockToken } from '../tokens'
 
 const PROBE = 'quorlock-health'

@@ -1,7 +1,7 @@
 // isLocked(): whether any call holds a key, with one of the first `limit` permits.
 
-import { PERMIT_INFIX } from './find-locks'
-import * as errors from '../errors'
+import { formatKeys, noMajorityError } from '../errors/messages'
+import { PERMIT_INFIX } from '../key-layout'
 
 /**
  * A lock counts if it may be on a majority of the nodes. What a refused call has left on fewer nodes does not.
@@ -15,8 +15,7 @@ export async function isLocked(client, key, limit) {
   const found = await Promise.all(permits.map((one) => client.inspect(one)))
   const faultOn = (node) => found.find((nodes) => isFault(nodes[node]))?.[node]
   const failed = names.flatMap((name, node) => (faultOn(node) ? [{ name, error: faultOn(node).error }] : []))
-  if (failed.length >= names.length / 2)
-    throw errors.noMajorityError(failed, names.length, `ask who holds ${errors.formatKeys(key)}`)
+  if (failed.length >= names.length / 2) throw noMajorityError(failed, names.length, `ask who holds ${formatKeys(key)}`)
   const isFree = (node) => found.every((nodes) => !nodes[node].held && nodes[node].error === undefined)
   return names.filter((_, node) => isFree(node)).length <= names.length / 2
 }

@@ -6,111 +6,10 @@
 // published in the caller's async context, before the caller continues.
 
 import { channel } from 'node:diagnostics_channel'
-import { EventEmitter } from 'node:events'
-import { isPromise } from 'node:util/types'
-import { RESERVED_INFIX, invalidArgValue, validateFunction } from './options/checks'
-import * as errors from './errors'
 import { now } from './clock'
-
-const TYPE = 'QuorlockWarning'
-
-/** @param {string} code without the prefix `QUORLOCK_` */
-export function warn(code, message, error = undefined) {
-  const detail = error?.stack === undefined ? undefined : String(error.stack)
-  process.emitWarning(message, { type: TYPE, code: `QUORLOCK_${code}`, detail })
-}
-
-/** The warnings that this process has given already, of those that it gives only once. */
-const given = new Set()
-
-/** Returns true only the first time for each name. */
-export function isFirstWarning(name) {
-  return !given.has(name) && Boolean(given.add(name))
-}
-
-/** Reports a defect of this package, whose error must not reach the user's code. */
-export const warnInternal = (what, error) => warn('INTERNAL', `${what}: ${getErrorMessage(error)}`, error)
-
-export function getErrorMessage(error) {
-  try {
-    return String(error instanceof Error ? error.message : error)
-  } catch {
-    return 'a value that no text can be made of'
-  }
-}
-
-const EVENT_NAMES = ['lost', 'nodeDown', 'nodeUp', 'degraded']
-
-/** Two events for the log of `quorlock/nestjs`. A call got no lock: it gives the call's error. */
-export const ACQUIRE_FAILED = 'refused'
-/** There is a warning, which then is no process warning. It gives the text. */
-export const WARNED = 'warned'
-
-/**
- * Calls the listeners one by one. An error or rejection of a listener becomes a process warning. There is no `error`
- * event, since it would end a process that does not listen to it.
- */
-export class Emitter {
-  #listeners = new EventEmitter()
-
-  on(name, listener) {
-    this.#listeners.on(validateEventName(name), validateFunction('listener', listener))
-  }
-
-  once(name, listener) {
-    this.#listeners.once(validateEventName(name), validateFunction('listener', listener))
-  }
-
-  off(name, listener) {
-    this.#listeners.off(validateEventName(name), validateFunction('listener', listener))
-  }
-
-  clear() {
-    this.#listeners.removeAllListeners()
-  }
-
-  emit(name, payload) {
-    for (const listener of this.#listeners.rawListeners(name)) {
-      callListener(name, () => listener.call(this.#listeners, payload))
-    }
-  }
-
-  hears(name) {
-    return this.#listeners.listenerCount(name) > 0
-  }
-
-  warn(code, message) {
-    if (this.hears(WARNED)) this.emit(WARNED, message)
-    else warn(code, message)
-  }
-}
-
-/** Tells the log of `quorlock/nestjs`, unless the caller expects that others have the lock. */
-export function emitAcquireFailed(emitter, { isTry }, error) {
-  const isRefusal = error instanceof errors.LockContendedError || error instanceof errors.QuorumUnavailableError
-  if (isRefusal && !isTry) emitter.emit(ACQUIRE_FAILED, error)
-  return error
-}
-
-/** Calls a listener, whose error must not reach anybody else. */
-export function callListener(name, listener) {
-  try {
-    const answer = listener()
-    // Other thenables are left alone: calling `then` on a query builder, such as Knex's, would run its query.
-    if (isPromise(answer)) answer.then(undefined, (error) => failed(name, error))
-  } catch (error) {
-    failed(name, error)
-  }
-}
-
-function validateEventName(name) {
-  // `events.once()` and `events.on()` also listen to 'error', which is never emitted.
-  if (name !== ACQUIRE_FAILED && name !== WARNED && name !== 'error' && !EVENT_NAMES.includes(name))
-    throw invalidArgValue('event', `be one of ${EVENT_NAMES.join(', ')}`, name)
-  return name
-}
-
-const failed = (name, error) => warn('LISTENER', `a listener of "${name}" failed: ${getErrorMessage(error)}`, error)
+import { isConfirmedContention, isLockError } from './errors/classes'
+import { RESERVED_INFIX } from './options/keys'
+import { findMajorityHolder } from './votes'
 
 export const channels = {
   acquire: channel('quorlock:acquire'),
@@ -123,25 +22,6 @@ const OUTCOMES = {
   ERR_LOCK_CONTENDED: 'contended',
   ERR_QUORUM_UNAVAILABLE: 'unavailable',
   ERR_REDLOCK_CLOSED: 'closed',
-}
-
-/** A Redlock returns itself for this name. All copies of this package share the symbol. */
-export const TARGET = Symbol.for('quorlock.target')
-
-/**
- * The instance that messages name. Tools for tracing wrap each provider of Nest in a proxy, and so does Nest's alias for it. A stand-in of
- * a test has no such name.
- */
-export const unwrapProxy = (redlock) => redlock[TARGET] ?? redlock
-
-/** The method by which an instance passes a warning to its log. All copies of this package share the symbol. */
-export const WARN = Symbol.for('quorlock.warn')
-
-/** Warns through the log of an instance, or of the process if the instance is a test's mock. */
-export function warnThrough(redlock, code, message) {
-  const instance = unwrapProxy(redlock)
-  if (typeof instance[WARN] === 'function') instance[WARN](code, message)
-  else warn(code, message)
 }
 
 /** Instances that the user has not made. The Redlock that uses them publishes their messages. */
@@ -204,11 +84,11 @@ export async function traceAcquire(redlock, request, answer) {
       sendGrant(signal.reason.lock)
       throw error
     }
-    const isSkipped = more?.isTry && errors.isConfirmedContention(error)
+    const isSkipped = more?.isTry && isConfirmedContention(error)
     const outcome = isSkipped ? 'skipped' : outcomeOf(error, signal)
     const isCounted = outcome !== 'aborted' && outcome !== 'closed'
     if (outcome === undefined) throw error
-    const named = errors.findMajorityHolder(error.votes)
+    const named = findMajorityHolder(error.votes)
     if (isCounted) send(outcome, error.attempts, false, named && { holder: named.holder })
     else send(outcome, undefined, false)
     throw error
@@ -248,8 +128,8 @@ export function traceWithLock(redlock, request, fn, run) {
 
 /** @returns {string | undefined} undefined for invalid input, which has no message */
 function outcomeOf(error, signal) {
-  if (signal?.aborted === true && (error === signal.reason || !errors.isLockError(error))) return 'aborted'
-  if (!errors.isLockError(error)) return undefined
+  if (signal?.aborted === true && (error === signal.reason || !isLockError(error))) return 'aborted'
+  if (!isLockError(error)) return undefined
   return error.foreign === true ? 'foreign' : OUTCOMES[error.code]
 }
 

@@ -4,20 +4,15 @@
 import { once } from 'node:events'
 import { sleepUnlessAborted } from '../calls/leader-election'
 import { systemClock } from '../clock'
-import { RedlockClosedError } from '../errors'
-import { getErrorMessage } from '../events'
-import {
-  MIN_TTL_MS,
-  validateKey,
-  validateInteger,
-  validateKnownOptions,
-  validateObject,
-  invalidArgType,
-} from '../options/checks'
+import { invalidArgType } from '../errors/arguments'
+import { RedlockClosedError } from '../errors/classes'
+import { validateKey } from '../options/keys'
 import { MAX_TTL_MS } from '../options/options'
-import { injectContainer, plansOf, ttlOf } from './applications'
+import { MIN_TTL_MS, validateInteger, validateKnownOptions, validateObject } from '../options/validate'
+import { getErrorMessage } from '../warnings'
+import { injectContainer, plansOf, ttlOf } from './discovery'
 import { DEFAULT_NAME, validateInstanceName } from './tokens'
-import { WithLock } from './with-lock'
+import { WithLock } from './with-lock.decorator'
 
 const DECORATOR = '@LeaderElection()'
 

@@ -1,16 +1,17 @@
 // The locks that createLock() makes. One object stands for one resource, and can be acquired and released many times.
 // It holds at most one lock. If the lock is taken or lost, its methods return false instead of an error.
 
+import { LockLostError } from './errors/classes'
+import { alreadyAcquiredError } from './errors/messages'
+import { allowedOptions, parseRequest } from './options/options'
 import {
   MAX_MS,
-  validateObject,
-  validateKnownOptions,
-  validateInteger,
   validateAbortSignal,
+  validateInteger,
+  validateKnownOptions,
+  validateObject,
   validateTtl,
-} from './options/checks'
-import { allowedOptions, parseRequest } from './options/options'
-import * as errors from './errors'
+} from './options/validate'
 
 /** @import { DistributedLock as Api } from '../index' */
 /** @implements {Api} */
@@ -49,8 +50,8 @@ export class DistributedLock {
     validateObject('options', options)
     validateKnownOptions('options', options, ['signal'])
     const signal = options.signal === undefined ? undefined : validateAbortSignal('signal', options.signal)
-    if (this.#attempt !== null) throw errors.alreadyAcquiredError(this.#resource, 'is being acquired')
-    if (this.isHeld) throw errors.alreadyAcquiredError(this.#resource, 'holds it already')
+    if (this.#attempt !== null) throw alreadyAcquiredError(this.#resource, 'is being acquired')
+    if (this.isHeld) throw alreadyAcquiredError(this.#resource, 'holds it already')
 
     const lost = this.#lock
     this.#lock = null
@@ -70,7 +71,7 @@ export class DistributedLock {
       await this.#lock.extend(duration)
       return true
     } catch (error) {
-      if (error instanceof errors.LockLostError) return false
+      if (error instanceof LockLostError) return false
       throw error
     }
   }

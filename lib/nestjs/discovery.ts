@@ -3,12 +3,12 @@
 
 import { Inject, Optional } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
-import { SUSPICIOUS_TTL_MS, validateTtl, validateInteger } from '../options/checks'
-import { isFirstWarning } from '../events'
 import { DEFAULT_TTL_MS } from '../options/options'
+import { SUSPICIOUS_TTL_MS, validateInteger, validateTtl } from '../options/validate'
 import { DEFAULT_TTL } from '../redlock'
-import { RedlockService } from './service'
-import { checkJobs } from './ticks'
+import { isFirstWarning } from '../warnings'
+import { RedlockService } from './redlock.service'
+import { checkJobs } from './schedule'
 import { DEFAULT_NAME, getRedlockToken } from './tokens'
 
 const CONTAINER = Symbol('quorlock.container')

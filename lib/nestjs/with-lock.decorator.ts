@@ -1,24 +1,25 @@
 // The decorators @WithLock, @TryWithLock and @OncePerTick. Each replaces a method with a wrapper that runs it under a lock of the
 // application's Redlock, and that keeps the metadata which other decorators have set.
 
+import { rejectLazyResult } from '../calls/lazy-result'
+import { runInLockContext } from '../current-lock'
+import { invalidArgType } from '../errors/arguments'
+import { RedlockClosedError } from '../errors/classes'
+import { validateLockKey } from '../options/keys'
+import { allowedOptions, MAX_TTL_MS, validateCallOptions } from '../options/options'
 import {
+  MIN_TTL_MS,
   validateFunction,
+  validateInteger,
   validateKnownOptions,
   validateObject,
-  validateInteger,
-  MIN_TTL_MS,
-  invalidArgType,
-  validateLockKey,
-  rejectLazyResult,
-} from '../options/checks'
-import { runInLockContext } from '../current-lock'
-import { RedlockClosedError } from '../errors'
-import { unwrapProxy, warnThrough } from '../events'
-import { validateCallOptions, allowedOptions, MAX_TTL_MS } from '../options/options'
+} from '../options/validate'
+import { unwrapProxy } from '../proxy'
 import { CLAIM_TICK } from '../redlock'
-import { closing, containerOf, injectContainer, plansOf, redlockFor, ttlOf } from './applications'
+import { warnThrough } from '../warnings'
+import { closing, containerOf, injectContainer, plansOf, redlockFor, ttlOf } from './discovery'
+import { callerOf, schedulerOf } from './schedule'
 import { watchForSelfDeadlock } from './self-deadlock'
-import { callerOf, schedulerOf } from './ticks'
 import { DEFAULT_NAME, validateInstanceName } from './tokens'
 
 /** The options of the decorator hold for all calls. A signal belongs to one call, so a function gives it. */
@@ -36,7 +37,7 @@ export function TryWithLock(key, options = {}) {
   return decorate(key, { ...parse('@TryWithLock()', key, options), isTry: true })
 }
 
-function decorate(key, plan) {
+export function decorate(key, plan) {
   const { decorator } = plan
   return (target, property, descriptor) => {
     const method = descriptor?.value
@@ -72,7 +73,7 @@ function decorate(key, plan) {
 /** Unit tests set it to false. */
 WithLock.enabled = true
 
-function parse(decorator, key, options) {
+export function parse(decorator, key, options) {
   const isText = typeof key === 'string' || (Array.isArray(key) && key.every((one) => typeof one === 'string'))
   if (!isText && typeof key !== 'function') {
     throw invalidArgType(
@@ -147,20 +148,6 @@ function locking(method, where, property, plan) {
       }
     },
   }.method
-}
-
-const DAY = 86_400_000
-const ONCE_NAMES = ['ttl', 'wait', 'maxHold', 'name']
-
-/** Runs the method at most once for each tick of a schedule. */
-export function OncePerTick(key, options = {}) {
-  validateObject('options of @OncePerTick()', options, 'be an object like { ttl: 30_000 }')
-  validateKnownOptions('options of @OncePerTick()', options, ONCE_NAMES)
-  const { ttl, name, wait, maxHold = DAY } = options
-  if (ttl !== undefined) validateInteger('ttl', ttl, MIN_TTL_MS, MAX_TTL_MS)
-  if (wait !== undefined) validateInteger('wait', wait, 0, (ttl ?? MAX_TTL_MS) - 1, { maxName: 'less than ttl' })
-  const plan = parse('@OncePerTick()', key, { ttl, name, wait, maxHold, holdForTtl: true })
-  return decorate(key, { ...plan, isTry: true, isTick: true })
 }
 
 /** Copies name, length, other properties and Reflect's metadata from the method to its wrapper. */

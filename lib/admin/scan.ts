@@ -1,12 +1,13 @@
 // Finds the locks of all processes, as the nodes have them: for `listLocks()` and `npx quorlock`.
 
 import { isDeepStrictEqual } from 'node:util'
-import { connectAdmins, parseInfoFields, readServerTime, isInCluster, send } from './connection'
-import { invalidArgValue } from '../options/checks'
 import { now, withTimeout } from '../clock'
-import { noMajorityError } from '../errors'
 import { requestCredentials } from '../engine/node-reports'
-import { computeHeldFor, parseLockValue } from './lock-value'
+import { invalidArgValue } from '../errors/arguments'
+import { noMajorityError } from '../errors/messages'
+import { INTENT_SUFFIX, KEY_PERMISSION_ERROR, PERMIT_INFIX, SHARED_SUFFIX, TICK_INFIX } from '../key-layout'
+import { computeHeldFor, parseLockValue } from '../lock-value'
+import { connectAdmins, isInCluster, parseInfoFields, readServerTime, send } from './connection'
 
 /** A server looks at so many keys before it serves other clients again. */
 const SCAN_COUNT = 1000
@@ -15,17 +16,6 @@ const SCAN_TIMEOUT_MS = 60_000
 const SCAN_TIMEOUT_MESSAGE = `TIMEOUT the search has not ended within ${SCAN_TIMEOUT_MS} ms`
 /** So much of a value is read. A lock's value is not longer. */
 export const MAX_VALUE_BYTES = 128
-
-/** The answer if the user may run the command, but not for this key. */
-export const KEY_PERMISSION_ERROR = /^NOPERM .*to access (a key|one of the keys)/
-
-export const PERMIT_INFIX = ':quorlock:place:'
-/** The set of those who share a key, with the ends of their locks by the server's clock. */
-const SHARED_SUFFIX = ':quorlock:shared'
-/** A call that waits for a shared key closes this gate: it lets nobody else share the key. */
-export const INTENT_SUFFIX = ':quorlock:gate'
-/** `@OncePerTick` records each tick of a job under the job's key, this text, and the time of the next tick. */
-export const TICK_INFIX = ':quorlock:tick:'
 
 /**
  * What `Redlock.listLocks()` resolves with.

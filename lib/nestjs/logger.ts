@@ -2,10 +2,12 @@
 // either, and warnings.
 
 import { Logger } from '@nestjs/common'
-import { escapeControlChars } from '../options/checks'
 import { setTimeout } from '../clock'
-import { QuorumUnavailableError, formatFault, formatKeys, formatVotes } from '../errors'
-import { ACQUIRE_FAILED, WARNED, callListener } from '../events'
+import { ACQUIRE_FAILED, callListener, WARNED } from '../emitter'
+import { QuorumUnavailableError } from '../errors/classes'
+import { formatKeys } from '../errors/messages'
+import { escapeControlChars } from '../format'
+import { formatFault, formatVotes } from '../votes'
 import { DEFAULT_NAME } from './tokens'
 
 /** Writes for one Redlock, to Nest's own logger unless the module got another. With `false`, it writes nothing. */
