@@ -10,7 +10,7 @@ export function listenForAbort(signal, call, onAbort) {
   if (waiting === undefined) {
     waiting = new Map()
     waiting.heard = () => {
-      for (const hear of [...waiting.values()]) hear()
+      for (const listener of [...waiting.values()]) listener()
     }
     listeners.set(signal, waiting)
     signal.addEventListener('abort', waiting.heard, { once: true })

@@ -65,7 +65,14 @@ const grants = new WeakMap()
  */
 export async function traceAcquire(redlock, request, answer) {
   if (isQuiet) return answer
-  const { key, ttl, signal, more, limit = more?.limit ?? 1, shared = more?.shared === true } = request
+  const {
+    key,
+    ttl,
+    signal,
+    callOptions,
+    limit = callOptions?.limit ?? 1,
+    shared = callOptions?.shared === true,
+  } = request
   const since = now()
   const keys = Array.isArray(key) ? Object.freeze([...key]) : key
   const send = (outcome, attempts, degraded, ids) => {
@@ -84,7 +91,7 @@ export async function traceAcquire(redlock, request, answer) {
       sendGrant(signal.reason.lock)
       throw error
     }
-    const isSkipped = more?.isTry && isConfirmedContention(error)
+    const isSkipped = callOptions?.isTry && isConfirmedContention(error)
     const outcome = isSkipped ? 'skipped' : outcomeOf(error, signal)
     const isCounted = outcome !== 'aborted' && outcome !== 'closed'
     if (outcome === undefined) throw error

@@ -41,12 +41,12 @@ export class Emitter {
     }
   }
 
-  hears(name) {
+  hasListener(name) {
     return this.#listeners.listenerCount(name) > 0
   }
 
   warn(code, message) {
-    if (this.hears(WARNED)) this.emit(WARNED, message)
+    if (this.hasListener(WARNED)) this.emit(WARNED, message)
     else warn(code, message)
   }
 }

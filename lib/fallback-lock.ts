@@ -78,10 +78,10 @@ export class FallbackLock {
     }
   }
 
-  #acquire(key, ttl, options, more) {
-    const answer = this.#serve({ key, ttl, options, more, take: takeLock, fn: (lock) => lock, isStarted: false })
+  #acquire(key, ttl, options, callOptions) {
+    const answer = this.#serve({ key, ttl, options, callOptions, take: takeLock, fn: (lock) => lock, isStarted: false })
     if (!channels.acquire.hasSubscribers) return answer
-    return traceAcquire(this.#redlock, { key, ttl, ...options, more }, answer)
+    return traceAcquire(this.#redlock, { key, ttl, ...options, callOptions }, answer)
   }
 
   withLock(key, ttl, fn, options) {
@@ -98,10 +98,11 @@ export class FallbackLock {
       this.#parse({ key, ttl, options, take: takeSection })
       return withDeferredRelease((section, others) => this.#withLock(key, ttl, section, others, isTry), fn, options)
     }
-    const more = { ...options, isTry }
-    const run = (start) => this.#serve({ key, ttl, options, more, take: takeSection, fn: start, isStarted: false })
+    const callOptions = { ...options, isTry }
+    const run = (start) =>
+      this.#serve({ key, ttl, options, callOptions, take: takeSection, fn: start, isStarted: false })
     return channels.acquire.hasSubscribers
-      ? traceWithLock(this.#redlock, { key, ttl, ...more, more }, fn, run)
+      ? traceWithLock(this.#redlock, { key, ttl, ...callOptions, callOptions }, fn, run)
       : run(fn)
   }
 
@@ -188,7 +189,7 @@ export class FallbackLock {
   }
 
   get [MANUAL_CLOCK]() {
-    return this.#settings.lab !== null
+    return this.#settings.fakeCluster !== null
   }
 
   /** The fallback records no ticks of jobs. So this resolves with undefined if too few nodes can vote. */
@@ -283,17 +284,20 @@ export class FallbackLock {
 
   async #useFallback(call, cause, since) {
     const request = this.#parse(call)
-    const { retry, renew, more } = request
+    const { retry, renew, callOptions } = request
     this.#setCause(cause)
     if (this.#redlock[IS_DRAINING]) throw closedError('lock', call.key) // a listener of `degraded` may have closed it
     const left = (retry ?? this.#settings.retry).wait - (this.#settings.clock.now() - since)
     // A call of tryAcquire() has its own `wait` by now, and turns the error into null itself.
-    const isSkipped = call.take === takeSection && call.more.isTry
+    const isSkipped = call.take === takeSection && call.callOptions.isTry
     const wait = isSkipped && !hasWait(call.options) ? 0 : Math.max(0, Math.floor(left))
     // Providers that do not know an option may refuse it, so they get it only if it matters.
-    const options = { wait, renew, ...(more.shared && { shared: true }) }
+    const options = { wait, renew, ...(callOptions.shared && { shared: true }) }
     if (this.#fallback instanceof Redlock)
-      Object.assign(options, { maxHold: more.maxHold, ...(more.limit > 1 && { limit: more.limit }) })
+      Object.assign(options, {
+        maxHold: callOptions.maxHold,
+        ...(callOptions.limit > 1 && { limit: callOptions.limit }),
+      })
     try {
       return await this.#pending.run(request, (signal, leave) => {
         const start = (lock) => {
@@ -329,8 +333,8 @@ export class FallbackLock {
     if (degraded !== was) this.#emitter.emit('degraded', { degraded, cause: cause ?? undefined })
   }
 
-  #tellRefusal({ more }, error) {
-    return emitAcquireFailed(this.#emitter, more, error)
+  #tellRefusal({ callOptions }, error) {
+    return emitAcquireFailed(this.#emitter, callOptions, error)
   }
 }
 
@@ -348,7 +352,7 @@ async function takeLock(source, { key, ttl }, options, start) {
 }
 
 /** A provider need not have tryWithLock(), so only the requests for the nodes are marked with `isTry`. */
-function takeSection(source, { key, ttl, more: { throwIfLost, holdForTtl, isTry } }, options, start) {
+function takeSection(source, { key, ttl, callOptions: { throwIfLost, holdForTtl, isTry } }, options, start) {
   return source[isTry ? 'tryWithLock' : 'withLock'](key, ttl, start, { throwIfLost, holdForTtl, ...options })
 }
 
@@ -363,9 +367,9 @@ function failed(error, { key, signal }, cause) {
  * The fallback 'local': an instance like that of the nodes, with one node in the memory of this process. All instances with the same
  * nodes and prefix share that node, even in worker threads. So they exclude each other as on the nodes.
  */
-function inThisProcess({ scope, lab, native: { keyPrefix, maxTtl, maxHold, driftFactor } }) {
+function inThisProcess({ scope, fakeCluster, native: { keyPrefix, maxTtl, maxHold, driftFactor } }) {
   const name = createHash('sha256').update(scope).digest('hex').slice(0, 32)
-  const nodes = { nodes: `memory:fallback ${name}`, restartGuard: false, [FAKE_CLUSTER]: lab?.beside(scope) }
+  const nodes = { nodes: `memory:fallback ${name}`, restartGuard: false, [FAKE_CLUSTER]: fakeCluster?.beside(scope) }
   const local = new Redlock({ ...nodes, keyPrefix, maxTtl, maxHold, driftFactor })
   disableTracing(local)
   return local

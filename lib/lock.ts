@@ -128,7 +128,7 @@ export class Lock {
   /** A blocked event loop delays the news of a loss. */
   #abortIfLost() {
     if (this.#state === HELD && !this.isHeld) {
-      this.#host.hear()
+      this.#host.poll()
       this.#lost ??= this.#lossError(EXPIRED, NO_VOTES)
     }
     if (this.#lost !== null) this.#controller.abort(this.#lost)
@@ -161,8 +161,8 @@ export class Lock {
   [REVOKE](why = 'closed') {
     const reason = why === 'closed' && !this.isHeld ? EXPIRED : why // close() may come before the record of a loss
     const isLost = this.#state === HELD && this.#lose(reason, NO_VOTES)
-    const answer = this.#released ?? this.#end(this.#host.takeAway(this, this.#slot, reason))
-    if (isLost) this.#host.tellLoss(this, reason)
+    const answer = this.#released ?? this.#end(this.#host.revoke(this, this.#slot, reason))
+    if (isLost) this.#host.reportLoss(this, reason)
     return answer
   }
 
@@ -226,7 +226,7 @@ export class Lock {
 
   #notExtended() {
     const votes = this.#lost?.votes ?? NO_VOTES
-    return extendFailedError(this.#key, this.#lossReason(), this.#attempts, votes, this.#host.lostWords)
+    return extendFailedError(this.#key, this.#lossReason(), this.#attempts, votes, this.#host.lossMessages)
   }
 
   /** Why the host refused to extend. The record of the loss may have come already, or may follow. */
@@ -251,7 +251,7 @@ export class Lock {
   #lossError(reason, votes) {
     if (reason === EXPIRED && !this.#wasToBeExtended)
       return ttlExpiredError(this.#key, this.#ttl, this.#attempts, votes)
-    return lostError(this.#key, reason, this.#attempts, votes, this.#host.lostWords)
+    return lostError(this.#key, reason, this.#attempts, votes, this.#host.lossMessages)
   }
 
   /** Rejects if the lock is lost, or was lost before its release. */
@@ -259,14 +259,14 @@ export class Lock {
     const answer = this.#state === RELEASED ? await this.release() : null
     if (answer === null ? this.isHeld : answer !== EXPIRED && this.#state !== LOST) return
     const { reason, votes } = this.#lost ?? { reason: EXPIRED, votes: NO_VOTES }
-    throw lostBeforeReleaseError(this.#key, reason, this.#attempts, votes, result, this.#host.lostWords)
+    throw lostBeforeReleaseError(this.#key, reason, this.#attempts, votes, result, this.#host.lossMessages)
   }
 
   static {
     internals = {
       hasExtension: (lock) => lock.#extension !== null,
       /** The answer of the nodes once a release was sent, whoever sent it. Null before. */
-      answer: (lock) => lock.#answer,
+      nativeRelease: (lock) => lock.#answer,
       extended: (lock, ttl) => lock.#extended(ttl),
       notExtended: (lock) => lock.#settleExtension(rejectWithAsyncStack(() => lock.#notExtended())),
       lose: (lock, reason, votes) => lock.#lose(reason, votes),

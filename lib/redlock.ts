@@ -122,7 +122,7 @@ export class Redlock {
     try {
       validateCallback(fn)
       const parsed = this.#parse(key, ttl, options, true, WITH_LOCK_OPTIONS)
-      if (parsed.more.deferRelease !== undefined)
+      if (parsed.callOptions.deferRelease !== undefined)
         return withDeferredRelease((section, others) => this.#withLock(key, ttl, section, others, isTry), fn, options)
 
       const request = isTry ? asTry(parsed) : parsed
@@ -294,11 +294,11 @@ export class Redlock {
    * @returns {Promise<boolean>}
    */
   async [CLAIM_TICK](key, next, ttl) {
-    const more = { ...DEFAULT_CALL_OPTIONS, holdForTtl: true, isTry: true }
+    const callOptions = { ...DEFAULT_CALL_OPTIONS, holdForTtl: true, isTry: true }
     const life = Math.min(next - Date.now() + ttl, MAX_TTL_MS)
     // A job that gets a new name has both for a while, and each must be free.
     const keys = [...new Set([key].flat())].map((name) => `${name}${TICK_INFIX}${next}`)
-    const request = { key: keys, keys, ttl: life, retry: null, signal: null, renew: false, more }
+    const request = { key: keys, keys, ttl: life, retry: null, signal: null, renew: false, callOptions }
     await this.#refusal(key, null)
     const isFirst = await this.#runOrSkip(request, () => true, false)
     if (!isFirst && channels.acquire.hasSubscribers) traceAcquire(this, { key, ttl }, Promise.resolve(null))
@@ -315,7 +315,7 @@ export class Redlock {
   async #acquireInTime(key, ttl, options) {
     try {
       const request = asTry(this.#parse(key, ttl, options, false))
-      const answer = this.#refusal(request.key, request.signal) ?? this.#client.ask(request, false)
+      const answer = this.#refusal(request.key, request.signal) ?? this.#client.request(request, false)
       return await (channels.acquire.hasSubscribers ? traceAcquire(this, request, answer) : answer)
     } catch (error) {
       if (isContention(error)) return null
@@ -327,7 +327,7 @@ export class Redlock {
     try {
       if (options !== undefined || typeof key !== 'string') {
         const request = this.#parse(key, ttl, options, false)
-        return this.#refusal(request.key, request.signal) ?? this.#client.ask(request, isTry)
+        return this.#refusal(request.key, request.signal) ?? this.#client.request(request, isTry)
       }
       validateKey(key)
       validateTtl(ttl, this.#settings.maxTtl)
@@ -350,7 +350,7 @@ export class Redlock {
 }
 
 /** Marks a request whose caller expects contention, so that messages and logs do not report it as a failure. */
-const asTry = (request) => ({ ...request, more: { ...request.more, isTry: true } })
+const asTry = (request) => ({ ...request, callOptions: { ...request.callOptions, isTry: true } })
 
 /** A subclass sees one call, even if that call has options for which this class calls itself. */
 const baseWithLock = Redlock.prototype.withLock

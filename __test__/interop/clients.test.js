@@ -25,12 +25,12 @@ const clients = {
 
 for (const [name, client] of Object.entries(clients)) {
   test(`${name}: the address, the database, the credentials and the authorities are those of the client`, () => {
-    const native = (url) => parseNodes([client(url)]).natives[0]
+    const native = (url) => parseNodes([client(url)]).nodeConfigs[0]
     assert.deepEqual(native('redis://redis-1:7000/3'), { host: 'redis-1', port: 7000, db: 3 })
     const { username, password } = native('redis://ann:s3cret@redis-1')
     assert.deepEqual([username, password], ['ann', 's3cret'])
     assert.equal(native('redis://:s3cret@redis-1').password, 's3cret')
-    assert.equal(parseNodes([client('rediss://redis-1', { ca })]).natives[0].tls.ca.trim(), ca.trim())
+    assert.equal(parseNodes([client('rediss://redis-1', { ca })]).nodeConfigs[0].tls.ca.trim(), ca.trim())
   })
 }
 
@@ -46,7 +46,7 @@ const secure = { ca, rejectUnauthorized: true }
 test('a client behind Sentinels says how to reach them, and the server', () => {
   const sentinel = { sentinelUsername: 'eve', sentinelPassword: 'watch', sentinelTLS: { ca } }
   const options = { ...idle, sentinels: hosts, name: 'mymaster', db: 2, ...login, ...sentinel, natMap, tls: { ca } }
-  const native = (more) => parseNodes([new Redis({ ...options, ...more })]).natives[0]
+  const native = (more) => parseNodes([new Redis({ ...options, ...more })]).nodeConfigs[0]
   const sentinels = { hosts, group: 'mymaster', username: 'eve', password: 'watch', tls: secure }
   assert.deepEqual(native({}), { sentinels, db: 2, natMap, ...login })
   assert.deepEqual(native({ enableTLSForSentinelMode: true }).tls, secure)
@@ -69,7 +69,7 @@ test('a client of a cluster says where its servers are, and how to log in', () =
       nodeAddressMap: natMap,
     }),
   ]) {
-    const { askedOf, ...native } = parseNodes([client]).natives[0]
+    const { askedOf, ...native } = parseNodes([client]).nodeConfigs[0]
     assert.deepEqual(native, expected)
   }
 })
@@ -77,15 +77,15 @@ test('a client of a cluster says where its servers are, and how to log in', () =
 test('the options of ioredis, as BullMQ has them, are a node', () => {
   const connection = { host: 'a', port: 7000, ...login, maxRetriesPerRequest: null, retryStrategy: () => 1 }
   const native = { host: 'a', port: 7000, db: 0, ...login }
-  assert.deepEqual(parseNodes([connection]).natives[0], native)
+  assert.deepEqual(parseNodes([connection]).nodeConfigs[0], native)
   const url = 'redis://ann:s3cret@a:7000'
-  assert.deepEqual(parseNodes([{ url, maxRetriesPerRequest: null }]).natives[0], native)
+  assert.deepEqual(parseNodes([{ url, maxRetriesPerRequest: null }]).nodeConfigs[0], native)
 })
 
 test('the URL overrides the options beside it but `tls`, as in ioredis', () => {
   const beside = { ...idle, host: 'b', port: 7001, username: 'eve', password: 'other', db: 4, tls: { ca } }
   for (const url of ['redis://ann:s3cret@a:7000/3', 'rediss://ann:s3cret@a:7000/3', 'redis://a']) {
-    const [ours, client] = [{ url, ...beside }, new Redis(url, beside)].map((one) => parseNodes([one]).natives[0])
+    const [ours, client] = [{ url, ...beside }, new Redis(url, beside)].map((one) => parseNodes([one]).nodeConfigs[0])
     assert.deepEqual({ ...ours, askedOf: '' }, { ...client, askedOf: '' })
   }
 })

@@ -110,20 +110,20 @@ function checkNative({ host, port, path, db }) {
 
 for (const [what, parse] of Object.entries({
   options: (wild) => parseOptions(wild.options()).native.nodes,
-  'environment variables': (wild) => parseNodes(nodesFromEnv(wild.environment())).natives,
+  'environment variables': (wild) => parseNodes(nodesFromEnv(wild.environment())).nodeConfigs,
 })) {
   test(what, () => {
     let correct = 0
     for (let seed = FIRST; seed < FIRST + CASES; seed += 1) {
       try {
-        let natives = []
+        let nodeConfigs = []
         try {
-          natives = parse(new Wild(seed))
+          nodeConfigs = parse(new Wild(seed))
           correct += 1
         } catch (error) {
           isGoodError(error)
         }
-        natives.forEach(checkNative)
+        nodeConfigs.forEach(checkNative)
       } catch (error) {
         error.message += `\nrepeat it with QUORLOCK_FUZZ_SEED=${seed} QUORLOCK_FUZZ_CASES=1 node --test __test__/unit/wild.test.js`
         throw error

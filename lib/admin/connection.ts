@@ -22,9 +22,9 @@ export const ADMIN_CLIENT_NAME = 'quorlock-admin'
  * @param {(native: any, i: number) => any} [complete] adds the credentials for which the user has functions
  * @returns {Promise<Node[]>}
  */
-export function connectAdmins(natives, names, timeout, complete = (native) => native) {
+export function connectAdmins(nodeConfigs, names, timeout, complete = (native) => native) {
   const { checkNode, connectAdmin } = loadNative()
-  const connected = natives.map(async (native, i) => {
+  const connected = nodeConfigs.map(async (native, i) => {
     const connect = async () => connectAdmin(await complete(native, i), ADMIN_CLIENT_NAME, timeout)
     const check = async (keyPrefix) => checkNode(await complete(native, i), ADMIN_CLIENT_NAME, keyPrefix, timeout)
     const [hasHashTag, hasSentinels] = [native.hashTag !== undefined, native.sentinels !== undefined]

@@ -23,9 +23,9 @@ export const MAX_VALUE_BYTES = 128
  * @param {import('../options/options').Settings} settings
  * @returns {Promise<import('../../index').FoundLock[]>}
  */
-export async function listLocks({ native, names, askers }, pattern) {
-  const { nodes: natives, keyPrefix, connectTimeout } = native
-  if (natives[0].memory !== undefined)
+export async function listLocks({ native, names, credentialProviders }, pattern) {
+  const { nodes: nodeConfigs, keyPrefix, connectTimeout } = native
+  if (nodeConfigs[0].memory !== undefined)
     throw invalidArgValue(
       'nodes',
       'be Redis servers if you call listLocks() (in memory, there is only heldLocks())',
@@ -33,14 +33,18 @@ export async function listLocks({ native, names, askers }, pattern) {
     )
   const complete = async (node, i) => {
     const late = 'TIMEOUT the password or tls function has not answered'
-    const { given, failure } = await withTimeout(connectTimeout, requestCredentials(askers[i], names[i]), late)
+    const { credentials, failure } = await withTimeout(
+      connectTimeout,
+      requestCredentials(credentialProviders[i], names[i]),
+      late,
+    )
     if (failure !== undefined) throw new Error(`${failure.isTls ? 'TLS' : 'AUTH'} ${failure.reason}`)
-    const [password = node.password, tls = node.tls, sentinelPassword = node.sentinels?.password] = given
+    const [password = node.password, tls = node.tls, sentinelPassword = node.sentinels?.password] = credentials
     const sentinels = node.sentinels && { ...node.sentinels, password: sentinelPassword }
     if (sentinels?.tls && isDeepStrictEqual(sentinels.tls, node.tls)) sentinels.tls = tls
     return { ...node, password, tls, sentinels }
   }
-  const nodes = await connectAdmins(natives, names, connectTimeout, complete)
+  const nodes = await connectAdmins(nodeConfigs, names, connectTimeout, complete)
   const expectMajority = (answers) => {
     const failed = answers.filter(({ error }) => error !== undefined)
     if (failed.length >= nodes.length / 2) throw noMajorityError(failed, nodes.length)

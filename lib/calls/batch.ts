@@ -18,11 +18,11 @@ const BATCH_NAMES = allowedOptions('batch')
 export function createBatch(settings, withLock, { key, ttl, fn, options }) {
   validateCallback(fn)
   if (typeof key !== 'function') validateKey(key)
-  const { more } = parseRequest(settings, 'any', ttl, options, true, BATCH_NAMES)
+  const { callOptions } = parseRequest(settings, 'any', ttl, options, true, BATCH_NAMES)
 
   const { max, ...shared } = options ?? {}
   const section = (itsKey, serve, own) => withLock(itsKey, ttl, serve, { ...shared, ...own })
-  return batch(section, typeof key === 'function' ? key : () => key, fn, more.max)
+  return batch(section, typeof key === 'function' ? key : () => key, fn, callOptions.max)
 }
 
 /**

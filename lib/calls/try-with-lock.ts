@@ -63,8 +63,8 @@ export async function runOrSkip(client, pending, request, fn, waits, runSection)
 }
 
 /** A round may end before slow nodes have named the holder. This waits for them. */
-async function isHeldNow(client, { key, keys, more }) {
-  if (more.limit > 1) return false // other permits may be free
+async function isHeldNow(client, { key, keys, callOptions }) {
+  if (callOptions.limit > 1) return false // other permits may be free
   for (const one of keys ?? [key]) {
     const found = await client.inspect(one)
     const values = found.map(({ id, shared }) => ({ holder: shared ? `${id} shared` : id }))

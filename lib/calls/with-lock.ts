@@ -13,12 +13,12 @@ import { rejectLazyResult } from './lazy-result'
  * @param {import('../options/options').Request} request
  */
 export async function runWithLock(client, request, fn) {
-  const { holdForTtl, throwIfLost } = request.more
+  const { holdForTtl, throwIfLost } = request.callOptions
   const since = client.clock.now()
   let lock
   if (channels.acquire.hasSubscribers) lock = await acquireTraced(client, request, since)
   else {
-    lock = await client.ask(request, false)
+    lock = await client.request(request, false)
     // The usual case ends here, without the microtasks of one more async function.
     if (isStale(lock, request)) lock = await acquireHeld(client, request, since, lock)
   }
@@ -31,7 +31,7 @@ export async function runWithLock(client, request, fn) {
     client.running.delete(lock)
     const outcome = await (holdForTtl ? internals.keep(lock) : lock.release()) // never rejects
     if (outcome === 'expired' && !throwIfLost) internals.warnIfUnobserved(lock)
-    client.onQuiet?.() // no answer follows if the lock was lost, since it has been released
+    client.onProgress?.() // no answer follows if the lock was lost, since it has been released
   }
   if (throwIfLost) await internals.mustNotBeLost(lock, result) // the nodes have answered the release
   return result
@@ -50,7 +50,7 @@ function acquireTraced(client, request, since) {
  */
 async function acquireHeld(client, request, since, first) {
   const base = request.retry ?? client.settings.retry
-  let lock = first ?? (await client.ask(request, false))
+  let lock = first ?? (await client.request(request, false))
   let { attempts } = lock
   while (isStale(lock, request)) {
     await lock.release()
@@ -58,7 +58,7 @@ async function acquireHeld(client, request, since, first) {
     if (client.isClosing) throw closedError('lock', request.key)
     const left = Math.floor(base.wait - (client.clock.now() - since))
     if (left <= 0) throw lostBeforeUseError(request.key, attempts)
-    lock = await client.ask({ ...request, retry: { ...base, wait: left } }, false)
+    lock = await client.request({ ...request, retry: { ...base, wait: left } }, false)
     attempts += lock.attempts
   }
   return lock

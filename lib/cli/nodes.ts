@@ -52,6 +52,6 @@ function readFile(name, file) {
 
 /** Connects to each node. */
 export function connectNodes(options) {
-  const { natives, names } = parseNodes(nodesOf(options), '--nodes', (i) => `--nodes (URL ${i + 1})`)
-  return connectAdmins(tagNodes(natives, options.prefix ?? ''), names, TIMEOUT)
+  const { nodeConfigs, names } = parseNodes(nodesOf(options), '--nodes', (i) => `--nodes (URL ${i + 1})`)
+  return connectAdmins(tagNodes(nodeConfigs, options.prefix ?? ''), names, TIMEOUT)
 }

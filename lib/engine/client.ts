@@ -57,13 +57,13 @@ const capture = (resolve, reject) => {
 const forget = () => capture(null, null)
 
 class Call {
-  constructor(kind, key, ttl, resolve, reject, more, renew) {
+  constructor(kind, key, ttl, resolve, reject, callOptions, renew) {
     this.kind = kind
     this.key = key
     this.ttl = ttl
     this.resolve = resolve
     this.reject = reject
-    this.more = more
+    this.callOptions = callOptions
     this.renew = renew
     this.gone = false // whether it was aborted or closed; then nobody hears of its record
     this.since = 0
@@ -74,12 +74,12 @@ class Call {
 export class Client {
   calls = []
   locks = []
-  live = 0 // locks that are not released yet, even if their caller has gone
+  heldCount = 0 // locks that are not released yet, even if their caller has gone
   running = new Map() // the locks of running sections, each with its option `throwIfLost`
   isClosing = false
-  isShut = false
-  isInLab // whether it belongs to a TestRedlock, whose clock is manual
-  onQuiet = null // close() waits with it for locks and records
+  isClosed = false
+  usesFakeCluster // whether it belongs to a TestRedlock, whose clock is manual
+  onProgress = null // close() waits with it for locks and records
   #isFlushPlanned = false
   #burstSince = 0 // reading the clock for each call would take too long
   #unsent = 0 // calls since the last flush
@@ -90,27 +90,27 @@ export class Client {
 
   /** @param {import('../options/options').Settings} settings */
   constructor(settings, emitter, redlock) {
-    const { native, mailbox } = openCompletionQueue()
-    this.mailbox = mailbox
+    const { native, completionQueue } = openCompletionQueue()
+    this.completionQueue = completionQueue
     this.redlock = redlock // for messages of the diagnostics channels
     this.settings = settings
     this.clock = settings.clock
-    this.isInLab = settings.lab !== null
+    this.usesFakeCluster = settings.fakeCluster !== null
     this.#Handle = settings.native.fencing ? FencedLock : Lock
     this.emitter = emitter
     this.native = native
-    this.nativeClient = openNativeClient(native, settings, mailbox) // a `Client` of `src/binding/client.rs`
+    this.nativeClient = openNativeClient(native, settings, completionQueue) // a `Client` of `src/binding/client.rs`
     this.id = this.nativeClient.id
-    this.route = mailbox.addRoute(this.id, this, !this.isInLab)
+    this.route = completionQueue.addRoute(this.id, this, !this.usesFakeCluster)
     this.#takeReports = createReportReader(this)
   }
 
   // -- calls
 
-  acquire(key, ttl, isTry, renew, keys, retry, signal, more = DEFAULT_CALL_OPTIONS) {
+  acquire(key, ttl, isTry, renew, keys, retry, signal, callOptions = DEFAULT_CALL_OPTIONS) {
     if (ttl < SUSPICIOUS_TTL_MS) this.#warnOfShortTtl(ttl)
-    const slot = sendAcquire(this, key, ttl, isTry, renew, keys, retry, more)
-    return this.#track(isTry ? TRY : ACQUIRE, key, ttl, slot, signal, more, renew)
+    const slot = sendAcquire(this, key, ttl, isTry, renew, keys, retry, callOptions)
+    return this.#track(isTry ? TRY : ACQUIRE, key, ttl, slot, signal, callOptions, renew)
   }
 
   #warnOfShortTtl(ttl) {
@@ -123,8 +123,8 @@ export class Client {
   }
 
   /** The same for a parsed request. */
-  ask({ key, keys, ttl, retry, signal, renew, more }, isTry) {
-    return this.acquire(key, ttl, isTry, renew, keys, retry, signal, more)
+  request({ key, keys, ttl, retry, signal, renew, callOptions }, isTry) {
+    return this.acquire(key, ttl, isTry, renew, keys, retry, signal, callOptions)
   }
 
   connect(timeout) {
@@ -135,10 +135,10 @@ export class Client {
     return this.#track(INSPECT, key, 0, this.nativeClient.inspect(key), null)
   }
 
-  #track(kind, key, ttl, slot, signal, more = DEFAULT_CALL_OPTIONS, renew = false) {
+  #track(kind, key, ttl, slot, signal, callOptions = DEFAULT_CALL_OPTIONS, renew = false) {
     if (slot === NO_SLOT) return Promise.reject(panicError(OPERATION_NAMES[kind], key))
     const promise = new Promise(capture)
-    const call = new Call(kind, key, ttl, settle, refuse, more, renew)
+    const call = new Call(kind, key, ttl, settle, refuse, callOptions, renew)
     forget()
     this.calls[slot] = call
     if (signal !== null) listenForAbort(signal, call, () => this.abandonCall(slot, call, getAbortReason(signal)))
@@ -155,17 +155,17 @@ export class Client {
 
   /** Called by the lock. The client may have released a lost one already. */
   release(lock, slot) {
-    return internals.answer(lock) ?? this.#sendRelease(lock, slot)
+    return internals.nativeRelease(lock) ?? this.#sendRelease(lock, slot)
   }
 
   /** With `holdForTtl: true`, the lock stays taken for its ttl, although the section has to stop. */
-  takeAway(lock, slot) {
+  revoke(lock, slot) {
     return this.keep(lock, slot).then((outcome) => (outcome === 'kept' ? 'released' : outcome))
   }
 
   /** Nobody else gets the lock before its ttl has passed since the grant. */
   keep(lock, slot) {
-    return internals.answer(lock) ?? this.#sendRelease(lock, slot, this.native.keep)
+    return internals.nativeRelease(lock) ?? this.#sendRelease(lock, slot, this.native.keep)
   }
 
   #sendRelease(lock, slot, send = this.native.release) {
@@ -190,14 +190,14 @@ export class Client {
    * The slot of the lock by which this client holds one of the keys: that with this id if one is given, and one that it shares with
    * others or has alone if `shared` says so.
    */
-  slotOf(key, id, shared) {
+  findSlot(key, id, shared) {
     const slots = [key].flat().map((one) => this.nativeClient.holder(one, shared))
     return slots.find((slot) => this.locks[slot]?.isHeld && (id === undefined || this.locks[slot].id === id))
   }
 
-  hear() {
+  poll() {
     this.native.expire(this.id)
-    this.mailbox.collectNow()
+    this.completionQueue.collectNow()
   }
 
   /** Rejects the call now. Native code releases what the nodes have granted, and then frees the slot. */
@@ -227,7 +227,7 @@ export class Client {
 
   // -- answers
 
-  take(words, at) {
+  dispatch(words, at) {
     const slot = words[at + Completion.SLOT]
     switch (words[at + Completion.KIND]) {
       case Completion.GRANTED:
@@ -258,7 +258,7 @@ export class Client {
   #granted(slot, words, at) {
     const call = this.calls[slot]
     this.calls[slot] = undefined
-    this.live += 1
+    this.heldCount += 1
     this.#recordArrived()
     if (call.signal !== null) stopListeningForAbort(call)
     const lock = new this.#Handle(this, slot, call.key, words, at, call.renew)
@@ -270,7 +270,7 @@ export class Client {
   #released(slot, code) {
     const lock = this.locks[slot]
     this.locks[slot] = undefined
-    this.live -= 1
+    this.heldCount -= 1
     if (lock !== undefined) {
       if (internals.hasExtension(lock)) this.#recordArrived() // no other record follows for this slot
       internals.released(lock, code)
@@ -303,18 +303,18 @@ export class Client {
     const isReleased = lock[IS_RELEASED] // then another call may have the slot already, and its details
     const { votes } = isReleased ? NO_DETAIL : detailOf(this.nativeClient, slot)
     if (!internals.lose(lock, reason, decodeVotes(votes, this.settings.names))) return
-    this.mailbox.afterBatch(() => {
-      this.tellLoss(lock, reason)
+    this.completionQueue.afterBatch(() => {
+      this.reportLoss(lock, reason)
       // The nodes may keep the key for the longer ttl of an earlier holder, and the present one may hang. It hears of the loss
       // first, since the release lets the next one in.
-      if (internals.answer(lock) === null) this.#sendRelease(lock, slot)
+      if (internals.nativeRelease(lock) === null) this.#sendRelease(lock, slot)
     })
-    if (this.onQuiet !== null) this.onQuiet()
+    if (this.onProgress !== null) this.onProgress()
   }
 
   /** Runs user code: abort listeners and listeners of `lost`. */
-  tellLoss(lock, reason) {
-    if (channels.lost.hasSubscribers || this.emitter.hears('lost')) internals.markObserved(lock)
+  reportLoss(lock, reason) {
+    if (channels.lost.hasSubscribers || this.emitter.hasListener('lost')) internals.markObserved(lock)
     if (channels.lost.hasSubscribers) publishLost(this.redlock, lock, reason)
     internals.abort(lock)
     this.emitter.emit('lost', { key: lock.key, id: lock.id, reason })
@@ -330,17 +330,17 @@ export class Client {
     if (this.#unsent >= BURST) this.#send()
     const { route } = this
     route.pending += 1
-    if (route.pending === 1) this.mailbox.awaited(route, this)
+    if (route.pending === 1) this.completionQueue.awaited(route, this)
   }
 
   #recordArrived() {
     this.route.pending -= 1
-    if (this.onQuiet !== null) this.onQuiet()
+    if (this.onProgress !== null) this.onProgress()
   }
 
   #send() {
     this.#unsent = 0
-    if (this.isShut) return
+    if (this.isClosed) return
     try {
       if (this.native.flush(this.id)) this.#hasMail = true
     } catch (error) {
@@ -353,7 +353,7 @@ export class Client {
     this.#send()
     if (!this.#hasMail) return
     this.#hasMail = false
-    this.mailbox.collect()
+    this.completionQueue.collect()
   }
 }
 
@@ -367,10 +367,14 @@ const isQuery = ({ kind }) => kind === CONNECT || kind === INSPECT
  * @param {import('../../src/binding/binding').RetryConfig | null} retry null: as the instance, whose settings native code knows
  * @returns {number} the slot
  */
-function sendAcquire(client, key, ttl, isTry, renew, keys, retry, more) {
+function sendAcquire(client, key, ttl, isTry, renew, keys, retry, callOptions) {
   const { RENEW, NO_WAIT, KEEP, SHARED } = Completion
-  const flags = (renew ? RENEW : 0) + (isTry ? NO_WAIT : 0) + (more.holdForTtl ? KEEP : 0) + (more.shared ? SHARED : 0)
-  const { limit, maxHold } = more
+  const flags =
+    (renew ? RENEW : 0) +
+    (isTry ? NO_WAIT : 0) +
+    (callOptions.holdForTtl ? KEEP : 0) +
+    (callOptions.shared ? SHARED : 0)
+  const { limit, maxHold } = callOptions
   const hasRareRetry = retry !== null && (retry.outageWait !== undefined || retry.retryCount !== undefined)
   if (keys !== null || limit > 1 || maxHold !== undefined || hasRareRetry) {
     return client.nativeClient.acquireWith(keys ?? [key], ttl, flags, retry ?? client.settings.retry, {
@@ -431,11 +435,11 @@ function markData(detail, { maxTtl, quorum }) {
 
 function failureOf(call, kind, detail, client) {
   const error = errorOf(call, kind, detail, client)
-  return isQuery(call) ? error : emitAcquireFailed(client.emitter, call.more, error)
+  return isQuery(call) ? error : emitAcquireFailed(client.emitter, call.callOptions, error)
 }
 
 function errorOf(call, kind, detail, client) {
-  const { key, ttl, more } = call
+  const { key, ttl, callOptions } = call
   const { names, native } = client.settings
   if (kind === Completion.CANCELLED) return closedError('lock', key)
   const { attempts, foreign, idTime } = detail
@@ -445,13 +449,13 @@ function errorOf(call, kind, detail, client) {
   if (kind === Completion.CONTENDED) {
     const isHeld = quorumNamesHolder(detail.votes, native.quorum)
     const { holder, shared } = findMajorityHolder(votes) ?? {}
-    const isOwn = client.slotOf(key, shared ? undefined : holder, shared) !== undefined
+    const isOwn = client.findSlot(key, shared ? undefined : holder, shared) !== undefined
     // A holder that the nodes have named earlier is still the best explanation.
     if (detail.unanswered && countVotes(votes, 'refused') === 0)
       return noReplyError(key, details, client.clock.now() - call.since)
 
     const known = { ...details, isHeld, isOwn, idTime, waited: client.clock.now() - call.since }
-    return contendedError(key, known, names.length, native.nodes[0].memory, more)
+    return contendedError(key, known, names.length, native.nodes[0].memory, callOptions)
   }
   if (kind === Completion.UNAVAILABLE) {
     const error = unavailableError(key, details, names.length, native.quorum)
@@ -466,10 +470,10 @@ function errorOf(call, kind, detail, client) {
  *
  * @returns {import('../../src/binding/binding').Client}
  */
-function openNativeClient(native, { native: config, names, lab }, mailbox) {
-  if (lab !== null) return lab.startEngine(config, mailbox)
+function openNativeClient(native, { native: config, names, fakeCluster }, completionQueue) {
+  if (fakeCluster !== null) return fakeCluster.startEngine(config, completionQueue)
   try {
-    return new native.Client(config, mailbox.number)
+    return new native.Client(config, completionQueue.number)
   } catch (error) {
     if (error.code === 'QueueFull') {
       const message = `${error.message}. Close the instances that you no longer need`

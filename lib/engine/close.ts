@@ -46,10 +46,10 @@ export async function closeClient(client, timeout) {
   const since = client.clock.now()
   await until(client, nothingIsHeld(client), timeout)
   revokeAll(client)
-  const answered = () => client.live === 0 && client.route.pending === 0
+  const answered = () => client.heldCount === 0 && client.route.pending === 0
   const left = timeout - (client.clock.now() - since)
   await until(client, answered, Math.max(left, client.settings.native.nodeTimeout + GRACE_MS))
-  if (!client.isInLab) await quiet(client.nativeClient, client.settings.native.nodeTimeout)
+  if (!client.usesFakeCluster) await quiet(client.nativeClient, client.settings.native.nodeTimeout)
 }
 
 /** A quorum has answered each release. This waits for the other nodes before their connections end. */
@@ -64,13 +64,13 @@ async function quiet(nativeClient, ms) {
  * @param {import('./client').RedlockClient} client
  */
 export function disconnect(client) {
-  client.isShut = true
+  client.isClosed = true
   try {
     client.nativeClient.close()
   } catch (error) {
     warnInternal('a native client could not be closed', error)
   }
-  client.mailbox.removeRoute(client.route)
+  client.completionQueue.removeRoute(client.route)
   for (const lock of client.locks.splice(0)) {
     if (lock !== undefined) internals.released(lock, Completion.UNKNOWN)
   }
@@ -105,11 +105,11 @@ function until(client, done, ms) {
   return new Promise((resolve) => {
     const end = () => {
       stop()
-      client.onQuiet = null
+      client.onProgress = null
       resolve(undefined)
     }
     const stop = client.clock.after(ms, end)
-    client.onQuiet = () => {
+    client.onProgress = () => {
       if (done()) end()
     }
   })
@@ -132,7 +132,7 @@ export function watchExit() {
 
 function releaseAll() {
   const deadline = now() + EXIT_BUDGET_MS
-  for (const client of openCompletionQueue().mailbox.clients()) {
+  for (const client of openCompletionQueue().completionQueue.clients()) {
     try {
       client.nativeClient.shutdown(Math.max(1, Math.round(deadline - now())))
     } catch (error) {

@@ -152,7 +152,7 @@ class Mailbox {
     const client = route.owner ?? route.weak.deref()
     if (client === undefined) return
     try {
-      client.take(this.#buffer, at)
+      client.dispatch(this.#buffer, at)
     } catch (error) {
       warnInternal('an answer could not be settled', error)
     }
@@ -212,8 +212,8 @@ class Mailbox {
 export function openCompletionQueue() {
   const native = loadNative()
   if (native[SHARED] === undefined) Object.defineProperty(native, SHARED, { value: new Mailbox(native) })
-  return { native, mailbox: native[SHARED] }
+  return { native, completionQueue: native[SHARED] }
 }
 
 /** Whether the client may be garbage-collected: it holds no locks. */
-const isIdle = (client) => client.isInLab || client.live === 0
+const isIdle = (client) => client.usesFakeCluster || client.heldCount === 0

@@ -16,12 +16,12 @@ import { Completion } from './completion'
  * @param {import('./client').RedlockClient} client
  */
 export function createReportReader(client) {
-  const { nativeClient, mailbox } = client
+  const { nativeClient, completionQueue } = client
   const handle = reportHandler(client)
   return () => {
     for (let report = nativeClient.takeReport(); report !== null; report = nativeClient.takeReport()) {
       const taken = report
-      mailbox.afterBatch(() => handle(taken))
+      completionQueue.afterBatch(() => handle(taken))
     }
   }
 }
@@ -37,7 +37,7 @@ function reportHandler(client) {
     const name = settings.names[node]
     if (type === 'warning') emitter.warn(code, `${name}: ${message}`)
     else if (type === 'broken') breakDown(client, message)
-    else if (type === 'credentials') giveCredentials(settings.askers[node], node, name, nativeClient)
+    else if (type === 'credentials') giveCredentials(settings.credentialProviders[node], node, name, nativeClient)
     else {
       const error = code == null ? undefined : errorOf(code, message)
       helpToStart(name, error)
@@ -74,10 +74,10 @@ const howToStart = (port) =>
 const errorOf = (code, message) => Object.assign(new Error(message ?? code), { code })
 
 /** If a function of the user fails or returns a wrong value, the node is down, and its error says why. */
-async function giveCredentials(askers, node, name, nativeClient) {
-  const { given, failure } = await requestCredentials(askers, name)
+async function giveCredentials(credentialProviders, node, name, nativeClient) {
+  const { credentials, failure } = await requestCredentials(credentialProviders, name)
   try {
-    if (failure === undefined) nativeClient.giveCredentials(node, ...given)
+    if (failure === undefined) nativeClient.giveCredentials(node, ...credentials)
     else nativeClient.lackCredentials(node, failure.isTls, failure.reason)
   } catch (error) {
     warnInternal('credentials could not be passed on', error)
@@ -94,12 +94,12 @@ export async function requestCredentials({ password, tls, sentinelPassword }, na
       failure ??= { isTls: kind === 'tls', reason: `the ${kind} function of ${name} failed: ${error.message}` }
     }
   }
-  const given = await Promise.all([
+  const credentials = await Promise.all([
     ask('password', password, checkPassword),
     ask('tls', tls, parseGivenTls),
     ask('sentinelPassword', sentinelPassword, checkPassword),
   ])
-  return { given, failure }
+  return { credentials, failure }
 }
 
 /** The text of the function's own error may have the secret, as that of JSON.parse has. So the new error names only its kind. */
@@ -136,10 +136,10 @@ function breakDown(client, message) {
   }
   client.rejectCalls(panicError)
   client.calls = []
-  client.live = 0
+  client.heldCount = 0
   client.route.pending = 0
-  if (client.onQuiet !== null) client.onQuiet()
+  if (client.onProgress !== null) client.onProgress()
   const cure = 'Its locks are lost. Create a new Redlock, and report this with what stderr says of the panic'
   client.emitter.warn('INTERNAL', `native code has panicked, which ends this Redlock: ${message}. ${cure}`)
-  for (const lock of lost) client.tellLoss(lock, 'broken')
+  for (const lock of lost) client.reportLoss(lock, 'broken')
 }

@@ -62,9 +62,9 @@ export function parseNodes(nodes, all = 'nodes', where = (i) => `${all}[${i}]`) 
   if (parsed.length > 1) refuseMemory(parsed, nameOf)
   refuseRepetition(parsed, nameOf)
   return {
-    natives: parsed.map(({ native }) => native),
+    nodeConfigs: parsed.map(({ native }) => native),
     names: distinct(parsed.map(({ name }) => name)),
-    askers: parsed.map(({ askers }) => askers),
+    credentialProviders: parsed.map(({ credentialProviders }) => credentialProviders),
     addresses: parsed.map(({ address }) => address),
   }
 }
@@ -96,7 +96,7 @@ function memoryNode(where, text) {
   const name = text.slice('memory:'.length)
   if (text !== 'memory' && name === '') throw invalidArgValue(where, "have a name after 'memory:'", text)
   checkName(where, text)
-  return { native: { memory: name }, name: text, askers: {}, address: text, memory: true }
+  return { native: { memory: name }, name: text, credentialProviders: {}, address: text, memory: true }
 }
 
 function fieldsOf(where, node) {
@@ -236,18 +236,22 @@ function buildNodeConfig(where, fields, node = {}) {
     native.tls = parseTls(`${where}.tls`, tls)
   }
 
-  const askers = {}
-  if (typeof secret === 'function') askers.password = secret
-  if (typeof node.tls === 'function') askers.tls = node.tls
-  if (typeof fields.sentinelPassword === 'function') askers.sentinelPassword = fields.sentinelPassword
-  const ids = [idOf(askers.password), idOf(askers.tls), idOf(askers.sentinelPassword)]
+  const credentialProviders = {}
+  if (typeof secret === 'function') credentialProviders.password = secret
+  if (typeof node.tls === 'function') credentialProviders.tls = node.tls
+  if (typeof fields.sentinelPassword === 'function') credentialProviders.sentinelPassword = fields.sentinelPassword
+  const ids = [
+    idOf(credentialProviders.password),
+    idOf(credentialProviders.tls),
+    idOf(credentialProviders.sentinelPassword),
+  ]
   if (node.tls?.ca !== undefined || node.tls?.cert !== undefined) {
     // The user may put new certificates into the object. Instances with equal certificates still share their
     // connections.
-    askers.tls = () => node.tls
+    credentialProviders.tls = () => node.tls
     ids[1] = 'object'
   }
-  if (Object.keys(askers).length > 0) native.askedOf = ids.join()
+  if (Object.keys(credentialProviders).length > 0) native.askedOf = ids.join()
 
   const { sentinels } = native
   const place = path === undefined ? (sentinels?.group ?? formatAddress(native)) : native.path
@@ -255,7 +259,7 @@ function buildNodeConfig(where, fields, node = {}) {
   return {
     native,
     name: node.name === undefined ? place : checkName(`${where}.name`, node.name),
-    askers,
+    credentialProviders,
     address: `${path === undefined ? known.toLowerCase() : `unix:${place}`}/${native.db}${native.tls?.servername ? `#${native.tls.servername}` : ''}`,
   }
 }
@@ -267,15 +271,15 @@ const formatAddress = ({ host, port }) => (isIPv6(host) ? `[${host}]:${port}` : 
  *
  * @param {import('../../src/binding/binding').NodeConfig[]} natives
  */
-export function tagNodes(natives, keyPrefix) {
+export function tagNodes(nodeConfigs, keyPrefix) {
   const hashTag = /^[^{]*\{([^}]+)\}/.exec(keyPrefix)?.[1]
   const isTagged = hashTag !== undefined
-  if (!isTagged && natives.some(({ others }) => others !== undefined)) {
+  if (!isTagged && nodeConfigs.some(({ others }) => others !== undefined)) {
     const word = /^[^{}]+$/.test(keyPrefix) ? keyPrefix.replace(/:$/, '') : 'locks'
     const wanted = `have a hash tag, since a cluster must have all locks on one server: write keyPrefix: '{${word}}:'`
     throw invalidArgValue('keyPrefix', wanted, keyPrefix)
   }
-  return isTagged ? natives.map((native) => ({ ...native, hashTag })) : natives
+  return isTagged ? nodeConfigs.map((native) => ({ ...native, hashTag })) : nodeConfigs
 }
 
 /** Writes IPv6 addresses in their shortest form without brackets, so that equal addresses have equal texts. */

@@ -125,14 +125,15 @@ export function parseOptions(options) {
   if (isRedisClient(options)) throw invalidArgType('options', wanted, options)
   validateKnownOptions('options', options, OF_INSTANCE)
 
-  const lab = options[FAKE_CLUSTER] ?? null
-  const { natives, names, askers, addresses } = lab === null ? parseNodes(options.nodes) : lab.nodes
+  const fakeCluster = options[FAKE_CLUSTER] ?? null
+  const { nodeConfigs, names, credentialProviders, addresses } =
+    fakeCluster === null ? parseNodes(options.nodes) : fakeCluster.nodes
   if (options.keyPrefix === undefined) expectPrefix(options.nodes)
-  const values = applyDefaults(options, natives.length)
+  const values = applyDefaults(options, nodeConfigs.length)
   const { keyPrefix, maxTtl, defaultTtl, clientName } = values
   const retry = resolveRetry(options, DEFAULT_RETRY) ?? DEFAULT_RETRY
   const native = {
-    nodes: tagNodes(natives, keyPrefix),
+    nodes: tagNodes(nodeConfigs, keyPrefix),
     keyPrefix,
     quorum: values.quorum,
     driftFactor: values.driftFactor,
@@ -152,9 +153,9 @@ export function parseOptions(options) {
   return Object.freeze({
     native,
     names,
-    askers,
-    lab,
-    clock: lab ?? systemClock,
+    credentialProviders,
+    fakeCluster,
+    clock: fakeCluster ?? systemClock,
     scope: JSON.stringify([[...addresses].sort(), keyPrefix]),
     retry,
     maxTtl,
@@ -222,7 +223,7 @@ export function parseCallOptions(options, settings, renewDefault, names = OF_ACQ
   validateObject('options', options)
   validateKnownOptions('options', options, names)
   /** @type {Record<string, any>} */
-  let more = DEFAULT_CALL_OPTIONS
+  let callOptions = DEFAULT_CALL_OPTIONS
   // Looking up every name is slower, but also finds inherited options.
   const isPlain = Object.getPrototypeOf(options) === Object.prototype
   for (const name of isPlain ? Object.keys(options) : names) {
@@ -230,12 +231,12 @@ export function parseCallOptions(options, settings, renewDefault, names = OF_ACQ
     if (value === undefined) continue
     OPTIONS[name].check(name, value)
     if (!(name in DEFAULT_CALL_OPTIONS) || value === DEFAULT_CALL_OPTIONS[name]) continue
-    if (more === DEFAULT_CALL_OPTIONS) more = { ...EXTRA_DEFAULTS }
-    more[name] = value
+    if (callOptions === DEFAULT_CALL_OPTIONS) callOptions = { ...EXTRA_DEFAULTS }
+    callOptions[name] = value
   }
-  if (more.shared) checkShared(options, settings.native?.fencing)
+  if (callOptions.shared) checkShared(options, settings.native?.fencing)
   const { signal = null, renew = renewDefault } = options
-  return { retry: resolveRetry(options, settings.retry), signal, renew, more }
+  return { retry: resolveRetry(options, settings.retry), signal, renew, callOptions }
 }
 
 /**
@@ -249,7 +250,7 @@ export function parseRequest(settings, key, ttl, options, renewDefault, names = 
   const given = options === undefined ? {} : options
   const parsed = parseCallOptions(given, settings, renewDefault, names)
   const isList = typeof key !== 'string'
-  if (isList && parsed.more.limit > 1) throw invalidArgType('key', 'be a string if there is a limit', key)
+  if (isList && parsed.callOptions.limit > 1) throw invalidArgType('key', 'be a string if there is a limit', key)
   return { key: isList ? Object.freeze([...key]) : key, keys: isList ? keys : null, ttl, ...parsed }
 }
 

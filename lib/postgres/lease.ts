@@ -15,7 +15,7 @@ const LOST_WORDS = {
 }
 
 export class PostgresLease {
-  lostWords = LOST_WORDS
+  lossMessages = LOST_WORDS
   #transaction
   #term
   #turn
@@ -32,8 +32,8 @@ export class PostgresLease {
     this.#turn = turn
     this.#keptUntil = now() + ttl
     this.lock = new Lock(this, 0, key, createGrantCompletion(ttl, attempts), 0, renew)
-    term.signal.addEventListener('abort', () => this.hear(), { once: true })
-    transaction.onBroken = () => this.hear()
+    term.signal.addEventListener('abort', () => this.poll(), { once: true })
+    transaction.onBroken = () => this.poll()
   }
 
   remaining() {
@@ -41,7 +41,7 @@ export class PostgresLease {
   }
 
   /** Tells the holder if one of the two parts has ended. */
-  hear() {
+  poll() {
     const reason = this.#transaction.hasEnded ? 'gone' : this.#term.signal.reason?.reason
     if (reason === undefined || this.#ending !== null) return
     this.#isLost = true
@@ -54,20 +54,20 @@ export class PostgresLease {
     await this.#transaction
       .keepAlive()
       .then(() => this.#term.extend(ttl))
-      .catch(() => this.hear())
+      .catch(() => this.poll())
     if (lock.isHeld) internals.extended(lock, ttl)
     else internals.notExtended(lock)
   }
 
   async release() {
-    this.hear()
+    this.poll()
     const answer = await this.#end()
     return this.#isLost ? 'expired' : answer
   }
 
   /** Releases the lock one ttl after its grant. */
   async keep() {
-    this.hear()
+    this.poll()
     const left = this.#keptUntil - now()
     if (this.#isLost || left <= 0) return this.release()
     setTimeout(() => this.release(), left).unref()

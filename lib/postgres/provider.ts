@@ -77,9 +77,9 @@ export class PostgresLockProvider {
   async withLock(key, ttl, fn, options) {
     validateCallback(fn)
     const request = this.#parse(key, ttl, options, true, OF_SECTION)
-    const { deferRelease, holdForTtl, throwIfLost } = request.more
+    const { deferRelease, holdForTtl, throwIfLost } = request.callOptions
     if (deferRelease !== undefined)
-      return withDeferredRelease((section, more) => this.withLock(key, ttl, section, more), fn, options)
+      return withDeferredRelease((section, callOptions) => this.withLock(key, ttl, section, callOptions), fn, options)
     const lock = await this.#acquire(request)
     let result
     try {
@@ -135,7 +135,7 @@ export class PostgresLockProvider {
   }
 
   /** The call keeps its turn as long as its lock. The turn has no maxHold, since the call may wait for long. */
-  async #turn({ key, numbers, wait, more: { shared } }, signal) {
+  async #turn({ key, numbers, wait, callOptions: { shared } }, signal) {
     try {
       return await this.#turns.acquire(numbers, MAX_TTL_MS, { wait, signal, shared })
     } catch (error) {

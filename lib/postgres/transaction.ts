@@ -55,9 +55,9 @@ export class Transaction {
    * the locks; and the numbers of those that others share
    */
   static async begin(pool, answerTimeout, request, wait) {
-    const { numbers, more } = request
+    const { numbers, callOptions } = request
     const transaction = await Transaction.#connect(pool, answerTimeout)
-    const ours = more.shared ? 'pg_try_advisory_xact_lock_shared(k)' : 'pg_try_advisory_xact_lock(k)'
+    const ours = callOptions.shared ? 'pg_try_advisory_xact_lock_shared(k)' : 'pg_try_advisory_xact_lock(k)'
     const text = `
       BEGIN ISOLATION LEVEL READ COMMITTED;
       ${KEEP_ALIVE};
@@ -78,7 +78,7 @@ export class Transaction {
     }
     if (locked) transaction.#keepAliveLater()
     else await transaction.end()
-    return { transaction: locked ? transaction : null, sharedByOthers: more.shared ? null : sharers }
+    return { transaction: locked ? transaction : null, sharedByOthers: callOptions.shared ? null : sharers }
   }
 
   /** @returns {Promise<any[] | null>} null if the time is over. An abort ends the connection, and with it the statement */

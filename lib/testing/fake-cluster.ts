@@ -27,18 +27,18 @@ export class FakeCluster {
 
   /** @param {FakeCluster} [clock] whose timers it has */
   constructor(count, clock = undefined) {
-    const { native, mailbox } = openCompletionQueue()
+    const { native, completionQueue } = openCompletionQueue()
     this.#native = new native.Lab(count)
-    this.#mailbox = mailbox
+    this.#mailbox = completionQueue
     this.#count = count
     if (clock !== undefined) this.after = (ms, fn) => clock.after(ms, fn)
     labs += 1
     const names = Array.from({ length: count }, (_, i) => `node-${i}`)
     /** Has the form that parseNodes() returns. */
     this.nodes = {
-      natives: names.map((memory) => ({ memory })),
+      nodeConfigs: names.map((memory) => ({ memory })),
       names,
-      askers: names.map(() => ({})),
+      credentialProviders: names.map(() => ({})),
       addresses: names.map((name) => `lab-${labs}/${name}`),
     }
   }
@@ -47,8 +47,8 @@ export class FakeCluster {
     return this.#count
   }
 
-  startEngine(config, mailbox) {
-    return this.#native.client(config, mailbox.number)
+  startEngine(config, completionQueue) {
+    return this.#native.client(config, completionQueue.number)
   }
 
   /** The lab for the locks of a 'local' fallback. It has the same time, and one node that never fails. */
@@ -89,7 +89,7 @@ export class FakeCluster {
 
   forget(key, prefix) {
     return this.#inOrder(() => {
-      const forgotten = this.#labs().filter((lab) => lab.#native.forget(prefix + key))
+      const forgotten = this.#labs().filter((fakeCluster) => fakeCluster.#native.forget(prefix + key))
       if (forgotten.length === 0) throw this.#notHeld(key)
     })
   }
@@ -126,7 +126,7 @@ export class FakeCluster {
 
   #clients() {
     const labs = this.#labs()
-    return this.#mailbox.clients().filter((client) => labs.includes(client.settings.lab))
+    return this.#mailbox.clients().filter((client) => labs.includes(client.settings.fakeCluster))
   }
 
   /**
@@ -170,9 +170,9 @@ export class FakeCluster {
   }
 
   async #advanceBeside(ms) {
-    for (const lab of this.#beside.values()) {
-      const end = lab.now() + ms
-      while (lab.#native.step(end)) await this.#settle()
+    for (const fakeCluster of this.#beside.values()) {
+      const end = fakeCluster.now() + ms
+      while (fakeCluster.#native.step(end)) await this.#settle()
     }
   }
 

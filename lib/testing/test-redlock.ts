@@ -18,9 +18,9 @@ export class TestRedlock extends Redlock {
   constructor(options = {}) {
     validateObject('options', options)
     const { nodes, with: other, keyPrefix = '', ...rest } = options
-    const lab = TestRedlock.#labFor(nodes, other)
-    super({ ...rest, keyPrefix, [FAKE_CLUSTER]: lab })
-    this.#lab = lab
+    const fakeCluster = TestRedlock.#labFor(nodes, other)
+    super({ ...rest, keyPrefix, [FAKE_CLUSTER]: fakeCluster })
+    this.#lab = fakeCluster
     this.#prefix = keyPrefix
   }
 
