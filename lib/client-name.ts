@@ -1,33 +1,62 @@
+// Builds the name of this process, such as `orders@pod-7f9c:17`. It names the connections and is stored in the value of
+// each lock (see `lock-value.ts`), so that error messages and operators can tell who holds a key.
+
 import { readFileSync } from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
 
-/** A part of a process's name. */
-const plain = (text) => text.replace(/[^A-Za-z0-9._-]/g, '-')
+// A refused call reads only the first 128 bytes of the holder's value, so the whole value has to fit into those.
+const MAX_SERVICE_CHARS = 32
+const HOST_HEAD_CHARS = 8
+const HOST_TAIL_CHARS = 36
 
-/** @returns {string} the name of this process. The whole value has at most 128 bytes, since a refused call reads no more */
-export function createClientName(service = serviceName(process.env)) {
-  const name = plain(os.hostname())
-  // What tells hosts apart is at either end, before the domain.
-  const host = name.length > 44 ? name.split('.')[0] : name
-  return `${plain(service.replace(/^@/, '')).slice(0, 32)}@${host.slice(0, 8)}${host.slice(8).slice(-36)}:${process.pid}`
+/** Returns `service@host:pid`. */
+export function createClientName(service: string = detectServiceName(process.env)): string {
+  const host = shortenHost(sanitize(os.hostname()))
+  const shortService = sanitize(service.replace(/^@/, '')).slice(0, MAX_SERVICE_CHARS)
+  return `${shortService}@${host}:${process.pid}`
 }
 
-/** The name by which operators know this process. */
-function serviceName(env) {
-  // PM2 starts a script of its own, which loads the application. Its default name is that of the application's script.
-  const main = env.pm_exec_path ?? process.argv[1] ?? ''
-  const script = path.parse(main).name
-  const inPm2 = env.pm_exec_path !== undefined && env.name !== script && env.name
-  return env.OTEL_SERVICE_NAME || inPm2 || env.npm_package_name || packageName(path.dirname(main)) || script || 'node'
+function sanitize(part: string): string {
+  return part.replace(/[^A-Za-z0-9._-]/g, '-')
 }
 
-/** The name in the nearest package.json that has one. Builds write some without a name. */
-function packageName(folder) {
+/** Drops the domain of a long name, and then its middle, since hosts tend to differ at the start or at the end. */
+function shortenHost(hostname: string): string {
+  if (hostname.length <= HOST_HEAD_CHARS + HOST_TAIL_CHARS) return hostname
+
+  const [host = ''] = hostname.split('.')
+  return host.slice(0, HOST_HEAD_CHARS) + host.slice(HOST_HEAD_CHARS).slice(-HOST_TAIL_CHARS)
+}
+
+/** Finds the name by which operators are most likely to know this process. */
+function detectServiceName(env: NodeJS.ProcessEnv): string {
+  // Under PM2, `argv[1]` is a wrapper that loads the application.
+  const mainFile = env.pm_exec_path ?? process.argv[1] ?? ''
+  const scriptName = path.parse(mainFile).name
+
+  // PM2 names a process after its script by default, so only a different name was chosen by the user.
+  const pm2Name = env.pm_exec_path !== undefined && env.name !== scriptName ? env.name : undefined
+
+  return (
+    env.OTEL_SERVICE_NAME ||
+    pm2Name ||
+    env.npm_package_name ||
+    findPackageName(path.dirname(mainFile)) ||
+    scriptName ||
+    'node'
+  )
+}
+
+/** The name in the nearest package.json that has one. Build tools sometimes write a package.json without a name. */
+function findPackageName(directory: string): string | undefined {
   try {
-    const { name } = JSON.parse(readFileSync(path.join(folder, 'package.json'), 'utf8'))
+    const { name }: { name?: unknown } = JSON.parse(readFileSync(path.join(directory, 'package.json'), 'utf8'))
     if (typeof name === 'string' && name !== '') return name
-  } catch {} // no file, or no JSON
-  const parent = path.dirname(folder)
-  return parent === folder ? undefined : packageName(parent)
+  } catch {
+    // The file is missing or is not valid JSON, so keep looking.
+  }
+
+  const parent = path.dirname(directory)
+  return parent === directory ? undefined : findPackageName(parent)
 }

@@ -1,14 +1,16 @@
-// All ways in which this package reports something without being asked: process warnings, the events of a Redlock, and
-// messages on `node:diagnostics_channel`, for metrics, traces and logs.
+// Publishes messages on `node:diagnostics_channel`, from which metrics, traces and logs are built. Their public types
+// are in `types/events.ts`.
 //
-// Callers test `hasSubscribers` before they call a trace or publish function, so that nothing runs here without
-// subscribers. A traced call returns another promise, so that an unhandled rejection stays one. Its message is
-// published in the caller's async context, before the caller continues.
+// Callers check `hasSubscribers` before they call a trace or publish function, so nothing here runs unless somebody has
+// subscribed. A traced call returns a new promise, so that a rejection which the user does not handle is still reported
+// as unhandled. Its message is published in the caller's async context, before the caller continues.
 
-import { channel } from 'node:diagnostics_channel'
+import { type Channel, channel } from 'node:diagnostics_channel'
+import type { AbortSignalLike } from './abort-listeners'
 import { now } from './clock'
-import { isConfirmedContention, isLockError } from './errors/classes'
+import { isConfirmedContention, isLockError, type LockError } from './errors/classes'
 import { RESERVED_INFIX } from './options/keys'
+import type { AcquireMessage, Lock, LockKey, LostMessage, LostReason, NodeMessage, ReleaseMessage } from './types'
 import { findMajorityHolder } from './votes'
 
 export const channels = {
@@ -18,144 +20,210 @@ export const channels = {
   node: channel('quorlock:node'),
 }
 
-const OUTCOMES = {
-  ERR_LOCK_CONTENDED: 'contended',
-  ERR_QUORUM_UNAVAILABLE: 'unavailable',
-  ERR_REDLOCK_CLOSED: 'closed',
+// -- Publishing
+
+/** A public message whose `redlock` may be any source of locks, such as a fallback for which tracing is disabled. */
+type Unpublished<Message> = Omit<Message, 'redlock'> & { redlock: object; key?: LockKey }
+
+const untracedInstances = new WeakSet<object>()
+
+/** Publishes nothing about an instance that only serves another one, which publishes the messages for it. */
+export function disableTracing(redlock: object): void {
+  untracedInstances.add(redlock)
 }
 
-/** Instances that the user has not made. The Redlock that uses them publishes their messages. */
-const silent = new WeakSet()
+function publish<Message>(target: Channel, message: Unpublished<Message>): void {
+  const isInternalLock = message.key?.includes(RESERVED_INFIX)
+  if (!untracedInstances.has(message.redlock) && !isInternalLock) target.publish(message)
+}
 
-/** The reason for which `batch` ends the wait of a call: it has served the call under the lock of another one. */
+// -- quorlock:acquire
+
+type AcquireOutcome = AcquireMessage['outcome']
+
+/** What an `acquire` message reports about a granted lock. */
+type Grant = Pick<Lock, 'id' | 'attempts' | 'degraded'>
+
+/** Either a parsed request, which has `callOptions`, or a key and a ttl with the user's options spread beside them. */
+export interface TracedRequest {
+  key: LockKey
+  ttl: number
+  signal?: AbortSignalLike | null | undefined
+  limit?: number | undefined
+  shared?: boolean | undefined
+  callOptions?: { limit?: number | undefined; shared?: boolean | undefined; isTry?: boolean | undefined } | undefined
+}
+
+/** The abort reason with which `batch` ends the wait of a call, once it has served it under another call's lock. */
 export class ServedByBatch extends Error {
-  constructor(lock) {
+  readonly lock: Grant
+
+  constructor(lock: Grant) {
     super('another call of this batch has acquired the lock')
     this.lock = lock
   }
 }
 
-/** Publishes nothing about this instance. */
-export const disableTracing = (redlock) => silent.add(redlock)
+let isTracingSuspended = false
 
-function publish(channel, message) {
-  const isOurs = message.key?.includes(RESERVED_INFIX) // not a lock of the user
-  if (!silent.has(message.redlock) && !isOurs) channel.publish(message)
-}
-
-let isQuiet = false
-
-/** Calls `ask`, whose calls for a lock publish no `acquire` message. Its caller publishes one. */
-export function withoutTracing(ask) {
-  const before = isQuiet
-  isQuiet = true
+/** Suppresses the `acquire` messages of the calls that `fn` makes synchronously. The caller publishes its own. */
+export function withoutTracing<T>(fn: () => T): T {
+  const wasSuspended = isTracingSuspended
+  isTracingSuspended = true
   try {
-    return ask()
+    return fn()
   } finally {
-    isQuiet = before
+    isTracingSuspended = wasSuspended
   }
 }
-
-/** Lock -> when it was granted. Only for locks that were granted while `release` had subscribers. */
-const grants = new WeakMap()
 
 /**
- * @param {Promise<import('../index').Lock | null>} answer of an acquire; null if `tryAcquire` found the lock taken
- * @returns the same answer, after its message
+ * Publishes the outcome of an acquisition, and then settles in the same way.
+ *
+ * @param acquisition resolves with null if `tryAcquire` found the lock taken
  */
-export async function traceAcquire(redlock, request, answer) {
-  if (isQuiet) return answer
-  const {
-    key,
-    ttl,
-    signal,
-    callOptions,
-    limit = callOptions?.limit ?? 1,
-    shared = callOptions?.shared === true,
-  } = request
-  const since = now()
-  const keys = Array.isArray(key) ? Object.freeze([...key]) : key
-  const send = (outcome, attempts, degraded, ids) => {
-    const waited = now() - since
-    const call = { redlock, key: keys, ttl, limit, shared }
-    publish(channels.acquire, { ...call, outcome, waited, attempts, degraded, ...ids })
+export async function traceAcquire<Result extends Grant | null>(
+  redlock: object,
+  request: TracedRequest,
+  acquisition: Promise<Result>,
+): Promise<Result> {
+  if (isTracingSuspended) return acquisition
+
+  const { ttl, signal, callOptions, limit = callOptions?.limit ?? 1, shared = callOptions?.shared === true } = request
+  const startedAt = now()
+  const key = Array.isArray(request.key) ? Object.freeze([...request.key]) : request.key
+
+  const publishOutcome = (
+    outcome: AcquireOutcome,
+    attempts: number | undefined,
+    degraded: boolean,
+    ids?: Pick<AcquireMessage, 'id' | 'holder'>,
+  ) => {
+    const waited = now() - startedAt
+    const call = { redlock, key, ttl, limit, shared }
+    publish<AcquireMessage>(channels.acquire, { ...call, outcome, waited, attempts, degraded, ...ids })
   }
-  const sendGrant = ({ id, attempts, degraded }) => send('acquired', attempts, degraded === true, { id })
+
+  const publishGrant = ({ id, attempts, degraded }: Grant) => {
+    publishOutcome('acquired', attempts, degraded === true, { id })
+  }
+
+  const publishRefusal = (outcome: AcquireOutcome, { attempts, votes }: LockError) => {
+    const vote = findMajorityHolder(votes)
+    publishOutcome(outcome, attempts, false, vote && { holder: vote.holder })
+  }
+
   try {
-    const lock = await answer
-    if (lock === null) send('skipped', 1, false)
-    else sendGrant(lock)
+    const lock = await acquisition
+    if (lock === null) publishOutcome('skipped', 1, false)
+    else publishGrant(lock)
     return lock
   } catch (error) {
     if (signal?.reason instanceof ServedByBatch) {
-      sendGrant(signal.reason.lock)
-      throw error
+      publishGrant(signal.reason.lock)
+    } else if (callOptions?.isTry && isConfirmedContention(error)) {
+      publishRefusal('skipped', error)
+    } else {
+      const outcome = classifyFailure(error, signal)
+      if (outcome === 'aborted' || outcome === 'closed') publishOutcome(outcome, undefined, false)
+      else if (outcome !== undefined && isLockError(error)) publishRefusal(outcome, error)
     }
-    const isSkipped = callOptions?.isTry && isConfirmedContention(error)
-    const outcome = isSkipped ? 'skipped' : outcomeOf(error, signal)
-    const isCounted = outcome !== 'aborted' && outcome !== 'closed'
-    if (outcome === undefined) throw error
-    const named = findMajorityHolder(error.votes)
-    if (isCounted) send(outcome, error.attempts, false, named && { holder: named.holder })
-    else send(outcome, undefined, false)
     throw error
   }
 }
 
+/** Returns undefined for failures that have no message, such as invalid arguments. */
+function classifyFailure(error: unknown, signal: TracedRequest['signal']): AcquireOutcome | undefined {
+  if (signal?.aborted === true && (error === signal.reason || !isLockError(error))) return 'aborted'
+  if (!isLockError(error)) return undefined
+
+  switch (error.code) {
+    case 'ERR_LOCK_CONTENDED':
+      return error.foreign === true ? 'foreign' : 'contended'
+    case 'ERR_QUORUM_UNAVAILABLE':
+      return 'unavailable'
+    case 'ERR_REDLOCK_CLOSED':
+      return 'closed'
+    default:
+      return undefined
+  }
+}
+
 /**
- * For a section that may make several calls for its lock. Publishes the grant before it calls `fn`.
+ * Publishes one `acquire` message for a `withLock` call that may need several acquisitions, as with a fallback. A grant
+ * is published before `fn` starts.
  *
- * @param {(start: (lock: object) => Promise<unknown>) => Promise<unknown>} run
+ * @param run acquires the lock, and calls `start` in place of `fn`
  */
-export function traceWithLock(redlock, request, fn, run) {
-  let granted
-  let failed
-  const grant = new Promise((resolve, reject) => {
-    granted = resolve
-    failed = reject
+export function traceWithLock<L extends Grant, T, Result>(
+  redlock: object,
+  request: TracedRequest,
+  fn: (lock: L) => T | PromiseLike<T>,
+  run: (start: (lock: L) => Promise<T>) => Promise<Result>,
+): Promise<Result> {
+  let resolveGrant: (lock: L | null) => void
+  let rejectGrant: (error: unknown) => void
+  const grant = new Promise<L | null>((resolve, reject) => {
+    resolveGrant = resolve
+    rejectGrant = reject
   })
+
   const traced = traceAcquire(redlock, request, grant)
-  traced.catch(() => {}) // the section's promise rejects as well
+  traced.catch(() => {}) // the promise that we return rejects with the same error
+
   const work = run(async (lock) => {
-    granted(lock)
+    resolveGrant(lock)
     await traced
     return fn(lock)
   })
+
+  // Once the lock has been granted, settling `grant` again has no effect.
   return work.then(
     (result) => {
-      granted(null) // the call was skipped, unless there was a grant
+      resolveGrant(null) // the call was skipped
       return result
     },
     (error) => {
-      failed(error) // has no effect after a grant
+      rejectGrant(error)
       throw error
     },
   )
 }
 
-/** @returns {string | undefined} undefined for invalid input, which has no message */
-function outcomeOf(error, signal) {
-  if (signal?.aborted === true && (error === signal.reason || !isLockError(error))) return 'aborted'
-  if (!isLockError(error)) return undefined
-  return error.foreign === true ? 'foreign' : OUTCOMES[error.code]
+// -- quorlock:release
+
+/** When each lock was granted. Only has the locks that were granted while the `release` channel had subscribers. */
+const grantTimes = new WeakMap<object, number>()
+
+export function recordGrant(lock: object): void {
+  grantTimes.set(lock, now())
 }
 
-export const recordGrant = (lock) => grants.set(lock, now())
+/** @param release the promise of the lock's first `release()`, which never rejects */
+export function traceRelease(
+  redlock: object,
+  lock: Pick<Lock, 'key' | 'id'>,
+  release: Promise<ReleaseMessage['outcome']>,
+): void {
+  const grantedAt = grantTimes.get(lock)
+  const held = grantedAt === undefined ? undefined : now() - grantedAt
 
-/** @param {Promise<string>} answer of the first `release()`; never rejects */
-export function traceRelease(redlock, lock, answer) {
-  const since = grants.get(lock)
-  const held = since === undefined ? undefined : now() - since
-  answer.then((outcome) => {
-    publish(channels.release, { redlock, key: lock.key, id: lock.id, held, outcome })
+  release.then((outcome) => {
+    publish<ReleaseMessage>(channels.release, { redlock, key: lock.key, id: lock.id, held, outcome })
   })
 }
 
-export function publishLost(redlock, { key, id }, reason) {
-  publish(channels.lost, { redlock, key, id, reason })
+// -- quorlock:lost and quorlock:node
+
+export function publishLost(redlock: object, { key, id }: Pick<Lock, 'key' | 'id'>, reason: LostReason): void {
+  publish<LostMessage>(channels.lost, { redlock, key, id, reason })
 }
 
-/** @param {string} state as in `NodeMessage` */
-export function publishNode(redlock, node, state, error) {
-  publish(channels.node, { redlock, node, state, error })
+export function publishNode(
+  redlock: object,
+  node: string,
+  state: NodeMessage['state'],
+  error: NodeMessage['error'],
+): void {
+  publish<NodeMessage>(channels.node, { redlock, node, state, error })
 }

@@ -1,10 +1,18 @@
-/** The answer if the user may run the command, but not for this key. */
-export const KEY_PERMISSION_ERROR = /^NOPERM .*to access (a key|one of the keys)/
+// The names of the Redis keys that accompany a lock's own key, for code that reads the nodes directly, such as
+// `listLocks()` and the command line. They are part of the protocol: processes that used different names would not
+// exclude each other.
 
+/** With a `limit`, permit 0 is stored under the key itself, and permit n under the key, this infix and n. */
 export const PERMIT_INFIX = ':quorlock:place:'
-/** The set of those who share a key, with the ends of their locks by the server's clock. */
+
+/** The sorted set of a key's shared holders, scored by the expiry of their locks on the server's clock. */
 export const SHARED_SUFFIX = ':quorlock:shared'
-/** A call that waits for a shared key closes this gate: it lets nobody else share the key. */
+
+/** The intent lock, by which an exclusive waiter keeps new shared holders out. */
 export const INTENT_SUFFIX = ':quorlock:gate'
-/** `@OncePerTick` records each tick of a job under the job's key, this text, and the time of the next tick. */
+
+/** `@OncePerTick` records each scheduled run under the job's key, this infix and the time of the next run. */
 export const TICK_INFIX = ':quorlock:tick:'
+
+/** Matches the error from Redis when the ACL allows a command, but not for this key. */
+export const KEY_PERMISSION_ERROR = /^NOPERM .*to access (a key|one of the keys)/

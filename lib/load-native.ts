@@ -1,34 +1,48 @@
-// Loads the native addon of this platform. No other file knows where native code lives.
+// Loads the native addon for this platform, or explains why it cannot. No other file knows where the binaries are.
+//
+// This file must not import any other file of lib/ at run time, because its tests load a copy of it on its own.
 
 import { existsSync, readFileSync } from 'node:fs'
 import path from 'node:path'
+import type * as binding from '../src/binding/binding'
 
-// The package's folder. An ESM bundle has no __dirname, and no use for the folder.
-const root = typeof __dirname === 'undefined' ? path.sep : path.join(__dirname, '..')
+/** Everything that the addon exports. */
+export type NativeAddon = typeof binding
 
-let loaded
+// An ESM bundle has no __dirname, but it has no use for the package's directory either.
+const PACKAGE_ROOT = typeof __dirname === 'undefined' ? path.sep : path.join(__dirname, '..')
 
-/** @returns {typeof import('../src/binding/binding')} */
-export function loadNative() {
-  loaded ??= load(platformName())
-  return loaded
+let addon: NativeAddon | undefined
+
+export function loadNative(): NativeAddon {
+  addon ??= load(platformName())
+  return addon
+}
+
+/** The platform as the napi CLI spells it in file names: linux-x64-gnu, darwin-arm64, win32-x64-msvc and so on. */
+export function platformName(): string {
+  const { platform, arch } = process
+  if (platform === 'win32') return `win32-${arch}-msvc`
+  if (platform === 'linux') return `linux-${arch}-${usesMusl() ? 'musl' : 'gnu'}`
+  return `${platform}-${arch}`
+}
+
+/** musl is a single file with one of these two names, whereas glibc is called libc.so.6 or libc-2.31.so. */
+function usesMusl(): boolean {
+  return listLoadedFiles().some((file) => /\/(ld-musl-[^/]+|libc\.so)$/.test(file))
 }
 
 /**
- * The part of the file's name that the napi CLI gives: linux-x64-gnu, linux-arm64-musl, darwin-arm64, win32-x64-msvc.
+ * Bundlers find the binaries through the literal `require` calls below, and tolerate a missing file only if its
+ * `require` is directly inside a `try`. So do not compute the paths, or move the calls into a helper.
  */
-export function platformName() {
-  const { platform, arch } = process
-  if (platform === 'win32') return `win32-${arch}-msvc`
-  return platform === 'linux' ? `linux-${arch}-${usesMusl() ? 'musl' : 'gnu'}` : `${platform}-${arch}`
-}
+export function load(platform: string): NativeAddon {
+  const file = path.join(PACKAGE_ROOT, 'native', `quorlock.${platform}.node`)
 
-/** Bundlers find the addons by these `require`s. They accept a missing file only directly inside a `try`. */
-export function load(platform) {
-  const file = path.join(root, 'native', `quorlock.${platform}.node`)
   try {
-    const twin = loadedTwin(file)
-    if (twin !== undefined) return open(twin)
+    const loadedCopy = findLoadedCopy(file)
+    if (loadedCopy !== undefined) return openAddon(loadedCopy)
+
     switch (platform) {
       case 'darwin-arm64':
         return require('../native/quorlock.darwin-arm64.node')
@@ -45,88 +59,105 @@ export function load(platform) {
       case 'win32-x64-msvc':
         return require('../native/quorlock.win32-x64-msvc.node')
     }
-    // A clone was built on a platform without releases.
-    if (existsSync(file)) return open(file)
-  } catch (cause) {
-    throw loadError(cause.code === 'MODULE_NOT_FOUND' ? missing(platform) : unusable(platform, cause), { cause })
+
+    // There is no prebuilt binary for this platform, but the user may have built one from source.
+    if (existsSync(file)) return openAddon(file)
+  } catch (error) {
+    const cause = error as NodeJS.ErrnoException // `instanceof Error` would fail in a vm context, such as Jest's
+    const message = cause.code === 'MODULE_NOT_FOUND' ? explainMissing(platform) : explainUnloadable(platform, cause)
+    throw loadError(message, { cause })
   }
-  throw loadError(unsupported(platform))
+
+  throw loadError(explainUnsupported(platform))
 }
 
-function open(file) {
-  const addon = { exports: {} }
-  process.dlopen(addon, file)
-  return addon.exports
-}
-
-/**
- * The file from which another copy of the package has loaded the same addon. Two files would have two sets of
- * `'memory'` locks, so both copies use one file.
- */
-function loadedTwin(file) {
-  const files = loadedFiles()
-  if (files.includes(file)) return undefined
-  return files.find((other) => path.basename(other) === path.basename(file) && haveSameContent(other, file))
-}
-
-function haveSameContent(...files) {
-  if (!files.every((file) => existsSync(file))) return false
-  const [one, other] = files.map((file) => readFileSync(file))
-  return one.equals(other)
+function openAddon(file: string): NativeAddon {
+  const addonModule = { exports: {} }
+  process.dlopen(addonModule, file)
+  return addonModule.exports as NativeAddon
 }
 
 /**
- * The libraries that are loaded: on Linux in all threads, elsewhere in this one. `process.report` lists them on every
- * platform, but takes 10 ms and waits for each worker thread that is busy in a synchronous call.
+ * Finds the file from which another copy of this package has already loaded an identical addon. Two files would each
+ * have their own set of `'memory'` locks, so both copies have to use the same one.
  */
-function loadedFiles() {
+function findLoadedCopy(file: string): string | undefined {
+  const loadedFiles = listLoadedFiles()
+  if (loadedFiles.includes(file)) return undefined
+
+  return loadedFiles.find((other) => path.basename(other) === path.basename(file) && haveSameContent(other, file))
+}
+
+function haveSameContent(first: string, second: string): boolean {
+  return existsSync(first) && existsSync(second) && readFileSync(first).equals(readFileSync(second))
+}
+
+/**
+ * Lists the loaded libraries: on Linux those of all threads, and elsewhere those of this thread. `process.report` has
+ * the full list on every platform, but it takes 10 ms and waits for any worker thread that is in a synchronous call.
+ */
+function listLoadedFiles(): string[] {
   if (process.platform !== 'linux') return Object.keys(require.cache ?? {})
+
   try {
     return readFileSync('/proc/self/maps', 'utf8').match(/\/.+$/gm) ?? []
   } catch {
-    return [] // no /proc here
+    return [] // /proc is not available
   }
 }
 
-/** musl is one file with one of these names. The file of glibc is libc.so.6 or libc-2.31.so. */
-function usesMusl() {
-  return loadedFiles().some((file) => /\/(ld-musl-[^/]+|libc\.so)$/.test(file))
-}
+// -- Errors
 
-function loadError(message, options) {
+function loadError(message: string, options?: ErrorOptions): Error {
   return Object.assign(new Error(message, options), { code: 'ERR_QUORLOCK_NATIVE_LOAD' })
 }
 
-function unsupported(platform) {
+function explainUnsupported(platform: string): string {
+  const problem = `quorlock has no binary for ${platform}, only for Linux and macOS on x64 and arm64, and for Windows on x64.`
   const build = 'clone the repository, run "npm pack /path/to/clone" and install the file that it writes.'
-  const help = {
-    linux: `Use a system or an image for x64 or arm64. Docker runs one with "--platform linux/amd64". Or ${build}`,
-    win32: 'Use the x64 version of Node.js. Windows on ARM runs it too.',
+
+  switch (platform.split('-')[0]) {
+    case 'linux':
+      return `${problem}\nUse a system or an image for x64 or arm64. Docker runs one with "--platform linux/amd64". Or ${build}`
+    case 'win32':
+      return `${problem}\nUse the x64 version of Node.js. Windows on ARM runs it too.`
+    default:
+      return `${problem}\nTo build it on this machine, ${build}`
   }
-  return `quorlock has no binary for ${platform}, only for Linux and macOS on x64 and arm64, and for Windows on x64.
-${help[platform.split('-')[0]] ?? `To build it on this machine, ${build}`}`
 }
 
-function missing(platform) {
-  const isClone = existsSync(path.join(root, 'Cargo.toml'))
-  return `quorlock's binary for ${platform} is missing: native/quorlock.${platform}.node.
-${
-  isClone
-    ? 'Run "npm run build" in the clone.'
-    : `If the application is bundled or copied, take the .node file along, or mark quorlock as external.
-If quorlock was installed from git, install it again without "--ignore-scripts".
-Otherwise delete node_modules/quorlock and install again.`
-}`
+function explainMissing(platform: string): string {
+  const problem = `quorlock's binary for ${platform} is missing: native/quorlock.${platform}.node.`
+
+  const isClone = existsSync(path.join(PACKAGE_ROOT, 'Cargo.toml'))
+  if (isClone) return `${problem}\nRun "npm run build" in the clone.`
+
+  return [
+    problem,
+    'If the application is bundled or copied, take the .node file along, or mark quorlock as external.',
+    'If quorlock was installed from git, install it again without "--ignore-scripts".',
+    'Otherwise delete node_modules/quorlock and install again.',
+  ].join('\n')
 }
 
-/** @type {[RegExp, string][]} what the system says, and what has to change then */
-const CURES = [
-  [/addons is disabled/, 'Start Node.js without --no-addons. With --permission, add --allow-addons.'],
-  [/failed to map segment/, 'Either its file system is mounted with noexec, or the process can get no more memory.'],
-  [/ELF|too short|GLIBC|No such file|mach-o|architecture|Win32/, 'Install quorlock on the system that runs it.'],
+/** Advice for the errors of the system's loader that we recognize. */
+const LOADER_HINTS: readonly { pattern: RegExp; hint: string }[] = [
+  {
+    pattern: /addons is disabled/,
+    hint: 'Start Node.js without --no-addons. With --permission, add --allow-addons.',
+  },
+  {
+    pattern: /failed to map segment/,
+    hint: 'Either its file system is mounted with noexec, or the process can get no more memory.',
+  },
+  {
+    pattern: /ELF|too short|GLIBC|No such file|mach-o|architecture|Win32/,
+    hint: 'Install quorlock on the system that runs it.',
+  },
 ]
 
-function unusable(platform, { message }) {
-  const [, cure] = CURES.find(([words]) => words.test(message)) ?? []
-  return `quorlock's binary for ${platform} cannot be loaded: ${message}${cure ? `\n${cure}` : ''}`
+function explainUnloadable(platform: string, { message }: Error): string {
+  const problem = `quorlock's binary for ${platform} cannot be loaded: ${message}`
+  const hint = LOADER_HINTS.find(({ pattern }) => pattern.test(message))?.hint
+  return hint === undefined ? problem : `${problem}\n${hint}`
 }

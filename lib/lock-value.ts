@@ -1,32 +1,50 @@
-// The value of a lock's keys, as in `0197a3…d4 orders@pod-7f9c:17`: the id, and the process that holds the lock. If it shares the
-// key, ` shared` follows. Other lock libraries write an id alone. Any other text may belong to another application, and must
-// not reach our messages.
+// Parses the value that a lock stores under its key, such as `0197a3…d4 orders@pod-7f9c:17`. It consists of the lock's
+// id, the name of the holder's process (see `client-name.ts`), and the suffix ` shared` for a shared lock. Other lock
+// libraries write only an id.
+//
+// Any other value may be the data of another application, so it must not appear in our messages.
 
-const VALUE = /^([0-9a-f]{32})(?: ([\w.-]+@[\w.-]+:\d+))?( shared)?$/
+const LOCK_VALUE = /^([0-9a-f]{32})(?: ([\w.-]+@[\w.-]+:\d+))?( shared)?$/
 
-/** What operators write in place of an id, to take a lock from its holder. The key stays locked until its time is over. */
+/** An id begins with this many hexadecimal digits of a Unix time in milliseconds. */
+const TIMESTAMP_DIGITS = 12
+
+/** Replaces the holder's id when an operator force-releases a lock. The key stays locked until it expires. */
 export const REVOKED_ID = 'f'.repeat(32)
 
-/** An id begins with so many digits of its time. */
-const TIME_DIGITS = 12
+export interface LockValue {
+  id: string
+  /** The holder's process, as in `orders@pod-7f9c:17`. */
+  heldBy?: string
+  shared?: true
+}
 
-/** @returns {{ id: string, heldBy?: string, shared?: true } | null} null if it is no lock's value */
-export function parseLockValue(text) {
-  const found = VALUE.exec(text)
-  if (found === null) return null
-  const [, id, heldBy, shared] = found
-  return { id, ...(heldBy && { heldBy }), ...(shared && { shared: true }) }
+/** Returns null for anything but the value of a lock, so it can be given any reply from a node. */
+export function parseLockValue(value: unknown): LockValue | null {
+  if (typeof value !== 'string') return null
+
+  const [, id, heldBy, shared] = LOCK_VALUE.exec(value) ?? []
+  if (id === undefined) return null
+
+  const parsed: LockValue = { id }
+  if (heldBy !== undefined) parsed.heldBy = heldBy
+  if (shared !== undefined) parsed.shared = true
+  return parsed
 }
 
 /**
- * For how many ms the process has held the lock. Undefined if that is unknown, or if another library may have made the id.
+ * How long a lock has been held, in milliseconds, judging by the timestamp in its id. Undefined if that is unknown.
+ * Without `heldBy`, the id may come from another library, and need not contain a timestamp at all.
  *
- * @param {string} id
- * @param {string | undefined} heldBy
- * @param {number | null | undefined} idTime the time with which ids begin now, by the servers' clocks, if it is known
+ * @param idTime the timestamp that a new id would get now, by the servers' clocks, if it is known
  */
-export function computeHeldFor(id, heldBy, idTime) {
+export function computeHeldFor(
+  id: string,
+  heldBy: string | undefined,
+  idTime: number | null | undefined,
+): number | undefined {
   if (heldBy === undefined || idTime == null) return undefined
-  const ms = idTime - Number.parseInt(id.slice(0, TIME_DIGITS), 16)
-  return ms < 0 ? undefined : ms
+
+  const heldForMs = idTime - Number.parseInt(id.slice(0, TIMESTAMP_DIGITS), 16)
+  return heldForMs < 0 ? undefined : heldForMs
 }

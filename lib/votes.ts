@@ -1,30 +1,17 @@
+// The votes of the nodes, which explain why a call failed or a lock was lost. This file decodes the addon's votes into
+// the public `Vote`s that errors carry, draws conclusions from them, and formats them for messages.
+
+import type { VoteDetail } from '../src/binding/binding'
 import { parseLockValue, REVOKED_ID } from './lock-value'
+import type { LockKey, Vote, VoteCode } from './types'
 
-export const NO_VOTES = Object.freeze([])
+/** A vote that says who holds the key. */
+export type HolderVote = Vote & { readonly holder: string }
 
-/**
- * Whether a quorum of nodes names the same holder. Those who share a key do not exclude each other, so they count as one.
- *
- * @param {{ holder?: string | null }[]} votes as native code reports them, with the whole value of the key
- */
-export function quorumNamesHolder(votes, quorum) {
-  const holders = votes.flatMap(({ holder }) => (holder == null ? [] : holder.endsWith(' shared') ? 'shared' : holder))
-  return holders.some((one) => holders.filter((other) => other === one).length >= quorum)
-}
+export const NO_VOTES: readonly Vote[] = Object.freeze([])
 
-/** An id that a process made has its name beside it. */
-export const isRevoked = ({ holder, heldBy }) => holder === REVOKED_ID && heldBy === undefined
-
-export const formatMode = (vote) => (vote?.shared ? 'shared' : 'held')
-
-/** A vote that names the holder whom most votes name. Undefined if none does. */
-export function findMajorityHolder(votes = []) {
-  const named = votes.filter(({ holder }) => holder !== undefined)
-  const count = ({ holder }) => named.filter((vote) => vote.holder === holder).length
-  return named.length === 0 ? undefined : named.reduce((a, b) => (count(b) > count(a) ? b : a))
-}
-
-export const FAULTS = [
+/** The codes with which a node fails to vote. The remaining `VoteCode`s explain a refusal. */
+export const FAULTS: readonly VoteCode[] = [
   'TIMEOUT',
   'CONNECT',
   'TLS',
@@ -40,57 +27,124 @@ export const FAULTS = [
   'OUTDATED',
 ]
 
-const WORDS = ['granted', 'refused', 'faulted', 'pending']
+/** Indexed by `VoteDetail.vote`. */
+const VOTE_KINDS: readonly Vote['vote'][] = ['granted', 'refused', 'faulted', 'pending']
 
-/** Native code numbers the keys of a call in the order of their bytes. */
-const inOrder = (keys) =>
-  [...new Set(keys)]
+/** An id begins with its timestamp, so its end is the distinctive part. This much is enough to search logs for it. */
+const SHOWN_ID_CHARS = 8
+
+// -- Decoding
+
+/**
+ * Converts the addon's votes to public ones. A value that is not a lock's is left out, since it may be confidential.
+ *
+ * @param names the names of the nodes
+ * @param requestedKey the key of the call. If there are several, each vote says which of them was refused.
+ */
+export function decodeVotes(
+  details: readonly VoteDetail[],
+  names: readonly string[],
+  requestedKey?: LockKey,
+): readonly Vote[] {
+  const keys = Array.isArray(requestedKey) ? sortByBytes(requestedKey) : []
+  return Object.freeze(details.map((detail) => decodeVote(detail, names, keys)))
+}
+
+/** The addon refers to the keys of a call by their index in this order. */
+function sortByBytes(keys: readonly string[]): string[] {
+  return [...new Set(keys)]
     .map((key) => Buffer.from(key))
     .sort(Buffer.compare)
     .map(String)
+}
 
-/** Reads the details of a failed call for the key or keys that it `wanted`. */
-export function decodeVotes(details, names, wanted) {
-  const keys = Array.isArray(wanted) ? inOrder(wanted) : []
-  return Object.freeze(
-    details.map(({ node, vote, code, message, holder, key, remaining }) => {
-      const made = { node: names[node], vote: WORDS[vote] }
-      if (code != null) made.code = code
-      if (message != null) made.message = message
-      const value = holder == null ? null : parseLockValue(holder)
-      if (keys.length > 1 && key != null) made.key = keys[key]
-      if (value !== null) made.holder = value.id
-      if (value?.heldBy !== undefined) made.heldBy = value.heldBy
-      if (value?.shared) made.shared = true
-      if (remaining != null) made.remaining = remaining
-      return Object.freeze(made)
-    }),
-  )
+function decodeVote(detail: VoteDetail, names: readonly string[], keys: readonly string[]): Vote {
+  const { code, message, holder, remaining } = detail
+  const value = parseLockValue(holder)
+  const key = keys.length > 1 && detail.key != null ? keys[detail.key] : undefined
+
+  // The casts rely on the addon, which reports only valid indexes and known codes.
+  const vote: { -readonly [Field in keyof Vote]: Vote[Field] } = {
+    node: names[detail.node] as string,
+    vote: VOTE_KINDS[detail.vote] as Vote['vote'],
+  }
+  if (code != null) vote.code = code as VoteCode
+  if (message != null) vote.message = message
+  if (key !== undefined) vote.key = key
+  if (value !== null) vote.holder = value.id
+  if (value?.heldBy !== undefined) vote.heldBy = value.heldBy
+  if (value?.shared) vote.shared = true
+  if (remaining != null) vote.remaining = remaining
+
+  return Object.freeze(vote)
+}
+
+// -- Counting
+
+/** Counts the votes of one kind, or only those among them that have the given code. */
+export function countVotes(votes: readonly Vote[], kind: Vote['vote'], code?: VoteCode): number {
+  return votes.filter((vote) => vote.vote === kind && (code === undefined || vote.code === code)).length
 }
 
 /**
- * `redis-1 refused, held by orders@pod-7f9c:17 for another 1840 ms; redis-2 granted; redis-3 faulted: CONNECT connection refused`
+ * Whether a quorum of nodes names the same holder. Shared holders do not exclude each other, so they count as one.
  *
- * @param {{ heldBy?: string }} [told] a vote whose holder the text has named already
+ * @param votes as the addon reports them, where `holder` is the whole value of the key
  */
-export const formatVotes = (votes, told) => votes.map((vote) => formatVote(vote, told?.heldBy)).join('; ')
+export function quorumNamesHolder(votes: readonly { holder?: string | null | undefined }[], quorum: number): boolean {
+  const holders = votes.flatMap(({ holder }) => {
+    if (holder == null) return []
+    return holder.endsWith(' shared') ? 'shared' : holder
+  })
 
-/** The last characters of an id are enough to find it in the logs of all processes. The first ones are its time. */
-const SHOWN_ID = 8
-
-/** The code and the text of a fault. The server's own text may begin with the code. */
-export const formatFault = ({ code = '', message = '' }) =>
-  message.startsWith(code) ? message : `${code} ${message}`.trim()
-
-function formatVote(given, told) {
-  const { node, vote, holder, heldBy, remaining } = given
-  const fault = formatFault(given)
-  const words = `${node} ${vote}${fault && `: ${fault}`}`
-  const isNamed = holder !== undefined && !isRevoked(given) && (heldBy === undefined || heldBy !== told)
-  const by = isNamed ? ` by ${heldBy ?? holder.slice(-SHOWN_ID)}` : ''
-  const left = remaining === undefined ? '' : ` for another ${Math.ceil(remaining)} ms`
-  return by + left === '' ? words : `${words}, ${formatMode(given)}${by}${left}`
+  return holders.some((holder) => holders.filter((other) => other === holder).length >= quorum)
 }
 
-export const countVotes = (votes, kind, reason) =>
-  votes.filter(({ vote, code }) => vote === kind && (reason === undefined || code === reason)).length
+/** Returns a vote for the holder that is named most often, or undefined if no vote names one. */
+export function findMajorityHolder(votes: readonly Vote[] = NO_VOTES): HolderVote | undefined {
+  const named = votes.filter((vote): vote is HolderVote => vote.holder !== undefined)
+  if (named.length === 0) return undefined
+
+  const count = ({ holder }: HolderVote) => named.filter((vote) => vote.holder === holder).length
+  return named.reduce((best, vote) => (count(vote) > count(best) ? vote : best))
+}
+
+/** Whether an operator has force-released the lock. An id that a process wrote would have its name beside it. */
+export function isRevoked({ holder, heldBy }: Vote): boolean {
+  return holder === REVOKED_ID && heldBy === undefined
+}
+
+// -- Formatting
+
+/**
+ * For example: `redis-1 refused, held by orders@pod-7f9c:17 for another 1840 ms; redis-2 granted; redis-3 faulted:
+ * CONNECT connection refused`.
+ *
+ * @param mentioned a vote whose holder the message has named already, and which the list need not repeat
+ */
+export function formatVotes(votes: readonly Vote[], mentioned?: Vote): string {
+  return votes.map((vote) => formatVote(vote, mentioned?.heldBy)).join('; ')
+}
+
+function formatVote(vote: Vote, mentionedHeldBy: string | undefined): string {
+  const { node, holder, heldBy, remaining } = vote
+  const fault = formatFault(vote)
+  const summary = `${node} ${vote.vote}${fault && `: ${fault}`}`
+
+  const showsHolder = holder !== undefined && !isRevoked(vote) && (heldBy === undefined || heldBy !== mentionedHeldBy)
+  const byHolder = showsHolder ? ` by ${heldBy ?? holder.slice(-SHOWN_ID_CHARS)}` : ''
+  const forTime = remaining === undefined ? '' : ` for another ${Math.ceil(remaining)} ms`
+  if (byHolder === '' && forTime === '') return summary
+
+  return `${summary}, ${formatMode(vote)}${byHolder}${forTime}`
+}
+
+/** Joins the code and the message of a node's error. A message from Redis may already begin with the code. */
+export function formatFault(fault: { code?: string | undefined; message?: string | undefined }): string {
+  const { code = '', message = '' } = fault
+  return message.startsWith(code) ? message : `${code} ${message}`.trim()
+}
+
+export function formatMode(vote: Vote | undefined): 'shared' | 'held' {
+  return vote?.shared ? 'shared' : 'held'
+}

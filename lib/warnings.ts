@@ -1,38 +1,52 @@
+// Process warnings, for problems that no call can report to its caller. They all have the type `QuorlockWarning` and a
+// code that begins with `QUORLOCK_`, so that users can filter them. A warning about one instance goes through its
+// `Emitter` instead, which lets the logger of `quorlock/nestjs` take it over.
+
 import { unwrapProxy } from './proxy'
 
-const TYPE = 'QuorlockWarning'
+const WARNING_TYPE = 'QuorlockWarning'
 
-/** @param {string} code without the prefix `QUORLOCK_` */
-export function warn(code, message, error = undefined) {
-  const detail = error?.stack === undefined ? undefined : String(error.stack)
-  process.emitWarning(message, { type: TYPE, code: `QUORLOCK_${code}`, detail })
+/**
+ * @param code without the prefix `QUORLOCK_`
+ * @param error its stack becomes the `detail` of the warning
+ */
+export function warn(code: string, message: string, error?: unknown): void {
+  const stack = (error as { stack?: unknown } | null | undefined)?.stack // anything can be thrown
+  const detail = stack === undefined ? undefined : String(stack)
+  process.emitWarning(message, { type: WARNING_TYPE, code: `QUORLOCK_${code}`, detail })
 }
 
-/** The warnings that this process has given already, of those that it gives only once. */
-const given = new Set()
-
-/** Returns true only the first time for each name. */
-export function isFirstWarning(name) {
-  return !given.has(name) && Boolean(given.add(name))
+/** Reports a bug in this package, whose error must not reach the user's code. */
+export function warnInternal(problem: string, error: unknown): void {
+  warn('INTERNAL', `${problem}: ${getErrorMessage(error)}`, error)
 }
 
-/** Reports a defect of this package, whose error must not reach the user's code. */
-export const warnInternal = (what, error) => warn('INTERNAL', `${what}: ${getErrorMessage(error)}`, error)
+/** The key of the method by which an instance logs a warning. All copies of this package share the symbol. */
+export const WARN: unique symbol = Symbol.for('quorlock.warn')
 
-export function getErrorMessage(error) {
+/** Warns through the log of an instance. A test's mock has no such log, and gets a process warning instead. */
+export function warnThrough(redlock: object, code: string, message: string): void {
+  const instance: { [WARN]?: unknown } = unwrapProxy(redlock)
+
+  if (typeof instance[WARN] === 'function') instance[WARN](code, message)
+  else warn(code, message)
+}
+
+const seenWarnings = new Set<string>()
+
+/** For warnings that are shown once per process: returns true only the first time that it is called with a name. */
+export function isFirstWarning(name: string): boolean {
+  if (seenWarnings.has(name)) return false
+
+  seenWarnings.add(name)
+  return true
+}
+
+/** The message of whatever was thrown. Never throws, even for a value that cannot be converted to a string. */
+export function getErrorMessage(error: unknown): string {
   try {
     return String(error instanceof Error ? error.message : error)
   } catch {
     return 'a value that no text can be made of'
   }
-}
-
-/** The method by which an instance passes a warning to its log. All copies of this package share the symbol. */
-export const WARN = Symbol.for('quorlock.warn')
-
-/** Warns through the log of an instance, or of the process if the instance is a test's mock. */
-export function warnThrough(redlock, code, message) {
-  const instance = unwrapProxy(redlock)
-  if (typeof instance[WARN] === 'function') instance[WARN](code, message)
-  else warn(code, message)
 }

@@ -1,80 +1,148 @@
-// Connections to the nodes for questions that are no part of the protocol: those of the command line, and of listLocks().
+// Admin connections to the nodes, for commands that are not part of the locking protocol. The command line and
+// `listLocks()` use them to read what the nodes store, without disturbing the connections that carry locks.
 
+import type { Admin, Checkup, NodeConfig } from '../../src/binding/binding'
 import { loadNative } from '../load-native'
 
-/** The name of these connections. */
+/** The name under which these connections appear in CLIENT LIST. */
 export const ADMIN_CLIENT_NAME = 'quorlock-admin'
 
-/**
- * `admin` is the connection, and `connect` makes another one. `check` tries a lock as a client would. Without `admin`, `error` says why.
- * Callers add what they find out.
- *
- * @typedef {import('../../src/binding/binding').Admin} Admin
- * @typedef {{ name: string, db: number, hasHashTag: boolean, hasSentinels: boolean, connect: () => Promise<Admin>, admin?: Admin, error?: string,
- *   check: (keyPrefix: string) => Promise<import('../../src/binding/binding').Checkup>, [found: string]: any }} Node
- */
+/** Clocks that differ by no more than this count as equal. `crates/client/src/system.rs` uses the same tolerance. */
+const CLOCK_TOLERANCE_MS = 1000
 
-/**
- * Connects to each node.
- *
- * @param {import('../../src/binding/binding').NodeConfig[]} natives
- * @param {number} timeout for connecting, and for each answer
- * @param {(native: any, i: number) => any} [complete] adds the credentials for which the user has functions
- * @returns {Promise<Node[]>}
- */
-export function connectAdmins(nodeConfigs, names, timeout, complete = (native) => native) {
-  const { checkNode, connectAdmin } = loadNative()
-  const connected = nodeConfigs.map(async (native, i) => {
-    const connect = async () => connectAdmin(await complete(native, i), ADMIN_CLIENT_NAME, timeout)
-    const check = async (keyPrefix) => checkNode(await complete(native, i), ADMIN_CLIENT_NAME, keyPrefix, timeout)
-    const [hasHashTag, hasSentinels] = [native.hashTag !== undefined, native.sentinels !== undefined]
-    const node = { name: names[i], db: native.db, hasHashTag, hasSentinels, connect, check }
-    try {
-      return { ...node, admin: await connect() }
-    } catch (error) {
-      return { ...node, error: error.message }
-    }
-  })
-  return Promise.all(connected)
+/** A connection that may have failed. `send` updates it when it does. */
+export interface AdminConnection {
+  /** Undefined if the node could not be reached, or has failed since. */
+  admin?: Admin | undefined
+  /** Why there is no `admin`. */
+  error?: string | undefined
 }
 
-/** The replies of a node. A command that it refuses has an object with the field `error`. */
-export async function send(node, ...commands) {
+/** A node, with the admin connection to it. */
+export interface AdminNode extends AdminConnection {
+  readonly name: string
+  readonly db: number | undefined
+  readonly hasHashTag: boolean
+  readonly hasSentinels: boolean
+  /** Opens another connection to the node. */
+  connect(): Promise<Admin>
+  /** Tries out a lock under the key prefix, as a client would. */
+  check(keyPrefix: string): Promise<Checkup>
+}
+
+export type Command = readonly (string | number)[]
+
+/** A reply from Redis. A map arrives as an array of pairs. */
+export type Reply = string | number | null | ErrorReply | Reply[]
+
+export interface ErrorReply {
+  error: string
+}
+
+/** The fields of a reply to INFO, by name. */
+export type InfoFields = Record<string, string>
+
+/**
+ * Connects to each node. A node that cannot be reached is returned too, with an `error` instead of an `admin`.
+ *
+ * @param timeoutMs for connecting, and for each reply
+ * @param addCredentials called before each connection, to add what the user's credential providers return
+ */
+export function connectAdmins(
+  nodeConfigs: readonly NodeConfig[],
+  names: readonly string[],
+  timeoutMs: number,
+  addCredentials: (config: NodeConfig, index: number) => NodeConfig | Promise<NodeConfig> = (config) => config,
+): Promise<AdminNode[]> {
+  const { checkNode, connectAdmin } = loadNative()
+
+  const connections = nodeConfigs.map(async (config, index): Promise<AdminNode> => {
+    const node: AdminNode = {
+      name: names[index] as string, // each node has a name
+      db: config.db,
+      hasHashTag: config.hashTag !== undefined,
+      hasSentinels: config.sentinels !== undefined,
+      connect: async () => connectAdmin(await addCredentials(config, index), ADMIN_CLIENT_NAME, timeoutMs),
+      check: async (prefix) => checkNode(await addCredentials(config, index), ADMIN_CLIENT_NAME, prefix, timeoutMs),
+    }
+
+    try {
+      return { ...node, admin: await node.connect() }
+    } catch (error) {
+      return { ...node, error: getFailureMessage(error) }
+    }
+  })
+
+  return Promise.all(connections)
+}
+
+/**
+ * Sends the commands in one pipeline, and resolves with one reply for each. A command that Redis rejects gets an
+ * `ErrorReply`, so the promise rejects only if the connection has failed.
+ */
+export async function send(node: AdminConnection, ...commands: Command[]): Promise<Reply[]> {
   try {
-    return JSON.parse(await node.admin.send(commands.map((words) => words.map(String))))
+    if (node.admin === undefined) throw new Error(node.error)
+    return JSON.parse(await node.admin.send(commands.map((args) => args.map(String))))
   } catch (error) {
-    // The connection has ended, or the node hangs. So it is sent nothing more.
+    // The connection has ended or the node hangs, so it gets no further commands.
     node.admin = undefined
-    node.error = error.message
+    node.error = getFailureMessage(error)
     throw error
   }
 }
 
-/** The fields of INFO. Empty if the node refuses it. */
-export function parseInfoFields(info) {
-  if (typeof info !== 'string') return {}
-  const lines = info.split('\r\n').filter((line) => line.includes(':'))
+/** The message of an error from the addon or from our own code, which only ever throw `Error`s. */
+export function getFailureMessage(error: unknown): string {
+  return (error as Error).message // `instanceof Error` would fail for the addon's errors in a vm context
+}
+
+export function isErrorReply(reply: Reply | undefined): reply is ErrorReply {
+  return typeof reply === 'object' && reply !== null && 'error' in reply
+}
+
+/** Returns no fields if the node has rejected INFO. */
+export function parseInfoFields(reply: Reply | undefined): InfoFields {
+  if (typeof reply !== 'string') return {}
+
+  const lines = reply.split('\r\n').filter((line) => line.includes(':'))
   return Object.fromEntries(lines.map((line) => [line.slice(0, line.indexOf(':')), line.slice(line.indexOf(':') + 1)]))
 }
 
-/** Whether these fields of INFO are those of a server in a cluster. Valkey can call the field `server_mode`. */
-export const isInCluster = (info) => (info.redis_mode ?? info.server_mode) === 'cluster'
-
-/** Clocks that are closer together count as equal, in ms. `crates/client/src/system.rs` has the same number. */
-const CLOSE = 1000
+/** Whether the server is part of a Redis Cluster. Valkey may call the field `server_mode`. */
+export function isInCluster(info: InfoFields): boolean {
+  return (info.redis_mode ?? info.server_mode) === 'cluster'
+}
 
 /**
- * The time with which the ids of locks begin now, in ms: that of most servers. Undefined if they disagree, or do not tell it.
- *
- * @param {Node[]} nodes
+ * The current Unix time in milliseconds by the clocks of a majority of the nodes, which is the timestamp that a new
+ * lock id would get. Undefined if no majority agrees on it, or if the nodes do not reveal their time.
  */
-export async function readServerTime(nodes) {
-  const aheadOn = async (node) => {
-    const [time] = node.admin === undefined ? [] : await send(node, ['TIME']).catch(() => [])
-    return Array.isArray(time) ? [time[0] * 1000 + time[1] / 1000 - Date.now()] : []
-  }
-  const known = (await Promise.all(nodes.map(aheadOn))).flat().sort((a, b) => a - b)
-  const others = Math.floor(nodes.length / 2)
-  const ahead = known.find((one, i) => known[i + others] - one <= CLOSE)
-  return ahead === undefined ? undefined : Date.now() + (Math.abs(ahead) > CLOSE ? Math.round(ahead) : 0)
+export async function readServerTime(nodes: readonly AdminConnection[]): Promise<number | undefined> {
+  const results = await Promise.all(nodes.map(readClockOffset))
+  const offsets = results.filter((offset) => offset !== undefined).sort((a, b) => a - b)
+
+  // The offsets are sorted, so a majority agrees if the first and the last of that many neighbours are close.
+  const span = Math.floor(nodes.length / 2)
+  const offsetMs = offsets.find((first, i) => (offsets[i + span] ?? Infinity) - first <= CLOCK_TOLERANCE_MS)
+  if (offsetMs === undefined) return undefined
+
+  return Date.now() + (Math.abs(offsetMs) > CLOCK_TOLERANCE_MS ? Math.round(offsetMs) : 0)
+}
+
+/** How many milliseconds the node's clock is ahead of ours. */
+async function readClockOffset(node: AdminConnection): Promise<number | undefined> {
+  if (node.admin === undefined) return undefined
+
+  const [reply] = await send(node, ['TIME']).catch(() => [])
+  const serverTime = parseTimeReply(reply)
+  return serverTime === undefined ? undefined : serverTime - Date.now()
+}
+
+/** Converts a reply to TIME to a Unix time in milliseconds, with a fraction. Undefined if the node has rejected it. */
+export function parseTimeReply(reply: Reply | undefined): number | undefined {
+  if (!Array.isArray(reply)) return undefined
+
+  const [seconds, microseconds] = reply
+  return Number(seconds) * 1000 + Number(microseconds) / 1000
 }

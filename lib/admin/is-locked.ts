@@ -1,24 +1,41 @@
-// isLocked(): whether any call holds a key, with one of the first `limit` permits.
+// Implements `isLocked()`, which reads from the nodes whether any process holds a key. It uses the client's own
+// connections, since it needs nothing more than `inspect`.
 
-import { formatKeys, noMajorityError } from '../errors/messages'
+import type { Client } from '../engine/client'
+import { type FailedNode, formatKeys, noMajorityError } from '../errors/messages'
 import { PERMIT_INFIX } from '../key-layout'
+import type { Inspection } from '../types'
 
 /**
- * A lock counts if it may be on a majority of the nodes. What a refused call has left on fewer nodes does not.
- *
- * @param {import('../engine/client').RedlockClient} client
- * @returns {Promise<boolean>}
+ * Whether any of the first `limit` permits of the key is held. A lock counts if it may exist on a majority of the
+ * nodes, so what a refused call has left behind on fewer nodes does not.
  */
-export async function isLocked(client, key, limit) {
+export async function isLocked(client: Client, key: string, limit: number): Promise<boolean> {
   const { names } = client.settings
-  const permits = Array.from({ length: limit }, (_, permit) => (permit === 0 ? key : `${key}${PERMIT_INFIX}${permit}`))
-  const found = await Promise.all(permits.map((one) => client.inspect(one)))
-  const faultOn = (node) => found.find((nodes) => isFault(nodes[node]))?.[node]
-  const failed = names.flatMap((name, node) => (faultOn(node) ? [{ name, error: faultOn(node).error }] : []))
-  if (failed.length >= names.length / 2) throw noMajorityError(failed, names.length, `ask who holds ${formatKeys(key)}`)
-  const isFree = (node) => found.every((nodes) => !nodes[node].held && nodes[node].error === undefined)
-  return names.filter((_, node) => isFree(node)).length <= names.length / 2
+  const permitKeys = Array.from({ length: limit }, (_, permit) => (permit === 0 ? key : key + PERMIT_INFIX + permit))
+  const byPermit: Inspection[][] = await Promise.all(permitKeys.map((permitKey) => client.inspect(permitKey)))
+
+  const failedNodes: FailedNode[] = []
+  let freeNodes = 0
+  for (const [index, name] of names.entries()) {
+    const inspections = byPermit.flatMap((byNode) => byNode[index] ?? [])
+    const error = inspections.find(isFault)?.error
+
+    if (error !== undefined) failedNodes.push({ name, error })
+    else if (inspections.length === limit && inspections.every(isFree)) freeNodes += 1
+  }
+
+  if (failedNodes.length >= names.length / 2) {
+    throw noMajorityError(failedNodes, names.length, `ask who holds ${formatKeys(key)}`)
+  }
+  return freeNodes <= names.length / 2
 }
 
-/** A node that has something else under the key has answered. */
-const isFault = ({ error }) => error !== undefined && !error.startsWith('NOT_A_LOCK')
+/** A node that reports other data under the key has replied, so that is not a fault. */
+function isFault({ error }: Inspection): boolean {
+  return error !== undefined && !error.startsWith('NOT_A_LOCK')
+}
+
+function isFree({ held, error }: Inspection): boolean {
+  return !held && error === undefined
+}

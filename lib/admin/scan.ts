@@ -1,196 +1,372 @@
-// Finds the locks of all processes, as the nodes have them: for `listLocks()` and `npx quorlock`.
+// Finds the locks of all processes by scanning the nodes, for `listLocks()` and the command line.
+//
+// Each node is scanned on its own, and yields `StoredLock`s. The nodes can disagree, for example while a lock is being
+// acquired or released, so the results are then merged into one `ScannedLock` per key, from what most nodes have.
+//
+// `npx quorlock list --json` and `inspect --json` print these objects as they are, so their field names are public.
 
 import { isDeepStrictEqual } from 'node:util'
+import type { NodeConfig } from '../../src/binding/binding'
 import { now, withTimeout } from '../clock'
 import { requestCredentials } from '../engine/node-reports'
 import { invalidArgValue } from '../errors/arguments'
 import { noMajorityError } from '../errors/messages'
 import { INTENT_SUFFIX, KEY_PERMISSION_ERROR, PERMIT_INFIX, SHARED_SUFFIX, TICK_INFIX } from '../key-layout'
-import { computeHeldFor, parseLockValue } from '../lock-value'
-import { connectAdmins, isInCluster, parseInfoFields, readServerTime, send } from './connection'
+import { computeHeldFor, type LockValue, parseLockValue } from '../lock-value'
+import type { Settings } from '../options/options'
+import type { FoundLock } from '../types'
+import {
+  type AdminConnection,
+  type AdminNode,
+  type Command,
+  connectAdmins,
+  getFailureMessage,
+  isErrorReply,
+  isInCluster,
+  parseInfoFields,
+  parseTimeReply,
+  type Reply,
+  readServerTime,
+  send,
+} from './connection'
 
-/** A server looks at so many keys before it serves other clients again. */
+/** How many keys a server examines for one SCAN, before it serves other clients again. */
 const SCAN_COUNT = 1000
-/** The search of listLocks() ends after so many ms. */
+
+/** The time limit of `listLocks()`. */
 const SCAN_TIMEOUT_MS = 60_000
 const SCAN_TIMEOUT_MESSAGE = `TIMEOUT the search has not ended within ${SCAN_TIMEOUT_MS} ms`
-/** So much of a value is read. A lock's value is not longer. */
+
+/** How much of a value is read. The value of a lock is never longer. */
 export const MAX_VALUE_BYTES = 128
 
-/**
- * What `Redlock.listLocks()` resolves with.
- *
- * @param {import('../options/options').Settings} settings
- * @returns {Promise<import('../../index').FoundLock[]>}
- */
-export async function listLocks({ native, names, credentialProviders }, pattern) {
-  const { nodes: nodeConfigs, keyPrefix, connectTimeout } = native
-  if (nodeConfigs[0].memory !== undefined)
-    throw invalidArgValue(
-      'nodes',
-      'be Redis servers if you call listLocks() (in memory, there is only heldLocks())',
-      names[0],
-    )
-  const complete = async (node, i) => {
-    const late = 'TIMEOUT the password or tls function has not answered'
-    const { credentials, failure } = await withTimeout(
-      connectTimeout,
-      requestCredentials(credentialProviders[i], names[i]),
-      late,
-    )
-    if (failure !== undefined) throw new Error(`${failure.isTls ? 'TLS' : 'AUTH'} ${failure.reason}`)
-    const [password = node.password, tls = node.tls, sentinelPassword = node.sentinels?.password] = credentials
-    const sentinels = node.sentinels && { ...node.sentinels, password: sentinelPassword }
-    if (sentinels?.tls && isDeepStrictEqual(sentinels.tls, node.tls)) sentinels.tls = tls
-    return { ...node, password, tls, sentinels }
+// The special replies to PTTL.
+const PTTL_NO_EXPIRY = -1
+const PTTL_NO_KEY = -2
+
+/** What one node stores under a key. */
+export interface StoredLock {
+  value: string
+  /** The time until the key expires, in milliseconds. Infinity if it never does. */
+  left: number
+  /** For a shared lock, the values of all its holders. */
+  sharedBy?: string[]
+}
+
+/** One holder of a lock, according to the nodes. */
+export interface Holder {
+  value: string
+  id: string
+  heldBy: string | undefined
+  /** How long it has held the lock, in milliseconds, if that is known. */
+  for: number | undefined
+  /** The number of nodes that have it. */
+  on: number
+}
+
+/** What most nodes store under a key. See `mostCommon`. */
+export type MergedLock<Stored extends StoredLock = StoredLock> = Omit<Stored, 'sharedBy'> & {
+  /** The number of nodes that have it. */
+  on: number
+  /** For a shared lock, its holders, oldest first. */
+  sharedBy?: Holder[]
+}
+
+/** A lock that a scan has found. If it is shared, the fields of `Holder` describe its oldest holder. */
+export interface ScannedLock extends MergedLock, Holder {
+  /** With the key prefix. */
+  key: string
+  permit: number
+}
+
+/** The result of scanning one node. */
+export interface NodeScan {
+  node: string
+  /** By the name of the Redis key. */
+  locks: Map<string, StoredLock>
+  /** Whether the scan ended early, at one of its `ScanLimits`. */
+  isLimited: boolean
+  /** Whether the node is only one server of a cluster, whose other servers may have more locks. */
+  isPart: boolean
+  error: string | undefined
+}
+
+/** The scan of a node ends after this many milliseconds, or once it has found this many locks. */
+export interface ScanLimits {
+  ms: number
+  count?: number
+}
+
+// -- listLocks()
+
+/** Implements `Redlock.listLocks()`, on connections that it opens for this one call. */
+export async function listLocks(settings: Settings, pattern: string): Promise<FoundLock[]> {
+  const { names } = settings
+  const { nodes: nodeConfigs, keyPrefix, connectTimeout } = settings.native
+  if (nodeConfigs[0]?.memory !== undefined) {
+    const expected = 'be Redis servers if you call listLocks() (in memory, there is only heldLocks())'
+    throw invalidArgValue('nodes', expected, names[0])
   }
-  const nodes = await connectAdmins(nodeConfigs, names, connectTimeout, complete)
-  const expectMajority = (answers) => {
-    const failed = answers.filter(({ error }) => error !== undefined)
-    if (failed.length >= nodes.length / 2) throw noMajorityError(failed, nodes.length)
-  }
+
+  const nodes = await connectAdmins(nodeConfigs, names, connectTimeout, (config, index) =>
+    addCredentials(settings, config, index),
+  )
+
   try {
-    expectMajority(nodes)
+    assertMajority(nodes)
+
     const { locks, found } = await findLocks(nodes, keyPrefix, pattern, { ms: SCAN_TIMEOUT_MS })
-    expectMajority(
-      found.map(({ node: name, error, isLimited }) => ({ name, error: isLimited ? SCAN_TIMEOUT_MESSAGE : error })),
+    assertMajority(
+      found.map(({ node, error, isLimited }) => ({ name: node, error: isLimited ? SCAN_TIMEOUT_MESSAGE : error })),
     )
-    return locks.flatMap((lock) => (lock.sharedBy ?? [lock]).map((holder) => entryOf(lock, holder, keyPrefix)))
+
+    return locks.flatMap((lock) => (lock.sharedBy ?? [lock]).map((holder) => toFoundLock(lock, holder, keyPrefix)))
   } finally {
-    for (const node of nodes) if (node.admin !== undefined) send(node, ['QUIT']).catch(() => {})
+    for (const node of nodes) {
+      if (node.admin !== undefined) send(node, ['QUIT']).catch(() => {})
+    }
   }
 }
 
-function entryOf({ key, permit, left }, { value, for: ms, on }, { length }) {
-  const entry = { key: key.slice(length), permit, ...parseLockValue(value), remaining: left, nodes: on }
-  return ms === undefined ? entry : { ...entry, heldFor: ms }
+/** Returns a copy of a node's configuration, with whatever the user's credential providers return for it. */
+async function addCredentials(settings: Settings, config: NodeConfig, index: number): Promise<NodeConfig> {
+  const providers = settings.credentialProviders[index]
+  const name = settings.names[index]
+  if (providers === undefined || name === undefined) return config
+
+  const { credentials, failure } = await withTimeout(
+    settings.native.connectTimeout,
+    requestCredentials(providers, name),
+    'TIMEOUT the password or tls function has not answered',
+  )
+  if (failure !== undefined) throw new Error(`${failure.isTls ? 'TLS' : 'AUTH'} ${failure.reason}`)
+
+  const [password, tls, sentinelPassword] = credentials
+  const result = { ...config }
+  if (password !== undefined) result.password = password
+  if (tls !== undefined) result.tls = tls
+
+  if (config.sentinels !== undefined) {
+    const sentinels = { ...config.sentinels }
+    if (sentinelPassword !== undefined) sentinels.password = sentinelPassword
+    // Sentinels that had the same TLS settings as the server get the new ones too.
+    if (tls !== undefined && sentinels.tls && isDeepStrictEqual(sentinels.tls, config.tls)) sentinels.tls = tls
+    result.sentinels = sentinels
+  }
+
+  return result
 }
+
+function assertMajority(nodes: readonly { name: string; error?: string | undefined }[]): void {
+  const failedNodes = nodes.flatMap(({ name, error }) => (error === undefined ? [] : [{ name, error }]))
+  if (failedNodes.length >= nodes.length / 2) throw noMajorityError(failedNodes, nodes.length)
+}
+
+function toFoundLock(lock: ScannedLock, holder: Holder, keyPrefix: string): FoundLock {
+  const found: FoundLock = {
+    key: lock.key.slice(keyPrefix.length),
+    permit: lock.permit,
+    ...parseHolderValue(holder.value),
+    remaining: lock.left,
+    nodes: holder.on,
+  }
+  if (holder.for !== undefined) found.heldFor = holder.for
+  return found
+}
+
+// -- Scanning the nodes
 
 /**
- * Searches all nodes for locks whose keys match a pattern behind the prefix.
- *
- * @param {{ ms: number, count?: number }} limits the search on a node ends after so many ms or locks
+ * Scans all nodes for locks whose keys consist of the prefix and a match of the glob pattern. Resolves with the merged
+ * `locks`, and with what was `found` on each node.
  */
-export async function findLocks(nodes, prefix, pattern, limits) {
-  const match = `${prefix.replace(/[\\*?[\]]/g, '\\$&')}${pattern}`
-  const found = await Promise.all(nodes.map((node) => search(node, match, limits)))
-  return { locks: merge(found, await readServerTime(nodes)), found }
+export async function findLocks(
+  nodes: readonly AdminNode[],
+  prefix: string,
+  pattern: string,
+  limits: ScanLimits,
+): Promise<{ locks: ScannedLock[]; found: NodeScan[] }> {
+  const escapedPrefix = prefix.replace(/[\\*?[\]]/g, '\\$&')
+  const found = await Promise.all(nodes.map((node) => scanNode(node, escapedPrefix + pattern, limits)))
+  return { locks: mergeScans(found, await readServerTime(nodes)), found }
 }
 
-/** The locks on one node, by the names of their keys. */
-async function search(node, match, { ms, count = Infinity }) {
-  const locks = new Map()
-  const found = { node: node.name, locks, isLimited: false, isPart: false, error: node.error }
-  if (node.admin === undefined) return found
-  const end = now() + ms
-  // The names of a key's other permits begin with the key. A pattern that ends with `*` finds them, too.
-  const patterns = /(?<!\\)\*$/.test(match) ? [match] : [match, `${match}${PERMIT_INFIX}*`]
-  let cursor = '0'
+async function scanNode(node: AdminNode, pattern: string, { ms, count = Infinity }: ScanLimits): Promise<NodeScan> {
+  const scan: NodeScan = { node: node.name, locks: new Map(), isLimited: false, isPart: false, error: node.error }
+  if (node.admin === undefined) return scan
+
+  const deadline = now() + ms
+  // The keys of further permits begin with the lock's key, so a pattern that ends with `*` already finds them.
+  const patterns = /(?<!\\)\*$/.test(pattern) ? [pattern] : [pattern, `${pattern}${PERMIT_INFIX}*`]
+
   try {
     const [info] = await send(node, ['INFO', 'server'])
-    found.isPart = !node.hasHashTag && isInCluster(parseInfoFields(info))
-    do {
-      const [page] = await send(node, ['SCAN', cursor, 'MATCH', patterns[0], 'COUNT', SCAN_COUNT, 'TYPE', 'string'])
-      if (page.error !== undefined) throw new Error(page.error)
-      cursor = page[0]
-      const names = page[1].filter((name) => !name.endsWith(INTENT_SUFFIX) && !name.includes(TICK_INFIX))
-      for (const { name, ...lock } of await read(node, names)) locks.set(name, lock)
-      if (cursor === '0') patterns.shift()
-    } while (patterns.length > 0 && locks.size < count && now() < end)
+    scan.isPart = !node.hasHashTag && isInCluster(parseInfoFields(info))
+
+    let isFirstPage = true
+    for (const match of patterns) {
+      let cursor = '0'
+      do {
+        const hasReachedLimit = scan.locks.size >= count || now() >= deadline
+        if (hasReachedLimit && !isFirstPage) return { ...scan, isLimited: true }
+        isFirstPage = false
+
+        const [nextCursor, keys] = await scanPage(node, cursor, match)
+        const candidates = keys.filter((key) => !key.endsWith(INTENT_SUFFIX) && !key.includes(TICK_INFIX))
+        for (const { key, ...lock } of await readLocks(node, candidates)) scan.locks.set(key, lock)
+        cursor = nextCursor
+      } while (cursor !== '0')
+    }
   } catch (error) {
-    return { ...found, error: error.message }
+    return { ...scan, error: getFailureMessage(error) }
   }
-  return { ...found, isLimited: patterns.length > 0 }
+
+  return scan
 }
 
-/** Those of the keys that hold locks, and that the user may read. */
-async function read(node, names) {
-  const values = await ask(node, names, (name) => ['GETRANGE', name, 0, MAX_VALUE_BYTES - 1])
-  const locks = names.flatMap((name, i) => (parseLockValue(values[i]) === null ? [] : [{ name, value: values[i] }]))
-  const lefts = await ask(node, locks, ({ name }) => ['PTTL', name])
-  const held = locks.flatMap((lock, i) => (lefts[i] === -2 ? [] : [{ ...lock, left: toRemainingMs(lefts[i]) }]))
-  return addSharedHolders(node, held, ({ name }) => name)
+type ScanPage = [cursor: string, keys: string[]]
+
+async function scanPage(node: AdminConnection, cursor: string, pattern: string): Promise<ScanPage> {
+  const [reply] = await send(node, ['SCAN', cursor, 'MATCH', pattern, 'COUNT', SCAN_COUNT, 'TYPE', 'string'])
+  if (isErrorReply(reply)) throw new Error(reply.error)
+  return reply as ScanPage
 }
 
-/** An answer to PTTL. A lock without expiry blocks its key until an operator helps. */
-export const toRemainingMs = (ttl) => (ttl === -1 ? Infinity : ttl)
+/** Reads those of the keys that hold locks, and that the Redis user is allowed to read. */
+async function readLocks(node: AdminConnection, keys: readonly string[]): Promise<(StoredLock & { key: string })[]> {
+  const values = await sendForEach(node, keys, (key) => ['GETRANGE', key, 0, MAX_VALUE_BYTES - 1])
+  const locks = keys.flatMap((key, i) => {
+    const value = values[i]
+    return typeof value === 'string' && parseLockValue(value) !== null ? [{ key, value }] : []
+  })
 
-async function ask(node, items, commandOf) {
+  const ttls = await sendForEach(node, locks, ({ key }) => ['PTTL', key])
+  const unexpired = locks.flatMap((lock, i) => {
+    const ttl = ttls[i]
+    return typeof ttl === 'number' && ttl !== PTTL_NO_KEY ? [{ ...lock, left: toRemainingMs(ttl) }] : []
+  })
+
+  return addSharedHolders(node, unexpired, ({ key }) => key)
+}
+
+/** Converts a reply to PTTL. A lock without an expiry blocks its key until an operator steps in. */
+export function toRemainingMs(pttl: number): number {
+  return pttl === PTTL_NO_EXPIRY ? Infinity : pttl
+}
+
+/** Sends one command for each item. Rejects if a command fails, unless the ACL merely denies access to its key. */
+async function sendForEach<Item>(
+  node: AdminConnection,
+  items: readonly Item[],
+  toCommand: (item: Item) => Command,
+): Promise<Reply[]> {
   if (items.length === 0) return []
-  const replies = await send(node, ...items.map(commandOf))
-  const refusal = replies.find((reply) => reply?.error !== undefined && !KEY_PERMISSION_ERROR.test(reply.error))
-  if (refusal !== undefined) throw new Error(refusal.error)
+
+  const replies = await send(node, ...items.map(toCommand))
+  const failure = replies.filter(isErrorReply).find(({ error }) => !KEY_PERMISSION_ERROR.test(error))
+  if (failure !== undefined) throw new Error(failure.error)
   return replies
 }
 
-/** One lock for each key. The oldest comes first, since ids begin with their time. Locks of unknown age are last. */
-function merge(found, idTime) {
-  const names = new Set(found.flatMap(({ locks }) => [...locks.keys()]))
-  const locks = [...names].map((name) => {
-    const lock = mostCommon(
-      found.flatMap(({ locks }) => locks.get(name) ?? []),
-      idTime,
-    )
-    const { id, heldBy } = parseLockValue(lock.value)
-    return { ...permitOf(name), ...lock, id, heldBy, for: computeHeldFor(id, heldBy, idTime) }
-  })
-  const order = ({ for: ms, id, key }) => `${ms === undefined ? 1 : 0} ${id} ${key}`
-  return locks.sort((a, b) => (order(a) < order(b) ? -1 : 1))
-}
-
-const permitOf = (name) => {
-  const [key, permit = 0] = name.split(PERMIT_INFIX)
-  return { key, permit: Number(permit) }
-}
-
 /**
- * Adds `sharedBy` to locks that several may hold: the values of all holders.
+ * Sets `sharedBy` on those of the locks that are shared, and returns the same array.
  *
- * @param {any[]} locks
- * @param {(lock: any) => string} nameOf the key of a lock
+ * @param getKey returns the Redis key of a lock
  */
-export async function addSharedHolders(node, locks, nameOf) {
-  const shared = locks.filter(({ value }) => parseLockValue(value)?.shared)
-  if (shared.length === 0) return locks
+export async function addSharedHolders<Stored extends StoredLock>(
+  node: AdminConnection,
+  locks: Stored[],
+  getKey: (lock: Stored) => string,
+): Promise<Stored[]> {
+  const sharedLocks = locks.filter(({ value }) => parseLockValue(value)?.shared)
+  if (sharedLocks.length === 0) return locks
+
+  // The set can still have holders that have expired. Their score is a time in the past.
   const [time] = await send(node, ['TIME'])
-  const now = Array.isArray(time) ? time[0] * 1000 + Math.floor(time[1] / 1000) : 0
-  const sets = await send(
-    node,
-    ...shared.map((lock) => ['ZRANGE', nameOf(lock) + SHARED_SUFFIX, now, '+inf', 'BYSCORE']),
-  )
-  for (const [i, lock] of shared.entries()) {
-    const isKnown = Array.isArray(sets[i]) && sets[i].length > 0 // the user may have no right to read it
-    lock.sharedBy = isKnown ? sets[i] : [lock.value]
+  const serverTime = Math.floor(parseTimeReply(time) ?? 0)
+  const commands = sharedLocks.map((lock) => ['ZRANGE', getKey(lock) + SHARED_SUFFIX, serverTime, '+inf', 'BYSCORE'])
+  const replies = await send(node, ...commands)
+
+  for (const [i, lock] of sharedLocks.entries()) {
+    const holders = replies[i]
+    // If the Redis user may not read the set, only the holder in the key's own value is known.
+    lock.sharedBy = Array.isArray(holders) && holders.length > 0 ? holders.map(String) : [lock.value]
   }
   return locks
 }
 
-/**
- * What most nodes have, with the longest time left. `on`: how many nodes have it. Null if there is none. If several may hold the
- * lock, the nodes have different values of it, and this gives the oldest holder.
- */
-export function mostCommon(values, idTime) {
-  const isSame = (a) => (b) => a.value === b.value || (a.sharedBy !== undefined && b.sharedBy !== undefined)
-  const count = (one) => values.filter(isSame(one)).length
-  const [most] = [...values].sort((a, b) => count(b) - count(a) || b.left - a.left)
-  if (most === undefined) return null
-  const same = values.filter(isSame(most))
-  const found = { ...most, on: same.length, left: Math.max(...same.map(({ left }) => left)) }
-  if (most.sharedBy === undefined) return found
-  const sharedBy = sharersOn(
-    same.map((one) => one.sharedBy),
-    idTime,
-  )
-  return { ...found, value: sharedBy[0].value, sharedBy }
+// -- Merging what the nodes have
+
+/** Returns one lock for each key, oldest first. Locks of unknown age come last. */
+function mergeScans(scans: readonly NodeScan[], idTime: number | undefined): ScannedLock[] {
+  const redisKeys = new Set(scans.flatMap(({ locks }) => [...locks.keys()]))
+
+  const merged = [...redisKeys].flatMap((redisKey): ScannedLock[] => {
+    const copies = scans.flatMap(({ locks }) => locks.get(redisKey) ?? [])
+    const lock = mostCommon(copies, idTime)
+    if (lock === null) return []
+
+    const { id, heldBy } = parseHolderValue(lock.value)
+    return [{ ...parsePermitKey(redisKey), ...lock, id, heldBy, for: computeHeldFor(id, heldBy, idTime) }]
+  })
+
+  // An id begins with its timestamp, so the order of ids is the order of age.
+  const toSortKey = (lock: ScannedLock) => `${lock.for === undefined ? 1 : 0} ${lock.id} ${lock.key}`
+  return merged.sort((a, b) => (toSortKey(a) < toSortKey(b) ? -1 : 1))
 }
 
-/** Those whom at least half of the nodes have, the oldest first. Other calls have not got the lock yet, or have given it back. */
-function sharersOn(lists, idTime) {
-  const sharers = [...new Set(lists.flat())].sort().map((value) => {
-    const { id, heldBy } = parseLockValue(value) ?? { id: value }
-    const on = lists.filter((list) => list.includes(value)).length
+function parsePermitKey(redisKey: string): { key: string; permit: number } {
+  const [key = redisKey, permit = 0] = redisKey.split(PERMIT_INFIX)
+  return { key, permit: Number(permit) }
+}
+
+/** The members of a shared set are not checked when they are read. One that we cannot parse counts as a bare id. */
+function parseHolderValue(value: string): LockValue {
+  return parseLockValue(value) ?? { id: value }
+}
+
+/**
+ * Merges the nodes' copies of one key into what most of them have, with the longest time that any of those has left.
+ * Returns null if there are no copies.
+ *
+ * The nodes can store different values for the same shared lock, so all shared copies count as equal, and the result
+ * has the value of the oldest holder.
+ *
+ * @param idTime see `computeHeldFor`
+ */
+export function mostCommon<Stored extends StoredLock>(
+  copies: readonly Stored[],
+  idTime: number | undefined,
+): MergedLock<Stored> | null {
+  const findEqual = (lock: Stored) => copies.filter((other) => isSameLock(lock, other))
+  const [winner] = copies.toSorted((a, b) => findEqual(b).length - findEqual(a).length || b.left - a.left)
+  if (winner === undefined) return null
+
+  const equal = findEqual(winner)
+  const fields: Omit<Stored, 'sharedBy'> = winner
+  const merged = { ...fields, on: equal.length, left: Math.max(...equal.map(({ left }) => left)) }
+  if (winner.sharedBy === undefined) return merged
+
+  const holderLists = equal.map((copy) => copy.sharedBy ?? [copy.value])
+  const sharedBy = mergeSharedHolders(holderLists, idTime)
+  return { ...merged, value: sharedBy[0]?.value ?? winner.value, sharedBy }
+}
+
+function isSameLock(a: StoredLock, b: StoredLock): boolean {
+  return a.value === b.value || (a.sharedBy !== undefined && b.sharedBy !== undefined)
+}
+
+/**
+ * Returns the holders that at least half of the lists have, oldest first. The others have not acquired the lock yet, or
+ * have already released it. If that leaves nobody, it returns them all.
+ */
+function mergeSharedHolders(holderLists: readonly string[][], idTime: number | undefined): Holder[] {
+  const holders = [...new Set(holderLists.flat())].sort().map((value): Holder => {
+    const { id, heldBy } = parseHolderValue(value)
+    const on = holderLists.filter((list) => list.includes(value)).length
     return { value, id, heldBy, for: computeHeldFor(id, heldBy, idTime), on }
   })
-  const sure = sharers.filter(({ on }) => on * 2 >= lists.length)
-  return sure.length > 0 ? sure : sharers
+
+  const confirmed = holders.filter(({ on }) => on * 2 >= holderLists.length)
+  return confirmed.length > 0 ? confirmed : holders
 }

@@ -1,35 +1,58 @@
+// The public error classes, one for each way in which a caller can react, and the predicates by which the rest of the
+// package classifies them. The messages are built in `messages.ts`.
+//
+// An application can load several copies of this package, and errors travel between them. So everything that identifies
+// an error is a registered symbol (`Symbol.for`), and nothing depends on the identity of a class.
+
+import type { LockKey, LostReason, Vote } from '../types'
 import { NO_VOTES } from '../votes'
 
-const brandOf = (name) => Symbol.for(`quorlock.${name}`)
-
-/**
- * `instanceof` tests a registered symbol. So it recognises errors of other copies of this package, and of other vm
- * contexts. A user's subclass has the ordinary prototype test.
- */
-function brand(Class) {
-  const symbol = brandOf(Class.name)
-  Object.defineProperty(Class.prototype, 'name', { value: Class.name, configurable: true, writable: true })
-  Object.defineProperty(Class.prototype, symbol, { value: true })
-  Object.defineProperty(Class, Symbol.hasInstance, {
-    configurable: true,
-    value(candidate) {
-      if (this === Class) return hasBrand(candidate, symbol)
-      return Function.prototype[Symbol.hasInstance].call(this, candidate)
-    },
-  })
+/** The properties that the constructor of a {@link LockError} accepts. */
+export interface LockErrorDetails {
+  /** See {@link LockError.key}. */
+  key?: LockKey | undefined
+  /**
+   * See {@link LockError.attempts}.
+   *
+   * @default 0
+   */
+  attempts?: number | undefined
+  /** See {@link LockError.retryAfter}. In milliseconds. */
+  retryAfter?: number | undefined
+  /**
+   * See {@link LockError.votes}.
+   *
+   * @default []
+   */
+  votes?: readonly Vote[] | undefined
+  /** The underlying error, which becomes the standard `cause` property. */
+  cause?: unknown
 }
 
-const hasBrand = (candidate, symbol) =>
-  candidate !== null && typeof candidate === 'object' && candidate[symbol] === true
-
+/**
+ * The base class of all errors about locks. `instanceof` works for this class and its four subclasses even if the error
+ * comes from another copy of this package.
+ */
 export class LockError extends Error {
-  static code = 'ERR_LOCK'
+  /** @internal */
+  static readonly code: string = 'ERR_LOCK'
 
-  /** @param {import('../index').LockErrorDetails} [details] */
-  constructor(message, details = {}) {
+  /** `ERR_LOCK_CONTENDED`, `ERR_QUORUM_UNAVAILABLE`, `ERR_LOCK_LOST` or `ERR_REDLOCK_CLOSED`. */
+  declare readonly code: string
+  /** The key of the call. Undefined for calls that have no key, such as `connect()`. */
+  declare readonly key: LockKey | undefined
+  /** How many attempts the call made. */
+  declare readonly attempts: number
+  /** If nodes have restarted recently: the time in milliseconds until enough of them can vote again. */
+  declare readonly retryAfter?: number
+  /** How each node voted in the last attempt. */
+  declare readonly votes: readonly Vote[]
+
+  constructor(message: string, details: LockErrorDetails = {}) {
     const { key, attempts = 0, retryAfter, votes = NO_VOTES, cause } = details
     super(message, cause === undefined ? undefined : { cause })
-    this.code = new.target.code // a user's subclass inherits it
+
+    this.code = new.target.code // static, so that a user's subclass inherits it
     this.key = key
     this.attempts = attempts
     if (retryAfter !== undefined) this.retryAfter = retryAfter
@@ -37,33 +60,79 @@ export class LockError extends Error {
   }
 }
 
+/**
+ * The lock was held by someone else until the call's `wait` ended, or only some nodes replied within a short `wait`.
+ * Try again later, or skip the work.
+ */
 export class LockContendedError extends LockError {
-  static code = 'ERR_LOCK_CONTENDED'
+  /** @internal */
+  static override readonly code = 'ERR_LOCK_CONTENDED'
 
-  constructor(message, details = {}) {
+  declare readonly code: 'ERR_LOCK_CONTENDED'
+  /**
+   * True if the caller itself held the lock, which is a mistake in your code. Either a `DistributedLock` already holds
+   * or is acquiring the lock, or, in NestJS, it is held by a `@WithLock` method around the call or by an earlier call
+   * in the same transaction.
+   */
+  declare readonly reentrant?: boolean
+  /**
+   * True if the key holds data that is not a lock. Waiting cannot help, so even `tryAcquire` rejects. Use another key,
+   * or delete the data.
+   */
+  declare readonly foreign?: boolean
+
+  constructor(
+    message: string,
+    details: LockErrorDetails & { reentrant?: boolean | undefined; foreign?: boolean | undefined } = {},
+  ) {
     super(message, details)
+
     if (details.reentrant) this.reentrant = true
     if (details.foreign) this.foreign = true
   }
 }
 
+/** Too few nodes could vote to form a quorum. Alert whoever operates them: `votes` says what is wrong with each. */
 export class QuorumUnavailableError extends LockError {
-  static code = 'ERR_QUORUM_UNAVAILABLE'
+  /** @internal */
+  static override readonly code = 'ERR_QUORUM_UNAVAILABLE'
+
+  declare readonly code: 'ERR_QUORUM_UNAVAILABLE'
 }
 
+/** The lock was acquired, but has been lost since. Stop the work that it protects. */
 export class LockLostError extends LockError {
-  static code = 'ERR_LOCK_LOST'
+  /** @internal */
+  static override readonly code = 'ERR_LOCK_LOST'
 
-  constructor(message, details = {}) {
+  declare readonly code: 'ERR_LOCK_LOST'
+  /** Why the lock was lost. */
+  declare readonly reason: LostReason
+  /** With `throwIfLost: true`: what the callback of `withLock` returned. This property is not enumerable. */
+  declare readonly result?: unknown
+
+  constructor(message: string, details: LockErrorDetails & { reason?: LostReason | undefined; result?: unknown } = {}) {
     super(message, details)
-    this.reason = details.reason
-    // Loggers write what they can enumerate. This may be private, or no JSON.
+
+    // This package always passes a reason. Only an error that users construct, in a test for example, can lack it.
+    this.reason = details.reason as LostReason
+    // Loggers write every enumerable property, and the result may be confidential or impossible to serialize.
     if ('result' in details) Object.defineProperty(this, 'result', { value: details.result })
   }
 }
 
+/**
+ * The call was made after `close()` or after NestJS began to shut down, or was still waiting at that moment. Fix the
+ * order of your shutdown.
+ *
+ * It is also thrown if a bug in quorlock has stopped this `Redlock` and its locks. In that case, create a new instance
+ * and report the process warning `QUORLOCK_INTERNAL`.
+ */
 export class RedlockClosedError extends LockError {
-  static code = 'ERR_REDLOCK_CLOSED'
+  /** @internal */
+  static override readonly code = 'ERR_REDLOCK_CLOSED'
+
+  declare readonly code: 'ERR_REDLOCK_CLOSED'
 }
 
 brand(LockError)
@@ -73,46 +142,122 @@ brand(LockLostError)
 brand(RedlockClosedError)
 
 /**
- * Whether another holds the lock. Reentrant calls and keys that hold something else are mistakes: another try does not
- * help.
+ * Makes `instanceof` test for a registered symbol, so that it recognizes errors from other copies of this package and
+ * from other vm contexts. A user's subclass keeps the ordinary prototype test.
  */
-export const isContention = (error) => error instanceof LockContendedError && !error.reentrant && !error.foreign
+function brand(ErrorClass: typeof LockError): void {
+  const symbol = getBrand(ErrorClass.name)
 
-/** Whether any copy of this package has made the error. */
-export const isLockError = (error) => hasBrand(error, brandOf('LockError'))
+  Object.defineProperty(ErrorClass.prototype, 'name', { value: ErrorClass.name, configurable: true, writable: true })
+  Object.defineProperty(ErrorClass.prototype, symbol, { value: true })
+  Object.defineProperty(ErrorClass, Symbol.hasInstance, {
+    configurable: true,
+    value(this: unknown, candidate: unknown): boolean {
+      if (this === ErrorClass) return hasMark(candidate, symbol)
+      return Function.prototype[Symbol.hasInstance].call(this, candidate)
+    },
+  })
+}
 
-export const LOST_REASONS = ['expired', 'gone', 'maxHold', 'stalled', 'revoked', 'closed', 'broken']
+function getBrand(className: string): symbol {
+  return Symbol.for(`quorlock.${className}`)
+}
+
+function hasMark(candidate: unknown, symbol: symbol): boolean {
+  return candidate !== null && typeof candidate === 'object' && Reflect.get(candidate, symbol) === true
+}
 
 /**
- * To reject a call, its promise is resolved with the promise of this function. The error is made two microtasks later,
- * when the user's `await` is linked to it. So its stack names the user's async functions, and calls that succeed pay
- * nothing.
+ * Returns true for every {@link LockError}, even one from another copy of this package. Afterwards, TypeScript can tell
+ * the four classes apart by their `code`.
+ *
+ * @example
+ * ```ts
+ * try {
+ *   await redlock.withLock('order:42', 5000, () => shipOrder(42))
+ * } catch (error) {
+ *   if (!isLockError(error)) throw error
+ *   console.warn(`order 42 may not have shipped: ${error.code}`)
+ * }
+ * ```
  */
-export async function rejectWithAsyncStack(make) {
+export function isLockError(
+  error: unknown,
+): error is LockContendedError | QuorumUnavailableError | LockLostError | RedlockClosedError {
+  return hasMark(error, getBrand('LockError'))
+}
+
+/** The reasons for a lost lock, indexed by the code that the addon reports. */
+export const LOST_REASONS: readonly Exclude<LostReason, 'released'>[] = [
+  'expired',
+  'gone',
+  'maxHold',
+  'stalled',
+  'revoked',
+  'closed',
+  'broken',
+]
+
+/**
+ * Rejects with an error whose stack names the user's async functions. To reject a call, resolve its promise with the
+ * promise of this function.
+ *
+ * The error is created two microtasks later, by which time the user's `await` is chained to this promise and V8 can
+ * follow it. Unlike capturing a stack at the start of each call, this costs successful calls nothing.
+ */
+export async function rejectWithAsyncStack(createError: () => Error): Promise<never> {
   await undefined
   await undefined
-  const error = make()
+
+  const error = createError()
   Error.captureStackTrace(error, rejectWithAsyncStack) // leaves out our own frames
   throw error
 }
 
-const SPLIT_VOTE = Symbol.for('quorlock.splitVote') // which every copy of this package understands
+// -- Contention
+
+/** An error that is worth a retry, because the lock may be free later. */
+type Contention = LockContendedError & { readonly reentrant?: false; readonly foreign?: false }
+
+/** Ordinary contention. A reentrant call and a key that holds other data are mistakes, which no retry can fix. */
+export function isContention(error: unknown): error is Contention {
+  return error instanceof LockContendedError && !error.reentrant && !error.foreign
+}
+
+/** Whether someone else is known to hold the lock, so that a caller who skips the work can rely on them to do it. */
+export function isConfirmedContention(error: unknown): error is Contention {
+  return isContention(error) && !isSplitVote(error)
+}
+
+const SPLIT_VOTE = Symbol.for('quorlock.splitVote')
 
 /**
- * Marks an error that does not prove that another holds the lock: the votes were split, or the lock expired before its use.
+ * Marks an error that does not prove that someone else holds the lock, because the votes were split or because the lock
+ * expired before it could be used.
  */
-export const markSplitVote = (error) => Object.defineProperty(error, SPLIT_VOTE, { value: true, configurable: true })
-export const isSplitVote = (error) => error[SPLIT_VOTE] === true
-/** The nodes have named the holder after all. */
-export const clearSplitVote = (error) => delete error[SPLIT_VOTE]
+export function markSplitVote<E extends LockError>(error: E): E {
+  return Object.defineProperty(error, SPLIT_VOTE, { value: true, configurable: true })
+}
 
-/** Others have the lock, so they do the work. */
-export const isConfirmedContention = (error) => isContention(error) && !isSplitVote(error)
+export function isSplitVote(error: unknown): boolean {
+  return hasMark(error, SPLIT_VOTE)
+}
+
+/** Removes the mark, once a quorum of nodes has named a holder after all. */
+export function clearSplitVote(error: unknown): void {
+  if (error instanceof LockError) Reflect.deleteProperty(error, SPLIT_VOTE)
+}
+
+// -- Outages
 
 const UNPROVEN_OUTAGE = Symbol.for('quorlock.unprovenOutage')
 
-/** Marks an error that does not prove an outage: the call's wait has ended before the nodes have answered or failed. */
-export const markUnprovenOutage = (error) => Object.defineProperty(error, UNPROVEN_OUTAGE, { value: true })
+/** Marks an error that does not prove an outage, because the call's wait ended before the nodes replied or failed. */
+export function markUnprovenOutage(error: QuorumUnavailableError): QuorumUnavailableError {
+  return Object.defineProperty(error, UNPROVEN_OUTAGE, { value: true })
+}
 
 /** Whether the nodes have failed, as opposed to not having been reached yet. */
-export const isOutage = (error) => error instanceof QuorumUnavailableError && error[UNPROVEN_OUTAGE] !== true
+export function isOutage(error: unknown): error is QuorumUnavailableError {
+  return error instanceof QuorumUnavailableError && !hasMark(error, UNPROVEN_OUTAGE)
+}

@@ -1,11 +1,23 @@
-// The error classes, one for each way in which a caller can react; the texts of all errors; and the nodes' votes, which
-// the errors contain. Native code makes no errors: it reports plain values.
+// Creates the errors about locks, with their messages. The addon creates none of them: it reports plain values, such as
+// the nodes' votes, and this file puts them into words. The classes are in `classes.ts`, and the errors about invalid
+// arguments in `arguments.ts`.
 
 import { quote, redactErrorMessage } from '../format'
 import { computeHeldFor } from '../lock-value'
-import { countVotes, FAULTS, findMajorityHolder, formatFault, formatMode, formatVotes, isRevoked } from '../votes'
+import type { LockKey, LostReason, Vote } from '../types'
+import {
+  countVotes,
+  FAULTS,
+  findMajorityHolder,
+  formatFault,
+  formatMode,
+  formatVotes,
+  type HolderVote,
+  isRevoked,
+} from '../votes'
 import {
   LockContendedError,
+  type LockError,
   LockLostError,
   markSplitVote,
   markUnprovenOutage,
@@ -13,9 +25,227 @@ import {
   RedlockClosedError,
 } from './classes'
 
-const KEYS_SHOWN = 3
+const MAX_SHOWN_KEYS = 3
 
-const LOSS_MESSAGES = {
+/** A shorter wait is not worth mentioning in a message. */
+const MIN_SHOWN_WAIT_MS = 50
+
+/** What is known about any call that the nodes did not grant. */
+export interface FailureDetails {
+  attempts: number
+  /** See `LockError.retryAfter`. */
+  retryAfter?: number | undefined
+  votes: readonly Vote[]
+}
+
+// -- Contention
+
+export interface ContentionDetails extends FailureDetails {
+  /** Whether a key of the call holds data that is not a lock. */
+  foreign?: boolean | undefined
+  /** How long the call has waited, in milliseconds. */
+  waited?: number | undefined
+  /** Whether a quorum of nodes names the same holder. Otherwise the votes were split. */
+  isHeld?: boolean | undefined
+  /**
+   * Whether the holder is a lock of the caller's own client. The holder's name cannot prove that, because a container
+   * keeps its host name and process id when it restarts.
+   */
+  isOwn?: boolean | undefined
+  /** The current time by the servers' clocks, if it is known. See `computeHeldFor`. */
+  idTime?: number | null | undefined
+}
+
+/** The options of a call that decide who can block it. */
+interface LockMode {
+  limit?: number | undefined
+  shared?: boolean | undefined
+}
+
+/** @param memoryName for in-memory nodes, the name after `'memory:'`, which is empty for plain `'memory'` */
+export function contendedError(
+  key: LockKey,
+  details: ContentionDetails,
+  nodeCount: number,
+  memoryName?: string,
+  { limit = 1, shared = false }: LockMode = {},
+): LockContendedError {
+  const { attempts, foreign, votes, waited, isHeld, isOwn, idTime } = details
+  const refusals = countVotes(votes, 'refused')
+  const holder = limit > 1 || foreign ? undefined : findMajorityHolder(votes)
+  const holdsData = foreign || (refusals > 0 && countVotes(votes, 'refused', 'NOT_A_LOCK') === refusals)
+
+  let obstacle: string
+  if (holdsData) obstacle = formatForeignValue(votes)
+  else if (limit > 1) obstacle = `all ${limit} permits are held`
+  // Nodes also refuse a shared lock on a key that nobody holds, while an exclusive waiter is queued for it.
+  else if (shared && !votes.some(isExplainedRefusal)) obstacle = 'refused'
+  else obstacle = formatHolder(holder, idTime)
+
+  const problem = refusals > 0 ? `${obstacle} on ${refusals} of ${nodeCount} nodes` : 'not granted in time'
+  const hint = holdsData ? FOREIGN_VALUE_HINT : getHolderHint(holder, isOwn, memoryName)
+  const explanation = `${problem}${formatAttempts(attempts, waited)}${hint}${formatVoteList(votes, holder)}`
+
+  const error = new LockContendedError(couldNotLock(key, explanation), { key, attempts, votes, foreign })
+  return isHeld || foreign ? error : markSplitVote(error)
+}
+
+function isExplainedRefusal({ vote, code, holder, remaining }: Vote): boolean {
+  return vote === 'refused' && (code ?? holder ?? remaining) !== undefined
+}
+
+function formatForeignValue(votes: readonly Vote[]): string {
+  const key = votes.find(({ code }) => code === 'NOT_A_LOCK')?.key
+  return `${key === undefined ? 'the key' : formatKeys(key)} already holds other data`
+}
+
+function formatHolder(vote: HolderVote | undefined, idTime: number | null | undefined): string {
+  if (vote === undefined) return 'held by another'
+
+  const subject = vote.key === undefined ? '' : `${formatKeys(vote.key)} is `
+  if (isRevoked(vote)) return `${subject}taken away by an operator, and not free yet`
+
+  const heldForMs = computeHeldFor(vote.holder, vote.heldBy, idTime)
+  const duration = heldForMs === undefined ? '' : ` for ${formatSeconds(heldForMs)}`
+  return `${subject}${formatMode(vote)} by ${vote.heldBy ?? 'another'}${duration}`
+}
+
+const FOREIGN_VALUE_HINT = '. Give the lock a key of its own'
+
+/** Tests that each create their own Redlock on plain `'memory'` share their locks by mistake. */
+const UNNAMED_MEMORY_HINT = ". The whole process shares 'memory': in tests, use 'memory:<unique name>' or a TestRedlock"
+
+function getHolderHint(holder: Vote | undefined, isOwn: boolean | undefined, memoryName: string | undefined): string {
+  if (holder === undefined) return ''
+
+  if (isOwn) {
+    const who = holder.shared ? 'This process shares it, too' : 'That is this process'
+    return `. ${who}. Locks are not reentrant, so check that this call is not nested in the holder`
+  }
+
+  return memoryName === '' ? UNNAMED_MEMORY_HINT : ''
+}
+
+/** A `DistributedLock` holds at most one lock at a time. */
+export function alreadyAcquiredError(
+  key: LockKey,
+  state: 'is being acquired' | 'holds it already',
+): LockContendedError {
+  const message = couldNotLock(key, `this DistributedLock ${state}; release() it first, or use another one`)
+  return new LockContendedError(message, { key, reentrant: true })
+}
+
+/** Replaces the error of a call that timed out while its own caller held the lock. */
+export function selfDeadlockError({ key, attempts, votes }: LockError, explanation: string): LockContendedError {
+  return new LockContendedError(couldNotLock(key ?? [], explanation), { key, attempts, votes, reentrant: true })
+}
+
+/** The lock was lost before its callback started, for example to a blocked event loop, and no time is left to retry. */
+export function lostBeforeUseError(key: LockKey, attempts: number): LockContendedError {
+  const explanation = `it was granted, but lost before the function could start${formatAttempts(attempts)}`
+  return markSplitVote(new LockContendedError(couldNotLock(key, explanation), { key, attempts }))
+}
+
+// -- Unavailable nodes
+
+export function unavailableError(
+  key: LockKey,
+  { attempts, retryAfter, votes }: FailureDetails,
+  nodeCount: number,
+  quorum: number,
+): QuorumUnavailableError {
+  const explanation = formatQuorum(votes, nodeCount, quorum, formatAttempts(attempts)) + formatRetryAfter(retryAfter)
+  return new QuorumUnavailableError(couldNotLock(key, explanation), { key, attempts, retryAfter, votes })
+}
+
+export function connectTimeoutError(
+  timeoutMs: number,
+  { attempts, retryAfter, votes }: FailureDetails,
+  nodeCount: number,
+  quorum: number,
+): QuorumUnavailableError {
+  const explanation = formatQuorum(votes, nodeCount, quorum) + formatRetryAfter(retryAfter)
+  const message = `could not connect within ${timeoutMs} ms: ${explanation}`
+  return new QuorumUnavailableError(message, { attempts, retryAfter, votes })
+}
+
+function formatQuorum(votes: readonly Vote[], nodeCount: number, quorum: number, afterAttempts = ''): string {
+  // With a single node, a count of votes would only hide the reason.
+  const [first] = votes
+  if (nodeCount === 1 && first?.vote === 'faulted') {
+    return `Redis at ${first.node} is unavailable${afterAttempts}: ${formatFault(first)}`
+  }
+
+  const voters = nodeCount - countVotes(votes, 'faulted')
+  const tally = `${voters} of ${nodeCount} nodes could vote and ${quorum} are needed`
+  return `no quorum, ${tally}${afterAttempts}${formatVoteList(votes)}`
+}
+
+function formatRetryAfter(retryAfterMs: number | undefined): string {
+  return retryAfterMs === undefined ? '' : `; try again in ${retryAfterMs} ms`
+}
+
+/** The nodes may just be slower than this call's `wait`, so the error proves no outage and triggers no fallback. */
+export function noReplyError(
+  key: LockKey,
+  { attempts, votes }: FailureDetails,
+  waitedMs: number,
+): QuorumUnavailableError {
+  const message = couldNotLock(key, `no node has answered within ${Math.round(waitedMs)} ms${formatVoteList(votes)}`)
+  return markUnprovenOutage(new QuorumUnavailableError(message, { key, attempts, votes }))
+}
+
+export interface FailedNode {
+  name: string
+  /** Begins with the code of the fault, as in `CONNECT connection refused`. */
+  error: string
+}
+
+/** For operations that need replies from a majority of the nodes, and have no votes from the addon to report. */
+export function noMajorityError(
+  failedNodes: readonly FailedNode[],
+  nodeCount: number,
+  operation = 'list the locks',
+): QuorumUnavailableError {
+  const votes = failedNodes.map(toFaultedVote)
+  const explanation = `${nodeCount - votes.length} of ${nodeCount} nodes answered, and a majority is needed`
+  return new QuorumUnavailableError(`could not ${operation}: ${explanation}${formatVoteList(votes)}`, { votes })
+}
+
+function toFaultedVote({ name, error }: FailedNode): Vote {
+  const code = FAULTS.find((fault) => error.startsWith(`${fault} `))
+  const message = code === undefined ? error : error.slice(code.length + 1)
+  return Object.freeze({ node: name, vote: 'faulted', code: code ?? 'PROTOCOL', message })
+}
+
+/** The system has run out of file descriptors or threads, so no node can be reached. */
+export function startupError(message: string, names: readonly string[]): QuorumUnavailableError {
+  const votes = names.map((node): Vote => Object.freeze({ node, vote: 'faulted', code: 'CONNECT', message }))
+  return new QuorumUnavailableError(`could not start: ${message}`, { votes })
+}
+
+/**
+ * @param outage why the call went to the fallback
+ * @param cause what the fallback rejected with
+ * @param causeMessage the message of that rejection
+ */
+export function fallbackFailedError(
+  key: LockKey,
+  outage: LockError,
+  cause: unknown,
+  causeMessage: string,
+): QuorumUnavailableError {
+  const reason = redactErrorMessage(cause, causeMessage)
+  const message = couldNotLock(key, `no quorum of nodes, and the fallback has failed: ${reason}`)
+  return new QuorumUnavailableError(message, { key, attempts: outage.attempts, votes: outage.votes, cause })
+}
+
+// -- Lost locks
+
+/** Explains each reason for a loss. A backend other than Redis brings its own, for the reasons that it can report. */
+export type LossMessages = Readonly<Partial<Record<LostReason, string>>>
+
+const LOSS_MESSAGES: Required<LossMessages> = {
   expired: 'its validity ran out, and no quorum of nodes had confirmed a renewal',
   gone: 'its keys are gone or held by another on too many nodes',
   maxHold: 'it was held for maxHold, after which it is not renewed any more',
@@ -26,189 +256,102 @@ const LOSS_MESSAGES = {
   released: 'it has been released',
 }
 
-/**
- * `isOwn` says whether the lock is one of the caller's own. The name of its holder cannot tell: a container that restarts
- * keeps its host name and process id. `memory` is the name after `'memory:'`, if the process itself is the node. Without a name,
- * tests share it by mistake, each with a Redlock of its own.
- */
-export function contendedError(key, details, nodes, memory, { limit = 1, shared = false } = {}) {
-  const { attempts, foreign, votes, waited, isHeld, isOwn, idTime } = details
-  const refused = countVotes(votes, 'refused')
-  const holder = limit > 1 || foreign ? undefined : findMajorityHolder(votes)
-  const which = holder?.key === undefined ? '' : `${formatKeys(holder.key)} is `
-  const byHolder = `${which}${formatMode(holder)} by ${holder?.heldBy ?? 'another'}${formatHeldFor(holder, idTime)}`
-  const byOne = holder && isRevoked(holder) ? `${which}taken away by an operator, and not free yet` : byHolder
-  // Nodes refuse to share a key that nobody holds, while a call waits to have it alone.
-  const saysWhy = (one) => one.vote === 'refused' && (one.code ?? one.holder ?? one.remaining) !== undefined
-  const others = limit > 1 ? `all ${limit} permits are held` : shared && !votes.some(saysWhy) ? 'refused' : byOne
-  const isStrange = foreign || (refused > 0 && countVotes(votes, 'refused', 'NOT_A_LOCK') === refused)
-  const who = isStrange ? formatForeignValue(votes) : others
-  const by = refused > 0 ? `${who} on ${refused} of ${nodes} nodes` : 'not granted in time'
-  const advice = isStrange
-    ? FOR_DATA
-    : holder === undefined
-      ? ''
-      : isOwn
-        ? forOwnLock(holder)
-        : memory === ''
-          ? UNNAMED
-          : ''
-  const text = `could not lock ${formatKeys(key)}: ${by}${formatAttempts(attempts, waited)}${advice}${formatVoteList(votes, holder)}`
-  const error = new LockContendedError(text, { key, attempts, votes, foreign })
-  return isHeld || foreign ? error : markSplitVote(error)
+export function lostError(
+  key: LockKey,
+  reason: LostReason,
+  attempts: number,
+  votes: readonly Vote[],
+  messages: LossMessages = LOSS_MESSAGES,
+): LockLostError {
+  const message = `lost the lock ${formatKeys(key)}: ${messages[reason]}${formatVoteList(votes)}`
+  return new LockLostError(message, { key, reason, attempts, votes })
 }
 
-function formatForeignValue(votes) {
-  const key = votes?.find(({ code }) => code === 'NOT_A_LOCK')?.key
-  return `${key === undefined ? 'the key' : formatKeys(key)} already holds other data`
+/** For a lock that nobody tried to extend. The nodes are not to blame for that, so the message leaves them out. */
+export function ttlExpiredError(key: LockKey, ttlMs: number, attempts: number, votes: readonly Vote[]): LockLostError {
+  const explanation = `it expired after its ttl of ${ttlMs} ms. To have it renewed, pass renew: true`
+  const message = `lost the lock ${formatKeys(key)}: ${explanation}`
+  return new LockLostError(message, { key, reason: 'expired', attempts, votes })
 }
 
-/** For how long a holder has had the lock, if that is known. */
-function formatHeldFor(vote, idTime) {
-  const ms = vote && computeHeldFor(vote.holder, vote.heldBy, idTime)
-  return ms === undefined ? '' : ` for ${(ms / 1000).toFixed(1)} s`
-}
-
-const FOR_DATA = '. Give the lock a key of its own'
-
-function forOwnLock({ shared }) {
-  const who = shared ? 'This process shares it, too' : 'That is this process'
-  return `. ${who}. Locks are not reentrant, so check that this call is not nested in the holder`
-}
-
-const UNNAMED = ". The whole process shares 'memory': in tests, use 'memory:<unique name>' or a TestRedlock"
-
-export function unavailableError(key, { attempts, retryAfter = undefined, votes }, nodes, quorum) {
-  const text = `could not lock ${formatKeys(key)}: ${formatQuorum(votes, nodes, quorum, formatAttempts(attempts))}`
-  return new QuorumUnavailableError(text + formatRetryAfter(retryAfter), { key, attempts, retryAfter, votes })
-}
-
-/** The nodes may only be slower than this call's wait, so the error proves no outage, and does not lead to a fallback. */
-export function noReplyError(key, { attempts, votes }, waited) {
-  const text = `could not lock ${formatKeys(key)}: no node has answered within ${Math.round(waited)} ms${formatVoteList(votes)}`
-  return markUnprovenOutage(new QuorumUnavailableError(text, { key, attempts, votes }))
-}
-
-export function connectTimeoutError(timeout, { attempts, retryAfter = undefined, votes }, nodes, quorum) {
-  const text = `could not connect within ${timeout} ms: ${formatQuorum(votes, nodes, quorum)}`
-  return new QuorumUnavailableError(text + formatRetryAfter(retryAfter), { attempts, retryAfter, votes })
-}
-
-/** @param {{ name: string, error?: string }[]} failed with texts that begin with a code, as native code writes them */
-export function noMajorityError(failed, nodes, what = 'list the locks') {
-  /** @type {any} */
-  const votes = failed.map(({ name, error }) => {
-    const code = FAULTS.find((fault) => error.startsWith(`${fault} `))
-    const known = { code: code ?? 'PROTOCOL', message: code === undefined ? error : error.slice(code.length + 1) }
-    return Object.freeze({ node: name, vote: 'faulted', ...known })
-  })
-  const text = `could not ${what}: ${nodes - votes.length} of ${nodes} nodes answered, and a majority is needed`
-  return new QuorumUnavailableError(text + formatVoteList(votes), { votes })
-}
-
-/** The system has no descriptors or threads left, so no node can be reached. */
-export function startupError(message, names) {
-  const votes = names.map((node) => Object.freeze({ node, vote: 'faulted', code: 'CONNECT', message }))
-  return new QuorumUnavailableError(`could not start: ${message}`, { votes })
-}
-
-/**
- * @param {LockError} nodes why they could not be asked
- * @param {unknown} fallback its rejection
- * @param {string} words the text of that rejection
- */
-export function fallbackFailedError(key, nodes, fallback, words) {
-  const why = redactErrorMessage(fallback, words)
-  const text = `could not lock ${formatKeys(key)}: no quorum of nodes, and the fallback has failed: ${why}`
-  return new QuorumUnavailableError(text, { key, attempts: nodes.attempts, votes: nodes.votes, cause: fallback })
-}
-
-/** With a single node, a count of votes would only hide the reason. */
-function formatQuorum(votes, nodes, quorum, when = '') {
-  const [only] = votes
-  if (nodes === 1 && only?.vote === 'faulted')
-    return `Redis at ${only.node} is unavailable${when}: ${formatFault(only)}`
-
-  const voted = nodes - countVotes(votes, 'faulted')
-  return `no quorum, ${voted} of ${nodes} nodes could vote and ${quorum} are needed${when}${formatVoteList(votes)}`
-}
-
-/** The nodes are not to blame for the end of a lock that nobody has tried to extend. */
-export function ttlExpiredError(key, ttl, attempts, votes) {
-  const text = `lost the lock ${formatKeys(key)}: it expired after its ttl of ${ttl} ms. To have it renewed, pass renew: true`
-  return new LockLostError(text, { key, reason: 'expired', attempts, votes })
-}
-
-export function lostError(key, reason, attempts, votes, words = LOSS_MESSAGES) {
-  const text = `lost the lock ${formatKeys(key)}: ${words[reason]}${formatVoteList(votes)}`
-  return new LockLostError(text, { key, reason, attempts, votes })
-}
-
-export function lostBeforeReleaseError(key, reason, attempts, votes, result, words = LOSS_MESSAGES) {
-  const text = `lost the lock ${formatKeys(key)} before its release: ${words[reason]}${formatVoteList(votes)}`
-  return new LockLostError(text, { key, reason, attempts, votes, result })
-}
-
-/** The error of a lost lock's signal, with the result of the function that had the lock. */
-export function withResult({ message, key, reason, attempts, votes }, result) {
+export function lostBeforeReleaseError(
+  key: LockKey,
+  reason: LostReason,
+  attempts: number,
+  votes: readonly Vote[],
+  result: unknown,
+  messages: LossMessages = LOSS_MESSAGES,
+): LockLostError {
+  const message = `lost the lock ${formatKeys(key)} before its release: ${messages[reason]}${formatVoteList(votes)}`
   return new LockLostError(message, { key, reason, attempts, votes, result })
 }
 
-export function extendFailedError(key, reason, attempts, votes, words = LOSS_MESSAGES) {
-  const text = `could not extend the lock ${formatKeys(key)}: ${words[reason]}${formatVoteList(votes)}`
-  return new LockLostError(text, { key, reason, attempts, votes })
+export function extendFailedError(
+  key: LockKey,
+  reason: LostReason,
+  attempts: number,
+  votes: readonly Vote[],
+  messages: LossMessages = LOSS_MESSAGES,
+): LockLostError {
+  const message = `could not extend the lock ${formatKeys(key)}: ${messages[reason]}${formatVoteList(votes)}`
+  return new LockLostError(message, { key, reason, attempts, votes })
 }
 
-/** A `DistributedLock` holds at most one lock. */
-export function alreadyAcquiredError(key, state) {
-  const text = `could not lock ${formatKeys(key)}: this DistributedLock ${state}; release() it first, or use another one`
-  return new LockContendedError(text, { key, reentrant: true })
+/** Copies the error from a lost lock's signal, and adds the result of the callback that held the lock. */
+export function withResult({ message, key, reason, attempts, votes }: LockLostError, result: unknown): LockLostError {
+  return new LockLostError(message, { key, reason, attempts, votes, result })
 }
 
-/** Replaces the error of a call that has timed out while its own caller held the lock. */
-export function selfDeadlockError({ key, attempts, votes }, explanation) {
-  return new LockContendedError(`could not lock ${formatKeys(key)}: ${explanation}`, {
-    key,
-    attempts,
-    votes,
-    reentrant: true,
-  })
+// -- Closed instances
+//
+// These errors end calls that will never get a reply. `operation` completes "could not …", as in `lock` or `connect`.
+
+export function closedError(operation: string, key?: LockKey): RedlockClosedError {
+  return createClosedError(operation, key, 'this Redlock was closed, or drained to be closed')
 }
 
-/** The lock was lost before its use, for example since the event loop was blocked, and no time is left to try again. */
-export function lostBeforeUseError(key, attempts) {
-  const text = `could not lock ${formatKeys(key)}: it was granted, but lost before the function could start`
-  return markSplitVote(new LockContendedError(`${text}${formatAttempts(attempts)}`, { key, attempts }))
+/** After a panic in the addon. */
+export function panicError(operation: string, key?: LockKey): RedlockClosedError {
+  const explanation = 'a bug in quorlock has stopped this Redlock. Create a new one, and report the process warning'
+  return createClosedError(operation, key, explanation)
 }
 
-/** Makes the errors of calls that nobody will answer. The caller wanted to lock, connect or inspect. */
-const ended = (why) => (what, key) => {
-  const name = key === undefined ? '' : ` ${formatKeys(key)}`
-  return new RedlockClosedError(`could not ${what}${name}: ${why}`, { key })
+/** After `reset()` of a TestRedlock. */
+export function resetError(operation: string, key?: LockKey): RedlockClosedError {
+  return createClosedError(operation, key, 'reset() was called meanwhile')
 }
 
-export const closedError = ended('this Redlock was closed, or drained to be closed')
-/** After a panic of native code. */
-export const panicError = ended(
-  'a bug in quorlock has stopped this Redlock. Create a new one, and report the process warning',
-)
-/** After reset() of a TestRedlock. */
-export const resetError = ended('reset() was called meanwhile')
-
-/** The shortest wait that a text tells, in ms. */
-const SHOWN_WAIT = 50
-
-export function formatAttempts(attempts, waited = 0) {
-  const rounds = attempts === 0 ? '' : ` after ${attempts} attempt${attempts === 1 ? '' : 's'}`
-  return waited < SHOWN_WAIT ? rounds : `${rounds} ${rounds === '' ? 'after' : 'in'} ${(waited / 1000).toFixed(1)} s`
+function createClosedError(operation: string, key: LockKey | undefined, explanation: string): RedlockClosedError {
+  const target = key === undefined ? '' : ` ${formatKeys(key)}`
+  return new RedlockClosedError(`could not ${operation}${target}: ${explanation}`, { key })
 }
 
-const formatVoteList = (votes, told) => (votes.length === 0 ? '' : ` (${formatVotes(votes, told)})`)
+// -- Parts of messages
 
-const formatRetryAfter = (retryAfter) => (retryAfter === undefined ? '' : `; try again in ${retryAfter} ms`)
+function couldNotLock(key: LockKey, explanation: string): string {
+  return `could not lock ${formatKeys(key)}: ${explanation}`
+}
 
-export function formatKeys(key) {
+/** For example `"a"`, or `"a", "b", "c" and 2 more`. */
+export function formatKeys(key: LockKey): string {
   if (typeof key === 'string') return quote(key)
-  const shown = key.slice(0, KEYS_SHOWN).map(quote)
-  return key.length > KEYS_SHOWN ? `${shown.join(', ')} and ${key.length - KEYS_SHOWN} more` : shown.join(', ')
+
+  const shown = key.slice(0, MAX_SHOWN_KEYS).map(quote).join(', ')
+  return key.length > MAX_SHOWN_KEYS ? `${shown} and ${key.length - MAX_SHOWN_KEYS} more` : shown
+}
+
+/** For example ` after 3 attempts in 1.2 s`, with the leading space. Empty if there is nothing to report. */
+export function formatAttempts(attempts: number, waitedMs = 0): string {
+  const afterAttempts = attempts === 0 ? '' : ` after ${attempts} attempt${attempts === 1 ? '' : 's'}`
+  if (waitedMs < MIN_SHOWN_WAIT_MS) return afterAttempts
+
+  return `${afterAttempts} ${attempts === 0 ? 'after' : 'in'} ${formatSeconds(waitedMs)}`
+}
+
+function formatSeconds(ms: number): string {
+  return `${(ms / 1000).toFixed(1)} s`
+}
+
+function formatVoteList(votes: readonly Vote[], mentioned?: Vote): string {
+  return votes.length === 0 ? '' : ` (${formatVotes(votes, mentioned)})`
 }
