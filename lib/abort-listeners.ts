@@ -1,64 +1,98 @@
-// The abort signals of users, and those of locks. A user's signal may end thousands of calls, for example at a shutdown, so
-// all its calls share one listener.
+// Lets calls wait for an abort signal cheaply. One signal may cancel thousands of calls, for example at shutdown, so
+// all calls that wait for the same signal share a single event listener on it.
 
-/** Signal -> what each waiting call does when it aborts. */
-const listeners = new WeakMap()
-
-export function listenForAbort(signal, call, onAbort) {
-  call.signal = signal
-  let waiting = listeners.get(signal)
-  if (waiting === undefined) {
-    waiting = new Map()
-    waiting.heard = () => {
-      for (const listener of [...waiting.values()]) listener()
-    }
-    listeners.set(signal, waiting)
-    signal.addEventListener('abort', waiting.heard, { once: true })
-  }
-  waiting.set(call, onAbort)
+/** The part of `AbortSignal` that a call needs. {@link CombinedSignal} implements no more than this. */
+export interface AbortSignalLike {
+  readonly aborted: boolean
+  readonly reason: unknown
+  addEventListener(type: 'abort', listener: () => void, options?: { once?: boolean }): void
+  removeEventListener(type: 'abort', listener: () => void): void
 }
 
-export function stopListeningForAbort(call) {
-  const { signal } = call
+/** Anything that waits for a signal, usually a call. It remembers the signal, so that it can unsubscribe later. */
+export interface AbortSubscriber {
+  signal: AbortSignalLike | null
+}
+
+/** The subscribers of one signal with their callbacks, and the event listener that they share. */
+interface Subscriptions extends Map<AbortSubscriber, () => void> {
+  listener: () => void
+}
+
+const subscriptionsBySignal = new WeakMap<AbortSignalLike, Subscriptions>()
+
+/** Calls `onAbort` when the signal aborts. The caller must check for itself whether it has aborted already. */
+export function listenForAbort(signal: AbortSignalLike, subscriber: AbortSubscriber, onAbort: () => void): void {
+  subscriber.signal = signal
+
+  const subscriptions = subscriptionsBySignal.get(signal) ?? addSharedListener(signal)
+  subscriptions.set(subscriber, onAbort)
+}
+
+function addSharedListener(signal: AbortSignalLike): Subscriptions {
+  const subscriptions = new Map() as Subscriptions
+  subscriptions.listener = () => {
+    // Iterate over a copy, because the callbacks unsubscribe.
+    for (const onAbort of [...subscriptions.values()]) onAbort()
+  }
+
+  subscriptionsBySignal.set(signal, subscriptions)
+  signal.addEventListener('abort', subscriptions.listener, { once: true })
+  return subscriptions
+}
+
+/** Undoes {@link listenForAbort}, if it was called. The last subscriber of a signal removes the shared listener. */
+export function stopListeningForAbort(subscriber: AbortSubscriber): void {
+  const { signal } = subscriber
   if (signal === null) return
-  call.signal = null
-  const waiting = listeners.get(signal)
-  waiting.delete(call)
-  if (waiting.size > 0) return
-  listeners.delete(signal)
-  signal.removeEventListener('abort', waiting.heard)
+  subscriber.signal = null
+
+  const subscriptions = subscriptionsBySignal.get(signal)
+  if (subscriptions === undefined) return
+  subscriptions.delete(subscriber)
+  if (subscriptions.size > 0) return
+
+  subscriptionsBySignal.delete(signal)
+  signal.removeEventListener('abort', subscriptions.listener)
 }
 
-/** The very object the user aborted with; polyfills may have none. */
-export const getAbortReason = (signal) =>
-  signal.reason === undefined ? new DOMException('This operation was aborted', 'AbortError') : signal.reason
+/** Returns the very value that the user aborted with, or a standard `AbortError` for polyfills that have no reason. */
+export function getAbortReason(signal: AbortSignalLike): unknown {
+  return signal.reason === undefined ? new DOMException('This operation was aborted', 'AbortError') : signal.reason
+}
 
-/** Aborts with the first of its signals, as far as calls need that. AbortSignal.any() takes much longer, and keeps memory for each call. */
-export class CombinedSignal {
-  #signals
-  #calls = []
+/**
+ * A signal that aborts as soon as one of its sources does. It stands in for `AbortSignal.any()`, which is much slower
+ * and retains memory for every call.
+ *
+ * It supports only one listener at a time, which is all that {@link listenForAbort} adds.
+ */
+export class CombinedSignal implements AbortSignalLike {
+  readonly #sources: AbortSignalLike[]
+  #subscribers: AbortSubscriber[] = []
 
-  constructor(...signals) {
-    this.#signals = signals
+  constructor(...sources: AbortSignalLike[]) {
+    this.#sources = sources
   }
 
-  get aborted() {
-    return this.#signals.some(({ aborted }) => aborted)
+  get aborted(): boolean {
+    return this.#sources.some(({ aborted }) => aborted)
   }
 
-  get reason() {
-    return getAbortReason(this.#signals.find(({ aborted }) => aborted))
+  /** Unlike the `reason` of an `AbortSignal`, this may only be read once the signal has aborted. */
+  get reason(): unknown {
+    return getAbortReason(this.#sources.find(({ aborted }) => aborted) as AbortSignalLike)
   }
 
-  addEventListener(_name, listener) {
-    this.#calls = this.#signals.map((signal) => {
-      const call = { signal: null }
-      listenForAbort(signal, call, listener)
-      return call
+  addEventListener(_type: 'abort', listener: () => void): void {
+    this.#subscribers = this.#sources.map((source) => {
+      const subscriber: AbortSubscriber = { signal: null }
+      listenForAbort(source, subscriber, listener)
+      return subscriber
     })
   }
 
-  removeEventListener() {
-    for (const call of this.#calls) stopListeningForAbort(call)
+  removeEventListener(): void {
+    for (const subscriber of this.#subscribers) stopListeningForAbort(subscriber)
   }
 }

@@ -1,24 +1,63 @@
-// The locks of the @WithLock methods around the running code. currentLock() gives the innermost one to methods, which get no lock as
-// an argument, and the NestJS module searches all of them for calls that wait for themselves.
+// Tracks the locks of the @WithLock methods that enclose the running code. Such a method does not receive its lock as
+// an argument, so `currentLock()` returns the innermost one. The NestJS module searches all of them to detect a call
+// that waits for a lock which its own caller holds (nestjs/self-deadlock.ts).
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { IS_RELEASED } from './lock'
+import type { Lock, LockKey, LockOf, WithLockOptions } from './types'
 
-/** @type {AsyncLocalStorage<{ lock: any, call: object }[]>} */
-const contexts = new AsyncLocalStorage()
-
-/** Calls `fn` in an async context in which currentLock() gives the lock. `call` describes the call that has acquired it. */
-export function runInLockContext(lock, fn, call = {}) {
-  // Each call may start the next one from within its own context for ever, so locks that have ended are left out.
-  const outer = getEnclosingLocks().filter((held) => held.lock?.isHeld)
-  return contexts.run([{ lock, call }, ...outer], fn)
+/** Describes the call that acquired a lock. */
+export interface LockCall {
+  redlock: object
+  key: LockKey
+  options: WithLockOptions | undefined
+  /** Names the caller in messages. */
+  where: string
 }
 
-/** The lock may be lost. */
-export function currentLock() {
-  const lock = getEnclosingLocks()[0]?.lock
+export interface EnclosingLock {
+  /** Undefined if a test's mock of `withLock` passes no lock to its callback. */
+  lock: Lock | undefined
+  call: Partial<LockCall>
+}
+
+const storage = new AsyncLocalStorage<readonly EnclosingLock[]>()
+
+/**
+ * Returns the lock of the innermost `@WithLock` method in the current async context.
+ *
+ * The result is undefined outside such a method, and once the method's lock has been released. A lock that was lost is
+ * still returned, so check `lock.signal`. A `withLock` callback receives its lock as an argument instead.
+ *
+ * If the instance has `fencing: true`, write `currentLock<true>()` to get the type with `fencingToken`. Nothing checks
+ * this type argument against the instance.
+ *
+ * @example
+ * ```ts
+ * class FeedService {
+ *   @WithLock('lock:feed', 5000)
+ *   async refresh() {
+ *     await fetch('https://example.com/feed', { signal: currentLock()?.signal ?? null })
+ *   }
+ * }
+ * ```
+ */
+export function currentLock<Fencing extends boolean = false>(): LockOf<Fencing> | undefined
+export function currentLock(): Lock | undefined {
+  // The locks of a user's own provider do not have the symbol.
+  const lock: (Lock & { readonly [IS_RELEASED]?: boolean }) | undefined = getEnclosingLocks()[0]?.lock
   return lock?.[IS_RELEASED] ? undefined : lock
 }
 
-/** The locks around the running code with their calls, innermost first. */
-export const getEnclosingLocks = () => contexts.getStore() ?? []
+/** Calls `fn` in an async context in which `currentLock()` returns `lock`. */
+export function runInLockContext<T>(lock: Lock | undefined, fn: () => T, call: Partial<LockCall> = {}): T {
+  // Drop the locks that have ended. Otherwise the list would grow for ever when each call starts the next one from
+  // within its own context.
+  const outer = getEnclosingLocks().filter((enclosing) => enclosing.lock?.isHeld)
+  return storage.run([{ lock, call }, ...outer], fn)
+}
+
+/** Returns the locks that enclose the running code, innermost first. */
+export function getEnclosingLocks(): readonly EnclosingLock[] {
+  return storage.getStore() ?? []
+}
