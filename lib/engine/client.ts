@@ -1,63 +1,106 @@
-// The client of one Redlock: sends its calls to native code, and settles them with the answers. Calls and locks stand
-// in arrays by slot, which is native code's number for them. After the final record of a call, its slot is free again, if
-// the record's details have been taken. Nothing is sent before `flush`, which runs once for a burst of calls.
+// The JavaScript half of a Redlock's engine: it sends calls to the native addon, and settles their promises when the
+// completions come back through completion-queue.ts.
 //
-// Benchmarks measure the path of acquire and release. It takes one native call, one promise and one small object for
-// each.
+// Acquiring and releasing are the hot path, which the benchmarks measure. Each of the two costs one native call, one
+// promise and one small object, so think twice before you add a closure or an allocation to them.
 
-import { getAbortReason, listenForAbort, stopListeningForAbort } from '../abort-listeners'
-import { channels, publishLost, recordGrant } from '../diagnostics'
-import { emitAcquireFailed } from '../emitter'
-import { LOST_REASONS, markUnprovenOutage, rejectWithAsyncStack } from '../errors/classes'
+import type * as binding from '../../src/binding/binding'
 import {
-  closedError,
-  connectTimeoutError,
-  contendedError,
-  noReplyError,
-  panicError,
-  startupError,
-  unavailableError,
-} from '../errors/messages'
-import { FencedLock, IS_RELEASED, internals, Lock } from '../lock'
-import { parseLockValue } from '../lock-value'
-import { DEFAULT_CALL_OPTIONS } from '../options/options'
+  type AbortSignalLike,
+  type AbortSubscriber,
+  getAbortReason,
+  listenForAbort,
+  stopListeningForAbort,
+} from '../abort-listeners'
+import type { Clock } from '../clock'
+import { channels, publishLost, recordGrant } from '../diagnostics'
+import { type Emitter, emitAcquireFailed } from '../emitter'
+import { LOST_REASONS, rejectWithAsyncStack } from '../errors/classes'
+import { panicError, startupError } from '../errors/messages'
+import {
+  FencedLock,
+  IS_RELEASED,
+  internals,
+  Lock,
+  type ReleaseOutcome,
+  type ReleaseResult,
+  type RevokingLockBackend,
+  toReleaseResult,
+} from '../lock'
+import {
+  type CallOptions,
+  DEFAULT_CALL_OPTIONS,
+  type LockRequest,
+  type RetryPolicy,
+  type Settings,
+} from '../options/options'
 import { SUSPICIOUS_TTL_MS } from '../options/validate'
-import { countVotes, decodeVotes, findMajorityHolder, quorumNamesHolder } from '../votes'
+import type { Inspection, LockKey, LostReason } from '../types'
+import { decodeVotes } from '../votes'
 import { isFirstWarning, warnInternal } from '../warnings'
-import { Completion } from './completion'
-import { openCompletionQueue } from './completion-queue'
-import { decodeInspections } from './decode'
+import { Completion, type FailureKind, type QueryResultKind } from './completion'
+import { type CompletionQueue, openCompletionQueue, type Route } from './completion-queue'
+import { decodeFailure, decodeInspections, markForeignData, NO_DETAIL, takeDetail } from './decode'
 import { createReportReader } from './node-reports'
 
-// kinds of calls
-const ACQUIRE = 0 // contention is an error
-const TRY = 1 // contention is null
-const CONNECT = 2
-const INSPECT = 3
+/** Contention rejects a call of the kind `acquire`, whereas it resolves one of the kind `try` with null. */
+type CallKind = 'acquire' | 'try' | 'connect' | 'inspect'
 
-/** What a call of each kind does, for error texts. */
-const OPERATION_NAMES = ['lock', 'lock', 'connect', 'inspect']
+/** What a call was trying to do, as error messages put it. */
+const OPERATION_NAMES = { acquire: 'lock', try: 'lock', connect: 'connect', inspect: 'inspect' } as const
 
-/** A longer burst is sent in parts. Otherwise the first call would wait for the last one. */
-const BURST = 1024
+type Operation = (typeof OPERATION_NAMES)[CallKind]
 
-/** Native code returns this instead of a slot after a panic. */
+/** A longer burst of calls is flushed in parts, so that its first call does not have to wait for its last. */
+const MAX_UNSENT_CALLS = 1024
+
+/** The addon returns this instead of a slot once it has panicked. */
 const NO_SLOT = 0xffffffff
 
-const SETTLED = Promise.resolve()
+const RESOLVED = Promise.resolve()
 
-// `new Promise` calls `capture` at once. A closure for each promise would cost more. After taking the two functions, a
-// method must call `forget`: they refer to the promise, and through it to the lock.
-let settle = null
-let refuse = null
-const capture = (resolve, reject) => {
-  settle = resolve
-  refuse = reject
+type Settle = (value: unknown) => void
+
+// `new Promise(captureResolvers)` leaves the promise's resolvers in these two variables, which is cheaper than a new
+// executor closure for every promise. Call `clearResolvers()` as soon as you have taken them, because they refer to the
+// promise, and would keep it and its lock from being garbage-collected.
+const noop = () => {}
+let capturedResolve: Settle = noop
+let capturedReject: Settle = noop
+
+const captureResolvers = (resolve: (value: never) => void, reject: Settle): void => {
+  capturedResolve = resolve as Settle
+  capturedReject = reject
 }
-const forget = () => capture(null, null)
 
-class Call {
-  constructor(kind, key, ttl, resolve, reject, callOptions, renew) {
+const clearResolvers = (): void => captureResolvers(noop, noop)
+
+/** A call that waits for its completion. Its fields use `declare`, so that each is written only once. */
+export class Call implements AbortSubscriber {
+  declare readonly kind: CallKind
+  /** Undefined only for `connect`. */
+  declare readonly key: LockKey | undefined
+  /** The TTL of the lock, or the timeout of `connect`, in milliseconds. */
+  declare readonly ttl: number
+  declare readonly resolve: Settle
+  declare readonly reject: Settle
+  declare readonly callOptions: CallOptions
+  declare readonly renew: boolean
+  /** Whether the call was already rejected by its signal or by `close()`, so that nobody awaits its completion. */
+  declare abandoned: boolean
+  /** When the call's burst began, by the client's clock. */
+  declare startedAt: number
+  declare signal: AbortSignalLike | null
+
+  constructor(
+    kind: CallKind,
+    key: LockKey | undefined,
+    ttl: number,
+    resolve: Settle,
+    reject: Settle,
+    callOptions: CallOptions,
+    renew: boolean,
+  ) {
     this.kind = kind
     this.key = key
     this.ttl = ttl
@@ -65,421 +108,487 @@ class Call {
     this.reject = reject
     this.callOptions = callOptions
     this.renew = renew
-    this.gone = false // whether it was aborted or closed; then nobody hears of its record
-    this.since = 0
+    this.abandoned = false
+    this.startedAt = 0
     this.signal = null
   }
 }
 
-export class Client {
-  calls = []
-  locks = []
-  heldCount = 0 // locks that are not released yet, even if their caller has gone
-  running = new Map() // the locks of running sections, each with its option `throwIfLost`
-  isClosing = false
-  isClosed = false
-  usesFakeCluster // whether it belongs to a TestRedlock, whose clock is manual
-  onProgress = null // close() waits with it for locks and records
-  #isFlushPlanned = false
-  #burstSince = 0 // reading the clock for each call would take too long
-  #unsent = 0 // calls since the last flush
-  #hasMail = false // whether a flush in the middle of a burst has brought answers
-  #flush = () => this.#flushNow()
-  #takeReports
-  #Handle
+/**
+ * Connects one Redlock to its native client, and is the backend of its locks.
+ *
+ * The addon answers every call at once with a *slot*, a small integer by which it refers to the call from then on. The
+ * waiting call is stored in `calls[slot]`, and once it is granted, its lock is stored in `locks[slot]`. The addon
+ * reuses a slot after the call's final completion, but not before the details of that completion have been taken.
+ *
+ * Calls are only queued at first. A single flush, in a microtask, then sends all calls of the same burst to the nodes.
+ *
+ * The client counts the completions that it still expects in `route.pending`. That count keeps the event loop alive and
+ * tells `close()` when it may disconnect, so every `#expectCompletion()` needs exactly one `#completionArrived()`.
+ */
+export class Client implements RevokingLockBackend {
+  declare readonly settings: Settings
+  declare readonly clock: Clock
+  declare readonly emitter: Emitter
+  /** The instance that messages on the diagnostics channels name. */
+  declare readonly redlock: object
+  /** Whether the client belongs to a TestRedlock, whose clock is manual. */
+  declare readonly usesFakeCluster: boolean
 
-  /** @param {import('../options/options').Settings} settings */
-  constructor(settings, emitter, redlock) {
+  /** The addon. The hot path calls its free functions with `id`, and everything else goes through `nativeClient`. */
+  declare readonly native: typeof binding
+  declare readonly nativeClient: binding.Client
+  declare readonly id: number
+  declare readonly completionQueue: CompletionQueue
+  declare readonly route: Route
+
+  calls: (Call | undefined)[] = []
+  readonly locks: (Lock | undefined)[] = []
+  /** The number of granted locks whose release has not completed, even if their caller has gone. */
+  heldCount = 0
+  /** The locks whose `withLock` callback is running, each with its option `throwIfLost`. */
+  readonly running = new Map<Lock, boolean>()
+
+  /** Whether the client has been drained, so that it grants no more locks. */
+  isClosing = false
+  /** Whether the client has disconnected. */
+  isClosed = false
+  /** Set while `close()` waits, and called whenever a completion arrives or a lock ends. */
+  onProgress: (() => void) | null = null
+
+  #isFlushScheduled = false
+  /** All calls of a burst share this start time, because reading the clock for each call would be too slow. */
+  #burstStartedAt = 0
+  #unsentCount = 0
+  /** Whether a flush, perhaps one in the middle of a burst, has produced completions that nobody has collected. */
+  #hasCompletions = false
+  readonly #runScheduledFlush = () => this.#flushAndCollect()
+  readonly #readReports: () => void
+  readonly #LockClass: typeof Lock
+
+  constructor(settings: Settings, emitter: Emitter, redlock: object) {
     const { native, completionQueue } = openCompletionQueue()
     this.completionQueue = completionQueue
-    this.redlock = redlock // for messages of the diagnostics channels
+    this.redlock = redlock
     this.settings = settings
     this.clock = settings.clock
     this.usesFakeCluster = settings.fakeCluster !== null
-    this.#Handle = settings.native.fencing ? FencedLock : Lock
+    this.#LockClass = settings.native.fencing ? FencedLock : Lock
     this.emitter = emitter
+
     this.native = native
-    this.nativeClient = openNativeClient(native, settings, completionQueue) // a `Client` of `src/binding/client.rs`
+    this.nativeClient = openNativeClient(native, settings, completionQueue)
     this.id = this.nativeClient.id
     this.route = completionQueue.addRoute(this.id, this, !this.usesFakeCluster)
-    this.#takeReports = createReportReader(this)
+    this.#readReports = createReportReader(this)
   }
 
-  // -- calls
+  // -- Calls
 
-  acquire(key, ttl, isTry, renew, keys, retry, signal, callOptions = DEFAULT_CALL_OPTIONS) {
-    if (ttl < SUSPICIOUS_TTL_MS) this.#warnOfShortTtl(ttl)
+  /**
+   * Acquires a lock. The arguments are those of a {@link LockRequest}, passed one by one so that the simplest call
+   * needs no request object. With `isTry`, it does not wait, and resolves with null if others hold the lock.
+   */
+  acquire(
+    key: LockKey,
+    ttl: number,
+    isTry: boolean,
+    renew: boolean,
+    keys: LockRequest['keys'],
+    retry: RetryPolicy | null,
+    signal: AbortSignalLike | null,
+    callOptions: CallOptions = DEFAULT_CALL_OPTIONS,
+  ): Promise<Lock | null> {
+    if (ttl < SUSPICIOUS_TTL_MS) this.#warnAboutShortTtl(ttl)
+
     const slot = sendAcquire(this, key, ttl, isTry, renew, keys, retry, callOptions)
-    return this.#track(isTry ? TRY : ACQUIRE, key, ttl, slot, signal, callOptions, renew)
+    return this.#track(isTry ? 'try' : 'acquire', key, ttl, slot, signal, callOptions, renew)
   }
 
-  #warnOfShortTtl(ttl) {
-    if (!isFirstWarning('TTL')) return
-    const risk = 'A lock this short is lost whenever a process or a server pauses for that long'
-    this.emitter.warn(
-      'TTL',
-      `ttl is in milliseconds, and a call has ${ttl}. ${risk}. For ${ttl} seconds, write ${ttl * 1000}`,
-    )
-  }
-
-  /** The same for a parsed request. */
-  request({ key, keys, ttl, retry, signal, renew, callOptions }, isTry) {
+  /** Like {@link acquire}, for a parsed request. */
+  request(request: LockRequest, isTry: false): Promise<Lock>
+  request(request: LockRequest, isTry: boolean): Promise<Lock | null>
+  request({ key, keys, ttl, retry, signal, renew, callOptions }: LockRequest, isTry: boolean): Promise<Lock | null> {
     return this.acquire(key, ttl, isTry, renew, keys, retry, signal, callOptions)
   }
 
-  connect(timeout) {
-    return this.#track(CONNECT, undefined, timeout, this.nativeClient.connect(timeout), null)
+  connect(timeoutMs: number): Promise<void> {
+    return this.#track('connect', undefined, timeoutMs, this.nativeClient.connect(timeoutMs), null)
   }
 
-  inspect(key) {
-    return this.#track(INSPECT, key, 0, this.nativeClient.inspect(key), null)
+  inspect(key: string): Promise<Inspection[]> {
+    return this.#track('inspect', key, 0, this.nativeClient.inspect(key), null)
   }
 
-  #track(kind, key, ttl, slot, signal, callOptions = DEFAULT_CALL_OPTIONS, renew = false) {
+  /** Stores a call that the addon has accepted under its slot, and returns the promise that its completion settles. */
+  #track<T>(
+    kind: CallKind,
+    key: LockKey | undefined,
+    ttl: number,
+    slot: number,
+    signal: AbortSignalLike | null,
+    callOptions: CallOptions = DEFAULT_CALL_OPTIONS,
+    renew = false,
+  ): Promise<T> {
     if (slot === NO_SLOT) return Promise.reject(panicError(OPERATION_NAMES[kind], key))
-    const promise = new Promise(capture)
-    const call = new Call(kind, key, ttl, settle, refuse, callOptions, renew)
-    forget()
+
+    const promise = new Promise<T>(captureResolvers)
+    const call = new Call(kind, key, ttl, capturedResolve, capturedReject, callOptions, renew)
+    clearResolvers()
+
     this.calls[slot] = call
-    if (signal !== null) listenForAbort(signal, call, () => this.abandonCall(slot, call, getAbortReason(signal)))
-    this.#expectRecord()
-    call.since = this.#burstSince
+    if (signal !== null) listenForAbort(signal, call, () => this.#abandonCall(slot, call, getAbortReason(signal)))
+    this.#expectCompletion()
+    call.startedAt = this.#burstStartedAt
     return promise
   }
 
-  extend(slot, ttl) {
-    if (ttl < SUSPICIOUS_TTL_MS) this.#warnOfShortTtl(ttl)
-    this.nativeClient.extend(slot, ttl)
-    this.#expectRecord()
+  /** Rejects all waiting calls. */
+  rejectCalls(createError: (operation: Operation, key: LockKey | undefined) => Error): void {
+    this.calls.forEach((call, slot) => {
+      if (call === undefined || call.abandoned) return
+      this.#abandonCall(slot, call, createError(OPERATION_NAMES[call.kind], call.key))
+    })
   }
 
-  /** Called by the lock. The client may have released a lost one already. */
-  release(lock, slot) {
-    return internals.nativeRelease(lock) ?? this.#sendRelease(lock, slot)
-  }
+  /** Rejects a call at once. The engine then releases whatever the nodes have granted to it, and frees the slot. */
+  #abandonCall(slot: number, call: Call, reason: unknown): void {
+    if (call.abandoned) return
+    call.abandoned = true
+    stopListeningForAbort(call)
+    call.reject(reason)
 
-  /** With `holdForTtl: true`, the lock stays taken for its ttl, although the section has to stop. */
-  revoke(lock, slot) {
-    return this.keep(lock, slot).then((outcome) => (outcome === 'kept' ? 'released' : outcome))
-  }
-
-  /** Nobody else gets the lock before its ttl has passed since the grant. */
-  keep(lock, slot) {
-    return internals.nativeRelease(lock) ?? this.#sendRelease(lock, slot, this.native.keep)
-  }
-
-  #sendRelease(lock, slot, send = this.native.release) {
-    const promise = new Promise(capture)
-    internals.releasing(lock, promise, settle)
-    forget()
-    this.#expectRecord()
-    try {
-      send(this.id, slot)
-    } catch (error) {
-      warnInternal('a lock could not be released', error) // must not replace the result of the user's function
-      this.#released(slot, Completion.UNKNOWN)
-    }
-    return promise
-  }
-
-  remaining(slot) {
-    return this.native.remaining(this.id, slot)
+    this.nativeClient.cancel(slot)
+    // A query holds nothing on the nodes, so close() need not wait for its completion.
+    if (isQuery(call)) this.#completionArrived()
+    this.#scheduleFlush()
   }
 
   /**
-   * The slot of the lock by which this client holds one of the keys: that with this id if one is given, and one that it shares with
-   * others or has alone if `shared` says so.
+   * Finds the slot of a lock by which this client holds one of the keys. If `id` is given, the lock must have that id.
+   * If `shared` is given, it must be a shared (true) or an exclusive (false) lock.
    */
-  findSlot(key, id, shared) {
-    const slots = [key].flat().map((one) => this.nativeClient.holder(one, shared))
-    return slots.find((slot) => this.locks[slot]?.isHeld && (id === undefined || this.locks[slot].id === id))
+  findSlot(key: LockKey, id?: string, shared?: boolean): number | undefined {
+    const slots = [key].flat().map((name) => this.nativeClient.holder(name, shared))
+
+    return slots.find((slot): slot is number => {
+      const lock = slot === null ? undefined : this.locks[slot]
+      return lock?.isHeld === true && (id === undefined || lock.id === id)
+    })
   }
 
-  poll() {
+  #warnAboutShortTtl(ttl: number): void {
+    if (!isFirstWarning('TTL')) return
+
+    const risk = 'A lock this short is lost whenever a process or a server pauses for that long'
+    const hint = `For ${ttl} seconds, write ${ttl * 1000}`
+    this.emitter.warn('TTL', `ttl is in milliseconds, and a call has ${ttl}. ${risk}. ${hint}`)
+  }
+
+  // -- The backend of locks (see LockBackend)
+
+  remaining(slot: number): number {
+    return this.native.remaining(this.id, slot)
+  }
+
+  poll(): void {
     this.native.expire(this.id)
     this.completionQueue.collectNow()
   }
 
-  /** Rejects the call now. Native code releases what the nodes have granted, and then frees the slot. */
-  abandonCall(slot, call, reason) {
-    if (call.gone) return
-    call.gone = true
-    stopListeningForAbort(call)
-    call.reject(reason)
-    this.nativeClient.cancel(slot)
-    if (isQuery(call)) this.#recordArrived() // it holds nothing, so close() need not wait for its record
-    this.planFlush()
+  extend(slot: number, ttl: number): void {
+    if (ttl < SUSPICIOUS_TTL_MS) this.#warnAboutShortTtl(ttl)
+
+    this.nativeClient.extend(slot, ttl)
+    this.#expectCompletion()
   }
 
-  /** @param {(what: string, key: string | readonly string[] | undefined) => Error} errorFor */
-  rejectCalls(errorFor) {
-    this.calls.forEach((call, slot) => {
-      if (call !== undefined && !call.gone) this.abandonCall(slot, call, errorFor(OPERATION_NAMES[call.kind], call.key))
-    })
+  /** If the lock was lost, the client may have sent its release already. */
+  release(lock: Lock, slot: number): Promise<ReleaseResult> {
+    // Only keep() leads to 'kept', and a lock never calls this method after that one.
+    return (internals.nativeRelease(lock) ?? this.#sendRelease(lock, slot)) as Promise<ReleaseResult>
   }
 
-  planFlush() {
-    if (this.#isFlushPlanned) return
-    this.#isFlushPlanned = true
-    this.#burstSince = this.clock.now()
-    SETTLED.then(this.#flush)
+  /** The engine keeps the lock only if its call had `holdForTtl: true`, and releases it otherwise. */
+  keep(lock: Lock, slot: number): Promise<ReleaseOutcome> {
+    return internals.nativeRelease(lock) ?? this.#sendRelease(lock, slot, this.native.keep)
   }
 
-  // -- answers
+  /** A lock with `holdForTtl: true` stays taken for its TTL, even though its holder has to stop. */
+  revoke(lock: Lock, slot: number): Promise<ReleaseResult> {
+    return this.keep(lock, slot).then(toReleaseResult)
+  }
 
-  dispatch(words, at) {
-    const slot = words[at + Completion.SLOT]
-    switch (words[at + Completion.KIND]) {
+  #sendRelease(lock: Lock, slot: number, send = this.native.release): Promise<ReleaseOutcome> {
+    const promise = new Promise<ReleaseOutcome>(captureResolvers)
+    internals.releasing(lock, promise, capturedResolve)
+    clearResolvers()
+
+    this.#expectCompletion()
+    try {
+      send(this.id, slot)
+    } catch (error) {
+      // Throwing would replace the result of the user's callback.
+      warnInternal('a lock could not be released', error)
+      this.#handleReleased(slot, Completion.UNKNOWN)
+    }
+    return promise
+  }
+
+  /** This runs user code, namely the listeners of the lock's signal and of the `lost` event. */
+  reportLoss(lock: Lock, reason: LostReason): void {
+    if (channels.lost.hasSubscribers || this.emitter.hasListener('lost')) internals.markObserved(lock)
+
+    if (channels.lost.hasSubscribers) publishLost(this.redlock, lock, reason)
+    internals.abort(lock)
+    this.emitter.emit('lost', { key: lock.key, id: lock.id, reason })
+
+    // A withLock callback without `throwIfLost` could miss the loss. After acquire(), release() reports it instead.
+    if (this.running.get(lock) === false) internals.warnIfUnobserved(lock)
+  }
+
+  // -- Completions
+
+  /** Handles the completion that starts at `fields[offset]`. It must not run user code (see `afterBatch`). */
+  dispatch(fields: Int32Array, offset: number): void {
+    const slot = fields[offset + Completion.SLOT] as number
+    const kind = fields[offset + Completion.KIND]
+
+    switch (kind) {
       case Completion.GRANTED:
-        return this.#granted(slot, words, at)
+        this.#handleGranted(slot, fields, offset)
+        break
       case Completion.RELEASED:
-        return this.#released(slot, words[at + Completion.CODE])
+        this.#handleReleased(slot, fields[offset + Completion.CODE] as number)
+        break
       case Completion.CONTENDED:
       case Completion.UNAVAILABLE:
       case Completion.CONNECT_FAILED:
       case Completion.INSPECTED:
-        return this.#answered(slot, words[at + Completion.KIND], detailOf(this.nativeClient, slot))
+        this.#finishCall(slot, kind, takeDetail(this.nativeClient, slot))
+        break
       case Completion.CANCELLED:
       case Completion.CONNECTED:
-        return this.#answered(slot, words[at + Completion.KIND], null)
+        this.#finishCall(slot, kind, NO_DETAIL)
+        break
       case Completion.EXTENDED:
-        return this.#extended(slot, words[at + Completion.TTL])
+        this.#finishExtension(slot, fields[offset + Completion.TTL] as number)
+        break
       case Completion.EXTEND_FAILED:
-        return this.#extended(slot, null)
+        this.#finishExtension(slot, null)
+        break
       case Completion.LOST:
-        return this.#lost(slot, LOST_REASONS[words[at + Completion.CODE]])
+        this.#handleLost(slot, LOST_REASONS[fields[offset + Completion.CODE] as number] as LostReason)
+        break
       case Completion.REPORTS:
-        return this.#takeReports()
+        this.#readReports()
+        break
       default:
-        throw new Error(`unknown kind of record ${words[at + Completion.KIND]}`)
+        throw new Error(`unknown kind of record ${kind}`)
     }
   }
 
-  #granted(slot, words, at) {
-    const call = this.calls[slot]
+  #handleGranted(slot: number, fields: Int32Array, offset: number): void {
+    // Only a call for a lock is ever granted, and it stays in its slot until now.
+    const call = this.calls[slot] as Call & { key: LockKey }
     this.calls[slot] = undefined
     this.heldCount += 1
-    this.#recordArrived()
+    this.#completionArrived()
     if (call.signal !== null) stopListeningForAbort(call)
-    const lock = new this.#Handle(this, slot, call.key, words, at, call.renew)
+
+    const lock = new this.#LockClass(this, slot, call.key, fields, offset, call.renew)
     this.locks[slot] = lock
     if (channels.release.hasSubscribers) recordGrant(lock)
     call.resolve(lock)
   }
 
-  #released(slot, code) {
+  #handleReleased(slot: number, code: number): void {
     const lock = this.locks[slot]
     this.locks[slot] = undefined
     this.heldCount -= 1
+
     if (lock !== undefined) {
-      if (internals.hasExtension(lock)) this.#recordArrived() // no other record follows for this slot
+      // This is the slot's final completion, so an extension in flight will not get one of its own.
+      if (internals.hasExtension(lock)) this.#completionArrived()
       internals.released(lock, code)
     }
-    this.#recordArrived()
+    this.#completionArrived()
   }
 
-  /** Settles a call that got no lock. */
-  #answered(slot, kind, detail) {
+  /** Handles the final completion of a call that ends without a lock. */
+  #finishCall(slot: number, kind: FailureKind | QueryResultKind, detail: binding.Detail): void {
     const call = this.calls[slot]
     this.calls[slot] = undefined
     if (call === undefined) return
-    if (!(isQuery(call) && call.gone)) this.#recordArrived() // abandonCall() has counted an abandoned query
-    if (call.gone) return
+
+    const isAlreadyCounted = isQuery(call) && call.abandoned // by #abandonCall()
+    if (!isAlreadyCounted) this.#completionArrived()
+    if (call.abandoned) return
+
     stopListeningForAbort(call)
-    settleCall(call, kind, detail, this)
+    this.#settleCall(call, kind, detail)
   }
 
-  #extended(slot, ttl) {
+  #settleCall(call: Call, kind: FailureKind | QueryResultKind, detail: binding.Detail): void {
+    if (kind === Completion.CONTENDED) markForeignData(detail, this.settings.native)
+
+    if (kind === Completion.CONTENDED && call.kind === 'try' && !detail.foreign) {
+      call.resolve(null)
+    } else if (kind === Completion.CONNECTED) {
+      call.resolve(undefined)
+    } else if (kind === Completion.INSPECTED) {
+      call.resolve(decodeInspections(detail.inspections ?? [], this.settings.names))
+    } else {
+      call.resolve(rejectWithAsyncStack(() => this.#reportFailure(call, kind, detail)))
+    }
+  }
+
+  /** Creates the error of a failed call and, if the call was for a lock, passes it to the instance's log. */
+  #reportFailure(call: Call, kind: FailureKind, detail: binding.Detail): Error {
+    const error = decodeFailure(this, call, kind, detail)
+    if (!isQuery(call)) emitAcquireFailed(this.emitter, call.callOptions, error)
+    return error
+  }
+
+  /** `ttl` is null if the extension failed. */
+  #finishExtension(slot: number, ttl: number | null): void {
     const lock = this.locks[slot]
     if (lock === undefined || !internals.hasExtension(lock)) return
-    this.#recordArrived()
+
+    this.#completionArrived()
     if (ttl === null) internals.notExtended(lock)
     else internals.extended(lock, ttl)
   }
 
-  #lost(slot, reason) {
+  #handleLost(slot: number, reason: LostReason): void {
     const lock = this.locks[slot]
     if (lock === undefined) return
-    const isReleased = lock[IS_RELEASED] // then another call may have the slot already, and its details
-    const { votes } = isReleased ? NO_DETAIL : detailOf(this.nativeClient, slot)
+
+    // After a release, the engine may already have given the slot to another call, whose details we must not take.
+    const { votes } = lock[IS_RELEASED] ? NO_DETAIL : takeDetail(this.nativeClient, slot)
     if (!internals.lose(lock, reason, decodeVotes(votes, this.settings.names))) return
+
     this.completionQueue.afterBatch(() => {
       this.reportLoss(lock, reason)
-      // The nodes may keep the key for the longer ttl of an earlier holder, and the present one may hang. It hears of the loss
-      // first, since the release lets the next one in.
+
+      // Release the lock without waiting for its holder, which may hang, because the nodes may still keep the key for
+      // the longer TTL of an earlier holder. The holder is informed first, since the release lets the next one in.
       if (internals.nativeRelease(lock) === null) this.#sendRelease(lock, slot)
     })
     if (this.onProgress !== null) this.onProgress()
   }
 
-  /** Runs user code: abort listeners and listeners of `lost`. */
-  reportLoss(lock, reason) {
-    if (channels.lost.hasSubscribers || this.emitter.hasListener('lost')) internals.markObserved(lock)
-    if (channels.lost.hasSubscribers) publishLost(this.redlock, lock, reason)
-    internals.abort(lock)
-    this.emitter.emit('lost', { key: lock.key, id: lock.id, reason })
-    // release() tells the holder of a lock that has no function.
-    if (this.running.get(lock) === false) internals.warnIfUnobserved(lock)
-  }
+  // -- Flushing, and counting what is in flight
 
-  // -- what is alive
+  #expectCompletion(): void {
+    if (!this.#isFlushScheduled) this.#scheduleFlush()
+    this.#unsentCount += 1
+    if (this.#unsentCount >= MAX_UNSENT_CALLS) this.#flush()
 
-  #expectRecord() {
-    if (!this.#isFlushPlanned) this.planFlush()
-    this.#unsent += 1
-    if (this.#unsent >= BURST) this.#send()
     const { route } = this
     route.pending += 1
-    if (route.pending === 1) this.completionQueue.awaited(route, this)
+    if (route.pending === 1) this.completionQueue.retain(route, this)
   }
 
-  #recordArrived() {
+  #completionArrived(): void {
     this.route.pending -= 1
     if (this.onProgress !== null) this.onProgress()
   }
 
-  #send() {
-    this.#unsent = 0
+  #scheduleFlush(): void {
+    if (this.#isFlushScheduled) return
+
+    this.#isFlushScheduled = true
+    this.#burstStartedAt = this.clock.now()
+    RESOLVED.then(this.#runScheduledFlush)
+  }
+
+  #flushAndCollect(): void {
+    this.#isFlushScheduled = false
+    this.#flush()
+    if (!this.#hasCompletions) return
+
+    this.#hasCompletions = false
+    this.completionQueue.collect()
+  }
+
+  #flush(): void {
+    this.#unsentCount = 0
     if (this.isClosed) return
+
     try {
-      if (this.native.flush(this.id)) this.#hasMail = true
+      if (this.native.flush(this.id)) this.#hasCompletions = true
     } catch (error) {
       warnInternal('calls could not be sent', error)
     }
   }
-
-  #flushNow() {
-    this.#isFlushPlanned = false
-    this.#send()
-    if (!this.#hasMail) return
-    this.#hasMail = false
-    this.completionQueue.collect()
-  }
 }
 
-/** @typedef {Client} RedlockClient for other files */
-
-const isQuery = ({ kind }) => kind === CONNECT || kind === INSPECT
+/** Whether the call only asks the nodes something, as opposed to acquiring a lock. */
+function isQuery({ kind }: Call): boolean {
+  return kind === 'connect' || kind === 'inspect'
+}
 
 /**
- * Calls the native function with the fewest arguments, since each one costs time.
+ * Queues an acquire in the addon, and returns its slot. Every argument that crosses into native code costs time, so
+ * this picks the native function with the fewest arguments that can express the call.
  *
- * @param {import('../../src/binding/binding').RetryConfig | null} retry null: as the instance, whose settings native code knows
- * @returns {number} the slot
+ * `retry` is null if the call uses the policy of the instance, which the engine already knows.
  */
-function sendAcquire(client, key, ttl, isTry, renew, keys, retry, callOptions) {
+function sendAcquire(
+  client: Client,
+  key: LockKey,
+  ttl: number,
+  isTry: boolean,
+  renew: boolean,
+  keys: LockRequest['keys'],
+  retry: RetryPolicy | null,
+  callOptions: CallOptions,
+): number {
   const { RENEW, NO_WAIT, KEEP, SHARED } = Completion
   const flags =
     (renew ? RENEW : 0) +
     (isTry ? NO_WAIT : 0) +
     (callOptions.holdForTtl ? KEEP : 0) +
     (callOptions.shared ? SHARED : 0)
+
   const { limit, maxHold } = callOptions
   const hasRareRetry = retry !== null && (retry.outageWait !== undefined || retry.retryCount !== undefined)
   if (keys !== null || limit > 1 || maxHold !== undefined || hasRareRetry) {
-    return client.nativeClient.acquireWith(keys ?? [key], ttl, flags, retry ?? client.settings.retry, {
-      limit,
-      maxHold,
-    })
+    // `keys` is null exactly if `key` is a string, and the addon treats an undefined `maxHold` as an absent one.
+    const config = { limit, maxHold } as binding.CallConfig
+    return client.nativeClient.acquireWith(keys ?? [key as string], ttl, flags, retry ?? client.settings.retry, config)
   }
+
   if (retry === null) return client.native.acquire(client.id, key, ttl, flags)
+
   const { wait, retryDelay, retryDelayMax } = retry
   return client.native.acquireWaiting(client.id, key, ttl, flags, wait, retryDelay, retryDelayMax)
 }
 
-const NO_DETAIL = { attempts: 0, foreign: false, connecting: false, votes: [], inspections: [] }
-
 /**
- * The details of a record. This also frees the slot of a failed call or an inspection, so it must be called even if the caller
- * has gone. If the details cannot be read, the call still fails with its error.
+ * The settings are valid by now, but this can still fail for lack of resources. In particular, the first client of a
+ * process starts the I/O thread, and the addon reports a generic failure if the system has no file descriptors or
+ * threads left for it.
  */
-function detailOf(nativeClient, slot) {
-  try {
-    return nativeClient.takeDetail(slot) ?? NO_DETAIL
-  } catch (error) {
-    warnInternal('the details of an answer could not be read', error)
-    return NO_DETAIL
-  }
-}
-
-/** Settles a call with a value, null or an error. `detail` is null for records without details. */
-function settleCall(call, kind, detail, client) {
-  if (kind === Completion.CONTENDED) markData(detail, client.settings.native)
-  if (kind === Completion.CONTENDED && call.kind === TRY && !detail.foreign) call.resolve(null)
-  else if (kind === Completion.CONNECTED) call.resolve(undefined)
-  else if (kind === Completion.INSPECTED)
-    call.resolve(decodeInspections(detail.inspections ?? [], client.settings.names))
-  else call.resolve(rejectWithAsyncStack(() => failureOf(call, kind, detail, client)))
-}
-
-/** Lock libraries write ids, perhaps with names. None that we know writes quotes, brackets, control characters or binary data. */
-const DATA = /["{}[\]<>\p{Cc}\uFFFD]/u
-
-/**
- * Native code takes every string with an expiry for some client's lock. If a value looks like data, and also lives far longer than
- * any lock may, it is reported as `NOT_A_LOCK` instead. Either sign alone could be a lock of another library.
- */
-function markData(detail, { maxTtl, quorum }) {
-  const isData = ({ holder, remaining }) =>
-    remaining > 2 * maxTtl && DATA.test(holder) && parseLockValue(holder) === null
-  const data = detail.votes.filter((vote) => vote.holder != null && isData(vote))
-  const found = {
-    code: 'NOT_A_LOCK',
-    message: 'the key holds data that outlives maxTtl',
-    holder: null,
-    remaining: null,
-  }
-  for (const vote of data) Object.assign(vote, found)
-  if (data.length > 0 && data.length > detail.votes.length - quorum) detail.foreign = true
-}
-
-function failureOf(call, kind, detail, client) {
-  const error = errorOf(call, kind, detail, client)
-  return isQuery(call) ? error : emitAcquireFailed(client.emitter, call.callOptions, error)
-}
-
-function errorOf(call, kind, detail, client) {
-  const { key, ttl, callOptions } = call
-  const { names, native } = client.settings
-  if (kind === Completion.CANCELLED) return closedError('lock', key)
-  const { attempts, foreign, idTime } = detail
-  const retryAfter = detail.retryAfter == null ? undefined : Math.ceil(detail.retryAfter)
-  const votes = decodeVotes(detail.votes, names, key)
-  const details = { attempts, retryAfter, foreign, votes }
-  if (kind === Completion.CONTENDED) {
-    const isHeld = quorumNamesHolder(detail.votes, native.quorum)
-    const { holder, shared } = findMajorityHolder(votes) ?? {}
-    const isOwn = client.findSlot(key, shared ? undefined : holder, shared) !== undefined
-    // A holder that the nodes have named earlier is still the best explanation.
-    if (detail.unanswered && countVotes(votes, 'refused') === 0)
-      return noReplyError(key, details, client.clock.now() - call.since)
-
-    const known = { ...details, isHeld, isOwn, idTime, waited: client.clock.now() - call.since }
-    return contendedError(key, known, names.length, native.nodes[0].memory, callOptions)
-  }
-  if (kind === Completion.UNAVAILABLE) {
-    const error = unavailableError(key, details, names.length, native.quorum)
-    return detail.connecting ? markUnprovenOutage(error) : error
-  }
-  return connectTimeoutError(ttl, details, names.length, native.quorum)
-}
-
-/**
- * The settings have been checked. But the first engine of a process starts the I/O thread, which fails if the system
- * has no descriptors or threads left. Native code reports that as a generic failure.
- *
- * @returns {import('../../src/binding/binding').Client}
- */
-function openNativeClient(native, { native: config, names, fakeCluster }, completionQueue) {
+function openNativeClient(
+  native: typeof binding,
+  { native: config, names, fakeCluster }: Settings,
+  completionQueue: CompletionQueue,
+): binding.Client {
   if (fakeCluster !== null) return fakeCluster.startEngine(config, completionQueue)
+
   try {
     return new native.Client(config, completionQueue.number)
   } catch (error) {
-    if (error.code === 'QueueFull') {
-      const message = `${error.message}. Close the instances that you no longer need`
-      throw Object.assign(new RangeError(message), { code: 'ERR_OUT_OF_RANGE' })
+    // napi-rs puts its status into `code`.
+    const { code, message } = error as Error & { code?: string }
+
+    if (code === 'QueueFull') {
+      const tooMany = new RangeError(`${message}. Close the instances that you no longer need`)
+      throw Object.assign(tooMany, { code: 'ERR_OUT_OF_RANGE' })
     }
-    if (error.code !== 'GenericFailure') throw error
-    throw startupError(error.message, names)
+    if (code === 'GenericFailure') throw startupError(message, names)
+    throw error
   }
 }

@@ -1,69 +1,62 @@
-// The end of an instance. Draining rejects waiting calls. close() drains, lets running sections finish, takes away
-// the remaining locks, and ends the connections. At the end of the process, locks are released if the nodes answer quickly.
+// Shuts a client down. `Redlock.close()` does that in three steps: `drainClient` rejects the waiting calls,
+// `closeClient` gives the holders time to finish and then revokes the remaining locks, and `disconnect` ends the
+// connections. If the process exits without `close()`, an exit hook releases the locks, provided that the nodes reply
+// quickly.
 
+import type * as binding from '../../src/binding/binding'
 import { now, sleep } from '../clock'
 import { closedError } from '../errors/messages'
 import { IS_RELEASED, internals, REVOKE } from '../lock'
 import { warnInternal } from '../warnings'
+import type { Client } from './client'
 import { Completion } from './completion'
 import { openCompletionQueue } from './completion-queue'
 
-/** How long holders have by default. Jest and Vitest end a hook after 5 s. */
+/** How long `close()` waits for holders by default. It is below the 5 s after which Jest and Vitest abort a hook. */
 export const DEFAULT_CLOSE_TIMEOUT_MS = 4000
 
-/** The name of an instance's flag: whether it was drained or closed. All copies of this package share the symbol. */
+/** The property that says whether an instance was drained or closed. All copies of this package share the symbol. */
 export const IS_DRAINING = Symbol.for('quorlock.isDraining')
 
-/** The method that rejects new and waiting calls, while held locks stay. The NestJS module calls it, perhaps from another copy. */
+/**
+ * The method that makes an instance reject new and waiting calls, while its locks stay held. The NestJS module calls
+ * it, possibly from another copy of this package.
+ */
 export const DRAIN = Symbol.for('quorlock.drain')
 
-/** All copies of this package share one listener. Otherwise Node.js warns after ten reloads. */
-const AT_EXIT = Symbol.for('quorlock.atExit')
-const EXIT_BUDGET_MS = 100
+/** The engine completes every release within `nodeTimeout`. `close()` waits this much longer before it gives up. */
+const RELEASE_GRACE_MS = 1000
 
-/** The time between two checks whether the last nodes have answered. */
-const QUIET_PAUSE_MS = 2
+/** How often `close()` checks whether the slowest nodes have replied. */
+const REPLY_POLL_INTERVAL_MS = 2
 
-/** Native code answers a release within nodeTimeout. close() waits this much longer before it goes on. */
-const GRACE_MS = 1000
-
-/**
- * Ends all waiting calls. Held locks stay held, and are renewed.
- *
- * @param {import('./client').RedlockClient} client
- */
-export function drainClient(client) {
+/** Rejects all waiting calls. Locks that are held stay held, and are still renewed. */
+export function drainClient(client: Client): void {
   client.isClosing = true
   client.rejectCalls(closedError)
 }
 
-/**
- * The client must be drained.
- *
- * @param {import('./client').RedlockClient} client
- */
-export async function closeClient(client, timeout) {
-  const since = client.clock.now()
-  await until(client, nothingIsHeld(client), timeout)
+/** Waits up to `timeoutMs` for the holders of a drained client, revokes their locks, and waits for the releases. */
+export async function closeClient(client: Client, timeoutMs: number): Promise<void> {
+  const { nodeTimeout } = client.settings.native
+  const startedAt = client.clock.now()
+
+  await waitFor(client, createHoldersDoneCheck(client), timeoutMs)
   revokeAll(client)
-  const answered = () => client.heldCount === 0 && client.route.pending === 0
-  const left = timeout - (client.clock.now() - since)
-  await until(client, answered, Math.max(left, client.settings.native.nodeTimeout + GRACE_MS))
-  if (!client.usesFakeCluster) await quiet(client.nativeClient, client.settings.native.nodeTimeout)
+
+  const isSettled = () => client.heldCount === 0 && client.route.pending === 0
+  const remainingMs = timeoutMs - (client.clock.now() - startedAt)
+  await waitFor(client, isSettled, Math.max(remainingMs, nodeTimeout + RELEASE_GRACE_MS))
+
+  if (!client.usesFakeCluster) await waitForReplies(client.nativeClient, nodeTimeout)
 }
 
-/** A quorum has answered each release. This waits for the other nodes before their connections end. */
-async function quiet(nativeClient, ms) {
-  const end = now() + ms
-  while (!nativeClient.isQuiet() && now() < end) await sleep(QUIET_PAUSE_MS)
+export function revokeAll(client: Client): void {
+  for (const lock of client.locks) lock?.[REVOKE]()
 }
 
-/**
- * Ends the connections. Releases without an answer resolve to 'unknown'.
- *
- * @param {import('./client').RedlockClient} client
- */
-export function disconnect(client) {
+/** Ends the connections. Releases that are still in flight resolve with `'unknown'`. */
+export function disconnect(client: Client): void {
   client.isClosed = true
   try {
     client.nativeClient.close()
@@ -71,6 +64,7 @@ export function disconnect(client) {
     warnInternal('a native client could not be closed', error)
   }
   client.completionQueue.removeRoute(client.route)
+
   for (const lock of client.locks.splice(0)) {
     if (lock !== undefined) internals.released(lock, Completion.UNKNOWN)
   }
@@ -78,60 +72,89 @@ export function disconnect(client) {
 }
 
 /**
- * Returns a function that tells whether no lock is held, and no section is running. No lock is granted while the client
- * closes, so each slot is passed only once for all calls of that function.
+ * Returns a function that checks whether no lock is held and no `withLock` callback is running. A drained client grants
+ * no new locks, so each check resumes at the slot where the previous one stopped, instead of scanning all slots again.
  */
-function nothingIsHeld(client) {
+function createHoldersDoneCheck(client: Client): () => boolean {
   let slot = 0
+
   return () => {
     while (slot < client.locks.length && !client.locks[slot]?.isHeld) slot += 1
-    return slot >= client.locks.length && !isRunning(client)
+    return slot >= client.locks.length && !hasRunningCallback(client)
   }
 }
 
-/** A section whose lock was lost may still be cleaning up. One that has released its lock itself is not waited for. */
-function isRunning({ running }) {
-  for (const lock of running.keys()) if (!lock[IS_RELEASED]) return true
+/**
+ * A callback whose lock was lost counts, because it may still be cleaning up. A callback that has released its lock
+ * itself does not.
+ */
+function hasRunningCallback({ running }: Client): boolean {
+  for (const lock of running.keys()) {
+    if (!lock[IS_RELEASED]) return true
+  }
   return false
 }
 
-export function revokeAll(client) {
-  for (const lock of client.locks) lock?.[REVOKE]()
-}
+/** Resolves once `isDone()` is true, or after `timeoutMs`. The condition is checked after each completion or loss. */
+function waitFor(client: Client, isDone: () => boolean, timeoutMs: number): Promise<void> {
+  if (isDone()) return Promise.resolve()
 
-/** Resolves when `done()` is true, or after `ms`. Each answer of native code and each loss leads to a check. */
-function until(client, done, ms) {
-  if (done()) return Promise.resolve()
   return new Promise((resolve) => {
-    const end = () => {
-      stop()
+    const finish = () => {
+      cancelTimer()
       client.onProgress = null
-      resolve(undefined)
+      resolve()
     }
-    const stop = client.clock.after(ms, end)
+
+    const cancelTimer = client.clock.after(timeoutMs, finish)
     client.onProgress = () => {
-      if (done()) end()
+      if (isDone()) finish()
     }
   })
 }
 
-let isExitWatched = false
-
-/** Releases all locks when the process or the worker ends. */
-export function watchExit() {
-  if (isExitWatched) return
-  isExitWatched = true
-  if (process[AT_EXIT] === undefined) {
-    Object.defineProperty(process, AT_EXIT, { value: [] })
-    process.once('exit', () => {
-      for (const release of process[AT_EXIT]) release()
-    })
-  }
-  process[AT_EXIT].push(releaseAll)
+/** A release completes as soon as a quorum has replied. This waits for the other nodes before we disconnect them. */
+async function waitForReplies(nativeClient: binding.Client, timeoutMs: number): Promise<void> {
+  const deadline = now() + timeoutMs
+  while (!nativeClient.isQuiet() && now() < deadline) await sleep(REPLY_POLL_INTERVAL_MS)
 }
 
-function releaseAll() {
+// -- Process exit
+
+/**
+ * The property of `process` that lists the exit hooks of all copies of this package. They share one `exit` listener,
+ * because Node.js would otherwise warn about a listener leak after ten reloads.
+ */
+const EXIT_HOOKS = Symbol.for('quorlock.atExit')
+
+/** How long the exit of the process may be delayed to release locks. */
+const EXIT_BUDGET_MS = 100
+
+let isExitWatched = false
+
+/** Arranges for all locks to be released when the process or the worker thread exits. */
+export function watchExit(): void {
+  if (isExitWatched) return
+  isExitWatched = true
+
+  getExitHooks().push(releaseAll)
+}
+
+function getExitHooks(): (() => void)[] {
+  const existing = (process as { [EXIT_HOOKS]?: (() => void)[] })[EXIT_HOOKS]
+  if (existing !== undefined) return existing
+
+  const hooks: (() => void)[] = []
+  Object.defineProperty(process, EXIT_HOOKS, { value: hooks })
+  process.once('exit', () => {
+    for (const hook of hooks) hook()
+  })
+  return hooks
+}
+
+function releaseAll(): void {
   const deadline = now() + EXIT_BUDGET_MS
+
   for (const client of openCompletionQueue().completionQueue.clients()) {
     try {
       client.nativeClient.shutdown(Math.max(1, Math.round(deadline - now())))

@@ -1,166 +1,202 @@
-// Receives the answers of native code. Each environment (main thread or worker) has one mailbox. Native code calls
-// `wake` once for a batch, and the mailbox gives each record to its client. User code runs after the
-// batch, so that no listener changes a client between two records.
-//
-// The mailbox also keeps the event loop alive while records are pending, and clients reachable while they have work.
+// Receives the completions of the native engine and routes each one to its client. It also decides when the event loop
+// may exit, and when a client may be garbage-collected.
 
+import type * as binding from '../../src/binding/binding'
 import { setImmediate } from '../clock'
 import { loadNative } from '../load-native'
 import { warnInternal } from '../warnings'
+import type { Client } from './client'
 import { Completion } from './completion'
 
-const RECORDS = 1024
+/** How many completions fit into the buffer. A larger batch is read in several parts. */
+const BUFFER_CAPACITY = 1024
 
 /**
- * The number of microtasks before a client counts as idle. The next call usually follows within three microtasks after
- * an answer, and letting the event loop end and holding it again would cost more.
+ * How many microtasks pass before a client without pending completions counts as idle. The next call usually follows a
+ * completion within three microtasks, and waiting for it is cheaper than unreferencing the event loop and referencing
+ * it again.
  */
-const IDLE_HOPS = 3
+const IDLE_MICROTASKS = 3
 
 /**
- * Nodes in memory answer within flush(), and so do hand-overs. The same microtask collects these answers. After this many
- * times the event loop has to turn. Otherwise a loop of `await acquire`, `await release` would block timers and sockets.
+ * In-memory nodes reply during the flush, and so do hand-overs within the process, so the microtask that flushes also
+ * collects their completions. After doing that this many times in a row, we let the event loop turn. Otherwise a loop
+ * of `await acquire()` and `await release()` would starve timers and sockets.
  */
-const INLINE_LIMIT = 16
+const MAX_INLINE_COLLECTS = 16
 
 /**
- * The addon carries the mailbox. Test runners load this file several times in one environment, but the addon only once.
- * If `require.cache` is emptied, the addon is loaded again and has another mailbox.
+ * The property of the addon that holds its queue. The queue is stored there because test runners load this file several
+ * times in one thread, but the addon only once. If `require.cache` is cleared, the addon is loaded again and gets a
+ * queue of its own.
  */
-const SHARED = Symbol.for('quorlock.completionQueue')
+const QUEUE = Symbol.for('quorlock.completionQueue')
 
-const SETTLED = Promise.resolve()
+const RESOLVED = Promise.resolve()
 
-/** Refers to one client. `owner` is set while the client has work, so that only an idle one is garbage-collected. */
-class Route {
-  constructor(id, client, keepsAlive) {
+/** The queue's entry for one client. */
+export class Route {
+  declare readonly id: number
+  /** Whether pending completions of this client keep the event loop alive. */
+  declare readonly keepsAlive: boolean
+  declare readonly weakClient: WeakRef<Client>
+  /** A strong reference while the client has work, so that only an idle client can be garbage-collected. */
+  declare client: Client | null
+  /** Whether the route is in the queue's set of busy routes. */
+  declare isBusy: boolean
+  /** How many completions the client still expects. */
+  declare pending: number
+
+  constructor(id: number, client: Client, keepsAlive: boolean) {
     this.id = id
-    this.keepsAlive = keepsAlive // the event loop, while records are pending
-    this.weak = new WeakRef(client)
-    this.owner = client
-    this.busy = false
-    this.pending = 0 // records that will follow
+    this.keepsAlive = keepsAlive
+    this.weakClient = new WeakRef(client)
+    this.client = client
+    this.isBusy = false
+    this.pending = 0
   }
 }
 
-class Mailbox {
-  batches = 0 // those with records
-  #native
-  #buffer = new Int32Array(RECORDS * Completion.WORDS)
-  #routes = new Map()
-  #collected = new FinalizationRegistry((id) => this.#routes.delete(id))
-  #busy = new Set()
-  #held = false
-  #inline = 0
-  #idleHops = 0
-  #isCollectPlanned = false
-  #collectLater = () => {
-    this.#isCollectPlanned = false
+/**
+ * The JavaScript end of the addon's mailbox. The main thread and each worker have one, which all their clients share.
+ *
+ * The addon wakes the queue once for a whole batch of completions, which the queue copies into a reusable buffer and
+ * dispatches in order. Anything that runs user code is deferred with {@link afterBatch}, so that no listener can change
+ * a client between two completions of a batch.
+ *
+ * The queue also manages two lifetimes. It keeps the event loop alive while any completion is pending, and it keeps a
+ * client reachable while that client waits for a completion or holds a lock. An instance that the user has dropped
+ * therefore finishes its work, and is garbage-collected afterwards.
+ */
+export class CompletionQueue {
+  /** The number by which the addon knows this queue. */
+  declare readonly number: number
+  /** Counts the batches that were not empty, so that callers can tell whether anything has arrived. */
+  batches = 0
+
+  readonly #native: typeof binding
+  readonly #buffer = new Int32Array(BUFFER_CAPACITY * Completion.WORDS)
+  readonly #afterBatchTasks: (() => void)[] = []
+
+  readonly #routes = new Map<number, Route>()
+  readonly #finalizer = new FinalizationRegistry<number>((id) => this.#routes.delete(id))
+  /** The routes that have had work since the last idle check. */
+  readonly #busyRoutes = new Set<Route>()
+  #holdsEventLoop = false
+
+  #inlineCollects = 0
+  #isCollectScheduled = false
+  readonly #runScheduledCollect = () => {
+    this.#isCollectScheduled = false
     this.#wake()
   }
-  #idleCheck = () => this.#checkIdle()
-  #afterBatch = []
 
-  constructor(native) {
+  #microtasksUntilIdle = 0
+  readonly #runIdleCheck = () => this.#checkIdle()
+
+  constructor(native: typeof binding) {
     this.#native = native
     this.number = native.open(() => this.#wake(), this)
   }
 
-  /** Jest asks whether this keeps the event loop alive, when it looks for open handles. */
-  hasRef() {
-    return this.#held
+  /** When Jest looks for open handles, it calls this to find out whether the queue keeps the event loop alive. */
+  hasRef(): boolean {
+    return this.#holdsEventLoop
   }
 
-  addRoute(id, client, keepsAlive) {
+  // -- Clients
+
+  addRoute(id: number, client: Client, keepsAlive: boolean): Route {
     const route = new Route(id, client, keepsAlive)
     this.#routes.set(id, route)
-    this.#collected.register(client, id)
-    this.#watch(route)
-    this.#planIdleCheck()
+    this.#finalizer.register(client, id)
+
+    this.#markBusy(route)
+    this.#scheduleIdleCheck()
     return route
   }
 
-  removeRoute(route) {
+  removeRoute(route: Route): void {
     this.#routes.delete(route.id)
-    route.owner = null
+    route.client = null
     route.pending = 0
-    this.#planIdleCheck()
+    this.#scheduleIdleCheck()
   }
 
-  /** A client calls this when it begins to wait for a record. */
-  awaited(route, client) {
-    route.owner = client
-    if (!route.busy) this.#watch(route)
-    if (!this.#held && route.keepsAlive) {
-      this.#held = true
-      this.#native.hold(this.number)
-    }
+  /** Returns all clients that have been neither closed nor garbage-collected. */
+  clients(): Client[] {
+    return [...this.#routes.values()]
+      .map(({ client, weakClient }) => client ?? weakClient.deref())
+      .filter((client) => client !== undefined)
   }
 
-  /** Runs `task`, which may call user code, after the present batch. */
-  afterBatch(task) {
-    this.#afterBatch.push(task)
-  }
+  // -- Dispatching
 
-  /** All clients that still exist. */
-  clients() {
-    return [...this.#routes.values()].map(({ owner, weak }) => owner ?? weak.deref()).filter(Boolean)
-  }
-
-  /** Takes answers for which native code does not call `wake`. */
-  collect() {
-    if (this.#inline === INLINE_LIMIT) {
-      if (!this.#isCollectPlanned) setImmediate(this.#collectLater)
-      this.#isCollectPlanned = true
+  /** Collects the completions that a flush has produced, for which the addon does not wake the queue. */
+  collect(): void {
+    if (this.#inlineCollects === MAX_INLINE_COLLECTS) {
+      if (!this.#isCollectScheduled) setImmediate(this.#runScheduledCollect)
+      this.#isCollectScheduled = true
       return
     }
-    this.#inline += 1
-    this.#settleAll()
+
+    this.#inlineCollects += 1
+    this.#processBatch()
   }
 
-  /** Takes all answers at once. Returns whether there were any. */
-  collectNow() {
-    const { batches } = this
+  /** Collects all completions synchronously, and returns whether there were any. */
+  collectNow(): boolean {
+    const batchesBefore = this.batches
     this.#wake()
-    return this.batches > batches
+    return this.batches > batchesBefore
   }
 
-  #wake() {
-    this.#inline = 0
-    this.#settleAll()
+  /** Runs `task`, which may call user code, after the current batch has been dispatched. */
+  afterBatch(task: () => void): void {
+    this.#afterBatchTasks.push(task)
   }
 
-  #settleAll() {
+  #wake(): void {
+    this.#inlineCollects = 0
+    this.#processBatch()
+  }
+
+  #processBatch(): void {
     try {
-      let count
+      let count: number
       do {
         count = this.#native.takeRecords(this.number, this.#buffer)
         if (count > 0) this.batches += 1
+
         const end = count * Completion.WORDS
-        for (let at = 0; at < end; at += Completion.WORDS) this.#dispatch(at)
-      } while (count === RECORDS)
+        for (let offset = 0; offset < end; offset += Completion.WORDS) this.#dispatch(offset)
+      } while (count === BUFFER_CAPACITY)
     } catch (error) {
       warnInternal('answers could not be read', error)
     }
-    this.#runAfterBatch()
-    this.#planIdleCheck()
+
+    this.#runAfterBatchTasks()
+    this.#scheduleIdleCheck()
   }
 
-  #dispatch(at) {
-    const route = this.#routes.get(this.#buffer[at + Completion.CLIENT])
-    if (route === undefined) return // closed meanwhile, or collected
-    const client = route.owner ?? route.weak.deref()
+  #dispatch(offset: number): void {
+    // The client may have been closed or garbage-collected in the meantime.
+    const route = this.#routes.get(this.#buffer[offset + Completion.CLIENT] as number)
+    if (route === undefined) return
+    const client = route.client ?? route.weakClient.deref()
     if (client === undefined) return
+
     try {
-      client.dispatch(this.#buffer, at)
+      client.dispatch(this.#buffer, offset)
     } catch (error) {
       warnInternal('an answer could not be settled', error)
     }
   }
 
-  #runAfterBatch() {
-    if (this.#afterBatch.length === 0) return
-    for (const task of this.#afterBatch.splice(0)) {
+  #runAfterBatchTasks(): void {
+    if (this.#afterBatchTasks.length === 0) return
+
+    for (const task of this.#afterBatchTasks.splice(0)) {
       try {
         task()
       } catch (error) {
@@ -169,51 +205,76 @@ class Mailbox {
     }
   }
 
-  #watch(route) {
-    route.busy = true
-    this.#busy.add(route)
+  // -- Lifetimes
+
+  /** Keeps a client and the event loop alive. The client calls this when it begins to wait for a completion. */
+  retain(route: Route, client: Client): void {
+    route.client = client
+    if (!route.isBusy) this.#markBusy(route)
+
+    if (!this.#holdsEventLoop && route.keepsAlive) {
+      this.#holdsEventLoop = true
+      this.#native.hold(this.number)
+    }
   }
 
-  #planIdleCheck() {
-    if (this.#idleHops > 0) return
-    for (const route of this.#busy) {
+  #markBusy(route: Route): void {
+    route.isBusy = true
+    this.#busyRoutes.add(route)
+  }
+
+  #scheduleIdleCheck(): void {
+    if (this.#microtasksUntilIdle > 0) return
+
+    for (const route of this.#busyRoutes) {
       if (route.pending === 0) {
-        this.#idleHops = IDLE_HOPS
-        SETTLED.then(this.#idleCheck)
+        this.#microtasksUntilIdle = IDLE_MICROTASKS
+        RESOLVED.then(this.#runIdleCheck)
         return
       }
     }
   }
 
-  #checkIdle() {
-    this.#idleHops -= 1
-    if (this.#idleHops > 0) {
-      SETTLED.then(this.#idleCheck)
+  /** Undoes {@link retain} for the clients that are still idle after {@link IDLE_MICROTASKS}. */
+  #checkIdle(): void {
+    this.#microtasksUntilIdle -= 1
+    if (this.#microtasksUntilIdle > 0) {
+      RESOLVED.then(this.#runIdleCheck)
       return
     }
-    let isAwaited = false
-    for (const route of this.#busy) {
+
+    let needsEventLoop = false
+    for (const route of this.#busyRoutes) {
       if (route.pending > 0) {
-        isAwaited ||= route.keepsAlive
+        needsEventLoop ||= route.keepsAlive
         continue
       }
-      this.#busy.delete(route)
-      route.busy = false
-      if (route.owner !== null && isIdle(route.owner)) route.owner = null
+
+      this.#busyRoutes.delete(route)
+      route.isBusy = false
+      if (route.client !== null && isCollectable(route.client)) route.client = null
     }
-    if (this.#held && !isAwaited) {
-      this.#held = false
+
+    if (this.#holdsEventLoop && !needsEventLoop) {
+      this.#holdsEventLoop = false
       this.#native.unhold(this.number)
     }
   }
 }
 
-/** The addon and the mailbox of this environment, which the first call opens. */
-export function openCompletionQueue() {
-  const native = loadNative()
-  if (native[SHARED] === undefined) Object.defineProperty(native, SHARED, { value: new Mailbox(native) })
-  return { native, completionQueue: native[SHARED] }
+/** Whether an idle client may be garbage-collected. One that holds locks may not, unless it belongs to a test. */
+function isCollectable(client: Client): boolean {
+  return client.usesFakeCluster || client.heldCount === 0
 }
 
-/** Whether the client may be garbage-collected: it holds no locks. */
-const isIdle = (client) => client.usesFakeCluster || client.heldCount === 0
+/** Returns the addon and the completion queue of this thread. The first call creates the queue. */
+export function openCompletionQueue(): { native: typeof binding; completionQueue: CompletionQueue } {
+  const native: typeof binding & { readonly [QUEUE]?: CompletionQueue } = loadNative()
+
+  let completionQueue = native[QUEUE]
+  if (completionQueue === undefined) {
+    completionQueue = new CompletionQueue(native)
+    Object.defineProperty(native, QUEUE, { value: completionQueue })
+  }
+  return { native, completionQueue }
+}

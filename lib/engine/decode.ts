@@ -1,32 +1,151 @@
-import { parseLockValue } from '../lock-value'
+// Turns the plain values that the addon reports into what users see: the errors of failed calls, the results of
+// `inspectLock()`, and `stats()`. A successful acquire or release needs none of this.
 
-export function decodeStats(detail, { names, native: { quorum } }) {
-  const { held, waiting, acquired, contended, timedOut, aborted, lost, extended, renewedLate, released } = detail
-  const nodes = detail.nodes.map(({ state, code, message, p50, p99 }, i) => {
-    const node = { name: names[i], state, rtt: { p50, p99 } }
-    if (code != null || message != null) node.error = [code, message].filter(Boolean).join(' ')
-    return node
-  })
-  const calls = { held, waiting, acquired, contended, timedOut, aborted }
-  const locks = { lost, extended, renewedLate, released }
-  const stats = { ...calls, ...locks, degraded: false, quorum, nodes, otherNodes: detail.otherNodes }
-  return detail.oldest == null ? stats : { ...stats, oldest: detail.oldest }
+import type * as binding from '../../src/binding/binding'
+import { markUnprovenOutage } from '../errors/classes'
+import { closedError, connectTimeoutError, contendedError, noReplyError, unavailableError } from '../errors/messages'
+import { parseLockValue } from '../lock-value'
+import type { Settings } from '../options/options'
+import type { Inspection, LockKey, NodeStats, Stats } from '../types'
+import { countVotes, decodeVotes, findMajorityHolder, quorumNamesHolder } from '../votes'
+import { warnInternal } from '../warnings'
+import type { Call, Client } from './client'
+import { Completion, type FailureKind } from './completion'
+
+/** Stands in for the details of a completion that has none, or whose details cannot be read. */
+export const NO_DETAIL: binding.Detail = {
+  attempts: 0,
+  foreign: false,
+  connecting: false,
+  unanswered: false,
+  votes: [],
+  inspections: [],
 }
 
-/** stats() after close(): the counters stay. */
-export const toClosedStats = (stats) => ({
-  ...stats,
-  held: 0,
-  waiting: 0,
-  nodes: stats.nodes.map(({ name, rtt }) => ({ name, state: 'closed', rtt })),
-})
+/**
+ * Fetches the details that do not fit into a completion, such as the votes. This also frees the slot of a failed call
+ * or an inspection, so it must be called even if the call was abandoned.
+ *
+ * It never throws, so that the call still fails with its own error if the details cannot be read.
+ */
+export function takeDetail(nativeClient: binding.Client, slot: number): binding.Detail {
+  try {
+    return nativeClient.takeDetail(slot) ?? NO_DETAIL
+  } catch (error) {
+    warnInternal('the details of an answer could not be read', error)
+    return NO_DETAIL
+  }
+}
 
-export function decodeInspections(inspections, names) {
-  return inspections.map(({ node, held, value, remaining, error }) => {
-    const made = { node: names[node], held }
-    if (value != null) Object.assign(made, parseLockValue(value) ?? { id: value })
-    if (remaining != null) made.remaining = remaining
-    if (error != null) made.error = error.replace(/^(\S+) (?=\1 )/, '') // the server's text may begin with the code, too
-    return made
+/** Creates the error with which a failed call rejects. */
+export function decodeFailure(client: Client, call: Call, kind: FailureKind, detail: binding.Detail): Error {
+  if (kind === Completion.CANCELLED) return closedError('lock', call.key)
+
+  const { names, native } = client.settings
+  const { attempts, foreign, idTime } = detail
+  const retryAfter = detail.retryAfter == null ? undefined : Math.ceil(detail.retryAfter)
+  const votes = decodeVotes(detail.votes, names, call.key)
+  const failure = { attempts, retryAfter, foreign, votes }
+
+  if (kind === Completion.CONNECT_FAILED) return connectTimeoutError(call.ttl, failure, names.length, native.quorum)
+
+  // The remaining kinds belong to calls for a lock, which have a key.
+  const key = call.key as LockKey
+
+  if (kind === Completion.UNAVAILABLE) {
+    const error = unavailableError(key, failure, names.length, native.quorum)
+    return detail.connecting ? markUnprovenOutage(error) : error
+  }
+
+  const isHeld = quorumNamesHolder(detail.votes, native.quorum)
+  const { holder, shared } = findMajorityHolder(votes) ?? {}
+  const isOwn = client.findSlot(key, shared ? undefined : holder, shared) !== undefined
+  const waited = client.clock.now() - call.startedAt
+
+  // Blame the silent nodes only if none has refused. A holder that they named earlier is still the best explanation.
+  if (detail.unanswered && countVotes(votes, 'refused') === 0) return noReplyError(key, failure, waited)
+
+  const contention = { ...failure, isHeld, isOwn, idTime, waited }
+  return contendedError(key, contention, names.length, native.nodes[0]?.memory, call.callOptions)
+}
+
+/**
+ * Lock libraries write ids, sometimes with names. None that we know of writes quotes, brackets, control characters or
+ * binary data.
+ */
+const DATA_CHARACTERS = /["{}[\]<>\p{Cc}\uFFFD]/u
+
+/**
+ * Rewrites the votes of nodes on which the key holds application data, so that they say `NOT_A_LOCK`. If the other
+ * nodes are too few for a quorum, the whole call is marked as `foreign`.
+ *
+ * The engine takes every string with an expiry for some client's lock. We overrule it only if the value looks like data
+ * and also lives far longer than any lock may, because either sign alone could be a lock of another library.
+ */
+export function markForeignData(detail: binding.Detail, { maxTtl, quorum }: binding.ClientConfig): void {
+  const dataVotes = detail.votes.filter((vote) => holdsData(vote, maxTtl))
+
+  for (const vote of dataVotes) {
+    vote.code = 'NOT_A_LOCK'
+    vote.message = 'the key holds data that outlives maxTtl'
+    delete vote.holder
+    delete vote.remaining
+  }
+
+  if (dataVotes.length > 0 && dataVotes.length > detail.votes.length - quorum) detail.foreign = true
+}
+
+function holdsData({ holder: value, remaining }: binding.VoteDetail, maxTtl: number): boolean {
+  if (value == null || remaining == null) return false
+  return remaining > 2 * maxTtl && DATA_CHARACTERS.test(value) && parseLockValue(value) === null
+}
+
+/** Matches the code at the start of an error if the server's own message, which follows it, repeats that code. */
+const REPEATED_CODE = /^(\S+) (?=\1 )/
+
+export function decodeInspections(details: binding.InspectionDetail[], names: readonly string[]): Inspection[] {
+  return details.map(({ node, held, value, remaining, error }) => {
+    const inspection: Inspection = { node: names[node] as string, held }
+    if (value != null) Object.assign(inspection, parseLockValue(value) ?? { id: value })
+    if (remaining != null) inspection.remaining = remaining
+    if (error != null) inspection.error = error.replace(REPEATED_CODE, '')
+    return inspection
   })
+}
+
+export function decodeStats(detail: binding.StatsDetail, { names, native }: Settings): Stats {
+  const stats: Stats = {
+    held: detail.held,
+    waiting: detail.waiting,
+    acquired: detail.acquired,
+    contended: detail.contended,
+    timedOut: detail.timedOut,
+    aborted: detail.aborted,
+    lost: detail.lost,
+    extended: detail.extended,
+    renewedLate: detail.renewedLate,
+    released: detail.released,
+    degraded: false,
+    quorum: native.quorum,
+    nodes: detail.nodes.map((node, index) => decodeNodeStats(node, names[index] as string)),
+    otherNodes: detail.otherNodes,
+  }
+  if (detail.oldest != null) stats.oldest = detail.oldest
+  return stats
+}
+
+function decodeNodeStats({ state, code, message, p50, p99 }: binding.NodeDetail, name: string): NodeStats {
+  const stats: NodeStats = { name, state: state as NodeStats['state'], rtt: { p50, p99 } }
+  if (code != null || message != null) stats.error = [code, message].filter(Boolean).join(' ')
+  return stats
+}
+
+/** Returns what `stats()` reports after `close()`. The counters keep their last values. */
+export function toClosedStats(stats: Stats): Stats {
+  return {
+    ...stats,
+    held: 0,
+    waiting: 0,
+    nodes: stats.nodes.map(({ name, rtt }) => ({ name, state: 'closed', rtt })),
+  }
 }

@@ -1,81 +1,148 @@
-// Reports that native code sends without a call: a node has another state, a warning, a panic, or a node needs its
-// password and certificates for a new connection.
+// Handles the reports that the engine sends on its own initiative, rather than in response to a call: a node has
+// changed its state, there is a warning, a new connection needs the node's password or certificates, or the native code
+// has panicked.
 
+import type * as binding from '../../src/binding/binding'
 import { channels, publishNode } from '../diagnostics'
+import type { Emitter } from '../emitter'
 import { panicError } from '../errors/messages'
 import { describeErrorType, describeType } from '../format'
-import { IS_RELEASED, internals, Lock } from '../lock'
+import { IS_RELEASED, internals, type Lock } from '../lock'
+import type { CredentialProviders } from '../options/nodes'
 import { parseTls } from '../options/tls'
+import type { NodeMessage, VoteCode } from '../types'
 import { NO_VOTES } from '../votes'
 import { warnInternal } from '../warnings'
+import type { Client } from './client'
 import { Completion } from './completion'
 
+/** The shapes that the addon's loosely typed `ReportDetail` can take. src/binding/detail.rs creates them. */
+type Report =
+  | { type: 'warning'; node: number; code: 'NODE'; message: string }
+  | { type: 'broken'; node: number; message: string }
+  | { type: 'credentials'; node: number }
+  | StateReport
+
+interface StateReport {
+  type: NodeMessage['state']
+  node: number
+  /** Absent if the node is up. */
+  code?: VoteCode
+  message?: string
+}
+
+type NodeError = Error & { code: VoteCode }
+
 /**
- * Returns a function that takes all reports, and handles them after the batch, since that runs user code.
- *
- * @param {import('./client').RedlockClient} client
+ * Returns a function that takes all of the client's waiting reports from the addon. They are handled after the current
+ * batch of completions, because handling them runs user code.
  */
-export function createReportReader(client) {
+export function createReportReader(client: Client): () => void {
   const { nativeClient, completionQueue } = client
-  const handle = reportHandler(client)
+  const handleReport = createReportHandler(client)
+
   return () => {
-    for (let report = nativeClient.takeReport(); report !== null; report = nativeClient.takeReport()) {
-      const taken = report
-      completionQueue.afterBatch(() => handle(taken))
+    for (;;) {
+      const report = nativeClient.takeReport() as Report | null
+      if (report === null) return
+      completionQueue.afterBatch(() => handleReport(report))
     }
   }
 }
 
-/**
- * @param {import('./client').RedlockClient} client
- * @returns {(report: import('../../src/binding/binding').ReportDetail) => void}
- */
-function reportHandler(client) {
-  const { settings, emitter, nativeClient, redlock } = client
-  const helpToStart = startHelper(emitter)
-  return ({ type, node, code, message }) => {
-    const name = settings.names[node]
-    if (type === 'warning') emitter.warn(code, `${name}: ${message}`)
-    else if (type === 'broken') breakDown(client, message)
-    else if (type === 'credentials') giveCredentials(settings.credentialProviders[node], node, name, nativeClient)
-    else {
-      const error = code == null ? undefined : errorOf(code, message)
-      helpToStart(name, error)
-      if (channels.node.hasSubscribers) publishNode(redlock, name, type, error)
-      if (error === undefined) emitter.emit('nodeUp', { node: name })
-      else emitter.emit('nodeDown', { node: name, state: type, error })
+function createReportHandler(client: Client): (report: Report) => void {
+  const { settings, emitter } = client
+  const warnIfNoServer = createNoServerWarning(emitter)
+
+  return (report) => {
+    const name = settings.names[report.node] as string
+
+    switch (report.type) {
+      case 'warning':
+        emitter.warn(report.code, `${name}: ${report.message}`)
+        break
+      case 'broken':
+        handlePanic(client, report.message)
+        break
+      case 'credentials':
+        supplyCredentials(client, report.node, name)
+        break
+      default: {
+        const error = createNodeError(report)
+        warnIfNoServer(name, error)
+        emitNodeState(client, name, report.type, error)
+      }
     }
   }
 }
 
-/** More text follows if a Sentinel or a cluster has named the address. */
-const REFUSED_HERE = /^connect to (?:127\.0\.0\.1|\[::1\]):(\d+): .*refused(?:.*\(os error \d+\))?$/i
+// -- Node states
+
+function createNodeError({ code, message }: StateReport): NodeError | undefined {
+  if (code == null) return undefined
+  return Object.assign(new Error(message ?? code), { code })
+}
+
+function emitNodeState(client: Client, node: string, state: StateReport['type'], error: NodeError | undefined): void {
+  if (channels.node.hasSubscribers) publishNode(client.redlock, node, state, error)
+
+  // A node with an error is never up.
+  if (error === undefined) client.emitter.emit('nodeUp', { node })
+  else client.emitter.emit('nodeDown', { node, state: state as Exclude<typeof state, 'up'>, error })
+}
 
 /**
- * If this machine refuses the first connection to a node, a new user may have no server yet. So one warning says how to start it.
+ * Matches a refused connection to this machine, and captures the port. It does not match if a Sentinel or a cluster
+ * supplied the address, because the message then goes on.
  */
-function startHelper(emitter) {
-  const known = new Set()
+const REFUSED_ON_LOCALHOST = /^connect to (?:127\.0\.0\.1|\[::1\]):(\d+): .*refused(?:.*\(os error \d+\))?$/i
+
+/**
+ * If the very first connection to a node on this machine is refused, a new user probably has no server running yet. The
+ * returned function, which must see every state change, then warns once and explains how to start one.
+ */
+function createNoServerWarning(emitter: Emitter): (node: string, error: Error | undefined) => void {
+  const seenNodes = new Set<string>()
   let hasWarned = false
+
   return (node, error) => {
-    const [, port] = REFUSED_HERE.exec(error?.message) ?? []
-    if (!hasWarned && port !== undefined && !known.has(node)) {
+    const port = error && REFUSED_ON_LOCALHOST.exec(error.message)?.[1]
+    if (!hasWarned && port !== undefined && !seenNodes.has(node)) {
       hasWarned = true
-      emitter.warn('NO_SERVER', `${node} refused the connection. ${howToStart(port)}`)
+      emitter.warn('NO_SERVER', `${node} refused the connection. ${formatStartHint(port)}`)
     }
-    known.add(node)
+    seenNodes.add(node)
   }
 }
 
-const howToStart = (port) =>
-  `To start a server there, run \`docker run -d -p 127.0.0.1:${port}:6379 redis\`, or without Docker \`redis-server --port ${port}\`, ` +
-  'which `brew install redis` (macOS) and `sudo apt install redis-server` (Debian, Ubuntu) install'
+function formatStartHint(port: string): string {
+  return (
+    `To start a server there, run \`docker run -d -p 127.0.0.1:${port}:6379 redis\`, ` +
+    `or without Docker \`redis-server --port ${port}\`, ` +
+    'which `brew install redis` (macOS) and `sudo apt install redis-server` (Debian, Ubuntu) install'
+  )
+}
 
-const errorOf = (code, message) => Object.assign(new Error(message ?? code), { code })
+// -- Credentials
 
-/** If a function of the user fails or returns a wrong value, the node is down, and its error says why. */
-async function giveCredentials(credentialProviders, node, name, nativeClient) {
-  const { credentials, failure } = await requestCredentials(credentialProviders, name)
+/** The results of a node's credential providers. An entry is undefined if its provider is missing or has failed. */
+export type Credentials = [
+  password: string | undefined,
+  tls: binding.TlsConfig | undefined,
+  sentinelPassword: string | undefined,
+]
+
+export interface CredentialsFailure {
+  /** Whether the `tls` function failed, as opposed to a password function. */
+  isTls: boolean
+  reason: string
+}
+
+/** If a provider throws or returns an invalid value, the engine marks the node as down, with that as the reason. */
+async function supplyCredentials({ settings, nativeClient }: Client, node: number, name: string): Promise<void> {
+  const providers = settings.credentialProviders[node] as CredentialProviders
+  const { credentials, failure } = await requestCredentials(providers, name)
+
   try {
     if (failure === undefined) nativeClient.giveCredentials(node, ...credentials)
     else nativeClient.lackCredentials(node, failure.isTls, failure.reason)
@@ -84,62 +151,82 @@ async function giveCredentials(credentialProviders, node, name, nativeClient) {
   }
 }
 
-/** Calls the functions that the user has given for the passwords and the TLS options of a node. */
-export async function requestCredentials({ password, tls, sentinelPassword }, name) {
-  let failure
-  const ask = async (kind, give, parse) => {
+/**
+ * Calls the functions that the user has configured for the passwords and the TLS options of the node `name`. It never
+ * rejects, and reports the first function that failed as `failure`.
+ */
+export async function requestCredentials(
+  { password, tls, sentinelPassword }: CredentialProviders,
+  name: string,
+): Promise<{ credentials: Credentials; failure: CredentialsFailure | undefined }> {
+  let failure: CredentialsFailure | undefined
+
+  async function request<T>(
+    option: keyof CredentialProviders,
+    provider: (() => unknown) | undefined,
+    parse: (value: unknown) => T,
+  ): Promise<T | undefined> {
+    if (provider === undefined) return undefined
+
     try {
-      return give && parse(await answerOf(give))
+      return parse(await callProvider(provider))
     } catch (error) {
-      failure ??= { isTls: kind === 'tls', reason: `the ${kind} function of ${name} failed: ${error.message}` }
+      const reason = `the ${option} function of ${name} failed: ${(error as Error).message}`
+      failure ??= { isTls: option === 'tls', reason }
+      return undefined
     }
   }
+
   const credentials = await Promise.all([
-    ask('password', password, checkPassword),
-    ask('tls', tls, parseGivenTls),
-    ask('sentinelPassword', sentinelPassword, checkPassword),
+    request('password', password, validatePassword),
+    request('tls', tls, (value) => parseTls('tls', value)),
+    request('sentinelPassword', sentinelPassword, validatePassword),
   ])
   return { credentials, failure }
 }
 
-/** The text of the function's own error may have the secret, as that of JSON.parse has. So the new error names only its kind. */
-async function answerOf(give) {
+/**
+ * Replaces a provider's error with one that names only its type. The original message might contain the secret, as the
+ * errors of `JSON.parse` do.
+ */
+async function callProvider(provider: () => unknown): Promise<unknown> {
   try {
-    return await give()
+    return await provider()
   } catch (error) {
     throw new Error(describeErrorType(error))
   }
 }
 
-const parseGivenTls = (value) => parseTls('tls', value)
-
-function checkPassword(value) {
+function validatePassword(value: unknown): string {
   if (typeof value === 'string' && value !== '') return value
-  throw new TypeError(
-    `it must return a non-empty string; got ${value === '' ? 'an empty string' : describeType(value)}`,
-  )
+
+  const actual = value === '' ? 'an empty string' : describeType(value)
+  throw new TypeError(`it must return a non-empty string; got ${actual}`)
 }
 
+// -- Panics
+
 /**
- * After a panic, native code answers nothing any more. So this rejects all calls and ends all locks. It runs user code:
- * abort listeners and listeners of `lost`.
- *
- * @param {import('./client').RedlockClient} client
+ * After a panic, the engine sends no more completions, so this ends all locks and rejects all calls in its place. It
+ * runs user code, namely the listeners of the locks' signals and of the `lost` event.
  */
-function breakDown(client, message) {
-  const lost = []
+function handlePanic(client: Client, message: string): void {
+  const lostLocks: Lock[] = []
   for (const lock of client.locks.splice(0)) {
-    if (!(lock instanceof Lock)) continue
-    if (!lock[IS_RELEASED] && internals.lose(lock, 'broken', NO_VOTES)) lost.push(lock)
+    if (lock === undefined) continue
+
+    if (!lock[IS_RELEASED] && internals.lose(lock, 'broken', NO_VOTES)) lostLocks.push(lock)
     lock.release()
     internals.released(lock, Completion.UNKNOWN)
   }
+
   client.rejectCalls(panicError)
   client.calls = []
   client.heldCount = 0
   client.route.pending = 0
   if (client.onProgress !== null) client.onProgress()
-  const cure = 'Its locks are lost. Create a new Redlock, and report this with what stderr says of the panic'
-  client.emitter.warn('INTERNAL', `native code has panicked, which ends this Redlock: ${message}. ${cure}`)
-  for (const lock of lost) client.reportLoss(lock, 'broken')
+
+  const hint = 'Its locks are lost. Create a new Redlock, and report this with what stderr says of the panic'
+  client.emitter.warn('INTERNAL', `native code has panicked, which ends this Redlock: ${message}. ${hint}`)
+  for (const lock of lostLocks) client.reportLoss(lock, 'broken')
 }
