@@ -1,14 +1,48 @@
-// The figures. Messages make `recorded` figures. A collection reads `sampled` ones from `stats()`. Names have their unit, and counters
-// `_total`, so that every exporter of OpenTelemetry gives Prometheus the names that prom-client gives.
+// The definitions of all metrics, from which prom.ts and otel.ts create their instruments.
+//
+// There are two sorts. A *recorded* metric is updated whenever a message arrives on a diagnostics channel, whereas a
+// *sampled* metric is read from `redlock.stats()` when the metrics are collected.
+//
+// The names already include their unit, and those of counters end in `_total`. That way, Prometheus sees the same names
+// from every OpenTelemetry exporter as it does from prom-client.
 
-import { MS_PER_S } from './observation'
+import type { Stats } from '../types'
 
-const QUANTILES = { p50: '0.5', p99: '0.99' }
+export type Labels = Record<string, string>
 
-/** Bounds of the histograms in seconds, from one round trip in a data centre to the longest sensible wait and hold. */
-export const BUCKETS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60]
+interface MetricDefinition<Kind extends string> {
+  readonly name: string
+  /** The kind of instrument, in OpenTelemetry's terms. */
+  readonly kind: Kind
+  /** Only OpenTelemetry uses the unit. */
+  readonly unit?: string
+  readonly help: string
+}
 
-export const recorded = {
+export interface RecordedMetric<Kind extends 'Histogram' | 'Counter'> extends MetricDefinition<Kind> {
+  readonly unit: string
+  readonly labels: readonly string[]
+}
+
+export interface SampledMetric extends MetricDefinition<'Counter' | 'UpDownCounter' | 'Gauge'> {
+  /** The labels other than `redlock`, which every sampled metric has. */
+  readonly labels?: readonly string[]
+  /**
+   * How prom-client combines the values of several processes. The default is `max` for a gauge, and otherwise `sum`.
+   */
+  readonly aggregator?: 'min' | 'max' | 'sum'
+  /** Returns the current value of each time series. */
+  readonly sample: (stats: Stats) => Sample[]
+}
+
+type Sample = [labels: Labels, value: number]
+
+export const MS_PER_SECOND = 1000
+
+/** The histograms' bounds range from one round trip within a data centre to the longest sensible wait or hold. */
+export const BUCKETS_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60]
+
+export const RECORDED_METRICS = {
   acquire: {
     name: 'quorlock_acquire_seconds',
     kind: 'Histogram',
@@ -30,59 +64,55 @@ export const recorded = {
     help: 'Locks lost while held',
     labels: ['redlock', 'reason'],
   },
-}
+} satisfies Record<string, RecordedMetric<'Histogram' | 'Counter'>>
 
-/**
- * `values` gives pairs of labels and value. `aggregator` is how prom-client makes one value of those of several processes. The
- * default is the sum, and for a gauge the largest one.
- */
-export const sampled = [
+export const SAMPLED_METRICS: readonly SampledMetric[] = [
   {
     name: 'quorlock_extensions_total',
     kind: 'Counter',
     unit: '{extension}',
     help: 'Extensions and renewals that succeeded',
-    values: ({ extended }) => [[{}, extended]],
+    sample: ({ extended }) => [[{}, extended]],
   },
   {
     name: 'quorlock_renewals_late_total',
     kind: 'Counter',
     unit: '{renewal}',
     help: 'Renewals that succeeded when less than a third of the ttl was left',
-    values: ({ renewedLate }) => [[{}, renewedLate]],
+    sample: ({ renewedLate }) => [[{}, renewedLate]],
   },
   {
     name: 'quorlock_locks_held',
     kind: 'UpDownCounter',
     unit: '{lock}',
     help: 'Locks held now',
-    values: ({ held }) => [[{}, held]],
+    sample: ({ held }) => [[{}, held]],
   },
   {
     name: 'quorlock_oldest_lock_seconds',
     kind: 'Gauge',
     unit: 's',
     help: 'Age of the oldest lock held now; 0 without one',
-    values: ({ oldest = 0 }) => [[{}, oldest / MS_PER_S]],
+    sample: ({ oldest = 0 }) => [[{}, oldest / MS_PER_SECOND]],
   },
   {
     name: 'quorlock_calls_waiting',
     kind: 'UpDownCounter',
     unit: '{call}',
     help: 'Calls that wait for a lock now',
-    values: ({ waiting }) => [[{}, waiting]],
+    sample: ({ waiting }) => [[{}, waiting]],
   },
   {
     name: 'quorlock_degraded',
     kind: 'Gauge',
     help: 'Whether the fallback gives the locks now; 0 without one',
-    values: ({ degraded }) => [[{}, Number(degraded)]],
+    sample: ({ degraded }) => [[{}, Number(degraded)]],
   },
   {
     name: 'quorlock_other_nodes',
     kind: 'Gauge',
     help: 'Whether processes lock the same keys on other nodes',
-    values: ({ otherNodes = false }) => [[{}, Number(otherNodes)]],
+    sample: ({ otherNodes = false }) => [[{}, Number(otherNodes)]],
   },
   {
     name: 'quorlock_node_up',
@@ -90,7 +120,7 @@ export const sampled = [
     help: 'Whether the node gives locks',
     aggregator: 'min',
     labels: ['node'],
-    values: ({ nodes }) => nodes.map(({ name, state }) => [{ node: name }, Number(state === 'up')]),
+    sample: ({ nodes }) => nodes.map(({ name, state }) => [{ node: name }, Number(state === 'up')]),
   },
   {
     name: 'quorlock_node_round_trip_seconds',
@@ -98,16 +128,10 @@ export const sampled = [
     unit: 's',
     help: 'Round-trip times lately, by quantile',
     labels: ['node', 'quantile'],
-    values: ({ nodes }) =>
-      nodes.flatMap(({ name, rtt }) =>
-        Object.entries(QUANTILES).map(([p, quantile]) => [{ node: name, quantile }, rtt[p] / MS_PER_S]),
-      ),
+    sample: ({ nodes }) =>
+      nodes.flatMap(({ name, rtt }): Sample[] => [
+        [{ node: name, quantile: '0.5' }, rtt.p50 / MS_PER_SECOND],
+        [{ node: name, quantile: '0.99' }, rtt.p99 / MS_PER_SECOND],
+      ]),
   },
 ]
-
-/** Makes the recorder of an observation. @param {Function} add adds a value to a figure by its name */
-export const recorderInto = (add) => ({
-  acquired: (labels, seconds) => add('acquire', labels, seconds),
-  released: (labels, seconds) => add('hold', labels, seconds),
-  lost: (labels, count) => add('lost', labels, count),
-})

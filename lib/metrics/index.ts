@@ -1,4 +1,15 @@
-// The entry `quorlock/metrics`. Loads neither prom-client, OpenTelemetry nor the native addon.
+// The entry point `quorlock/metrics`, which reports metrics to prom-client or OpenTelemetry. Importing it loads neither
+// of them, nor the native addon. docs/metrics.md lists the metrics.
 
 export { observeWithOpenTelemetry } from './otel'
 export { observeWithProm } from './prom'
+export type {
+  MetricsMeter,
+  Observation,
+  ObserveOptions,
+  OpenTelemetryOptions,
+  PromClient,
+  PromOptions,
+  PromRegistry,
+  WaitTracer,
+} from './types'

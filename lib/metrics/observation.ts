@@ -1,134 +1,203 @@
-// Turns messages of the diagnostics channels into figures. A recorder gives them their names and keeps them. Also
-// checks the options that both kinds of metrics have.
+// The part of an observation that prom.ts and otel.ts share. `ChannelObserver` turns the messages on the diagnostics
+// channels into labels and values, and passes them to a `Recorder`, which each of the two files implements for its
+// library. The options that both have in common are validated here, too.
 
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { invalidArgType } from '../errors/arguments'
 import { LOST_REASONS } from '../errors/classes'
 import { validateFunction, validateKnownOptions, validateObject } from '../options/validate'
 import { unwrapProxy } from '../proxy'
+import type { Redlock } from '../redlock'
+import type { AcquireMessage, DiagnosticsMessages, LockKey, LostMessage, ReleaseMessage } from '../types'
 import { getErrorMessage, warn } from '../warnings'
+import { type Labels, MS_PER_SECOND } from './definitions'
+import type { ObserveOptions } from './types'
 
-export const MS_PER_S = 1000
+/** Evaluates to `Real`, and fails to compile unless `Real` satisfies the structural type in our public signatures. */
+export type Satisfying<Real extends Structural, Structural> = Real
 
-/** Alerts ask for these outcomes. Without a class of keys, their series can exist before the first event. */
-export const WITHOUT_CLASS = ['foreign', 'unavailable']
+/** Writes the recorded metrics to a metrics library. */
+export interface Recorder {
+  recordAcquire(labels: Labels, waitedSeconds: number, message: AcquireMessage): void
+  recordRelease(labels: Labels, heldSeconds: number): void
+  recordLoss(labels: Labels, count: number): void
+}
 
-export class Observation {
-  #redlock
-  #name
-  #classOf
-  #recorder
-  #isOn = false
+/** The validated `ObserveOptions`. */
+export interface CommonOptions {
+  readonly redlock: Redlock<boolean>
+  readonly name: string
+  readonly keyClass: KeyClassifier | undefined
+}
+
+/** The instances that are observed in one registry or meter, with their names. */
+export type ObservedInstances = Map<Redlock<boolean>, string>
+
+/** The values of the label `outcome` of the acquire histogram. */
+export type AcquireOutcome = AcquireMessage['outcome'] | 'degraded'
+
+type KeyClassifier = (key: LockKey) => string
+
+type LockChannel = 'quorlock:acquire' | 'quorlock:release' | 'quorlock:lost'
+
+/**
+ * The outcomes that the alerts query. They have no label `key_class`, so that their series can be created before the
+ * first event, when the classes are not known yet.
+ */
+export const UNCLASSIFIED_OUTCOMES: readonly AcquireOutcome[] = ['foreign', 'unavailable']
+
+const COMMON_OPTION_NAMES = ['redlock', 'name', 'keyClass']
+
+const MAX_KEY_CLASSES = 100
+
+/** Replaces a key class that is invalid or exceeds the limit. */
+const OTHER_KEY_CLASS = 'other'
+
+/** Subscribes to the diagnostics channels, and records the messages about one instance. */
+export class ChannelObserver {
+  readonly #redlock: Redlock<boolean>
+  readonly #name: string
+  readonly #classifyKey: KeyClassifier | undefined
+  readonly #recorder: Recorder
+  readonly #subscribers = new Map<LockChannel, (message: unknown) => void>()
+  #isRunning = false
   #hasWarned = false
-  #subscriptions
 
-  constructor({ redlock, name, keyClass }, recorder) {
+  constructor({ redlock, name, keyClass }: CommonOptions, recorder: Recorder) {
     this.#redlock = unwrapProxy(redlock)
     this.#name = name
-    this.#classOf = keyClass && classesOf(keyClass)
+    this.#classifyKey = keyClass && limitKeyClasses(keyClass)
     this.#recorder = recorder
-    this.#subscriptions = {
-      'quorlock:acquire': this.#guarded((labels, message) => this.#acquired(labels, message)),
-      'quorlock:release': this.#guarded((labels, message) => this.#released(labels, message)),
-      'quorlock:lost': this.#guarded((_, { reason }) => recorder.lost({ redlock: name, reason }, 1)),
-    }
+
+    this.#addSubscriber('quorlock:acquire', (message, labels) => this.#recordAcquire(message, labels))
+    this.#addSubscriber('quorlock:release', (message, labels) => this.#recordRelease(message, labels))
+    this.#addSubscriber('quorlock:lost', (message) => this.#recordLoss(message))
   }
 
-  start() {
-    // A series that starts with its first event shows no increase for that event.
-    for (const reason of LOST_REASONS) this.#recorder.lost({ redlock: this.#name, reason }, 0)
-    for (const [name, subscriber] of Object.entries(this.#subscriptions)) subscribe(name, subscriber)
-    this.#isOn = true
+  start(): void {
+    // Start the counters at zero, because a series that begins with its first event shows no increase for that event.
+    for (const reason of LOST_REASONS) this.#recorder.recordLoss({ redlock: this.#name, reason }, 0)
+
+    for (const [channel, subscriber] of this.#subscribers) subscribe(channel, subscriber)
+    this.#isRunning = true
   }
 
-  /** @returns {boolean} whether it was started */
-  stop() {
-    const wasOn = this.#isOn
-    this.#isOn = false
-    for (const [name, subscriber] of Object.entries(this.#subscriptions)) unsubscribe(name, subscriber)
-    return wasOn
+  /** Returns whether the observer was running. */
+  stop(): boolean {
+    const wasRunning = this.#isRunning
+    this.#isRunning = false
+
+    for (const [channel, subscriber] of this.#subscribers) unsubscribe(channel, subscriber)
+    return wasRunning
   }
 
-  #acquired(all, message) {
-    const { outcome, waited, degraded } = message
-    const labels = WITHOUT_CLASS.includes(outcome) ? { redlock: this.#name } : all
-    this.#recorder.acquired({ ...labels, outcome: degraded ? 'degraded' : outcome }, waited / MS_PER_S, message)
-  }
-
-  #released(labels, { outcome, held }) {
-    if (held !== undefined) this.#recorder.released({ ...labels, outcome }, held / MS_PER_S)
-  }
-
-  /** An error of a subscriber would end the process. */
-  #guarded(record) {
-    return (message) => {
+  #addSubscriber<Channel extends LockChannel>(
+    channel: Channel,
+    record: (message: DiagnosticsMessages[Channel], labels: Labels) => void,
+  ): void {
+    this.#subscribers.set(channel, (published) => {
+      const message = published as DiagnosticsMessages[Channel]
       if (message.redlock !== this.#redlock) return
+
+      // Node.js treats an error in a subscriber as an uncaught exception, which would end the process.
       try {
-        record({ redlock: this.#name, ...(this.#classOf && { key_class: this.#classOf(message.key) }) }, message)
+        record(message, this.#createLabels(message.key))
       } catch (error) {
         if (this.#hasWarned) return
         this.#hasWarned = true
         warn('METRICS', `a metric could not be recorded: ${getErrorMessage(error)}. This is shown once`, error)
       }
-    }
+    })
+  }
+
+  #createLabels(key: LockKey): Labels {
+    if (this.#classifyKey === undefined) return { redlock: this.#name }
+    return { redlock: this.#name, key_class: this.#classifyKey(key) }
+  }
+
+  #recordAcquire(message: AcquireMessage, labelsWithClass: Labels): void {
+    const labels = UNCLASSIFIED_OUTCOMES.includes(message.outcome) ? { redlock: this.#name } : labelsWithClass
+    const outcome: AcquireOutcome = message.degraded ? 'degraded' : message.outcome
+
+    this.#recorder.recordAcquire({ ...labels, outcome }, message.waited / MS_PER_SECOND, message)
+  }
+
+  #recordRelease({ outcome, held }: ReleaseMessage, labels: Labels): void {
+    // The duration is unknown if the channel had no subscriber when the lock was granted.
+    if (held !== undefined) this.#recorder.recordRelease({ ...labels, outcome }, held / MS_PER_SECOND)
+  }
+
+  #recordLoss({ reason }: LostMessage): void {
+    this.#recorder.recordLoss({ redlock: this.#name, reason }, 1)
   }
 }
 
-const MAX_CLASSES = 100
-
-/** Stands for a class that cannot be used. */
-const OTHER = 'other'
-
 /**
- * Keys never become labels: each value of a label is a series that is kept for ever. So the number of classes has a limit.
- * The warning does not show the key: the user keeps keys out of metrics, so they stay out of logs, too.
+ * Wraps the user's `keyClass` to limit the cardinality of its label. Every value of a label creates a series that is
+ * kept for ever, which is also why keys themselves never become labels.
+ *
+ * The warning does not show the key, because a user who keeps keys out of metrics would not want them in logs either.
  */
-function classesOf(keyClass) {
-  const known = new Set()
+function limitKeyClasses(keyClass: KeyClassifier): KeyClassifier {
+  const knownClasses = new Set<string>()
   let hasWarned = false
+
   return (key) => {
-    const given = keyClass(key)
-    if (known.has(given)) return given
-    if (typeof given === 'string' && given !== '' && known.size < MAX_CLASSES) {
-      known.add(given)
-      return given
+    const result = keyClass(key)
+    if (knownClasses.has(result)) return result
+
+    if (typeof result === 'string' && result !== '' && knownClasses.size < MAX_KEY_CLASSES) {
+      knownClasses.add(result)
+      return result
     }
-    const wanted = `keyClass must return a string, and no more than ${MAX_CLASSES} different ones`
-    if (!hasWarned) warn('KEY_CLASS', `${wanted}. Other results count as "${OTHER}". This is shown once`)
-    hasWarned = true
-    return OTHER
+
+    if (!hasWarned) {
+      const rule = `keyClass must return a string, and no more than ${MAX_KEY_CLASSES} different ones`
+      warn('KEY_CLASS', `${rule}. Other results count as "${OTHER_KEY_CLASS}". This is shown once`)
+      hasWarned = true
+    }
+    return OTHER_KEY_CLASS
   }
 }
 
-/** The options that both kinds of metrics have. */
-const COMMON_NAMES = ['redlock', 'name', 'keyClass']
-
 /**
- * Accepts every object with `stats()` as a Redlock: it may come from another copy of this package, or be a stand-in of a
- * test.
+ * Validates the options that both libraries have in common, and rejects any others that are not in `extraNames`.
+ *
+ * Any object with a `stats()` method passes as a Redlock, since it may come from another copy of this package or be a
+ * test's mock.
  */
-export function parseCommon(options, names) {
-  validateKnownOptions('options', validateObject('options', options), [...COMMON_NAMES, ...names])
-  const { redlock, name = 'default', keyClass } = options
+export function parseCommonOptions<Options extends ObserveOptions>(
+  options: Options,
+  extraNames: readonly (keyof Options & string)[],
+): CommonOptions {
+  validateObject('options', options)
+  validateKnownOptions('options', options, [...COMMON_OPTION_NAMES, ...extraNames])
+
+  const { redlock, name = 'default', keyClass }: ObserveOptions = options
   if (typeof redlock?.stats !== 'function') throw invalidArgType('redlock', 'be a Redlock', redlock)
   if (typeof name !== 'string' || name === '') throw invalidArgType('name', 'be a string, and not empty', name)
   if (keyClass !== undefined) validateFunction('keyClass', keyClass)
+
   return { redlock, name, keyClass }
 }
 
 /**
- * An instance that is observed twice in one place would count each event twice. Two instances with one name would count
- * as one.
- *
- * @param {Map<object, string>} present instances that are observed there, with their names
+ * Throws if the registry or meter already has this instance, whose events would then count twice, or another instance
+ * with this name, whose series would be merged with ours.
  */
-export function refuseTwice(present, { redlock, name }, where) {
-  if (present.has(redlock))
-    throw alreadyObserved(`"${present.get(redlock)}" is observed in this ${where}; stop() that first`)
-  if ([...present.values()].includes(name))
-    throw alreadyObserved(`this ${where} has another instance called "${name}"; give this one another name`)
+export function assertNotObserved(
+  instances: ObservedInstances,
+  { redlock, name }: CommonOptions,
+  target: 'registry' | 'meter',
+): void {
+  if (instances.has(redlock)) {
+    throw alreadyObservedError(`"${instances.get(redlock)}" is observed in this ${target}; stop() that first`)
+  }
+  if ([...instances.values()].includes(name)) {
+    throw alreadyObservedError(`this ${target} has another instance called "${name}"; give this one another name`)
+  }
 }
 
-export function alreadyObserved(why) {
-  return Object.assign(new Error(`observed already: ${why}`), { code: 'ERR_QUORLOCK_OBSERVED' })
+export function alreadyObservedError(reason: string): Error {
+  return Object.assign(new Error(`observed already: ${reason}`), { code: 'ERR_QUORLOCK_OBSERVED' })
 }

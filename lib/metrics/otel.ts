@@ -1,95 +1,158 @@
-// observeWithOpenTelemetry: gives figures to instruments of the user's meter, and waits to the user's tracer. Does not load
-// OpenTelemetry.
+// Reports the metrics to the user's OpenTelemetry meter, and long waits to the user's tracer. Everything goes through
+// those two objects, so OpenTelemetry itself is never loaded.
 
+import type * as otel from '@opentelemetry/api'
 import { invalidArgType } from '../errors/arguments'
-import { BUCKETS, recorded, recorderInto, sampled } from './definitions'
-import { Observation, parseCommon, refuseTwice } from './observation'
+import type { AcquireMessage } from '../types'
+import { BUCKETS_SECONDS, type Labels, RECORDED_METRICS, type RecordedMetric, SAMPLED_METRICS } from './definitions'
+import {
+  assertNotObserved,
+  ChannelObserver,
+  type CommonOptions,
+  type ObservedInstances,
+  parseCommonOptions,
+  type Recorder,
+  type Satisfying,
+} from './observation'
+import type { MetricsMeter, Observation, OpenTelemetryOptions, WaitTracer } from './types'
 
-/** Calls that waited for a shorter time get no span, in ms. */
-const SHORT_WAIT = 5
+type Meter = Satisfying<otel.Meter, MetricsMeter>
+type Tracer = Satisfying<otel.Tracer, WaitTracer>
 
-/** The outcomes that the caller has not asked for, unlike a skipped or an aborted call. */
-const FAILURES = ['contended', 'foreign', 'unavailable', 'closed']
-/** `SpanStatusCode.ERROR` */
-const STATUS_ERROR = 2
+/** Only calls that waited for longer than this get a span. */
+const SPAN_THRESHOLD_MS = 5
 
-/** Meter -> the instances that are observed there, with their names. */
-const observed = new WeakMap()
+/**
+ * The outcomes that mark a span as failed. A skipped or aborted call is not among them, since the caller chose that.
+ */
+const FAILED_OUTCOMES: readonly AcquireMessage['outcome'][] = ['contended', 'foreign', 'unavailable', 'closed']
 
-/** @returns {{ stop(): void }} */
-export function observeWithOpenTelemetry(options) {
-  const common = parseCommon(options, ['meter', 'tracer'])
+const SPAN_STATUS_ERROR: otel.SpanStatusCode.ERROR = 2
+
+const instancesByMeter = new WeakMap<Meter, ObservedInstances>()
+
+/**
+ * Creates OpenTelemetry instruments for an instance, and keeps them up to date until you call `stop()`.
+ * docs/metrics.md lists the metrics.
+ *
+ * An error while recording does not affect your locks. The first one causes a process warning (`QUORLOCK_METRICS`).
+ *
+ * @throws {TypeError} if an option is invalid
+ * @throws {Error} with the code `ERR_QUORLOCK_OBSERVED` if the meter already observes this instance, or another one
+ * with the same name
+ *
+ * @example
+ * ```ts
+ * import { metrics, trace } from '@opentelemetry/api'
+ *
+ * const observation = observeWithOpenTelemetry({
+ *   redlock,
+ *   meter: metrics.getMeter('orders'),
+ *   tracer: trace.getTracer('orders'),
+ * })
+ * ```
+ */
+export function observeWithOpenTelemetry(options: OpenTelemetryOptions): Observation {
+  const common = parseCommonOptions(options, ['meter', 'tracer'])
   const { redlock, name } = common
-  const { meter, tracer } = options
-  if (typeof meter?.createHistogram !== 'function')
-    throw invalidArgType('meter', 'be a Meter of OpenTelemetry, like metrics.getMeter(name)', meter)
-  if (tracer !== undefined && typeof tracer?.startSpan !== 'function') {
-    throw invalidArgType('tracer', 'be a Tracer of OpenTelemetry, like trace.getTracer(name)', tracer)
-  }
-  const present = observed.get(meter) ?? new Map()
-  refuseTwice(present, common, 'meter')
+  const meter = validateMeter(options.meter)
+  const tracer = validateTracer(options.tracer)
 
-  // A meter may throw here. Then no observation must be left.
-  const recorder = recorderInto(adder(meter))
-  const observation = new Observation(common, tracer === undefined ? recorder : withSpans(recorder, tracer))
-  const stopSampling = sample(meter, common)
-  observed.set(meter, present)
-  present.set(redlock, name)
-  observation.start()
+  const instances: ObservedInstances = instancesByMeter.get(meter) ?? new Map()
+  assertNotObserved(instances, common, 'meter')
+
+  // The meter may throw while it creates the instruments. Do that first, so that a failure leaves no observation
+  // behind.
+  const observer = new ChannelObserver(common, createRecorder(meter, tracer))
+  const stopSampling = startSampling(meter, common)
+
+  instancesByMeter.set(meter, instances)
+  instances.set(redlock, name)
+  observer.start()
+
   return {
     stop() {
-      if (!observation.stop()) return
+      if (!observer.stop()) return
+
       stopSampling()
-      present.delete(redlock)
+      instances.delete(redlock)
     },
   }
 }
 
-/** Makes a span for each call that waited. Its parent is the span of the caller. */
-const withSpans = (recorder, tracer) => ({
-  ...recorder,
-  acquired(labels, seconds, message) {
-    recorder.acquired(labels, seconds, message)
-    const { waited, attempts = 0, holder, outcome } = message
-    if (waited <= SHORT_WAIT) return
-    const attributes = { 'quorlock.attempts': attempts }
-    for (const [name, value] of Object.entries(labels)) attributes[`quorlock.${name}`] = value
-    if (holder !== undefined) attributes['quorlock.holder'] = holder
-    const end = Date.now()
-    const span = tracer.startSpan('lock wait', { startTime: end - waited, attributes })
-    if (FAILURES.includes(outcome)) span.setStatus({ code: STATUS_ERROR, message: outcome })
-    span.end(end)
-  },
-})
-
-function adder(meter) {
-  const add = {}
-  for (const [key, { name, kind, unit, help }] of Object.entries(recorded)) {
-    if (kind === 'Histogram') {
-      const advice = { explicitBucketBoundaries: BUCKETS }
-      const histogram = meter.createHistogram(name, { unit, description: help, advice })
-      add[key] = (labels, value) => histogram.record(value, labels)
-    } else {
-      const counter = meter.createCounter(name, { unit, description: help })
-      add[key] = (labels, value) => counter.add(value, labels)
-    }
+function validateMeter(meter: MetricsMeter): Meter {
+  if (typeof meter?.createHistogram !== 'function') {
+    throw invalidArgType('meter', 'be a Meter of OpenTelemetry, like metrics.getMeter(name)', meter)
   }
-  return (key, labels, value) => add[key](labels, value)
+  return meter as Meter
 }
 
-/** Reads `stats()` once in a collection. */
-function sample(meter, { redlock, name }) {
-  const instruments = sampled.map(({ name, kind, unit, help }) =>
-    meter[`createObservable${kind}`](name, { unit, description: help }),
-  )
-  const callback = (result) => {
-    const stats = redlock.stats()
-    sampled.forEach(({ values }, i) => {
-      for (const [labels, value] of values(stats)) {
-        result.observe(instruments[i], value, { redlock: name, ...labels })
-      }
-    })
+function validateTracer(tracer: WaitTracer | undefined): Tracer | undefined {
+  if (tracer !== undefined && typeof tracer?.startSpan !== 'function') {
+    throw invalidArgType('tracer', 'be a Tracer of OpenTelemetry, like trace.getTracer(name)', tracer)
   }
-  meter.addBatchObservableCallback(callback, instruments)
-  return () => meter.removeBatchObservableCallback(callback, instruments)
+  return tracer as Tracer | undefined
+}
+
+function createRecorder(meter: Meter, tracer: Tracer | undefined): Recorder {
+  const acquire = createHistogram(meter, RECORDED_METRICS.acquire)
+  const hold = createHistogram(meter, RECORDED_METRICS.hold)
+  const lost = createCounter(meter, RECORDED_METRICS.lost)
+
+  return {
+    recordAcquire(labels, waitedSeconds, message) {
+      acquire.record(waitedSeconds, labels)
+      if (tracer !== undefined) traceWait(tracer, labels, message)
+    },
+    recordRelease: (labels, heldSeconds) => hold.record(heldSeconds, labels),
+    recordLoss: (labels, count) => lost.add(count, labels),
+  }
+}
+
+function createHistogram(meter: Meter, { name, unit, help }: RecordedMetric<'Histogram'>): otel.Histogram {
+  return meter.createHistogram(name, { unit, description: help, advice: { explicitBucketBoundaries: BUCKETS_SECONDS } })
+}
+
+function createCounter(meter: Meter, { name, unit, help }: RecordedMetric<'Counter'>): otel.Counter {
+  return meter.createCounter(name, { unit, description: help })
+}
+
+/**
+ * Creates a backdated span for a wait that has just ended. The message is published in the caller's async context, so
+ * the caller's span becomes the parent.
+ */
+function traceWait(tracer: Tracer, labels: Labels, message: AcquireMessage): void {
+  const { waited, attempts = 0, holder, outcome } = message
+  if (waited <= SPAN_THRESHOLD_MS) return
+
+  const attributes: otel.Attributes = { 'quorlock.attempts': attempts }
+  for (const [name, value] of Object.entries(labels)) attributes[`quorlock.${name}`] = value
+  if (holder !== undefined) attributes['quorlock.holder'] = holder
+
+  const endTime = Date.now()
+  const span = tracer.startSpan('lock wait', { startTime: endTime - waited, attributes })
+  if (FAILED_OUTCOMES.includes(outcome)) span.setStatus({ code: SPAN_STATUS_ERROR, message: outcome })
+  span.end(endTime)
+}
+
+/**
+ * Creates the sampled metrics, and returns a function that stops sampling them. They share one batch callback, so that
+ * each collection calls `stats()` only once.
+ */
+function startSampling(meter: Meter, { redlock, name }: CommonOptions): () => void {
+  const metrics = SAMPLED_METRICS.map(({ name, kind, unit, help, sample }) => {
+    const options: otel.MetricOptions = unit === undefined ? { description: help } : { unit, description: help }
+    return { instrument: meter[`createObservable${kind}`](name, options), sample }
+  })
+  const instruments = metrics.map(({ instrument }) => instrument)
+
+  const collect: otel.BatchObservableCallback = (result) => {
+    const stats = redlock.stats()
+    for (const { instrument, sample } of metrics) {
+      for (const [labels, value] of sample(stats)) result.observe(instrument, value, { redlock: name, ...labels })
+    }
+  }
+
+  meter.addBatchObservableCallback(collect, instruments)
+  return () => meter.removeBatchObservableCallback(collect, instruments)
 }

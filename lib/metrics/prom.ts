@@ -1,116 +1,225 @@
-// observeWithProm: keeps figures in the user's registry of prom-client. Several observations may share one registry.
+// Reports the metrics to a registry of prom-client. The package is loaded only when `observeWithProm` is called without
+// the option `client`.
 
+import type * as prom from 'prom-client'
 import { invalidArgType } from '../errors/arguments'
-import { BUCKETS, recorded, recorderInto, sampled } from './definitions'
-import { alreadyObserved, Observation, parseCommon, refuseTwice, WITHOUT_CLASS } from './observation'
+import {
+  BUCKETS_SECONDS,
+  type Labels,
+  RECORDED_METRICS,
+  type RecordedMetric,
+  SAMPLED_METRICS,
+  type SampledMetric,
+} from './definitions'
+import {
+  type AcquireOutcome,
+  alreadyObservedError,
+  assertNotObserved,
+  ChannelObserver,
+  type ObservedInstances,
+  parseCommonOptions,
+  type Recorder,
+  type Satisfying,
+  UNCLASSIFIED_OUTCOMES,
+} from './observation'
+import type { Observation, PromClient, PromOptions, PromRegistry } from './types'
 
-const ACQUIRE_OUTCOMES = ['acquired', 'degraded', 'contended', 'skipped', 'foreign', 'unavailable', 'aborted', 'closed']
+type Client = Satisfying<typeof prom, PromClient>
+type Registry = Satisfying<prom.Registry, PromRegistry>
 
-/** The metrics in one registry, shared by all observations there. */
-class PromMetrics {
-  targets = new Map() // instance -> its name
-  #register
-  #metrics = {} // by recorded figure
-  #all = []
+/** Every metric of prom-client has a `name`, although its typings leave that out. */
+type NamedMetric = prom.Metric & { readonly name: string }
 
-  constructor(client, register) {
-    this.#register = register
-    const make = (Kind, figure, rest) => {
-      const metric = new Kind({ name: figure.name, help: figure.help, registers: [register], ...rest })
-      this.#all.push(metric)
-      return metric
-    }
-    for (const [name, figure] of Object.entries(recorded)) {
-      const rest = figure.kind === 'Histogram' ? { buckets: BUCKETS } : {}
-      this.#metrics[name] = make(client[figure.kind], figure, { labelNames: figure.labels, ...rest })
-    }
-    const { targets } = this
-    for (const figure of sampled) {
-      make(figure.kind === 'Counter' ? client.Counter : client.Gauge, figure, {
-        labelNames: ['redlock', ...(figure.labels ?? [])],
-        aggregator: figure.aggregator ?? (figure.kind === 'Gauge' ? 'max' : 'sum'),
-        collect() {
-          this.reset()
-          for (const [redlock, name] of targets) {
-            for (const [labels, value] of figure.values(redlock.stats())) this.inc({ redlock: name, ...labels }, value)
-          }
-        },
-      })
-    }
-  }
+const ACQUIRE_OUTCOMES: readonly AcquireOutcome[] = [
+  'acquired',
+  'degraded',
+  'contended',
+  'skipped',
+  'foreign',
+  'unavailable',
+  'aborted',
+  'closed',
+]
 
-  add(figure, labels, value) {
-    const metric = this.#metrics[figure]
-    if (recorded[figure].kind === 'Histogram') metric.observe(labels, value)
-    else metric.inc(labels, value)
-  }
+/** Has an entry for as long as at least one instance is observed in the registry. */
+const metricsByRegistry = new WeakMap<Registry, RegistryMetrics>()
 
-  /** Makes series start at 0. A series that starts with its first event shows no increase for that event. */
-  zero(redlock, outcomes) {
-    for (const outcome of outcomes) this.#metrics.acquire.zero({ redlock, outcome })
-  }
-
-  /** Whether the registry still has all metrics. The user may have cleared it. */
-  get areRegistered() {
-    return this.#all.every((metric) => this.#register.getSingleMetric(metric.name) === metric)
-  }
-
-  remove() {
-    for (const metric of this.#all) {
-      if (this.#register.getSingleMetric(metric.name) === metric) this.#register.removeSingleMetric(metric.name)
-    }
-  }
-}
-
-/** Bundlers cannot read the name here. They would fail without the package, which not everybody has. */
-const load = (name) => require(name)
-
-/** Registry -> its metrics, while an instance is observed there. */
-const kept = new WeakMap()
-
-/** @returns {{ stop(): void }} */
-export function observeWithProm(options) {
-  const common = parseCommon(options, ['client', 'register'])
+/**
+ * Registers the metrics of an instance with prom-client, and keeps them up to date until you call `stop()`.
+ * docs/metrics.md lists the metrics.
+ *
+ * You can observe several instances in one registry if each has its own `name`. They share the metrics, which the last
+ * `stop()` removes from the registry.
+ *
+ * An error while recording does not affect your locks. The first one causes a process warning (`QUORLOCK_METRICS`).
+ *
+ * @throws {TypeError} if an option is invalid
+ * @throws {Error} with the code `ERR_QUORLOCK_OBSERVED` if the registry already observes this instance or another one
+ * with the same name, or if it has an unrelated metric with the name of one of ours
+ * @throws {Error} with the code `MODULE_NOT_FOUND` if you pass no `client` and prom-client is not installed
+ *
+ * @example
+ * ```ts
+ * import { register } from 'prom-client'
+ *
+ * const observation = observeWithProm({ redlock, keyClass: (key) => String(key).split(':')[0] ?? 'other' })
+ *
+ * app.get('/metrics', async (_request, response) => {
+ *   response.type(register.contentType).send(await register.metrics())
+ * })
+ * ```
+ */
+export function observeWithProm(options: PromOptions): Observation {
+  const common = parseCommonOptions(options, ['client', 'register'])
   const { redlock, name, keyClass } = common
-  const client = clientOf(options.client)
-  const register = registerOf(options.register === undefined ? client.register : options.register)
-  const metrics = metricsIn(register, () => new PromMetrics(client, register))
-  refuseTwice(metrics.targets, common, 'registry')
-  metrics.zero(name, keyClass === undefined ? ACQUIRE_OUTCOMES : WITHOUT_CLASS)
-  const observation = new Observation(common, recorderInto(metrics.add.bind(metrics)))
-  metrics.targets.set(redlock, name)
-  observation.start()
+  const client = resolveClient(options.client)
+  const registry = validateRegistry(options.register === undefined ? client.register : options.register)
+
+  const metrics = getOrCreateMetrics(client, registry)
+  assertNotObserved(metrics.instances, common, 'registry')
+  metrics.zeroAcquireSeries(name, keyClass === undefined ? ACQUIRE_OUTCOMES : UNCLASSIFIED_OUTCOMES)
+
+  const observer = new ChannelObserver(common, metrics)
+  metrics.instances.set(redlock, name)
+  observer.start()
+
   return {
     stop() {
-      if (!observation.stop()) return
-      metrics.targets.delete(redlock)
-      if (metrics.targets.size > 0) return
-      metrics.remove()
-      if (kept.get(register) === metrics) kept.delete(register)
+      if (!observer.stop()) return
+
+      metrics.instances.delete(redlock)
+      if (metrics.instances.size > 0) return
+
+      metrics.unregister()
+      if (metricsByRegistry.get(registry) === metrics) metricsByRegistry.delete(registry)
     },
   }
 }
 
-function clientOf(given = load('prom-client')) {
-  const isClient = ['Histogram', 'Counter', 'Gauge'].every((name) => typeof given?.[name] === 'function')
-  if (!isClient) throw invalidArgType('client', 'be what prom-client exports', given)
-  return given
+function resolveClient(client: PromClient = requireOptional('prom-client')): Client {
+  const classNames = ['Histogram', 'Counter', 'Gauge'] as const
+  if (!classNames.every((name) => typeof client?.[name] === 'function')) {
+    throw invalidArgType('client', 'be what prom-client exports', client)
+  }
+  return client as Client
 }
 
-function registerOf(given) {
-  if (typeof given?.registerMetric !== 'function')
-    throw invalidArgType('register', 'be a Registry of prom-client', given)
-  return given
+/** Hides the name from bundlers, which would otherwise fail for users who have not installed the package. */
+function requireOptional(name: 'prom-client'): Client {
+  return require(name)
 }
 
-function metricsIn(register, make) {
-  const known = kept.get(register)
-  if (known?.areRegistered) return known
-  const names = [...Object.values(recorded), ...sampled].map((figure) => figure.name)
-  const taken = names.find((name) => register.getSingleMetric(name) !== undefined)
-  if (taken !== undefined)
-    throw alreadyObserved(`this registry has another metric called ${taken}; give another registry`)
-  const made = make()
-  kept.set(register, made)
-  return made
+function validateRegistry(registry: PromRegistry): Registry {
+  if (typeof registry?.registerMetric !== 'function') {
+    throw invalidArgType('register', 'be a Registry of prom-client', registry)
+  }
+  return registry as Registry
+}
+
+function getOrCreateMetrics(client: Client, registry: Registry): RegistryMetrics {
+  const existing = metricsByRegistry.get(registry)
+  if (existing?.areRegistered) return existing
+
+  const names = [...Object.values(RECORDED_METRICS), ...SAMPLED_METRICS].map(({ name }) => name)
+  const takenName = names.find((name) => registry.getSingleMetric(name) !== undefined)
+  if (takenName !== undefined) {
+    throw alreadyObservedError(`this registry has another metric called ${takenName}; give another registry`)
+  }
+
+  const metrics = new RegistryMetrics(client, registry)
+  metricsByRegistry.set(registry, metrics)
+  return metrics
+}
+
+/**
+ * Our metrics in one registry. A registry accepts each metric name only once, so all the instances that are observed
+ * there share these objects, and the label `redlock` tells their series apart.
+ */
+class RegistryMetrics implements Recorder {
+  readonly instances: ObservedInstances = new Map()
+  readonly #registry: Registry
+  readonly #acquire: prom.Histogram
+  readonly #hold: prom.Histogram
+  readonly #lost: prom.Counter
+  readonly #all: readonly NamedMetric[]
+
+  constructor(client: Client, registry: Registry) {
+    this.#registry = registry
+    this.#acquire = createHistogram(client, registry, RECORDED_METRICS.acquire)
+    this.#hold = createHistogram(client, registry, RECORDED_METRICS.hold)
+    this.#lost = createCounter(client, registry, RECORDED_METRICS.lost)
+
+    const sampled = SAMPLED_METRICS.map((metric) => createSampledMetric(client, registry, metric, this.instances))
+    this.#all = [this.#acquire, this.#hold, this.#lost, ...sampled] as NamedMetric[]
+  }
+
+  /** Whether the registry still has all of the metrics. The user may have cleared it. */
+  get areRegistered(): boolean {
+    return this.#all.every((metric) => this.#isRegistered(metric))
+  }
+
+  recordAcquire(labels: Labels, waitedSeconds: number): void {
+    this.#acquire.observe(labels, waitedSeconds)
+  }
+
+  recordRelease(labels: Labels, heldSeconds: number): void {
+    this.#hold.observe(labels, heldSeconds)
+  }
+
+  recordLoss(labels: Labels, count: number): void {
+    this.#lost.inc(labels, count)
+  }
+
+  /** Starts the series at zero, because a series that begins with its first event shows no increase for that event. */
+  zeroAcquireSeries(name: string, outcomes: readonly AcquireOutcome[]): void {
+    for (const outcome of outcomes) this.#acquire.zero({ redlock: name, outcome })
+  }
+
+  unregister(): void {
+    for (const metric of this.#all) {
+      if (this.#isRegistered(metric)) this.#registry.removeSingleMetric(metric.name)
+    }
+  }
+
+  #isRegistered(metric: NamedMetric): boolean {
+    return this.#registry.getSingleMetric(metric.name) === metric
+  }
+}
+
+function createHistogram(client: Client, registry: Registry, definition: RecordedMetric<'Histogram'>): prom.Histogram {
+  const { name, help, labels } = definition
+  return new client.Histogram({ name, help, registers: [registry], labelNames: labels, buckets: BUCKETS_SECONDS })
+}
+
+function createCounter(client: Client, registry: Registry, definition: RecordedMetric<'Counter'>): prom.Counter {
+  const { name, help, labels } = definition
+  return new client.Counter({ name, help, registers: [registry], labelNames: labels })
+}
+
+function createSampledMetric(
+  client: Client,
+  registry: Registry,
+  definition: SampledMetric,
+  instances: ObservedInstances,
+): prom.Counter | prom.Gauge {
+  const { name, kind, help, labels = [], aggregator, sample } = definition
+
+  const configuration = {
+    name,
+    help,
+    registers: [registry],
+    labelNames: ['redlock', ...labels],
+    aggregator: aggregator ?? (kind === 'Gauge' ? 'max' : 'sum'),
+
+    // A counter cannot be set, so we reset the metric and increment it. That also drops the series of stopped
+    // instances.
+    collect(this: prom.Counter | prom.Gauge) {
+      this.reset()
+      for (const [redlock, instanceName] of instances) {
+        for (const [labels, value] of sample(redlock.stats())) this.inc({ redlock: instanceName, ...labels }, value)
+      }
+    },
+  }
+
+  return kind === 'Counter' ? new client.Counter(configuration) : new client.Gauge(configuration)
 }

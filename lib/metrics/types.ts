@@ -1,0 +1,115 @@
+// The public types of `quorlock/metrics`, which `quorlock/nestjs/metrics` uses too.
+//
+// They describe the objects of prom-client and OpenTelemetry structurally instead of importing the real types, because
+// most users have installed only one of the two packages, and an import of the other would fail to compile. A parameter
+// of type `never` accepts a method with any parameter type, so it saves us from copying the details. prom.ts and
+// otel.ts check at compile time that the real types satisfy these.
+
+import type { Redlock } from '../redlock'
+import type { LockKey } from '../types'
+
+/** The options that {@link PromOptions} and {@link OpenTelemetryOptions} have in common. */
+export interface ObserveOptions {
+  /** The instance to observe. */
+  redlock: Redlock<boolean>
+
+  /**
+   * The value of the label `redlock`, which tells several instances apart. It must not be empty.
+   *
+   * @default 'default'
+   */
+  name?: string | undefined
+
+  /**
+   * Maps a key to its class, which becomes the label `key_class`. It is called for every lock. Use only a few classes,
+   * because every process keeps a time series for each of them.
+   *
+   * After 100 different classes, further ones are counted as `other`, and so is any result that is empty or not a
+   * string. The first time that happens, quorlock emits a process warning (`QUORLOCK_KEY_CLASS`).
+   *
+   * @default the metrics have no label `key_class`
+   */
+  keyClass?: ((key: LockKey) => string) | undefined
+}
+
+/** A running observation of one instance. */
+export interface Observation {
+  /**
+   * Stops recording metrics for the instance. Calling it again has no effect.
+   *
+   * @example
+   * ```ts
+   * const observation = observeWithProm({ redlock })
+   * process.once('SIGTERM', () => observation.stop())
+   * ```
+   */
+  stop(): void
+}
+
+/** The exports of prom-client, as in `import * as client from 'prom-client'`. */
+export interface PromClient {
+  register: PromRegistry
+  Histogram: new (configuration: never) => object
+  Counter: new (configuration: never) => object
+  Gauge: new (configuration: never) => object
+}
+
+/** A `Registry` of prom-client. */
+export interface PromRegistry {
+  getSingleMetric(name: string): unknown
+  registerMetric(metric: never): void
+  removeSingleMetric(name: string): void
+}
+
+/** The options of `observeWithProm`. */
+export interface PromOptions extends ObserveOptions {
+  /**
+   * The exports of prom-client.
+   *
+   * @default the installed package `prom-client`
+   */
+  client?: PromClient | undefined
+
+  /**
+   * The registry in which to register the metrics.
+   *
+   * @default the global registry, `client.register`
+   */
+  register?: PromRegistry | undefined
+}
+
+/** A `Meter` of OpenTelemetry. */
+export interface MetricsMeter {
+  createHistogram(name: string, options?: object): { record(value: number, attributes?: Record<string, string>): void }
+  createCounter(name: string, options?: object): { add(value: number, attributes?: Record<string, string>): void }
+  createObservableCounter(name: string, options?: object): object
+  createObservableUpDownCounter(name: string, options?: object): object
+  createObservableGauge(name: string, options?: object): object
+  addBatchObservableCallback(callback: never, observables: never): void
+  removeBatchObservableCallback(callback: never, observables: never): void
+}
+
+/** A `Tracer` of OpenTelemetry. */
+export interface WaitTracer {
+  startSpan(
+    name: string,
+    options?: { startTime?: number; attributes?: Record<string, string | number> },
+  ): {
+    setStatus(status: { code: number; message?: string }): unknown
+    end(endTime?: number): void
+  }
+}
+
+/** The options of `observeWithOpenTelemetry`. */
+export interface OpenTelemetryOptions extends ObserveOptions {
+  /** The meter that creates the instruments, such as `metrics.getMeter('orders')` of `@opentelemetry/api`. */
+  meter: MetricsMeter
+
+  /**
+   * A tracer, such as `trace.getTracer('orders')`. Each call that waited longer than 5 ms then gets a span named
+   * `lock wait`, whose attributes give the outcome, the number of attempts and the id of the holder.
+   *
+   * @default no spans
+   */
+  tracer?: WaitTracer | undefined
+}
