@@ -1,3 +1,4 @@
-// The metrics of an instance in a Nest application.
+// The entry point `quorlock/nestjs/metrics`, which reports the metrics of an instance while a Nest application runs.
+// docs/metrics.md lists the metrics.
 
-export { RedlockMetricsModule } from './redlock-metrics.module'
+export { RedlockMetricsModule, type RedlockMetricsOptions } from './redlock-metrics.module'

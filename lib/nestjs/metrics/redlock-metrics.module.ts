@@ -1,88 +1,210 @@
-// RedlockMetricsModule observes one Redlock while its application runs. This file loads nothing of Nest: a dynamic
-// module is a plain object, and life-cycle hooks are plain methods.
+// Ties an observation from `quorlock/metrics` to the life cycle of a Nest application. This file does not need to load
+// Nest, because a dynamic module is a plain object and life-cycle hooks are plain methods.
 
+import type { FactoryProvider, OnApplicationShutdown, OnModuleInit } from '@nestjs/common'
 import { invalidArgType } from '../../errors/arguments'
 import { observeWithOpenTelemetry } from '../../metrics/otel'
 import { observeWithProm } from '../../metrics/prom'
+import type {
+  MetricsMeter,
+  Observation,
+  ObserveOptions,
+  PromClient,
+  PromRegistry,
+  WaitTracer,
+} from '../../metrics/types'
 import { validateKnownOptions, validateObject } from '../../options/validate'
+import type { Redlock } from '../../redlock'
 import { DEFAULT_NAME, getRedlockToken } from '../tokens'
 
-const NAMES = ['name', 'imports', 'client', 'register', 'meter', 'tracer', 'keyClass']
+// The types of prom-client and OpenTelemetry are structural here, since a user may have only one of them installed.
 
-// biome-ignore lint/complexity/noStaticOnlyClass: Nest knows a module by its class
+/** The options of {@link RedlockMetricsModule.forRoot}. */
+export interface RedlockMetricsOptions extends Pick<ObserveOptions, 'keyClass'> {
+  /**
+   * The name of the instance in `RedlockModule`. It is also the value of the label `redlock`.
+   *
+   * @default 'default'
+   */
+  name?: string | undefined
+
+  /**
+   * The modules that export the instance. You do not need them if `RedlockModule` is global.
+   *
+   * @default []
+   */
+  imports?: readonly unknown[] | undefined
+
+  /**
+   * The exports of prom-client.
+   *
+   * @default the installed package `prom-client`
+   */
+  client?: PromClient | undefined
+
+  /**
+   * The registry of prom-client in which to register the metrics.
+   *
+   * @default the global registry
+   */
+  register?: PromRegistry | undefined
+
+  /**
+   * A meter of OpenTelemetry, which then receives the metrics instead of prom-client.
+   *
+   * @default undefined
+   */
+  meter?: MetricsMeter | undefined
+
+  /**
+   * A tracer of OpenTelemetry, which adds a span named `lock wait` to each call that waited longer than 5 ms. It
+   * requires a `meter`.
+   *
+   * @default no spans
+   */
+  tracer?: WaitTracer | undefined
+}
+
+const OPTION_NAMES: readonly (keyof RedlockMetricsOptions)[] = [
+  'name',
+  'imports',
+  'client',
+  'register',
+  'meter',
+  'tracer',
+  'keyClass',
+]
+
+/**
+ * Reports the metrics of an instance to prom-client or OpenTelemetry, from the module's initialisation until the
+ * application shuts down. Import it once for each instance.
+ *
+ * The application fails to start if the instance does not exist (`ERR_QUORLOCK_NOT_PROVIDED`), or if `observeWithProm`
+ * or `observeWithOpenTelemetry` throws. If several applications observe instances with the same name in the same
+ * registry or meter, only the one that started last records metrics.
+ *
+ * @example
+ * ```ts
+ * @Module({
+ *   imports: [
+ *     RedlockModule.forRoot({ nodes: 'redis://localhost:6379' }),
+ *     RedlockMetricsModule.forRoot({ keyClass: (key) => String(key).split(':')[0] ?? 'other' }),
+ *   ],
+ * })
+ * export class AppModule {}
+ * ```
+ */
+// biome-ignore lint/complexity/noStaticOnlyClass: Nest identifies a module by its class
 export class RedlockMetricsModule {
-  static forRoot(options = {}) {
-    validateKnownOptions('options', validateObject('options', options), NAMES)
+  /**
+   * Creates the dynamic module that observes one instance. The result is assignable to Nest's `DynamicModule`.
+   *
+   * @throws {TypeError | RangeError} if an option is invalid
+   *
+   * @example
+   * ```ts
+   * RedlockMetricsModule.forRoot({ name: 'orders', meter: metrics.getMeter('orders') })
+   * ```
+   */
+  static forRoot(options?: RedlockMetricsOptions): {
+    module: typeof RedlockMetricsModule
+    imports: never[]
+    providers: { provide: string; useFactory: (...args: unknown[]) => unknown }[]
+  }
+  static forRoot(options: RedlockMetricsOptions = {}): {
+    module: typeof RedlockMetricsModule
+    imports: unknown[]
+    providers: FactoryProvider<unknown>[]
+  } {
+    validateObject('options', options)
+    validateKnownOptions('options', options, OPTION_NAMES)
+
     const { name = DEFAULT_NAME, imports = [] } = options
     if (typeof name !== 'string' || name === '') throw invalidArgType('name', 'be the name of a Redlock instance', name)
-    if (options.tracer !== undefined && options.meter === undefined)
+    if (options.tracer !== undefined && options.meter === undefined) {
       throw invalidArgType('meter', 'be a Meter of OpenTelemetry if there is a tracer', options.meter)
+    }
+
     return {
       module: RedlockMetricsModule,
       imports: [...imports],
       providers: [
         {
           provide: `RedlockMetrics_${name}`,
+          // The dependency is optional so that a missing instance causes our own error, which says what to do.
           inject: [{ token: getRedlockToken(name), optional: true }],
-          useFactory: (redlock) => new RedlockMetrics(name, redlock, options),
+          useFactory: (redlock?: Redlock<boolean> | null) => new RedlockMetrics(name, redlock, options),
         },
       ],
     }
   }
 }
 
-const PLACE = ['client', 'register', 'meter']
+/**
+ * The provider that observes one instance while its application runs. The public fields are also read by other copies
+ * of this package, through `runningObservers`.
+ */
+class RedlockMetrics implements OnModuleInit, OnApplicationShutdown {
+  readonly name: string
+  readonly redlock: Redlock<boolean>
+  /** The options that determine where the metrics go. */
+  readonly target: readonly (object | undefined)[]
+  readonly #options: RedlockMetricsOptions
+  #observation: Observation | null = null
 
-/** Observes one Redlock from the start of its application to its end. */
-class RedlockMetrics {
-  #options
-  #observation = null
+  constructor(name: string, redlock: Redlock<boolean> | null | undefined, options: RedlockMetricsOptions) {
+    if (redlock === undefined || redlock === null) throw notProvidedError(name)
 
-  constructor(name, redlock, options) {
-    if (redlock === undefined || redlock === null) throw notProvided(name)
     this.name = name
     this.redlock = redlock
-    this.place = PLACE.map((part) => options[part])
+    this.target = [options.client, options.register, options.meter]
     this.#options = options
   }
 
-  onModuleInit() {
-    for (const other of observers) if (areInOnePlace(other, this)) other.onApplicationShutdown()
-    observers.add(this)
+  onModuleInit(): void {
+    for (const other of runningObservers) {
+      if (shouldReplace(this, other)) other.onApplicationShutdown()
+    }
+    runningObservers.add(this)
+
     const { redlock, name } = this
     const { client, register, meter, tracer, keyClass } = this.#options
-    this.#observation =
-      meter === undefined
-        ? observeWithProm({ redlock, name, keyClass, client, register })
-        : observeWithOpenTelemetry({ redlock, name, keyClass, meter, tracer })
+    if (meter === undefined) this.#observation = observeWithProm({ redlock, name, keyClass, client, register })
+    else this.#observation = observeWithOpenTelemetry({ redlock, name, keyClass, meter, tracer })
   }
 
-  onApplicationShutdown() {
-    observers.delete(this)
+  onApplicationShutdown(): void {
+    runningObservers.delete(this)
     this.#observation?.stop()
   }
 }
 
-function notProvided(name) {
-  const text =
-    `RedlockMetricsModule found no Redlock instance called "${name}": import RedlockModule.forRoot() with that name, ` +
-    'or give the module that exports it in imports'
-  return Object.assign(new Error(text), { code: 'ERR_QUORLOCK_NOT_PROVIDED' })
+/**
+ * The observers that have been initialised and not yet shut down. An application that failed to start leaves its
+ * observer here, and so does one that a hot reload has not ended yet, so the next application has to replace it.
+ */
+const runningObservers = getSharedObservers()
+
+/** All copies of this package in a process share one set, because a hot reload may load the package again. */
+function getSharedObservers(): Set<RedlockMetrics> {
+  const key = Symbol.for('quorlock.nestjs.observers')
+  if (Reflect.get(globalThis, key) === undefined) Object.defineProperty(globalThis, key, { value: new Set() })
+
+  return Reflect.get(globalThis, key)
 }
 
 /**
- * The running `RedlockMetrics`. After a failed start, or before a hot reload ends the old application, the next application
- * takes their place. A hot reload may load this package again, so all copies in a process share the set.
+ * Whether `previous` belongs to another application and writes the same series as `next`. Two observers of the same
+ * instance never replace each other: sharing a registry or meter is then a mistake, which the observation reports.
  */
-const OBSERVERS = Symbol.for('quorlock.nestjs.observers')
+function shouldReplace(next: RedlockMetrics, previous: RedlockMetrics): boolean {
+  if (previous.redlock === next.redlock || previous.name !== next.name) return false
+  return previous.target.every((option, index) => option === next.target[index])
+}
 
-if (globalThis[OBSERVERS] === undefined) Object.defineProperty(globalThis, OBSERVERS, { value: new Set() })
-
-/** @type {Set<RedlockMetrics>} */
-const observers = globalThis[OBSERVERS]
-
-/** Within one application, the same place is a mistake, which the observation reports. */
-function areInOnePlace(one, another) {
-  if (one.redlock === another.redlock || one.name !== another.name) return false
-  return one.place.every((part, i) => part === another.place[i])
+function notProvidedError(name: string): Error {
+  const message =
+    `RedlockMetricsModule found no Redlock instance called "${name}": import RedlockModule.forRoot() with that name, ` +
+    'or give the module that exports it in imports'
+  return Object.assign(new Error(message), { code: 'ERR_QUORLOCK_NOT_PROVIDED' })
 }

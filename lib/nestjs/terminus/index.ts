@@ -1,3 +1,4 @@
-// The entry for CommonJS applications.
+// The entry point `quorlock/nestjs/terminus`: a health indicator for @nestjs/terminus 11 and 12, which is a peer
+// dependency.
 
-export { RedlockHealthIndicator } from './redlock.health'
+export { RedlockHealthIndicator, type RedlockHealthOptions } from './redlock.health'

@@ -1,56 +1,139 @@
-// The health check for @nestjs/terminus. It counts the nodes that answer and give locks. It reads one key from each node, and
-// writes nothing.
+// The health indicator for @nestjs/terminus. It probes the nodes by inspecting a key, and combines their replies with
+// the node states that the instance already knows.
 
 import { Inject, Injectable } from '@nestjs/common'
 import { ModuleRef } from '@nestjs/core'
+// This import ends up in our CommonJS declarations, which need the attribute if the package is an ES module.
+import type { HealthIndicatorResult } from '@nestjs/terminus' with { 'resolution-mode': 'import' }
 import { HealthIndicatorService } from '@nestjs/terminus'
 import { KEY_PERMISSION_ERROR } from '../../key-layout'
+import type { Redlock } from '../../redlock'
+import type { Inspection, NodeStats, Stats } from '../../types'
 import { getRedlockToken } from '../tokens'
 
-const PROBE = 'quorlock-health'
+/** The options of {@link RedlockHealthIndicator.isHealthy}. */
+export interface RedlockHealthOptions {
+  /**
+   * The name of the instance to check, as registered with `RedlockModule`.
+   *
+   * @default 'default'
+   */
+  name?: string | undefined
 
+  /**
+   * An instance to check that does not come from `RedlockModule`. If you pass one, `name` is ignored.
+   *
+   * @default undefined
+   */
+  redlock?: Pick<Redlock<boolean>, 'inspectLock' | 'stats'> | undefined
+}
+
+type NodeHealth = 'up' | 'down' | 'quarantined' | 'refusing'
+
+/** Terminus 12 adds the method `degraded`, which the typings of version 11 lack. */
+type IndicatorSession = ReturnType<HealthIndicatorService['check']> & {
+  degraded?: (details: Record<string, unknown>) => HealthIndicatorResult
+}
+
+const PROBE_KEY = 'quorlock-health'
+
+/**
+ * A health indicator that counts the nodes that respond and grant locks. Add it to the `providers` of a module that
+ * imports `TerminusModule`.
+ *
+ * @example
+ * ```ts
+ * @Module({ imports: [TerminusModule], providers: [RedlockHealthIndicator], controllers: [HealthController] })
+ * export class HealthModule {}
+ * ```
+ */
 export class RedlockHealthIndicator {
-  #indicators
-  #modules
+  readonly #indicatorService: HealthIndicatorService
+  readonly #moduleRef: ModuleRef
 
-  constructor(indicators, modules) {
-    this.#indicators = indicators
-    this.#modules = modules
+  /** Nest injects the arguments. */
+  constructor(...injected: unknown[])
+  constructor(indicatorService: HealthIndicatorService, moduleRef: ModuleRef) {
+    this.#indicatorService = indicatorService
+    this.#moduleRef = moduleRef
   }
 
-  async isHealthy(key = 'redlock', { name = undefined, redlock = undefined } = {}) {
-    const indicator = this.#indicators.check(key)
-    const asked = redlock ?? this.#modules.get(getRedlockToken(name), { strict: false })
-    let nodes
+  /**
+   * Checks how many nodes can vote. The check reads once from each node, waits for at most `nodeTimeout`, and writes
+   * nothing. The status is:
+   *
+   * - `up` if all nodes can vote
+   * - `degraded` if only a quorum can, which still gives the HTTP status 200. Terminus 11 has no such status, so there
+   *   the status is `up`, with `degraded: true` in the details
+   * - `down` if there is no quorum or the application is shutting down, which gives the HTTP status 503
+   *
+   * The details contain `voting` (the number of nodes that can vote), `quorum`, and `nodes`, which maps the name of
+   * each node to `up`, `down`, `quarantined` or `refusing`.
+   *
+   * @param key The name of this check in the result. The default is `'redlock'`.
+   * @throws {Error} from Nest, if the application has no instance with the given `name`
+   *
+   * @example
+   * ```ts
+   * @Controller('health')
+   * export class HealthController {
+   *   constructor(
+   *     private readonly health: HealthCheckService,
+   *     private readonly redlock: RedlockHealthIndicator,
+   *   ) {}
+   *
+   *   @Get()
+   *   @HealthCheck()
+   *   check() {
+   *     return this.health.check([() => this.redlock.isHealthy('redlock')])
+   *   }
+   * }
+   * ```
+   */
+  isHealthy<Key extends string = 'redlock'>(
+    key?: Key,
+    options?: RedlockHealthOptions,
+  ): Promise<HealthIndicatorResult<Key>>
+  async isHealthy(key = 'redlock', { name, redlock }: RedlockHealthOptions = {}): Promise<HealthIndicatorResult> {
+    const indicator: IndicatorSession = this.#indicatorService.check(key)
+    const instance = redlock ?? this.#moduleRef.get<Redlock<boolean>>(getRedlockToken(name), { strict: false })
+
+    let nodes: Record<string, NodeHealth>
     try {
-      nodes = nodesOf(await asked.inspectLock(PROBE), asked.stats())
+      nodes = getHealthByNode(await instance.inspectLock(PROBE_KEY), instance.stats())
     } catch (error) {
-      return indicator.down({ message: error.code ?? error.message }) // usually: the Redlock is closing
+      // This usually means that the instance is closing.
+      const { code, message } = error as NodeJS.ErrnoException
+      return indicator.down({ message: code ?? message })
     }
-    const voting = Object.values(nodes).filter((state) => state === 'up').length
-    const total = Object.keys(nodes).length
-    const detail = { voting, quorum: asked.stats().quorum, nodes }
-    if (voting < detail.quorum) return indicator.down(detail)
-    if (voting === total) return indicator.up(detail)
-    return typeof indicator.degraded === 'function'
-      ? indicator.degraded(detail)
-      : indicator.up({ ...detail, degraded: true })
+
+    const states = Object.values(nodes)
+    const voting = states.filter((state) => state === 'up').length
+    const details = { voting, quorum: instance.stats().quorum, nodes }
+
+    if (voting < details.quorum) return indicator.down(details)
+    if (voting === states.length) return indicator.up(details)
+    if (typeof indicator.degraded === 'function') return indicator.degraded(details)
+    return indicator.up({ ...details, degraded: true })
   }
 }
 
+// The package is compiled without `experimentalDecorators`, so Nest's decorators are applied as function calls.
 Injectable()(RedlockHealthIndicator)
 Inject(HealthIndicatorService)(RedlockHealthIndicator, undefined, 0)
 Inject(ModuleRef)(RedlockHealthIndicator, undefined, 1)
 
-/**
- * The state of each node. One that answers may still refuse all locks. One that denies only the probed key counts as up. The errors
- * of nodes are left out, since health checks are often public.
- */
-function nodesOf(inspections, { nodes }) {
+/** The result leaves out the nodes' error messages, because health endpoints are often public. */
+function getHealthByNode(inspections: readonly Inspection[], { nodes }: Stats): Record<string, NodeHealth> {
   return Object.fromEntries(
-    inspections.map(({ node, error }, i) => {
-      if (['quarantined', 'refusing'].includes(nodes[i].state)) return [node, nodes[i].state]
-      return [node, error === undefined || KEY_PERMISSION_ERROR.test(error) ? 'up' : 'down']
-    }),
+    inspections.map(({ node, error }, index) => [node, getNodeHealth((nodes[index] as NodeStats).state, error)]),
   )
+}
+
+function getNodeHealth(state: NodeStats['state'], probeError: string | undefined): NodeHealth {
+  // A node that replies to the probe may still refuse all locks.
+  if (state === 'quarantined' || state === 'refusing') return state
+
+  // If the ACL denies only the probed key, the node is still fine for the application's own keys.
+  return probeError === undefined || KEY_PERMISSION_ERROR.test(probeError) ? 'up' : 'down'
 }
