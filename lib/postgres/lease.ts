@@ -1,11 +1,23 @@
-// A lock in Postgres, as the host of the user's `Lock`. It has two parts, and ends with the first of them: the transaction, and
-// the term. The term is a lock in memory. It has the ttl, which Postgres does not know, its renewals and maxHold.
+// The backend of a `Lock` that is held in Postgres. provider.ts creates one for each grant.
 
 import { now, setTimeout } from '../clock'
-import { createGrantCompletion, internals, Lock } from '../lock'
+import type { LockLostError } from '../errors/classes'
+import type { LossMessages } from '../errors/messages'
+import { createGrantCompletion, internals, Lock, type LockBackend } from '../lock'
+import type { LockRequest, Settings } from '../options/options'
+import type * as api from '../types'
 import { NO_VOTES } from '../votes'
+import type { Transaction } from './transaction'
 
-const LOST_WORDS = {
+/** What a call has acquired by the time its lock is granted. */
+interface LeaseParts {
+  readonly transaction: Transaction
+  readonly attempts: number
+  readonly ttlLock: api.Lock
+  readonly localLock: api.Lock
+}
+
+const LOSS_MESSAGES: LossMessages = {
   expired: 'its ttl has passed without renewal',
   gone: 'the connection that had it is gone',
   maxHold: 'it was held for maxHold, after which it is not renewed any more',
@@ -14,75 +26,112 @@ const LOST_WORDS = {
   released: 'it has been released',
 }
 
-export class PostgresLease {
-  lossMessages = LOST_WORDS
-  #transaction
-  #term
-  #turn
-  #keptUntil
-  #ending = null
+/**
+ * Gives advisory locks the lifetime of a lease.
+ *
+ * The transaction provides the mutual exclusion, but Postgres knows nothing of a TTL. So the lease also holds the *TTL
+ * lock*, an in-memory lock that nobody contends for, and that takes care of expiry, renewal and `maxHold`. The user's
+ * lock is lost as soon as either of the two ends.
+ *
+ * The lease also owns the call's *local lock*, behind which the other calls of this process are queued. It ends all
+ * three together.
+ */
+export class PostgresLease implements LockBackend {
+  readonly lossMessages = LOSS_MESSAGES
+  /** The provider, which identifies the source of messages on the diagnostics channels. */
+  readonly redlock: api.LockProvider
+  readonly settings: Settings
+  /** The lock that the user receives. */
+  readonly lock: Lock
+
+  readonly #transaction: Transaction
+  readonly #ttlLock: api.Lock
+  readonly #localLock: api.Lock
+  /** When the first TTL ends. With `holdForTtl`, the lock is kept until then. */
+  readonly #keepUntil: number
+  #endPromise: Promise<'released' | 'unknown'> | null = null
   #isLost = false
 
-  /** Takes over the transaction, the term and the turn, and ends all three. */
-  constructor(provider, settings, { key, ttl, renew }, { transaction, attempts, term, turn }) {
+  constructor(
+    provider: api.LockProvider,
+    settings: Settings,
+    { key, ttl, renew }: LockRequest,
+    { transaction, attempts, ttlLock, localLock }: LeaseParts,
+  ) {
     this.redlock = provider
     this.settings = settings
     this.#transaction = transaction
-    this.#term = term
-    this.#turn = turn
-    this.#keptUntil = now() + ttl
+    this.#ttlLock = ttlLock
+    this.#localLock = localLock
+    this.#keepUntil = now() + ttl
     this.lock = new Lock(this, 0, key, createGrantCompletion(ttl, attempts), 0, renew)
-    term.signal.addEventListener('abort', () => this.poll(), { once: true })
+
+    ttlLock.signal.addEventListener('abort', () => this.poll(), { once: true })
     transaction.onBroken = () => this.poll()
   }
 
-  remaining() {
-    return this.#transaction.hasEnded ? 0 : this.#term.remaining
+  remaining(): number {
+    return this.#transaction.hasEnded ? 0 : this.#ttlLock.remaining
   }
 
-  /** Tells the holder if one of the two parts has ended. */
-  poll() {
-    const reason = this.#transaction.hasEnded ? 'gone' : this.#term.signal.reason?.reason
-    if (reason === undefined || this.#ending !== null) return
+  /** Reports the lock as lost if the transaction or the TTL lock has ended. */
+  poll(): void {
+    const reason = this.#getLossReason()
+    if (reason === undefined || this.#endPromise !== null) return
+
     this.#isLost = true
     internals.lose(this.lock, reason, NO_VOTES)
     this.#end()
     internals.abort(this.lock)
   }
 
-  async extend(_slot, ttl, lock) {
+  /** Extends the TTL lock once Postgres has confirmed that the transaction is still open. */
+  async extend(_slot: number, ttl: number, lock: Lock): Promise<void> {
     await this.#transaction
       .keepAlive()
-      .then(() => this.#term.extend(ttl))
+      .then(() => this.#ttlLock.extend(ttl))
       .catch(() => this.poll())
+
     if (lock.isHeld) internals.extended(lock, ttl)
     else internals.notExtended(lock)
   }
 
-  async release() {
+  async release(): Promise<'released' | 'expired' | 'unknown'> {
     this.poll()
-    const answer = await this.#end()
-    return this.#isLost ? 'expired' : answer
+
+    const outcome = await this.#end()
+    return this.#isLost ? 'expired' : outcome
   }
 
-  /** Releases the lock one ttl after its grant. */
-  async keep() {
+  /** Implements `holdForTtl` by postponing the release until one TTL after the grant. */
+  async keep(): Promise<api.ReleaseMessage['outcome']> {
     this.poll()
-    const left = this.#keptUntil - now()
-    if (this.#isLost || left <= 0) return this.release()
-    setTimeout(() => this.release(), left).unref()
+
+    const remainingMs = this.#keepUntil - now()
+    if (this.#isLost || remainingMs <= 0) return this.release()
+
+    setTimeout(() => this.release(), remainingMs).unref()
     return 'kept'
   }
 
-  /** The next call of this process gets its turn when Postgres has answered. */
-  #end() {
-    this.#ending ??= this.#transaction
+  #getLossReason(): LockLostError['reason'] | undefined {
+    if (this.#transaction.hasEnded) return 'gone'
+
+    const error: LockLostError | undefined = this.#ttlLock.signal.reason
+    return error?.reason
+  }
+
+  /**
+   * Releases the local lock only after Postgres has replied, so that the next call does not find the key still locked.
+   */
+  #end(): Promise<'released' | 'unknown'> {
+    this.#endPromise ??= this.#transaction
       .end()
       .then(
-        () => 'released',
-        () => 'unknown',
+        () => 'released' as const,
+        () => 'unknown' as const,
       )
-      .finally(() => Promise.all([this.#term.release(), this.#turn.release()]))
-    return this.#ending
+      .finally(() => Promise.all([this.#ttlLock.release(), this.#localLock.release()]))
+    return this.#endPromise
   }
 }

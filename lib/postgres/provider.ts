@@ -1,9 +1,18 @@
-// PostgresLockProvider: locks in Postgres, over the user's own pool. Each call first takes a lock in memory, its turn. So the
-// calls of this process ask Postgres in their order. Without turns, a thousand buyers of one item would take all connections
-// of the pool, only to hear that the item is locked.
+// `PostgresLockProvider`, which provides locks through Postgres advisory locks on the user's own pool.
+//
+// A call acquires its lock in three steps:
+//
+// 1. It takes a *local lock* on the same keys, from a Redlock on in-memory nodes. That makes the calls of this process
+//    go to Postgres one at a time and in order. Otherwise, a thousand buyers of one item would use up the pool, only to
+//    learn that the item is locked.
+// 2. It polls Postgres until a transaction holds the advisory locks (transaction.ts).
+// 3. It takes a second in-memory lock, the *TTL lock*, which keeps time because advisory locks never expire.
+//
+// A `PostgresLease` (lease.ts) then owns all three, and backs the `Lock` that the user receives.
 
 import { createHash, randomUUID } from 'node:crypto'
-import { withDeferredRelease } from '../calls/defer-release'
+import type * as pg from 'pg'
+import { type DeferredReleaseOptions, withDeferredRelease } from '../calls/defer-release'
 import { rejectLazyResult } from '../calls/lazy-result'
 import { PendingCalls } from '../calls/pending-calls'
 import { now, setTimeout } from '../clock'
@@ -14,238 +23,458 @@ import { invalidArgType, invalidArgValue } from '../errors/arguments'
 import { isContention, LockContendedError, QuorumUnavailableError, RedlockClosedError } from '../errors/classes'
 import { formatAttempts, formatKeys } from '../errors/messages'
 import { redactErrorMessage } from '../format'
-import { internals } from '../lock'
-import { allowedOptions, hasWait, MAX_TTL_MS, parseOptions, parseRequest, sumOfDelays } from '../options/options'
+import { internals, type Lock } from '../lock'
+import {
+  allowedOptions,
+  type CallOptionName,
+  hasWait,
+  type LockRequest,
+  MAX_TTL_MS,
+  parseOptions,
+  parseRequest,
+  type RetryPolicy,
+  type Settings,
+  sumOfDelays,
+} from '../options/options'
 import { MAX_MS, validateCallback, validateInteger, validateKnownOptions, validateObject } from '../options/validate'
 import { Redlock } from '../redlock'
+import type * as api from '../types'
 import { formatVotes } from '../votes'
 import { PostgresLease } from './lease'
-import { Transaction } from './transaction'
+import { type AdvisoryLocks, type BlockingWait, Transaction } from './transaction'
+import type { PostgresAcquireOptions, PostgresLockOptions, PostgresPool, PostgresWithLockOptions } from './types'
 
-const OPTION_NAMES = ['pool', 'namespace', 'wait', 'answerTimeout', 'maxTtl', 'maxHold']
+/** Evaluates to `Real`, and fails to compile unless `Real` satisfies the structural type in our public signatures. */
+type Satisfying<Real extends Structural, Structural> = Real
+
+type Pool = Satisfying<pg.Pool, PostgresPool>
+
+interface ProviderSettings extends Settings {
+  /** The address of the in-memory node for local locks and TTL locks, which is unique to this provider. */
+  readonly memoryNode: string
+  readonly pool: Pool
+  readonly namespace: string
+  readonly answerTimeoutMs: number
+}
+
+interface PostgresRequest extends LockRequest {
+  readonly advisoryLocks: AdvisoryLocks
+  readonly retry: RetryPolicy
+  /** This is `retry.wait`, except that `tryAcquire` does not wait by default. */
+  readonly waitMs: number
+}
+
+interface Grant {
+  readonly transaction: Transaction
+  readonly attempts: number
+}
+
+/** An error of this package, of Postgres or of the network. */
+type CodedError = Error & { code?: string }
+
+const PROVIDER_OPTIONS: readonly (keyof PostgresLockOptions)[] = [
+  'pool',
+  'namespace',
+  'wait',
+  'answerTimeout',
+  'maxTtl',
+  'maxHold',
+]
+const ACQUIRE_OPTIONS = allowedOptions('acquire', true)
+const WITH_LOCK_OPTIONS = allowedOptions('withLock', true)
+const CREATE_LOCK_OPTIONS = allowedOptions('createLock', true)
+
 const MAX_NAMESPACE_BYTES = 512
 
-/** The name of Postgres in votes. */
-const NODE = 'postgres'
+/** The name under which Postgres appears in the votes of an error. */
+const NODE_NAME = 'postgres'
 
 /**
- * A statement that waits for a lock ends after this time, and the next one follows at once. CREATE INDEX CONCURRENTLY waits for the
- * snapshot of each statement, and the holder of the lock may wait for the index.
+ * A statement that waits for a lock ends after this time, and the next one follows at once. Without the limit there
+ * could be a deadlock: CREATE INDEX CONCURRENTLY waits for the snapshot of every running statement, and the holder of
+ * the lock may be waiting for that index.
  */
-const STATEMENT_MS = 10_000
+const MAX_BLOCKING_WAIT_MS = 10_000
 
-/** Postgres does not report released locks, so waiting calls ask more often. */
-const PAUSES = { retryDelay: 20, retryDelayMax: 250 }
+/** Postgres does not notify us when a lock is released, so waiters poll more often than they do with Redis. */
+const RETRY_DELAYS = { retryDelay: 20, retryDelayMax: 250 }
 
-const OF_ACQUIRE = allowedOptions('acquire', true)
-const OF_SECTION = allowedOptions('withLock', true)
-const OF_CREATE = allowedOptions('createLock', true)
+/**
+ * Provides locks through Postgres advisory locks, either as the fallback of a `FallbackLock` or without Redis at all.
+ *
+ * Each lock is a transaction that does nothing else, and that this process ends when the TTL expires. If the connection
+ * breaks, the lock is lost at once, with the reason `'gone'`. `lock.extend()` checks with Postgres that the transaction
+ * is still there.
+ *
+ * Calls in one process acquire a lock in the order in which they were made, but there is no order between processes. A
+ * call that wants a key exclusively occupies a connection for as long as it waits for holders with `shared: true`. Keys
+ * are hashed to 64 bits, so two keys with the same hash exclude each other.
+ *
+ * A `QuorumUnavailableError` means here that Postgres or the pool did not respond, or that the server is a replica.
+ *
+ * @example
+ * ```ts
+ * import { Pool } from 'pg'
+ *
+ * const pool = new Pool()
+ * pool.on('error', console.error)
+ *
+ * const locks = new PostgresLockProvider({ pool })
+ * await locks.withLock('job:report', 5000, sendReport)
+ * ```
+ */
+export class PostgresLockProvider implements api.LockProvider {
+  readonly #settings: ProviderSettings
+  /** Grants both the local locks and the TTL locks. */
+  readonly #memory: Redlock
+  readonly #pendingCalls = new PendingCalls()
 
-/** @import { PostgresLockProvider as Api } from './index' */
-/** @implements {Api} */
-export class PostgresLockProvider {
-  #settings
-  #turns
-  #pending = new PendingCalls()
-
-  constructor(options) {
+  /**
+   * Creates a provider. It takes no connection from the pool until you request a lock.
+   *
+   * @throws {TypeError | RangeError} if an option is invalid
+   */
+  constructor(options: PostgresLockOptions) {
     this.#settings = parseProviderOptions(options)
-    const { nodes, native } = this.#settings
-    this.#turns = new Redlock({ nodes, maxTtl: MAX_TTL_MS, maxHold: native.maxHold, driftFactor: 0 })
+
+    const { memoryNode, native } = this.#settings
+    this.#memory = new Redlock({ nodes: memoryNode, maxTtl: MAX_TTL_MS, maxHold: native.maxHold, driftFactor: 0 })
+
     disableTracing(this)
-    disableTracing(this.#turns)
+    disableTracing(this.#memory)
   }
 
-  get maxTtl() {
+  /** The longest TTL that this provider accepts, in milliseconds. */
+  get maxTtl(): number {
     return this.#settings.maxTtl
   }
 
-  async acquire(key, ttl, options) {
-    return this.#acquire(this.#parse(key, ttl, options, false, OF_ACQUIRE))
+  /**
+   * Acquires a lock, which you must release yourself. It works like {@link Redlock.acquire}.
+   *
+   * @param key One key, or 1 to 64 different keys to lock all or none.
+   * @param ttl How long the lock lasts without renewal, in milliseconds: 10 to `maxTtl`.
+   * @throws {LockContendedError} if others held the lock until the wait ended
+   * @throws {QuorumUnavailableError} if Postgres or the pool did not respond, or the server is a replica
+   * @throws {RedlockClosedError} if the provider has been closed
+   * @throws {TypeError | RangeError} if an argument is invalid
+   * @throws `options.signal.reason` if the signal aborts the wait
+   *
+   * @example
+   * ```ts
+   * const lock = await locks.acquire('job:report', 10_000)
+   * try {
+   *   await sendReport()
+   * } finally {
+   *   await lock.release()
+   * }
+   * ```
+   */
+  async acquire(key: api.LockKey, ttl: number, options?: PostgresAcquireOptions): Promise<api.Lock> {
+    return this.#acquire(this.#parseRequest(key, ttl, options, false, ACQUIRE_OPTIONS))
   }
 
-  async tryAcquire(key, ttl, options) {
-    const request = this.#parse(key, ttl, options, false, OF_ACQUIRE)
+  /**
+   * Works like `acquire`, but resolves to `null` if someone else holds the lock. As with {@link Redlock.tryAcquire}, it
+   * does not wait unless the call has its own `wait` or `retryCount`.
+   *
+   * @param key One key, or 1 to 64 different keys to lock all or none.
+   * @param ttl How long the lock lasts without renewal, in milliseconds: 10 to `maxTtl`.
+   * @throws the same errors as `acquire`, except for `LockContendedError`
+   *
+   * @example
+   * ```ts
+   * await using lock = await locks.tryAcquire('job:report', 10_000)
+   * if (lock !== null) await sendReport()
+   * ```
+   */
+  async tryAcquire(key: api.LockKey, ttl: number, options?: PostgresAcquireOptions): Promise<api.Lock | null> {
+    const request = this.#parseRequest(key, ttl, options, false, ACQUIRE_OPTIONS)
+
     try {
-      return await this.#acquire(hasWait(options) ? request : { ...request, wait: 0 })
+      return await this.#acquire(hasWait(options) ? request : { ...request, waitMs: 0 })
     } catch (error) {
       if (isContention(error)) return null
       throw error
     }
   }
 
-  async withLock(key, ttl, fn, options) {
+  /**
+   * Holds and renews a lock while `fn` runs, and resolves with the result of `fn`. It works like
+   * {@link Redlock.withLock}.
+   *
+   * @param key One key, or 1 to 64 different keys to lock all or none.
+   * @param ttl How long the lock lasts without renewal, in milliseconds: 10 to `maxTtl`.
+   * @throws the same errors as `acquire`, before `fn` is called, and any error of `fn` unchanged
+   * @throws {LockLostError} with `throwIfLost: true`, if the lock was lost before its release
+   *
+   * @example
+   * ```ts
+   * const report = await locks.withLock('job:report', 5000, (lock) => buildReport(lock.signal))
+   * ```
+   */
+  async withLock<T>(
+    key: api.LockKey,
+    ttl: number,
+    fn: (lock: api.Lock) => T | PromiseLike<T>,
+    options?: PostgresWithLockOptions,
+  ): Promise<T> {
     validateCallback(fn)
-    const request = this.#parse(key, ttl, options, true, OF_SECTION)
+    const request = this.#parseRequest(key, ttl, options, true, WITH_LOCK_OPTIONS)
     const { deferRelease, holdForTtl, throwIfLost } = request.callOptions
-    if (deferRelease !== undefined)
-      return withDeferredRelease((section, callOptions) => this.withLock(key, ttl, section, callOptions), fn, options)
+
+    if (deferRelease !== undefined) {
+      return withDeferredRelease(
+        (callback, otherOptions) => this.withLock(key, ttl, callback, otherOptions),
+        fn,
+        options as DeferredReleaseOptions,
+      )
+    }
+
     const lock = await this.#acquire(request)
-    let result
+    let result: T
     try {
       result = rejectLazyResult(await fn(lock))
     } finally {
       const outcome = await (holdForTtl ? internals.keep(lock) : lock.release())
       if (outcome === 'expired' && !throwIfLost) internals.warnIfUnobserved(lock)
     }
+
     if (throwIfLost) await internals.mustNotBeLost(lock, result)
     return result
   }
 
-  createLock(resource, options = {}) {
+  /**
+   * Creates a reusable lock object for one resource, without acquiring it. It works like {@link Redlock.createLock}.
+   *
+   * @throws {TypeError | RangeError} if an argument is invalid
+   *
+   * @example
+   * ```ts
+   * await using lock = locks.createLock('job:report', { ttl: 10_000 })
+   * if (await lock.tryAcquire()) await sendReport()
+   * ```
+   */
+  createLock(resource: api.LockKey, options: Omit<api.CreateLockOptions, 'limit'> = {}): api.DistributedLock {
     validateObject('options', options)
-    validateKnownOptions('options', options, OF_CREATE)
-    const { ttl = this.#settings.defaultTtl, renew = false, ...retry } = options
-    const { key } = this.#parse(resource, ttl, { ...retry, renew }, false, OF_ACQUIRE)
-    return new DistributedLock(this, key, { ttl, maxTtl: this.#settings.maxTtl, options: { ...retry, renew } })
+    validateKnownOptions('options', options, CREATE_LOCK_OPTIONS)
+
+    const { ttl = this.#settings.defaultTtl, renew = false, ...otherOptions } = options
+    const acquireOptions = { ...otherOptions, renew }
+    const { key } = this.#parseRequest(resource, ttl, acquireOptions, false, ACQUIRE_OPTIONS)
+
+    return new DistributedLock(this, key, { ttl, maxTtl: this.#settings.maxTtl, options: acquireOptions })
   }
 
-  async close(options) {
-    const closing = this.#turns.close(options) // ends each turn, and with it the lock
-    if (this.#turns[IS_DRAINING]) this.#pending.rejectAll((_what, key) => closed(key))
+  /**
+   * Rejects new and waiting calls, waits up to `timeout` milliseconds for the holders, and then releases their locks.
+   * Unlike {@link Redlock.close}, it also ends the locks that are being kept because of `holdForTtl: true`. The pool
+   * stays open, so you have to end it yourself.
+   *
+   * @throws {TypeError | RangeError} if an option is invalid
+   *
+   * @example
+   * ```ts
+   * await locks.close({ timeout: 2000 })
+   * await pool.end()
+   * ```
+   */
+  async close(options?: api.CloseOptions): Promise<void> {
+    // Closing the in-memory instance revokes its locks, and each lease then ends its transaction.
+    const closing = this.#memory.close(options)
+
+    // The instance is not draining if it has rejected the options.
+    if (this.#memory[IS_DRAINING]) this.#pendingCalls.rejectAll((_operation, key) => closedError(key))
     await closing
   }
 
-  #parse(key, ttl, options, renewDefault, names) {
-    const request = parseRequest(this.#settings, key, ttl, options, renewDefault, names)
+  #parseRequest(
+    key: api.LockKey,
+    ttl: number,
+    options: PostgresWithLockOptions | undefined,
+    renewDefault: boolean,
+    optionNames: readonly CallOptionName[],
+  ): PostgresRequest {
+    const request = parseRequest(this.#settings, key, ttl, options, renewDefault, optionNames)
     const retry = request.retry ?? this.#settings.retry
-    const numbers = (request.keys ?? [key]).map((one) => numberOf(this.#settings.namespace, one))
-    return { ...request, numbers, retry, wait: retry.wait }
+    const keys = request.keys ?? [key as string]
+    const ids = keys.map((key) => hashKey(this.#settings.namespace, key))
+
+    return { ...request, advisoryLocks: { ids, shared: request.callOptions.shared }, retry, waitMs: retry.wait }
   }
 
-  #acquire(request) {
-    if (this.#turns[IS_DRAINING]) throw closed(request.key)
-    const deadline = now() + request.wait
-    return this.#pending.run(request, async (signal, granted) => {
-      const turn = await this.#turn(request, signal)
-      let grant = null
+  #acquire(request: PostgresRequest): Promise<Lock> {
+    if (this.#memory[IS_DRAINING]) throw closedError(request.key)
+    const deadline = now() + request.waitMs
+
+    return this.#pendingCalls.run(request, async (signal, markGranted) => {
+      const localLock = await this.#acquireLocalLock(request, signal)
+
+      let grant: Grant | null = null
       try {
-        grant = await this.#askPostgres(request, deadline, signal)
-        const term = await this.#turns.acquire(turn.id, request.ttl, { renew: request.renew })
-        const { lock } = new PostgresLease(this, this.#settings, request, { ...grant, term, turn })
-        if (signal.aborted) await lock.release() // the call has ended at the moment of the grant
-        granted()
+        grant = await this.#pollPostgres(request, deadline, signal)
+        const ttlLock = await this.#memory.acquire(localLock.id, request.ttl, { renew: request.renew })
+        const { lock } = new PostgresLease(this, this.#settings, request, { ...grant, ttlLock, localLock })
+
+        // If the call was aborted just as the lock was granted, nobody will receive the lock.
+        if (signal.aborted) await lock.release()
+        markGranted()
         return lock
       } catch (error) {
-        grant?.transaction.end().catch(() => {}) // close() was called at the moment of the grant
-        turn.release()
+        // There is a grant here if close() was called just as Postgres granted the lock.
+        grant?.transaction.end().catch(() => {})
+        localLock.release()
         throw error
       }
     })
   }
 
-  /** The call keeps its turn as long as its lock. The turn has no maxHold, since the call may wait for long. */
-  async #turn({ key, numbers, wait, callOptions: { shared } }, signal) {
+  /**
+   * A call keeps its local lock until its lock in Postgres ends. The local lock has the longest possible TTL instead of
+   * being renewed, so that `maxHold` does not apply to it: the call may have to wait for a long time.
+   */
+  async #acquireLocalLock({ key, advisoryLocks, waitMs }: PostgresRequest, signal: AbortSignal): Promise<api.Lock> {
+    const { ids, shared } = advisoryLocks
+
     try {
-      return await this.#turns.acquire(numbers, MAX_TTL_MS, { wait, signal, shared })
+      return await this.#memory.acquire(ids, MAX_TTL_MS, { wait: waitMs, signal, shared })
     } catch (error) {
-      throw isContention(error) ? contended(key, 1, 'earlier calls of this process have it or want it') : error
+      if (isContention(error)) throw contendedError(key, 1, 'earlier calls of this process have it or want it')
+      throw error
     }
   }
 
   /**
-   * Asks until the lock is granted or the wait is over. The pauses grow, and meanwhile the call has no connection. But if others
-   * share the key, there may always be some. Then the call waits in Postgres, which lets nobody join them meanwhile.
+   * Retries with exponential backoff and jitter until Postgres grants the lock or the wait is over. Between attempts,
+   * the call holds no connection.
+   *
+   * Polling could starve an exclusive call, because a shared key may never be without holders. So once an attempt finds
+   * shared holders, the next one waits inside Postgres, which admits no new ones in the meantime.
    */
-  async #askPostgres(request, deadline, signal) {
-    const { key, retry } = request
-    const { pool, answerTimeout } = this.#settings
-    let delay = retry.retryDelay
+  async #pollPostgres(request: PostgresRequest, deadline: number, signal: AbortSignal): Promise<Grant> {
+    const { key, retry, advisoryLocks } = request
+    const { pool, answerTimeoutMs } = this.#settings
+
+    let backoffMs = retry.retryDelay
     let retriesLeft = retry.retryCount ?? Infinity
-    // The last of a limited number of retries makes up for the time that jitter has taken off the others.
+    let sharedByOthers: string | null = null
+
+    // With a `retryCount`, the last retry makes up for the time that jitter has taken off the earlier delays.
     const lastRetryAt = now() + sumOfDelays(retry.retryCount ?? 0, retry)
-    let sharedByOthers = null
+
     for (let attempts = 1; ; attempts += 1) {
-      let fault = null
+      let failure: CodedError | null = null
       try {
-        const ms = Math.min(STATEMENT_MS, Math.max(1, Math.ceil(deadline - now())))
-        const wait = sharedByOthers && { numbers: sharedByOthers, ms, signal }
-        const answer = await Transaction.begin(pool, answerTimeout, request, wait)
-        if (answer.transaction !== null) return { transaction: answer.transaction, attempts }
-        sharedByOthers = answer.sharedByOthers
+        const timeoutMs = Math.min(MAX_BLOCKING_WAIT_MS, Math.max(1, Math.ceil(deadline - now())))
+        const wait: BlockingWait | null = sharedByOthers === null ? null : { ids: sharedByOthers, timeoutMs, signal }
+        const result = await Transaction.begin(pool, answerTimeoutMs, advisoryLocks, wait)
+        if (result.transaction !== null) return { transaction: result.transaction, attempts }
+        sharedByOthers = result.sharedByOthers
       } catch (error) {
-        fault = error
+        failure = error as CodedError
       }
-      const left = deadline - now()
-      const waitsInPostgres = sharedByOthers !== null && fault === null
-      if (left <= 0 || signal.aborted || (retriesLeft === 0 && !waitsInPostgres)) {
-        throw fault === null ? contended(key, attempts) : unavailable(key, attempts, fault)
+
+      const remainingMs = deadline - now()
+      const waitsInPostgres = sharedByOthers !== null && failure === null
+      if (remainingMs <= 0 || signal.aborted || (retriesLeft === 0 && !waitsInPostgres)) {
+        throw failure === null ? contendedError(key, attempts) : unavailableError(key, attempts, failure)
       }
       if (waitsInPostgres) continue
 
       retriesLeft -= 1
-      const jittered = delay * (0.5 + Math.random() / 2)
-      const pause = Math.min(left, retriesLeft === 0 ? Math.max(jittered, lastRetryAt - now()) : jittered)
-      await new Promise((resolve) => {
-        setTimeout(resolve, pause)
-        signal.onabort = resolve
-      })
-      delay = Math.min(delay * 2, retry.retryDelayMax)
+      let delayMs = backoffMs * (0.5 + Math.random() / 2)
+      if (retriesLeft === 0) delayMs = Math.max(delayMs, lastRetryAt - now())
+
+      await sleepUnlessAborted(Math.min(remainingMs, delayMs), signal)
+      backoffMs = Math.min(backoffMs * 2, retry.retryDelayMax)
     }
   }
 }
 
-const closed = (key) =>
-  new RedlockClosedError(`could not lock ${formatKeys(key)}: this PostgresLockProvider is closed`, {
-    key,
+function sleepUnlessAborted(ms: number, signal: AbortSignal): Promise<unknown> {
+  return new Promise((resolve) => {
+    setTimeout(resolve, ms)
+    signal.onabort = resolve
   })
-
-function contended(key, attempts, by = 'held by another in Postgres') {
-  const text = `could not lock ${formatKeys(key)}: ${by}${formatAttempts(attempts)}`
-  return new LockContendedError(text, { key, attempts })
 }
-
-function unavailable(key, attempts, cause) {
-  const message = redactErrorMessage(cause, String(cause.message))
-  const votes = [Object.freeze({ node: NODE, vote: 'faulted', code: codeOf(cause), message })]
-  const text = `could not lock ${formatKeys(key)}: Postgres gave no lock${formatAttempts(attempts)} (${formatVotes(votes)})`
-  return new QuorumUnavailableError(text, { key, attempts, votes, cause })
-}
-
-/** The code of a vote for an error of this package, of Postgres or of the network. */
-const CODES = { TIMEOUT: 'TIMEOUT', 57014: 'TIMEOUT', NOT_MASTER: 'NOT_MASTER' }
-const codeOf = ({ code }) => CODES[code] ?? (/^28/.test(code) ? 'AUTH' : 'CONNECT')
 
 /**
- * Postgres locks 64-bit numbers. Ours are the start of SHA-256 over namespace and key. Two keys with one number wait
- * for each other, and do no other harm. The length keeps namespace "a" with key "bc" apart from "ab" with "c".
- *
- * @returns {string} decimal and signed, for `bigint`
+ * Returns the id of a key's advisory lock, as a decimal string for Postgres' signed `bigint`. It is the first 64 bits
+ * of a SHA-256 hash, and a collision does no harm beyond making two keys wait for each other. The length prefix keeps
+ * the namespace "a" with the key "bc" apart from "ab" with "c".
  */
-function numberOf(namespace, key) {
+function hashKey(namespace: string, key: string): string {
   const hash = createHash('sha256').update(`${Buffer.byteLength(namespace)}:${namespace}${key}`)
   return String(hash.digest().readBigInt64BE(0))
 }
 
-function parseProviderOptions(options) {
-  const wanted = 'be an object with a pool, like { pool: new Pool() } of the package pg'
-  validateObject('options', options, wanted)
-  if (typeof options.connect === 'function') throw invalidArgType('options', wanted, options)
-  validateKnownOptions('options', options, OPTION_NAMES)
-  const { pool, namespace = 'quorlock', answerTimeout = 2000, wait = 6550, ...rest } = options
-  const nodes = `memory:postgres ${randomUUID()}`
-  const settings = parseOptions({ ...rest, nodes, wait })
+function parseProviderOptions(options: PostgresLockOptions): ProviderSettings {
+  const expected = 'be an object with a pool, like { pool: new Pool() } of the package pg'
+  const isBarePool = typeof validateObject('options', options, expected).connect === 'function'
+  if (isBarePool) throw invalidArgType('options', expected, options)
+  validateKnownOptions('options', options, PROVIDER_OPTIONS)
+
+  const { pool, namespace = 'quorlock', answerTimeout = 2000, wait = 6550, ...otherOptions } = options
+  const memoryNode = `memory:postgres ${randomUUID()}`
+  const settings = parseOptions({ ...otherOptions, nodes: memoryNode, wait })
+
   return Object.freeze({
     ...settings,
-    retry: { ...settings.retry, ...PAUSES },
-    nodes,
-    names: [NODE],
-    pool: checkPool(pool),
-    namespace: checkNamespace(namespace),
-    answerTimeout: validateInteger('answerTimeout', answerTimeout, 1, MAX_MS),
+    retry: { ...settings.retry, ...RETRY_DELAYS },
+    memoryNode,
+    names: [NODE_NAME],
+    pool: validatePool(pool),
+    namespace: validateNamespace(namespace),
+    answerTimeoutMs: validateInteger('answerTimeout', answerTimeout, 1, MAX_MS),
   })
 }
 
-function checkPool(pool) {
-  const wanted = 'be a pool of the package pg, which is yours to install and to end (npm install pg; new Pool())'
-  if (typeof pool?.connect !== 'function' || typeof pool.totalCount !== 'number')
-    throw invalidArgType('pool', wanted, pool)
-  return pool
+function validatePool(pool: PostgresPool): Pool {
+  if (typeof pool?.connect !== 'function' || typeof pool.totalCount !== 'number') {
+    const expected = 'be a pool of the package pg, which is yours to install and to end (npm install pg; new Pool())'
+    throw invalidArgType('pool', expected, pool)
+  }
+  return pool as Pool
 }
 
-function checkNamespace(namespace) {
-  const wanted = `be a string of at most ${MAX_NAMESPACE_BYTES} UTF-8 bytes`
-  if (typeof namespace !== 'string') throw invalidArgType('namespace', wanted, namespace)
-  if (Buffer.byteLength(namespace) > MAX_NAMESPACE_BYTES) throw invalidArgValue('namespace', wanted, namespace)
+function validateNamespace(namespace: unknown): string {
+  const expected = `be a string of at most ${MAX_NAMESPACE_BYTES} UTF-8 bytes`
+  if (typeof namespace !== 'string') throw invalidArgType('namespace', expected, namespace)
+  if (Buffer.byteLength(namespace) > MAX_NAMESPACE_BYTES) throw invalidArgValue('namespace', expected, namespace)
   return namespace
+}
+
+function closedError(key: api.LockKey): RedlockClosedError {
+  return new RedlockClosedError(`could not lock ${formatKeys(key)}: this PostgresLockProvider is closed`, { key })
+}
+
+function contendedError(
+  key: api.LockKey,
+  attempts: number,
+  reason = 'held by another in Postgres',
+): LockContendedError {
+  const message = `could not lock ${formatKeys(key)}: ${reason}${formatAttempts(attempts)}`
+  return new LockContendedError(message, { key, attempts })
+}
+
+function unavailableError(key: api.LockKey, attempts: number, cause: CodedError): QuorumUnavailableError {
+  const vote: api.Vote = Object.freeze({
+    node: NODE_NAME,
+    vote: 'faulted',
+    code: getVoteCode(cause),
+    message: redactErrorMessage(cause, String(cause.message)),
+  })
+  const votes = [vote]
+
+  const problem = `Postgres gave no lock${formatAttempts(attempts)} (${formatVotes(votes)})`
+  return new QuorumUnavailableError(`could not lock ${formatKeys(key)}: ${problem}`, { key, attempts, votes, cause })
+}
+
+function getVoteCode(error: CodedError): api.VoteCode {
+  const code = String(error.code)
+
+  if (code === 'TIMEOUT' || code === 'NOT_MASTER') return code
+  if (code === '57014') return 'TIMEOUT' // the SQLSTATE `query_canceled`, as after a `statement_timeout`
+  if (code.startsWith('28')) return 'AUTH' // the SQLSTATE class "invalid authorization specification"
+  return 'CONNECT'
 }

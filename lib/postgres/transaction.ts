@@ -1,172 +1,262 @@
-// A transaction that holds a lock and does nothing else, on a connection of the user's pool. A proxy that shares connections
-// keeps one for each open transaction. In READ COMMITTED, an idle transaction has no snapshot, so nothing in Postgres waits
-// for it.
+// The SQL side of a lock in Postgres: a transaction that holds advisory locks on one connection of the user's pool.
+// provider.ts begins it, and lease.ts ends it.
 
+import type { Duplex } from 'node:stream'
+import type { DatabaseError, Pool, PoolClient, QueryResult } from 'pg'
 import { clearTimeout, setTimeout, withTimeout } from '../clock'
 import { loadNative } from '../load-native'
+import type { VoteCode } from '../types'
 
-/** After this statement, Postgres ends the transaction if this process sends nothing for a minute. */
-const KEEP_ALIVE = 'SET LOCAL idle_in_transaction_session_timeout = 60000'
-const KEEP_ALIVE_MS = 5000
+/** The advisory locks that one call needs. */
+export interface AdvisoryLocks {
+  /** One signed 64-bit integer for each key, in decimal. */
+  readonly ids: readonly string[]
+  readonly shared: boolean
+}
+
+/** Makes an attempt wait inside Postgres for locks that others hold in shared mode. */
+export interface BlockingWait {
+  /** The ids of those locks, separated by commas. */
+  readonly ids: string
+  readonly timeoutMs: number
+  readonly signal: AbortSignal
+}
+
+export interface AttemptResult {
+  /** Null if someone else holds one of the locks. */
+  readonly transaction: Transaction | null
+  /** The ids of the locks whose shared holders kept an exclusive attempt out, separated by commas. */
+  readonly sharedByOthers: string | null
+}
+
+/** The one row that the last statement of `buildAttemptSql` returns. */
+interface AttemptRow {
+  locked: boolean
+  sharers: string | null
+  replica: boolean
+}
+
+/** pg returns an array if the SQL has several statements, although its typings do not say so. */
+type Reply = QueryResult | QueryResult[]
+
+/** Node.js does not document the handle of a socket, and has no file descriptor for it on Windows. */
+type SocketWithHandle = Duplex & { _handle?: { fd?: number } | null }
 
 /**
- * Waits for locks that others share, in the same order everywhere. If the client has gone, Postgres from version 14 on notices
- * it, and lets others share the locks again. It has no such setting on Windows.
+ * Makes Postgres end the transaction if this process sends nothing for a minute. Sending it again restarts that time.
  */
-const waitFor = ({ numbers, ms }) => `
-  DO $$ BEGIN
-    PERFORM set_config('client_connection_check_interval', '200', true);
-  EXCEPTION WHEN OTHERS THEN
-  END $$;
-  SET LOCAL lock_timeout = ${ms};
-  SELECT pg_advisory_xact_lock(k) FROM (SELECT k FROM unnest('{${numbers}}'::bigint[]) AS k ORDER BY k) AS sorted;`
+const KEEP_ALIVE_SQL = 'SET LOCAL idle_in_transaction_session_timeout = 60000'
+const KEEP_ALIVE_INTERVAL_MS = 5000
 
-/** The code of Postgres for a `lock_timeout`. */
-const LOCK_TIMEOUT = '55P03'
+/** The SQLSTATE of a statement that has exceeded its `lock_timeout`. */
+const LOCK_NOT_AVAILABLE = '55P03'
 
-/** An error with the `code` of a vote. */
-const fault = (code, message) => Object.assign(new Error(message), { code })
+function noop(): void {}
 
-const nothing = () => {}
-
+/**
+ * An open transaction that holds advisory locks and does nothing else.
+ *
+ * The locks belong to a transaction rather than to the session, because a pooling proxy shares server connections
+ * between clients, and only reserves one for as long as a transaction is open. The isolation level is READ COMMITTED,
+ * in which an idle transaction holds no snapshot, so nothing else in Postgres has to wait for it.
+ *
+ * If a statement fails or times out, we no longer know the state of the transaction. We then destroy the connection,
+ * which releases all of its locks.
+ */
 export class Transaction {
-  #client
-  #answerTimeout
-  #previous = Promise.resolve() // settles when the previous statement has been answered
-  #isOver = false
-  #timer = null
-  #onError = () => this.#break()
-  /** Called if the connection breaks. */
-  onBroken = nothing
+  /** Called when the connection breaks or is destroyed. */
+  onBroken: () => void = noop
 
-  constructor(client, answerTimeout) {
+  readonly #client: PoolClient
+  readonly #answerTimeoutMs: number
+  readonly #onError = () => this.#destroy()
+  /** Resolves when the latest statement has succeeded or failed. */
+  #lastQuery: Promise<unknown> = Promise.resolve()
+  #isReleased = false
+  #keepAliveTimer: NodeJS.Timeout | undefined
+
+  private constructor(client: PoolClient, answerTimeoutMs: number) {
     this.#client = client
-    this.#answerTimeout = answerTimeout
-    client.on('error', this.#onError) // without a listener, an error of the connection would end the process
+    this.#answerTimeoutMs = answerTimeoutMs
+
+    // Without a listener, an error on the connection would end the process.
+    client.on('error', this.#onError)
   }
 
   /**
-   * Takes all locks or none. Does not wait for them without `wait`: a statement that waits keeps its connection, and the pool
-   * has few.
-   *
-   * @param {{ numbers: string[], more: { shared: boolean } }} request
-   * @param {{ numbers: string, ms: number, signal: AbortSignal } | null} wait for locks that others share
-   * @returns {Promise<{ transaction: Transaction | null, sharedByOthers: string | null }>} no transaction if another holds one of
-   * the locks; and the numbers of those that others share
+   * Makes one attempt to take all of the locks, and takes none if any is unavailable. It blocks only if there is a
+   * `wait`, because a blocked statement occupies one of the pool's few connections.
    */
-  static async begin(pool, answerTimeout, request, wait) {
-    const { numbers, callOptions } = request
-    const transaction = await Transaction.#connect(pool, answerTimeout)
-    const ours = callOptions.shared ? 'pg_try_advisory_xact_lock_shared(k)' : 'pg_try_advisory_xact_lock(k)'
-    const text = `
-      BEGIN ISOLATION LEVEL READ COMMITTED;
-      ${KEEP_ALIVE};
-      ${wait === null ? '' : waitFor(wait)}
-      SELECT bool_and(holder = 'us') AS locked, string_agg(k::text, ',') FILTER (WHERE holder = 'sharers') AS sharers,
-        pg_is_in_recovery() AS replica
-      FROM (
-        SELECT k, CASE WHEN ${ours} THEN 'us' WHEN pg_try_advisory_xact_lock_shared(k) THEN 'sharers' ELSE 'another' END AS holder
-        FROM unnest('{${numbers}}'::bigint[]) AS k
-      ) AS tried`
-    const results = await (wait === null ? transaction.#query(text) : transaction.#queryWaiting(text, wait))
-    if (results === null) return { transaction: null, sharedByOthers: wait.numbers }
-    const { locked, sharers, replica } = results.at(-1).rows[0]
-    if (replica) {
-      // It has advisory locks of its own. The next connection may lead to the primary.
-      transaction.#break()
-      throw fault('NOT_MASTER', 'this server is a replica')
+  static async begin(
+    pool: Pool,
+    answerTimeoutMs: number,
+    locks: AdvisoryLocks,
+    wait: BlockingWait | null,
+  ): Promise<AttemptResult> {
+    const transaction = await Transaction.#connect(pool, answerTimeoutMs)
+    const sql = buildAttemptSql(locks, wait)
+
+    let reply: Reply | null
+    if (wait === null) {
+      reply = await transaction.#query(sql)
+    } else {
+      reply = await transaction.#queryBlocking(sql, wait)
+      if (reply === null) return { transaction: null, sharedByOthers: wait.ids }
     }
-    if (locked) transaction.#keepAliveLater()
+
+    const { rows } = (reply as QueryResult[]).at(-1) as QueryResult
+    const { locked, sharers, replica }: AttemptRow = rows[0]
+    if (replica) {
+      // A replica has advisory locks of its own. Drop the connection, since the next one may lead to the primary.
+      transaction.#destroy()
+      throw voteError('NOT_MASTER', 'this server is a replica')
+    }
+
+    if (locked) transaction.#scheduleKeepAlive()
     else await transaction.end()
-    return { transaction: locked ? transaction : null, sharedByOthers: callOptions.shared ? null : sharers }
+
+    return { transaction: locked ? transaction : null, sharedByOthers: locks.shared ? null : sharers }
   }
 
-  /** @returns {Promise<any[] | null>} null if the time is over. An abort ends the connection, and with it the statement */
-  async #queryWaiting(text, { ms, signal }) {
-    signal.onabort = () => this.#break()
-    if (signal.aborted) this.#break()
+  static async #connect(pool: Pool, answerTimeoutMs: number): Promise<Transaction> {
+    // The pool removes its own error listener before it calls back. We use the callback to add ours synchronously,
+    // because with the pool's promise an error could arrive in between.
+    const connected = new Promise<Transaction>((resolve, reject) => {
+      pool.connect((error, client) => {
+        if (error) reject(error)
+        else resolve(new Transaction(client as PoolClient, answerTimeoutMs))
+      })
+    })
+
     try {
-      return await this.#query(text, this.#answerTimeout + ms)
+      return await withTimeout(answerTimeoutMs, connected, 'the pool had no connection')
     } catch (error) {
-      if (error.code === LOCK_TIMEOUT) return null
+      // A connection that arrives after the timeout goes straight back to the pool.
+      connected.then((transaction) => transaction.#releaseClient({ isReusable: true }), noop)
+      throw error
+    }
+  }
+
+  /**
+   * Whether the locks are gone. A blocked event loop delays the socket's events, so this also checks with the kernel,
+   * where that is possible.
+   */
+  get hasEnded(): boolean {
+    if (this.#isReleased) return true
+
+    const socket: SocketWithHandle | undefined = this.#client.connection?.stream
+    return isClosedByPeer(socket?._handle?.fd)
+  }
+
+  /** Rejects if the connection is gone, and with it the locks. */
+  keepAlive(): Promise<unknown> {
+    return this.#query(KEEP_ALIVE_SQL)
+  }
+
+  /** Releases the locks, and returns the connection to the pool. */
+  async end(): Promise<void> {
+    // Monitoring tools count a ROLLBACK as a failure. COMMIT does not wait for the disk, because nothing was written.
+    await this.#query('COMMIT')
+    this.#releaseClient({ isReusable: true })
+  }
+
+  /** The periodic statement also detects a dead connection, of which there may be no other sign after a failover. */
+  #scheduleKeepAlive(): void {
+    const sendKeepAlive = () => this.keepAlive().then(() => this.#scheduleKeepAlive(), noop)
+    this.#keepAliveTimer = setTimeout(sendKeepAlive, KEEP_ALIVE_INTERVAL_MS).unref()
+  }
+
+  /** Resolves to null if the wait times out. An abort destroys the connection, which ends the statement. */
+  async #queryBlocking(sql: string, { timeoutMs, signal }: BlockingWait): Promise<Reply | null> {
+    signal.onabort = () => this.#destroy()
+    if (signal.aborted) this.#destroy()
+
+    try {
+      return await this.#query(sql, this.#answerTimeoutMs + timeoutMs)
+    } catch (error) {
+      if ((error as DatabaseError).code === LOCK_NOT_AVAILABLE) return null
       throw error
     } finally {
       signal.onabort = null
     }
   }
 
-  /** A connection that comes too late goes back at once. */
-  static async #connect(pool, answerTimeout) {
-    const connected = new Promise((resolve, reject) => {
-      // The pool stops listening to the connection before it calls back. A promise would let errors come in between.
-      pool.connect((error, client) => (error ? reject(error) : resolve(new Transaction(client, answerTimeout))))
+  async #query(sql: string, timeoutMs = this.#answerTimeoutMs): Promise<Reply> {
+    // We queue the statements ourselves, because pg has deprecated its own queue.
+    const reply = this.#lastQuery.then(() => {
+      if (this.#isReleased) throw voteError('CONNECT', 'the connection was ended')
+      return this.#client.query(sql)
     })
+    this.#lastQuery = reply.catch(noop)
+
     try {
-      return await withTimeout(answerTimeout, connected, 'the pool had no connection')
+      return await withTimeout(timeoutMs, reply, 'no answer')
     } catch (error) {
-      connected.then((transaction) => transaction.#leave(true), nothing)
+      this.#destroy()
       throw error
     }
   }
 
-  /**
-   * Whether the lock is gone. A blocked event loop delays the news of that, so this asks the kernel. Where that is
-   * impossible, it gives false.
-   */
-  get hasEnded() {
-    return this.#isOver || askKernel(this.#client.connection?.stream?._handle?.fd)
-  }
-
-  /** Rejects if the connection is gone, and with it the lock. */
-  keepAlive() {
-    return this.#query(KEEP_ALIVE)
-  }
-
-  /** After a failover, no packet may tell that the connection is gone. Then this statement finds out. */
-  #keepAliveLater() {
-    const again = () => this.keepAlive().then(() => this.#keepAliveLater(), nothing)
-    this.#timer = setTimeout(again, KEEP_ALIVE_MS).unref()
-  }
-
-  /** Nothing was written, so COMMIT waits for no disk. Monitors count a ROLLBACK as a failure. */
-  async end() {
-    await this.#query('COMMIT')
-    this.#leave(true)
-  }
-
-  /** After a statement that failed or had no answer, the state is unknown. So the connection ends, and all locks with it. */
-  async #query(text, ms = this.#answerTimeout) {
-    // pg's own queue of statements is deprecated.
-    const answer = this.#previous.then(() => {
-      if (this.#isOver) throw fault('CONNECT', 'the connection was ended')
-      return this.#client.query(text)
-    })
-    this.#previous = answer.catch(nothing)
-    try {
-      return await withTimeout(ms, answer, 'no answer')
-    } catch (error) {
-      this.#break()
-      throw error
-    }
-  }
-
-  #break() {
-    this.#leave(false)
+  #destroy(): void {
+    this.#releaseClient({ isReusable: false })
     this.onBroken()
   }
 
-  /** Returns the connection to the pool, which ends it unless it is sound. */
-  #leave(isSound) {
-    if (this.#isOver) return
-    this.#isOver = true
-    clearTimeout(this.#timer)
-    if (isSound) this.#client.off('error', this.#onError) // else more errors may come while it ends
-    this.#client.release(!isSound)
+  /** Returns the connection to the pool, which closes it unless it is reusable. */
+  #releaseClient({ isReusable }: { isReusable: boolean }): void {
+    if (this.#isReleased) return
+
+    this.#isReleased = true
+    clearTimeout(this.#keepAliveTimer)
+
+    // A broken connection keeps its listener, because it may emit further errors while it closes.
+    if (isReusable) this.#client.off('error', this.#onError)
+    this.#client.release(!isReusable)
   }
 }
 
-/** @param {number | undefined} descriptor Node.js has none on Windows */
-function askKernel(descriptor) {
+/**
+ * Builds the statements that begin the transaction and try each lock. If a lock is unavailable, they also try it in
+ * shared mode, which succeeds if its holders share it.
+ */
+function buildAttemptSql({ ids, shared }: AdvisoryLocks, wait: BlockingWait | null): string {
+  const tryLock = shared ? 'pg_try_advisory_xact_lock_shared(k)' : 'pg_try_advisory_xact_lock(k)'
+
+  return `
+      BEGIN ISOLATION LEVEL READ COMMITTED;
+      ${KEEP_ALIVE_SQL};
+      ${wait === null ? '' : buildWaitSql(wait)}
+      SELECT bool_and(holder = 'us') AS locked, string_agg(k::text, ',') FILTER (WHERE holder = 'sharers') AS sharers,
+        pg_is_in_recovery() AS replica
+      FROM (
+        SELECT k, CASE WHEN ${tryLock} THEN 'us' WHEN pg_try_advisory_xact_lock_shared(k) THEN 'sharers' ELSE 'another' END AS holder
+        FROM unnest('{${ids}}'::bigint[]) AS k
+      ) AS tried`
+}
+
+/**
+ * Builds the statements that wait for locks that others share. Every process takes them in the same order, to avoid
+ * deadlocks.
+ *
+ * `client_connection_check_interval` lets Postgres notice that a waiting client has gone, so that new shared holders
+ * are admitted again. The setting is not available before version 14 or on Windows, so its errors are ignored.
+ */
+function buildWaitSql({ ids, timeoutMs }: BlockingWait): string {
+  return `
+  DO $$ BEGIN
+    PERFORM set_config('client_connection_check_interval', '200', true);
+  EXCEPTION WHEN OTHERS THEN
+  END $$;
+  SET LOCAL lock_timeout = ${timeoutMs};
+  SELECT pg_advisory_xact_lock(k) FROM (SELECT k FROM unnest('{${ids}}'::bigint[]) AS k ORDER BY k) AS sorted;`
+}
+
+function voteError(code: VoteCode, message: string): Error {
+  return Object.assign(new Error(message), { code })
+}
+
+/** Returns false if there is no way to find out. */
+function isClosedByPeer(descriptor: number | undefined): boolean {
   try {
     return descriptor !== undefined && loadNative().hasEnded(descriptor)
   } catch {
