@@ -1,100 +1,182 @@
-// batch(): each caller waits in a withLock() of its own, with its own time and signal. The first that gets the lock serves all who
-// wait for the same key: it ends their waits, and calls the user's function once with all items.
+// `batch()`: serves many callers with a single acquisition of a lock, a technique known as flat combining.
+//
+// Each caller waits in a `withLock()` of its own, so that it has its own timeout and signal. The first one to get the
+// lock serves all who are waiting for the same key: it cancels their `withLock()` calls, runs the user's callback once
+// with all their items, and settles each caller's promise with the corresponding result.
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { isNativeError } from 'node:util/types'
-import { getAbortReason, listenForAbort, stopListeningForAbort } from '../abort-listeners'
+import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../abort-listeners'
 import { ServedByBatch } from '../diagnostics'
 import { invalidArgValue } from '../errors/arguments'
 import { validateKey } from '../options/keys'
-import { allowedOptions, parseRequest } from '../options/options'
+import { allowedOptions, parseRequest, type Settings } from '../options/options'
 import { validateAbortSignal, validateCallback, validateKnownOptions, validateObject } from '../options/validate'
+import type { AcquireOptions, BatchOptions, Lock, WithLockOptions } from '../types'
 
-/** The options of one caller. */
-const CALLER_NAMES = ['wait', 'signal']
-const BATCH_NAMES = allowedOptions('batch')
+const BATCH_OPTIONS = allowedOptions('batch')
+const CALLER_OPTIONS = ['wait', 'signal']
 
-/** Checks the arguments of `batch()`, and returns the function that callers use. `withLock` is that of the instance. */
-export function createBatch(settings, withLock, { key, ttl, fn, options }) {
-  validateCallback(fn)
-  if (typeof key !== 'function') validateKey(key)
-  const { callOptions } = parseRequest(settings, 'any', ttl, options, true, BATCH_NAMES)
+type BatchCallback<L, Item, Result> = (
+  items: readonly Item[],
+  lock: L,
+) => readonly Result[] | PromiseLike<readonly Result[]>
 
-  const { max, ...shared } = options ?? {}
-  const section = (itsKey, serve, own) => withLock(itsKey, ttl, serve, { ...shared, ...own })
-  return batch(section, typeof key === 'function' ? key : () => key, fn, callOptions.max)
+/** What a caller's promise resolves with. An `Error` among the results rejects it instead. */
+type CallerResult<Result> = Exclude<Awaited<Result>, Error>
+
+/** The function that `batch()` returns. */
+type BatchFunction<Item, Result> = (
+  item: Item,
+  options?: Pick<AcquireOptions, 'wait' | 'signal'>,
+) => Promise<CallerResult<Result>>
+
+/** The outcome for one item of a batch. */
+type Outcome<Result> = PromiseSettledResult<Awaited<Result>>
+
+/** The arguments of `batch()`, not yet validated. */
+interface BatchArguments<L, Item, Result> {
+  key: string | ((item: Item) => string)
+  ttl: number
+  fn: BatchCallback<L, Item, Result>
+  options: BatchOptions | undefined
+}
+
+/** One call of the batch function. */
+interface Caller<Item, Result> {
+  readonly key: string
+  readonly item: Item
+  readonly resolve: (result: CallerResult<Result>) => void
+  readonly reject: (error: unknown) => void
+  /** The user's signal, managed by `listenForAbort`. */
+  signal: AbortSignalLike | null
+  /** Cancels this caller's `withLock()`, when the user's signal aborts or another caller serves this one. */
+  readonly controller: AbortController
+  /** The callers that this caller's `withLock()` settles: only itself at first, and the batch once it has the lock. */
+  served: Caller<Item, Result>[]
 }
 
 /**
- * @param {(key: string, section: (lock: object) => Promise<unknown>, options: object) => Promise<any>} withLock
- * @param {(item: unknown) => string} keyOf
- * @param {(items: readonly unknown[], lock: object) => unknown} fn
- * @param {number} max how many callers one call of `fn` serves
+ * Validates the arguments of `batch()`, and returns the function that callers use.
+ *
+ * @param withLock the method of the instance, bound to it
  */
-function batch(withLock, keyOf, fn, max) {
-  /** The waiting callers of each key, in the order in which they came. */
-  const lines = new Map()
-  // In the context of one caller, `fn` would write everybody's orders in that caller's transaction.
-  const runOutside = AsyncLocalStorage.snapshot()
+export function createBatch<L extends Lock, Item, Result>(
+  settings: Settings,
+  withLock: <T>(key: string, ttl: number, fn: (lock: L) => Promise<T>, options: WithLockOptions) => Promise<T>,
+  { key, ttl, fn, options }: BatchArguments<L, Item, Result>,
+): BatchFunction<Item, Result> {
+  validateCallback(fn)
+  if (typeof key !== 'function') validateKey(key)
 
-  function leave(caller) {
+  // The key may depend on the item, so a placeholder stands in for it while the TTL and the options are validated.
+  const { callOptions } = parseRequest(settings, 'any', ttl, options, true, BATCH_OPTIONS)
+  const { max: _max, ...lockOptions } = options ?? {}
+
+  return createBatchFunction<L, Item, Result>(
+    (itemKey, callback, callerOptions) => withLock(itemKey, ttl, callback, { ...lockOptions, ...callerOptions }),
+    typeof key === 'function' ? key : () => key,
+    fn,
+    callOptions.max,
+  )
+}
+
+function createBatchFunction<L extends Lock, Item, Result>(
+  withLock: <T>(key: string, callback: (lock: L) => Promise<T>, options: WithLockOptions) => Promise<T>,
+  getKey: (item: Item) => string,
+  fn: BatchCallback<L, Item, Result>,
+  maxBatchSize: number,
+): BatchFunction<Item, Result> {
+  /** The waiting callers of each key, in order of arrival. */
+  const queues = new Map<string, Set<Caller<Item, Result>>>()
+
+  // `fn` runs in the async context in which `batch()` was called. In the context of the caller that got the lock, it
+  // would write everybody's items in that one caller's transaction.
+  const runInBatchContext = AsyncLocalStorage.snapshot()
+
+  function enqueue(caller: Caller<Item, Result>): void {
+    const queue = queues.get(caller.key) ?? new Set()
+    queue.add(caller)
+    queues.set(caller.key, queue)
+  }
+
+  function dequeue(caller: Caller<Item, Result>): void {
     stopListeningForAbort(caller)
-    const line = lines.get(caller.key)
-    if (line?.delete(caller) && line.size === 0) lines.delete(caller.key)
+
+    const queue = queues.get(caller.key)
+    if (queue?.delete(caller) && queue.size === 0) queues.delete(caller.key)
   }
 
-  function end(caller, reason) {
-    leave(caller)
-    caller.end.abort(reason)
+  function cancelWait(caller: Caller<Item, Result>, reason: unknown): void {
+    dequeue(caller)
+    caller.controller.abort(reason)
   }
 
-  async function serve(first, lock) {
-    first.end.signal.throwIfAborted() // it may have left since the grant
-    const served = [...new Set([first, ...lines.get(first.key)])].slice(0, max)
-    first.served = served
-    leave(first)
+  /** Runs under the lock that `holder` has acquired. */
+  async function serveBatch(holder: Caller<Item, Result>, lock: L): Promise<Outcome<Result>[]> {
+    // The holder may have been cancelled since the grant.
+    holder.controller.signal.throwIfAborted()
+
+    const served = [...new Set([holder, ...(queues.get(holder.key) ?? [])])].slice(0, maxBatchSize)
+    holder.served = served
+    dequeue(holder)
+
     const reason = new ServedByBatch(lock)
-    for (const other of served.slice(1)) end(other, reason)
-    // If `fn` could sort the items, callers would get each other's results.
+    for (const other of served.slice(1)) cancelWait(other, reason)
+
+    // The array is frozen because callers would get each other's results if `fn` sorted it.
     const items = Object.freeze(served.map(({ item }) => item))
-    return settled(await runOutside(fn, items, lock), items.length)
+    return awaitResults(await runInBatchContext(fn, items, lock), items.length)
   }
 
   return (item, options = {}) =>
     new Promise((resolve, reject) => {
-      validateKnownOptions('options', validateObject('options', options), CALLER_NAMES)
+      validateObject('options', options)
+      validateKnownOptions('options', options, CALLER_OPTIONS)
       const { wait, signal } = options
       if (signal !== undefined && validateAbortSignal('signal', signal).aborted) throw getAbortReason(signal)
-      const key = keyOf(item)
+
+      const key = getKey(item)
       validateKey(key)
-      const caller = { key, item, resolve, reject, signal: null, end: new AbortController(), served: [] }
+
+      const controller = new AbortController()
+      const caller: Caller<Item, Result> = { key, item, resolve, reject, signal: null, controller, served: [] }
       caller.served.push(caller)
-      lines.set(key, (lines.get(key) ?? new Set()).add(caller))
-      if (signal !== undefined) listenForAbort(signal, caller, () => end(caller, getAbortReason(signal)))
-      const own = { ...(wait !== undefined && { wait }), signal: caller.end.signal }
-      withLock(key, (lock) => serve(caller, lock), own).then(
-        (results) => {
-          for (const [i, one] of caller.served.entries()) answer(one, results[i])
+      enqueue(caller)
+      if (signal !== undefined) listenForAbort(signal, caller, () => cancelWait(caller, getAbortReason(signal)))
+
+      const callerOptions = { ...(wait !== undefined && { wait }), signal: controller.signal }
+      withLock(key, (lock) => serveBatch(caller, lock), callerOptions).then(
+        (outcomes) => {
+          for (const [index, servedCaller] of caller.served.entries()) {
+            settleCaller(servedCaller, outcomes[index] as Outcome<Result>) // `awaitResults` has checked the length
+          }
         },
-        (error) => {
-          if (caller.end.signal.reason instanceof ServedByBatch) return // the other call answers
-          leave(caller)
-          for (const one of caller.served) one.reject(error)
+        (error: unknown) => {
+          // The caller that has taken this one into its batch will settle it.
+          if (controller.signal.reason instanceof ServedByBatch) return
+
+          dequeue(caller)
+          for (const servedCaller of caller.served) servedCaller.reject(error)
         },
       )
     })
 }
 
-/** Waits for promises among the results, whose work needs the lock. */
-async function settled(results, length) {
-  const all = await Promise.allSettled(Array.isArray(results) ? results : [])
-  if (Array.isArray(results) && results.length === length) return all
-  const wanted = `be an array of ${length}: a result or an Error for each item, in the same order`
-  throw invalidArgValue('the result of fn', wanted, results)
+/**
+ * Waits for any promises among the callback's results, and checks that there is one result for each item. The work
+ * behind those promises needs the lock, so they are awaited even if the number of results is wrong.
+ */
+async function awaitResults<Result>(results: readonly Result[], itemCount: number): Promise<Outcome<Result>[]> {
+  const outcomes = await Promise.allSettled<Result>(Array.isArray(results) ? results : [])
+  if (Array.isArray(results) && results.length === itemCount) return outcomes
+
+  const expected = `be an array of ${itemCount}: a result or an Error for each item, in the same order`
+  throw invalidArgValue('the result of fn', expected, results)
 }
 
-function answer({ resolve, reject }, { status, value, reason }) {
-  if (status === 'rejected') reject(reason)
-  else if (value instanceof Error || isNativeError(value)) reject(value)
-  else resolve(value)
+function settleCaller<Item, Result>({ resolve, reject }: Caller<Item, Result>, outcome: Outcome<Result>): void {
+  if (outcome.status === 'rejected') reject(outcome.reason)
+  else if (outcome.value instanceof Error || isNativeError(outcome.value)) reject(outcome.value)
+  else resolve(outcome.value as CallerResult<Result>)
 }

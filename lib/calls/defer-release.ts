@@ -1,58 +1,103 @@
-// The option `deferRelease` of withLock(). For the client, the function lasts until `release` is called, so renewals and
-// close() need no rules of their own. The caller gets the answer when its function has ended.
+// The option `deferRelease` of `withLock()`, which keeps the lock after the callback has ended, for example until a
+// surrounding transaction commits or a returned stream ends.
+//
+// It works by wrapping the user's callback in one that lasts until `release` is called. To the provider this is an
+// ordinary `withLock()`, so renewals and `close()` need no special cases. The caller, however, gets the result as soon
+// as the user's callback has ended.
 
 import { withResult } from '../errors/messages'
 import { internals } from '../lock'
+import type { Lock, WithLockOptions } from '../types'
 import { getErrorMessage, warn } from '../warnings'
 import { isObservable } from './streams'
 
+/** The options of a call that has a `deferRelease` hook. */
+export interface DeferredReleaseOptions extends WithLockOptions {
+  deferRelease: NonNullable<WithLockOptions['deferRelease']>
+}
+
 /**
- * @param {(section: (lock: object) => Promise<void>, options: object) => Promise<unknown>} withLock of a provider, without `deferRelease`
+ * Runs `fn` under a lock that is held until the `deferRelease` hook releases it.
+ *
+ * @param withLock the provider's `withLock`, bound to the key and the TTL. It receives all options but `deferRelease`
  */
-export function withDeferredRelease(withLock, fn, { deferRelease, ...options }) {
+export function withDeferredRelease<L extends Lock, T>(
+  withLock: (callback: (lock: L) => Promise<void>, options: WithLockOptions) => Promise<unknown>,
+  fn: (lock: L) => T | PromiseLike<T>,
+  { deferRelease, ...options }: DeferredReleaseOptions,
+): Promise<T> {
   return new Promise((resolve, reject) => {
-    const section = async (lock) => {
-      let release
-      const isReleased = new Promise((done) => {
-        release = () => done(undefined) // hooks give it arguments
-      })
+    const holdUntilReleased = async (lock: L) => {
+      const released = createDeferred<void>()
+      // Users pass `release` directly to other hooks, which may call it with arguments.
+      const release = () => released.resolve()
+
+      // Nobody has to release a lost lock, and it may be lost already.
       const signal = internals.signalOf(lock)
-      signal.addEventListener('abort', release, { once: true }) // nobody has to release a lost lock
-      if (signal.aborted) release() // it may be lost already
-      let start
-      const result = new Promise((done) => {
-        start = done
-      })
-      const given = deferRelease(release, result) // if this throws, `fn` is not called
-      start((async () => fn(lock))())
-      const answer = answerOf(lock, result, given, options.throwIfLost)
-      answer.then(resolve, reject)
-      releaseIfRejected(given, result, release)
-      await Promise.allSettled([answer, isReleased])
+      signal.addEventListener('abort', release, { once: true })
+      if (signal.aborted) release()
+
+      // The hook runs first, so that `fn` is never called if the hook throws.
+      const result = createDeferred<T>()
+      const hookResult = deferRelease(release, result.promise)
+      result.resolve((async () => fn(lock))())
+
+      const callerResult = resolveCallerResult(lock, result.promise, hookResult, options.throwIfLost)
+      callerResult.then(resolve, reject)
+      releaseIfHookRejects(hookResult, result.promise, release)
+
+      await Promise.allSettled([callerResult, released.promise])
     }
-    withLock(section, options).then(resolve, reject) // has no effect after the answer
+
+    // This settles the call only if `fn` never ran. It then rejects, or resolves with the undefined of a skipped
+    // `tryWithLock()`, which that method's signature adds to `T`.
+    const call = withLock(holdUntilReleased, options) as Promise<T>
+    call.then(resolve, reject)
   })
 }
 
-async function answerOf(lock, result, given, throwIfLost) {
+/** What the caller gets: the callback's result, or the Observable with which the hook has replaced it. */
+async function resolveCallerResult<T>(
+  lock: Lock,
+  result: Promise<T>,
+  hookResult: unknown,
+  throwIfLost: boolean | undefined,
+): Promise<T> {
   const value = await result
   if (throwIfLost && lock.signal.aborted) throw withResult(lock.signal.reason, value)
   if (!isObservable(value)) return value
-  const own = await given // only an Observable that `deferRelease` makes can tell when its subscriber is done
-  return isObservable(own) ? own : value
+
+  // The hook can learn when the subscriber is done only through an Observable of its own, such as the result of
+  // `value.pipe(finalize(release))`, so that is the one to which the caller must subscribe.
+  const replacement = await hookResult
+  return isObservable(replacement) ? (replacement as T) : value
 }
 
-/** An `deferRelease` that waits for the result rejects with the function's error, which the caller gets. */
-async function releaseIfRejected(given, result, release) {
+/** A hook that has failed will never call `release`, so the lock then ends with the callback. */
+async function releaseIfHookRejects(hookResult: unknown, result: Promise<unknown>, release: () => void): Promise<void> {
   try {
-    await given
+    await hookResult
   } catch (error) {
     release()
-    if (error !== (await result.catch((failure) => failure)))
-      warn(
-        'DEFER_RELEASE',
-        `the function \`deferRelease\` of a lock failed, so the lock ends with its function: ${getErrorMessage(error)}`,
-        error,
-      )
+
+    // A hook that awaits the result rejects with the callback's own error, which the caller gets anyway.
+    if (error === (await result.catch((callbackError: unknown) => callbackError))) return
+
+    const message = `the function \`deferRelease\` of a lock failed, so the lock ends with its function: ${getErrorMessage(error)}`
+    warn('DEFER_RELEASE', message, error)
   }
+}
+
+interface Deferred<T> {
+  promise: Promise<T>
+  resolve: (value: T | PromiseLike<T>) => void
+}
+
+/** Stands in for `Promise.withResolvers()`, which Node.js has only since version 22. */
+function createDeferred<T>(): Deferred<T> {
+  let resolve!: Deferred<T>['resolve'] // the executor runs synchronously
+  const promise = new Promise<T>((resolvePromise) => {
+    resolve = resolvePromise
+  })
+  return { promise, resolve }
 }

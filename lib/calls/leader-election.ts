@@ -1,59 +1,67 @@
-// Leader election on top of withLock(). The leader is the process that holds the lock, and the others wait for it in the lock's
-// queue, without a deadline. A term lasts as long as the user's function runs, so the lock is never released while the function may
-// still be acting as the leader.
+// Leader election on top of `withLock()`, for `runAsLeader()`. The leader is the process that holds the lock, and the
+// other candidates wait in the lock's queue without a deadline. A term lasts as long as the user's callback runs, so
+// the lock is never released while the callback may still be acting as the leader.
 
 import { getAbortReason, listenForAbort, stopListeningForAbort } from '../abort-listeners'
+import type { Clock } from '../clock'
 import { isContention, isOutage, LockLostError, QuorumUnavailableError } from '../errors/classes'
 import { lostError } from '../errors/messages'
-import { internals } from '../lock'
+import { internals, type Lock } from '../lock'
 import { MAX_MS } from '../options/validate'
+import type { WithLockOptions } from '../types'
 import { NO_VOTES } from '../votes'
 
-/** The pause after a call has failed in spite of its infinite wait. */
+/** The delay before the next campaign, after a call has failed in spite of its infinite wait. */
 const RETRY_DELAY_MS = 1000
 
-/** Error chains may be cyclic. */
-const MAX_CAUSES = 10
+/** How far a chain of `cause`s is followed, since it may be cyclic. */
+const MAX_CAUSE_DEPTH = 10
 
-/**
- * @typedef {(term: (lock: object) => Promise<boolean>, options: object) => Promise<boolean | undefined>} RunTerm with the key and the ttl
- * @typedef {{ now(): number, after(ms: number, fn: () => void): () => void }} Clock
- * @typedef {{ withLock: RunTerm, tryWithLock: RunTerm, clock: Clock, warn(message: string): void }} Instance
- */
+/** A locking method that is bound to the election's key and TTL. It resolves with undefined if it skips the term. */
+type RunTerm = (term: (lock: Lock) => Promise<boolean>, options: WithLockOptions) => Promise<boolean | undefined>
 
-/**
- * Campaigns until `stop` aborts, or until `fn` ends a term of its own accord.
- *
- * @param {Instance} instance
- * @param {(lock: object) => unknown} fn
- * @param {AbortSignal} stop
- */
-export async function campaign({ withLock, tryWithLock, clock, warn }, fn, stop) {
-  // A call without a deadline never says why it is waiting. So the first one only tries, and shows wrong settings or data under the key.
-  for (let isFirst = true; !stop.aborted; isFirst = false) {
+/** What a campaign needs from its Redlock. */
+export interface CampaignContext {
+  withLock: RunTerm
+  tryWithLock: RunTerm
+  clock: Clock
+  warn: (message: string) => void
+}
+
+/** Campaigns for the leadership, term after term, until `stop` aborts or `fn` ends a term of its own accord. */
+export async function campaign(
+  { withLock, tryWithLock, clock, warn }: CampaignContext,
+  fn: (lock: Lock) => unknown,
+  stop: AbortSignal,
+): Promise<void> {
+  for (let isFirstAttempt = true; !stop.aborted; isFirstAttempt = false) {
     let isElected = false
-    const term = (lock) => {
+    const term = (lock: Lock) => {
       isElected = true
       return serveTerm(lock, fn, stop, clock)
     }
 
     try {
-      const options = { wait: isFirst ? 0 : Infinity, maxHold: Infinity, signal: stop }
-      const hasResigned = await (isFirst ? tryWithLock : withLock)(term, options)
+      // A call without a deadline never reports why it is waiting. The first attempt therefore does not wait, which
+      // brings wrong settings, or other data under the key, to light.
+      const runTerm = isFirstAttempt ? tryWithLock : withLock
+      const wait = isFirstAttempt ? 0 : Infinity
+
+      const hasResigned = await runTerm(term, { wait, maxHold: Infinity, signal: stop })
       if (hasResigned) return
     } catch (error) {
       if (isElected) throw error
       if (stop.aborted) return
       if (!(error instanceof QuorumUnavailableError || isContention(error))) throw error
 
-      if (!isFirst) await sleepUnlessAborted(clock, stop)
+      if (!isFirstAttempt) await sleepUnlessAborted(clock, stop)
       else if (isOutage(error)) warn(`this process cannot become the leader yet, and keeps trying: ${error.message}`)
     }
   }
 }
 
-/** Resolves with true if `fn` has given up the leadership itself, by returning or by releasing the lock. */
-async function serveTerm(lock, fn, stop, clock) {
+/** Runs `fn` as the leader. Resolves with true if `fn` has resigned, by returning or by releasing the lock. */
+async function serveTerm(lock: Lock, fn: (lock: Lock) => unknown, stop: AbortSignal, clock: Clock): Promise<boolean> {
   const subscription = { signal: null }
   const interrupt = () => internals.interrupt(lock, getAbortReason(stop))
   listenForAbort(stop, subscription, interrupt)
@@ -67,7 +75,8 @@ async function serveTerm(lock, fn, stop, clock) {
   })
 
   // A held lock does not keep the process alive, and `fn` may be waiting for nothing but its signal.
-  const allowExit = clock.after(MAX_MS, () => {})
+  const cancelKeepAlive = clock.after(MAX_MS, () => {})
+
   try {
     await fn(lock)
     return hasReleased || !lock.signal.aborted
@@ -75,33 +84,43 @@ async function serveTerm(lock, fn, stop, clock) {
     if (isCausedByAbort(error, lock)) return hasReleased
     throw error
   } finally {
-    allowExit()
+    cancelKeepAlive()
     stopListeningForAbort(subscription)
   }
 }
 
-/** APIs reject with the signal's reason, with an error that has it as its cause, or with an error of a conventional name. */
-function isCausedByAbort(error, { signal, key }) {
+/** The properties that we read from a thrown value, which can be anything. */
+type ErrorLike = { name?: unknown; cause?: unknown } | null | undefined
+
+/**
+ * Whether an error only says that the lock's signal has aborted. Depending on the API, that is the signal's reason
+ * itself, an error with a conventional name, or an error that has one of these as its cause.
+ */
+function isCausedByAbort(error: unknown, { signal, key }: Lock): boolean {
   if (!signal.aborted) return false
 
-  for (let depth = 0, link = error; depth < MAX_CAUSES && link !== undefined; depth += 1, link = link?.cause) {
-    const isAbortError = link?.name === 'AbortError' || link?.name === 'CanceledError'
-    const isLoss = link instanceof LockLostError && link.key === key
-    if (link === signal.reason || isAbortError || isLoss) return true
+  let current = error as ErrorLike
+  for (let depth = 0; depth < MAX_CAUSE_DEPTH && current !== undefined; depth += 1) {
+    const isAbortError = current?.name === 'AbortError' || current?.name === 'CanceledError'
+    const isLoss = current instanceof LockLostError && current.key === key
+    if (current === signal.reason || isAbortError || isLoss) return true
+
+    current = current?.cause as ErrorLike
   }
   return false
 }
 
 /** Resolves after the retry delay, or as soon as `stop` aborts. */
-export function sleepUnlessAborted(clock, stop) {
+export function sleepUnlessAborted(clock: Clock, stop: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
-    const end = () => {
-      cancel()
-      stop.removeEventListener('abort', end)
-      resolve(undefined)
+    const wake = () => {
+      cancelTimer()
+      stop.removeEventListener('abort', wake)
+      resolve()
     }
-    const cancel = clock.after(RETRY_DELAY_MS, end)
-    stop.addEventListener('abort', end)
-    if (stop.aborted) end()
+
+    const cancelTimer = clock.after(RETRY_DELAY_MS, wake)
+    stop.addEventListener('abort', wake)
+    if (stop.aborted) wake()
   })
 }

@@ -1,15 +1,33 @@
-// Recognises results that keep producing data after the locked function has returned: streams, Observables and generators.
+// Recognises results that keep producing data after the callback has returned: streams, Observables and generators.
+// `lazy-result.ts` rejects them, and `defer-release.ts` lets its hook replace an Observable.
 //
-// A result belongs to the user and can be anything, so it is identified by its class or by a well-known tag, and never by the
-// names of its methods. For example, a Sequelize row with an association called `writer` has `getWriter()` and `destroy()`, as
-// streams do, but its `destroy()` deletes the row.
+// A result belongs to the user and can be anything, so it is identified by its class or by a well-known tag, and never
+// by the names of its methods alone. For example, a Sequelize row with an association called `writer` has `getWriter()`
+// and `destroy()`, as streams do, but its `destroy()` deletes the row.
 
 import { Stream } from 'node:stream'
+
+/** A Node.js stream, a web stream, a NestJS `StreamableFile`, an RxJS Observable, or a generator or async iterable. */
+export type StreamKind = 'node' | 'web' | 'file' | 'observable' | 'iterator'
+
+/** The members of a Node.js stream that we use. Which of them exist depends on the kind of stream. */
+interface NodeStreamLike {
+  readable?: unknown
+  writable?: unknown
+  writableEnded?: unknown
+  destroyed?: unknown
+  destroy?(): void
+}
+
+/** The part of NestJS's `StreamableFile` that we use. */
+interface StreamableFileLike {
+  getStream(): unknown
+}
 
 const UNTIL_FINISHED = 'async (release, rows) => finished(await rows, release)'
 
 /** For each kind of stream, the `deferRelease` option that holds the lock until the stream ends. */
-export const DEFER_RELEASE_BY_KIND = {
+export const DEFER_RELEASE_BY_KIND: Readonly<Record<StreamKind, string>> = {
   node: UNTIL_FINISHED,
   web: UNTIL_FINISHED,
   file: 'async (release, file) => finished((await file).getStream(), release)',
@@ -18,59 +36,83 @@ export const DEFER_RELEASE_BY_KIND = {
 }
 
 /**
- * @param {object} value
- * @returns {keyof typeof DEFER_RELEASE_BY_KIND | undefined} undefined for ordinary data, and for a stream that has ended
+ * Content types that suggest a body which is still being produced. A body made from a string does not match, because it
+ * gets `text/plain;charset=UTF-8`, without the space.
  */
-export function getStreamKind(value) {
-  if (value instanceof Stream) return isOpen(value) ? 'node' : undefined
+const STREAMED_CONTENT_TYPE = /^text\/event-stream|ndjson|^text\/plain; charset/i
+
+/** Returns undefined for ordinary data, and for a stream that has already ended. */
+export function getStreamKind(value: object): StreamKind | undefined {
+  if (value instanceof Stream) return isOpen(value as NodeStreamLike) ? 'node' : undefined
   if (isObservable(value)) return 'observable'
   if (isStreamableFile(value)) return 'file'
 
-  const tag = Symbol.toStringTag in value ? value[Symbol.toStringTag] : undefined
+  const tag = getStringTag(value)
   if (tag === 'ReadableStream' || tag === 'WritableStream') return 'web'
   if (tag === 'Generator') return 'iterator'
+  if (!(Symbol.asyncIterator in value)) return undefined
 
-  // Packages such as readable-stream have a Stream class of their own, and their streams may have ended, too.
-  const hasEnded = () => 'pipe' in value && 'readable' in value && !isOpen(value)
-  return Symbol.asyncIterator in value && !hasEnded() ? 'iterator' : undefined
+  // Packages such as readable-stream have a Stream class of their own, and their streams may have ended too.
+  const hasEnded = 'pipe' in value && 'readable' in value && !isOpen(value)
+  return hasEnded ? undefined : 'iterator'
 }
 
-/** An Express response has all its data after `json()`, and some HTTP clients return streams that have already ended. */
-const isOpen = (stream) => (stream.readable || (stream.writable && !stream.writableEnded)) && !stream.destroyed
+/**
+ * Whether a stream can still produce or accept data. Not every returned stream can: an Express response has all its
+ * data after `json()`, and some HTTP clients return streams that have already ended.
+ */
+function isOpen(stream: NodeStreamLike): boolean {
+  const isActive = Boolean(stream.readable || (stream.writable && !stream.writableEnded))
+  return isActive && !stream.destroyed
+}
 
-/** RxJS tags its Observables with `Symbol.observable`, or with a string if that symbol has no polyfill. Redux stores lack `pipe`. */
-export function isObservable(value) {
+function getStringTag(value: object): unknown {
+  return Symbol.toStringTag in value ? value[Symbol.toStringTag] : undefined
+}
+
+/**
+ * RxJS tags its Observables with `Symbol.observable`, or with a string if that symbol has no polyfill. Redux stores
+ * carry the same tag, but they lack `pipe`.
+ */
+export function isObservable(value: unknown): boolean {
   if (value === null || typeof value !== 'object') return false
 
-  const tag = /** @type {any} */ (Symbol).observable // TypeScript does not know this proposed symbol
+  // The symbol is only a proposal, so TypeScript does not declare it.
+  const tag = (Symbol as { observable?: symbol }).observable
   const isTagged = '@@observable' in value || (tag !== undefined && tag in value)
   return isTagged && 'pipe' in value
 }
 
-/** Compares the name and the members of the class, because NestJS is an optional peer that this file must not load. */
-function isStreamableFile(value) {
+/** Compares the members and the name of the class, because NestJS is an optional peer that this file must not load. */
+function isStreamableFile(value: object): boolean {
   if (!('getStream' in value && 'getHeaders' in value && 'errorHandler' in value)) return false
 
-  for (let prototype = Object.getPrototypeOf(value); prototype !== null; prototype = Object.getPrototypeOf(prototype)) {
+  let prototype: object | null = Object.getPrototypeOf(value)
+  while (prototype !== null) {
     if (prototype.constructor?.name === 'StreamableFile') return true
+    prototype = Object.getPrototypeOf(prototype)
   }
   return false
 }
 
-/** Content types that go with a body which is still being produced. A string gets `text/plain;charset=UTF-8`, without the space. */
-const STREAMED_TYPE = /^text\/event-stream|ndjson|^text\/plain; charset/i
-
-/** Whether this is a web `Response` whose body is probably still being produced. Every body is a stream, so only its headers can tell. */
-export function isStreamingResponse(value) {
-  if (!(Symbol.toStringTag in value) || value[Symbol.toStringTag] !== 'Response') return false
+/**
+ * Whether this is a web `Response` whose body is probably still being produced. Every body is a stream, even a complete
+ * one, so the headers are the only evidence.
+ */
+export function isStreamingResponse(value: object): boolean {
+  if (!isResponse(value)) return false
   if (value.type !== 'default' || !value.body || value.bodyUsed || value.headers.has('content-length')) return false
 
-  const type = value.headers.get('content-type')
-  return type === null || STREAMED_TYPE.test(type)
+  const contentType = value.headers.get('content-type')
+  return contentType === null || STREAMED_CONTENT_TYPE.test(contentType)
 }
 
-/** Stops a refused result from working on without the lock. Only a Node.js stream is ever destroyed. */
-export function destroyStream(value, kind) {
-  const stream = kind === 'file' ? value.getStream() : value
-  if (stream instanceof Stream) /** @type {import('node:stream').Readable} */ (stream).destroy?.()
+function isResponse(value: object): value is Response {
+  return getStringTag(value) === 'Response'
+}
+
+/** Stops a rejected result from working on without the lock. Only a Node.js stream is ever destroyed. */
+export function destroyStream(value: object, kind: StreamKind): void {
+  const stream = kind === 'file' ? (value as StreamableFileLike).getStream() : value
+  if (stream instanceof Stream) (stream as NodeStreamLike).destroy?.()
 }

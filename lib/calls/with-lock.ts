@@ -1,69 +1,99 @@
-// withLock(): acquires, calls the user's function, and releases. The function's result or error passes through
-// unchanged, even if the release fails. Only with `throwIfLost: true`, a result without the lock is refused.
-// A *section* is the user's function while it runs under its lock.
+// The core of `withLock()`: acquires the lock, runs the user's callback, and releases the lock. `tryWithLock()`,
+// `batch()`, `runAsLeader()` and the option `deferRelease` are all built on top of it.
+//
+// The callback's result or error passes through unchanged, even if the release fails. The exception is
+// `throwIfLost: true`, which rejects the result of a callback that lost its lock.
+//
+// This file is on the hot path, so the common case avoids closures and additional async functions.
 
 import { getAbortReason } from '../abort-listeners'
 import { channels, traceAcquire } from '../diagnostics'
+import type { Client } from '../engine/client'
 import { closedError, lostBeforeUseError } from '../errors/messages'
-import { internals } from '../lock'
+import { internals, type Lock } from '../lock'
+import type { LockRequest } from '../options/options'
 import { rejectLazyResult } from './lazy-result'
 
-/**
- * @param {import('../engine/client').RedlockClient} client
- * @param {import('../options/options').Request} request
- */
-export async function runWithLock(client, request, fn) {
+/** Runs `fn` under the lock that `request` describes. The caller has already validated the arguments. */
+export async function runWithLock<T>(
+  client: Client,
+  request: LockRequest,
+  fn: (lock: Lock) => T | PromiseLike<T>,
+): Promise<T> {
   const { holdForTtl, throwIfLost } = request.callOptions
-  const since = client.clock.now()
-  let lock
-  if (channels.acquire.hasSubscribers) lock = await acquireTraced(client, request, since)
-  else {
+  const startedAt = client.clock.now()
+
+  let lock: Lock
+  if (channels.acquire.hasSubscribers) {
+    lock = await acquireTraced(client, request, startedAt)
+  } else {
+    // The first attempt is made here, which saves the common case the microtasks of another async function.
     lock = await client.request(request, false)
-    // The usual case ends here, without the microtasks of one more async function.
-    if (isStale(lock, request)) lock = await acquireHeld(client, request, since, lock)
+    if (isStale(lock, request)) lock = await acquireUntilHeld(client, request, startedAt, lock)
   }
-  // A function may wait only for its lock's signal. Then nothing else refers to the lock, or to this call.
+
+  // This also protects the call from garbage collection: if the callback waits only for `lock.signal`, nothing else
+  // refers to the lock or to this call.
   client.running.set(lock, throwIfLost)
-  let result
+
+  let result: T
   try {
     result = rejectLazyResult(await fn(lock))
   } finally {
     client.running.delete(lock)
-    const outcome = await (holdForTtl ? internals.keep(lock) : lock.release()) // never rejects
+
+    // Neither promise ever rejects, so an error of the callback cannot be replaced here.
+    const outcome = await (holdForTtl ? internals.keep(lock) : lock.release())
     if (outcome === 'expired' && !throwIfLost) internals.warnIfUnobserved(lock)
-    client.onProgress?.() // no answer follows if the lock was lost, since it has been released
+
+    // `close()` may be waiting for this callback. A lost lock is already released, so no completion would wake it.
+    client.onProgress?.()
   }
-  if (throwIfLost) await internals.mustNotBeLost(lock, result) // the nodes have answered the release
+
+  // This check comes last, because the nodes' replies to the release may be the first sign of a loss.
+  if (throwIfLost) await internals.mustNotBeLost(lock, result)
   return result
 }
 
-/** Acquires with one message for all tries. */
-function acquireTraced(client, request, since) {
-  return traceAcquire(client.redlock, request, acquireHeld(client, request, since))
+/** Acquires the lock, and publishes a single diagnostics message however many requests that takes. */
+function acquireTraced(client: Client, request: LockRequest, startedAt: number): Promise<Lock> {
+  return traceAcquire(client.redlock, request, acquireUntilHeld(client, request, startedAt))
 }
 
 /**
- * The lock was held when it was delivered, but other microtasks may have run since. One that has expired is released,
- * and the call tries again for the rest of its wait.
+ * Acquires a lock that is still held when the callback gets it.
  *
- * @param {object} [first] the lock that the call has got already
+ * A lock is always held at the moment when its promise is resolved, but other microtasks may run before ours, and take
+ * long enough for it to expire. Such a lock is released, and the call tries again for the rest of its wait.
+ *
+ * @param firstLock the result of the first attempt, if the caller has already made it
  */
-async function acquireHeld(client, request, since, first) {
-  const base = request.retry ?? client.settings.retry
-  let lock = first ?? (await client.request(request, false))
+async function acquireUntilHeld(
+  client: Client,
+  request: LockRequest,
+  startedAt: number,
+  firstLock?: Lock,
+): Promise<Lock> {
+  const retry = request.retry ?? client.settings.retry
+  let lock = firstLock ?? (await client.request(request, false))
   let { attempts } = lock
+
   while (isStale(lock, request)) {
     await lock.release()
-    if (isAborted(request)) throw getAbortReason(request.signal)
+    if (request.signal?.aborted === true) throw getAbortReason(request.signal)
     if (client.isClosing) throw closedError('lock', request.key)
-    const left = Math.floor(base.wait - (client.clock.now() - since))
-    if (left <= 0) throw lostBeforeUseError(request.key, attempts)
-    lock = await client.request({ ...request, retry: { ...base, wait: left } }, false)
+
+    const remainingMs = Math.floor(retry.wait - (client.clock.now() - startedAt))
+    if (remainingMs <= 0) throw lostBeforeUseError(request.key, attempts)
+
+    lock = await client.request({ ...request, retry: { ...retry, wait: remainingMs } }, false)
     attempts += lock.attempts
   }
+
   return lock
 }
 
-const isStale = (lock, request) => !lock.isHeld || isAborted(request)
-
-const isAborted = ({ signal }) => signal?.aborted === true
+/** Whether the lock has expired, or the call has been aborted, since the grant. */
+function isStale(lock: Lock, request: LockRequest): boolean {
+  return !lock.isHeld || request.signal?.aborted === true
+}
