@@ -1,184 +1,227 @@
-// The nodes and the clock that instances of TestRedlock share. Time passes only when a test calls advance(). Native
-// code has the nodes and the clock. This file runs the test's calls one after the other, and waits until all effects
-// have settled.
+// The in-memory nodes and the manual clock behind `TestRedlock`. The nodes and the clock themselves live in the native
+// addon. This file adds the timers of the JavaScript side, and makes each step of a test wait for its effects.
 
-import { setImmediate } from '../clock'
+import type { ClientConfig, Lab, Client as NativeClient } from '../../src/binding/binding'
+import { type Clock, setImmediate } from '../clock'
+import type { Client } from '../engine/client'
 import { revokeAll } from '../engine/close'
-import { openCompletionQueue } from '../engine/completion-queue'
+import { type CompletionQueue, openCompletionQueue } from '../engine/completion-queue'
 import { resetError } from '../errors/messages'
+import type { ParsedNodes } from '../options/nodes'
 
-/** After this many microtasks without an answer, all code waits. Between an answer and the next call are seldom ten. */
-const HOPS = 100
+/**
+ * After this many microtasks without a completion, we assume that all code is waiting. Code seldom needs as many as ten
+ * to get from one completion to its next call.
+ */
+const IDLE_MICROTASKS = 100
 
-/** Code that takes free locks in an endless loop never settles. */
-const ROUNDS_MAX = 2000
+/** Code that acquires free locks in an endless loop never settles, so we give up after this many rounds. */
+const MAX_SETTLE_ROUNDS = 2000
 
-const loopTurn = () => new Promise((resolve) => setImmediate(resolve))
+interface Timer {
+  readonly dueAt: number
+  readonly fn: () => void
+}
 
-let labs = 0
+/** Numbers the clusters, so that their nodes have different addresses. */
+let clusterCount = 0
 
-export class FakeCluster {
-  #native
-  #mailbox
-  #count
-  #timers = []
-  #beside = new Map()
-  #last = Promise.resolve() // settles with the previous call
+/**
+ * A set of in-memory nodes, shared by one or more instances of `TestRedlock`. It is also the clock of these instances,
+ * and its time passes only when a test calls `advance()`.
+ *
+ * The steps of a test, such as `advance()` and `failNodes()`, run strictly one after the other. Each resolves only once
+ * the system has settled, meaning that all completions have been delivered and the code under test has stopped making
+ * new calls. That lets a test make its assertions right after the `await`, without polling.
+ */
+export class FakeCluster implements Clock {
+  /** Takes the place of the result of `parseNodes()`. */
+  readonly nodes: ParsedNodes
 
-  /** @param {FakeCluster} [clock] whose timers it has */
-  constructor(count, clock = undefined) {
+  readonly #native: Lab
+  readonly #completionQueue: CompletionQueue
+  readonly #nodeCount: number
+  readonly #parent: FakeCluster | undefined
+  /** The clusters of `'local'` fallbacks, by the scope of their primary. */
+  readonly #fallbackClusters = new Map<string, FakeCluster>()
+  #timers: Timer[] = []
+  /** Resolves when the latest step has ended, even if it failed. */
+  #lastStep: Promise<void> = Promise.resolve()
+
+  /** @param parent for the cluster of a `'local'` fallback, that of its primary, which runs the timers of both */
+  constructor(nodeCount: number, parent?: FakeCluster) {
     const { native, completionQueue } = openCompletionQueue()
-    this.#native = new native.Lab(count)
-    this.#mailbox = completionQueue
-    this.#count = count
-    if (clock !== undefined) this.after = (ms, fn) => clock.after(ms, fn)
-    labs += 1
-    const names = Array.from({ length: count }, (_, i) => `node-${i}`)
-    /** Has the form that parseNodes() returns. */
+    this.#native = new native.Lab(nodeCount)
+    this.#completionQueue = completionQueue
+    this.#nodeCount = nodeCount
+    this.#parent = parent
+
+    clusterCount += 1
+    const names = Array.from({ length: nodeCount }, (_, index) => `node-${index}`)
     this.nodes = {
-      nodeConfigs: names.map((memory) => ({ memory })),
+      nodeConfigs: names.map((name) => ({ memory: name })),
       names,
       credentialProviders: names.map(() => ({})),
-      addresses: names.map((name) => `lab-${labs}/${name}`),
+      addresses: names.map((name) => `fake-cluster-${clusterCount}/${name}`),
     }
   }
 
-  get count() {
-    return this.#count
+  get nodeCount(): number {
+    return this.#nodeCount
   }
 
-  startEngine(config, completionQueue) {
+  /** Starts a native client on the nodes and the clock of this cluster. */
+  startEngine(config: ClientConfig, completionQueue: CompletionQueue): NativeClient {
     return this.#native.client(config, completionQueue.number)
   }
 
-  /** The lab for the locks of a 'local' fallback. It has the same time, and one node that never fails. */
-  beside(name) {
-    if (!this.#beside.has(name)) this.#beside.set(name, new FakeCluster(1, this))
-    return this.#beside.get(name)
+  /** The cluster for a `'local'` fallback. Its time advances with this one's, and its single node never fails. */
+  getFallbackCluster(scope: string): FakeCluster {
+    let cluster = this.#fallbackClusters.get(scope)
+    if (cluster === undefined) {
+      cluster = new FakeCluster(1, this)
+      this.#fallbackClusters.set(scope, cluster)
+    }
+    return cluster
   }
 
-  // -- the clock of its instances, with the methods of PROCESS in lib/clock.js
-
-  now() {
+  now(): number {
     return this.#native.now()
   }
 
-  after(ms, fn) {
-    const timer = { at: this.now() + ms, fn }
+  after(ms: number, fn: () => void): () => void {
+    if (this.#parent !== undefined) return this.#parent.after(ms, fn)
+
+    const timer = { dueAt: this.now() + ms, fn }
     this.#timers.push(timer)
-    if (ms <= 0) Promise.resolve().then(() => this.#runTimers(this.now()))
+
+    // A timer that is already due must not have to wait for `advance()`.
+    if (ms <= 0) Promise.resolve().then(() => this.#runDueTimers(this.now()))
+
     return () => {
       this.#timers = this.#timers.filter((other) => other !== timer)
     }
   }
 
-  // -- the calls of a test
-
-  settled() {
-    return this.#inOrder(() => {})
+  /** Delivers all pending completions right now, without waiting for earlier steps. */
+  deliverCompletions(): void {
+    this.#completionQueue.collectNow()
   }
 
-  advance(ms) {
-    return this.#inOrder(() => this.#advance(ms))
+  // The steps of a test. `TestRedlock` validates their arguments, and documents them.
+
+  settled(): Promise<void> {
+    return this.#enqueueStep(() => {})
   }
 
-  /** Delivers all answers at once. */
-  deliver() {
-    this.#mailbox.collectNow()
+  advance(ms: number): Promise<void> {
+    return this.#enqueueStep(() => this.#advance(ms))
   }
 
-  forget(key, prefix) {
-    return this.#inOrder(() => {
-      const forgotten = this.#labs().filter((fakeCluster) => fakeCluster.#native.forget(prefix + key))
-      if (forgotten.length === 0) throw this.#notHeld(key)
+  loseLock(key: string, keyPrefix: string): Promise<void> {
+    return this.#enqueueStep(() => {
+      const affected = this.#getClusters().filter((cluster) => cluster.#native.forget(keyPrefix + key))
+      if (affected.length === 0) throw this.#createNotHeldError(key)
     })
   }
 
-  fail(nodes) {
-    return this.#inOrder(() => this.#native.fail(nodes))
+  failNodes(count: number): Promise<void> {
+    return this.#enqueueStep(() => this.#native.fail(count))
   }
 
-  restart(node) {
-    return this.#inOrder(() => this.#native.restart(node))
+  restartNode(index: number): Promise<void> {
+    return this.#enqueueStep(() => this.#native.restart(index))
   }
 
-  reset() {
-    return this.#inOrder(() => {
+  reset(): Promise<void> {
+    return this.#enqueueStep(() => {
       this.#native.fail(0)
-      for (const client of this.#clients()) {
+
+      for (const client of this.#getClients()) {
         client.rejectCalls(resetError)
         revokeAll(client)
       }
     })
   }
 
-  #notHeld(key) {
-    const held = this.#clients().flatMap(({ nativeClient }) => nativeClient.locks().map((lock) => lock.key))
-    const shown = [...new Set(held)].map((one) => JSON.stringify(one)).join(', ')
-    const known = held.length === 0 ? 'nothing is held' : `held are ${shown}`
-    return new Error(`loseLock: nobody holds ${JSON.stringify(key)}; ${known}`)
-  }
-
-  /** This lab, and those of 'local' fallbacks. */
-  #labs() {
-    return [this, ...this.#beside.values()]
-  }
-
-  #clients() {
-    const labs = this.#labs()
-    return this.#mailbox.clients().filter((client) => labs.includes(client.settings.fakeCluster))
-  }
-
   /**
-   * Runs `act` after all earlier calls and their effects have settled, and waits for its own effects. The event loop
-   * turns before `act` and not after it. So a promise that `act` rejects is not reported as unhandled if the test
-   * handles it next.
+   * Runs `step` once all earlier steps and their effects have settled, and then waits for its own effects.
+   *
+   * The event loop turns before the step but not after it. So if the step rejects a promise of the code under test, the
+   * test can still attach a handler before Node.js reports an unhandled rejection.
    */
-  #inOrder(act) {
-    const done = this.#last.then(async () => {
-      await loopTurn()
+  #enqueueStep(step: () => void | Promise<void>): Promise<void> {
+    const done = this.#lastStep.then(async () => {
+      await new Promise<void>((resolve) => setImmediate(resolve))
       await this.#settle()
-      await act()
+      await step()
       await this.#settle()
     })
-    this.#last = done.catch(() => {})
+
+    this.#lastStep = done.catch(() => {})
     return done
   }
 
-  async #settle() {
-    for (let rounds = 0; rounds < ROUNDS_MAX; rounds += 1) {
-      const { batches } = this.#mailbox
-      for (let hop = 0; hop < HOPS; hop += 1) await undefined
-      this.#mailbox.collectNow()
-      if (this.#mailbox.batches === batches) return
+  /** Alternates between running microtasks and delivering completions, until a round brings no new completion. */
+  async #settle(): Promise<void> {
+    for (let round = 0; round < MAX_SETTLE_ROUNDS; round += 1) {
+      const batchesBefore = this.#completionQueue.batches
+      for (let microtask = 0; microtask < IDLE_MICROTASKS; microtask += 1) await undefined
+
+      this.#completionQueue.collectNow()
+      if (this.#completionQueue.batches === batchesBefore) return
     }
+
     throw new Error('the code under test goes on making calls, without end, and waits for no time to pass')
   }
 
-  /** Goes from one due timer to the next, so that each effect happens at its own time. */
-  async #advance(ms) {
+  /** Moves from one timer to the next, native or JavaScript, so that each effect happens at its own time. */
+  async #advance(ms: number): Promise<void> {
     const end = this.now() + ms
+
     for (;;) {
-      const next = this.#timers.reduce((first, { at }) => Math.min(first, at), end)
+      const target = this.#timers.reduce((earliest, { dueAt }) => Math.min(earliest, dueAt), end)
       const before = this.now()
-      const isMoreDue = this.#native.step(next)
-      await this.#advanceBeside(this.now() - before)
-      if (!isMoreDue) this.#runTimers(next)
+
+      // The native clock stops short of the target if one of the engine's own timers is due first.
+      const stoppedAtNativeTimer = this.#native.step(target)
+      await this.#advanceFallbackClusters(this.now() - before)
+      if (!stoppedAtNativeTimer) this.#runDueTimers(target)
       await this.#settle()
-      if (!isMoreDue && next === end && this.#timers.every(({ at }) => at > end)) return
+
+      if (!stoppedAtNativeTimer && target === end && this.#timers.every(({ dueAt }) => dueAt > end)) return
     }
   }
 
-  async #advanceBeside(ms) {
-    for (const fakeCluster of this.#beside.values()) {
-      const end = fakeCluster.now() + ms
-      while (fakeCluster.#native.step(end)) await this.#settle()
+  async #advanceFallbackClusters(ms: number): Promise<void> {
+    for (const cluster of this.#fallbackClusters.values()) {
+      const end = cluster.now() + ms
+      while (cluster.#native.step(end)) await this.#settle()
     }
   }
 
-  #runTimers(now) {
-    const due = this.#timers.filter(({ at }) => at <= now)
-    this.#timers = this.#timers.filter(({ at }) => at > now)
+  #runDueTimers(now: number): void {
+    const due = this.#timers.filter(({ dueAt }) => dueAt <= now)
+    this.#timers = this.#timers.filter(({ dueAt }) => dueAt > now)
+
     for (const { fn } of due) fn()
+  }
+
+  /** This cluster, and those of its `'local'` fallbacks. */
+  #getClusters(): FakeCluster[] {
+    return [this, ...this.#fallbackClusters.values()]
+  }
+
+  #getClients(): Client[] {
+    const clusters = this.#getClusters()
+    const usesOurNodes = ({ settings }: Client) => clusters.some((cluster) => cluster === settings.fakeCluster)
+    return this.#completionQueue.clients().filter(usesOurNodes)
+  }
+
+  #createNotHeldError(key: string): Error {
+    const heldKeys = this.#getClients().flatMap(({ nativeClient }) => nativeClient.locks().map((lock) => lock.key))
+    const list = [...new Set(heldKeys)].map((heldKey) => JSON.stringify(heldKey)).join(', ')
+    const hint = heldKeys.length === 0 ? 'nothing is held' : `held are ${list}`
+    return new Error(`loseLock: nobody holds ${JSON.stringify(key)}; ${hint}`)
   }
 }

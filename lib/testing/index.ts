@@ -1,7 +1,9 @@
-// The entry `quorlock/testing`. It loads the native addon, so that a missing file is reported at once.
+// The entry point `quorlock/testing`. It loads the native addon right away, so that a missing binary is reported on
+// import and not at the first lock.
 
 import { loadNative } from '../load-native'
 
 loadNative()
 
+export type { TestRedlockOptions } from './test-redlock'
 export { TestRedlock } from './test-redlock'
