@@ -35,7 +35,7 @@ const storage = new AsyncLocalStorage<readonly EnclosingLock[]>()
  * @example
  * ```ts
  * class FeedService {
- *   @WithLock('lock:feed', 5000)
+ *   @WithLock('lock:feed', { ttl: 5000 })
  *   async refresh() {
  *     await fetch('https://example.com/feed', { signal: currentLock()?.signal ?? null })
  *   }
