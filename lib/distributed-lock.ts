@@ -1,9 +1,11 @@
-// The locks that createLock() makes. One object stands for one resource, and can be acquired and released many times.
-// It holds at most one lock. If the lock is taken or lost, its methods return false instead of an error.
+// The reusable lock that `createLock()` returns, for every kind of provider. One object stands for one resource, and
+// can be acquired and released many times. It is a thin wrapper that holds at most one `Lock` at a time, and that
+// reports contention and loss as `false` instead of an error. Its public documentation is on the interface in
+// types/lock.ts.
 
 import { LockLostError } from './errors/classes'
 import { alreadyAcquiredError } from './errors/messages'
-import { allowedOptions, parseRequest } from './options/options'
+import { allowedOptions, parseRequest, type Settings } from './options/options'
 import {
   MAX_MS,
   validateAbortSignal,
@@ -12,61 +14,97 @@ import {
   validateObject,
   validateTtl,
 } from './options/validate'
+import type { AcquireOptions, CreateLockOptions, FencedDistributedLock, Lock, LockKey } from './types'
 
-/** @import { DistributedLock as Api } from '../index' */
-/** @implements {Api} */
-export class DistributedLock {
-  #redlock
-  #resource
-  #ttl
-  #maxTtl
-  #options
-  #lock = null
-  #attempt = null
+const CREATE_LOCK_OPTIONS = allowedOptions('createLock')
 
-  constructor(redlock, resource, { ttl, maxTtl, options }) {
-    this.#redlock = redlock
+/** A lock that has a token if its provider uses fencing. */
+type MaybeFencedLock = Lock & { readonly fencingToken?: number }
+
+/** Where a `DistributedLock` gets its locks: a `Redlock`, a `FallbackLock` or a `PostgresLockProvider`. */
+interface LockSource {
+  tryAcquire(key: LockKey, ttl: number, options: AcquireOptions): Promise<MaybeFencedLock | null>
+}
+
+interface DistributedLockConfig {
+  ttl: number
+  maxTtl: number
+  /** Passed to the provider each time the lock is acquired. */
+  options: Omit<CreateLockOptions, 'ttl'>
+}
+
+/** Validates the arguments of `createLock()`, and returns an object that acquires its locks from `provider`. */
+export function createLock(
+  settings: Settings,
+  provider: LockSource,
+  resource: LockKey,
+  options: CreateLockOptions = {},
+): DistributedLock {
+  validateObject('options', options)
+  validateKnownOptions('options', options, CREATE_LOCK_OPTIONS)
+
+  const { ttl = settings.defaultTtl, renew = false, ...rest } = options
+  const { key } = parseRequest(settings, resource, ttl, { ...rest, renew }, false)
+  return new DistributedLock(provider, key, { ttl, maxTtl: settings.maxTtl, options: { ...rest, renew } })
+}
+
+export class DistributedLock implements FencedDistributedLock {
+  readonly #provider: LockSource
+  readonly #resource: LockKey
+  readonly #ttl: number
+  readonly #maxTtl: number
+  readonly #options: DistributedLockConfig['options']
+  /** The lock that was acquired last, until it is released. It may have been lost in the meantime. */
+  #lock: MaybeFencedLock | null = null
+  /** The acquisition that is in progress, if any. */
+  #pendingAcquire: Promise<MaybeFencedLock | null> | null = null
+
+  constructor(provider: LockSource, resource: LockKey, { ttl, maxTtl, options }: DistributedLockConfig) {
+    this.#provider = provider
     this.#resource = resource
     this.#ttl = ttl
     this.#maxTtl = maxTtl
     this.#options = options
   }
 
-  get resource() {
+  get resource(): LockKey {
     return this.#resource
   }
 
-  get isHeld() {
+  get isHeld(): boolean {
     return this.#lock?.isHeld === true
   }
 
-  /** With fencing. */
-  get fencingToken() {
+  get fencingToken(): number | undefined {
     return this.#lock?.fencingToken
   }
 
-  async tryAcquire(timeout = 0, options = {}) {
+  async tryAcquire(timeout = 0, options: Pick<AcquireOptions, 'signal'> = {}): Promise<boolean> {
     validateInteger('timeout', timeout, 0, MAX_MS)
     validateObject('options', options)
     validateKnownOptions('options', options, ['signal'])
-    const signal = options.signal === undefined ? undefined : validateAbortSignal('signal', options.signal)
-    if (this.#attempt !== null) throw alreadyAcquiredError(this.#resource, 'is being acquired')
+    const { signal } = options
+    if (signal !== undefined) validateAbortSignal('signal', signal)
+
+    if (this.#pendingAcquire !== null) throw alreadyAcquiredError(this.#resource, 'is being acquired')
     if (this.isHeld) throw alreadyAcquiredError(this.#resource, 'holds it already')
 
-    const lost = this.#lock
+    const lostLock = this.#lock
     this.#lock = null
-    this.#attempt = this.#take(lost, timeout, signal)
+    this.#pendingAcquire = this.#acquire(lostLock, timeout, signal)
     try {
-      this.#lock = await this.#attempt
+      this.#lock = await this.#pendingAcquire
     } finally {
-      this.#attempt = null
+      this.#pendingAcquire = null
     }
+
     return this.#lock !== null
   }
 
-  async extend(duration = this.#ttl) {
+  async extend(duration = this.#ttl): Promise<boolean> {
     validateTtl(duration, this.#maxTtl, 'duration')
     if (this.#lock === null) return false
+
     try {
       await this.#lock.extend(duration)
       return true
@@ -76,33 +114,29 @@ export class DistributedLock {
     }
   }
 
-  async release() {
-    if (this.#attempt !== null) await this.#attempt.catch(() => null)
+  async release(): Promise<void> {
+    if (this.#pendingAcquire !== null) await this.#pendingAcquire.catch(() => null)
+
     const lock = this.#lock
     this.#lock = null
-    // The caller gets no result, so disposing of the lock reports a loss. A fallback's lock may only have release().
-    await (lock?.[Symbol.asyncDispose] ?? lock?.release)?.call(lock)
+
+    // Our caller does not see the outcome of the release, so we dispose of the lock, which warns of an unnoticed loss.
+    // A lock from a custom fallback may only have `release()`.
+    const dispose: (() => Promise<unknown>) | undefined = lock?.[Symbol.asyncDispose] ?? lock?.release
+    await dispose?.call(lock)
   }
 
-  [Symbol.asyncDispose]() {
+  [Symbol.asyncDispose](): Promise<void> {
     return this.release()
   }
 
-  /** Releases a lost lock first. Some nodes may still have it, and would refuse the new one. */
-  async #take(lost, timeout, signal) {
-    await lost?.release()
-    return this.#redlock.tryAcquire(this.#resource, this.#ttl, { ...this.#options, signal, wait: timeout })
+  async #acquire(
+    lostLock: Lock | null,
+    wait: number,
+    signal: AbortSignal | undefined,
+  ): Promise<MaybeFencedLock | null> {
+    // Some nodes may still have the lost lock, and would refuse the new one because of it.
+    await lostLock?.release()
+    return this.#provider.tryAcquire(this.#resource, this.#ttl, { ...this.#options, signal, wait })
   }
-}
-
-const OPTION_NAMES = allowedOptions('createLock')
-
-/** Checks the arguments of `createLock()`, and returns an object that acquires its locks from `provider`. */
-export function createLock(settings, provider, resource, options = {}) {
-  validateObject('options', options)
-  validateKnownOptions('options', options, OPTION_NAMES)
-
-  const { ttl = settings.defaultTtl, renew = false, ...others } = options
-  const { key } = parseRequest(settings, resource, ttl, { ...others, renew }, false)
-  return new DistributedLock(provider, key, { ttl, maxTtl: settings.maxTtl, options: { ...others, renew } })
 }

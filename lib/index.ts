@@ -1,4 +1,6 @@
-// The main entry. It loads the native addon, so that a missing file is reported at once and not at the first lock.
+// The main entry. It loads the native addon right away, so that a missing binary is reported on import and not at the
+// first lock. index.d.ts is generated from this file, and lists the declarations in the order in which they appear
+// here.
 
 import { loadNative } from './load-native'
 
@@ -15,3 +17,42 @@ export {
 } from './errors/classes'
 export { FallbackLock } from './fallback-lock'
 export { Redlock } from './redlock'
+
+// Options
+
+export type {
+  AcquireOptions,
+  BatchOptions,
+  CloseOptions,
+  ConnectOptions,
+  CreateLockOptions,
+  LockKey,
+  NodeOptions,
+  RedlockOptions,
+  TlsOptions,
+  WithLockOptions,
+} from './types'
+
+// Locks
+
+export type { DistributedLock, FencedDistributedLock, FencedLock, Lock, LockProvider, LostReason } from './types'
+
+// Fallbacks
+
+export type { Fallback, FallbackCallOptions, FallbackProvider } from './types'
+
+// The details of errors, and the state of nodes and locks
+
+export type { LockErrorDetails } from './errors/classes'
+export type { FoundLock, HeldLock, Inspection, NodeStats, Stats, Vote, VoteCode } from './types'
+
+// Events and diagnostics channels
+
+export type {
+  AcquireMessage,
+  DiagnosticsMessages,
+  LostMessage,
+  NodeMessage,
+  RedlockEvents,
+  ReleaseMessage,
+} from './types'

@@ -1,30 +1,49 @@
+// What an instance reports by itself: the payloads of its events (../emitter.ts), and the messages that it publishes on
+// diagnostics channels (../diagnostics.ts).
+
 import type { QuorumUnavailableError } from '../errors/classes'
 import type { Redlock } from '../redlock'
 import type { LostReason } from './lock'
 import type { LockKey } from './options'
 import type { VoteCode } from './status'
 
+/** The events that you can listen to with {@link Redlock.on}, each with the payload that its listeners receive. */
 export interface RedlockEvents {
-  /** A lock was lost, and its `signal` has just aborted. */
+  /** A lock has been lost, and its `signal` has just aborted. */
   lost: { key: LockKey; id: string; reason: LostReason }
-  /** A node stopped granting locks, or the reason changed. Not emitted if the client can reconnect at once. */
+
+  /**
+   * A node has stopped granting locks, or the reason for that has changed. It is not emitted for a dropped connection
+   * that the client can restore at once. {@link NodeStats.state} explains the states.
+   */
   nodeDown: { node: string; state: 'down' | 'quarantined' | 'refusing'; error?: Error & { code?: VoteCode } }
+
+  /** A node is ready to grant locks. */
   nodeUp: { node: string; error?: undefined }
-  /** Calls of a {@link FallbackLock} now go to its fallback, because of `cause`, or to the nodes again. */
+
+  /**
+   * A {@link FallbackLock} has switched to its fallback (`degraded` is true, and `cause` says why), or back to the
+   * nodes (`degraded` is false).
+   */
   degraded: { degraded: boolean; cause?: QuorumUnavailableError | undefined }
 }
 
 /**
- * The messages on `node:diagnostics_channel`, in the same thread:
+ * The channels of `node:diagnostics_channel` on which quorlock publishes, each with the type of its messages. Use them
+ * for metrics, traces and logs. A subscriber receives the messages of all instances in its own thread.
  *
+ * `acquire` and `release` messages are published in the caller's async context, before the caller continues. Locks that
+ * a fallback grants only have `acquire` messages. If a subscriber throws, Node.js reports an uncaught exception.
+ *
+ * @example
  * ```ts
+ * import { subscribe } from 'node:diagnostics_channel'
+ *
  * subscribe('quorlock:acquire', (message) => {
  *   const { key, outcome, waited } = message as DiagnosticsMessages['quorlock:acquire']
+ *   console.log(key, outcome, waited)
  * })
  * ```
- *
- * `acquire` and `release` are published in the caller's async context, before it continues. If a subscriber throws, Node.js
- * reports an uncaught exception. The locks of a fallback have only `acquire` messages.
  */
 export interface DiagnosticsMessages {
   'quorlock:acquire': AcquireMessage
@@ -33,49 +52,102 @@ export interface DiagnosticsMessages {
   'quorlock:node': NodeMessage
 }
 
-/** A call for a lock has ended. With `batch`, each caller has a message with the `id` of the lock that served it. */
+/**
+ * Published when a call has acquired its lock or given up. With `batch`, there is a message for each caller, with the
+ * `id` of the lock under which it was served.
+ */
 export interface AcquireMessage {
+  /** The instance that made the call. */
   redlock: Redlock<boolean>
+
+  /** The requested key or keys, without the prefix. */
   key: LockKey
+
+  /** The requested TTL, in milliseconds. */
   ttl: number
+
+  /** The call's {@link AcquireOptions.limit}, which is 1 for an ordinary lock. */
   limit: number
+
+  /** Whether the call asked for a shared lock. */
   shared: boolean
+
   /**
-   * `contended`: others held the lock. `skipped`: the same, for `tryAcquire` and `tryWithLock`. `foreign`: see
-   * {@link LockContendedError.foreign}. `unavailable`: too few nodes could vote.
+   * How the call ended:
+   *
+   * - `acquired`: it got the lock.
+   * - `contended`: others held the lock until the wait ended.
+   * - `skipped`: others held the lock, and the call was a `tryAcquire` or `tryWithLock`.
+   * - `foreign`: the key holds something other than a lock, see {@link LockContendedError.foreign}.
+   * - `unavailable`: too few nodes could vote.
+   * - `aborted`: its signal aborted the wait.
+   * - `closed`: the instance was closed.
    */
   outcome: 'acquired' | 'contended' | 'skipped' | 'foreign' | 'unavailable' | 'aborted' | 'closed'
+
+  /** How long the call waited, in milliseconds. */
   waited: number
-  /** How many rounds were tried. Undefined if aborted or closed. */
+
+  /** How many attempts the call made. It is undefined if the outcome is `aborted` or `closed`. */
   attempts: number | undefined
-  /** As {@link Lock.degraded}. */
+
+  /** Whether a fallback granted the lock, see {@link Lock.degraded}. */
   degraded: boolean
+
+  /** The {@link Lock.id}, if the call acquired the lock. */
   id?: string
-  /** If others held the lock: the id that most nodes named. */
+
+  /** If others held the lock, the id of the holder that most nodes named. */
   holder?: string
 }
 
-/** The first `release()` of a lock has ended. */
+/** Published when the first `release()` of a lock has finished. */
 export interface ReleaseMessage {
+  /** The instance that held the lock. */
   redlock: Redlock<boolean>
+
+  /** The {@link Lock.key}. */
   key: LockKey
+
+  /** The {@link Lock.id}. */
   id: string
-  /** The time from the grant to `release()`. Undefined without a subscriber at the grant. */
+
+  /**
+   * The time from the grant to the call of `release()`, in milliseconds. It is undefined if the channel had no
+   * subscriber when the lock was granted.
+   */
   held: number | undefined
-  /** As {@link Lock.release}, or `'kept'` with `holdForTtl: true`. */
+
+  /** The result of {@link Lock.release}, or `'kept'` if the lock stays taken because of `holdForTtl: true`. */
   outcome: 'released' | 'expired' | 'unknown' | 'kept'
 }
 
+/** Published when a lock has been lost. */
 export interface LostMessage {
+  /** The instance that held the lock. */
   redlock: Redlock<boolean>
+
+  /** The {@link Lock.key}. */
   key: LockKey
+
+  /** The {@link Lock.id}. */
   id: string
+
+  /** Why the lock was lost. */
   reason: LostReason
 }
 
+/** Published when the state of a node has changed. */
 export interface NodeMessage {
+  /** The instance that uses the node. */
   redlock: Redlock<boolean>
+
+  /** The node's {@link NodeOptions.name}. */
   node: string
+
+  /** The new state, see {@link NodeStats.state}. */
   state: 'up' | 'down' | 'quarantined' | 'refusing'
+
+  /** Why the node is not up. */
   error: (Error & { code?: VoteCode }) | undefined
 }

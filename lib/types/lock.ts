@@ -1,108 +1,257 @@
+// The locks that users hold. These are interfaces rather than classes, so that fallback providers and mocks can
+// implement them. Our own implementations are in ../lock.ts and ../distributed-lock.ts.
+
 import type { AcquireOptions, CreateLockOptions, LockKey, WithLockOptions } from './options'
 
-/** Held until it is released or lost. */
+/**
+ * A lock that has been acquired. `acquire` resolves with one, and `withLock` passes one to its callback. It is held
+ * until it is released or lost, and cannot be acquired again after that.
+ */
 export interface Lock extends AsyncDisposable {
-  /** The key as you gave it. An array is a frozen copy. */
+  /** The key as you passed it, without the `keyPrefix`. For an array of keys, this is a frozen copy. */
   readonly key: LockKey
+
   /**
-   * 32 lowercase hexadecimal characters, with which the value on the nodes begins. The first 12 are the Unix time of the request.
-   * Calls of one process that pass on a lock share the id.
+   * Identifies the lock on the nodes, where the stored value begins with it. It consists of 32 lowercase hexadecimal
+   * digits, of which the first 12 are the Unix time of the request in milliseconds. When a lock is handed directly from
+   * one call to the next within a process, both calls have the same id.
    */
   readonly id: string
-  /** The ttl of the grant, or of the last extension. */
+
+  /** The TTL with which the lock was granted or last extended, in milliseconds. */
   readonly ttl: number
-  /** Which of the {@link AcquireOptions.limit} permits this holder has, from 0. */
+
+  /** Which permit of a semaphore this holder has, from 0 to {@link AcquireOptions.limit} - 1. Otherwise it is 0. */
   readonly permit: number
-  /** How many rounds were tried. */
+
+  /** How many attempts it took to acquire the lock. */
   readonly attempts: number
-  /** Whether the fallback of a {@link FallbackLock} granted the lock. Then others may hold the key on the nodes. */
-  readonly degraded: boolean
+
   /**
-   * Whether the lock is held now, even right after a blocked event loop or a sleeping machine. Against a paused virtual machine,
-   * use a {@link FencedLock.fencingToken}.
+   * Whether the lock was granted by the fallback of a {@link FallbackLock}. If so, another process may hold the same
+   * key on the nodes.
+   */
+  readonly degraded: boolean
+
+  /**
+   * Whether the lock is held right now. This is accurate even just after the event loop was blocked or the machine was
+   * asleep. It cannot detect that a virtual machine was paused, so use a {@link FencedLock.fencingToken} against that.
    */
   readonly isHeld: boolean
-  /** How much longer the lock is sure to be held. May be a fraction. */
-  readonly remaining: number
+
   /**
-   * Aborts with a {@link LockLostError} when the lock is lost, even if all nodes hang. Pass it to all work that needs the lock.
-   * `throwIfAborted()` and `lock.signal.aborted` are as exact as `isHeld`. If you have kept the signal in a variable, its `aborted`
-   * follows only on the next turn of a blocked event loop, as do signals made from it by `AbortSignal.any()`.
+   * How much longer the lock is certain to be held, in milliseconds, possibly with a fraction. It is 0 once the lock
+   * has been released or lost.
+   */
+  readonly remaining: number
+
+  /**
+   * Aborts with a {@link LockLostError} when the lock is lost, even if no node responds. Pass it to all work that
+   * depends on the lock.
+   *
+   * `lock.signal.aborted` and `throwIfAborted()` are as accurate as `isHeld`. If you keep the signal in a variable,
+   * however, its `aborted` property only catches up with a blocked event loop on the loop's next turn. The same goes
+   * for signals derived from it with `AbortSignal.any()`.
    */
   readonly signal: AbortSignal
+
   /**
-   * Makes the lock last `ttl` from now, and resolves with this lock. A smaller ttl does not shorten it on the nodes. Overlapping
-   * calls queue. An unhandled rejection does not end the process.
+   * Extends the lock so that it lasts for `ttl` from now, and resolves with the same lock. A TTL below the remaining
+   * time does not shorten the lock on the nodes. Overlapping calls run one after another.
    *
-   * @param ttl 10 to `maxTtl`. @default this.ttl
-   * @throws {LockLostError} when the lock is not held any more
+   * If the lock has been lost and you do not handle the rejection, the process keeps running, because `signal` reports
+   * the loss too.
+   *
+   * @example
+   * ```ts
+   * for (const page of pages) {
+   *   await lock.extend(10_000)
+   *   await exportPage(page)
+   * }
+   * ```
+   *
+   * @param ttl The new TTL in milliseconds, from 10 to `maxTtl`. The default is the lock's current `ttl`.
+   * @throws {LockLostError} If the lock is no longer held.
+   * @throws {TypeError | RangeError} If `ttl` is invalid.
    */
   extend(ttl?: number): Promise<this>
+
   /**
-   * Releases the lock. Never rejects, and resolves within `nodeTimeout`. Later calls return the same promise.
+   * Releases the lock. It never rejects, so it is safe in a `finally` block, and it resolves within `nodeTimeout`.
+   * Calling it again returns the same promise.
    *
-   * - `'released'`: the lock was held until now, as far as the nodes know
-   * - `'expired'`: the lock was lost before
-   * - `'unknown'`: too few nodes answered. The client keeps asking until the ttl has passed
+   * @example
+   * ```ts
+   * const outcome = await lock.release()
+   * if (outcome === 'expired') console.warn('Some of the work may have run without the lock.')
+   * ```
+   *
+   * @returns What became of the lock:
+   *
+   * - `'released'`: as far as the nodes know, it was held until now.
+   * - `'expired'`: it had been lost already.
+   * - `'unknown'`: too few nodes replied. The client keeps trying to release it until the TTL has passed.
    */
   release(): Promise<'released' | 'expired' | 'unknown'>
+
+  /**
+   * Releases the lock at the end of the block that declares it. It never rejects.
+   *
+   * @example
+   * ```ts
+   * await using lock = await redlock.acquire('lock:report', 10_000)
+   * return await sendReport(lock.signal)
+   * ```
+   */
   [Symbol.asyncDispose](): Promise<void>
 }
 
-/** A lock of an instance with `fencing: true`. */
+/** A lock from an instance with `fencing: true`. See docs/fencing.md for how to use its token. */
 export interface FencedLock extends Lock {
   /**
-   * A positive integer below 2^53, larger than those of all earlier holders of the key, or with a `limit`, of the same `permit`. Send it
-   * with each write. The store must refuse a token below the largest one so far. -1 if `degraded`.
+   * A positive integer below 2^53 that is larger than the tokens of all earlier holders of the key. With a `limit`,
+   * this holds for each `permit` separately. Send the token with every write, and let your database reject a write
+   * whose token is below the largest one that it has seen.
+   *
+   * If the lock is `degraded`, the token is -1.
    */
   readonly fencingToken: number
 }
 
+/** A {@link FencedLock} for an instance that is known to have fencing, and a plain {@link Lock} otherwise. */
 export type LockOf<Fencing extends boolean> = [Fencing] extends [true] ? FencedLock : Lock
 
-/** For code that works with any source of locks. */
+/**
+ * What all sources of locks have in common, such as a {@link Redlock}, a {@link FallbackLock} or a
+ * `PostgresLockProvider`. Depend on this interface if your code should work with any of them.
+ */
 export interface LockProvider {
+  /**
+   * Creates a reusable lock object, without acquiring it. See {@link Redlock.createLock}.
+   *
+   * @example
+   * ```ts
+   * const lock = provider.createLock('lock:report', { ttl: 10_000 })
+   * ```
+   *
+   * @param resource The key to lock, or several keys to lock together.
+   * @param options The TTL and other settings, which apply each time the lock is acquired.
+   * @throws {TypeError | RangeError} If the key or an option is invalid.
+   */
   createLock(resource: LockKey, options?: CreateLockOptions): DistributedLock
+
+  /**
+   * Runs `fn` under the lock, and resolves with its result. See {@link Redlock.withLock}.
+   *
+   * @example
+   * ```ts
+   * const report = await provider.withLock('lock:report', 5000, (lock) => buildReport(lock.signal))
+   * ```
+   *
+   * @param key The key to lock, or several keys to lock together.
+   * @param ttl How long the lock lasts without a renewal, in milliseconds.
+   * @param fn The work to do under the lock.
+   * @param options How to wait for the lock, and how to hold it.
+   * @throws {LockContendedError | QuorumUnavailableError} If the lock could not be acquired.
+   * @throws Whatever `fn` throws.
+   */
   withLock<T>(key: LockKey, ttl: number, fn: (lock: Lock) => T | PromiseLike<T>, options?: WithLockOptions): Promise<T>
 }
 
-/** A reusable lock. Create one for each request, or one request can release the lock of another. */
+/**
+ * A reusable lock for one resource, as returned by `createLock`. It can be acquired and released many times, and
+ * reports contention and loss by resolving with `false` instead of rejecting.
+ *
+ * Create a separate object for each request. If concurrent requests share one, a request can release the lock that
+ * another has acquired.
+ */
 export interface DistributedLock extends AsyncDisposable {
+  /** The key or keys that were passed to `createLock`. */
   readonly resource: LockKey
-  /** As {@link Lock.isHeld}. */
+
+  /** Whether this object holds the lock right now. It is as accurate as {@link Lock.isHeld}. */
   readonly isHeld: boolean
+
   /**
-   * Resolves to true with the lock, or to false when others held it until `timeout` had passed.
+   * Tries to acquire the lock. Resolves with `true` on success, and with `false` if others held the lock until
+   * `timeout` had passed.
    *
-   * @param timeout 0 asks once. @default 0
-   * @throws {LockContendedError} if this object already holds or acquires the lock
-   * @throws {QuorumUnavailableError} too few nodes could vote
-   * @throws `options.signal.reason` when aborted
+   * @example
+   * ```ts
+   * if (!(await lock.tryAcquire(2000))) throw new Error('The report is already being sent.')
+   * ```
+   *
+   * @param timeout How long to wait, in milliseconds, from 0 to 2^31 - 1. The default, 0, makes a single attempt.
+   * @param options A `signal` that cancels the wait.
+   * @throws {LockContendedError} If this object already holds the lock or is acquiring it, or if the key holds
+   * something other than a lock.
+   * @throws {QuorumUnavailableError} If too few nodes could vote.
+   * @throws {RedlockClosedError} If the provider has been closed.
+   * @throws `options.signal.reason`, if the signal aborts the wait.
    */
   tryAcquire(timeout?: number, options?: Pick<AcquireOptions, 'signal'>): Promise<boolean>
+
   /**
-   * Makes the lock last `duration` from now. Resolves to false when the lock is not held any more.
+   * Extends the lock so that it lasts for `duration` from now. Resolves with `true` on success, and with `false` if
+   * this object does not hold the lock, for example because it has been lost.
    *
-   * @param duration 10 to `maxTtl`. @default the ttl given to createLock
+   * @example
+   * ```ts
+   * for (const page of pages) {
+   *   if (!(await lock.extend(10_000))) break
+   *   await exportPage(page)
+   * }
+   * ```
+   *
+   * @param duration The new TTL in milliseconds, from 10 to `maxTtl`. The default is the `ttl` of `createLock`.
+   * @throws {TypeError | RangeError} If `duration` is invalid.
    */
   extend(duration?: number): Promise<boolean>
-  /** Releases the lock, if this object holds it. Never rejects. */
+
+  /**
+   * Releases the lock, and does nothing if this object does not hold it. If a `tryAcquire` is in progress, it waits for
+   * that first. It never rejects.
+   *
+   * @example
+   * ```ts
+   * try {
+   *   if (await lock.tryAcquire()) await sendReport()
+   * } finally {
+   *   await lock.release()
+   * }
+   * ```
+   */
   release(): Promise<void>
+
+  /**
+   * Calls `release()` at the end of the block that declares the object. It never rejects.
+   *
+   * @example
+   * ```ts
+   * await using lock = redlock.createLock('lock:report')
+   * if (await lock.tryAcquire()) return await sendReport()
+   * ```
+   */
   [Symbol.asyncDispose](): Promise<void>
 }
 
+/** A {@link DistributedLock} from an instance with `fencing: true`. */
 export interface FencedDistributedLock extends DistributedLock {
-  /** The {@link FencedLock.fencingToken} of the held lock. */
+  /** The {@link FencedLock.fencingToken} of the current lock. It is undefined before acquiring and after releasing. */
   readonly fencingToken: number | undefined
 }
 
 /**
  * Why a lock was lost:
  *
- * - `expired` not renewed, or no quorum confirmed the renewal in time
- * - `gone` the key was deleted, evicted or replaced on too many nodes, or they restarted without data
- * - `maxHold` it was renewed for this time; `stalled` the event loop was blocked for a minute
- * - `revoked` by `npx quorlock unlock`; `closed` by `close()`; `released` by `release()` (only in the error of `extend`)
- * - `broken` see {@link RedlockClosedError}
+ * - `expired`: its TTL ran out, because it was not renewed or because no quorum confirmed a renewal in time.
+ * - `gone`: its key was deleted, evicted or overwritten on too many nodes, or they restarted without their data.
+ * - `maxHold`: it had been renewed for as long as `maxHold` allows.
+ * - `stalled`: the event loop was blocked for a minute, so renewal stopped.
+ * - `revoked`: somebody force-released it with `npx quorlock unlock`.
+ * - `closed`: `close()` released it.
+ * - `broken`: an internal error stopped the instance. See {@link RedlockClosedError}.
+ * - `released`: you had released it. This only occurs in the error of a later `extend()`, and in the signal of a leader
+ *   that has resigned by releasing its lock.
  */
 export type LostReason = 'expired' | 'gone' | 'maxHold' | 'stalled' | 'revoked' | 'closed' | 'broken' | 'released'

@@ -1,86 +1,190 @@
+// The ways in which users can describe a node in the option `nodes`. options/nodes.ts parses them.
+
+/** One entry of {@link RedlockOptions.nodes}. */
 export type NodeSource = string | URL | NodeOptions | RedisClient | ClientOptions
 
-/** One node: a `url`, a `host`, a `path`, `sentinels` or a `cluster`. A value given twice is an error. */
+/**
+ * Describes one node. Say where it is with one of `url`, `host`, `path`, `sentinels` and `cluster`. Giving a setting
+ * twice, such as a password both in the URL and in `password`, is an error.
+ *
+ * @example
+ * ```ts
+ * const redlock = new Redlock({ nodes: { host: 'redis.internal', password: () => fetchPassword(), tls: true } })
+ * ```
+ */
 export interface NodeOptions {
-  /** As in {@link RedlockOptions.nodes}. */
+  /** The node's URL, in one of the formats of {@link RedlockOptions.nodes}. */
   url?: string | undefined
-  /** Host name, IPv4 or IPv6 address. */
+
+  /** The server's host name, IPv4 address or IPv6 address. */
   host?: string | undefined
-  /** 1 to 65535. @default 6379 */
-  port?: number | undefined
-  /** Allows only IPv4 (4) or IPv6 (6), or both (0). @default 0 */
-  family?: 0 | 4 | 6 | undefined
-  /** Absolute path of a unix socket. */
-  path?: string | undefined
-  /** The client asks these, and others that they name, for the primary. @default port 26379 */
-  sentinels?: readonly HostOptions[] | undefined
-  /** The Sentinels' name for the primary, like `mymaster`. @default name */
-  group?: string | undefined
-  /** ACL user of the Sentinels. Needs a `sentinelPassword`. */
-  sentinelUsername?: string | undefined
-  /** As `password`. If the Sentinels refuse it, there is a process warning (`QUORLOCK_NODE`). */
-  sentinelPassword?: string | (() => string | Promise<string>) | undefined
-  /** `true` uses the options in `tls`. @default no TLS */
-  sentinelTLS?: true | TlsOptions | undefined
+
   /**
-   * The client asks these servers, and others that they name, for the one with the locks. `keyPrefix` needs a hash tag.
-   * @default port 6379
+   * The server's TCP port, from 1 to 65535.
+   *
+   * @default 6379
+   */
+  port?: number | undefined
+
+  /**
+   * Which IP versions to use: `4` for IPv4 only, `6` for IPv6 only, or `0` for both.
+   *
+   * @default 0
+   */
+  family?: 0 | 4 | 6 | undefined
+
+  /** The absolute path of the server's Unix socket. */
+  path?: string | undefined
+
+  /**
+   * The Sentinels to ask for the current primary. The client also asks other Sentinels that these report. Their ports
+   * default to 26379.
+   */
+  sentinels?: readonly HostOptions[] | undefined
+
+  /**
+   * The name under which the Sentinels know the primary, such as `mymaster`.
+   *
+   * @default the option `name`
+   */
+  group?: string | undefined
+
+  /** The ACL user for the Sentinels. It requires a `sentinelPassword`. */
+  sentinelUsername?: string | undefined
+
+  /**
+   * The password for the Sentinels, or a function that returns it, as for `password`. If the Sentinels reject it,
+   * quorlock emits a process warning (`QUORLOCK_NODE`).
+   */
+  sentinelPassword?: string | (() => string | Promise<string>) | undefined
+
+  /**
+   * Enables TLS for the connections to the Sentinels. `true` reuses the settings in `tls`.
+   *
+   * @default no TLS
+   */
+  sentinelTLS?: true | TlsOptions | undefined
+
+  /**
+   * The servers of a Redis Cluster to ask which server stores the locks. The client also asks other servers that these
+   * report. Their ports default to 6379. The `keyPrefix` must contain a hash tag.
    */
   cluster?: readonly HostOptions[] | undefined
-  /** Replaces addresses that Sentinels or a cluster report, as in `{ '10.0.0.1:6379': { host: 'example.com', port: 7000 } }`. */
-  natMap?: { readonly [address: string]: HostOptions } | undefined
-  /** ACL user. Needs a password. @default the default user */
-  username?: string | undefined
+
   /**
-   * The password, or a function that returns it for each connection, within `connectTimeout`. If that fails, the node is down
-   * with code `AUTH`, and only the class and code of the error are shown.
+   * Translates the addresses that Sentinels or a cluster report into addresses that this process can reach, as in
+   * `{ '10.0.0.1:6379': { host: 'example.com', port: 7000 } }`.
+   */
+  natMap?: { readonly [address: string]: HostOptions } | undefined
+
+  /**
+   * The ACL user. It requires a password.
+   *
+   * @default Redis's default user
+   */
+  username?: string | undefined
+
+  /**
+   * The password, or a function that returns it. The function is called for each new connection, so the password can
+   * rotate, and it must finish within `connectTimeout`. If it fails, the node is down with the code `AUTH`, and only
+   * the class and the code of its error are reported.
    */
   password?: string | (() => string | Promise<string>) | undefined
-  /** Database number, 0 to 65535. @default 0 */
-  db?: number | undefined
+
   /**
-   * `true`, the options, or a function that returns them. Read for each connection, so certificates may change. If the function
-   * fails, the node is down with code `TLS`. Not allowed with `path`, `redis://` or `valkey://`.
+   * The database number, from 0 to 65535.
+   *
+   * @default 0
+   */
+  db?: number | undefined
+
+  /**
+   * Enables TLS. Pass `true` for the default settings, an object with your own, or a function that returns either. The
+   * function is called for each new connection, so certificates can rotate. If it fails, the node is down with the code
+   * `TLS`.
+   *
+   * It cannot be combined with `path`, or with a `redis://` or `valkey://` URL.
+   *
+   * @default no TLS, unless the URL asks for it
    */
   tls?: true | TlsOptions | (() => true | TlsOptions | Promise<true | TlsOptions>) | undefined
-  /** The name in votes, events and statistics: 1 to 128 characters, no URL. A duplicate gets `#2`. @default host:port */
+
+  /**
+   * The node's name in votes, events and statistics. It has 1 to 128 characters, and must not be a URL. If two nodes
+   * have the same name, the second gets the suffix `#2`.
+   *
+   * @default `host:port`
+   */
   name?: string | undefined
 }
 
-export interface HostOptions {
+/** The address of a Sentinel or of a server. */
+export type HostOptions = {
+  /** A host name, IPv4 address or IPv6 address. */
   host: string
+
+  /** The TCP port, from 1 to 65535. */
   port?: number | undefined
 }
 
-/** Options of ioredis. Only address, login and certificates are used, not `tls.minVersion` and `tls.ciphers`. */
-export interface ClientOptions {
+/**
+ * An options object of ioredis. quorlock uses only its address, credentials and certificates. It ignores the properties
+ * below, as well as `tls.minVersion` and `tls.ciphers`.
+ */
+export type ClientOptions = {
   connectTimeout?: number | undefined
   enableReadyCheck?: boolean | undefined
   lazyConnect?: boolean | undefined
   maxRetriesPerRequest?: number | null | undefined
 }
 
-export interface RedisClient {
+/** An ioredis or node-redis client. quorlock reads its settings, but opens connections of its own. */
+export type RedisClient = {
   connect(): Promise<unknown>
   options?: object | undefined
 }
 
-/** PEM. Line breaks may be spaces or `\n` in two characters, as in many `.env` files. */
+/**
+ * The TLS settings of a node. Certificates and keys are in PEM format. Their line breaks may also be written as spaces
+ * or as the two characters `\n`, as is common in `.env` files.
+ */
 export interface TlsOptions {
-  /** Certificates to trust, of authorities or servers. @default those that Node.js trusts */
-  ca?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined
-  /** Client certificate. Needs `key`. */
-  cert?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined
-  /** Private key of `cert`. */
-  key?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined
-  /** Of an encrypted `key`. */
-  passphrase?: string | undefined
-  /** The name that the server's certificate must have. @default the node's host */
-  servername?: string | undefined
-  /** `() => undefined` accepts each certificate of a trusted authority, whatever its name. Some managed services need that. */
-  checkServerIdentity?: ((host: string, certificate: never) => Error | undefined) | undefined
   /**
-   * `false` lets an attacker on the network read and change everything. @default true, unless `NODE_TLS_REJECT_UNAUTHORIZED` is 0
+   * The certificates to trust: those of certificate authorities, or of the servers themselves.
+   *
+   * @default the certificates that Node.js trusts
+   */
+  ca?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined
+
+  /** The client certificate, for mutual TLS. It requires `key`. */
+  cert?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined
+
+  /** The private key that belongs to `cert`. */
+  key?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined
+
+  /** The passphrase of `key`, if that is encrypted. */
+  passphrase?: string | undefined
+
+  /**
+   * The name for which the server's certificate must be valid.
+   *
+   * @default the node's host
+   */
+  servername?: string | undefined
+
+  /**
+   * Pass `() => undefined` to accept any certificate from a trusted authority, whatever name it was issued for. Some
+   * managed services require this. A function that does check the name is an error: use `servername` instead.
+   *
+   * @default the name is verified
+   */
+  checkServerIdentity?: ((host: string, certificate: never) => Error | undefined) | undefined
+
+  /**
+   * Whether to verify the server's certificate. With `false`, an attacker on the network can read and change all
+   * traffic.
+   *
+   * @default true, unless the variable `NODE_TLS_REJECT_UNAUTHORIZED` is 0
    */
   rejectUnauthorized?: boolean | undefined
 }

@@ -1,211 +1,366 @@
+// The options of the constructor and of each call, as users see them. options/options.ts validates them and holds the
+// defaults, so a change there must be reflected in the doc comments here.
+
 import type { NodeSource } from './nodes'
 
-export interface RedlockOptions<Fencing extends boolean = boolean> extends InstanceOptions<Fencing> {
+/**
+ * The options of `new Redlock()`. Only `nodes` is required.
+ *
+ * Processes that share locks must agree on some of these options. docs/guarantees.md lists which ones may differ.
+ */
+export interface RedlockOptions<Fencing extends boolean = boolean> {
   /**
-   * The nodes that vote: 1, 3 or 5 independent primaries (at most 15), the same in every process that shares locks.
+   * The nodes that vote on each lock: usually 1, 3 or 5 independent primaries, and at most 15. Every process that
+   * shares locks must use the same nodes.
    *
-   * - a URL or {@link NodeOptions}, or an array of them: `redis://[[user]:password@]host[:port][/db]`, `host:port`,
-   *   `valkey://`, `unix:///path/to.sock`, `redis+unix://`, and for TLS `rediss://` or `valkeys://`. `?db=` and `?family=4` or `6`
-   *   also work. User and password are percent-decoded. A host name must lead to one server
-   * - TLS options in a URL: the files `?ssl_ca_certs=`, `?ssl_certfile=` and `?ssl_keyfile=` (with `?ssl_password=`),
-   *   `?ssl_servername=`, `?ssl_check_hostname=false`, and to accept any certificate `?ssl_cert_reqs=none`. An option `tls`
-   *   beside the URL replaces all of them
-   * - Sentinels: `redis+sentinel://[[user]:password@]host[:port],host2[:port]/group[/db]`, with TLS `rediss+sentinel://`. The
-   *   Sentinels' own login is `?sentinel_username=` and `?sentinel_password=`. If they differ from the servers in the use of TLS,
-   *   add `?sentinel_ssl=true` or `false`
-   * - a Redis Cluster: the URL of a server or of the configuration endpoint, and a `keyPrefix` with a hash tag. Each
-   *   `?addr=host:port` names another of its servers
-   * - each `?nat_map=10.0.0.1:6379=host:port` is an entry of {@link NodeOptions.natMap}
-   * - ioredis or node-redis clients, or ioredis options like BullMQ's `connection`. quorlock opens its own connections, and refuses
-   *   options that it cannot follow. A client of Sentinels or a cluster is one node
-   * - `'memory'` or `'memory:<name>'`: no Redis. Excludes only calls of this process and its worker threads, with the same name
-   *   and package version. On macOS and Windows, one thread must load all copies of this package
+   * Pass one node or an array of them, each in one of these forms:
    *
-   * The same address twice is an error. Of two addresses for one server, only the first votes.
+   * - **A URL:** `redis://[[user]:password@]host[:port][/db]`, or just `host:port`. The schemes `valkey://`,
+   *   `unix:///path/to.sock` and `redis+unix://` work too, and so do the parameters `?db=` and `?family=4` or `6`. The
+   *   user and the password are percent-decoded. A host name must lead to a single server.
+   * - **A URL with TLS:** `rediss://` or `valkeys://`. Name certificate files with `?ssl_ca_certs=`, `?ssl_certfile=`
+   *   and `?ssl_keyfile=` (with `?ssl_password=` for an encrypted key). `?ssl_servername=` sets the name to verify,
+   *   `?ssl_check_hostname=false` skips that check, and `?ssl_cert_reqs=none` accepts any certificate. A `tls` option
+   *   next to the URL replaces all of these parameters.
+   * - **A Sentinel URL:** `redis+sentinel://[[user]:password@]host[:port],host2[:port]/group[/db]`, or
+   *   `rediss+sentinel://` with TLS. The Sentinels' own credentials go into `?sentinel_username=` and
+   *   `?sentinel_password=`. If only the Sentinels or only the servers use TLS, add `?sentinel_ssl=true` or `false`.
+   * - **A Redis Cluster:** the URL of one of its servers or of its configuration endpoint, together with a `keyPrefix`
+   *   that has a hash tag. Each `?addr=host:port` names a further server of the cluster.
+   * - **A {@link NodeOptions} object,** which offers the same settings and a few more. In a URL, each
+   *   `?nat_map=10.0.0.1:6379=host:port` stands for one entry of {@link NodeOptions.natMap}.
+   * - **An ioredis or node-redis client,** or ioredis options such as BullMQ's `connection`. quorlock copies the
+   *   settings to open connections of its own, and rejects settings that it cannot honor. A Sentinel or Cluster client
+   *   counts as one node.
+   *
+   * To run without Redis, pass `'memory'` or `'memory:<name>'`. Such locks only exclude calls in this process and its
+   * worker threads that use the same name and the same version of this package. On macOS and Windows, all copies of the
+   * package must also be loaded by the same thread.
+   *
+   * Listing an address twice is an error. If two different addresses lead to the same server, only the first one votes.
    */
   nodes: NodeSource | readonly NodeSource[]
-}
 
-export interface InstanceOptions<Fencing extends boolean = boolean> extends CallDefaults {
   /**
-   * Put before every key: at most 512 UTF-8 bytes. Only clients with the same prefix exclude each other. A Redis Cluster needs a
-   * hash tag, like `'{locks}:'`. @default ''
+   * A prefix for every key, of at most 512 UTF-8 bytes. Only clients with the same prefix exclude each other. On a
+   * Redis Cluster, it must contain a hash tag, as in `'{locks}:'`.
+   *
+   * @default ''
    */
   keyPrefix?: string | undefined
 
-  /** How many nodes must grant a lock, from the majority to all. @default the majority */
+  /**
+   * How many nodes must grant a lock, from a majority to all of them.
+   *
+   * @default a majority of the nodes
+   */
   quorum?: number | undefined
 
   /**
-   * How far clocks may drift, as a fraction of the ttl: 0 to 0.5. Shortens each lock's validity by this plus 2 ms. @default 0.01
-   */
-  driftFactor?: number | undefined
-
-  /** How long a node may take to answer: at least 1. Capped at a quarter of the ttl, and at 1000 for a new lock. @default 250 */
-  nodeTimeout?: number | undefined
-
-  /**
-   * How long connecting to a node may take, including TLS and AUTH: at least 1. Then the node is down. With TLS, its server may still
-   * answer for 8 seconds. @default 2000
-   */
-  connectTimeout?: number | undefined
-
-  /** The ttl for `createLock`, and for NestJS decorators that have none: 10 to `maxTtl`. @default 5000, or a shorter maxTtl */
-  defaultTtl?: number | undefined
-
-  /**
-   * The longest ttl of any process: 10 to 86,400,000 (one day). Restarted nodes do not vote for this long. @default 60000
-   */
-  maxTtl?: number | undefined
-
-  /**
-   * Gives each lock a {@link FencedLock.fencingToken}, with which stores can refuse late writes. Set it in all processes, with the type
-   * `Redlock<true>`. Locks cost the nodes several times as much. @default false
-   */
-  fencing?: Fencing | undefined
-
-  /**
-   * Which restarted nodes grant no new locks, because they may have forgotten some, for `maxTtl` + drift + 2 s (with `fencing`
-   * 5 s):
+   * How long a call may wait for a lock, in milliseconds, from 0 to 2^31 - 1, or `Infinity`. Each call can override it.
+   * See {@link AcquireOptions.wait} for the details.
    *
-   * - `'observed'`: those that restarted while this process ran or a quorum voted. If all restart within 10 s, they wait only 2 s.
-   *   Nodes that had just started when this process reached them wait only 1 s if the nodes' records show that they held no
-   *   locks before
-   * - `'strict'`: also those that restarted before this process reached them, even new ones
-   * - `'reclaim'`: those that restarted or were promoted, for only 1 s. A holder that does not reach them before they grant new
-   *   locks loses its own, and learns of that when it reaches them
-   * - `false`: none. One more failure can lead to two holders. For tests that start new servers
-   *
-   * The same in every process. If a server hides INFO, one restart can lead to two holders.
-   * @default 'observed', or 'reclaim' for one and two nodes
-   */
-  restartGuard?: 'observed' | 'strict' | 'reclaim' | false | undefined
-
-  /**
-   * This service's name in {@link Vote.heldBy} and CLIENT LIST: the first 32 characters, with `-` for all but ASCII letters,
-   * digits, `.` and `_`.
-   * @default the variable `OTEL_SERVICE_NAME`, or else the name in PM2, in `package.json`, or of the main script
-   */
-  clientName?: string | undefined
-}
-
-/** A `Redlock<true>` needs `fencing: true`. */
-export type WithFencing<Fencing extends boolean> = [Fencing] extends [true] ? { fencing: true } : unknown
-
-/** Options of an instance that each call may replace. */
-export interface CallDefaults {
-  /**
-   * How long a call may wait for a lock: 0 (not at all) to 2^31 - 1, or `Infinity`. After an outage of this length, new calls fail at once.
-   *
-   * The wait includes the time to connect, but not the second in which servers that have just started grant no locks. A call with
-   * `wait: 0` tries once, and for that it waits for the connections, up to `connectTimeout` in total.
-   * @default 25000 while others hold the lock, 6550 while too few nodes can vote
+   * @default 25000 while others hold the lock, and 6550 while too few nodes can vote
    */
   wait?: number | undefined
 
   /**
-   * How many times a call may retry by polling: 0 to 1,000,000. An attempt after a server has notified the call does not count, so a
-   * call that waits in a server's queue goes on waiting until its deadline. Without `wait`, this also sets the deadline, to the sum
-   * of that many delays. For example, 10 delays that start at 50 ms add up to 6,550 ms. A call's own `wait` replaces both the
-   * `wait` and the `retryCount` of its instance.
+   * The most retries by polling that a call may make, from 0 to 1,000,000. Without `wait`, it also sets the timeout: 10
+   * means about 6.5 s. Each call can override it. See {@link AcquireOptions.retryCount} for the details.
+   *
    * @default no limit
    */
   retryCount?: number | undefined
 
   /**
-   * Delay before the second round: at least 1. Later delays double, up to one second. Each is randomly shortened by up to half.
-   * A call makes one last attempt at its deadline.
+   * The delay before a call's first retry, in milliseconds, from 1 to 2^31 - 1. Later delays grow exponentially. Each
+   * call can override it. See {@link AcquireOptions.retryDelay} for the details.
+   *
    * @default 50
    */
   retryDelay?: number | undefined
 
   /**
-   * How long a lock is renewed: at least 10, or `Infinity`. The last renewal ends then, but the first ttl and
-   * `extend()` may last beyond it. A fallback in Postgres has its own `maxHold`.
-   * @default 600000
+   * How long a lock is renewed automatically, in milliseconds, from 10 to 2^31 - 1, or `Infinity`. Each call can
+   * override it. See {@link AcquireOptions.maxHold} for the details.
+   *
+   * @default 600000 (ten minutes)
    */
   maxHold?: number | undefined
+
+  /**
+   * The TTL for `createLock` and for NestJS decorators that do not specify one, in milliseconds, from 10 to `maxTtl`.
+   *
+   * @default 5000, or `maxTtl` if that is shorter
+   */
+  defaultTtl?: number | undefined
+
+  /**
+   * The longest TTL that any process may use, in milliseconds, from 10 to 86,400,000 (one day). Keep it small, because
+   * a restarted node stays out of the vote for this long, until every lock that it may have forgotten has expired.
+   *
+   * @default 60000 (one minute)
+   */
+  maxTtl?: number | undefined
+
+  /**
+   * How long a node may take to reply, in milliseconds, from 1 to 2^31 - 1. A request never waits longer than a quarter
+   * of the lock's TTL, and a request for a new lock never longer than one second.
+   *
+   * @default 250
+   */
+  nodeTimeout?: number | undefined
+
+  /**
+   * How long it may take to connect to a node, including TLS and authentication, in milliseconds, from 1 to 2^31 - 1.
+   * After that, the node counts as down. A TLS server that has accepted the connection still gets another 8 seconds to
+   * reply, because starting over would only add to its load.
+   *
+   * @default 2000
+   */
+  connectTimeout?: number | undefined
+
+  /**
+   * How much the speeds of your clocks may differ, as a fraction from 0 to 0.5. To allow for that, the holder treats a
+   * lock as valid for its TTL minus this fraction of it, minus another 2 ms.
+   *
+   * @default 0.01
+   */
+  driftFactor?: number | undefined
+
+  /**
+   * Gives each lock a {@link FencedLock.fencingToken}, with which your database can reject stale writes from an earlier
+   * holder. Enable it in all processes, and declare the instance as `Redlock<true>`. Locks with tokens cost the nodes
+   * several times as much work.
+   *
+   * @default false
+   */
+  fencing?: Fencing | undefined
+
+  /**
+   * How to treat a node that has restarted. It may have forgotten locks, so it is quarantined: it grants no new locks
+   * for `maxTtl` plus the clock drift plus 2 s (5 s with `fencing`).
+   *
+   * - `'observed'` quarantines a node that restarted while this process was running or while a quorum was voting. If
+   *   all nodes restart within 10 s, they wait only 2 s. Nodes that had just started when this process first reached
+   *   them wait only 1 s, provided that the records on the nodes show that they held no locks before.
+   * - `'strict'` also quarantines nodes that started before this process reached them, even brand-new ones.
+   * - `'reclaim'` quarantines a restarted or promoted node for only 1 s, in which holders restore their locks. A holder
+   *   that does not reach the node before it grants new locks loses its lock, and finds out once it does reach the
+   *   node.
+   * - `false` quarantines no node, so one further failure can give a lock two holders. It is meant for tests that start
+   *   fresh servers.
+   *
+   * Use the same value in every process. If a server hides the `INFO` command, its restarts go unnoticed, and a single
+   * restart can give a lock two holders.
+   *
+   * @default 'observed' with three or more nodes, and 'reclaim' with one or two
+   */
+  restartGuard?: 'observed' | 'strict' | 'reclaim' | false | undefined
+
+  /**
+   * The name of this service in {@link Vote.heldBy} and in Redis's `CLIENT LIST`. Only the first 32 characters are
+   * used, and anything other than ASCII letters, digits, `.` and `_` is replaced with `-`.
+   *
+   * @default the variable `OTEL_SERVICE_NAME`, or else the name in PM2, in `package.json`, or of the main script
+   */
+  clientName?: string | undefined
 }
 
-/** One key, or 1 to 64 different keys to lock all or none. */
+/** Makes `fencing: true` mandatory in the options of a `Redlock<true>`. */
+export type WithFencing<Fencing extends boolean> = [Fencing] extends [true] ? { fencing: true } : unknown
+
+/**
+ * What to lock: one key, or an array of 1 to 64 different keys in any order, of which a call acquires all or none.
+ *
+ * A key is a well-formed Unicode string of 1 to 512 UTF-8 bytes that does not contain `quorlock:`. The nodes store it
+ * unchanged after the `keyPrefix`, so a lock also excludes other Redlock libraries that use the same Redis key.
+ */
 export type LockKey = string | readonly string[]
 
 /** The options of `acquire` and `tryAcquire`. */
-export interface AcquireOptions extends CallDefaults {
-  /** Ends the wait: the call rejects at once with `signal.reason`. Has no effect on a held lock. */
-  signal?: AbortSignal | undefined
-  /** Whether to renew the lock until its release, for up to `maxHold`. @default false */
-  renew?: boolean | undefined
+export interface AcquireOptions {
   /**
-   * How many calls may hold the key at once, across all processes: 1 to 128. Not for an array of keys. Use the same in all calls:
-   * the largest counts, and a call without one excludes only the first {@link Lock.permit}. @default 1
+   * How long to wait for the lock, in milliseconds, from 0 to 2^31 - 1, or `Infinity`. It replaces both the `wait` and
+   * the `retryCount` of the instance. Once an outage has lasted this long, new calls fail at once.
+   *
+   * The wait includes the time it takes to connect, but not the second in which freshly started servers grant no locks.
+   * With `0`, the call makes a single attempt, for which it waits up to `connectTimeout` for the connections.
+   *
+   * @default the instance's `wait`, which is 25000 while others hold the lock, and 6550 while too few nodes can vote
+   */
+  wait?: number | undefined
+
+  /**
+   * The most retries by polling, from 0 to 1,000,000. Attempts that follow a notification from a node do not count, so
+   * a call that is in a node's queue keeps waiting until its timeout.
+   *
+   * Without `wait`, this also sets the timeout, to the sum of that many retry delays. For example, 10 delays that start
+   * at 50 ms add up to 6,550 ms.
+   *
+   * @default the instance's `retryCount`, which is unlimited
+   */
+  retryCount?: number | undefined
+
+  /**
+   * The delay before the first retry, in milliseconds, from 1 to 2^31 - 1. It doubles with each further retry, up to
+   * one second, and random jitter shortens each delay by up to half. The call makes one last attempt when its wait
+   * ends.
+   *
+   * @default the instance's `retryDelay`, which is 50
+   */
+  retryDelay?: number | undefined
+
+  /**
+   * Cancels the wait: when the signal aborts, the call rejects at once with `signal.reason`. It has no effect once the
+   * lock has been acquired.
+   */
+  signal?: AbortSignal | undefined
+
+  /**
+   * Whether to renew the lock automatically until it is released, for up to `maxHold`.
+   *
+   * @default false
+   */
+  renew?: boolean | undefined
+
+  /**
+   * How long the lock is renewed automatically, in milliseconds, from 10 to 2^31 - 1, or `Infinity`. The last renewal
+   * runs out at that point and the lock is lost, although the initial TTL or a call of `extend()` may last longer. The
+   * Postgres fallback has a `maxHold` of its own.
+   *
+   * @default the instance's `maxHold`, which is 600000 (ten minutes)
+   */
+  maxHold?: number | undefined
+
+  /**
+   * Turns the key into a semaphore that up to this many calls can hold at once, across all processes, from 1 to 128. It
+   * cannot be combined with an array of keys.
+   *
+   * Use the same limit in all calls for a key. If they differ, the largest one applies, and a call without a limit only
+   * excludes the holder of the first {@link Lock.permit}.
+   *
+   * @default 1
    */
   limit?: number | undefined
+
   /**
-   * Whether calls hold the key together. A call without it excludes them all:
+   * Acquires a shared (read) lock, which any number of calls can hold together. A call without this option is
+   * exclusive, and waits for all of them. Once an exclusive call is waiting, new shared calls queue behind it, so it
+   * does not starve.
    *
+   * It cannot be combined with `limit`, `fencing` or `holdForTtl: true`.
+   *
+   * @example
    * ```ts
    * await redlock.withLock('lock:catalog', 5000, read, { shared: true })
-   * await redlock.withLock('lock:catalog', 5000, rebuild) // alone; later calls wait behind it
+   * await redlock.withLock('lock:catalog', 5000, rebuild) // exclusive
    * ```
    *
-   * Not allowed with `limit`, `fencing` or `holdForTtl: true`. @default false
+   * @default false
    */
   shared?: boolean | undefined
 }
 
 /** The options of `withLock` and `tryWithLock`. */
 export interface WithLockOptions extends AcquireOptions {
-  /** Whether to renew the lock while the function runs, for up to `maxHold`. @default true */
-  renew?: boolean | undefined
   /**
-   * Whether the call rejects with a {@link LockLostError} if the lock was lost before its release. If a fallback has
-   * rolled back the function's transaction, you always get an error. @default false
+   * Whether to renew the lock automatically while the callback runs, for up to `maxHold`.
+   *
+   * @default true
+   */
+  renew?: boolean | undefined
+
+  /**
+   * Whether to reject with a {@link LockLostError}, instead of resolving with the callback's result, if the lock was
+   * lost before its release. If a fallback has rolled back the callback's transaction, the call rejects regardless of
+   * this option.
+   *
+   * @default false
    */
   throwIfLost?: boolean | undefined
+
   /**
-   * Holds the lock until `ttl` has passed since the grant, even after an error or `close()`, like ShedLock's `lockAtLeastFor`.
-   * Renewals during the work do not
-   * prolong this: when the work ends, the lock is shortened to the rest of its first `ttl`, or released if none remains. Once the
-   * process has ended, the servers hold it a little longer: with the default options, by up to 0.4 s and 1 % of `ttl`. If another
-   * service counts your requests, add the time that a request may take to arrive. @default false
+   * Keeps the lock taken until `ttl` has passed since it was granted, even if the callback finishes sooner or throws,
+   * and even after `close()`. Like ShedLock's `lockAtLeastFor`, this stops an instance that fires late from repeating a
+   * scheduled job. Together with `limit`, it makes a rate limit.
+   *
+   * Renewals during the work do not prolong this period. When the work ends, the lock is shortened to what remains of
+   * its initial TTL, or released if nothing remains. If the process exits first, the nodes keep the lock slightly
+   * longer: with the default options, by up to 0.4 s plus 1% of the TTL.
+   *
+   * A third-party API counts your requests when they arrive, so to stay within its rate limit, add the time that a
+   * request may take to get there to the TTL.
+   *
+   * @default false
    */
   holdForTtl?: boolean | undefined
+
   /**
-   * Keeps the lock after the function until `release` is called, for a transaction around the call or a returned stream:
+   * Keeps the lock after the callback has finished, until you call `release`. Use it when a transaction around the call
+   * commits later, or when the callback returns a stream or an Observable, which is an error without this option.
    *
+   * Your function is called just before the callback, with `release` and a promise of the callback's result. If it
+   * throws, the call rejects without running the callback. If it returns a promise that rejects, the lock is released
+   * when the callback ends, and quorlock emits a process warning (`QUORLOCK_DEFER_RELEASE`). If the callback returns an
+   * Observable, your function may return another one for the caller to receive instead.
+   *
+   * The caller gets its result without waiting for `release`, but `close()` does wait for it. If `release` is never
+   * called, the lock is lost after `maxHold`.
+   *
+   * @example
    * ```ts
-   * deferRelease: (release) => runOnTransactionComplete(release) // of typeorm-transactional
-   * deferRelease: async (release, stream) => finished(await stream, release) // of node:stream
+   * // Until the surrounding transaction ends, with typeorm-transactional:
+   * await redlock.withLock(key, 5000, createOrder, { deferRelease: (release) => runOnTransactionComplete(release) })
+   *
+   * // Until the returned stream ends, with `finished` from node:stream:
+   * const stream = await redlock.withLock(key, 5000, () => createReadStream(path), {
+   *   deferRelease: async (release, result) => finished(await result, release),
+   * })
    * ```
    *
-   * Called right before the function. If it throws, the call rejects without calling the function. If it rejects, the lock ends
-   * with the function, and there is a process warning (`QUORLOCK_DEFER_RELEASE`). A returned stream or Observable needs `deferRelease`, which
-   * may replace an Observable.
-   *
-   * `close()` waits for `release`, but the caller does not. If it is never called, the lock is lost after `maxHold`.
+   * @default the lock is released when the callback ends
    */
-  // biome-ignore lint/suspicious/noExplicitAny: whatever the function returns
+  // biome-ignore lint/suspicious/noExplicitAny: the options are not generic, and `unknown` would force users to cast
   deferRelease?: ((release: () => void, result: Promise<any>) => unknown) | undefined
 }
 
-/** The options of `batch`. Each call of the returned function may have its own `wait` and `signal`. */
+/** The options of `batch`. In addition, each call of the function that it returns can pass a `wait` and a `signal`. */
 export interface BatchOptions extends Omit<WithLockOptions, 'signal' | 'deferRelease' | 'throwIfLost'> {
-  /** How many callers one turn serves, at most. @default 1000 */
+  /**
+   * The most items in one batch, at least 1. Further callers wait for the next batch.
+   *
+   * @default 1000
+   */
   max?: number | undefined
 }
 
+/** The options of `createLock`. They apply each time the {@link DistributedLock} is acquired. */
 export interface CreateLockOptions extends Pick<AcquireOptions, 'renew' | 'retryDelay' | 'limit' | 'shared'> {
-  /** 10 to `maxTtl`. @default the instance's defaultTtl */
+  /**
+   * How long the lock lasts unless it is extended or renewed, in milliseconds, from 10 to `maxTtl`.
+   *
+   * @default the instance's `defaultTtl`
+   */
   ttl?: number | undefined
 }
 
+/** The options of `connect`. */
 export interface ConnectOptions {
-  /** How long to wait for a quorum. @default 10000 */
+  /**
+   * How long to wait for a quorum, in milliseconds, from 0 to 2^31 - 1.
+   *
+   * @default 10000
+   */
   timeout?: number | undefined
 }
 
+/** The options of `close`. */
 export interface CloseOptions {
-  /** How long holders may take to release their locks. @default 4000, for a `TestRedlock` 0 */
+  /**
+   * How long holders get to finish and release their locks, in milliseconds, from 0 to 2^31 - 1.
+   *
+   * @default 4000, or 0 for a `TestRedlock`
+   */
   timeout?: number | undefined
 }

@@ -1,12 +1,29 @@
+// The data that describes nodes and locks to users: the votes in an error, and the results of `stats()`,
+// `inspectLock()`, `heldLocks()` and `listLocks()`.
+
 /**
- * Why a node did not vote:
+ * Why a node did not grant a lock. docs/errors.md says what to do about it.
  *
- * - `TIMEOUT` no answer within `nodeTimeout`; `CONNECT` not connected; `TLS` not trusted; `AUTH` login refused
- * - `NOPERM` the ACL denies a command or key; `OOM` out of memory; `READONLY` no writes; `NOT_MASTER` a replica
- * - `LOADING` starting; `DUPLICATE` the same server as another node; `QUARANTINED` restarted recently; `PROTOCOL` an invalid answer
- * - `OUTDATED` used by a newer version of quorlock, beside which this one must not lock
+ * Most codes mean that the node could not vote:
  *
- * Or why it refused: `NOT_A_LOCK` the key holds something else; `GONE` the key of a lost lock is missing.
+ * - `TIMEOUT`: it did not reply within `nodeTimeout`.
+ * - `CONNECT`: there is no connection to it.
+ * - `TLS`: no trusted TLS connection could be established.
+ * - `AUTH`: authentication failed.
+ * - `NOPERM`: its ACL denies a command or a key.
+ * - `OOM`: it is out of memory.
+ * - `READONLY`: it does not accept writes.
+ * - `NOT_MASTER`: it is a replica.
+ * - `LOADING`: it is still starting.
+ * - `DUPLICATE`: it is the same server as another node.
+ * - `QUARANTINED`: it restarted recently, see {@link RedlockOptions.restartGuard}.
+ * - `PROTOCOL`: it sent an invalid reply.
+ * - `OUTDATED`: a newer version of quorlock uses it, alongside which this version must not acquire locks.
+ *
+ * Two codes explain why a node refused:
+ *
+ * - `NOT_A_LOCK`: the key holds something other than a lock.
+ * - `GONE`: the key of a lost lock is missing.
  */
 export type VoteCode =
   | 'TIMEOUT'
@@ -25,108 +42,196 @@ export type VoteCode =
   | 'GONE'
   | 'PROTOCOL'
 
+/** How one node responded to an attempt to acquire or extend a lock. You find these in {@link LockError.votes}. */
 export interface Vote {
+  /** The node's {@link NodeOptions.name}. */
   readonly node: string
-  /** `faulted`: could not vote. `pending`: has not yet answered the extension of a lost lock. */
+
+  /**
+   * - `granted`: the node voted for the lock.
+   * - `refused`: the node voted against it, usually because another call holds the key.
+   * - `faulted`: the node could not vote.
+   * - `pending`: the node had not replied yet, for example to the extension of a lock that was then lost.
+   */
   readonly vote: 'granted' | 'refused' | 'faulted' | 'pending'
+
+  /** Why the node could not vote, or why it refused if the reason was not another holder. */
   readonly code?: VoteCode
-  /** Never contains a password. */
+
+  /** A description of the problem. It never contains a password. */
   readonly message?: string
-  /** A {@link Lock.id}. */
+
+  /** The {@link Lock.id} of the lock that holds the key on this node. */
   readonly holder?: string
-  /** The refused key, or one of them. */
+
+  /** The key that the node refused. If it refused several, this is one of them. */
   readonly key?: string
-  /** The holder's service, host and process id, as in `orders@pod-7f9c:17`. Missing for `'memory'`. */
+
+  /** The holder's service, host and process id, as in `orders@pod-7f9c:17`. It is absent with `'memory'`. */
   readonly heldBy?: string
-  /** Set if several calls share the key. `holder` is one of them. */
+
+  /** Present if the key is held as a shared lock. `holder` is then one of its holders. */
   readonly shared?: true
-  /** The holder's time left. */
+
+  /** How much longer the holder's lock lasts on this node, in milliseconds. */
   readonly remaining?: number
 }
 
+/** What one node stores under a key, as reported by {@link Redlock.inspectLock}. */
 export interface Inspection {
+  /** The node's {@link NodeOptions.name}. */
   node: string
+
+  /** Whether the key is held on this node. If the node did not reply, this is meaningless, and `error` says why. */
   held: boolean
-  /** The holder's {@link Lock.id}, or what another program has written. */
+
+  /** The holder's {@link Lock.id}, or the value that another program has stored under the key. */
   id?: string
-  /** As {@link Vote.heldBy}. */
+
+  /** The holder's service, host and process id, as in {@link Vote.heldBy}. */
   heldBy?: string
-  /** As {@link Vote.shared}. `npx quorlock inspect` lists all holders. */
+
+  /** Present if the key is held as a shared lock. To list all of its holders, run `npx quorlock inspect`. */
   shared?: true
+
+  /** How much longer the lock lasts on this node, in milliseconds. */
   remaining?: number
-  /** Why the node did not answer, so that `held` is unknown. Or `NOT_A_LOCK` and what the key holds. */
+
+  /** Why the node did not reply, or `NOT_A_LOCK` followed by a description of what the key holds instead. */
   error?: string
 }
 
-/** Counters since the start. `held` and `waiting` are current numbers. */
+/**
+ * The statistics of one instance, as returned by {@link Redlock.stats}. `held` and `waiting` are current values, while
+ * the counters from `acquired` to `released` are totals since the instance was created.
+ */
 export interface Stats {
+  /** How many locks are held right now. */
   held: number
+
+  /** How many calls are waiting for a lock right now. */
   waiting: number
+
+  /** How many locks have been acquired. */
   acquired: number
-  /** Calls that found the key taken, even if they acquired it later. */
+
+  /** How many calls found their key taken, including those that acquired it later. */
   contended: number
+
+  /** How many calls reached the end of their wait without the lock. */
   timedOut: number
-  /** Calls ended by their signal or by `close()`, or served under another call's lock by `batch`. */
+
+  /** How many calls were ended by their signal or by `close()`, or were served by `batch` under another call's lock. */
   aborted: number
-  /** Locks lost before their release, or never released. */
+
+  /** How many locks were lost before their release, including those that were never released. */
   lost: number
-  /** Extensions and renewals. */
+
+  /** How many times a lock was extended, by `extend()` or by automatic renewal. */
   extended: number
-  /** Renewals with less than a third of the ttl left. */
+
+  /** How many renewals happened with less than a third of the TTL left. */
   renewedLate: number
+
+  /** How many locks have been released. */
   released: number
+
+  /** How many nodes must grant a lock, see {@link RedlockOptions.quorum}. */
   quorum: number
-  /** Whether the last call of a {@link FallbackLock} fell back. */
+
+  /** Whether the latest call of a {@link FallbackLock} went to its fallback. */
   degraded: boolean
-  /** As in the option `nodes`. */
+
+  /** The state of each node, in the order of the option `nodes`. */
   nodes: NodeStats[]
-  /** Whether processes lock the same keys on other servers, see docs/operations.md#changing-the-nodes. */
+
+  /**
+   * Whether other processes lock the same keys on a different set of nodes. See docs/operations.md#changing-the-nodes.
+   */
   otherNodes: boolean
-  /** The age of the oldest held lock. */
+
+  /** How long the oldest of the held locks has been held, in milliseconds. It is absent if no lock is held. */
   oldest?: number
 }
 
+/** The state of one node, as this instance sees it. */
 export interface NodeStats {
+  /** The node's {@link NodeOptions.name}. */
   name: string
+
   /**
-   * `quarantined`: see {@link RedlockOptions.restartGuard}. `refusing`: answers but grants no locks, for example because its
-   * memory is full.
+   * - `connecting`: the client is still connecting to the node.
+   * - `up`: the node votes.
+   * - `down`: the node cannot be reached or used.
+   * - `quarantined`: the node restarted recently, and grants no new locks yet. See {@link RedlockOptions.restartGuard}.
+   * - `refusing`: the node replies but grants no locks, for example because it is out of memory.
+   * - `closed`: the instance has been closed.
    */
   state: 'connecting' | 'up' | 'down' | 'quarantined' | 'refusing' | 'closed'
-  /** Why the node is not up: a {@link VoteCode} and a text. */
+
+  /** Why the node is not up: a {@link VoteCode}, followed by a description. */
   error?: string
-  /** Recent round-trip times. */
+
+  /** The median and the 99th percentile of recent round-trip times, in milliseconds. */
   rtt: { p50: number; p99: number }
 }
 
+/** A lock that this instance holds, as returned by {@link Redlock.heldLocks}. */
 export interface HeldLock {
-  /** Without the prefix. */
+  /** The key, without the `keyPrefix`. */
   key: string
+
+  /** The {@link Lock.permit}. */
   permit: number
-  /** Each call that shares the key has its own entry. */
+
+  /** Whether this is a shared lock. Each call that shares a key has an entry of its own. */
   shared: boolean
+
+  /** The {@link Lock.id}. */
   id: string
-  /** The Unix time of the grant. */
+
+  /** When the lock was granted, in milliseconds since the Unix epoch. */
   since: number
-  /** As {@link Lock.remaining}. */
+
+  /** How much longer the lock is certain to be held, in milliseconds, as in {@link Lock.remaining}. */
   remaining: number
-  /** Calls of this process that wait for this lock. */
+
+  /** How many calls in this process are waiting for the lock. */
   waiting: number
 }
 
+/** A lock of any process, as found on the nodes by {@link Redlock.listLocks}. */
 export interface FoundLock {
-  /** Without the prefix. */
+  /** The key, without the `keyPrefix`. */
   key: string
+
+  /** The {@link Lock.permit}. */
   permit: number
-  /** As {@link HeldLock.shared}. */
+
+  /** Present if this is a shared lock. Each call that shares a key has an entry of its own. */
   shared?: true
+
+  /** The holder's {@link Lock.id}. */
   id: string
-  /** As {@link Vote.heldBy}. Absent for other lock libraries and `npx quorlock unlock`. */
+
+  /**
+   * The holder's service, host and process id, as in {@link Vote.heldBy}. It is absent if the key was written by
+   * another lock library or by `npx quorlock unlock`.
+   */
   heldBy?: string
-  /** By the nodes' clocks. Absent if they disagree, or if another library holds the lock. */
+
+  /**
+   * How long the lock has been held according to the nodes' clocks, in milliseconds. It is absent if those clocks
+   * disagree, or if another library holds the lock.
+   */
   heldFor?: number
-  /** Time left, on the node that keeps it longest. `Infinity` if it never expires: `npx quorlock inspect` says what to do. */
+
+  /**
+   * How much longer the lock lasts on the node that keeps it longest, in milliseconds. It is `Infinity` if the key
+   * never expires, in which case `npx quorlock inspect` tells you what to do.
+   */
   remaining: number
-  /** How many nodes have it. Fewer than the quorum while it is acquired, released or lost. */
+
+  /** How many nodes have the lock. This can be less than the quorum while it is being acquired, released or lost. */
   nodes: number
 }
