@@ -1,183 +1,298 @@
-// Finds the Redlock of the application that made an object. One process may have several applications, so Nest injects
-// its container into each object with @WithLock. The container also has the mocks of a testing module.
+// Connects decorated classes with the application that runs them, in both directions.
+//
+// A locked method has to find its Redlock. One process may run several applications, so a global will not do. Instead,
+// Nest injects its container into each object of a decorated class, and the method looks the Redlock up there, which
+// also finds the mocks of a testing module. In the other direction, each decorator leaves a declaration on its class,
+// so that the application can find all of them at start-up and reject those that could never work.
 
-import { Inject, Optional } from '@nestjs/common'
+import { Inject, type OnModuleInit, Optional } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
+import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
+import type { MANUAL_CLOCK } from '../clock'
+import type { DRAIN } from '../engine/close'
 import { DEFAULT_TTL_MS } from '../options/options'
 import { SUSPICIOUS_TTL_MS, validateInteger, validateTtl } from '../options/validate'
-import { DEFAULT_TTL } from '../redlock'
+import { type CLAIM_TICK, DEFAULT_TTL, type Redlock } from '../redlock'
 import { isFirstWarning } from '../warnings'
+import type { Election } from './leader-election.decorator'
+import type { LockedMethod } from './locked-method'
+import type { WriteLog } from './logger'
 import { RedlockService } from './redlock.service'
-import { checkJobs } from './schedule'
+import { type TickMethod, validateJobs } from './schedule'
 import { DEFAULT_NAME, getRedlockToken } from './tokens'
 
+/**
+ * What an application provides as a Redlock. Usually that is a RedlockService or a FallbackLock, but a test may provide
+ * a mock with nothing but the method that it expects to be called. So every other member is optional.
+ */
+export interface ProvidedRedlock
+  extends Pick<Redlock, 'withLock' | 'tryWithLock'>,
+    Partial<Pick<Redlock, 'maxTtl' | 'runAsLeader' | 'close' | typeof CLAIM_TICK | typeof DEFAULT_TTL | typeof DRAIN>> {
+  readonly [MANUAL_CLOCK]?: boolean
+}
+
+/** What all decorators record about their use. */
+export interface BaseDeclaration {
+  /** Names the decorator in messages, as in `@WithLock()`. */
+  decorator: string
+  /** Names the decorated method or class in messages, as in `OrdersService.place`. */
+  where: string
+  /** The name of the Redlock instance. */
+  name: string
+  /** Undefined stands for the `defaultTtl` of the instance. */
+  ttl: number | undefined
+  /** Returns the current value of `WithLock.enabled`. */
+  isEnabled(): boolean
+}
+
+type Declaration = LockedMethod | Election
+
 const CONTAINER = Symbol('quorlock.container')
+const DECLARATIONS = Symbol('quorlock.declarations')
+
+/** An object of a decorated class, or its prototype. */
+interface Decorated {
+  [CONTAINER]?: ModulesContainer
+  [DECLARATIONS]?: Declaration[]
+}
 
 /**
- * The containers of running applications, for objects that a factory or `new` made. The references are weak, since
- * nobody closes an application whose start failed.
+ * The containers of the running applications, for objects that were created by a factory or with `new` and so have none
+ * injected. An application appears once for each of its Redlocks. The references are weak, because nobody closes an
+ * application that failed to start.
  */
-export const running = new Set()
+export const runningApplications = new Set<WeakRef<ModulesContainer>>()
 
-/** Applications that have begun to close, and their Redlocks. */
-export const closing = new WeakSet()
+/** The containers and the Redlocks of the applications that have begun to shut down. */
+export const closing = new WeakSet<object>()
 
-/** Makes Nest inject its container into objects of this class, in a property that logs and tests do not show. */
-export function injectContainer(prototype) {
+/**
+ * Makes Nest inject its container into the objects of a class. The property is not enumerable, so logs and tests do not
+ * show it.
+ */
+export function injectContainer(prototype: object): void {
   if (CONTAINER in prototype) return
-  const set = function (value) {
-    Object.defineProperty(this, CONTAINER, { value, writable: true, configurable: true })
-    checkAtStart(value)
-  }
-  Object.defineProperty(prototype, CONTAINER, { set, configurable: true })
-  // Nest cannot inject the Redlock itself: an application may need this class to make the options of its Redlock.
+
+  Object.defineProperty(prototype, CONTAINER, {
+    set(this: object, container: ModulesContainer) {
+      Object.defineProperty(this, CONTAINER, { value: container, writable: true, configurable: true })
+      addStartupValidator(container)
+    },
+    configurable: true,
+  })
+
+  // Injecting the Redlock itself could form a cycle, because the application may need this class to create the
+  // Redlock's options.
   Inject(ModulesContainer)(prototype, CONTAINER)
   Optional()(prototype, CONTAINER)
 }
 
-const PLANS = Symbol('quorlock.plans')
-
-/** What the locked methods of this class itself need, such as their `ttl` and the name of their Redlock. */
-export function plansOf(prototype) {
-  if (!Object.hasOwn(prototype, PLANS)) Object.defineProperty(prototype, PLANS, { value: [] })
-  return prototype[PLANS]
+/** Returns the container that Nest has injected, if it was Nest that created the object. */
+export function getContainer(object: Decorated | undefined): ModulesContainer | undefined {
+  return object?.[CONTAINER]
 }
 
-/** All locked methods of an application: their plans, Nest's record of their provider, and the prototype with the method. */
-function* methodsIn(container) {
-  for (const { providers, controllers } of container.values()) {
-    for (const provider of [...providers.values(), ...controllers.values()]) {
-      const { metatype: type } = provider
-      for (
-        let { prototype } = type ?? {};
-        prototype && PLANS in prototype;
-        prototype = Object.getPrototypeOf(prototype)
-      ) {
-        for (const plan of plansOf(prototype)) yield { plan, provider, prototype }
-      }
-    }
+/**
+ * Returns the list of declarations of the class itself, without those that it inherits. Decorators append to this list.
+ */
+export function getOwnDeclarations(prototype: Decorated): Declaration[] {
+  const existing = Object.hasOwn(prototype, DECLARATIONS) ? prototype[DECLARATIONS] : undefined
+  if (existing !== undefined) return existing
+
+  const declarations: Declaration[] = []
+  Object.defineProperty(prototype, DECLARATIONS, { value: declarations })
+  return declarations
+}
+
+/**
+ * Finds the Redlock for a locked method of this object: in the application that created the object, or else in the only
+ * one that is running. If there is none, it returns a message that says why.
+ */
+export function resolveRedlock(object: object | undefined, name: string): ProvidedRedlock | string {
+  const injected = getContainer(object)
+  const [container, anotherContainer] = injected ? [injected] : getRunningContainers()
+
+  if (anotherContainer) return AMBIGUOUS_APP_MESSAGE
+  if (container === undefined) {
+    return `${missingInstanceMessage(name)}. An object of a factory finds it once the application runs`
   }
+  return findRedlock(container, name) ?? missingInstanceMessage(name)
 }
 
-/** What all locked methods of an application need. */
-const plansIn = (container) => [...new Set(Array.from(methodsIn(container), ({ plan }) => plan))]
-
-/** The ttl of a decorator, or else the default of its instance. A test's mock may have none. */
-export function ttlOf({ ttl }, redlock) {
+/** Returns the ttl of a decorator, or else the `defaultTtl` of its instance, which a test's mock may lack. */
+export function resolveTtl({ ttl }: Pick<BaseDeclaration, 'ttl'>, redlock: ProvidedRedlock): number {
   if (ttl !== undefined) return ttl
+
   const defaultTtl = redlock[DEFAULT_TTL]
   return typeof defaultTtl === 'number' ? defaultTtl : DEFAULT_TTL_MS
 }
 
-/** Looks for locked methods that can never run, since a job would show that only at night. */
-export function checkTtls(container, name, redlock, warn) {
-  const plans = plansIn(container)
-    .filter((plan) => plan.name === name)
-    .map((plan) => ({ ...plan, ttl: ttlOf(plan, redlock) }))
-  for (const { ttl, wait, isTick, needsWholeTtl, where } of plans) {
-    validateTtl(ttl, redlock.maxTtl ?? Infinity, `ttl of ${where}`, needsWholeTtl?.()) // a test's mock may have no maxTtl
-    if (isTick && wait !== undefined)
-      validateInteger(`wait of ${where}`, wait, 0, ttl - 1, { maxName: 'less than ttl' })
-  }
-
-  const short = plans.filter(({ ttl }) => ttl < SUSPICIOUS_TTL_MS).map(({ ttl, where }) => `${where} has ${ttl}`)
-  if (short.length === 0) return
-  isFirstWarning('TTL') // their calls need not repeat it
-  warn(`ttl is in milliseconds, and these are below a second: ${short.join(', ')}`)
+function getRunningContainers(): ModulesContainer[] {
+  const containers = new Set([...runningApplications].map((reference) => reference.deref()))
+  return [...containers].filter((container) => container !== undefined)
 }
-
-/** Jobs that have had a warning. */
-const warned = new Set()
-
-/** After a hot reload, nobody may have closed the old application. Then its old code runs some ticks. */
-export function warnOfOldJobs(container, warn) {
-  const nameOf = ({ where, key }) => (key ? `${where} (${key})` : where)
-  const jobsOf = (one) => plansIn(one).flatMap((plan) => (plan.isTick ? [nameOf(plan)] : []))
-  const others = runningContainers().filter((other) => other !== container && !closing.has(other))
-  const old = new Set(others.flatMap(jobsOf))
-  for (const job of jobsOf(container)) {
-    if (!old.has(job) || warned.has(job)) continue
-    warned.add(job)
-    warn(`two applications in this process have the job ${job}, and each tick runs in one of them. Close the old one`)
-  }
-}
-
-/** The applications that `Start` checks. */
-const checked = new WeakSet()
 
 /**
- * Refuses to start an application if a locked method has no Redlock, or if `@OncePerTick` cannot run a job once for each tick. Nest calls
- * no hook for `compile()`.
+ * Returns the instance with this name, a message if its provider has no instance to share, or undefined if there is no
+ * such provider. A test may override the default instance by its token or by its class, and the token takes precedence.
  */
-class Start {
-  #container
-  constructor(container) {
-    this.#container = container
-  }
-  onModuleInit() {
-    for (const { decorator, name, where, isEnabled } of plansIn(this.#container)) {
-      if (isEnabled() && findRedlock(this.#container, name) === undefined) {
-        throw new Error(`${decorator} on ${where}: ${noneCalled(name)}`)
-      }
-    }
-    checkJobs([...methodsIn(this.#container)].filter(({ plan }) => plan.isTick && plan.isEnabled()))
-  }
-}
-
-/** There may be no RedlockModule, so the first object with a locked method brings the check along. */
-function checkAtStart(container) {
-  if (checked.has(container)) return
-  checked.add(container)
-  const [module] = container.values()
-  module.addProvider({ provide: Start, useValue: new Start(container) })
-}
-
-/** The container that Nest has injected, if it made the object. */
-export const containerOf = (object) => object?.[CONTAINER]
-
-/** @returns {import('../../index').Redlock<boolean> | string} the reason if there is none */
-export function redlockFor(object, name) {
-  const [container, another] = object?.[CONTAINER] ? [object[CONTAINER]] : runningContainers()
-  if (another) return SEVERAL
-  if (container === undefined) return `${noneCalled(name)}. An object of a factory finds it once the application runs`
-  return findRedlock(container, name) ?? noneCalled(name)
-}
-
-/** An application with several Redlocks is in `running` several times. */
-const runningContainers = () => [...new Set([...running].map((weak) => weak.deref()))].filter(Boolean)
-
-/**
- * A test may override the default instance by its token or its class. The token has precedence.
- *
- * @returns {import('../../index').Redlock<boolean> | string | undefined} the reason if there is no instance
- */
-function findRedlock(container, name) {
+function findRedlock(container: ModulesContainer, name: string): ProvidedRedlock | string | undefined {
   const tokens = name === DEFAULT_NAME ? [getRedlockToken(name), RedlockService] : [getRedlockToken(name)]
-  let reason
+  let message: string | undefined
+
   for (const token of tokens) {
     for (const { providers } of container.values()) {
       const provider = providers.get(token)
-      if (provider?.instance) return provider.instance
-      if (provider !== undefined) reason = NOT_SHARED
+      if (provider?.instance) return provider.instance as ProvidedRedlock
+      if (provider !== undefined) message = NO_SHARED_INSTANCE_MESSAGE
     }
   }
-  return reason
+  return message
 }
 
-const SEVERAL =
+const AMBIGUOUS_APP_MESSAGE =
   'several applications run in this process, and Nest did not make this object, so its application is unknown. ' +
   'Let Nest make it, or inject RedlockService and call withLock()'
 
-const NOT_SHARED =
+const NO_SHARED_INSTANCE_MESSAGE =
   'its Redlock does not exist yet, or each request has its own. Inject RedlockService and call withLock()'
 
-function noneCalled(name) {
+function missingInstanceMessage(name: string): string {
   const isDefault = name === DEFAULT_NAME
   const options = isDefault ? '{ nodes }' : `{ name: '${name}', nodes }`
   const token = isDefault ? 'RedlockService' : `getRedlockToken('${name}')`
+
   return (
     `found no Redlock with the name ${JSON.stringify(name)}. ` +
     `In an application, import RedlockModule.forRoot(${options}). ` +
     `In a unit test, switch the locks off with \`WithLock.enabled = false\`, or provide a mock of ${token}`
   )
+}
+
+/** A declaration, with a provider whose class has or inherits it, and the prototype that it was made on. */
+interface ProviderDeclaration {
+  declaration: Declaration
+  provider: InstanceWrapper
+  prototype: object
+}
+
+/**
+ * Yields the declarations of all providers and controllers of an application, including those of their base classes.
+ */
+function* walkDeclarations(container: ModulesContainer): Generator<ProviderDeclaration> {
+  for (const { providers, controllers } of container.values()) {
+    for (const provider of [...providers.values(), ...controllers.values()]) {
+      let prototype: object | null | undefined = provider.metatype?.prototype
+
+      while (prototype && DECLARATIONS in prototype) {
+        for (const declaration of getOwnDeclarations(prototype as Decorated)) yield { declaration, provider, prototype }
+        prototype = Object.getPrototypeOf(prototype)
+      }
+    }
+  }
+}
+
+/** Lists each declaration of an application once, even if several providers share it. */
+function listDeclarations(container: ModulesContainer): Declaration[] {
+  return [...new Set(Array.from(walkDeclarations(container), ({ declaration }) => declaration))]
+}
+
+const isOncePerTick = (declaration: Declaration): declaration is LockedMethod =>
+  declaration.kind === 'method' && declaration.isOncePerTick
+
+/**
+ * Throws if a decorator has a `ttl` or a `wait` that this instance would reject, and warns of ttls that were probably
+ * meant in seconds. Without this check at start-up, a nightly job would reveal the mistake only at night.
+ */
+export function validateTtls(
+  container: ModulesContainer,
+  name: string,
+  redlock: ProvidedRedlock,
+  warn: WriteLog,
+): void {
+  const shortTtls: string[] = []
+
+  for (const declaration of listDeclarations(container)) {
+    if (declaration.name !== name) continue
+
+    const { where } = declaration
+    const ttl = resolveTtl(declaration, redlock)
+    const needsWholeTtl = declaration.kind === 'method' && declaration.needsWholeTtl()
+    validateTtl(ttl, redlock.maxTtl ?? Infinity, `ttl of ${where}`, needsWholeTtl)
+    if (isOncePerTick(declaration) && declaration.wait !== undefined) {
+      validateInteger(`wait of ${where}`, declaration.wait, 0, ttl - 1, { maxName: 'less than ttl' })
+    }
+
+    if (ttl < SUSPICIOUS_TTL_MS) shortTtls.push(`${where} has ${ttl}`)
+  }
+  if (shortTtls.length === 0) return
+
+  // Mark the warning as given, so that the first call of such a method does not repeat it.
+  isFirstWarning('TTL')
+  warn(`ttl is in milliseconds, and these are below a second: ${shortTtls.join(', ')}`)
+}
+
+/** The jobs that `warnOfDuplicateJobs` has already reported. */
+const reportedJobs = new Set<string>()
+
+/**
+ * Warns of jobs that another application in this process runs too. That happens when nobody closes the old application
+ * after a hot reload, and then its outdated code wins some of the ticks.
+ */
+export function warnOfDuplicateJobs(container: ModulesContainer, warn: WriteLog): void {
+  const otherContainers = getRunningContainers().filter((other) => other !== container && !closing.has(other))
+  const otherJobs = new Set(otherContainers.flatMap(listJobNames))
+
+  for (const job of listJobNames(container)) {
+    if (!otherJobs.has(job) || reportedJobs.has(job)) continue
+
+    reportedJobs.add(job)
+    warn(`two applications in this process have the job ${job}, and each tick runs in one of them. Close the old one`)
+  }
+}
+
+function listJobNames(container: ModulesContainer): string[] {
+  return listDeclarations(container)
+    .filter(isOncePerTick)
+    .map(({ where, key }) => (key ? `${where} (${key})` : where))
+}
+
+/**
+ * Keeps an application from starting if a decorator has no Redlock, or if `@OncePerTick` cannot run a job once per
+ * tick. A test that only calls `compile()` is not affected, because Nest calls no lifecycle hooks then.
+ */
+class StartupValidator implements OnModuleInit {
+  readonly #container: ModulesContainer
+
+  constructor(container: ModulesContainer) {
+    this.#container = container
+  }
+
+  onModuleInit(): void {
+    for (const { decorator, name, where, isEnabled } of listDeclarations(this.#container)) {
+      if (isEnabled() && findRedlock(this.#container, name) === undefined) {
+        throw new Error(`${decorator} on ${where}: ${missingInstanceMessage(name)}`)
+      }
+    }
+
+    const tickMethods = [...walkDeclarations(this.#container)].filter(
+      (found): found is TickMethod => isOncePerTick(found.declaration) && found.declaration.isEnabled(),
+    )
+    validateJobs(tickMethods)
+  }
+}
+
+/** The applications that have a StartupValidator. */
+const validatedContainers = new WeakSet<ModulesContainer>()
+
+/**
+ * The mistake may be that RedlockModule is missing, so it is the first object of a decorated class that adds the
+ * validator.
+ */
+function addStartupValidator(container: ModulesContainer): void {
+  if (validatedContainers.has(container)) return
+  validatedContainers.add(container)
+
+  const [firstModule] = container.values()
+  firstModule?.addProvider({ provide: StartupValidator, useValue: new StartupValidator(container) })
 }

@@ -1,18 +1,31 @@
-// By default, `@nestjs/graphql` runs no exception filter for field resolvers. A lock error there reaches the client with its whole
-// message, which names keys, hosts and servers. The setting belongs to the user's GraphQL module, so this file only warns about it.
-// It does not load that package, but reads its options and the metadata of `@ResolveField`.
+// Warns at start-up if lock errors could leak through GraphQL. By default, `@nestjs/graphql` runs no exception filter
+// for field resolvers, so a lock error in one reaches the client with its whole message, which names keys, hosts and
+// servers. The setting that changes this belongs to the user's GraphQL module, so a warning is all that we can do.
+//
+// This file does not load `@nestjs/graphql`. It reads that package's options provider, and the metadata of
+// `@ResolveField`.
 
-const OPTIONS_TOKEN = 'GqlModuleOptions'
-const FIELD_RESOLVER = 'graphql:resolve_property'
+import type { ModulesContainer } from '@nestjs/core'
+import type { WriteLog } from './logger'
 
-export function warnOfFieldResolvers(container, warn) {
+const GRAPHQL_OPTIONS_TOKEN = 'GqlModuleOptions'
+const FIELD_RESOLVER_METADATA = 'graphql:resolve_property'
+
+/** The part of `GqlModuleOptions` that matters here. */
+interface GraphqlOptions {
+  fieldResolverEnhancers?: string[]
+}
+
+export function warnOfFieldResolvers(container: ModulesContainer, warn: WriteLog): void {
   const modules = [...container.values()]
-  const settings = modules.flatMap(({ providers }) => providers.get(OPTIONS_TOKEN)?.instance ?? [])
-  if (settings.every(({ fieldResolverEnhancers }) => fieldResolverEnhancers?.includes('filters'))) return
+  const graphqlOptions = modules.flatMap(
+    ({ providers }) => (providers.get(GRAPHQL_OPTIONS_TOKEN)?.instance as GraphqlOptions | undefined) ?? [],
+  )
+  if (graphqlOptions.every(({ fieldResolverEnhancers }) => fieldResolverEnhancers?.includes('filters'))) return
 
-  const types = modules.flatMap(({ providers }) => [...providers.values()].map(({ metatype }) => metatype))
-  const resolver = types.find((type) => hasFieldResolver(type?.prototype))
-  if (resolver === undefined) return
+  const classes = modules.flatMap(({ providers }) => [...providers.values()].map(({ metatype }) => metatype))
+  const resolver = classes.find((type) => hasFieldResolver(type?.prototype))
+  if (!resolver) return
 
   warn(
     `if a GraphQL field resolver, as in ${resolver.name}, fails to get a lock, clients see its key and the servers' addresses. ` +
@@ -20,11 +33,14 @@ export function warnOfFieldResolvers(container, warn) {
   )
 }
 
-/** Reads descriptors, so that no getter of the user runs. */
-function hasFieldResolver(prototype) {
+/** Searches the prototype chain. It reads property descriptors, so that none of the user's getters runs. */
+function hasFieldResolver(prototype: object | null | undefined): boolean {
   if (prototype === undefined || prototype === null || prototype === Object.prototype) return false
 
-  const isField = ({ value }) => typeof value === 'function' && Reflect.getOwnMetadata?.(FIELD_RESOLVER, value)
   const descriptors = Object.values(Object.getOwnPropertyDescriptors(prototype))
-  return descriptors.some(isField) || hasFieldResolver(Object.getPrototypeOf(prototype))
+  return descriptors.some(isFieldResolver) || hasFieldResolver(Object.getPrototypeOf(prototype))
+}
+
+function isFieldResolver({ value }: PropertyDescriptor): boolean {
+  return typeof value === 'function' && Boolean(Reflect.getOwnMetadata?.(FIELD_RESOLVER_METADATA, value))
 }

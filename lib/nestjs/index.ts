@@ -1,10 +1,20 @@
-// The entry for CommonJS applications.
+// The entry `quorlock/nestjs`, for NestJS 10, 11 and 12. It uses the application's own `@nestjs/common` and
+// `@nestjs/core`.
 
-export { LeaderElection } from './leader-election.decorator'
-export { OncePerTick } from './once-per-tick.decorator'
+// biome-ignore-all assist/source/organizeImports: the generated declarations list the exports in this order
+
 export { RedlockModule } from './redlock.module'
-export { InjectRedlock, RedlockService } from './redlock.service'
-export { RedlockExceptionFilter } from './redlock-exception.filter'
-export { RequestSignal } from './request-signal.decorator'
+export type {
+  RedlockModuleOptions,
+  RedlockModuleAsyncOptions,
+  RedlockOptionsFactory,
+  RedlockSettings,
+} from './module-options'
+export { RedlockService, InjectRedlock } from './redlock.service'
 export { getRedlockToken } from './tokens'
-export { TryWithLock, WithLock } from './with-lock.decorator'
+export { WithLock, TryWithLock, type WithLockDecoratorOptions, type WithLockDecorator } from './with-lock.decorator'
+export { OncePerTick, type OncePerTickOptions } from './once-per-tick.decorator'
+export { LeaderElection, type LeaderElectionOptions, type LeadershipHooks } from './leader-election.decorator'
+export { RequestSignal } from './request-signal.decorator'
+export { RedlockExceptionFilter } from './redlock-exception.filter'
+export type { LockKey } from '../types'

@@ -1,75 +1,122 @@
-// Writes the log of a Redlock: changes of a node's state, switches between nodes and fallback, lost locks, calls that got no lock from
-// either, and warnings.
+// Writes the events of a Redlock to Nest's log: nodes that go up or down, switches to and from the fallback, lost
+// locks, warnings, and calls that got no lock. The last kind can come in floods, so it is throttled.
 
-import { Logger } from '@nestjs/common'
+import { Logger, type LoggerService } from '@nestjs/common'
 import { setTimeout } from '../clock'
-import { ACQUIRE_FAILED, callListener, WARNED } from '../emitter'
-import { QuorumUnavailableError } from '../errors/classes'
+import { ACQUIRE_FAILED, callListener, type Emitter, WARNED } from '../emitter'
+import { type LockError, QuorumUnavailableError } from '../errors/classes'
 import { formatKeys } from '../errors/messages'
 import { escapeControlChars } from '../format'
+import type { Redlock } from '../redlock'
 import { formatFault, formatVotes } from '../votes'
 import { DEFAULT_NAME } from './tokens'
 
-/** Writes for one Redlock, to Nest's own logger unless the module got another. With `false`, it writes nothing. */
-export function logOf(name, logger = Logger) {
+/**
+ * Writes one line, and returns whatever the user's logger returns. Listeners pass that result on, so that the emitter
+ * can report an asynchronous logger whose promise rejects.
+ */
+export type WriteLog = (message: string) => unknown
+
+/** The log of one Redlock instance. */
+export interface InstanceLog {
+  log: WriteLog
+  warn: WriteLog
+}
+
+/**
+ * Creates a log that writes to Nest's own logger, unless the module was given another one. With `false`, it writes
+ * nothing.
+ */
+export function createLog(name: string, logger: LoggerService | false = Logger): InstanceLog {
   const context = name === DEFAULT_NAME ? 'Redlock' : `Redlock:${name}`
-  // It returns what the logger returns: the emitter reports a promise that rejects.
-  const write = (level) => (text) => (logger ? logger[level](escapeControlChars(text), context) : undefined)
-  return { log: write('log'), warn: write('warn') }
+  const createWriter = (level: keyof InstanceLog): WriteLog => {
+    return (message) => (logger ? logger[level](escapeControlChars(message), context) : undefined)
+  }
+
+  return { log: createWriter('log'), warn: createWriter('warn') }
 }
 
-/** Listens to a new instance. Its nodes are not connected yet, so the log of a start shows whether they are up. */
-export function attachLogger(redlock, { log, warn }) {
+/**
+ * Logs the events of a new instance. Its nodes have not connected yet, so the start-up log shows whether each one is
+ * up.
+ */
+export function attachLogger(redlock: Redlock, { log, warn }: InstanceLog): void {
   redlock.on('nodeUp', ({ node }) => log(`node ${node} is up`))
-  redlock.on('nodeDown', ({ node, state, error }) => warn(`node ${node} is ${state}: ${formatFault(error)}`))
-  redlock.on('degraded', ({ degraded, cause }) =>
-    degraded
-      ? warn(`no quorum of nodes, so calls use their fallback from now on: ${formatVotes(cause.votes)}`)
-      : log('a quorum of nodes votes again'),
-  )
-  redlock.on('lost', ({ key, reason }) => {
-    const why = reason === 'closed' ? 'it was not released before the timeout of close()' : reason
-    return warn(`lost the lock ${formatKeys(key)}: ${why}`)
+  redlock.on('nodeDown', ({ node, state, error }) => warn(`node ${node} is ${state}: ${formatFault(error ?? {})}`))
+
+  redlock.on('degraded', ({ degraded, cause }) => {
+    if (!degraded) return log('a quorum of nodes votes again')
+    return warn(`no quorum of nodes, so calls use their fallback from now on: ${formatVotes(cause?.votes ?? [])}`)
   })
-  redlock.on(WARNED, warn)
-  const refused = refusalLog(warn)
-  redlock.on(ACQUIRE_FAILED, (error) => refused(error, isOutage(redlock, error) ? OUTAGE : String(error.key)))
+
+  redlock.on('lost', ({ key, reason }) => {
+    const explanation = reason === 'closed' ? 'it was not released before the timeout of close()' : reason
+    return warn(`lost the lock ${formatKeys(key)}: ${explanation}`)
+  })
+
+  // The public signature of `on` leaves out the two events that exist only for this log.
+  const emitter = redlock as Pick<Emitter, 'on'>
+  emitter.on(WARNED, warn)
+
+  const logFailure = createFailureLog(warn)
+  emitter.on(ACQUIRE_FAILED, (error) => logFailure(error, isOutage(redlock, error) ? OUTAGE : String(error.key)))
 }
 
-/** An ACL may deny a few keys only. */
-function isOutage(redlock, error) {
+/**
+ * Whether the error concerns all keys rather than only the call's own. An ACL may deny access to just a few keys, so
+ * `NOPERM` counts as an outage only if too few nodes are up.
+ */
+function isOutage(redlock: Redlock, error: LockError): boolean {
   if (!(error instanceof QuorumUnavailableError)) return false
   return !error.votes.some(({ code }) => code === 'NOPERM') || !hasQuorum(redlock)
 }
 
-function hasQuorum(redlock) {
+function hasQuorum(redlock: Redlock): boolean {
   const { nodes, quorum } = redlock.stats()
   return nodes.filter(({ state }) => state === 'up').length >= quorum
 }
 
-const EVERY_MS = 10_000
+const THROTTLE_MS = 10_000
 
-/** Stands for all keys while no quorum votes. */
+/** While no quorum can vote, the failures of all keys are throttled together under this key. */
 const OUTAGE = Symbol('outage')
 
-/** Writes at most one line in ten seconds for each key. The error of the last call names the holder. */
-function refusalLog(warn) {
-  /** The calls since the last line, by key. */
-  const refused = new Map()
-  const write = (key, calls, error) => {
-    refused.set(key, { calls: 0 })
-    setTimeout(() => next(key), EVERY_MS).unref()
-    return warn(`${calls === 1 ? 'a call' : `${calls} calls`} got no lock: ${error.message}`)
+type ThrottleKey = string | typeof OUTAGE
+
+/** The failures of one key since its last line in the log. */
+interface SuppressedFailures {
+  count: number
+  lastError: LockError
+}
+
+/**
+ * Creates a function that logs calls which got no lock, in at most one line per key every ten seconds. The first
+ * failure is logged at once. Later ones are counted, and summed up with the message of the most recent error, which
+ * names the holder.
+ */
+function createFailureLog(warn: WriteLog): (error: LockError, key: ThrottleKey) => unknown {
+  const throttled = new Map<ThrottleKey, SuppressedFailures>()
+
+  function writeLine(key: ThrottleKey, count: number, error: LockError): unknown {
+    const suppressed = { count: 0, lastError: error }
+    throttled.set(key, suppressed)
+    setTimeout(() => flush(key, suppressed), THROTTLE_MS).unref()
+
+    return warn(`${count === 1 ? 'a call' : `${count} calls`} got no lock: ${error.message}`)
   }
-  const next = (key) => {
-    const { calls, error } = refused.get(key)
-    refused.delete(key)
-    if (calls > 0) callListener(ACQUIRE_FAILED, () => write(key, calls, error))
+
+  function flush(key: ThrottleKey, { count, lastError }: SuppressedFailures): void {
+    throttled.delete(key)
+    // This runs in a timer, where an error of the user's logger would end the process.
+    if (count > 0) callListener(ACQUIRE_FAILED, () => writeLine(key, count, lastError))
   }
+
   return (error, key) => {
-    const since = refused.get(key)
-    if (since === undefined) return write(key, 1, error)
-    Object.assign(since, { calls: since.calls + 1, error })
+    const suppressed = throttled.get(key)
+    if (suppressed === undefined) return writeLine(key, 1, error)
+
+    suppressed.count += 1
+    suppressed.lastError = error
     return undefined
   }
 }

@@ -1,87 +1,182 @@
-// Answers clients when the lock was refused. HTTP gets 409 if another holds the lock, and 503 if no quorum answered or
-// the service is closing. Other transports get the same texts in the form of Nest's own errors. The answer leaves out
-// the text of the lock's error, which names keys and nodes.
+// The exception filter for requests that got no lock. Over HTTP, it responds with 409 if someone else holds the lock,
+// and with 503 if no quorum could vote or the application is shutting down. Other transports get the same messages in
+// the format of Nest's own errors. A response never contains the message of the lock error itself, because that names
+// keys and nodes.
 
-import { Catch } from '@nestjs/common'
+import { type ArgumentsHost, Catch, type ContextType, type Type } from '@nestjs/common'
 import { throwError } from 'rxjs'
-import { isContention, LockContendedError, QuorumUnavailableError, RedlockClosedError } from '../errors/classes'
+import {
+  isContention,
+  LockContendedError,
+  type LockError,
+  QuorumUnavailableError,
+  RedlockClosedError,
+} from '../errors/classes'
 
-const CONFLICT = {
+interface ErrorBody {
+  statusCode: number
+  error: string
+  message: string
+}
+
+const CONFLICT: ErrorBody = {
   statusCode: 409,
   error: 'Conflict',
   message: 'This is busy. Please try again in a moment.',
 }
 
-const UNAVAILABLE = {
+const UNAVAILABLE: ErrorBody = {
   statusCode: 503,
   error: 'Service Unavailable',
   message: 'This is not available right now. Please try again in a moment.',
 }
 
+/** When clients may try again, unless the error has a `retryAfter` of its own. */
+const DEFAULT_RETRY_AFTER_MS = 1000
+
 /**
- * Does what Nest's own filters do: returns a failing stream for RPC, and sends a message to the client of a gateway.
+ * Responds to requests that got no lock, without revealing keys or node names. `RedlockModule` registers it as a global
+ * filter, unless you set `exceptionFilter: false`.
+ *
+ * - **HTTP,** on Express and Fastify: the status is 409 if others held the lock until the wait ended, and 503 if no
+ *   quorum could vote or the application is shutting down. The body has `statusCode`, `error`, `message` and `code`.
+ *   The header `Retry-After` says when enough nodes will vote again if that is known, and one second otherwise.
+ * - **Microservices and WebSockets** receive `{ status: 'error', message, code }`, which gateways send as the event
+ *   `exception`. Both need `@UseFilters`, except for a microservice that inherits the application's configuration.
+ * - **GraphQL** clients receive an error with the same message, and the code in `extensions`. For field resolvers, add
+ *   `fieldResolverEnhancers: ['filters']` to the options of `GraphQLModule`.
+ *
+ * Errors that are `reentrant` or `foreign` point to a mistake in the code, so Nest handles them like any unknown error.
+ *
+ * @example
+ * ```ts
+ * // Nest tries the last filter first, so add this one after a filter that catches everything.
+ * app.useGlobalFilters(new AllErrorsFilter(), new RedlockExceptionFilter())
+ * ```
  */
 export class RedlockExceptionFilter {
-  catch(error, host) {
+  /**
+   * Sends the response in the way that Nest's own filter for the transport does. Nest calls this method, and so may a
+   * filter of yours.
+   *
+   * @returns A failing Observable for a microservice, and otherwise nothing.
+   * @throws {Error} For GraphQL, the error that the client receives.
+   * @example
+   * ```ts
+   * @Catch(LockContendedError)
+   * export class CountingFilter extends RedlockExceptionFilter {
+   *   count = 0
+   *
+   *   override catch(error: LockError, host: ArgumentsHost) {
+   *     this.count += 1
+   *     return super.catch(error, host)
+   *   }
+   * }
+   * ```
+   */
+  catch(error: LockError, host: ArgumentsHost): unknown {
     const body = error instanceof LockContendedError ? CONFLICT : UNAVAILABLE
-    switch (host.getType()) {
+
+    switch (host.getType<ContextType | 'graphql'>()) {
       case 'http':
-        return answer(host.switchToHttp().getResponse(), body, error)
+        return sendHttpResponse(host.switchToHttp().getResponse(), body, error)
+
       case 'rpc':
-        return throwError(() => messageFor(body, error))
+        return throwError(() => createErrorMessage(body, error))
+
       case 'ws': {
-        const message = host.switchToWs()
-        const cause = { pattern: message.getPattern(), data: message.getData() } // as Nest tells which message failed
-        return emit(message.getClient(), { ...messageFor(body, error), cause })
+        const request = host.switchToWs()
+        // Like Nest's own filter, this tells the client which of its messages has failed.
+        const cause = { pattern: request.getPattern(), data: request.getData<unknown>() }
+        return sendToGatewayClient(request.getClient(), { ...createErrorMessage(body, error), cause })
       }
+
       case 'graphql':
-        // GraphQL answers with what is thrown.
+        // GraphQL builds its response from whatever is thrown.
         throw Object.assign(new Error(body.message, { cause: error }), { extensions: { code: error.code } })
+
       default:
-        return undefined // then Nest throws the error itself, as without a filter
+        // Nest then throws the error itself, as it does without a filter.
+        return undefined
     }
   }
 }
 
-/** The errors that this filter handles. Nest itself handles mistakes in the code, such as a deadlock. */
-const Refusal = {
-  [Symbol.hasInstance](error) {
+/**
+ * Matches the errors that the filter handles, and leaves mistakes in the code, such as a self-deadlock, to Nest. It
+ * need not be a real class, because Nest only uses it on the right of `instanceof`.
+ */
+const HandledError: object = {
+  [Symbol.hasInstance](error: unknown): boolean {
     return isContention(error) || error instanceof QuorumUnavailableError || error instanceof RedlockClosedError
   },
 }
 
-Catch(Refusal)(RedlockExceptionFilter)
+Catch(HandledError as Type)(RedlockExceptionFilter)
 
-function answer(response, body, error) {
-  // Libraries that call handlers through Nest say 'http', too. Nest then throws the error itself.
+/** What this file needs of the response of `node:http` or `node:http2`. */
+interface NodeResponse {
+  statusCode: number
+  headersSent: boolean
+  writableEnded: boolean
+  end(): unknown
+}
+
+/** The response of Express, which extends Node's, or the reply of Fastify, which wraps it as `raw`. */
+interface HttpResponse extends NodeResponse {
+  raw?: NodeResponse
+  sent?: boolean
+  status(code: number): unknown
+  header(name: string, value: string): unknown
+  send(body: object): unknown
+}
+
+function sendHttpResponse(
+  response: HttpResponse | undefined,
+  body: ErrorBody,
+  error: LockError & { retryAfter?: number | undefined },
+): void {
+  // Libraries that call handlers through Nest also report the type 'http', but have no response. Nest then throws the
+  // error itself.
   if (typeof response?.status !== 'function') return
-  const raw = response.raw ?? response // Fastify wraps Node's response
-  if (response.sent || raw.headersSent) {
-    // It is too late for an answer, as in Nest's own filters. The client must not wait for more data. After hijack() of Fastify, it can
-    // still hear that the call has failed.
-    if (!raw.headersSent) raw.statusCode = body.statusCode
-    if (!raw.writableEnded) raw.end()
+
+  const nodeResponse = response.raw ?? response
+  if (response.sent || nodeResponse.headersSent) {
+    // It is too late for a body. Like Nest's own filters, end the response, so that the client does not wait for more
+    // data. After Fastify's hijack(), the headers may not have been sent yet, so the status can still show that the
+    // call has failed.
+    if (!nodeResponse.headersSent) nodeResponse.statusCode = body.statusCode
+    if (!nodeResponse.writableEnded) nodeResponse.end()
     return
   }
-  // Express and Fastify both have these three methods.
+
   response.status(body.statusCode)
-  response.header('Retry-After', String(secondsOf(error.retryAfter ?? RETRY_MS)))
-  // The next try must reach another process.
+  response.header('Retry-After', formatRetryAfter(error.retryAfter ?? DEFAULT_RETRY_AFTER_MS))
+  // This process is shutting down, so the retry needs a new connection, which leads to another process.
   if (error instanceof RedlockClosedError) response.header('Connection', 'close')
   response.send({ ...body, code: error.code })
 }
 
-/** When clients may try again if the error does not say it. */
-const RETRY_MS = 1000
+/** The header takes whole seconds. It is at least 1, because 0 would invite an immediate retry. */
+const formatRetryAfter = (ms: number): string => String(Math.max(1, Math.ceil(ms / 1000)))
 
-/** HTTP wants whole seconds. 0 would mean at once. */
-const secondsOf = (ms) => Math.max(1, Math.ceil(ms / 1000))
+const createErrorMessage = ({ message }: ErrorBody, { code }: LockError) => ({ status: 'error', message, code })
 
-const messageFor = ({ message }, { code }) => ({ status: 'error', message, code })
+/** A socket of Socket.IO, or a WebSocket of the package `ws`. */
+interface GatewayClient {
+  readyState?: unknown
+  send?(data: string): unknown
+  emit?(event: string, data: object): unknown
+}
 
-/** A client of `ws` has an `emit` too, which does not send. It gets the message format of Nest 12 in all versions. */
-function emit(client, data) {
-  const isWebSocket = typeof client.readyState === 'number' && typeof client.send === 'function'
-  if (isWebSocket) client.send(JSON.stringify({ event: 'exception', data }))
-  else client.emit?.('exception', data)
+/**
+ * A WebSocket of `ws` has an `emit` method too, but that one sends nothing. Such a client gets the message format of
+ * Nest 12, whichever version of Nest is running.
+ */
+function sendToGatewayClient(client: GatewayClient, data: object): void {
+  if (typeof client.readyState === 'number' && typeof client.send === 'function') {
+    client.send(JSON.stringify({ event: 'exception', data }))
+  } else {
+    client.emit?.('exception', data)
+  }
 }

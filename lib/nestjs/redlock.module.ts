@@ -1,8 +1,20 @@
-// RedlockModule: Nest makes one Redlock with a name, and closes it. Nest's own module builder cannot name providers by
-// an option, so this module describes them itself.
+// RedlockModule makes Nest create one named Redlock, and close it with the application. Each registration has three
+// providers: the validated options, the instance, and a Lifecycle that receives Nest's hooks. Their tokens depend on
+// the option `name`, which Nest's ConfigurableModuleBuilder cannot express, so this file builds the dynamic module by
+// hand.
 
 import { randomUUID } from 'node:crypto'
-import { Module } from '@nestjs/common'
+import {
+  type BeforeApplicationShutdown,
+  type DynamicModule,
+  type LoggerService,
+  Module,
+  type OnApplicationBootstrap,
+  type OnApplicationShutdown,
+  type OnModuleDestroy,
+  type OnModuleInit,
+  type Provider,
+} from '@nestjs/common'
 import { ApplicationConfig, ModulesContainer } from '@nestjs/core'
 import { MANUAL_CLOCK, now, withTimeout } from '../clock'
 import { DEFAULT_CLOSE_TIMEOUT_MS, DRAIN } from '../engine/close'
@@ -17,197 +29,335 @@ import {
   validateObject,
 } from '../options/validate'
 import { unwrapProxy } from '../proxy'
-import { checkTtls, closing, running, warnOfOldJobs } from './discovery'
+import type { Redlock } from '../redlock'
+import type { RedlockOptions } from '../types'
+import { closing, type ProvidedRedlock, runningApplications, validateTtls, warnOfDuplicateJobs } from './discovery'
 import { warnOfFieldResolvers } from './graphql'
 import { startElections } from './leader-election.decorator'
-import { attachLogger, logOf } from './logger'
+import { attachLogger, createLog, type InstanceLog } from './logger'
+import type {
+  ModuleOptions,
+  NoNodes,
+  RedlockModuleAsyncOptions,
+  RedlockModuleOptions,
+  RedlockOptionsFactory,
+  RegistrationOptions,
+} from './module-options'
 import { RedlockService } from './redlock.service'
 import { RedlockExceptionFilter } from './redlock-exception.filter'
 import {
   DEFAULT_NAME,
-  factoryToken,
+  getLifecycleToken,
+  getOptionsFactoryToken,
+  getOptionsToken,
   getRedlockToken,
-  lifecycleToken,
-  optionsToken,
   validateInstanceName,
 } from './tokens'
 
-const OPTIONS_WANTED = "be an object with nodes, like { nodes: ['redis://localhost:6379'] }"
-const ASYNC_NAMES = ['imports', 'inject', 'useFactory', 'useClass', 'useExisting']
+const EXPECTED_OPTIONS = "be an object with nodes, like { nodes: ['redis://localhost:6379'] }"
+const EXPECTED_ASYNC_OPTIONS = 'be an object with useFactory, useClass or useExisting'
 
-const LOGGER_METHODS = ['log', 'warn']
+const OPTION_SOURCES = ['useFactory', 'useClass', 'useExisting'] as const
+const ASYNC_OPTIONS = ['imports', 'inject', ...OPTION_SOURCES]
 
-// biome-ignore lint/complexity/noStaticOnlyClass: a Nest module is one
+/** The value of the options provider. */
+interface ModuleSettings {
+  /** Makes each registration unique, because Nest 10 merges modules that serialize to the same JSON. */
+  id: string
+  shutdownTimeout: number
+  logger: LoggerService | false | undefined
+  exceptionFilter: boolean
+  /** Creates the instance. Its options, which may contain passwords, live only in this closure. */
+  create(): Redlock
+}
+
+/**
+ * Creates a {@link Redlock} that you can inject, and closes it with the application. The application starts even while
+ * the nodes are down.
+ *
+ * Register the module once for each name, right after your database module. docs/nestjs.md#shutdown explains that
+ * order, and what happens at shutdown.
+ *
+ * @example
+ * ```ts
+ * @Module({
+ *   imports: [RedlockModule.forRoot({ nodes: ['redis://r1:6379', 'redis://r2:6379', 'redis://r3:6379'] })],
+ * })
+ * export class AppModule {}
+ * ```
+ */
+// biome-ignore lint/complexity/noStaticOnlyClass: Nest identifies a module by its class
 export class RedlockModule {
-  static forRoot(...given) {
-    const options = given.length === 0 ? {} : given[0]
-    const { name, isGlobal, rest } = parseShape(options, OPTIONS_WANTED)
-    // This is no factory, because Nest 10 takes functions with equal source text for one.
-    const useValue = parseInstanceOptions(rest, 'options', options)
-    return describe(name, isGlobal, [{ provide: optionsToken(name), useValue }], [])
+  /**
+   * Registers the default instance, which reads its nodes from the environment as {@link Redlock.fromEnv} does.
+   *
+   * @example
+   * ```ts
+   * @Module({ imports: [RedlockModule.forRoot()] })
+   * export class AppModule {}
+   * ```
+   */
+  static forRoot(): DynamicModule
+  /**
+   * Registers an instance that reads its nodes from the environment, as {@link Redlock.fromEnv} does.
+   *
+   * @throws {TypeError | RangeError} If an option of the module is invalid. Those of the Redlock are checked when Nest
+   * creates it.
+   * @example
+   * ```ts
+   * @Module({ imports: [RedlockModule.forRoot({ shutdownTimeout: 10_000 })] })
+   * export class AppModule {}
+   * ```
+   */
+  static forRoot(options: ModuleOptions & Omit<RedlockOptions, 'nodes'> & RegistrationOptions & NoNodes): DynamicModule
+  /**
+   * Registers an instance that locks on these nodes.
+   *
+   * @throws {TypeError | RangeError} If an option of the module is invalid. Those of the Redlock are checked when Nest
+   * creates it.
+   * @example
+   * ```ts
+   * @Module({ imports: [RedlockModule.forRoot({ name: 'reports', nodes: 'redis://localhost:6379' })] })
+   * export class AppModule {}
+   * ```
+   */
+  static forRoot(options: ModuleOptions & RedlockOptions & RegistrationOptions): DynamicModule
+  static forRoot(...args: [] | [RedlockModuleOptions]): DynamicModule {
+    // An explicit `undefined` is an error, so a default parameter would not do.
+    const options = args.length === 0 ? {} : args[0]
+    const { name, isGlobal, rest } = splitModuleOptions<RedlockModuleOptions>(options, EXPECTED_OPTIONS)
+
+    // This provider is a value rather than a factory, because Nest 10 treats functions with the same source text as
+    // equal.
+    const settings = parseSettings(rest, 'options', options)
+    return createDynamicModule(name, isGlobal, [{ provide: getOptionsToken(name), useValue: settings }], [])
   }
 
-  static forRootAsync(options) {
-    const { name, isGlobal, rest } = parseShape(options, 'be an object with useFactory, useClass or useExisting')
-    checkAsyncOptions(rest)
-    return describe(name, isGlobal, optionProviders(name, rest), rest.imports ?? [])
+  /**
+   * Registers an instance whose options come from other providers, such as a `ConfigService`.
+   *
+   * @throws {TypeError | RangeError} Unless exactly one of `useFactory`, `useClass` and `useExisting` is given.
+   * @example
+   * ```ts
+   * @Module({
+   *   imports: [
+   *     RedlockModule.forRootAsync({
+   *       imports: [ConfigModule],
+   *       inject: [ConfigService],
+   *       useFactory: (config: ConfigService) => ({ nodes: config.getOrThrow<string>('LOCKS') }),
+   *     }),
+   *   ],
+   * })
+   * export class AppModule {}
+   * ```
+   */
+  static forRootAsync(options: RedlockModuleAsyncOptions): DynamicModule {
+    const { name, isGlobal, rest } = splitModuleOptions(options, EXPECTED_ASYNC_OPTIONS)
+    validateAsyncOptions(rest)
+
+    return createDynamicModule(name, isGlobal, createOptionsProviders(name, rest), rest.imports ?? [])
   }
 }
 
 Module({})(RedlockModule)
 
-function optionProviders(name, { useFactory, inject = [], useClass, useExisting }) {
-  const provide = optionsToken(name)
-  if (useFactory !== undefined) {
-    const made = async (...given) => parseInstanceOptions(await useFactory(...given), 'what useFactory returns')
-    return [{ provide, useFactory: made, inject }]
-  }
-  const useOptions = async (factory) => {
-    if (typeof factory?.createRedlockOptions !== 'function') {
-      throw new TypeError('a RedlockOptionsFactory must have the method createRedlockOptions()')
-    }
-    return parseInstanceOptions(await factory.createRedlockOptions(name), 'what createRedlockOptions() returns')
-  }
-  if (useExisting !== undefined) return [{ provide, useFactory: useOptions, inject: [useExisting] }]
-  const factory = factoryToken(name)
-  return [
-    { provide: factory, useClass },
-    { provide, useFactory: useOptions, inject: [factory] },
-  ]
-}
+function createDynamicModule(
+  name: string,
+  isGlobal: boolean,
+  optionsProviders: Provider[],
+  imports: NonNullable<DynamicModule['imports']>,
+): DynamicModule {
+  // The default instance is provided as RedlockService, with its token as an alias, so that a test which overrides the
+  // class overrides both.
+  const namedToken = getRedlockToken(name)
+  const instanceToken = name === DEFAULT_NAME ? RedlockService : namedToken
+  const aliases: Provider[] = instanceToken === namedToken ? [] : [{ provide: namedToken, useExisting: instanceToken }]
 
-/**
- * Provides the default instance as RedlockService, and the token as an alias: a test that overrides RedlockService
- * overrides both.
- */
-function describe(name, isGlobal, optionProvided, imports) {
-  const token = getRedlockToken(name)
-  const provide = name === DEFAULT_NAME ? RedlockService : token
-  const instance = { provide, useFactory: (settings) => makeRedlock(name, settings), inject: [optionsToken(name)] }
-  const alias = provide === token ? [] : [{ provide: token, useExisting: provide }]
-  const lifecycle = {
-    provide: lifecycleToken(name),
-    useFactory: (redlock, settings, container, application) => {
-      if (settings.exceptionFilter) addFilter(application)
+  const instance: Provider = {
+    provide: instanceToken,
+    useFactory: (settings: ModuleSettings) => createRedlock(name, settings),
+    inject: [getOptionsToken(name)],
+  }
+
+  const lifecycle: Provider = {
+    provide: getLifecycleToken(name),
+    useFactory: (
+      redlock: ProvidedRedlock,
+      settings: ModuleSettings,
+      container: ModulesContainer,
+      config: ApplicationConfig,
+    ) => {
+      if (settings.exceptionFilter) addExceptionFilter(config)
       return new Lifecycle(name, redlock, settings, container)
     },
-    inject: [provide, optionsToken(name), ModulesContainer, ApplicationConfig],
+    inject: [instanceToken, getOptionsToken(name), ModulesContainer, ApplicationConfig],
   }
+
   return {
     module: RedlockModule,
     global: isGlobal,
     imports,
-    providers: [...optionProvided, instance, ...alias, lifecycle],
-    exports: [...new Set([provide, token])],
+    providers: [...optionsProviders, instance, ...aliases, lifecycle],
+    exports: [...new Set([instanceToken, namedToken])],
   }
 }
 
-/**
- * Nest asks the filter that was added last first. The application adds its own ones after the providers were created, so
- * this one is the last to be asked. As an APP_FILTER it could come before them.
- */
-function addFilter(application) {
-  const isThere = application.getGlobalFilters().some((filter) => filter instanceof RedlockExceptionFilter)
-  if (!isThere) application.addGlobalFilter(new RedlockExceptionFilter())
+/** Creates the provider of the ModuleSettings for `forRootAsync()`, and for `useClass` also that of the class. */
+function createOptionsProviders(name: string, options: RedlockModuleAsyncOptions): Provider[] {
+  const { useFactory, inject = [], useClass, useExisting } = options
+  const provide = getOptionsToken(name)
+
+  if (useFactory !== undefined) {
+    const callFactory = async (...args: unknown[]) =>
+      parseSettings(await useFactory(...args), 'what useFactory returns')
+    return [{ provide, useFactory: callFactory, inject }]
+  }
+
+  const callOptionsFactory = async (factory: Partial<RedlockOptionsFactory> | undefined) => {
+    if (typeof factory?.createRedlockOptions !== 'function') {
+      throw new TypeError('a RedlockOptionsFactory must have the method createRedlockOptions()')
+    }
+    return parseSettings(await factory.createRedlockOptions(name), 'what createRedlockOptions() returns')
+  }
+  if (useClass === undefined) return [{ provide, useFactory: callOptionsFactory, inject: [useExisting] }]
+
+  const factoryToken = getOptionsFactoryToken(name)
+  return [
+    { provide: factoryToken, useClass },
+    { provide, useFactory: callOptionsFactory, inject: [factoryToken] },
+  ]
 }
 
-function makeRedlock(name, { create, logger }) {
+function createRedlock(name: string, { create, logger }: ModuleSettings): Redlock {
   const redlock = create()
-  if (logger !== false) attachLogger(redlock, logOf(name, logger))
+  if (logger !== false) attachLogger(redlock, createLog(name, logger))
   return redlock
 }
 
 /**
- * Follows the application's life cycle: drains the Redlock before the application closes, and closes it after all others
+ * Nest tries global filters in the reverse order of their registration. The application adds its own ones after the
+ * providers have been created, so a filter that is added here is tried last. As an APP_FILTER, it could take precedence
+ * over them.
+ */
+function addExceptionFilter(config: ApplicationConfig): void {
+  const isRegistered = config.getGlobalFilters().some((filter) => filter instanceof RedlockExceptionFilter)
+  if (!isRegistered) config.addGlobalFilter(new RedlockExceptionFilter())
+}
+
+/**
+ * Ties one Redlock to the lifecycle of its application. The hooks are listed in the order in which Nest calls them.
+ *
+ * At start-up, it checks the decorators that use the instance, and starts their elections. The shutdown has two steps:
+ * the Redlock is drained before the application stops serving requests, and it is closed only after running work has
  * had time to finish.
  */
-class Lifecycle {
-  #name
-  #redlock
-  #application
-  #shutdownTimeout
+class Lifecycle
+  implements OnModuleInit, OnApplicationBootstrap, OnModuleDestroy, BeforeApplicationShutdown, OnApplicationShutdown
+{
+  readonly #name: string
+  readonly #redlock: ProvidedRedlock
+  readonly #container: ModulesContainer
+  /** This instance's entry in `runningApplications`. */
+  readonly #containerRef: WeakRef<ModulesContainer>
+  readonly #shutdownTimeoutMs: number
+  readonly #log: InstanceLog
+  readonly #stopElections = new AbortController()
+  /** Resolves when all campaigns have ended. */
+  #campaigns: Promise<unknown> = Promise.resolve()
   #drainedAt = 0
-  #elections = new AbortController()
-  #campaigns
-  #log
 
-  constructor(name, redlock, { shutdownTimeout, logger }, container) {
-    refuseSecond(name, container)
+  constructor(name: string, redlock: ProvidedRedlock, settings: ModuleSettings, container: ModulesContainer) {
+    assertSingleRegistration(name, container)
+
     this.#name = name
     this.#redlock = redlock
-    this.#application = new WeakRef(container)
-    this.#shutdownTimeout = shutdownTimeout
-    this.#log = logOf(name, logger)
+    this.#container = container
+    this.#containerRef = new WeakRef(container)
+    this.#shutdownTimeoutMs = settings.shutdownTimeout
+    this.#log = createLog(name, settings.logger)
   }
 
-  onModuleInit() {
-    checkTtls(this.#application.deref(), this.#name, this.#redlock, this.#log.warn)
+  onModuleInit(): void {
+    validateTtls(this.#container, this.#name, this.#redlock, this.#log.warn)
   }
 
-  onApplicationBootstrap() {
-    running.add(this.#application)
-    warnOfOldJobs(this.#application.deref(), this.#log.warn)
-    warnOfFieldResolvers(this.#application.deref(), this.#log.warn)
-    this.#campaigns = startElections(
-      this.#application.deref(),
-      this.#name,
-      this.#redlock,
-      this.#elections.signal,
-      this.#log.warn,
-    )
+  onApplicationBootstrap(): void {
+    const { warn } = this.#log
+
+    runningApplications.add(this.#containerRef)
+    warnOfDuplicateJobs(this.#container, warn)
+    warnOfFieldResolvers(this.#container, warn)
+    this.#campaigns = startElections(this.#container, this.#name, this.#redlock, this.#stopElections.signal, warn)
   }
 
-  /** The first hook of a shutdown. Other providers may close the Redlock in the next one. */
-  onModuleDestroy() {
-    closing.add(unwrapProxy(this.#redlock)).add(this.#application.deref())
-    this.#elections.abort()
+  /**
+   * Marks the shutdown in its very first hook, because other providers may already close the Redlock in the next one.
+   */
+  onModuleDestroy(): void {
+    closing.add(unwrapProxy(this.#redlock))
+    closing.add(this.#container)
+    this.#stopElections.abort()
   }
 
-  /** Waiting calls reject now, while the application still answers HTTP requests. Leaders stop before the database is closed. */
-  async beforeApplicationShutdown() {
+  /**
+   * Rejects waiting calls now, while the application can still respond to their HTTP requests, and waits for the
+   * leaders to stop before the database is closed.
+   */
+  async beforeApplicationShutdown(): Promise<void> {
     this.#drainedAt = now()
     this.#redlock[DRAIN]?.()
     if (this.#redlock[MANUAL_CLOCK]) return
 
-    // If a leader takes longer, close() takes its lock away and logs that.
-    await withTimeout(this.#shutdownTimeout, this.#campaigns, 'the leaders did not stop').catch(() => {})
+    // If a leader takes longer than this, close() revokes its lock and logs that.
+    await withTimeout(this.#shutdownTimeoutMs, this.#campaigns, 'the leaders did not stop').catch(() => {})
   }
 
-  /** Nest calls this for one module after the other. All instances together have one shutdownTimeout. */
-  async onApplicationShutdown() {
-    const hasManualClock = this.#redlock[MANUAL_CLOCK] // then a timeout would never end
-    const timeout = Math.max(0, Math.ceil(this.#drainedAt + this.#shutdownTimeout - now()))
+  /**
+   * Nest calls this hook for one module after the other. The timeout counts from the drain, so that the timeouts of
+   * several instances do not add up.
+   */
+  async onApplicationShutdown(): Promise<void> {
+    // On a manual clock, a timeout would never expire.
+    const hasManualClock = this.#redlock[MANUAL_CLOCK]
+    const timeout = Math.max(0, Math.ceil(this.#drainedAt + this.#shutdownTimeoutMs - now()))
+
     try {
       await this.#redlock.close?.(hasManualClock ? undefined : { timeout })
     } catch (error) {
-      // An error must not stop the shutdown of the application.
-      this.#log.warn(`close() failed: ${error?.message ?? error}`)
+      // An error here must not interrupt the shutdown of the application.
+      this.#log.warn(`close() failed: ${(error as Partial<Error> | undefined)?.message ?? error}`)
     }
-    running.delete(this.#application)
+
+    runningApplications.delete(this.#containerRef)
   }
 }
 
-function refuseSecond(name, container) {
-  const modules = [...container.values()].filter(({ providers }) => providers.has(lifecycleToken(name)))
-  if (modules.length === 1) return
-  const same = `RedlockModule is there more than once for the name ${JSON.stringify(name)}`
-  throw new Error(`${same}: call forRoot() once. Other modules may import the class RedlockModule. Or give names`)
+function assertSingleRegistration(name: string, container: ModulesContainer): void {
+  const registrations = [...container.values()].filter(({ providers }) => providers.has(getLifecycleToken(name)))
+  if (registrations.length === 1) return
+
+  const problem = `RedlockModule is there more than once for the name ${JSON.stringify(name)}`
+  throw new Error(`${problem}: call forRoot() once. Other modules may import the class RedlockModule. Or give names`)
 }
 
-/** Takes out the options that shape the module. The Redlock checks the others, and its errors show no passwords. */
-function parseShape(options, wanted) {
-  const { name = DEFAULT_NAME, isGlobal = true, ...rest } = validateObject('options', options, wanted)
+/** Validates the RegistrationOptions, and separates them from the rest. */
+function splitModuleOptions<Options extends RegistrationOptions>(options: Options, expected: string) {
+  validateObject('options', options, expected)
+
+  const { name = DEFAULT_NAME, isGlobal = true, ...rest } = options
   validateInstanceName(name)
   return { name, isGlobal: validateBoolean('isGlobal', isGlobal), rest }
 }
 
-function checkAsyncOptions(options) {
-  validateKnownOptions('options of forRootAsync', options, ASYNC_NAMES)
-  const ways = ['useFactory', 'useClass', 'useExisting'].filter((way) => options[way] !== undefined)
-  if (ways.length !== 1) {
-    const got = ways.length === 0 ? undefined : ways.join(' and ')
-    throw invalidArgValue('options of forRootAsync', 'have one of useFactory, useClass and useExisting', got)
+function validateAsyncOptions(options: RedlockModuleAsyncOptions): void {
+  validateKnownOptions('options of forRootAsync', options, ASYNC_OPTIONS)
+
+  const sources = OPTION_SOURCES.filter((source) => options[source] !== undefined)
+  if (sources.length !== 1) {
+    const actual = sources.length === 0 ? undefined : sources.join(' and ')
+    throw invalidArgValue('options of forRootAsync', 'have one of useFactory, useClass and useExisting', actual)
   }
+
   const { useFactory, useClass, imports, inject } = options
   if (useFactory !== undefined) validateFunction('useFactory', useFactory)
   if (useClass !== undefined) validateFunction('useClass', useClass, 'be a class')
@@ -216,30 +366,45 @@ function checkAsyncOptions(options) {
   }
 }
 
-/** Takes the module's own options out of those that forRoot() got or a factory returned. */
-function parseInstanceOptions(options, from, given = options) {
-  const hasNodes = 'nodes' in validateObject(from, given, OPTIONS_WANTED)
-  const { shutdownTimeout = DEFAULT_CLOSE_TIMEOUT_MS, logger, exceptionFilter = true, fallback, ...redlock } = options
+/**
+ * Validates the module's own options among those that `forRoot()` received or a factory returned. The others are left
+ * to the Redlock, whose errors take care not to show passwords.
+ *
+ * @param source names the options in error messages
+ * @param original the user's own object, if `options` is a copy of it
+ */
+function parseSettings(
+  options: ModuleOptions & Omit<RedlockOptions, 'nodes'>,
+  source: string,
+  original: object = options,
+): ModuleSettings {
+  // `nodes: undefined` counts as present, and so becomes an error: a misspelled setting must not lead to locks on
+  // another Redis.
+  const hasNodes = 'nodes' in validateObject(source, original, EXPECTED_OPTIONS)
+
+  const { shutdownTimeout = DEFAULT_CLOSE_TIMEOUT_MS, logger, exceptionFilter = true, fallback, ...rest } = options
   validateInteger('shutdownTimeout', shutdownTimeout, 0, MAX_MS)
-  // Nest 10 takes modules that make the same JSON for one, hence the id.
-  const settings = {
-    id: randomUUID(),
-    shutdownTimeout,
-    logger: checkLogger(logger),
-    exceptionFilter: validateBoolean('exceptionFilter', exceptionFilter),
+  validateLogger(logger)
+  validateBoolean('exceptionFilter', exceptionFilter)
+
+  // The environment is read only when Nest creates the instance, which is after `ConfigModule` has loaded it from a
+  // file.
+  const create = (): Redlock => {
+    const redlock = hasNodes ? new RedlockService(rest as RedlockOptions) : RedlockService.fromEnv(process.env, rest)
+    return fallback === undefined ? redlock : new FallbackLock(redlock, fallback)
   }
-  // Nest calls this after `ConfigModule` has loaded the environment from a file. `nodes: undefined` is an error: a misspelt
-  // setting must not lock on another Redis.
-  const open = () => (hasNodes ? new RedlockService(redlock) : RedlockService.fromEnv(process.env, redlock))
-  const create = () => (fallback === undefined ? open() : new FallbackLock(open(), fallback))
-  // Nest keeps this object among its providers. Whoever writes these out must not write the passwords. Tools for tracing wrap each
-  // provider in a proxy, which cannot replace a property that is not configurable.
-  return Object.defineProperty(settings, 'create', { value: create, configurable: true })
+
+  // Nest keeps this object among its providers, and code that prints those must not print the passwords, so `create` is
+  // hidden. It stays configurable, because tracing tools wrap each provider in a proxy, which could not replace the
+  // property otherwise.
+  const settings = { id: randomUUID(), shutdownTimeout, logger, exceptionFilter, create }
+  return Object.defineProperty(settings, 'create', { enumerable: false, writable: false })
 }
 
-function checkLogger(logger) {
-  if (logger === undefined || logger === false) return logger
-  const has = (method) => typeof logger?.[method] === 'function'
-  if (!LOGGER_METHODS.every(has)) throw invalidArgType('logger', "be one of Nest's LoggerServices, or false", logger)
-  return logger
+function validateLogger(logger: Partial<LoggerService> | false | undefined): void {
+  if (logger === undefined || logger === false) return
+
+  if (typeof logger?.log !== 'function' || typeof logger.warn !== 'function') {
+    throw invalidArgType('logger', "be one of Nest's LoggerServices, or false", logger)
+  }
 }

@@ -1,35 +1,84 @@
+// The two ways to inject a Redlock: by the class RedlockService, or by its name with @InjectRedlock(). RedlockService
+// also adds two diagnostics to withLock() and tryWithLock(), for a lock that ends before the surrounding transaction
+// (transactions.ts) and for a call that waits for its own caller (self-deadlock.ts).
+
 import { Inject } from '@nestjs/common'
 import { Redlock } from '../redlock'
+import type { LockKey, LockOf, WithLockOptions } from '../types'
 import { watchForSelfDeadlock } from './self-deadlock'
 import { getRedlockToken } from './tokens'
 import { warnInTransaction } from './transactions'
 
-/** Nest gives no options if a module has the class among its own providers. */
-const AMONG_PROVIDERS =
+/** If a module lists the class among its own providers, Nest calls the constructor without arguments. */
+const LISTED_AS_PROVIDER_MESSAGE =
   'RedlockService needs options. In NestJS, RedlockModule provides it: import RedlockModule.forRoot({ nodes }) once, and take ' +
   'RedlockService out of `providers`'
 
-/** The default instance. As a class of its own, Nest can inject it by its type. */
-export class RedlockService extends Redlock {
-  constructor(...given) {
-    if (given.length === 0) throw new TypeError(AMONG_PROVIDERS)
-    super(...given)
+/**
+ * The default {@link Redlock} of the application, as a class that Nest can inject by its type. If the module has the
+ * option `fencing`, declare it as `RedlockService<true>`, so that its locks have a `fencingToken`.
+ *
+ * @example
+ * ```ts
+ * @Injectable()
+ * export class OrdersService {
+ *   constructor(private readonly redlock: RedlockService) {}
+ * }
+ * ```
+ */
+export class RedlockService<out Fencing extends boolean = boolean> extends Redlock<Fencing> {
+  /** @internal */
+  constructor(...args: ConstructorParameters<typeof Redlock<Fencing>>) {
+    const argumentCount: number = args.length
+    if (argumentCount === 0) throw new TypeError(LISTED_AS_PROVIDER_MESSAGE)
+
+    super(...args)
   }
 
-  withLock(key, ttl, fn, options) {
-    if (endsWithFunction(options)) warnInTransaction(key)
+  /** @internal */
+  override withLock<T>(
+    key: LockKey,
+    ttl: number,
+    fn: (lock: LockOf<Fencing>) => T | PromiseLike<T>,
+    options?: WithLockOptions,
+  ): Promise<T> {
+    if (releasesOnReturn(options)) warnInTransaction(key)
+
     const call = { redlock: this, key, options, where: 'withLock()' }
-    return watchForSelfDeadlock(call, fn, (watched) => super.withLock(key, ttl, watched, options))
+    return watchForSelfDeadlock(call, fn, (callback) => super.withLock(key, ttl, callback, options))
   }
 
-  tryWithLock(key, ttl, fn, options) {
-    if (endsWithFunction(options)) warnInTransaction(key)
+  /** @internal */
+  override tryWithLock<T>(
+    key: LockKey,
+    ttl: number,
+    fn: (lock: LockOf<Fencing>) => T | PromiseLike<T>,
+    options?: WithLockOptions,
+  ): Promise<T | undefined> {
+    if (releasesOnReturn(options)) warnInTransaction(key)
+
     const call = { redlock: this, key, options, where: 'tryWithLock()' }
-    return watchForSelfDeadlock(call, fn, (watched) => super.tryWithLock(key, ttl, watched, options))
+    return watchForSelfDeadlock(call, fn, (callback) => super.tryWithLock(key, ttl, callback, options))
   }
 }
 
-const endsWithFunction = (options) => options?.deferRelease === undefined && options?.holdForTtl !== true
+/** Whether the lock ends as soon as the callback has finished. */
+function releasesOnReturn(options: WithLockOptions | undefined): boolean {
+  return options?.deferRelease === undefined && options?.holdForTtl !== true
+}
 
-/** Decorates constructor parameters and properties. */
-export const InjectRedlock = (name) => Inject(getRedlockToken(name))
+/**
+ * Injects the {@link Redlock} with this name into a constructor parameter or a property.
+ *
+ * @param name The name that was passed to `RedlockModule`, or `'default'` if you omit it.
+ * @example
+ * ```ts
+ * @Injectable()
+ * export class ReportsService {
+ *   constructor(@InjectRedlock('reports') private readonly redlock: Redlock) {}
+ * }
+ * ```
+ */
+export function InjectRedlock(name?: string): PropertyDecorator & ParameterDecorator {
+  return Inject(getRedlockToken(name))
+}

@@ -1,104 +1,176 @@
-// Tells `@OncePerTick` which tick of `@nestjs/schedule` has called a method, and which jobs cannot run once for each tick. This file does
-// not load that package. It reads the metadata that the package's decorators write.
+// What @OncePerTick needs to know about `@nestjs/schedule`: which tick has called a method, and which jobs cannot run
+// once per tick at all. This file does not load that package. It reads the metadata that the package's decorators
+// write, and its registry of jobs.
 
-/** Values of `SCHEDULER_TYPE`. */
+import type { ModulesContainer } from '@nestjs/core'
+import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
+import type { LockedMethod } from './locked-method'
+
+/** Two values of the package's enum `SchedulerType`. */
 const CRON = 1
 const INTERVAL = 3
 
-/** The scheduler calls a job within this time after it has set `lastDate()`, unless the process is paused in between. */
-const JUST_NOW_MS = 1000
+/** The scheduler calls a job within this time of setting its `lastDate()`, unless the process is paused in between. */
+const MAX_CALL_DELAY_MS = 1000
 
-/** For each object, the last tick that has called each of its jobs: when it fired, and when the next one was due. */
-const lastTicks = new WeakMap()
+/** What this file needs of a `CronJob` of the package `cron`. */
+interface CronJob {
+  /** `realDate` is true for a job that runs once, at a fixed date. */
+  cronTime: { source: unknown; realDate: boolean }
+  lastDate(): Date | null | undefined
+  nextDate(): { toMillis(): number }
+}
 
-/** How `@Cron`, `@Interval` and `@Timeout` mark a method. Undefined for other methods. */
-export const schedulerOf = (method) =>
-  typeof method === 'function' ? Reflect.getOwnMetadata?.('SCHEDULER_TYPE', method) : undefined
+interface SchedulerRegistry {
+  getCronJobs(): Map<string, CronJob>
+}
+
+/** The metadata that `@Cron` puts on a method. */
+interface CronOptions {
+  name?: string
+  cronTime: unknown
+}
+
+/** What has called a method. */
+export type Trigger =
+  | Tick
+  /** The method has a cron job, but other code has called it. */
+  | { kind: 'manual' }
+  /** No cron job of the method was found, so the caller may be any scheduler. */
+  | { kind: 'unknown' }
+
+interface Tick {
+  kind: 'tick'
+  /**
+   * When the following tick is due, in milliseconds since 1970. Until that moment, all processes compute the same
+   * value, so it identifies the tick.
+   */
+  nextTickAt: number
+  /** Whether the call came noticeably later than the job fired. */
+  isLate: boolean
+}
+
+/** The most recent tick that was seen at a call of a method. Both times are in milliseconds since 1970. */
+interface LastTick {
+  firedAt: number
+  nextTickAt: number | undefined
+}
+
+const NO_TICK: LastTick = { firedAt: 0, nextTickAt: undefined }
+
+/** For each object, the last tick of each of its methods. */
+const lastTicks = new WeakMap<object, Map<PropertyKey, LastTick>>()
+
+/** Returns the mark that `@Cron`, `@Interval` or `@Timeout` has left on a method, or undefined for other methods. */
+export function getSchedulerType(method: unknown): number | undefined {
+  return typeof method === 'function' ? Reflect.getOwnMetadata?.('SCHEDULER_TYPE', method) : undefined
+}
+
+/** Reads a method by its name. `object` may be the `this` of a method that was called without one. */
+export function getMethod(object: object | undefined, property: PropertyKey): unknown {
+  return (object as Record<PropertyKey, unknown> | undefined)?.[property]
+}
 
 /**
- * Tells who has called a method. The first call after its cron job has fired is that tick, however late it comes, and any other call
- * is made by hand. If no cron job of the method is found, the caller may be any scheduler.
- *
- * @returns {{ by: 'tick' | 'hand' | 'unknown', next?: number, isLate?: boolean }} `next` is when the following tick is due, in
- *   ms since 1970. Until then, all processes compute the same time, so it identifies the tick
+ * Works out what has called a method, and must be called once for each call. The first call after the method's cron job
+ * has fired counts as that tick, however late it comes, and any other call counts as a manual one.
  */
-export function callerOf(container, object, property) {
-  const jobs = cronJobsOf(container, object?.[property])
-  if (jobs.length === 0) return { by: 'unknown' }
+export function identifyTrigger(
+  container: ModulesContainer | undefined,
+  object: object,
+  property: PropertyKey,
+): Trigger {
+  const jobs = findCronJobs(container, getMethod(object, property))
+  if (jobs.length === 0) return { kind: 'unknown' }
 
   const firedAt = Math.max(...jobs.map((job) => job.lastDate()?.getTime() ?? 0))
-  if (firedAt === 0) return { by: 'hand' }
+  const firedJob = jobs.find((job) => job.lastDate()?.getTime() === firedAt)
+  if (firedAt === 0 || firedJob === undefined) return { kind: 'manual' }
 
-  const next = jobs
-    .find((job) => job.lastDate()?.getTime() === firedAt)
-    .nextDate()
-    .toMillis()
-  const ticks = lastTicks.get(object) ?? new Map()
-  const last = ticks.get(property) ?? { firedAt: 0 }
-  lastTicks.set(object, ticks.set(property, { firedAt, next: firedAt > last.firedAt ? next : last.next }))
-
-  // Jobs without a name are only known by their schedule. If several have the same, another one may call this method just before its
-  // own tick does. Then both calls count as the tick, which must never run twice.
-  const isLate = Date.now() - firedAt >= JUST_NOW_MS
+  const nextTickAt = firedJob.nextDate().toMillis()
+  const ticks = lastTicks.get(object) ?? new Map<PropertyKey, LastTick>()
+  const last = ticks.get(property) ?? NO_TICK
   const isFirstCall = firedAt > last.firedAt
-  const isTick = jobs.length === 1 ? isFirstCall : !isLate || (isFirstCall && next !== last.next)
-  return isTick ? { by: 'tick', next, isLate } : { by: 'hand' }
+  ticks.set(property, { firedAt, nextTickAt: isFirstCall ? nextTickAt : last.nextTickAt })
+  lastTicks.set(object, ticks)
+
+  // A job without a name can only be recognized by its schedule. If several jobs have the same one, another of them may
+  // call this method just before its own job does. Both calls then count as the tick, because a tick must never run
+  // twice.
+  const isLate = Date.now() - firedAt >= MAX_CALL_DELAY_MS
+  const isTick = jobs.length === 1 ? isFirstCall : !isLate || (isFirstCall && nextTickAt !== last.nextTickAt)
+  return isTick ? { kind: 'tick', nextTickAt, isLate } : { kind: 'manual' }
 }
 
-/** The recurring jobs of `@Cron` that may belong to this method. */
-function cronJobsOf(container, method) {
-  if (schedulerOf(method) !== CRON) return []
+/** Returns the recurring jobs of `@Cron` that may belong to this method. */
+function findCronJobs(container: ModulesContainer | undefined, method: unknown): CronJob[] {
+  if (typeof method !== 'function' || getSchedulerType(method) !== CRON) return []
 
-  const cron = /** @type {any} */ (Reflect.getOwnMetadata('SCHEDULE_CRON_OPTIONS', method))
-  const isIts = ([name, job]) => (cron.name === undefined ? job.cronTime.source === cron.cronTime : name === cron.name)
-  return [...jobsIn(container)].flatMap((entry) => (isIts(entry) && !entry[1].cronTime.realDate ? [entry[1]] : []))
+  const options: CronOptions = Reflect.getOwnMetadata('SCHEDULE_CRON_OPTIONS', method)
+  const jobs: CronJob[] = []
+  for (const [name, job] of findSchedulerRegistry(container)?.getCronJobs() ?? []) {
+    const isMatch = options.name === undefined ? job.cronTime.source === options.cronTime : name === options.name
+    if (isMatch && !job.cronTime.realDate) jobs.push(job)
+  }
+  return jobs
 }
 
-/** @returns {Iterable<[string, any]>} the jobs of `@Cron` by their names */
-function jobsIn(container) {
+function findSchedulerRegistry(container: ModulesContainer | undefined): SchedulerRegistry | undefined {
   for (const { providers } of container?.values() ?? []) {
     for (const [token, { instance }] of providers) {
-      // The application may have a class of its own with this name.
-      const isRegistry = token?.name === 'SchedulerRegistry' && typeof instance?.getCronJobs === 'function'
-      if (isRegistry) return instance.getCronJobs()
+      // The name alone is not enough, since the application may have a class of its own with this name.
+      if (typeof token === 'function' && token.name === 'SchedulerRegistry' && hasCronJobs(instance)) return instance
     }
   }
-  return []
+  return undefined
 }
 
-/**
- * Refuses jobs that `@OncePerTick` cannot run once for each tick.
- *
- * @param {{ plan: { property: string, key?: string, name: string }, provider: any, prototype: object }[]} methods those with `@OncePerTick`
- */
-export function checkJobs(methods) {
-  const jobs = new Map()
-  for (const { plan, provider, prototype } of methods) {
-    const { metatype: type } = provider
-    const { property, key, name } = plan
-    const method = type.prototype[property]
-    const scheduler = schedulerOf(method)
-    if (scheduler === undefined || method !== prototype[property]) continue // the class has another method instead
-    const where = `${type.name}.${String(property)}`
-    if (scheduler === INTERVAL) {
-      const cure = "Use @Cron, like @Cron('*/10 * * * * *') for every ten seconds"
-      throw new Error(`@OncePerTick() on ${where}: each process counts an @Interval from its own start. ${cure}`)
+function hasCronJobs(instance: unknown): instance is SchedulerRegistry {
+  return typeof (instance as Partial<SchedulerRegistry> | undefined)?.getCronJobs === 'function'
+}
+
+/** A method with `@OncePerTick`, as one provider of the application has it. */
+export interface TickMethod {
+  declaration: LockedMethod
+  provider: InstanceWrapper
+  /** The prototype that declares the method, which may be that of a base class of the provider. */
+  prototype: object
+}
+
+/** Throws if one of these methods is a job that `@OncePerTick` cannot run once per tick. */
+export function validateJobs(methods: TickMethod[]): void {
+  const jobsByKey = new Map<string, string>()
+
+  for (const { declaration, provider, prototype } of methods) {
+    const { property, key, name } = declaration
+    const method = getMethod(provider.metatype?.prototype, property)
+    const schedulerType = getSchedulerType(method)
+    const isOverridden = method !== getMethod(prototype, property)
+    if (schedulerType === undefined || isOverridden) continue
+
+    const where = `${provider.metatype?.name}.${String(property)}`
+    if (schedulerType === INTERVAL) {
+      const hint = "Use @Cron, like @Cron('*/10 * * * * *') for every ten seconds"
+      throw new Error(`@OncePerTick() on ${where}: each process counts an @Interval from its own start. ${hint}`)
     }
     if (!provider.isDependencyTreeStatic()) {
-      const cure = 'Move the job to a class that takes such providers from ModuleRef, with resolve()'
+      const hint = 'Move the job to a class that takes such providers from ModuleRef, with resolve()'
       throw new Error(
-        `@OncePerTick() on ${where}: Nest runs no job of a class that needs a request-scoped provider. ${cure}`,
+        `@OncePerTick() on ${where}: Nest runs no job of a class that needs a request-scoped provider. ${hint}`,
       )
     }
-    if (key === undefined) continue // a function makes it for each call
+
+    // A key that a function computes for each call cannot be compared in advance.
+    if (key === undefined) continue
+
     const id = JSON.stringify([name, key])
-    const other = jobs.get(id) ?? where
-    if (other !== where) {
-      const cure = 'Give each job its own key'
+    const otherJob = jobsByKey.get(id) ?? where
+    if (otherJob !== where) {
+      const hint = 'Give each job its own key'
       throw new Error(
-        `@OncePerTick() on ${where}: ${other} has the same key, so each would skip the other's ticks. ${cure}`,
+        `@OncePerTick() on ${where}: ${otherJob} has the same key, so each would skip the other's ticks. ${hint}`,
       )
     }
-    jobs.set(id, where)
+    jobsByKey.set(id, where)
   }
 }

@@ -1,165 +1,145 @@
-// The decorators @WithLock, @TryWithLock and @OncePerTick. Each replaces a method with a wrapper that runs it under a lock of the
-// application's Redlock, and that keeps the metadata which other decorators have set.
+// The decorators @WithLock and @TryWithLock, and the types with which the compiler checks a decorated method. The work
+// is done in locked-method.ts.
 
-import { rejectLazyResult } from '../calls/lazy-result'
-import { runInLockContext } from '../current-lock'
-import { invalidArgType } from '../errors/arguments'
-import { RedlockClosedError } from '../errors/classes'
-import { validateLockKey } from '../options/keys'
-import { allowedOptions, MAX_TTL_MS, validateCallOptions } from '../options/options'
-import {
-  MIN_TTL_MS,
-  validateFunction,
-  validateInteger,
-  validateKnownOptions,
-  validateObject,
-} from '../options/validate'
-import { unwrapProxy } from '../proxy'
-import { CLAIM_TICK } from '../redlock'
-import { warnThrough } from '../warnings'
-import { closing, containerOf, injectContainer, plansOf, redlockFor, ttlOf } from './discovery'
-import { callerOf, schedulerOf } from './schedule'
-import { watchForSelfDeadlock } from './self-deadlock'
-import { DEFAULT_NAME, validateInstanceName } from './tokens'
+import type { LockKey, WithLockOptions } from '../types'
+import { createLockDecorator, parseDecoratorArguments } from './locked-method'
 
-/** The options of the decorator hold for all calls. A signal belongs to one call, so a function gives it. */
-const CALL_NAMES = allowedOptions('withLock').filter((name) => name !== 'signal')
+/**
+ * The arguments of any function. With `unknown[]`, a function that declares the types of its parameters would not fit.
+ */
+// biome-ignore lint/suspicious/noExplicitAny: see above
+export type AnyArgs = any[]
 
-const NAMES = ['ttl', 'name', 'signal', ...CALL_NAMES]
+/** The options of `@WithLock` and `@TryWithLock`. */
+export interface WithLockDecoratorOptions extends Omit<WithLockOptions, 'signal'> {
+  /**
+   * How long the nodes keep the lock without a renewal, in milliseconds, from 10 to `maxTtl`.
+   *
+   * @default the module's `defaultTtl`
+   */
+  ttl?: number | undefined
 
-const NO_JOB = { by: 'unknown', next: undefined, isLate: false }
+  /**
+   * The name of the Redlock instance to lock with.
+   *
+   * @default 'default'
+   */
+  name?: string | undefined
 
-export function WithLock(key, options = {}) {
-  return decorate(key, parse('@WithLock()', key, options))
+  /**
+   * A function that receives the method's arguments, and returns a signal that ends the wait for the lock.
+   *
+   * @default none
+   */
+  signal?: ((...args: AnyArgs) => AbortSignal | undefined) | undefined
 }
 
-export function TryWithLock(key, options = {}) {
-  return decorate(key, { ...parse('@TryWithLock()', key, options), isTry: true })
+/**
+ * A decorator for a method that returns a promise, and whose parameters begin with `Args`, the parameters of the key
+ * function. If `IsTry` is true, a call may be skipped, so the promise must allow `undefined`.
+ */
+export type WithLockDecorator<Args extends AnyArgs, IsTry extends boolean> = <
+  MethodArgs extends [...Args, ...AnyArgs],
+  Result,
+>(
+  target: IsTry extends true ? SkippableTarget<Result> : object,
+  property: string | symbol,
+  descriptor: LockedMethodDescriptor<Args, MethodArgs, Result>,
+) => PropertyDescriptor
+
+/** Like `TypedPropertyDescriptor`, which demands the exact type of the method, and so would reject a generic one. */
+interface LockedMethodDescriptor<Args extends AnyArgs, MethodArgs extends AnyArgs, Result> {
+  value?: (...args: MethodArgs) => Promise<Result>
+
+  /** Rejects a method that has fewer parameters than the key function needs. */
+  set?: (value: (...args: [...Args, ...AnyArgs]) => never) => void
 }
 
-export function decorate(key, plan) {
-  const { decorator } = plan
-  return (target, property, descriptor) => {
-    const method = descriptor?.value
-    if (typeof property === 'object') {
-      throw new TypeError(`${decorator} needs experimentalDecorators, as Nest does`)
-    }
-    const where = `${typeof target === 'function' ? target.name : target?.constructor?.name}.${String(property)}`
-    if (typeof method !== 'function') throw new TypeError(`${decorator} on ${where}: it must stand on a method`)
-    if (typeof target === 'function') {
-      throw new TypeError(`${decorator} on ${where}: a static method belongs to no application`)
-    }
-    injectContainer(target)
-    const { ttl, name, isTick } = plan
-    const fixedKey = typeof key === 'function' ? undefined : key
-    plansOf(target).push({
-      decorator,
-      where,
-      property,
-      key: fixedKey,
-      ttl,
-      wait: plan.call.wait,
-      // A job of @Cron is protected by its tick, and not by the ttl.
-      needsWholeTtl: () => plan.call.holdForTtl === true && !(isTick && schedulerOf(target[property])),
-      name,
-      isTick,
-      isEnabled: () => WithLock.enabled,
-    })
-    descriptor.value = withMetadataOf(method, locking(method, where, property, plan))
-    return descriptor
-  }
+/** No class fits the string type, so the compiler prints it as part of its error. */
+type SkippableTarget<Result> = undefined extends Result ? object : AddUndefined
+
+type AddUndefined =
+  'A skipped call resolves with undefined. Add it to the return type, as in Promise<number | undefined>'
+
+type AsyncMethod = (...args: AnyArgs) => PromiseLike<unknown>
+
+/** The default for a decorator that does not name its method as a type argument. */
+type UnspecifiedMethod = (...args: AnyArgs) => Promise<never>
+
+/**
+ * Runs the method while it holds a lock, like {@link Redlock.withLock}. Inside the method, `currentLock()` returns the
+ * lock. The method keeps its metadata, its `name` and its `length`.
+ *
+ * Put this decorator above `@Transactional()`, or the lock ends before the commit. If the transaction begins earlier,
+ * or if the method returns a stream, use the option `deferRelease`. With `typeorm-transactional` and
+ * `@nestjs-cls/transactional`, the warning `QUORLOCK_TRANSACTION` tells you when that option is missing.
+ *
+ * When the application shuts down, calls that are still waiting reject, except that those of `@Cron`, `@Interval` and
+ * `@Timeout` methods resolve with `undefined`.
+ *
+ * The method uses the Redlock of the application that created its object, or else that of the only running application.
+ * In unit tests, set {@link WithLock.enabled} to false, or mock {@link RedlockService}. The application does not start
+ * if the instance is missing or the `ttl` is above its `maxTtl`, and it warns of a `ttl` below 1000.
+ *
+ * @param key What to lock, or a function that computes it from the method's arguments and `this`. Either declare the
+ * types of that function's parameters, or name the method, as in `@WithLock<OrdersService['place']>`. If the function
+ * returns an invalid key, the call rejects.
+ * @throws {TypeError | RangeError} When the class is declared, if the key or an option is invalid.
+ * @example
+ * ```ts
+ * @Injectable()
+ * export class OrdersService {
+ *   @WithLock((order: OrderDto) => `lock:product:${order.productId}`, { ttl: 5000 })
+ *   async place(order: OrderDto) {
+ *     await reserveStock(order)
+ *   }
+ * }
+ * ```
+ */
+export function WithLock<Method extends AsyncMethod = UnspecifiedMethod, Args extends AnyArgs = Parameters<Method>>(
+  key: LockKey | ((...args: Args) => LockKey),
+  options: WithLockDecoratorOptions = {},
+): WithLockDecorator<Args, false> {
+  const args = parseDecoratorArguments('@WithLock()', key, options)
+  return createLockDecorator(args, { isTry: false, isOncePerTick: false, isEnabled: isLockingEnabled })
 }
 
-/** Unit tests set it to false. */
+export declare namespace WithLock {
+  /**
+   * Set this to false in unit tests to run decorated methods without a lock or an application. If your test files share
+   * their modules, set it back afterwards.
+   *
+   * @default true
+   */
+  export let enabled: boolean
+}
+
 WithLock.enabled = true
 
-export function parse(decorator, key, options) {
-  const isText = typeof key === 'string' || (Array.isArray(key) && key.every((one) => typeof one === 'string'))
-  if (!isText && typeof key !== 'function') {
-    throw invalidArgType(
-      `key of ${decorator}`,
-      'be a key, an array of keys, or a function that returns one of these',
-      key,
-    )
-  }
-  if (isText) validateLockKey(key)
-  validateObject(`options of ${decorator}`, options, 'be an object like { ttl: 5000 }')
-  validateKnownOptions(`options of ${decorator}`, options, NAMES)
-  const { ttl, name = DEFAULT_NAME, signal, ...call } = options
-  if (ttl !== undefined) validateInteger('ttl', ttl, MIN_TTL_MS, MAX_TTL_MS)
-  validateCallOptions(call, CALL_NAMES)
-  validateInstanceName(name)
-  if (signal !== undefined) validateFunction('signal', signal, "be a function of the method's arguments")
-  return {
-    keyOf: typeof key === 'function' ? key : () => key,
-    ttl,
-    name,
-    decorator,
-    isTry: false,
-    isTick: false,
-    signal,
-    call,
-  }
-}
+/** @internal */
+export const isLockingEnabled = (): boolean => WithLock.enabled
 
-function locking(method, where, property, plan) {
-  const { decorator, keyOf, name, isTry, isTick, signal, call } = plan
-  return {
-    async method(...args) {
-      if (!WithLock.enabled) return method.apply(this, args)
-      const redlock = redlockFor(this, name)
-      if (typeof redlock === 'string') throw new Error(`${decorator} on ${where}: ${redlock}`)
-      const ttl = ttlOf(plan, redlock)
-      const skip = (what, why) => warnThrough(redlock, 'SKIPPED', `${what} of ${where} was skipped, because ${why}`)
-      let isClaimed
-      let isRunning = false
-      try {
-        const key = keyOf.apply(this, args)
-        const own = signal === undefined ? call : { ...call, signal: signal.apply(this, args) }
-        const watched = { redlock, key, options: own, where }
-        const run = async (lock) => {
-          isRunning = true
-          const result = await runInLockContext(lock, () => method.apply(this, args), watched)
-          return call.deferRelease === undefined ? rejectLazyResult(result, `the result of ${where}`) : result
-        }
-
-        const { by, next, isLate } = isTick ? callerOf(containerOf(this), this, property) : NO_JOB
-        isClaimed = by === 'tick' ? await redlock[CLAIM_TICK]?.(key, next, ttl) : undefined
-        // A late tick looks just like a call by hand after the scheduler has left a tick out.
-        if (isClaimed === false) return isLate ? skip('a late call', 'another process has run its tick') : undefined
-        if (isClaimed && Date.now() >= next + ttl)
-          return skip('a tick', 'it is too old to tell whether another process has run it')
-
-        // Without a claim on the nodes, only a lock that lasts for its whole ttl keeps other processes from repeating the tick.
-        const isOnlyRun = isClaimed === true || by === 'hand'
-        const options = isOnlyRun ? { ...own, holdForTtl: false } : own
-        const withLock = (fn) => redlock[isTry ? 'tryWithLock' : 'withLock'](key, ttl, fn, options)
-        const result = await watchForSelfDeadlock(watched, run, withLock)
-
-        if (isOnlyRun && !isRunning) return skip(by === 'hand' ? 'a call by hand' : 'a tick', 'its lock is held')
-        return result
-      } catch (error) {
-        if (isRunning) throw error // of the method, perhaps about another lock
-        // Schedulers log every error, and a tick that ends with its application is none.
-        const isOver = error instanceof RedlockClosedError && closing.has(unwrapProxy(redlock))
-        if (isOver && isClaimed) return skip('a tick', 'the application is shutting down')
-        if (isOver && (isTick || schedulerOf(this?.[property]))) return undefined
-        throw error
-      }
-    },
-  }.method
-}
-
-/** Copies name, length, other properties and Reflect's metadata from the method to its wrapper. */
-function withMetadataOf(method, wrapper) {
-  for (const property of Reflect.ownKeys(method)) {
-    if (property === 'prototype') continue
-    const described = Object.getOwnPropertyDescriptor(method, property)
-    const ours = Object.getOwnPropertyDescriptor(wrapper, property)
-    if (ours === undefined || ours.configurable) Object.defineProperty(wrapper, property, described)
-  }
-  for (const noted of Reflect.getOwnMetadataKeys?.(method) ?? []) {
-    Reflect.defineMetadata(noted, Reflect.getOwnMetadata(noted, method), wrapper)
-  }
-  return wrapper
+/**
+ * Like {@link WithLock}, but while another call holds the lock, the method is skipped and resolves with `undefined`, as
+ * with {@link Redlock.tryWithLock}. The compiler checks that the method's return type allows that.
+ *
+ * @param key What to lock, or a function that computes it from the method's arguments and `this`.
+ * @throws {TypeError | RangeError} When the class is declared, if the key or an option is invalid.
+ * @example
+ * ```ts
+ * @Injectable()
+ * export class CatalogService {
+ *   @TryWithLock('lock:catalog:rebuild', { ttl: 5000 })
+ *   async rebuild(): Promise<number | undefined> {
+ *     return await indexAllProducts()
+ *   }
+ * }
+ * ```
+ */
+export function TryWithLock<Method extends AsyncMethod = UnspecifiedMethod, Args extends AnyArgs = Parameters<Method>>(
+  key: LockKey | ((...args: Args) => LockKey),
+  options: WithLockDecoratorOptions = {},
+): WithLockDecorator<Args, true> {
+  const args = parseDecoratorArguments('@TryWithLock()', key, options)
+  return createLockDecorator(args, { isTry: true, isOncePerTick: false, isEnabled: isLockingEnabled })
 }
