@@ -141,7 +141,11 @@ class RegistryMetrics implements Recorder {
   readonly #acquire: prom.Histogram
   readonly #hold: prom.Histogram
   readonly #lost: prom.Counter
-  readonly #all: readonly NamedMetric[]
+  /**
+   * The metrics by the names under which they were registered. Their own `name` is no substitute: an OpenMetrics
+   * registry removes the suffix `_total` from it at the first scrape.
+   */
+  readonly #byName: ReadonlyMap<string, prom.Metric>
 
   constructor(client: Client, registry: Registry) {
     this.#registry = registry
@@ -150,12 +154,13 @@ class RegistryMetrics implements Recorder {
     this.#lost = createCounter(client, registry, RECORDED_METRICS.lost)
 
     const sampled = SAMPLED_METRICS.map((metric) => createSampledMetric(client, registry, metric, this.instances))
-    this.#all = [this.#acquire, this.#hold, this.#lost, ...sampled] as NamedMetric[]
+    const all = [this.#acquire, this.#hold, this.#lost, ...sampled] as NamedMetric[]
+    this.#byName = new Map(all.map((metric) => [metric.name, metric]))
   }
 
   /** Whether the registry still has all of the metrics. The user may have cleared it. */
   get areRegistered(): boolean {
-    return this.#all.every((metric) => this.#isRegistered(metric))
+    return [...this.#byName.keys()].every((name) => this.#isRegistered(name))
   }
 
   recordAcquire(labels: Labels, waitedSeconds: number): void {
@@ -176,13 +181,13 @@ class RegistryMetrics implements Recorder {
   }
 
   unregister(): void {
-    for (const metric of this.#all) {
-      if (this.#isRegistered(metric)) this.#registry.removeSingleMetric(metric.name)
+    for (const name of this.#byName.keys()) {
+      if (this.#isRegistered(name)) this.#registry.removeSingleMetric(name)
     }
   }
 
-  #isRegistered(metric: NamedMetric): boolean {
-    return this.#registry.getSingleMetric(metric.name) === metric
+  #isRegistered(name: string): boolean {
+    return this.#registry.getSingleMetric(name) === this.#byName.get(name)
   }
 }
 
