@@ -81,7 +81,8 @@ export class CombinedSignal implements AbortSignalLike {
 
   /** Unlike the `reason` of an `AbortSignal`, this may only be read once the signal has aborted. */
   get reason(): unknown {
-    return getAbortReason(this.#sources.find(({ aborted }) => aborted) as AbortSignalLike)
+    const source = this.#sources.find(({ aborted }) => aborted)
+    return source === undefined ? undefined : getAbortReason(source)
   }
 
   addEventListener(_type: 'abort', listener: () => void): void {

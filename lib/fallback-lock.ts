@@ -21,7 +21,7 @@ import { ACQUIRE_FAILED, Emitter, emitAcquireFailed } from './emitter'
 import { DRAIN, IS_DRAINING } from './engine/close'
 import { argError, invalidArgType } from './errors/arguments'
 import { isContention, isLockError, isOutage, QuorumUnavailableError } from './errors/classes'
-import { closedError, type FailedNode, fallbackFailedError, noMajorityError } from './errors/messages'
+import { closedError, fallbackFailedError, noMajorityError } from './errors/messages'
 import { describeValue } from './format'
 import { allowedOptions, hasWait, type LockRequest, parseRequest, type Settings } from './options/options'
 import { validateAbortSignal, validateCallback, validateObject } from './options/validate'
@@ -494,8 +494,8 @@ const Implementation = class FallbackLock implements RedlockMembers {
       const unavailableNodes = this.#detectOutage()
       if (unavailableNodes === null || this.#primary[IS_DRAINING]) return
 
-      // A node that cannot vote has an `error`, unless its client is closed.
-      const failedNodes = unavailableNodes as FailedNode[]
+      // A node that cannot vote has an `error`, unless a panic has closed its client.
+      const failedNodes = unavailableNodes.map(({ name, state, error }) => ({ name, error: error ?? state }))
       this.#outage.abort(noMajorityError(failedNodes, this.#primary.stats().nodes.length, 'lock'))
     }
     this.#cancelOutageTimer ??= this.#settings.clock.after(TIMING.fallbackAfter, abortWaitingCalls, { unref: true })
