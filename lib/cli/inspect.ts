@@ -1,89 +1,117 @@
-// `quorlock inspect <key>`: shows which process holds the lock, and since when, as the nodes have it.
+// `quorlock inspect <key>`: shows which process holds a lock and since when, and what each node stores for it.
 
 import { readServerTime } from '../admin/connection'
+import type { Holder } from '../admin/scan'
 import { computeHeldFor, parseLockValue, REVOKED_ID } from '../lock-value'
+import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
 import {
-  doubledPrefixText,
-  foreignText,
-  holderOf,
-  holderText,
+  findDoubledPrefixHint,
+  findOtherPrefixHint,
+  formatForeignValue,
+  formatHolder,
+  formatPatternHint,
+} from './key-messages'
+import {
   isForeign,
-  keyOf,
-  mayBePattern,
-  noPatternText,
-  otherPrefixes,
+  type KeyState,
+  listTakenPermits,
+  looksLikePattern,
+  type MergedPermit,
+  mergePermit,
   readKey,
+  resolveKey,
 } from './keys'
 import { connectNodes } from './nodes'
-import { clockTime, duration, print, table, wrap } from './print'
+import { formatDuration, formatTable, formatTimeOfDay, print, type TableRow, wrap } from './print'
 
-const options = {
-  json: { type: 'boolean', text: 'print one JSON object' },
+/** A taken permit, with what its value says about the holder. `--json` prints these names. */
+type InspectedPermit = MergedPermit & {
+  /** Undefined if the value is not that of a lock. */
+  id: string | undefined
+  heldBy: string | undefined
+  /** For how long the lock has been held, in milliseconds. */
+  for: number | undefined
 }
 
-const exits = { 0: 'done', 1: 'the key holds something other than a lock', 2: 'no majority of the nodes answers' }
-
-async function run(values, name) {
-  const key = keyOf(values, name)
-  const nodes = await connectNodes(values)
-  const found = await readKey(nodes, key)
-  const idTime = await readServerTime(nodes)
-  const numbers = [...new Set(found.flatMap(({ permits }) => permits.map(({ permit }) => permit)))].sort(
-    (a, b) => a - b,
-  )
-  const permits = numbers.map((permit) => {
-    const held = holderOf(found, permit, idTime)
-    const { id, heldBy } = parseLockValue(held.value) ?? {}
-    return { ...held, id, heldBy, for: id && computeHeldFor(id, heldBy, idTime) }
-  })
-  const answered = found.filter(({ error }) => error === undefined).length
-  const foreign = permits.find(isForeign)
-  const code = answered <= nodes.length / 2 ? 2 : foreign === undefined ? 0 : 1
-  const doubled = permits.length === 0 ? await doubledPrefixText(nodes, values, name) : undefined
-  const free = wrap(doubled ?? (mayBePattern(name) ? noPatternText('inspect', key) : 'FREE'))
-  const state = code === 2 ? `UNKNOWN: ${answered} of ${nodes.length} nodes answer` : free
-  const wantedBy = found.find((one) => one.wantedBy)?.wantedBy
-  const isUnused = permits.length === 0 && wantedBy === undefined
-  const parts = [
-    ...(permits.length === 0 || code === 2 ? [state] : []),
-    ...permits.map((permit) => wrap(describe(permit, key, numbers.length > 1, found))),
-    ...(wantedBy === undefined ? [] : [`${wantedBy} waits to have it alone. Until then, no more calls can share it.`]),
-    ...(isUnused ? await otherPrefixes(nodes, values) : []),
-    ...permits.filter(({ sharedBy }) => sharedBy?.length > 1).map(sharersOf),
-    valuesOn(found),
-  ]
-  print(values.json ? JSON.stringify({ key, permits, nodes: found }) : parts.join('\n'))
-  return code
+export const command: Command<JsonOption> = {
+  positionals: [{ name: 'key' }],
+  options: { json: JSON_OPTION },
+  exitCodes: { 0: 'done', 1: 'the key holds something other than a lock', 2: 'no majority of the nodes answers' },
+  run,
 }
 
-function describe(permit, key, isOneOfMany, found) {
-  const { value, id, for: ms, left, sharedBy } = permit
-  const where = isOneOfMany ? `permit ${permit.permit}: ` : ''
-  if (isForeign(permit)) return foreignText(permit, key, found)
-  if (value === REVOKED_ID)
-    return `${where}TAKEN AWAY by an operator; free at ${clockTime(left)} (in ${duration(left)})`
-  if (id === undefined) return `${where}HELD by another program, value ${JSON.stringify(value)}, ${duration(left)} left`
-  const since = ms === undefined ? '' : ` for ${duration(ms)}, since ${clockTime(-ms)}`
-  const state = sharedBy === undefined ? 'HELD' : 'SHARED'
-  return `${where}${state} by ${holderText(permit)}${since}; ${duration(left)} left`
+async function run(options: CommonOptions & JsonOption, name: string): Promise<ExitCode> {
+  const key = resolveKey(name, options.prefix)
+  const nodes = await connectNodes(options)
+  const states = await readKey(nodes, key)
+  const permits = inspectPermits(states, await readServerTime(nodes))
+
+  const replyCount = states.filter(({ error }) => error === undefined).length
+  const hasMajority = replyCount > nodes.length / 2
+  const isFree = permits.length === 0
+  const wantedBy = states.find((state) => state.wantedBy)?.wantedBy
+  const doubledPrefixHint = isFree ? await findDoubledPrefixHint(nodes, name, options.prefix) : undefined
+  const otherPrefixHint =
+    isFree && wantedBy === undefined ? await findOtherPrefixHint(nodes, options.prefix) : undefined
+
+  const lines: string[] = []
+  if (!hasMajority) {
+    lines.push(`UNKNOWN: ${replyCount} of ${nodes.length} nodes answer`)
+  } else if (isFree) {
+    const patternHint = looksLikePattern(name) ? formatPatternHint('inspect', key) : undefined
+    lines.push(wrap(doubledPrefixHint ?? patternHint ?? 'FREE'))
+  }
+
+  for (const permit of permits) {
+    const label = permits.length > 1 ? `permit ${permit.permit}: ` : ''
+    lines.push(wrap(isForeign(permit) ? formatForeignValue(permit, key, states) : `${label}${formatLock(permit)}`))
+  }
+
+  if (wantedBy !== undefined) lines.push(`${wantedBy} waits to have it alone. Until then, no more calls can share it.`)
+  if (otherPrefixHint !== undefined) lines.push(otherPrefixHint)
+
+  for (const { sharedBy = [] } of permits) {
+    if (sharedBy.length > 1) lines.push(formatSharedHolders(sharedBy))
+  }
+  lines.push(formatTable(['NODE', 'VALUE', 'TIME LEFT'], states.flatMap(toTableRows)))
+
+  print(options.json ? JSON.stringify({ key, permits, nodes: states }) : lines.join('\n'))
+  if (!hasMajority) return 2
+  return permits.some(isForeign) ? 1 : 0
 }
 
-function sharersOf({ sharedBy }) {
-  const rows = sharedBy.map(({ id, heldBy, for: ms, on }) => [heldBy ?? id, ms === undefined ? '-' : duration(ms), on])
-  return table([['SHARED BY', 'FOR', 'NODES'], ...rows])
+function inspectPermits(states: KeyState[], serverTime: number | undefined): InspectedPermit[] {
+  return listTakenPermits(states)
+    .sort((a, b) => a - b)
+    .flatMap((permit) => mergePermit(states, permit, serverTime) ?? [])
+    .map((merged) => {
+      const { id, heldBy } = parseLockValue(merged.value) ?? {}
+      return { ...merged, id, heldBy, for: id === undefined ? undefined : computeHeldFor(id, heldBy, serverTime) }
+    })
 }
 
-function valuesOn(found) {
-  const rows = found.flatMap(({ node, error, permits }) => {
-    if (error !== undefined) return [[node, error, '-']]
-    if (permits.length === 0) return [[node, '-', '-']]
-    return permits.map(({ value, left, sharedBy }) => [
-      node,
-      sharedBy === undefined ? value.slice(0, 32) : `shared by ${sharedBy.length}`,
-      duration(left),
-    ])
-  })
-  return table([['NODE', 'VALUE', 'TIME LEFT'], ...rows])
+function formatLock({ value, id, heldBy, for: heldForMs, left, sharedBy }: InspectedPermit): string {
+  const remaining = formatDuration(left)
+  if (value === REVOKED_ID) return `TAKEN AWAY by an operator; free at ${formatTimeOfDay(left)} (in ${remaining})`
+  if (id === undefined) return `HELD by another program, value ${JSON.stringify(value)}, ${remaining} left`
+
+  const status = sharedBy === undefined ? 'HELD' : 'SHARED'
+  const since = heldForMs === undefined ? '' : ` for ${formatDuration(heldForMs)}, since ${formatTimeOfDay(-heldForMs)}`
+  return `${status} by ${formatHolder({ id, heldBy, sharedBy })}${since}; ${remaining} left`
 }
 
-export const command = { words: ['key'], options, exits, run }
+function formatSharedHolders(holders: Holder[]): string {
+  const rows = holders.map((holder) => [holder.heldBy ?? holder.id, formatDuration(holder.for), holder.on])
+  return formatTable(['SHARED BY', 'FOR', 'NODES'], rows)
+}
+
+function toTableRows({ node, error, permits }: KeyState): TableRow[] {
+  if (error !== undefined) return [[node, error, '-']]
+  if (permits.length === 0) return [[node, '-', '-']]
+
+  return permits.map(({ value, left, sharedBy }) => [
+    node,
+    sharedBy === undefined ? value.slice(0, 32) : `shared by ${sharedBy.length}`,
+    formatDuration(left),
+  ])
+}

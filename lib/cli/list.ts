@@ -1,60 +1,75 @@
-// `quorlock list [pattern]`: shows the locks under all keys that match the pattern, as the nodes have them.
+// `quorlock list [pattern]`: scans the nodes, and shows the locks whose keys match the pattern.
 
-import { findLocks } from '../admin/scan'
+import { findLocks, type ScannedLock } from '../admin/scan'
 import { REVOKED_ID } from '../lock-value'
 import { validateKey, validateKeyPrefix } from '../options/keys'
-import { holderText } from './keys'
-import { connectNodes, NO_HASH_TAG } from './nodes'
-import { duration, list, print, table } from './print'
+import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
+import { formatHolder } from './key-messages'
+import { connectNodes, HASH_TAG_HINT } from './nodes'
+import { formatDefinitions, formatDuration, formatTable, print } from './print'
 
-const options = {
-  json: { type: 'boolean', text: 'print one JSON object' },
+/** The scan of a node stops at whichever of these limits it reaches first. */
+const MAX_LOCKS = 10_000
+const SCAN_TIMEOUT_MS = 10_000
+
+export const command: Command<JsonOption> = {
+  positionals: [{ name: 'pattern', isOptional: true }],
+  options: { json: JSON_OPTION },
+  exitCodes: { 0: 'done', 2: 'no majority of the nodes answers' },
+  run,
 }
 
-const exits = { 0: 'done', 2: 'no majority of the nodes answers' }
-
-/** The search on a node ends after so many locks, or so many ms. */
-const LOCKS = 10_000
-const PATIENCE = 10_000
-
-async function run(values, pattern = '*') {
+async function run(options: CommonOptions & JsonOption, pattern = '*'): Promise<ExitCode> {
   validateKey(pattern, 'pattern')
-  const prefix = validateKeyPrefix(values.prefix ?? '')
-  const nodes = await connectNodes(values)
-  const { locks, found } = await findLocks(nodes, prefix, pattern, { ms: PATIENCE, count: LOCKS })
-  const failed = found.filter(({ error }) => error !== undefined)
-  const code = failed.length < nodes.length / 2 ? 0 : 2
-  const isLimited = found.some((one) => one.isLimited)
-  const rows = locks.map((lock) => [
-    lock.permit === 0 ? lock.key : `${lock.key} (permit ${lock.permit})`,
-    holderOf(lock),
-    lock.for === undefined ? '-' : duration(lock.for),
-    duration(lock.left),
-    `${lock.on} of ${nodes.length}`,
-  ])
-  const lines = rows.length > 0 ? [table([['KEY', 'HELD BY', 'FOR', 'TIME LEFT', 'NODES'], ...rows])] : []
-  if (code === 2) lines.push(`Locks may be missing: ${nodes.length - failed.length} of ${nodes.length} nodes answer.`)
-  else if (isLimited)
-    lines.push(`Locks are missing: the search on a node ends after ${LOCKS} locks or ${duration(PATIENCE)}.`)
-  else if (rows.length === 0)
-    lines.push(pattern === '*' ? 'There are no locks.' : `No locks match ${JSON.stringify(pattern)}.`)
-  if (locks.some(({ left }) => left === Infinity))
-    lines.push('A lock that never expires can block its key. What to do: npx quorlock inspect KEY')
-  const isPart = found.some((one) => one.isPart)
-  if (isPart) lines.push(`This is one server of a cluster. To see the locks on the others, ${NO_HASH_TAG}.`)
-  lines.push(...list(failed.map(({ node, error }) => [node, error])))
-  const data = {
-    locks,
-    isLimited: isLimited || isPart,
-    nodes: found.map(({ node, error }) => ({ node, error })),
+  const prefix = validateKeyPrefix(options.prefix ?? '')
+  const nodes = await connectNodes(options)
+  const { locks, found: scans } = await findLocks(nodes, prefix, pattern, { ms: SCAN_TIMEOUT_MS, count: MAX_LOCKS })
+
+  const failures = scans.flatMap(({ node, error }): [string, string][] => (error === undefined ? [] : [[node, error]]))
+  const hasMajority = failures.length < nodes.length / 2
+  const isTruncated = scans.some(({ isLimited }) => isLimited)
+  const isSingleShard = scans.some(({ isPart }) => isPart)
+  const code = hasMajority ? 0 : 2
+
+  if (options.json) {
+    const nodeErrors = scans.map(({ node, error }) => ({ node, error }))
+    print(JSON.stringify({ locks, isLimited: isTruncated || isSingleShard, nodes: nodeErrors }))
+    return code
   }
-  print(values.json ? JSON.stringify(data) : lines.join('\n'))
+
+  const lines = locks.length > 0 ? [formatLocks(locks, nodes.length)] : []
+  if (!hasMajority) {
+    lines.push(`Locks may be missing: ${nodes.length - failures.length} of ${nodes.length} nodes answer.`)
+  } else if (isTruncated) {
+    const limits = `${MAX_LOCKS} locks or ${formatDuration(SCAN_TIMEOUT_MS)}`
+    lines.push(`Locks are missing: the search on a node ends after ${limits}.`)
+  } else if (locks.length === 0) {
+    lines.push(pattern === '*' ? 'There are no locks.' : `No locks match ${JSON.stringify(pattern)}.`)
+  }
+
+  if (locks.some(({ left }) => left === Infinity)) {
+    lines.push('A lock that never expires can block its key. What to do: npx quorlock inspect KEY')
+  }
+  if (isSingleShard) lines.push(`This is one server of a cluster. To see the locks on the others, ${HASH_TAG_HINT}.`)
+  lines.push(...formatDefinitions(failures))
+
+  print(lines.join('\n'))
   return code
 }
 
-function holderOf(lock) {
-  if (lock.value === REVOKED_ID) return 'taken away'
-  return lock.sharedBy === undefined ? (lock.heldBy ?? lock.id) : `shared by ${holderText(lock)}`
+function formatLocks(locks: ScannedLock[], nodeCount: number): string {
+  const rows = locks.map((lock) => [
+    lock.permit === 0 ? lock.key : `${lock.key} (permit ${lock.permit})`,
+    formatHeldBy(lock),
+    formatDuration(lock.for),
+    formatDuration(lock.left),
+    `${lock.on} of ${nodeCount}`,
+  ])
+  return formatTable(['KEY', 'HELD BY', 'FOR', 'TIME LEFT', 'NODES'], rows)
 }
 
-export const command = { words: ['pattern'], needed: 0, usage: ' [pattern]', options, exits, run }
+function formatHeldBy(lock: ScannedLock): string {
+  if (lock.value === REVOKED_ID) return 'taken away'
+  if (lock.sharedBy !== undefined) return `shared by ${formatHolder(lock)}`
+  return lock.heldBy ?? lock.id
+}

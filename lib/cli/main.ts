@@ -1,8 +1,18 @@
 #!/usr/bin/env node
-// `npx quorlock`: finds the command, reads its options, and turns its outcome into an exit code.
+// The entry point of `npx quorlock`. It selects the command, parses its arguments, and turns its outcome into an exit
+// code.
+//
+// A command's module is loaded only when the command is used, and this file imports nothing else from the package, so
+// `quorlock --help` and `quorlock --version` work even where the native addon is missing.
 
-import { parseArgs } from 'node:util'
+import { type ParseArgsConfig, parseArgs } from 'node:util'
+import type { Command, CommonOptions, OptionSpec, OptionSpecs } from './command'
 
+/** `EX_USAGE` and `EX_SOFTWARE` of sysexits.h. */
+const EXIT_USAGE = 64
+const EXIT_INTERNAL_ERROR = 70
+
+/** The summary of each command. Its module has the same name. */
 const COMMANDS = {
   doctor: 'Checks the nodes, and finds processes that use other ones',
   list: 'Lists all locks, or those whose keys match a pattern',
@@ -10,82 +20,127 @@ const COMMANDS = {
   unlock: 'Takes a lock away from its holder',
 }
 
-/** The options that all commands have. */
-const COMMON = {
+type CommandName = keyof typeof COMMANDS
+
+const COMMON_OPTIONS: OptionSpecs<CommonOptions> = {
   nodes: {
     type: 'string',
-    value: 'URLS',
-    text: 'the nodes, with commas between them. Default: QUORLOCK_NODES, REDIS_NODE* or REDIS_URL',
+    placeholder: 'URLS',
+    description: 'the nodes, with commas between them. Default: QUORLOCK_NODES, REDIS_NODE* or REDIS_URL',
   },
-  prefix: { type: 'string', value: 'TEXT', text: 'the keyPrefix of your services' },
-  user: { type: 'string', value: 'NAME', text: 'the ACL user. The password is in the URLs or in REDIS_PASSWORD' },
-  ca: { type: 'string', value: 'FILE', text: 'PEM file with the certificates that sign those of the nodes' },
-  cert: { type: 'string', value: 'FILE', text: 'PEM file with your certificate' },
-  key: { type: 'string', value: 'FILE', text: 'PEM file with its private key' },
-  help: { type: 'boolean', short: 'h', text: 'show this text' },
+  prefix: { type: 'string', placeholder: 'TEXT', description: 'the keyPrefix of your services' },
+  user: {
+    type: 'string',
+    placeholder: 'NAME',
+    description: 'the ACL user. The password is in the URLs or in REDIS_PASSWORD',
+  },
+  ca: {
+    type: 'string',
+    placeholder: 'FILE',
+    description: 'PEM file with the certificates that sign those of the nodes',
+  },
+  cert: { type: 'string', placeholder: 'FILE', description: 'PEM file with your certificate' },
+  key: { type: 'string', placeholder: 'FILE', description: 'PEM file with its private key' },
+  help: { type: 'boolean', short: 'h', description: 'show this text' },
 }
 
-const WRONG_USAGE = 64
+interface ParsedArguments {
+  values: CommonOptions
+  positionals: string[]
+}
 
 class UsageError extends Error {}
 
-async function main(words) {
-  const [name, ...rest] = words
-  if (name === undefined || name === '--help' || name === '-h') return print(overview())
+async function main(argv: string[]): Promise<void> {
+  const [name, ...args] = argv
+  if (name === undefined || name === '--help' || name === '-h') return print(formatOverview())
   if (name === '--version') return print(require('../../package.json').version)
-  if (!Object.hasOwn(COMMANDS, name)) throw new UsageError(`the first word is no command\n\n${overview()}`)
-  const command = require(`./${name}.js`).command
-  const { values, positionals } = parse(name, command, rest)
-  if (values.help) return print(helpOf(name, command))
-  if (positionals.length < (command.needed ?? command.words.length))
-    throw new UsageError(`${command.words[positionals.length]} is missing\n\n${helpOf(name, command)}`)
+  if (!isCommandName(name)) throw new UsageError(`the first word is no command\n\n${formatOverview()}`)
+
+  const command: Command = require(`./${name}.js`).command
+  const { values, positionals } = parseArguments(name, command, args)
+  if (values.help) return print(formatHelp(name, command))
+
+  const missing = command.positionals[positionals.length]
+  if (missing !== undefined && !missing.isOptional) {
+    throw new UsageError(`${missing.name} is missing\n\n${formatHelp(name, command)}`)
+  }
+
   process.exitCode = await command.run(values, ...positionals)
 }
 
-function parse(name, command, words) {
-  const options = Object.fromEntries(
-    Object.entries({ ...COMMON, ...command.options }).map(([option, { type, short }]) => [
-      option,
-      short === undefined ? { type } : { type, short },
-    ]),
-  )
+function isCommandName(name: string): name is CommandName {
+  return Object.hasOwn(COMMANDS, name)
+}
+
+function parseArguments(name: CommandName, command: Command, args: string[]): ParsedArguments {
+  const options: ParseArgsConfig['options'] = {}
+  for (const [option, { type, short }] of Object.entries<OptionSpec>({ ...COMMON_OPTIONS, ...command.options })) {
+    options[option] = short === undefined ? { type } : { type, short }
+  }
+
   try {
-    const parsed = parseArgs({ args: words, options, allowPositionals: true })
-    // These may be addresses without their --nodes, so the error does not show them.
-    if (parsed.positionals.length > command.words.length) throw new Error('too many words without an option')
+    const parsed = parseArgs({ args, options, allowPositionals: true })
+    // Surplus arguments may be URLs whose --nodes was forgotten. Those can contain passwords, so we do not quote them.
+    if (parsed.positionals.length > command.positionals.length) throw new Error('too many words without an option')
     return parsed
   } catch (error) {
-    throw new UsageError(`${error.message}\n\n${helpOf(name, command)}`)
+    throw new UsageError(`${(error as Error).message}\n\n${formatHelp(name, command)}`)
   }
 }
 
-function overview() {
-  const commands = Object.entries(COMMANDS).map(([name, text]) => `  ${name.padEnd(9)} ${text}`)
-  return `Usage: quorlock <command> [options]\n\n${commands.join('\n')}\n\n"quorlock <command> --help" shows its options.`
+function formatOverview(): string {
+  return [
+    'Usage: quorlock <command> [options]',
+    '',
+    ...Object.entries(COMMANDS).map(([name, summary]) => `  ${name.padEnd(9)} ${summary}`),
+    '',
+    '"quorlock <command> --help" shows its options.',
+  ].join('\n')
 }
 
-function helpOf(name, { words, usage = words.map((word) => ` <${word}>`).join(''), options, exits }) {
-  const lines = Object.entries({ ...options, ...COMMON }).map(([option, { short, value, text }]) => {
-    const left = `  ${short ? `-${short}, ` : ''}--${option}${value ? ` ${value}` : ''}`
-    return `${left.padEnd(20)} ${text}`
-  })
-  const codes = Object.entries(exits).map(([code, text]) => `  ${code.padEnd(4)} ${text}`)
-  const head = `Usage: quorlock ${name}${usage} [options]\n\n${COMMANDS[name]}.`
-  return `${head}\n\nOptions:\n${lines.join('\n')}\n\nExit codes:\n${codes.join('\n')}\n  ${WRONG_USAGE}   wrong usage`
+function formatHelp(commandName: CommandName, { positionals, options, exitCodes }: Command): string {
+  const usage = positionals.map(({ name, isOptional }) => (isOptional ? ` [${name}]` : ` <${name}>`)).join('')
+  const allOptions = Object.entries<OptionSpec>({ ...options, ...COMMON_OPTIONS })
+  const allExitCodes = Object.entries({ ...exitCodes, [EXIT_USAGE]: 'wrong usage' })
+
+  return [
+    `Usage: quorlock ${commandName}${usage} [options]`,
+    '',
+    `${COMMANDS[commandName]}.`,
+    '',
+    'Options:',
+    ...allOptions.map(([name, spec]) => formatOption(name, spec)),
+    '',
+    'Exit codes:',
+    ...allExitCodes.map(([code, meaning]) => `  ${code.padEnd(4)} ${meaning}`),
+  ].join('\n')
 }
 
-const print = (text) => process.stdout.write(`${text}\n`)
+function formatOption(name: string, spec: OptionSpec): string {
+  const short = spec.short === undefined ? '' : `-${spec.short}, `
+  const placeholder = spec.type === 'string' ? ` ${spec.placeholder}` : ''
+  const syntax = `  ${short}--${name}${placeholder}`
+  return `${syntax.padEnd(20)} ${spec.description}`
+}
 
-// The reader of a pipe may end first, as in `quorlock list | head`. The command still ends as it would have.
+function print(text: string): void {
+  process.stdout.write(`${text}\n`)
+}
+
+function reportFailure(error: NodeJS.ErrnoException): void {
+  const isUsageError =
+    error instanceof UsageError || error.code?.startsWith('ERR_INVALID_ARG') || error.code === 'ERR_OUT_OF_RANGE'
+
+  process.stderr.write(`quorlock: ${isUsageError ? error.message : (error.stack ?? error)}\n`)
+  process.exitCode = isUsageError ? EXIT_USAGE : EXIT_INTERNAL_ERROR
+}
+
+// The reader of a pipe may exit before we do, as in `quorlock list | head`. That must not change how the command ends.
 for (const stream of [process.stdout, process.stderr]) {
-  stream.on('error', (error) => {
+  stream.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code !== 'EPIPE') throw error
   })
 }
 
-main(process.argv.slice(2)).catch((error) => {
-  const isUsage =
-    error instanceof UsageError || error.code?.startsWith('ERR_INVALID_ARG') || error.code === 'ERR_OUT_OF_RANGE'
-  process.stderr.write(`quorlock: ${isUsage ? error.message : (error.stack ?? error)}\n`)
-  process.exitCode = isUsage ? WRONG_USAGE : 70
-})
+main(process.argv.slice(2)).catch(reportFailure)

@@ -1,57 +1,88 @@
-// The nodes of the command line.
+// Connects to the nodes that the command line or the environment names.
 
 import { readFileSync } from 'node:fs'
-import { connectAdmins } from '../admin/connection'
+import { type AdminNode, connectAdmins } from '../admin/connection'
 import { invalidArgRedacted, invalidArgType } from '../errors/arguments'
 import { findNodes } from '../options/env'
 import { parseUrl, splitUrls } from '../options/node-urls'
 import { parseNodes, tagNodes } from '../options/nodes'
+import type { CommonOptions } from './command'
 
-/** As long as services wait for a connection by default. A server that is only slow must not look as if it was down. */
-const TIMEOUT = 2000
+/** The same as the default connect timeout of services, so that a server that is merely slow does not appear down. */
+const TIMEOUT_MS = 2000
 
-/** What helps if a node is a Redis Cluster. Services need a hash tag, too. */
-export const NO_HASH_TAG = "give the keyPrefix of your services, with its hash tag, as in --prefix '{locks}:'"
+/** What to do if a node turns out to be part of a Redis Cluster. Services need a hash tag there, too. */
+export const HASH_TAG_HINT = "give the keyPrefix of your services, with its hash tag, as in --prefix '{locks}:'"
 
-/** The option `nodes` of a Redlock, from the command line and the environment. */
-function nodesOf({ nodes, user, ca, cert, key }, env = process.env) {
-  const given = nodes === undefined ? findNodes(env) : splitUrls(nodes)
-  if (given === undefined)
+/** The options that name a PEM file. Each has the name of the TLS option that it sets. */
+const TLS_FILE_OPTIONS = ['ca', 'cert', 'key'] as const
+
+type TlsFiles = Partial<Record<(typeof TLS_FILE_OPTIONS)[number], Buffer>>
+
+/** The options of a node that this file reads or sets. `parseNodes` validates them, along with all others. */
+interface NodeInput {
+  url?: string
+  username?: string | undefined
+  password?: unknown
+  tls?: unknown
+}
+
+/** Connects to each node. A node that cannot be reached is part of the result too, with its `error`. */
+export function connectNodes(options: CommonOptions): Promise<AdminNode[]> {
+  const { nodeConfigs, names } = parseNodes(resolveNodes(options), '--nodes', (i) => `--nodes (URL ${i + 1})`)
+  return connectAdmins(tagNodes(nodeConfigs, options.prefix ?? ''), names, TIMEOUT_MS)
+}
+
+/** Builds the equivalent of a Redlock's `nodes` option from the command line and the environment. */
+function resolveNodes(options: CommonOptions): NodeInput[] {
+  const { nodes, user } = options
+  const inputs = nodes === undefined ? findNodes(process.env) : splitUrls(nodes)
+  if (inputs === undefined) {
     throw invalidArgType('--nodes', 'name your Redis, as in redis://host:6379 (or set QUORLOCK_NODES)', undefined)
-  // Services never add REDIS_PASSWORD to a URL from the environment. If this command did, it would hide that they cannot log in.
-  const secret = nodes === undefined && user === undefined ? undefined : env.REDIS_PASSWORD
-  const tls = [ca, cert, key].every((file) => file === undefined) ? undefined : tlsOf({ ca, cert, key })
-  return [given].flat().map((node) => {
-    const made = typeof node === 'string' ? { url: node } : { ...node }
-    const own = made.url === undefined ? made : parseUrl('--nodes', made.url)
-    if (own.password === undefined && secret) made.password = secret
-    if (own.username === undefined && user !== undefined) made.username = user
-    if (tls !== undefined) made.tls = { ...keptFromUrl(own.tls), ...tls }
-    return made
+  }
+
+  // Services never add REDIS_PASSWORD to a URL from the environment. If we did, we would hide that they cannot log in.
+  const password = nodes === undefined && user === undefined ? undefined : process.env.REDIS_PASSWORD
+  const tlsFiles = readTlsFiles(options)
+
+  return [inputs].flat().map((input) => {
+    const node: NodeInput = typeof input === 'string' ? { url: input } : { ...input }
+    const parsed: NodeInput = node.url === undefined ? node : parseUrl('--nodes', node.url)
+
+    if (parsed.password === undefined && password) node.password = password
+    if (parsed.username === undefined && user !== undefined) node.username = user
+    if (tlsFiles !== undefined) node.tls = mergeTls(parsed.tls, tlsFiles)
+    return node
   })
 }
 
-/** The TLS options of a URL that still apply beside certificate files. Whoever gives those wants the server to be verified. */
-function keptFromUrl(tls) {
-  const { rejectUnauthorized: _, ...kept } = typeof tls === 'object' ? tls : {}
-  return kept
+/** Adds the files to the TLS options of a URL. Whoever passes certificates wants the server to be verified. */
+function mergeTls(fromUrl: unknown, files: TlsFiles): object {
+  const tls: TlsFiles & { rejectUnauthorized?: boolean } = typeof fromUrl === 'object' ? { ...fromUrl } : {}
+  delete tls.rejectUnauthorized
+  return { ...tls, ...files }
 }
 
-function tlsOf(files) {
-  const given = Object.entries(files).filter(([, file]) => file !== undefined)
-  return Object.fromEntries(given.map(([name, file]) => [name, readFile(`--${name}`, file)]))
-}
+/** Returns undefined if the command line names no such file. */
+function readTlsFiles(options: CommonOptions): TlsFiles | undefined {
+  let files: TlsFiles | undefined
 
-function readFile(name, file) {
-  try {
-    return readFileSync(file)
-  } catch (error) {
-    throw invalidArgRedacted(name, `name a file that can be read (${error.code})`) // perhaps the key itself
+  for (const name of TLS_FILE_OPTIONS) {
+    const path = options[name]
+    if (path === undefined) continue
+
+    files ??= {}
+    files[name] = readFile(`--${name}`, path)
   }
+
+  return files
 }
 
-/** Connects to each node. */
-export function connectNodes(options) {
-  const { nodeConfigs, names } = parseNodes(nodesOf(options), '--nodes', (i) => `--nodes (URL ${i + 1})`)
-  return connectAdmins(tagNodes(nodeConfigs, options.prefix ?? ''), names, TIMEOUT)
+function readFile(optionName: string, path: string): Buffer {
+  try {
+    return readFileSync(path)
+  } catch (error) {
+    // The message leaves out the path, because the user may have passed the private key itself by mistake.
+    throw invalidArgRedacted(optionName, `name a file that can be read (${(error as NodeJS.ErrnoException).code})`)
+  }
 }

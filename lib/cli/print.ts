@@ -1,65 +1,91 @@
-// Tables and times for the terminal.
+// Terminal output that the commands share: tables, wrapped text, durations and times of day.
 
 import { escapeControlChars } from '../format'
 
-const WIDTH = 100
+const LINE_WIDTH = 100
 
-/** Rows of texts below each other. The first row has the names of the columns. */
-export function table(rows) {
-  const cells = rows.map((row) => row.map((cell) => escapeControlChars(String(cell))))
-  const widths = cells[0].map((_, i) => Math.max(...cells.map((row) => row[i].length)))
-  const line = (row) => row.map((cell, i) => cell.padEnd(widths[i])).join('  ')
-  return cells.map((row) => line(row).trimEnd()).join('\n')
+/** The units for durations of two minutes and more, from the largest to the smallest. */
+const DAY = { ms: 86_400_000, symbol: 'd' }
+const HOUR = { ms: 3_600_000, symbol: 'h' }
+const MINUTE = { ms: 60_000, symbol: 'min' }
+
+export type TableRow = (string | number)[]
+
+/** Prints lines to stdout. Control characters are escaped, because keys and values may come from anyone. */
+export function print(text: string): void {
+  process.stdout.write(`${text.split('\n').map(escapeControlChars).join('\n')}\n`)
 }
 
-/** Breaks lines that have more than `width` characters between two words. */
-export const wrap = (text, width = WIDTH, indent = '') =>
-  text
+/** Aligns the rows in columns below the header. */
+export function formatTable(header: string[], rows: TableRow[]): string {
+  const cells = [header, ...rows].map((row) => row.map((cell) => escapeControlChars(String(cell))))
+  const widths = header.map((_, column) => Math.max(...cells.map((row) => row[column]?.length ?? 0)))
+
+  const formatRow = (row: string[]) => row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join('  ')
+  return cells.map((row) => formatRow(row).trimEnd()).join('\n')
+}
+
+/** Formats an indented list of two columns, with one string for each entry. Long descriptions wrap in their column. */
+export function formatDefinitions(entries: [term: string, description: string][]): string[] {
+  const indent = Math.max(0, ...entries.map(([term]) => term.length)) + 4
+
+  return entries.map(
+    ([term, description]) =>
+      `  ${term.padEnd(indent - 2)}${wrap(description, LINE_WIDTH - indent, ' '.repeat(indent))}`,
+  )
+}
+
+/** Breaks lines longer than `width` between words, and puts `indent` before each continuation line. */
+export function wrap(text: string, width = LINE_WIDTH, indent = ''): string {
+  return text
     .split('\n')
     .map((line) => wrapLine(line, width, indent))
     .join('\n')
+}
 
-function wrapLine(text, width, indent) {
-  const lines = ['']
+function wrapLine(text: string, width: number, indent: string): string {
+  const lines: string[] = []
+  let line = ''
+
   for (const word of text.split(' ')) {
-    const line = lines.at(-1)
-    if (line !== '' && line.length + 1 + word.length > width) lines.push(word)
-    else lines[lines.length - 1] = line === '' ? word : `${line} ${word}`
+    if (line === '') {
+      line = word
+    } else if (line.length + 1 + word.length <= width) {
+      line = `${line} ${word}`
+    } else {
+      lines.push(line)
+      line = word
+    }
   }
-  return lines.join(`\n${indent}`)
+
+  return [...lines, line].join(`\n${indent}`)
 }
 
-/** Pairs of a name and a text below each other. */
-export function list(pairs) {
-  const left = Math.max(0, ...pairs.map(([name]) => name.length)) + 4
-  return pairs.map(([name, text]) => `  ${name.padEnd(left - 2)}${wrap(text, WIDTH - left, ' '.repeat(left))}`)
-}
-
-const UNITS = [
-  { size: 86_400_000, unit: 'd' },
-  { size: 3_600_000, unit: 'h' },
-  { size: 60_000, unit: 'min' },
-]
-
-/** `0.3 ms`, `25 ms`, `4.8 s`, `50 s`, `8 min`, `41 d` */
-export function duration(ms) {
-  if (ms === Infinity) return 'never expires' // a key's time left
-  if (Number.isNaN(ms)) return '-'
+/** For example `0.3 ms`, `25 ms`, `4.8 s`, `50 s`, `8 min` or `41 d`. An unknown duration is shown as `-`. */
+export function formatDuration(ms: number | undefined): string {
+  if (ms === undefined || Number.isNaN(ms)) return '-'
+  if (ms === Infinity) return 'never expires' // only the remaining time of a key can be infinite
   if (ms < 10) return `${ms.toFixed(1)} ms`
   if (ms < 1000) return `${Math.round(ms)} ms`
   if (ms < 10_000) return `${(ms / 1000).toFixed(1)} s`
   if (ms < 120_000) return `${Math.round(ms / 1000)} s`
-  const { size, unit } = UNITS.find(({ size }) => ms >= 2 * size)
-  return `${Math.floor(ms / size)} ${unit}`
+
+  const unit = [DAY, HOUR].find((larger) => ms >= 2 * larger.ms) ?? MINUTE
+  return `${Math.floor(ms / unit.ms)} ${unit.symbol}`
 }
 
-/** The local time of day at so many ms from now. */
-export const clockTime = (ms) => new Date(Date.now() + ms).toTimeString().slice(0, 8)
+/** The local time of day `offsetMs` from now, such as `14:03:27`. A negative offset lies in the past. */
+export function formatTimeOfDay(offsetMs: number): string {
+  return new Date(Date.now() + offsetMs).toTimeString().slice(0, 8)
+}
 
-export const plural = (count, one) => `${count} ${one}${count === 1 ? '' : 's'}`
+/** For example `1 node` or `3 nodes`. */
+export function pluralize(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`
+}
 
-/** `a, b, c and 4 others` */
-export const few = (names) =>
-  names.length > 4 ? `${names.slice(0, 3).join(', ')} and ${names.length - 3} others` : names.join(', ')
-
-export const print = (text) => process.stdout.write(`${text.split('\n').map(escapeControlChars).join('\n')}\n`)
+/** Joins up to four names with commas, and shortens a longer list to `a, b, c and 4 others`. */
+export function formatNames(names: string[]): string {
+  if (names.length <= 4) return names.join(', ')
+  return `${names.slice(0, 3).join(', ')} and ${names.length - 3} others`
+}

@@ -1,132 +1,182 @@
-// `quorlock unlock <key>`: takes a lock from its holder. The key gets another value and keeps its time to live. So the next
-// process gets the lock only when the old holder's lock has expired.
+// `quorlock unlock <key>`: revokes a lock.
+//
+// The key is not deleted. It gets a different value and keeps its TTL, so the holder's next renewal fails, and no other
+// process can acquire the lock until the time for which the holder relies on it has run out.
 
 import { createInterface } from 'node:readline/promises'
-import { readServerTime, send } from '../admin/connection'
+import { type AdminNode, isErrorReply, readServerTime, send } from '../admin/connection'
 import { escapeControlChars } from '../format'
-import { computeHeldFor, parseLockValue, REVOKED_ID } from '../lock-value'
+import { computeHeldFor, type LockValue, parseLockValue, REVOKED_ID } from '../lock-value'
 import { MAX_LIMIT } from '../options/options'
 import { validateInteger } from '../options/validate'
+import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
 import {
-  doubledPrefixText,
-  foreignText,
-  holderOf,
-  holderText,
+  findDoubledPrefixHint,
+  findOtherPrefixHint,
+  formatForeignValue,
+  formatHolder,
+  formatPatternHint,
+} from './key-messages'
+import {
+  getPermitKey,
   isForeign,
-  keyOf,
-  mayBePattern,
-  noPatternText,
-  otherPrefixes,
-  permitKey,
+  type KeyState,
+  listTakenPermits,
+  looksLikePattern,
+  type MergedPermit,
+  mergePermit,
   readKey,
+  resolveKey,
 } from './keys'
 import { connectNodes } from './nodes'
-import { clockTime, duration, list, print } from './print'
-
-const options = {
-  permit: { type: 'string', value: 'N', text: 'the permit, if the key has a limit. Default: 0' },
-  yes: { type: 'boolean', short: 'y', text: 'do not ask' },
-  json: { type: 'boolean', text: 'print one JSON object' },
-}
-
-const exits = {
-  0: 'the lock was taken away, or the key is free',
-  1: 'nothing was changed: not confirmed, no lock, a pattern instead of a key, or it has another holder by now',
-  2: 'fewer than a majority of the nodes could be changed',
-}
+import { formatDefinitions, formatDuration, formatTimeOfDay, print } from './print'
 
 /**
- * KEYS[1] the lock, ARGV[1] its value, ARGV[2] the new one. Returns the time left, or 0 if the value has changed. If calls share
- * the lock, its value is one of them, and changes often.
+ * Replaces the value ARGV[1] of the lock KEYS[1] with ARGV[2]. Returns the remaining time in milliseconds, or 0 if the
+ * value has changed. The value of a shared lock is that of one of its holders and changes often, so any two shared
+ * values count as equal.
  */
-const REVOKE = `
+const REVOKE_SCRIPT = `
   local shared = ' shared$'
   local value = redis.call('GET', KEYS[1]) or ''
   if value ~= ARGV[1] and not (value:find(shared) and ARGV[1]:find(shared)) then return 0 end
   local left = redis.call('PTTL', KEYS[1])
-  -- Without memory, a server refuses SET, but not if the script has written before.
+  -- A server that is out of memory rejects SET, unless the script has already written something.
   if left > 0 then redis.call('PEXPIRE', KEYS[1], left) end
   redis.call('SET', KEYS[1], ARGV[2], 'XX', 'KEEPTTL')
   return left`
 
-async function run(values, name) {
-  const permit = validateInteger('--permit', Number(values.permit ?? 0), 0, MAX_LIMIT - 1, { unit: '' })
-  const base = keyOf(values, name)
-  const nodes = await connectNodes(values)
-  const found = await readKey(nodes, base)
-  const end = (code, text, data = {}) => {
-    print(values.json ? JSON.stringify({ code, key: base, permit, ...data, text }) : text)
-    return code
+interface UnlockOptions extends JsonOption {
+  permit?: string
+  yes?: boolean
+}
+
+/** The lock that the operator wants to revoke. */
+interface Target {
+  /** The key as it was given on the command line. */
+  name: string
+  /** The key with its prefix. */
+  key: string
+  permit: number
+}
+
+/** How the command ended. `--json` prints these names. */
+interface Outcome {
+  code: ExitCode
+  text: string
+  /** On how many nodes the lock was revoked. */
+  changed?: number
+  /** The time until the key is free, in milliseconds. */
+  freeIn?: number
+}
+
+export const command: Command<UnlockOptions> = {
+  positionals: [{ name: 'key' }],
+  options: {
+    permit: { type: 'string', placeholder: 'N', description: 'the permit, if the key has a limit. Default: 0' },
+    yes: { type: 'boolean', short: 'y', description: 'do not ask' },
+    json: JSON_OPTION,
+  },
+  exitCodes: {
+    0: 'the lock was taken away, or the key is free',
+    1: 'nothing was changed: not confirmed, no lock, a pattern instead of a key, or it has another holder by now',
+    2: 'fewer than a majority of the nodes could be changed',
+  },
+  run,
+}
+
+async function run(options: CommonOptions & UnlockOptions, name: string): Promise<ExitCode> {
+  const permit = validateInteger('--permit', Number(options.permit ?? 0), 0, MAX_LIMIT - 1, { unit: '' })
+  const key = resolveKey(name, options.prefix)
+  const nodes = await connectNodes(options)
+
+  const { code, text, ...details } = await unlock(nodes, { name, key, permit }, options)
+  print(options.json ? JSON.stringify({ code, key, permit, ...details, text }) : text)
+  return code
+}
+
+async function unlock(nodes: AdminNode[], target: Target, options: CommonOptions & UnlockOptions): Promise<Outcome> {
+  const { name, key, permit } = target
+  const states = await readKey(nodes, key)
+
+  const failures = states.flatMap(({ node, error }): [string, string][] => (error === undefined ? [] : [[node, error]]))
+  const replyCount = nodes.length - failures.length
+  if (replyCount <= nodes.length / 2) {
+    const summary = `Only ${replyCount} of ${nodes.length} nodes answer for ${key}, so nothing was changed.`
+    return { code: 2, text: [summary, ...formatDefinitions(failures)].join('\n') }
   }
-  const readable = found.filter(({ error }) => error === undefined).length
-  if (readable <= nodes.length / 2) {
-    const summary = `Only ${readable} of ${nodes.length} nodes answer for ${base}, so nothing was changed.`
-    const reasons = found.flatMap(({ node, error }) => (error === undefined ? [] : [[node, error]]))
-    return end(2, [summary, ...list(reasons)].join('\n'))
-  }
-  const held = holderOf(found, permit)
-  const refusal = held === null ? whyFree(found, { name, base }, values.permit) : whyNot(held, base, found)
-  if (refusal !== null) {
-    const isFree = held === null && refusal.code === 0
-    const doubled = isFree ? await doubledPrefixText(nodes, values, name) : undefined
-    if (doubled !== undefined) return end(1, doubled)
-    return end(refusal.code, [refusal.text, ...(isFree ? await otherPrefixes(nodes, values) : [])].join('\n'))
+
+  const held = mergePermit(states, permit)
+  if (held === null) return explainFreePermit(nodes, states, target, options)
+  if (isForeign(held)) return { code: 1, text: formatForeignValue(held, key, states) }
+  if (held.value === REVOKED_ID) return { code: 0, text: `It was taken away already; ${formatFreeAt(held.left)}.` }
+
+  const lockValue = parseLockValue(held.value)
+  if (lockValue === null) {
+    const remaining = formatDuration(held.left)
+    const text = `${key} holds a text that is no lock of quorlock, so it stays. It ends by itself in ${remaining}.`
+    return { code: 1, text }
   }
 
-  if (!values.json) print(describe(held, await readServerTime(nodes)))
-  const key = permitKey(base, permit)
-  if (!values.yes && !(await isConfirmed(name))) return end(1, 'Nothing was changed.')
+  if (!options.json) print(formatConsequences(held, lockValue, await readServerTime(nodes)))
+  if (!options.yes && !(await confirm(name))) return { code: 1, text: 'Nothing was changed.' }
 
-  const lefts = await Promise.all(nodes.map((node) => revoke(node, key, held.value)))
-  const changed = lefts.filter((left) => left > 0).length
-  const gone = lefts.filter((left) => left === 0).length // while the operator was reading
-  if (gone > nodes.length / 2) return end(1, 'Too late: most nodes no longer have this lock.')
-  const left = Math.max(0, ...lefts.filter((one) => one !== null))
-  const where = `${changed} of ${nodes.length} nodes`
-  if (changed <= nodes.length / 2) return end(2, `Changed on only ${where}. The holder may keep the lock.`, { changed })
-  const text = `Changed on ${where}. The key is free at ${clockTime(left)} (in ${duration(left)}).`
-  return end(0, text, { changed, freeIn: left })
+  return revoke(nodes, getPermitKey(key, permit), held.value)
 }
 
-function whyFree(found, { name, base }, givenPermit) {
-  const taken = [...new Set(found.flatMap(({ permits }) => permits.map(({ permit }) => permit)))]
-  if (taken.length === 0 && mayBePattern(name)) return { code: 1, text: noPatternText('unlock', base) }
-  if (taken.length === 0 || givenPermit !== undefined) return { code: 0, text: `${base} is free.` }
-  return { code: 1, text: `Permit 0 is free, and these are taken: ${taken.join(', ')}. Choose one with --permit.` }
+/** There is nothing to revoke. Checks whether the operator may have meant another permit, key or prefix. */
+async function explainFreePermit(
+  nodes: AdminNode[],
+  states: KeyState[],
+  { name, key }: Target,
+  options: CommonOptions & UnlockOptions,
+): Promise<Outcome> {
+  const taken = listTakenPermits(states)
+  if (taken.length === 0 && looksLikePattern(name)) return { code: 1, text: formatPatternHint('unlock', key) }
+  if (taken.length > 0 && options.permit === undefined) {
+    return { code: 1, text: `Permit 0 is free, and these are taken: ${taken.join(', ')}. Choose one with --permit.` }
+  }
+
+  const doubledPrefixHint = await findDoubledPrefixHint(nodes, name, options.prefix)
+  if (doubledPrefixHint !== undefined) return { code: 1, text: doubledPrefixHint }
+
+  const lines = [`${key} is free.`]
+  const otherPrefixHint = await findOtherPrefixHint(nodes, options.prefix)
+  if (otherPrefixHint !== undefined) lines.push(otherPrefixHint)
+  return { code: 0, text: lines.join('\n') }
 }
 
-/** Why this value must stay, or null. */
-function whyNot(held, base, found) {
-  const { value, left } = held
-  if (isForeign(held)) return { code: 1, text: foreignText(held, base, found) }
-  if (value === REVOKED_ID)
-    return { code: 0, text: `It was taken away already; free at ${clockTime(left)} (in ${duration(left)}).` }
-  if (parseLockValue(value) !== null) return null
-  const text = `${base} holds a text that is no lock of quorlock, so it stays. It ends by itself in ${duration(left)}.`
-  return { code: 1, text }
+function formatConsequences(held: MergedPermit, lockValue: LockValue, serverTime: number | undefined): string {
+  const { id, heldBy, shared } = lockValue
+  const holder = formatHolder({ id, heldBy, sharedBy: held.sharedBy })
+  const heldForMs = computeHeldFor(id, heldBy, serverTime)
+  const heldFor = heldForMs === undefined ? '' : ` for ${formatDuration(heldForMs)}`
+  const abort = shared ? 'the signals of all holders abort' : "the holder's signal aborts"
+
+  return [
+    `${shared ? 'Shared' : 'Held'} by ${holder}${heldFor}. Taking it away:`,
+    `  1  ${abort} at the next renewal, or when the lock expires`,
+    `  2  nobody else can acquire it until it expires, in ${formatDuration(held.left)} or a little later`,
+    'Code that ignores lock.signal keeps running.',
+  ].join('\n')
 }
 
-function describe(held, idTime) {
-  const { id, heldBy, shared } = parseLockValue(held.value)
-  const ms = computeHeldFor(id, heldBy, idTime)
-  const [state, signals] = shared
-    ? ['Shared', 'the signals of all holders abort']
-    : ['Held', "the holder's signal aborts"]
-  return `${state} by ${holderText({ ...held, id, heldBy })}${ms === undefined ? '' : ` for ${duration(ms)}`}. Taking it away:
-  1  ${signals} at the next renewal, or when the lock expires
-  2  nobody else can acquire it until it expires, in ${duration(held.left)} or a little later
-Code that ignores lock.signal keeps running.`
+function formatFreeAt(remainingMs: number): string {
+  return `free at ${formatTimeOfDay(remainingMs)} (in ${formatDuration(remainingMs)})`
 }
 
-async function isConfirmed(name) {
+/** Has the operator type the key, and resolves with whether it matches. */
+async function confirm(name: string): Promise<boolean> {
   if (!process.stdin.isTTY) {
     process.stderr.write('quorlock: there is no terminal to ask on; use --yes\n')
     return false
   }
+
   const terminal = createInterface({ input: process.stdin, output: process.stdout })
   try {
-    const shown = escapeControlChars(name).trim()
-    return (await terminal.question(`Type ${shown} to confirm: `)).trim() === shown
+    const expected = escapeControlChars(name).trim()
+    const input = await terminal.question(`Type ${expected} to confirm: `)
+    return input.trim() === expected
   } catch {
     return false // Ctrl+C, or the end of the input
   } finally {
@@ -134,13 +184,31 @@ async function isConfirmed(name) {
   }
 }
 
-/** Resolves to the time left: 0 if the value has changed, null if the node refuses or does not answer. */
-async function revoke(node, key, value) {
-  if (node.admin === undefined) return null
-  const [reply] = await send(node, ['EVAL', REVOKE, 1, key, value, REVOKED_ID]).catch(() => [null])
-  if (reply?.error !== undefined)
-    process.stderr.write(`quorlock: ${escapeControlChars(`${node.name} refuses: ${reply.error}`)}\n`)
-  return reply?.error === undefined ? reply : null
+async function revoke(nodes: AdminNode[], permitKey: string, value: string): Promise<Outcome> {
+  const replies = await Promise.all(nodes.map((node) => revokeOnNode(node, permitKey, value)))
+  const ttls = replies.filter((reply) => reply !== null)
+
+  // The lock may have ended or changed hands while the operator was reading the prompt.
+  const goneCount = ttls.filter((ttl) => ttl === 0).length
+  if (goneCount > nodes.length / 2) return { code: 1, text: 'Too late: most nodes no longer have this lock.' }
+
+  const changed = ttls.filter((ttl) => ttl > 0).length
+  const where = `${changed} of ${nodes.length} nodes`
+  if (changed <= nodes.length / 2) {
+    return { code: 2, text: `Changed on only ${where}. The holder may keep the lock.`, changed }
+  }
+
+  const freeIn = Math.max(...ttls)
+  return { code: 0, text: `Changed on ${where}. The key is ${formatFreeAt(freeIn)}.`, changed, freeIn }
 }
 
-export const command = { words: ['key'], options, exits, run }
+/** Resolves with the result of `REVOKE_SCRIPT`, or with null if the node rejects the script or does not reply. */
+async function revokeOnNode(node: AdminNode, permitKey: string, value: string): Promise<number | null> {
+  if (node.admin === undefined) return null
+
+  const [reply] = await send(node, ['EVAL', REVOKE_SCRIPT, 1, permitKey, value, REVOKED_ID]).catch(() => [null])
+  if (isErrorReply(reply)) {
+    process.stderr.write(`quorlock: ${escapeControlChars(`${node.name} refuses: ${reply.error}`)}\n`)
+  }
+  return typeof reply === 'number' ? reply : null
+}

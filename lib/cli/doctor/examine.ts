@@ -1,0 +1,161 @@
+// The first step of `quorlock doctor`: collects facts about a node, by querying the server and by trying a lock on it.
+
+import { getFailureMessage, type InfoFields, parseInfoFields, send } from '../../admin/connection'
+import type { MembershipNode } from '../membership'
+import { type ConnectedProcesses, parseConnectedProcesses } from '../processes'
+
+const INFO_SECTIONS = ['server', 'replication', 'memory', 'persistence', 'stats', 'keyspace']
+
+/** How many more connections we open to find out whether the address is a load balancer in front of several servers. */
+const EXTRA_CONNECTIONS = 3
+
+export const STOPPED_CLOCK_MESSAGE = 'has a clock that stands still, so its keys never expire.'
+
+const SEVERAL_SERVERS_MESSAGE =
+  'leads to several servers. Processes that reach different ones can hold one lock at once. Name each server by an ' +
+  'address of its own.'
+
+/**
+ * A node with the facts that `examineNode` has collected about it.
+ *
+ * Every fact is optional, because a node can fail at any point of the examination, and because proxies and ACLs reject
+ * some of our commands. If `error` is undefined afterwards, the node has at least `info` and `warnings`.
+ */
+export interface ExaminedNode extends MembershipNode {
+  /** Empty if the server rejects `INFO`. */
+  info?: InfoFields
+  /** True if the connection failed before `info` was read, so an empty `info` says nothing about permissions. */
+  isInfoMissing?: boolean
+  rttMs?: number
+  /** How far the server's clock is ahead of ours. Negative if it is behind. */
+  clockOffsetMs?: number | undefined
+  /** The slow commands of the last minute, the longest first. */
+  slowCommands?: SlowCommand[]
+  processes?: ConnectedProcesses | undefined
+  /** The warnings that came up during the examination. */
+  warnings?: string[]
+  /** Why a lock could not be acquired, extended or released. */
+  lockError?: string | undefined
+  /** Why waiters would get no notifications, and would have to poll. */
+  notifyError?: string | undefined
+  /** Why a lock with a fencing token could not be acquired. */
+  fencingError?: string | undefined
+}
+
+/** An entry of the slow log. The server was blocked for as long as the command ran. */
+interface SlowCommand {
+  name: string
+  durationMs: number
+}
+
+type SlowlogEntry = [id: number, timestampSeconds: number, durationMicros: number, args: [string, ...string[]]]
+
+/** The state of a node that we could not use. */
+export type ErrorState = 'unknown' | 'refusing' | 'silent' | 'down'
+
+/**
+ * Adds the facts to `node`. Whether the node grants locks is decided by the same code that clients run. What the server
+ * says about itself only adds details and warnings.
+ */
+export async function examineNode(node: ExaminedNode, prefix: string): Promise<void> {
+  if (node.admin === undefined) return
+  await queryServer(node)
+
+  try {
+    const { refusal, polling, fencing } = await node.check(prefix)
+    node.lockError = refusal && stripClientCode(refusal)
+    node.notifyError = polling && stripClientCode(polling)
+    node.fencingError = fencing && stripClientCode(fencing)
+
+    // The queries failed although a client can use the node. A proxy may have closed the connection because of a
+    // command that only doctor sends.
+    if (node.error !== undefined) {
+      node.warnings = [
+        `grants locks, but did not answer all questions of doctor, so some checks are missing: ${node.error}`,
+      ]
+      node.error = undefined
+      node.isInfoMissing = node.info === undefined
+      node.info ??= {}
+    }
+  } catch (error) {
+    const message = getFailureMessage(error)
+    const isRefusal = node.info !== undefined && classifyError(message) === 'refusing' && !message.startsWith('CONNECT')
+    if (isRefusal) node.lockError = stripClientCode(message)
+    else node.error = message
+  }
+}
+
+/** Derives a node's state from its error. Only a node that accepts no connection at all counts as down. */
+export function classifyError(error: string): ErrorState {
+  // If the host name does not resolve, we know nothing about the server. Services that are connected keep using it.
+  if (/\blook up /.test(error)) return 'unknown'
+  if (/^(?!TIMEOUT|CONNECT)|: ERR |^CONNECT ERR |Permission denied|\bconnection was closed/.test(error)) {
+    return 'refusing'
+  }
+  if (/^TIMEOUT (no answer|.*: accepted, but)/.test(error)) return 'silent'
+  return 'down'
+}
+
+/** Drops the client's error code if a more specific one from the server follows, as in `READONLY MISCONF …`. */
+function stripClientCode(error: string): string {
+  return error.replace(/^[A-Z_]+ (?!ERR )(?=[A-Z]{3,} )/, '')
+}
+
+/** Adds what the server says about itself to `node`. */
+async function queryServer(node: ExaminedNode): Promise<void> {
+  try {
+    const sentAt = performance.now()
+    const [time] = await send(node, ['TIME'])
+    const repliedAt = performance.now()
+    // Assume that the server read its clock halfway through the round trip.
+    const localTimeMs = Date.now() - (repliedAt - sentAt) / 2
+
+    const [clients, ...sections] = await send(
+      node,
+      ['CLIENT', 'LIST'],
+      ...INFO_SECTIONS.map((section) => ['INFO', section]),
+    )
+    const rttMs = Math.min(repliedAt - sentAt, performance.now() - repliedAt)
+    const [slowlog, laterTime] = await send(node, ['SLOWLOG', 'GET', 128], ['TIME'])
+
+    const warnings: string[] = []
+    if (Array.isArray(time)) {
+      const seconds = Number(time[0])
+      if (Array.isArray(slowlog)) node.slowCommands = parseSlowlog(slowlog as SlowlogEntry[], seconds)
+      node.clockOffsetMs = seconds * 1000 + Number(time[1]) / 1000 - localTimeMs
+      if (String(time) === String(laterTime)) warnings.push(STOPPED_CLOCK_MESSAGE)
+    }
+    node.rttMs = rttMs
+    node.info = Object.fromEntries(sections.flatMap((section) => Object.entries(parseInfoFields(section))))
+    node.processes = parseConnectedProcesses(clients)
+    node.warnings = warnings
+
+    const probes = await Promise.all(Array.from({ length: EXTRA_CONNECTIONS }, () => reachesOtherServer(node)))
+    // A restart would also explain another run_id. But if the first connection still works, both servers are up.
+    await send(node, ['TIME'])
+    if (probes.includes(true)) warnings.push(SEVERAL_SERVERS_MESSAGE)
+  } catch (error) {
+    node.error = getFailureMessage(error)
+    node.admin = undefined
+  }
+}
+
+function parseSlowlog(entries: SlowlogEntry[], nowSeconds: number): SlowCommand[] {
+  return entries
+    .filter(([, timestampSeconds]) => nowSeconds - timestampSeconds < 60)
+    .map(([, , durationMicros, [name]]) => ({ name: name.toUpperCase(), durationMs: durationMicros / 1000 }))
+    .sort((a, b) => b.durationMs - a.durationMs)
+}
+
+/** Whether a new connection to the node's address leads to a different server than the first one did. */
+async function reachesOtherServer(node: ExaminedNode): Promise<boolean> {
+  try {
+    const [section] = await send({ admin: await node.connect() }, ['INFO', 'server'])
+
+    const firstRunId = node.info?.run_id
+    const runId = parseInfoFields(section).run_id
+    return runId !== undefined && firstRunId !== undefined && runId !== firstRunId
+  } catch {
+    return false
+  }
+}

@@ -1,0 +1,124 @@
+// The advice that `quorlock doctor` prints below the problems of the nodes: what to do, and what not to do.
+
+import { formatDuration, formatNames } from '../print'
+import { isUnreachable, type UnhealthyNode } from './diagnose'
+
+interface Hint {
+  /** Matches the problems that this hint helps with. */
+  pattern: RegExp
+  /** `servers` names the servers that have the problem, and `nodeCount` is the number of all nodes. */
+  format(servers: string, nodeCount: number): string
+  /** Whether the hint changes a setting of the server, which then has to be made permanent. */
+  changesSetting?: true
+}
+
+/** Not every problem needs a hint here, since some messages already say what to do. */
+const HINTS: Hint[] = [
+  { pattern: /^AUTH (?!Sentinel |.*\bDENIED )/, format: (servers) => `use a login that works on ${servers}` },
+  {
+    pattern: /^AUTH Sentinel (?!.*\bDENIED )/,
+    format: (servers) =>
+      `use a login that works on ${servers} (in a URL: ?sentinel_username=NAME&sentinel_password=TEXT)`,
+  },
+  {
+    pattern: /^TLS .*: the certificate.* tls\.ca\b/,
+    format: () => 'give that certificate to services that log this, and to this command with --ca',
+  },
+  { pattern: /^TLS .*: Expired/, format: (servers) => `renew the certificate of ${servers}` },
+  { pattern: /^TLS .* write rediss:/, format: (servers) => `write rediss:// for ${servers}` },
+  {
+    pattern: /^TLS .* write redis:/,
+    format: (servers) => `write redis:// for ${servers}, without TLS settings such as --ca`,
+  },
+  {
+    pattern: /^TIMEOUT (no answer|.*: accepted, but)/,
+    format: (servers) =>
+      `find out why there is no answer from ${servers}: look at the load and the log, and at any proxy on the way`,
+  },
+  {
+    pattern: /^CONNECT .*\bconnection was closed/,
+    format: (servers) => `read in the log of ${servers}, or of a proxy before it, why it closes connections`,
+  },
+  { pattern: /\blook up /, format: () => 'check the name server, and whether these servers run' },
+  {
+    pattern: /^CONNECT .*\bmax number of clients/,
+    format: () => 'end some connections, then raise maxclients',
+    changesSetting: true,
+  },
+  {
+    pattern: /^AUTH .*\bDENIED /,
+    format: (servers) => `set requirepass on ${servers}, and give all its clients that password`,
+    changesSetting: true,
+  },
+  { pattern: /^refuses locks: LOADING/, format: () => 'wait until the data is loaded' },
+  { pattern: /^refuses locks: OOM/, format: () => 'raise maxmemory, or delete other keys', changesSetting: true },
+  { pattern: /No space left on device/, format: (servers) => `free disk space on ${servers}` },
+  {
+    pattern: /stop-writes-on-bgsave-error/,
+    format: (servers) =>
+      `read in the log of ${servers} why it cannot save its data. Until that is mended, ` +
+      'CONFIG SET stop-writes-on-bgsave-error no brings locks back, but a restart loses what was not saved',
+  },
+  { pattern: /^refuses locks: NOPERM/, format: () => 'grant the rights in quorlock/SECURITY.md' },
+  { pattern: /newer version of quorlock/, format: () => 'update quorlock, here and in services that log this' },
+  { pattern: /^is in the same Redis Cluster/, format: () => 'list only one URL of the cluster in nodes' },
+  { pattern: /^is the same server/, format: () => 'give each server a name or address of its own in nodes' },
+  {
+    pattern: /^is a replica/,
+    // If it is the only node, it may replicate a server that other processes use, so we do not suggest promoting it.
+    format: (_servers, nodeCount) =>
+      `name primaries in nodes${nodeCount > 1 ? ', or run REPLICAOF NO ONE on servers that must be independent' : ''}`,
+    changesSetting: true,
+  },
+]
+
+/** `CONFIG SET` and `REPLICAOF` affect only one server, and only until it restarts. */
+const PERSIST_SETTING_LINE =
+  'Then  change the configuration files, too, also of replicas. Otherwise the next restart or failover undoes it.'
+
+/** Returns the lines that begin with "Do", "Then" and "Don't", as far as they apply. */
+export function formatAdvice(unhealthy: UnhealthyNode[], nodeCount: number): string[] {
+  const actions: string[] = []
+  let changesSetting = false
+
+  for (const hint of HINTS) {
+    const affected = unhealthy.filter(({ problem }) => hint.pattern.test(problem))
+    if (affected.length === 0) continue
+
+    actions.push(hint.format(formatNames(affected.map(describeServer)), nodeCount))
+    if (hint.changesSetting) changesSetting = true
+  }
+
+  const waitsMs = unhealthy.flatMap(({ votesInMs }) => votesInMs ?? [])
+  if (waitsMs.length > 0) actions.push(`wait ${formatDuration(Math.min(...waitsMs))}`)
+
+  const down = unhealthy.filter(({ state }) => state === 'down').map(describeServer)
+  if (down.length > 0) actions.push(`bring ${down.join(' or ')} back if your services cannot connect either`)
+
+  if (unhealthy.some(({ problem }) => /^(CONNECT|TIMEOUT) .* names? this address$/.test(problem))) {
+    actions.push(
+      'translate that address if it is only valid in another network, with ?nat_map=ADDRESS=HOST:PORT in the URL',
+    )
+  }
+
+  const lines: string[] = []
+  if (actions.length > 0) lines.push(`Do    ${actions.join(', or ')}.`)
+  if (changesSetting) lines.push(PERSIST_SETTING_LINE)
+
+  // A restart does help a busy server, because it ends a script that cannot be killed.
+  const mayNeedRestart = unhealthy.every(isUnreachable) || unhealthy.some(({ problem }) => / BUSY /.test(problem))
+  if (!mayNeedRestart) {
+    // While host names do not resolve, only the services that are already connected can use locks.
+    const mustKeepServices = waitsMs.length > 0 || unhealthy.some(({ state }) => state === 'unknown')
+    lines.push(`Don't restart ${mustKeepServices ? 'your services, or ' : ''}servers that answer: it does not help.`)
+  }
+
+  return lines
+}
+
+/** Names the server that has the problem. If Sentinels or a cluster replied, it is the server that they point to. */
+function describeServer({ name, hasSentinels, problem }: UnhealthyNode): string {
+  if (hasSentinels) return /^\w+ Sentinel /.test(problem) ? `the Sentinels of ${name}` : `the primary of ${name}`
+  if (problem.includes(' The cluster names this address')) return `the server that ${name} names`
+  return name
+}

@@ -1,0 +1,140 @@
+// The last step of `quorlock doctor`: formats the result for the terminal, or for `--json`.
+
+import type { InfoFields } from '../../admin/connection'
+import { formatDefinitions, formatDuration, formatTable, pluralize, type TableRow } from '../print'
+import { getProcessLabel } from '../processes'
+import { type DiagnosedNode, isUnreachable, type Rules, type UnhealthyNode } from './diagnose'
+import { formatAdvice } from './hints'
+import type { Finding } from './warnings'
+
+export interface Report {
+  rules: Rules
+  nodes: DiagnosedNode[]
+  /** How many of the nodes can vote. */
+  voterCount: number
+  warnings: Finding[]
+  notes: Finding[]
+}
+
+const TABLE_HEADER = ['NODE', 'STATE', 'RTT', 'CLOCK', 'UP', 'VERSION', 'POLICY', 'PROCESSES']
+
+export function formatReport(report: Report): string {
+  const { rules, nodes, voterCount, warnings, notes } = report
+  const unhealthy = nodes.filter((node) => node.state !== 'up')
+
+  // Monitoring systems show only the first line, so it has both the verdict and the number of warnings.
+  const warningCount = warnings.length > 0 ? ` ${pluralize(warnings.length, 'warning')}.` : ''
+  const lines = [
+    `${formatVerdict(report, unhealthy)}${warningCount}`,
+    ...formatDefinitions(unhealthy.map(({ name, problem }) => [name, problem])),
+    ...formatAdvice(unhealthy, nodes.length),
+    formatTable(TABLE_HEADER, nodes.map(toTableRow)),
+    ...formatFindings('Warnings:', warnings),
+    ...formatFindings('Also on these servers:', notes),
+  ]
+  if (voterCount >= rules.quorum) lines.push(formatFaultTolerance(nodes.length, voterCount - rules.quorum))
+
+  return lines.join('\n')
+}
+
+function formatVerdict({ rules: { quorum }, nodes, voterCount }: Report, unhealthy: UnhealthyNode[]): string {
+  if (unhealthy.length > 0) {
+    const voters = `${voterCount} of ${nodes.length} nodes`
+    if (voterCount >= quorum) return `Locks are granted by ${voters}, and ${quorum} are needed.`
+    return `NO LOCKS${formatCaveat(nodes, unhealthy)}: ${voters} can vote, and ${quorum} are needed.`
+  }
+
+  if (nodes.filter(({ lockError }) => lockError === undefined).length < quorum) {
+    return (
+      'The nodes can vote, but this login could not try a lock. ' +
+      'Does it have the rights and the --prefix of your services?'
+    )
+  }
+
+  const isUnused = nodes.every(({ processes }) => processes?.size === 0)
+  return isUnused ? 'Locks are granted. No service is connected.' : 'Locks are granted.'
+}
+
+/** Qualifies the verdict "NO LOCKS" if the problem may affect only this command, and not the services. */
+function formatCaveat(nodes: DiagnosedNode[], unhealthy: UnhealthyNode[]): string {
+  const hasLoginProblem = unhealthy.some(({ problem }) => /^(AUTH (?!.*\bDENIED )|refuses locks: NOPERM)/.test(problem))
+  if (hasLoginProblem) return ' with this login'
+
+  // If no node can be reached, it may be this machine that is cut off.
+  if (nodes.every(isUnreachable)) return ' from here'
+
+  // The services may have a different login, certificate or version, or may have connected before the problem began.
+  const mayBeLocal = unhealthy.some(
+    ({ state, problem }) => state !== 'down' && /^(TLS|CONNECT)|\bDENIED |newer version/.test(problem),
+  )
+  return mayBeLocal ? ' from here' : ''
+}
+
+function toTableRow({ name, state, rttMs, clockOffsetMs, info, processes }: DiagnosedNode): TableRow {
+  const stateLabel = state === 'up' ? state : state.toUpperCase()
+  if (info === undefined) return [name, stateLabel, '-', '-', '-', '-', '-', '-']
+
+  return [
+    name,
+    stateLabel,
+    formatDuration(rttMs),
+    formatClockOffset(clockOffsetMs),
+    formatDuration(getUptimeMs(info)),
+    getVersion(info) ?? '-',
+    info.maxmemory_policy ?? '-',
+    processes?.size ?? '-',
+  ]
+}
+
+function formatClockOffset(offsetMs: number | undefined): string {
+  if (offsetMs === undefined) return '-'
+  return `${offsetMs >= 0 ? '+' : '-'}${formatDuration(Math.abs(offsetMs))}`
+}
+
+function formatFindings(heading: string, findings: Finding[]): string[] {
+  if (findings.length === 0) return []
+  return [heading, ...formatDefinitions(findings.map(({ about, text }) => [about, text]))]
+}
+
+/** Says which failures the locks would survive. `spareCount` is the number of voters beyond the quorum. */
+function formatFaultTolerance(nodeCount: number, spareCount: number): string {
+  if (nodeCount < 3) {
+    return (
+      'Locks survive a restart or failover that takes less time than their ttl. Meanwhile there are no new ones. ' +
+      'See quorlock/docs/topologies.md#one-server'
+    )
+  }
+  if (spareCount === 0) return 'Locks do not survive the loss of one more server.'
+
+  const servers = spareCount === 1 ? 'one server' : `${spareCount} servers`
+  return `Locks survive the loss of ${servers}, but not of one more.`
+}
+
+/** The output of `--json`. Users' scripts depend on these property names. Durations are in milliseconds. */
+export function toJson({ rules, nodes, warnings, notes }: Report): object {
+  return { ...rules, nodes: nodes.map(toNodeJson), warnings, notes }
+}
+
+function toNodeJson({ name, state, problem, votesInMs, rttMs, clockOffsetMs, info, processes }: DiagnosedNode): object {
+  return {
+    name,
+    state,
+    problem,
+    votesIn: votesInMs,
+    rtt: rttMs,
+    clock: clockOffsetMs,
+    uptime: info && getUptimeMs(info),
+    version: info && getVersion(info),
+    policy: info?.maxmemory_policy,
+    processes: processes && [...processes.keys()].map(getProcessLabel),
+  }
+}
+
+/** NaN if the server does not report its uptime. */
+function getUptimeMs(info: InfoFields): number {
+  return Number(info.uptime_in_seconds) * 1000
+}
+
+function getVersion(info: InfoFields): string | undefined {
+  return info.valkey_version ?? info.redis_version
+}

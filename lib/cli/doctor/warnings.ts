@@ -1,0 +1,240 @@
+// The third step of `quorlock doctor`: finds risks that do not keep a node from voting, such as an eviction policy or
+// processes that disagree about the nodes.
+
+import type { Membership } from '../membership'
+import { formatDuration, formatNames, pluralize } from '../print'
+import { getProcessLabel } from '../processes'
+import { type DiagnosedNode, isKeyPermissionError, type Rules, usesQuarantine } from './diagnose'
+
+/** We warn about a server whose clock differs from ours by more than this. */
+const MAX_CLOCK_OFFSET_MS = 5000
+
+/** We warn about a server that slow commands have blocked for longer than this during the last minute. */
+const MAX_BLOCKED_MS = 3000
+
+/** Older servers lack some of the commands that locks need. */
+const MIN_REDIS_VERSION = 6.2
+
+/** For this long after a server has restarted, a process that was cut off from it may still report its old id. */
+const STALE_REPORT_SECONDS = 60
+
+/** A warning or a note. `--json` prints these names. */
+export interface Finding {
+  /** The name of a node, an option or a database. */
+  about: string
+  text: string
+}
+
+export function findNodeWarnings(nodes: DiagnosedNode[], { nodeTimeout }: Rules): Finding[] {
+  return nodes.flatMap((node) => {
+    const messages = [
+      ...(node.warnings ?? []),
+      ...checkTiming(node, nodeTimeout),
+      ...checkConfiguration(node),
+      ...checkPermissions(node),
+    ]
+    return messages.map((text) => ({ about: node.name, text }))
+  })
+}
+
+function checkTiming(node: DiagnosedNode, nodeTimeoutMs: number): string[] {
+  const { state, rttMs, clockOffsetMs, slowCommands = [] } = node
+  const messages: string[] = []
+
+  const blocking = slowCommands.filter(({ durationMs }) => durationMs >= nodeTimeoutMs)
+  const blockedMs = blocking.reduce((sum, { durationMs }) => sum + durationMs, 0)
+  const [longest] = blocking
+  if (longest !== undefined && blockedMs > MAX_BLOCKED_MS) {
+    messages.push(
+      `was blocked for ${formatDuration(blockedMs)} of the last minute, longest by ${longest.name}. ` +
+        'SLOWLOG GET shows who sent it.',
+    )
+  }
+
+  if (state === 'up' && rttMs !== undefined && rttMs >= nodeTimeoutMs) {
+    messages.push(
+      `answers after ${formatDuration(rttMs)}. By default, services wait for ${nodeTimeoutMs} ms (nodeTimeout).`,
+    )
+  }
+
+  if (clockOffsetMs !== undefined && Math.abs(clockOffsetMs) > MAX_CLOCK_OFFSET_MS) {
+    messages.push(
+      `its clock is ${formatDuration(Math.abs(clockOffsetMs))} ${clockOffsetMs > 0 ? 'ahead' : 'behind'}. ` +
+        'If a clock jumps forward, locks end too early: let chrony slew it.',
+    )
+  }
+
+  return messages
+}
+
+function checkConfiguration({ info = {}, hasSentinels }: DiagnosedNode): string[] {
+  const messages: string[] = []
+
+  if (info.maxmemory_policy !== undefined && info.maxmemory_policy !== 'noeviction' && info.maxmemory !== '0') {
+    messages.push(
+      `may evict locks (${info.maxmemory_policy}, ${pluralize(Number(info.evicted_keys), 'key')} evicted). ` +
+        'If it is a cache, give locks another server. Otherwise raise maxmemory, then CONFIG SET maxmemory-policy ' +
+        'noeviction. In the other order, a full server refuses locks.',
+    )
+  }
+
+  if (info.redis_version !== undefined && Number.parseFloat(info.redis_version) < MIN_REDIS_VERSION) {
+    messages.push(`is Redis ${info.redis_version}. Locks need ${MIN_REDIS_VERSION} or later.`)
+  }
+
+  if (hasSentinels && info.connected_slaves === '0') {
+    messages.push('has no replica that could take over. Bring one back.')
+  }
+
+  const saveStatus = info.aof_enabled === '1' ? info.aof_last_write_status : info.rdb_last_bgsave_status
+  if (saveStatus === 'err') {
+    messages.push('cannot save its data, and would lose it in a restart. Its log says why.')
+  }
+
+  return messages
+}
+
+function checkPermissions(node: DiagnosedNode): string[] {
+  const { state, info, isInfoMissing, lockError, notifyError, fencingError } = node
+  const messages: string[] = []
+
+  // A server that is busy with a script rejects INFO too, whatever the user's permissions are.
+  const isBusy = lockError?.startsWith('BUSY')
+  if (info !== undefined && info.run_id === undefined && !isBusy && !isInfoMissing) {
+    messages.push(
+      'does not tell this user its run_id (INFO). If it does not tell your services either, they do not notice when ' +
+        'it restarts: one restart without its data can make two holders.',
+    )
+  }
+
+  if (lockError !== undefined && isKeyPermissionError(lockError)) {
+    messages.push(`may refuse locks. This user could not try one: ${lockError}`)
+  }
+
+  if (state === 'up' && notifyError !== undefined && lockError === undefined) {
+    messages.push(`does not notify waiters with this login, so they poll: ${notifyError}`)
+  }
+
+  if (state === 'up' && fencingError !== undefined) {
+    messages.push(
+      'refuses fenced locks with this login. Their scripts call MGET and TIME, and shared locks need TIME too: ' +
+        fencingError,
+    )
+  }
+
+  return messages
+}
+
+/** Warns about processes that lock the same keys on different nodes, or with a different `maxTtl`. */
+export function findMembershipWarnings(memberships: Membership[], nodes: DiagnosedNode[]): Finding[] {
+  const warnings: Finding[] = []
+
+  for (const prefix of listPrefixes(memberships)) {
+    const withPrefix = memberships.filter((membership) => membership.prefix === prefix)
+
+    const conflict = describeConflict(withPrefix, nodes)
+    if (conflict !== undefined) {
+      warnings.push({
+        about: 'nodes',
+        text:
+          `in the last 11 minutes, processes used ${conflict}.${describePartlyConnected(nodes)} ` +
+          'See quorlock/docs/operations.md#changing-the-nodes',
+      })
+    }
+
+    const maxTtls = unique(withPrefix.filter(usesQuarantine).map(({ maxTtl }) => maxTtl))
+    if (maxTtls.length > 1) {
+      warnings.push({
+        about: 'maxTtl',
+        text: `in the last 11 minutes, processes had different ones: ${maxTtls.join(', ')}. Give all the same.`,
+      })
+    }
+  }
+
+  return warnings
+}
+
+/** Says what the processes used, if their memberships differ from each other or from the nodes of this command. */
+function describeConflict(memberships: Membership[], nodes: DiagnosedNode[]): string | undefined {
+  const variants = unique(
+    memberships.map(({ nodeCount, quorum }) => `${pluralize(nodeCount, 'node')} with quorum ${quorum}`),
+  )
+  if (variants.length > 1 || memberships.some(({ nodeCount }) => nodeCount < nodes.length)) {
+    return `${variants.join(' and ')}, and this command has ${pluralize(nodes.length, 'node')}`
+  }
+
+  if (memberships.some((membership) => hasUnknownVoter(membership, nodes))) return 'a server that is none of these'
+  return undefined
+}
+
+/** Whether a membership with the right number of nodes lists a server that cannot be one of `nodes`. */
+function hasUnknownVoter({ nodeCount, voterIds, ageSeconds }: Membership, nodes: DiagnosedNode[]): boolean {
+  if (nodeCount !== nodes.length) return false
+  const identified = nodes.flatMap(({ info }) => (info?.run_id === undefined ? [] : [info]))
+
+  // A server that has started since the report may have replaced the one that the report lists.
+  const minUptimeSeconds = Math.min(...identified.map((info) => Number(info.uptime_in_seconds)))
+  const isReportCurrent = ageSeconds + STALE_REPORT_SECONDS <= minUptimeSeconds
+
+  // Each node whose run_id we do not know can account for one unmatched voter.
+  const unmatched = voterIds.filter((id) => !identified.some((info) => info.run_id?.startsWith(id)))
+  return isReportCurrent && unmatched.length > nodes.length - identified.length
+}
+
+/** Names the processes that are connected to only some of the nodes, as far as the nodes reveal their clients. */
+function describePartlyConnected(nodes: DiagnosedNode[]): string {
+  const namesPerNode = nodes.flatMap(({ processes, db }) => {
+    if (processes === undefined) return []
+    return [[...processes].filter(([, databases]) => db !== undefined && databases.has(db)).map(([name]) => name)]
+  })
+
+  const partlyConnected = unique(namesPerNode.flat()).filter((name) =>
+    namesPerNode.some((names) => !names.includes(name)),
+  )
+  if (partlyConnected.length === 0) return ''
+  return ` Not connected to all of these: ${formatNames(partlyConnected.map(getProcessLabel))}.`
+}
+
+/**
+ * Notes the other databases and key prefixes that are in use on the same servers. These are not warnings, because they
+ * are only a problem if their locks are meant to exclude ours.
+ */
+export function findOtherUsers(memberships: Membership[], nodes: DiagnosedNode[]): Finding[] {
+  const labelsByDatabase = new Map<number, Set<string>>()
+  for (const node of nodes) {
+    for (const [name, databases] of node.processes ?? []) {
+      for (const db of databases) {
+        if (db === node.db) continue
+
+        const labels = labelsByDatabase.get(db) ?? new Set()
+        labels.add(getProcessLabel(name))
+        labelsByDatabase.set(db, labels)
+      }
+    }
+  }
+
+  const notes = [...labelsByDatabase].map(([db, labels]) => ({
+    about: `db ${db}`,
+    text: `is used by ${formatNames([...labels])}. Locks there and here do not exclude each other.`,
+  }))
+
+  const prefixes = listPrefixes(memberships).map((prefix) => JSON.stringify(prefix))
+  if (prefixes.length > 1) {
+    notes.push({
+      about: 'keyPrefix',
+      text:
+        `${prefixes.join(', ')} are in use. Locks with different ones do not exclude each other. ` +
+        'To check one, give --prefix.',
+    })
+  }
+
+  return notes
+}
+
+function listPrefixes(memberships: Membership[]): string[] {
+  return unique(memberships.map(({ prefix }) => prefix)).sort()
+}
+
+function unique<T>(items: T[]): T[] {
+  return [...new Set(items)]
+}

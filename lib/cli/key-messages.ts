@@ -1,0 +1,101 @@
+// The texts about a key that several commands print: who holds it, what else is stored there, and why a key that the
+// operator expected to be locked may appear free.
+
+import type { AdminNode } from '../admin/connection'
+import { parseLockValue } from '../lock-value'
+import { getPermitKey, isForeign, type KeyState, type MergedPermit, readKey } from './keys'
+import { readMemberships } from './membership'
+import { formatNames, pluralize } from './print'
+
+/** The expiry that we suggest for a lock that has none. It equals the default of `maxTtl`. */
+const SUGGESTED_EXPIRY_MS = 60_000
+
+interface HeldLock {
+  id: string
+  heldBy?: string | undefined
+  sharedBy?: unknown[] | undefined
+}
+
+/** For example `orders@pod-7f9c:17 and 2 others`. */
+export function formatHolder({ id, heldBy, sharedBy = [] }: HeldLock): string {
+  const name = heldBy ?? `the lock ${id}`
+  const otherCount = sharedBy.length - 1
+  return otherCount > 0 ? `${name} and ${pluralize(otherCount, 'other')}` : name
+}
+
+/**
+ * Describes a value that blocks a key, and gives the Redis command that removes it.
+ *
+ * The advice names the nodes on which to run the command, because on the others the key may hold a lock by now, and
+ * deleting that would let a second holder in. For the same reason, a lock without expiry is given one and not deleted:
+ * its holder may still be working.
+ */
+export function formatForeignValue(foreign: MergedPermit, key: string, states: KeyState[]): string {
+  const { permit, type, value, left } = foreign
+  const isLock = type === 'string' && parseLockValue(value) !== null
+  const copies = states.flatMap(({ node, permits }) =>
+    permits
+      .filter((stored) => stored.permit === permit && isForeign(stored))
+      .map((stored) => ({ node, value: stored.value })),
+  )
+
+  let kind = `a ${type}`
+  if (type === 'string') {
+    kind = isLock ? 'a lock' : 'a text'
+    if (left === Infinity) kind += ' without expiry'
+  }
+
+  const status = isLock ? 'BLOCKED' : 'NOT A LOCK'
+  const sameValueCount = copies.filter((copy) => copy.value === value).length
+  const blocksQuorum = copies.length >= states.length / 2
+  const effect = blocksQuorum ? 'Every call for this key fails.' : 'Calls for this key need the other nodes.'
+  const lines = [`${status}: ${kind}, on ${sameValueCount} of ${states.length} nodes. ${effect}`]
+  if (type === 'string') lines.push(`value ${JSON.stringify(value)}`)
+
+  const where = copies.length === states.length ? 'each node' : copies.map(({ node }) => node).join(' and ')
+  const quotedKey = JSON.stringify(getPermitKey(key, permit))
+  if (isLock)
+    lines.push(`to let it expire in a minute, run this on ${where}: PEXPIRE ${quotedKey} ${SUGGESTED_EXPIRY_MS}`)
+  else lines.push(`if it is not needed, run this on ${where}: DEL ${quotedKey}`)
+
+  return lines.join('\n')
+}
+
+/** For a command that found no lock under a key that looks like a pattern. */
+export function formatPatternHint(commandName: 'inspect' | 'unlock', key: string): string {
+  return (
+    `No lock has exactly the key ${JSON.stringify(key)}, and ${commandName} takes one key, not a pattern. ` +
+    `Find the keys with npx quorlock list, and ${commandName} each of them.`
+  )
+}
+
+/** If services use other key prefixes, the lock that the operator is looking for may be under one of those. */
+export async function findOtherPrefixHint(nodes: AdminNode[], prefix = ''): Promise<string | undefined> {
+  const memberships = await readMemberships(nodes)
+  const others = new Set(memberships.filter(({ isInUse }) => isInUse).map((membership) => membership.prefix))
+  others.delete(prefix)
+  if (others.size === 0) return undefined
+
+  const quoted = [...others].sort().map((other) => JSON.stringify(other))
+  return `The keyPrefix ${formatNames(quoted)} is also in use. For its locks, give --prefix.`
+}
+
+/**
+ * `list` shows keys with their prefix, so an operator who copies a key from there and also passes `--prefix` gets the
+ * prefix twice. Returns a hint if that is why the key appears free.
+ */
+export async function findDoubledPrefixHint(
+  nodes: AdminNode[],
+  name: string,
+  prefix = '',
+): Promise<string | undefined> {
+  if (prefix === '' || !name.startsWith(prefix)) return undefined
+
+  const states = await readKey(nodes, name)
+  if (states.every(({ permits }) => permits.length === 0)) return undefined
+
+  return (
+    `${prefix}${name} is free, but ${name} is not. ` +
+    `--prefix is put before the key, so give the key as ${name.slice(prefix.length)}`
+  )
+}

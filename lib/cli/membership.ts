@@ -1,0 +1,130 @@
+// Reads the memberships that processes report to the nodes. For each key prefix, a membership says how many nodes a
+// process uses, with which quorum and `maxTtl`. `crates/redis/src/node_lists.rs` describes the stored format.
+
+import { type AdminNode, parseInfoFields, send } from '../admin/connection'
+
+/** Follows the key prefix in the name of the hash that holds the memberships. */
+const MEMBERSHIP_SUFFIX = ':quorlock:nodes'
+
+/**
+ * Follows the key prefix in the name of the version barrier. While that key exists, this version must not acquire new
+ * locks, because the locks of a newer version would not respect them.
+ */
+const VERSION_BARRIER_SUFFIX = ':quorlock:newer-than:1'
+
+/**
+ * The name of a hash field that describes a membership: node count, quorum, `maxTtl`, the ids of the voters, and the id
+ * of the server that stores it. Later versions may add fields of other forms.
+ */
+const MEMBERSHIP_FIELD = /^(\d+)\/(\d+)\/(\d+)\/([\da-f,]*)\/([\da-f]{8})$/
+
+/** How long a membership counts as in use after its last report. This is long because idle processes report rarely. */
+const IN_USE_SECONDS = 660
+
+/** Limits the search for memberships on a server that has many other keys. */
+const SCAN_TIMEOUT_MS = 300
+
+/** A membership, as one node stores it. */
+export interface Membership {
+  /** The node on which it was found. */
+  nodeName: string
+  prefix: string
+  nodeCount: number
+  quorum: number
+  /** In milliseconds. */
+  maxTtl: number
+  /** The servers whose votes count, in the form that `toServerId` returns. */
+  voterIds: string[]
+  /** The time since a process last reported this membership. */
+  ageSeconds: number
+  isInUse: boolean
+  /** For how long locks have been possible with this membership. */
+  usedForSeconds: number
+}
+
+export interface MembershipNode extends AdminNode {
+  /** Whether a newer version has set its version barrier on this node. `readMemberships` fills this in. */
+  hasVersionBarrier?: boolean
+}
+
+/** Memberships identify a server by the beginning of its `run_id`, which changes with each restart. */
+export function toServerId(runId: string): string {
+  return runId.slice(0, 8)
+}
+
+/**
+ * Reads the memberships under which locks may still be held, for one key prefix or else for all. Nodes that fail are
+ * left out.
+ */
+export async function readMemberships(nodes: MembershipNode[], prefix?: string): Promise<Membership[]> {
+  const perNode = await Promise.all(nodes.map((node) => readFromNode(node, prefix).catch(() => [])))
+  return perNode.flat()
+}
+
+async function readFromNode(node: MembershipNode, onlyPrefix: string | undefined): Promise<Membership[]> {
+  const prefixes = onlyPrefix === undefined ? await findPrefixes(node) : [onlyPrefix]
+  if (prefixes.length === 0) return []
+
+  const barrierTtls = await send(node, ...prefixes.map((prefix) => ['PTTL', `${prefix}${VERSION_BARRIER_SUFFIX}`]))
+  node.hasVersionBarrier = barrierTtls.some((ttl) => typeof ttl === 'number' && (ttl > 0 || ttl === -1))
+
+  const [info, ...hashes] = await send(
+    node,
+    ['INFO', 'server'],
+    ...prefixes.map((prefix) => ['HGETALL', `${prefix}${MEMBERSHIP_SUFFIX}`]),
+  )
+  const { run_id: runId, uptime_in_seconds: uptime } = parseInfoFields(info)
+  if (runId === undefined) return []
+
+  const server = { id: toServerId(runId), uptimeSeconds: Number(uptime) }
+  return prefixes.flatMap((prefix, i) => {
+    const hash = hashes[i]
+    if (!Array.isArray(hash)) return []
+
+    const fields = new Map(hash as [name: string, value: string][])
+    return parseMemberships(fields, server).map((membership) => ({ nodeName: node.name, prefix, ...membership }))
+  })
+}
+
+/** The values of the fields are points in time, in seconds of the server's uptime. */
+function parseMemberships(
+  fields: Map<string, string>,
+  server: { id: string; uptimeSeconds: number },
+): Omit<Membership, 'nodeName' | 'prefix'>[] {
+  return [...fields].flatMap(([name, reportedAt]) => {
+    const [, nodeCount, quorum, maxTtl, voterIds = '', storedBy] = MEMBERSHIP_FIELD.exec(name) ?? []
+    if (storedBy !== server.id) return []
+
+    const ageSeconds = server.uptimeSeconds - Number(reportedAt)
+    if (ageSeconds > IN_USE_SECONDS + Number(maxTtl) / 1000) return []
+
+    return {
+      nodeCount: Number(nodeCount),
+      quorum: Number(quorum),
+      maxTtl: Number(maxTtl),
+      voterIds: voterIds.split(',').filter(Boolean),
+      ageSeconds,
+      isInUse: ageSeconds <= IN_USE_SECONDS,
+      usedForSeconds: server.uptimeSeconds - Number(fields.get(`${name}/since`)),
+    }
+  })
+}
+
+/** Scans the node for the key prefixes that have memberships. */
+async function findPrefixes(node: AdminNode): Promise<string[]> {
+  const keys: string[] = []
+  const deadline = performance.now() + SCAN_TIMEOUT_MS
+  let cursor = '0'
+
+  do {
+    const [reply] = await send(node, ['SCAN', cursor, 'MATCH', `*${MEMBERSHIP_SUFFIX}`, 'COUNT', 10_000])
+    // The user of a service may lack the permission to scan, but can read its own key. Try the default, empty prefix.
+    if (!Array.isArray(reply)) return ['']
+
+    const [nextCursor, page] = reply as [string, string[]]
+    cursor = nextCursor
+    keys.push(...page)
+  } while (cursor !== '0' && performance.now() < deadline)
+
+  return keys.map((key) => key.slice(0, -MEMBERSHIP_SUFFIX.length))
+}
