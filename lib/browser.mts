@@ -1,13 +1,16 @@
-// All entries of the package, for browsers. Development servers prepare each package that they find for the browser, even if only
-// server code imports it. So this file can be imported, and what it exports throws when it is used. `require` never gives it, since
-// tests with jsdom need the real package.
+// Stands in for every entry of the package in browsers. Development servers prepare each package that they find for the
+// browser, even if only server code imports it. So this module can be imported, and its exports throw when they are
+// used. `require` never resolves to it, because tests that run in jsdom need the real package.
 
-function absent(name) {
-  const fail = () => {
+function createThrowingStub(name: string): object {
+  const fail = (): never => {
     throw new Error(`${name} of quorlock works on servers only, and this is code for a browser`)
   }
-  // Tools look at symbols, names and prototypes.
-  const get = (target, property) => (typeof property === 'symbol' || property in target ? target[property] : fail())
+
+  // Tools inspect the symbols, names and prototypes of exports, which must not throw.
+  const get = (target: object, property: string | symbol): unknown =>
+    typeof property === 'symbol' || property in target ? Reflect.get(target, property) : fail()
+
   return new Proxy(class {}, { apply: fail, construct: fail, get })
 }
 
@@ -37,4 +40,4 @@ export const {
   RedlockHealthIndicator,
   PostgresLockProvider,
   TestRedlock,
-} = new Proxy({}, { get: (_, name) => absent(name) })
+} = new Proxy<Record<string, object>>({}, { get: (_, name) => createThrowingStub(String(name)) })

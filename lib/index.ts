@@ -6,7 +6,15 @@ import { loadNative } from './load-native'
 
 loadNative()
 
+export { Redlock } from './redlock'
+
+// Locking with a fallback, and the lock of a decorated method
+
 export { currentLock } from './current-lock'
+export { FallbackLock } from './fallback-lock'
+
+// Errors
+
 export {
   isLockError,
   LockContendedError,
@@ -15,8 +23,6 @@ export {
   QuorumUnavailableError,
   RedlockClosedError,
 } from './errors/classes'
-export { FallbackLock } from './fallback-lock'
-export { Redlock } from './redlock'
 
 // Options
 

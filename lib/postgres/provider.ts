@@ -185,7 +185,7 @@ export class PostgresLockProvider implements api.LockProvider {
    * @example
    * ```ts
    * await using lock = await locks.tryAcquire('job:report', 10_000)
-   * if (lock !== null) await sendReport()
+   * if (lock !== null) return await sendReport()
    * ```
    */
   async tryAcquire(key: api.LockKey, ttl: number, options?: PostgresAcquireOptions): Promise<api.Lock | null> {
