@@ -1,58 +1,84 @@
-// The real timers and clock of Node.js, and the clocks of instances. Test runners replace the global timers, and Vitest
-// also those of node:timers, even before this file is loaded. Locks need real time, so all other files use this one.
+// The real timers and the real clock of Node.js, and the `Clock` interface through which an instance reads the time.
+//
+// Test runners replace the global timers with fake ones. Vitest also replaces those of node:timers, possibly before
+// this file is loaded. Locks expire in real time, so every other file takes its timers from here.
 
 import { performance } from 'node:perf_hooks'
 import timers from 'node:timers'
 
-/** Jest and Vitest use @sinonjs/fake-timers. The clock of such a fake function has the real one. */
-const real = (name) => timers[name].clock?.[`_${name}`] ?? timers[name]
+/** The source of time of an instance: `systemClock`, or the manual clock of a `FakeCluster`. */
+export interface Clock {
+  /** Monotonic time in milliseconds. */
+  now(): number
 
-export const setTimeout = real('setTimeout')
-export const clearTimeout = real('clearTimeout')
-export const setImmediate = real('setImmediate')
+  /** Calls `fn` once after `ms` milliseconds, and returns a function that cancels the timer. */
+  after(ms: number, fn: () => void, options?: TimerOptions): () => void
+}
 
-export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms))
+export interface TimerOptions {
+  /** If true, the timer does not keep the process alive. */
+  unref?: boolean
+}
 
-/** Milliseconds of a monotonic clock. Fake timers replace the method of the object, not of its prototype. */
-export const now = (Object.getPrototypeOf(performance).now ?? performance.now).bind(performance)
+/** The key of the private constructor option through which a `TestRedlock` passes its `FakeCluster`. */
+export const FAKE_CLUSTER: unique symbol = Symbol('fakeCluster')
 
-/** The clock of an instance, unless a test has made a manual one. */
-export const systemClock = Object.freeze({
+/**
+ * The key of a flag on an instance which says that its clock is manual, so that a timeout on that clock may never fire.
+ * All copies of this package share the symbol.
+ */
+export const MANUAL_CLOCK: unique symbol = Symbol.for('quorlock.manualClock')
+
+type TimerName = 'setTimeout' | 'clearTimeout' | 'setImmediate'
+
+/**
+ * Jest and Vitest use @sinonjs/fake-timers, whose fake functions have a `clock` property. That clock keeps each
+ * original function under its name with a leading underscore.
+ */
+function getRealTimer<Name extends TimerName>(name: Name): (typeof timers)[Name] {
+  const { clock } = timers[name] as { clock?: Record<string, (typeof timers)[Name]> }
+  return clock?.[`_${name}`] ?? timers[name]
+}
+
+export const setTimeout: typeof timers.setTimeout = getRealTimer('setTimeout')
+export const clearTimeout: typeof timers.clearTimeout = getRealTimer('clearTimeout')
+export const setImmediate: typeof timers.setImmediate = getRealTimer('setImmediate')
+
+/** Monotonic time in milliseconds. Fake timers replace the method on `performance` itself, but not on its prototype. */
+export const now: () => number = (Object.getPrototypeOf(performance).now ?? performance.now).bind(performance)
+
+/** The clock of every instance except a `TestRedlock`. */
+export const systemClock: Clock = Object.freeze({
   now,
 
-  /**
-   * Calls `fn` once after `ms`. The returned function cancels that. With `unref`, the timer does not keep the process
-   * alive.
-   */
-  after(ms, fn, { unref = false } = {}) {
+  after(ms: number, fn: () => void, { unref = false }: TimerOptions = {}) {
     const timer = setTimeout(fn, ms)
     if (unref) timer.unref()
     return () => clearTimeout(timer)
   },
 })
 
+export function sleep(ms: number): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, ms))
+}
+
 /**
- * Waits for a promise, but not longer than `ms`. Then it rejects, and says `what` has happened. After a blocked event loop, Node.js
- * runs timers before it reads sockets. So an answer that has arrived meanwhile still counts.
+ * Waits for a promise for at most `ms` milliseconds, and then rejects with the code `TIMEOUT` and the message
+ * "`problem` within `ms` ms".
+ *
+ * After the event loop has been blocked, Node.js runs timers before it reads sockets. The rejection therefore waits for
+ * `setImmediate`, so that a reply that arrived in the meantime still counts.
  */
-export async function withTimeout(ms, promise, what) {
-  let timer
-  const late = new Promise((_, reject) => {
-    const error = Object.assign(new Error(`${what} within ${ms} ms`), { code: 'TIMEOUT' })
+export async function withTimeout<T>(ms: number, promise: T | PromiseLike<T>, problem: string): Promise<T> {
+  let timer: NodeJS.Timeout | undefined
+  const timeout = new Promise<never>((_, reject) => {
+    const error = Object.assign(new Error(`${problem} within ${ms} ms`), { code: 'TIMEOUT' })
     timer = setTimeout(() => setImmediate(reject, error), ms)
   })
+
   try {
-    return await Promise.race([promise, late])
+    return await Promise.race([promise, timeout])
   } finally {
     clearTimeout(timer)
   }
 }
-
-/** The name of a private option: the lab of a TestRedlock (testing/lab.js). */
-export const FAKE_CLUSTER = Symbol('lab')
-
-/**
- * The name of an instance's flag: its clock is manual, so a wait for it may never end. All copies of this package share
- * it.
- */
-export const MANUAL_CLOCK = Symbol.for('quorlock.manualClock')

@@ -1,56 +1,81 @@
-const SHOWN_CHARS = 80
-const ERROR_CHARS = 200
+// Formats untrusted values for error messages, logs and the terminal. The results are short, and the functions for
+// values that may be secret describe them without quoting them.
 
-/** Quotes or describes any value in a short text. */
-export function describeValue(value) {
+const MAX_VALUE_CHARS = 80
+const MAX_MESSAGE_CHARS = 200
+
+/**
+ * Characters that a terminal would obey or hide, such as the escape that starts a colour code, or U+202E, which
+ * reverses the direction of the text.
+ */
+const CONTROL_CHARS = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu
+
+/** Anything can be thrown, so neither property can be relied on. */
+type Thrown = { name?: unknown; code?: unknown } | null | undefined
+
+/** Quotes a primitive value, and describes any other in a few words. */
+export function describeValue(value: unknown): string {
   switch (typeof value) {
     case 'string':
       return quote(value)
     case 'bigint':
-      return `${shorten(String(value))}n`
+      return `${truncate(String(value))}n`
     case 'function':
       return 'a function'
     case 'symbol':
       return 'a symbol'
     case 'object':
-      return showObject(value)
+      return describeObject(value)
     default:
       return Object.is(value, -0) ? '-0' : String(value)
   }
 }
 
-function showObject(value) {
+function describeObject(value: object | null): string {
   if (value === null) return 'null'
   if (Array.isArray(value)) return value.length === 0 ? 'an empty array' : `an array of ${value.length}`
-  const name = value.constructor?.name
-  return typeof name === 'string' && name !== '' && name !== 'Object' ? `an instance of ${shorten(name)}` : 'an object'
+
+  const className: unknown = value.constructor?.name
+  if (typeof className !== 'string' || className === '' || className === 'Object') return 'an object'
+  return `an instance of ${truncate(className)}`
 }
 
-/** Describes only the type, for values that may be secret. */
-export function describeType(value) {
+/** Describes only the type of a value that may be secret. */
+export function describeType(value: unknown): string {
   if (value === '') return 'an empty string'
   return ['string', 'number', 'bigint'].includes(typeof value) ? `a ${typeof value}` : describeValue(value)
 }
 
-/** Names the class and the code of an error. Its text may be secret: parsers quote what they could not read. */
-export function describeErrorType(error) {
-  if (typeof error?.name !== 'string') return describeType(error)
-  return typeof error.code === 'string' ? `${error.name} ${error.code}` : error.name
+/** Names the class and the code of an error, but not its message, in which a parser may have quoted a secret. */
+export function describeErrorType(error: unknown): string {
+  const thrown = error as Thrown
+  if (typeof thrown?.name !== 'string') return describeType(error)
+  return typeof thrown.code === 'string' ? `${thrown.name} ${thrown.code}` : thrown.name
 }
 
-/** The text of an error that another library has made. It may quote a URL with a password, or JSON. */
-export const redactErrorMessage = (error, text) =>
-  text.includes('://') || error?.name === 'SyntaxError' ? describeErrorType(error) : shorten(text, ERROR_CHARS)
+/**
+ * Makes the message of another library's error safe to show. If the message may quote JSON or a URL with a password,
+ * the result names only the type of the error.
+ */
+export function redactErrorMessage(error: unknown, message: string): string {
+  const mayContainSecret = message.includes('://') || (error as Thrown)?.name === 'SyntaxError'
+  return mayContainSecret ? describeErrorType(error) : truncate(message, MAX_MESSAGE_CHARS)
+}
 
-/** Terminals obey or hide these characters, like colour codes, and U+202E, which turns the text around. */
-const CONTROL_CHARS = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu
+/** Quotes a string that an attacker may have chosen, such as a key. */
+export function quote(string: string): string {
+  return escapeControlChars(JSON.stringify(truncate(string)))
+}
 
-const escapeOf = (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`
+/** Replaces control characters with `\uXXXX` escapes, which are also valid in JSON. */
+export function escapeControlChars(string: string): string {
+  return string.replace(CONTROL_CHARS, (char) => char.split('').map(escapeCodeUnit).join(''))
+}
 
-/** Shows such characters as JSON can write them. */
-export const escapeControlChars = (text) => text.replace(CONTROL_CHARS, (char) => char.split('').map(escapeOf).join(''))
+function escapeCodeUnit(unit: string): string {
+  return `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`
+}
 
-/** Shows a text that a stranger may have chosen, like a key. */
-export const quote = (text) => escapeControlChars(JSON.stringify(shorten(text)))
-
-const shorten = (text, limit = SHOWN_CHARS) => (text.length <= limit ? text : `${text.slice(0, limit).toWellFormed()}…`)
+function truncate(string: string, maxChars = MAX_VALUE_CHARS): string {
+  return string.length <= maxChars ? string : `${string.slice(0, maxChars).toWellFormed()}…`
+}

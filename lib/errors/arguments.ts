@@ -1,29 +1,48 @@
+// Errors about invalid arguments and options. They use the classes and codes of Node.js, and their messages all have
+// the form `<name> must <expected>; got <actual>`, so `expected` begins with a verb, as in "be a string".
+
 import { describeType, describeValue } from '../format'
 
-/** @returns {TypeError} for a wrong type */
-export const invalidArgType = (name, wanted, given) =>
-  argError(
-    TypeError,
-    'ERR_INVALID_ARG_TYPE',
-    name,
-    wanted,
-    typeof given === 'string' ? describeType(given) : describeValue(given),
-  )
+export type ArgErrorCode = 'ERR_INVALID_ARG_TYPE' | 'ERR_INVALID_ARG_VALUE' | 'ERR_OUT_OF_RANGE'
 
-/** @returns {TypeError} for the right type and a wrong value, which the error quotes */
-export const invalidArgValue = (name, wanted, given) =>
-  argError(TypeError, 'ERR_INVALID_ARG_VALUE', name, wanted, describeValue(given))
+export interface ArgError extends Error {
+  code: ArgErrorCode
+}
 
-/** @returns {RangeError} for a number, length or count outside its limits */
-export const outOfRange = (name, wanted, given) =>
-  argError(RangeError, 'ERR_OUT_OF_RANGE', name, wanted, describeValue(given))
+type ArgErrorClass = TypeErrorConstructor | RangeErrorConstructor
 
-/** @returns {TypeError} for a value that is secret, or an address, which may contain a password. The error does not show it. */
-export const invalidArgRedacted = (name, wanted) =>
-  withCode(TypeError, 'ERR_INVALID_ARG_VALUE', `${name} must ${wanted}`)
+/** A `TypeError` for a value of the wrong type. It never quotes a string, which might be a URL with a password. */
+export function invalidArgType(name: string, expected: string, actual: unknown): ArgError {
+  const description = typeof actual === 'string' ? describeType(actual) : describeValue(actual)
+  return argError(TypeError, 'ERR_INVALID_ARG_TYPE', name, expected, description)
+}
 
-/** Like these, with a text that describes the given value. */
-export const argError = (Kind, code, name, wanted, given) =>
-  withCode(Kind, code, `${name} must ${wanted}; got ${given}`)
+/** A `TypeError` for a wrong value of the right type. The message quotes the value. */
+export function invalidArgValue(name: string, expected: string, actual: unknown): ArgError {
+  return argError(TypeError, 'ERR_INVALID_ARG_VALUE', name, expected, describeValue(actual))
+}
 
-const withCode = (Kind, code, message) => Object.assign(new Kind(message), { code })
+/** A `RangeError` for a number, length or count outside its limits. */
+export function outOfRange(name: string, expected: string, actual: unknown): ArgError {
+  return argError(RangeError, 'ERR_OUT_OF_RANGE', name, expected, describeValue(actual))
+}
+
+/** A `TypeError` that leaves the value out, because it is a secret or an address that may contain a password. */
+export function invalidArgRedacted(name: string, expected: string): ArgError {
+  return withCode(TypeError, 'ERR_INVALID_ARG_VALUE', `${name} must ${expected}`)
+}
+
+/** The general form, for callers that describe the actual value themselves. */
+export function argError(
+  ErrorClass: ArgErrorClass,
+  code: ArgErrorCode,
+  name: string,
+  expected: string,
+  description: string,
+): ArgError {
+  return withCode(ErrorClass, code, `${name} must ${expected}; got ${description}`)
+}
+
+function withCode(ErrorClass: ArgErrorClass, code: ArgErrorCode, message: string): ArgError {
+  return Object.assign(new ErrorClass(message), { code })
+}

@@ -1,79 +1,106 @@
-import { invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
+// Reads the option `nodes` from environment variables, for `Redlock.fromEnv` and the CLI. The nodes are validated here
+// already, so that an error can name the variable that is wrong.
+
+import { type ArgError, invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
+import { DEFAULT_PORT, MAX_PORT } from './hosts'
 import { splitUrls } from './node-urls'
 import { MAX_NODES, parseNodes } from './nodes'
+import type { UnknownObject } from './validate'
+
+/** One URL, several URLs, or the nodes from the numbered variables. */
+export type EnvNodes = string | string[] | NumberedNode[]
+
+export interface NumberedNode {
+  host: string
+  port: number
+  password?: string
+}
 
 /**
- * Kubernetes sets REDIS_NODE1_PORT=tcp://10.0.0.1:6379 in each container for a Service named redis-node1. So do
- * Docker's links. If the user names a host, only nodes with a host count, so that a new Service does not add a node.
+ * For a Service named redis-node1, Kubernetes sets REDIS_NODE1_PORT=tcp://10.0.0.1:6379 in every container, and Docker
+ * links do the same. We accept this form, but once the user has set any REDIS_NODE<n>_HOST, only nodes with such a
+ * variable count, so that creating a Service does not add a node.
  */
 const SERVICE_LINK = /^tcp:\/\/(?<host>.+):(?<port>\d+)$/
 
-/**
- * Reads QUORLOCK_NODES, or else REDIS_NODE1_HOST, REDIS_NODE1_PORT, and so on, or else REDIS_URL, which hosting
- * environments set. An empty variable counts as not set, since compose files make empty variables of missing ones. Errors
- * name the variable.
- *
- * @returns {string | object[]} the option `nodes`
- */
-export function nodesFromEnv(env) {
+/** Like `findNodes`, but throws if no variable names a node. */
+export function nodesFromEnv(env: unknown): EnvNodes {
   if (env === null || typeof env !== 'object') throw invalidArgType('env', 'be an object like process.env', env)
-  const nodes = findNodes(env)
+
+  const nodes = findNodes(env as UnknownObject)
   if (nodes !== undefined) return nodes
-  const wanted =
+
+  const expected =
     "be URLs separated by commas, or 'memory' (or set REDIS_URL, or REDIS_NODE1_HOST, REDIS_NODE1_PORT, and so on)"
-  throw invalidArgType('QUORLOCK_NODES', wanted, undefined)
+  throw invalidArgType('QUORLOCK_NODES', expected, undefined)
 }
 
-/** Undefined if no variable names a node. */
-export const findNodes = (env) => fromList(env, 'QUORLOCK_NODES') ?? fromNumbered(env) ?? fromList(env, 'REDIS_URL')
+/**
+ * Reads the first of these that is set: QUORLOCK_NODES, the numbered variables (REDIS_NODE1_HOST, REDIS_NODE1_PORT and
+ * so on), or REDIS_URL, which hosting platforms set.
+ */
+export function findNodes(env: UnknownObject): EnvNodes | undefined {
+  return readUrlList(env, 'QUORLOCK_NODES') ?? readNumberedNodes(env) ?? readUrlList(env, 'REDIS_URL')
+}
 
-function fromList(env, name) {
-  const list = read(env, name)?.trim()
+function readUrlList(env: UnknownObject, name: string): string | string[] | undefined {
+  const list = readVariable(env, name)?.trim()
   if (list === undefined) return undefined
+
   const urls = splitUrls(list)
   const nodes = urls.length === 1 ? urls[0] : urls
   parseNodes(nodes, name, (i) => `${name} (URL ${i + 1})`)
   return nodes
 }
 
-function fromNumbered(env) {
-  const nodes = []
-  const password = read(env, 'REDIS_PASSWORD')
-  const hosts = Array.from({ length: MAX_NODES }, (_, i) => read(env, `REDIS_NODE${i + 1}_HOST`)?.trim())
-  const isNamed = hosts.some((host) => host !== undefined)
+function readNumberedNodes(env: UnknownObject): NumberedNode[] | undefined {
+  const password = readVariable(env, 'REDIS_PASSWORD')
+  const hosts = Array.from({ length: MAX_NODES }, (_, i) => readVariable(env, `REDIS_NODE${i + 1}_HOST`)?.trim())
+  const hasExplicitHost = hosts.some((host) => host !== undefined)
+
+  const nodes: NumberedNode[] = []
   for (let n = 1; n <= MAX_NODES; n += 1) {
-    const text = read(env, `REDIS_NODE${n}_PORT`)?.trim()
-    const link = SERVICE_LINK.exec(text)?.groups
-    const host = hosts[n - 1] ?? (isNamed ? undefined : link?.host)
-    const port = link?.port ?? text
+    const portVariable = `REDIS_NODE${n}_PORT`
+    const portValue = readVariable(env, portVariable)?.trim()
+    const link = SERVICE_LINK.exec(portValue ?? '')?.groups
+    const host = hasExplicitHost ? hosts[n - 1] : link?.host
+    const port = link?.port ?? portValue
+
     if (host === undefined) {
-      if (port !== undefined && link === undefined) throw unset(`REDIS_NODE${n}_HOST`, `REDIS_NODE${n}_PORT`)
+      if (port !== undefined && link === undefined) throw missingVariableError(`REDIS_NODE${n}_HOST`, portVariable)
       continue
     }
+
+    // A gap in the numbers means that a variable was forgotten, and this process would use other nodes than its peers.
     if (nodes.length < n - 1) {
-      throw unset(`REDIS_NODE${nodes.length + 1}_HOST`, `REDIS_NODE${n}_${isNamed ? 'HOST' : 'PORT'}`)
+      const setVariable = hasExplicitHost ? `REDIS_NODE${n}_HOST` : portVariable
+      throw missingVariableError(`REDIS_NODE${nodes.length + 1}_HOST`, setVariable)
     }
-    const node = { host, port: port === undefined ? 6379 : portOf(`REDIS_NODE${n}_PORT`, port) }
+
+    const node: NumberedNode = { host, port: port === undefined ? DEFAULT_PORT : parsePort(portVariable, port) }
     if (password !== undefined) node.password = password
     nodes.push(node)
   }
   if (nodes.length === 0) return undefined
+
   parseNodes(nodes, 'REDIS_NODE*', (i) => `REDIS_NODE${i + 1}_HOST`)
   return nodes
 }
 
-function portOf(name, text) {
-  const port = /^\d{1,5}$/.test(text) ? Number(text) : 0
-  if (port < 1 || port > 65_535) throw invalidArgRedacted(name, 'be a port between 1 and 65535')
+function parsePort(name: string, value: string): number {
+  const port = /^\d{1,5}$/.test(value) ? Number(value) : 0
+  if (port < 1 || port > MAX_PORT) throw invalidArgRedacted(name, `be a port between 1 and ${MAX_PORT}`)
   return port
 }
 
-const read = (env, name) => {
+/** An empty variable counts as not set, because Compose files turn missing variables into empty ones. */
+function readVariable(env: UnknownObject, name: string): string | undefined {
   const value = env[name]
   if (value === undefined || value === null) return undefined
   if (typeof value !== 'string') throw invalidArgType(name, 'be a string', value)
   return value.trim() === '' ? undefined : value
 }
 
-/** A gap means a forgotten variable. This process would ask other nodes than its peers. */
-const unset = (name, because) => invalidArgValue(name, `be set, since ${because} is`, undefined)
+function missingVariableError(missing: string, setVariable: string): ArgError {
+  return invalidArgValue(missing, `be set, since ${setVariable} is`, undefined)
+}

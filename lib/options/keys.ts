@@ -1,44 +1,38 @@
+// Validates lock keys and the key prefix. Keys are never escaped or normalized: a node receives the prefix followed by
+// the key, exactly as other Redlock clients send it, so that their locks and ours exclude each other.
+
 import { invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
 
-/** Keys with this name behind the prefix belong to the package, like the fences. */
+/** Marks the keys that this package stores for itself, such as the fences. A user's key must not contain it. */
 export const RESERVED_INFIX = 'quorlock:'
+
 const MAX_KEY_BYTES = 512
 const MAX_KEYS = 64
 
-// A UTF-16 unit takes at most three bytes of UTF-8, so these keys need no count of their bytes.
+/** A UTF-16 code unit takes at most three bytes in UTF-8, so we need not count the bytes of keys up to this length. */
 const MAX_UNCHECKED_LENGTH = Math.floor(MAX_KEY_BYTES / 3)
 
-/**
- * Runs for every call. Nodes get the key unchanged behind the prefix, as other Redlock clients send it, so that their
- * locks and ours exclude each other.
- */
-export function validateKey(key, name = 'key') {
-  if (typeof key !== 'string') throw invalidArgType(name, `be a string of 1 to ${MAX_KEY_BYTES} UTF-8 bytes`, key)
-  if (key.length === 0) throw invalidArgValue(name, `be a string of 1 to ${MAX_KEY_BYTES} UTF-8 bytes`, key)
-  if (key.length > MAX_UNCHECKED_LENGTH) checkLength(name, key)
-  if (key.includes(RESERVED_INFIX)) throw invalidArgValue(name, `not contain "${RESERVED_INFIX}"`, key)
-  if (!key.isWellFormed()) throw invalidArgValue(name, 'be well-formed text, without lone surrogates', key)
-}
+const EXPECTED_KEY = `be a string of 1 to ${MAX_KEY_BYTES} UTF-8 bytes`
 
-/** Checks one key or an array of keys. Returns an array without repetitions. */
-export function validateLockKey(key) {
+/** Validates one key or an array of keys, and returns them as an array without duplicates. */
+export function validateLockKey(key: unknown): string[] {
   if (!Array.isArray(key)) {
-    if (typeof key !== 'string') {
-      throw invalidArgType('key', `be a string of 1 to ${MAX_KEY_BYTES} UTF-8 bytes, or an array of such strings`, key)
-    }
+    if (typeof key !== 'string') throw invalidArgType('key', `${EXPECTED_KEY}, or an array of such strings`, key)
     validateKey(key)
     return [key]
   }
+
   const keys = [...new Set(key)]
   if (keys.length === 0 || keys.length > MAX_KEYS) {
     throw outOfRange('key', `have between 1 and ${MAX_KEYS} different keys when it is an array`, key)
   }
+
   for (let i = 0; i < key.length; i += 1) validateKey(key[i], `key[${i}]`)
   return keys
 }
 
-/** The rules of a key hold for the prefix, too, but it may be empty. */
-export function validateKeyPrefix(prefix) {
+/** The prefix follows the same rules as a key, except that it may be empty. */
+export function validateKeyPrefix(prefix: unknown): string {
   if (typeof prefix !== 'string') {
     throw invalidArgType('keyPrefix', `be a string of at most ${MAX_KEY_BYTES} UTF-8 bytes`, prefix)
   }
@@ -46,10 +40,20 @@ export function validateKeyPrefix(prefix) {
   return prefix
 }
 
-function checkLength(name, key) {
+/** Validates a single key. This runs for every call, so it must stay cheap. */
+export function validateKey(key: unknown, name = 'key'): asserts key is string {
+  if (typeof key !== 'string') throw invalidArgType(name, EXPECTED_KEY, key)
+  if (key.length === 0) throw invalidArgValue(name, EXPECTED_KEY, key)
+  if (key.length > MAX_UNCHECKED_LENGTH) validateByteLength(name, key)
+  if (key.includes(RESERVED_INFIX)) throw invalidArgValue(name, `not contain "${RESERVED_INFIX}"`, key)
+  if (!key.isWellFormed()) throw invalidArgValue(name, 'be well-formed text, without lone surrogates', key)
+}
+
+function validateByteLength(name: string, key: string): void {
   const bytes = Buffer.byteLength(key)
   if (bytes <= MAX_KEY_BYTES) return
-  const error = outOfRange(name, `be a string of 1 to ${MAX_KEY_BYTES} UTF-8 bytes`, key)
+
+  const error = outOfRange(name, EXPECTED_KEY, key)
   error.message += ` (${bytes} bytes)`
   throw error
 }

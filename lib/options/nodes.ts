@@ -1,337 +1,484 @@
-// The addresses of nodes: the option `nodes` as objects or URLs, their TLS options, and nodes from environment
-// variables. All become plain values for native code. Errors show an address only as host and port, once it has been
-// understood.
+// Parses the option `nodes` into plain configuration objects for the addon. A node can be given as an object, as a URL
+// (see node-urls.ts), or as the client of another library (see redis-clients.ts). Each form is first reduced to
+// `NodeFields`, from which `buildNodeConfig` makes the result.
+//
+// Any part of a node's input may be a password, so an error shows an address only after it has been parsed, and then
+// only as host and port. Throughout this file, `label` is what errors call the value, such as "nodes[1]".
 
 import { randomUUID } from 'node:crypto'
-import { isIP, isIPv6 } from 'node:net'
+import { isIP } from 'node:net'
 import { resolve } from 'node:path/posix'
-import { domainToASCII } from 'node:url'
-import { argError, invalidArgRedacted, invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
-import { describeType } from '../format'
+import type { HostConfig, NodeConfig, SentinelConfig } from '../../src/binding/binding'
+import { invalidArgRedacted, invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
+import type { NodeOptions, TlsOptions } from '../types'
+import {
+  DEFAULT_PORT,
+  formatAddress,
+  normalizeHostName,
+  parseHost,
+  parseHostList,
+  validateHostName,
+  validatePort,
+} from './hosts'
 import { parseUrl } from './node-urls'
 import { hasClientOptions, isRedisClient, toNodeOptions } from './redis-clients'
 import { parseTls } from './tls'
-import { validateInteger, validateKnownOptions, validateObject } from './validate'
+import {
+  isObject,
+  type UnknownObject,
+  validateInteger,
+  validateKnownOptions,
+  validateNonEmptyString,
+  validateObject,
+} from './validate'
+
+/** Each list has one entry for each node, in the order in which the user gave the nodes. */
+export interface ParsedNodes {
+  nodeConfigs: NodeConfig[]
+  /** Unique names for votes, events and statistics. */
+  names: string[]
+  credentialProviders: CredentialProviders[]
+  /** Canonical addresses, including the database, by which two nodes can be compared. */
+  addresses: string[]
+}
+
+/** The functions that supply the credentials of one node for each new connection. */
+export interface CredentialProviders {
+  password?: CredentialProvider
+  tls?: CredentialProvider
+  sentinelPassword?: CredentialProvider
+}
+
+/** Usually a function of the user, so it may throw, and its result must be awaited and validated. */
+export type CredentialProvider = () => unknown
+
+interface ParsedNode {
+  config: NodeConfig
+  name: string
+  credentialProviders: CredentialProviders
+  address: string
+}
+
+type NodeOptionName = keyof NodeOptions
+
+/** A node given as an object. Its names have been validated, but its values have not. */
+type NodeInput = { [Name in NodeOptionName]?: unknown }
+
+/**
+ * What the URL and the options of a node say together. Exactly one of `host`, `path`, `sentinels` and `cluster` is set.
+ * The fields that have no type here are validated by `buildNodeConfig`.
+ */
+interface NodeFields extends NodeInput {
+  host?: string
+  port?: number | undefined
+  path?: string
+  username?: string
+  password?: string | CredentialProvider
+}
 
 export const MAX_NODES = 15
 const MAX_DB = 65_535
 const MAX_NAME_CHARS = 128
-const DEFAULT_PORT = 6379
-const SENTINEL_PORT = 26_379
-/** Both, IPv4, IPv6. */
-const FAMILIES = [0, 4, 6]
+const DEFAULT_SENTINEL_PORT = 26_379
 
-const OF_SENTINELS = ['group', 'sentinelUsername', 'sentinelPassword', 'sentinelTLS']
-const NAMES = [
-  ...['url', 'host', 'port', 'path', 'sentinels', 'cluster'],
-  ...['family', 'username', 'password', 'db', 'tls', 'natMap', 'name', ...OF_SENTINELS],
+const ADDRESS_OPTIONS = ['host', 'port', 'path', 'sentinels', 'cluster'] as const
+const SENTINEL_OPTIONS = ['group', 'sentinelUsername', 'sentinelPassword', 'sentinelTLS'] as const
+
+const NODE_OPTIONS: readonly NodeOptionName[] = [
+  'url',
+  ...ADDRESS_OPTIONS,
+  'family',
+  'username',
+  'password',
+  'db',
+  'tls',
+  'natMap',
+  'name',
+  ...SENTINEL_OPTIONS,
 ]
 
-const NUMBERS = ['port', 'db', 'family']
-const MAY_BE_EMPTY = [...NUMBERS, 'username', 'password', 'sentinelUsername', 'sentinelPassword']
+/** The options that may be given either in a URL or beside it, but not in both places. */
+const URL_OR_OBJECT_OPTIONS: readonly NodeOptionName[] = [
+  'family',
+  'username',
+  'password',
+  'db',
+  'natMap',
+  'group',
+  'sentinelUsername',
+  'sentinelPassword',
+]
 
-/**
- * Ids of the user's functions. Native code compares them: instances with the same functions share their connections.
- */
-const ids = new WeakMap()
-function idOf(asker) {
-  if (asker === undefined) return ''
-  if (!ids.has(asker)) ids.set(asker, randomUUID())
-  return ids.get(asker)
-}
+const NUMERIC_OPTIONS = ['port', 'db', 'family']
+const UNSET_IF_EMPTY_OPTIONS = [...NUMERIC_OPTIONS, 'username', 'password', 'sentinelUsername', 'sentinelPassword']
 
-const WANTED =
-  "be 'memory', a URL like redis://host:6379, or an array of URLs or objects like { host, port } (there is no default: " +
-  'each server that shares a lock must name the same nodes)'
+const EXPECTED_NODES =
+  "be 'memory', a URL like redis://host:6379, or an array of URLs or objects like { host, port } (there is no " +
+  'default: each server that shares a lock must name the same nodes)'
 
-/**
- * `all` names the whole option in error texts, `where(i)` the i-th node.
- *
- * @returns {{ natives: import('../../src/binding/binding').NodeConfig[], names: string[], askers: { password?: Function, tls?: Function, sentinelPassword?: Function }[], addresses: string[] }}
- * one entry for each node, in their order
- */
-export function parseNodes(nodes, all = 'nodes', where = (i) => `${all}[${i}]`) {
-  const isOne = typeof nodes === 'string' || (typeof nodes === 'object' && nodes !== null && !Array.isArray(nodes))
-  const list = isOne ? [nodes] : nodes
-  if (!Array.isArray(list)) throw invalidArgType(all, WANTED, nodes)
-  if (list.length === 0 || nodes === '') throw invalidArgValue(all, WANTED, nodes)
-  if (list.length > MAX_NODES) throw outOfRange(all, `have at most ${MAX_NODES} nodes`, nodes)
+/** Parses one node or an array of nodes. Errors call the whole option `label`, and an element `getElementLabel(i)`. */
+export function parseNodes(
+  nodes: unknown,
+  label = 'nodes',
+  getElementLabel = (index: number): string => `${label}[${index}]`,
+): ParsedNodes {
+  const isSingle = typeof nodes === 'string' || isObject(nodes)
+  const list = isSingle ? [nodes] : nodes
+  if (!Array.isArray(list)) throw invalidArgType(label, EXPECTED_NODES, nodes)
+  if (list.length === 0 || nodes === '') throw invalidArgValue(label, EXPECTED_NODES, nodes)
+  if (list.length > MAX_NODES) throw outOfRange(label, `have at most ${MAX_NODES} nodes`, nodes)
 
-  const nameOf = isOne ? () => all : where
-  const parsed = list.map((node, i) => parseNode(nameOf(i), node))
-  if (parsed.length > 1) refuseMemory(parsed, nameOf)
-  refuseRepetition(parsed, nameOf)
+  const getLabel = isSingle ? () => label : getElementLabel
+  const parsed = list.map((node, i) => parseNode(getLabel(i), node))
+  if (parsed.length > 1) assertNoMemoryNode(parsed, getLabel)
+  assertDistinctAddresses(parsed, getLabel)
+
   return {
-    nodeConfigs: parsed.map(({ native }) => native),
-    names: distinct(parsed.map(({ name }) => name)),
+    nodeConfigs: parsed.map(({ config }) => config),
+    names: makeNamesUnique(parsed.map(({ name }) => name)),
     credentialProviders: parsed.map(({ credentialProviders }) => credentialProviders),
     addresses: parsed.map(({ address }) => address),
   }
 }
 
-function parseNode(where, node) {
-  if (isRedisClient(node) || hasClientOptions(node)) return parseNode(where, toNodeOptions(where, node))
-  if (node instanceof URL) return parseNode(where, node.href)
-  if (typeof node === 'string')
-    return isMemory(node) ? memoryNode(where, node) : buildNodeConfig(where, parseUrl(where, node))
-  validateObject(where, node, 'be a URL or an object like { host, port }')
-  validateKnownOptions(where, node, NAMES)
-  const given = normalizeNode(node)
-  const fields = given.url === undefined ? fieldsOf(where, given) : fieldsOfUrl(where, given)
-  return buildNodeConfig(where, withCredentials(where, fields, given), given)
+/**
+ * Adds the hash tag of the key prefix to each node. A Redis Cluster needs one, because it stores keys with the same
+ * hash tag on the same server.
+ */
+export function tagNodes(nodeConfigs: NodeConfig[], keyPrefix: string): NodeConfig[] {
+  const hashTag = /^[^{]*\{([^}]+)\}/.exec(keyPrefix)?.[1]
+  if (hashTag !== undefined) return nodeConfigs.map((config) => ({ ...config, hashTag }))
+
+  const hasCluster = nodeConfigs.some(({ others }) => others !== undefined)
+  if (hasCluster) {
+    const tag = /^[^{}]+$/.test(keyPrefix) ? keyPrefix.replace(/:$/, '') : 'locks'
+    const expected = `have a hash tag, since a cluster must have all locks on one server: write keyPrefix: '{${tag}}:'`
+    throw invalidArgValue('keyPrefix', expected, keyPrefix)
+  }
+  return nodeConfigs
 }
 
-/** Settings often come from environment variables, in which numbers are texts. As in ioredis, an empty one counts as not set. */
-function normalizeNode(node) {
-  const entries = Object.entries(node).filter(
-    ([name, value]) => value !== null && (value !== '' || !MAY_BE_EMPTY.includes(name)),
-  )
-  const isNumber = (name, value) => NUMBERS.includes(name) && typeof value === 'string' && /^\d+$/.test(value)
-  return Object.fromEntries(entries.map(([name, value]) => [name, isNumber(name, value) ? Number(value) : value]))
+// -- From the input to its fields
+
+function parseNode(label: string, node: unknown): ParsedNode {
+  if (isRedisClient(node) || hasClientOptions(node)) return parseNode(label, toNodeOptions(label, node))
+  if (node instanceof URL) return parseNode(label, node.href)
+  if (typeof node === 'string') {
+    return isMemoryNode(node) ? parseMemoryNode(label, node) : buildNodeConfig(label, parseUrl(label, node))
+  }
+
+  const object = validateObject(label, node, 'be a URL or an object like { host, port }')
+  validateKnownOptions(label, object, NODE_OPTIONS)
+
+  const input = normalizeNode(object)
+  const fields = input.url === undefined ? parseAddressOptions(label, input) : parseUrlOption(label, input)
+  return buildNodeConfig(label, mergeOptions(label, fields, input), input)
 }
 
-const isMemory = (text) => text === 'memory' || text.startsWith('memory:')
-
-function memoryNode(where, text) {
-  const name = text.slice('memory:'.length)
-  if (text !== 'memory' && name === '') throw invalidArgValue(where, "have a name after 'memory:'", text)
-  checkName(where, text)
-  return { native: { memory: name }, name: text, credentialProviders: {}, address: text, memory: true }
+function isMemoryNode(node: string): boolean {
+  return node === 'memory' || node.startsWith('memory:')
 }
 
-function fieldsOf(where, node) {
-  const { sentinels, cluster } = node
+function parseMemoryNode(label: string, node: string): ParsedNode {
+  const memory = node.slice('memory:'.length)
+  if (node !== 'memory' && memory === '') throw invalidArgValue(label, "have a name after 'memory:'", node)
+  validateNodeName(label, node)
+
+  return { config: { memory }, name: node, credentialProviders: {}, address: node }
+}
+
+/**
+ * Options often come from environment variables, so this converts numeric strings to numbers. It also drops null and,
+ * as ioredis does, treats an empty number, user name or password as not set.
+ */
+function normalizeNode(node: UnknownObject): NodeInput {
+  const normalized: UnknownObject = {}
+  for (const [name, value] of Object.entries(node)) {
+    if (value === null || (value === '' && UNSET_IF_EMPTY_OPTIONS.includes(name))) continue
+
+    const isNumeric = NUMERIC_OPTIONS.includes(name) && typeof value === 'string' && /^\d+$/.test(value)
+    normalized[name] = isNumeric ? Number(value) : value
+  }
+  return normalized
+}
+
+function parseAddressOptions(label: string, input: NodeInput): NodeFields {
+  const { host, port, path, sentinels, cluster } = input
+
   if (sentinels !== undefined || cluster !== undefined) {
-    if ([node.host, node.path, sentinels && cluster].some((other) => other !== undefined))
-      throw invalidArgValue(where, 'have either sentinels, a cluster, a host or a path', node)
+    if ([host, path, sentinels && cluster].some((conflicting) => conflicting !== undefined)) {
+      throw invalidArgValue(label, 'have either sentinels, a cluster, a host or a path', input)
+    }
     return { sentinels, cluster }
   }
-  if (node.path !== undefined) {
-    if (node.host !== undefined || node.port !== undefined)
-      throw invalidArgValue(where, 'have either a path or a host and port, not both', node)
-    return { path: text(`${where}.path`, node.path, 'be a socket path') }
+
+  if (path !== undefined) {
+    if (host !== undefined || port !== undefined) {
+      throw invalidArgValue(label, 'have either a path or a host and port, not both', input)
+    }
+    return { path: validateNonEmptyString(`${label}.path`, path, 'be a socket path') }
   }
-  const host = text(`${where}.host`, node.host, 'be a host name or address')
-  const port =
-    node.port === undefined ? undefined : validateInteger(`${where}.port`, node.port, 1, 65_535, { unit: '' })
-  return { host, port }
-}
 
-/** `tls`: the options for the servers, which `sentinelTLS: true` also means. */
-function sentinelsOf(where, { sentinels, group, sentinelUsername, sentinelPassword, sentinelTLS }, tls) {
-  const wanted = 'be the name by which the Sentinels know the primary, like mymaster'
-  const made = {
-    hosts: hostsOf(`${where}.sentinels`, sentinels, SENTINEL_PORT),
-    group: text(`${where}.group`, group, wanted),
+  return {
+    host: validateHostName(`${label}.host`, host),
+    port: port === undefined ? undefined : validatePort(`${label}.port`, port),
   }
-  if (sentinelUsername !== undefined)
-    made.username = text(`${where}.sentinelUsername`, sentinelUsername, 'be a user name')
-  const secret = sentinelPassword === undefined ? undefined : password(`${where}.sentinelPassword`, sentinelPassword)
-  if (typeof secret === 'string') made.password = secret
-  const isSame = sentinelTLS === true && typeof tls === 'object'
-  if (sentinelTLS !== undefined) made.tls = parseTls(`${where}.sentinelTLS`, isSame ? tls : sentinelTLS)
-  return made
 }
 
-function hostsOf(where, hosts, defaultPort) {
-  const wanted = 'be a list like [{ host, port }]'
-  if (!Array.isArray(hosts)) throw invalidArgType(where, wanted, hosts)
-  if (hosts.length === 0) throw invalidArgValue(where, wanted, hosts)
-  return hosts.map((one, i) => hostOf(`${where}[${i}]`, one, defaultPort))
-}
-
-function hostOf(where, one, defaultPort = DEFAULT_PORT) {
-  validateObject(where, one, 'be an object like { host, port }')
-  validateKnownOptions(where, one, ['host', 'port'])
-  const host = hostName(where, text(`${where}.host`, one.host, 'be a host name or address'))
-  const port =
-    one.port === undefined ? defaultPort : validateInteger(`${where}.port`, one.port, 1, 65_535, { unit: '' })
-  return { host, port }
-}
-
-/** @returns {{ [address: string]: { host: string, port: number } }} */
-function natMapOf(where, map) {
-  validateObject(where, map, "be an object like { '10.0.0.1:6379': { host, port } }")
-  return Object.fromEntries(Object.entries(map).map(([from, to], i) => [from, hostOf(`${where} (entry ${i + 1})`, to)]))
-}
-
-function fieldsOfUrl(where, node) {
-  for (const name of ['host', 'port', 'path', 'sentinels', 'cluster']) {
-    if (node[name] !== undefined) throw invalidArgValue(where, `have either a url or a ${name}, not both`, node)
+function parseUrlOption(label: string, input: NodeInput): NodeFields {
+  for (const name of ADDRESS_OPTIONS) {
+    if (input[name] !== undefined) throw invalidArgValue(label, `have either a url or a ${name}, not both`, input)
   }
-  if (typeof node.url !== 'string') throw invalidArgType(`${where}.url`, 'be a URL like redis://host:6379', node.url)
-  if (isMemory(node.url))
-    throw invalidArgValue(`${where}.url`, "be a URL ('memory' stands alone, as a string)", node.url)
-  const fields = parseUrl(`${where}.url`, node.url)
-  for (const name of [
-    'family',
-    'username',
-    'password',
-    'db',
-    'natMap',
-    'group',
-    'sentinelUsername',
-    'sentinelPassword',
-  ]) {
-    if (node[name] !== undefined && fields[name] !== undefined) {
-      throw invalidArgValue(where, `have its ${name} once, in the url or beside it`, node)
+
+  const { url } = input
+  if (typeof url !== 'string') throw invalidArgType(`${label}.url`, 'be a URL like redis://host:6379', url)
+  if (isMemoryNode(url)) throw invalidArgValue(`${label}.url`, "be a URL ('memory' stands alone, as a string)", url)
+
+  const fields: NodeFields = parseUrl(`${label}.url`, url)
+  for (const name of URL_OR_OBJECT_OPTIONS) {
+    if (input[name] !== undefined && fields[name] !== undefined) {
+      throw invalidArgValue(label, `have its ${name} once, in the url or beside it`, input)
     }
   }
   return fields
 }
 
-function withCredentials(where, fields, node) {
-  const made = { ...fields }
-  if (node.username !== undefined) made.username = text(`${where}.username`, node.username, 'be a user name')
-  if (node.password !== undefined) made.password = password(`${where}.password`, node.password)
-  if (node.db !== undefined) made.db = node.db
-  if (node.family !== undefined) made.family = node.family
-  for (const name of OF_SENTINELS) {
-    if (node[name] === undefined) continue
-    if (fields.sentinels === undefined) throw invalidArgRedacted(`${where}.${name}`, 'be absent without sentinels')
-    made[name] = node[name]
+/** Adds the options that were given beside the address or the URL. */
+function mergeOptions(label: string, fields: NodeFields, input: NodeInput): NodeFields {
+  const merged = { ...fields }
+  if (input.username !== undefined) merged.username = validateUsername(`${label}.username`, input.username)
+  if (input.password !== undefined) merged.password = validatePassword(`${label}.password`, input.password)
+  if (input.db !== undefined) merged.db = input.db
+  if (input.family !== undefined) merged.family = input.family
+
+  for (const name of SENTINEL_OPTIONS) {
+    if (input[name] === undefined) continue
+    if (fields.sentinels === undefined) throw invalidArgRedacted(`${label}.${name}`, 'be absent without sentinels')
+    merged[name] = input[name]
   }
-  return made
+  return merged
 }
 
-/** Checks the fields of a URL or an object, and makes native code's form. */
-function buildNodeConfig(where, fields, node = {}) {
-  const { host, port = DEFAULT_PORT, family, path, username, password: secret, db = 0, tls } = fields
-  const natMap = node.natMap ?? fields.natMap
-  const native = {}
-  if (path === undefined) {
-    if (fields.sentinels !== undefined) {
-      // As in ioredis, `name` can be the group's.
-      native.sentinels = sentinelsOf(where, { ...fields, group: fields.group ?? node.name }, node.tls ?? tls)
-    } else if (fields.cluster !== undefined) {
-      const [first, ...others] = hostsOf(`${where}.cluster`, fields.cluster, DEFAULT_PORT)
-      Object.assign(native, first, { others })
-    } else {
-      native.host = hostName(where, host)
-      native.port = port
-    }
-    if (family !== undefined && !FAMILIES.includes(family))
-      throw invalidArgType(`${where}.family`, 'be 4, 6 or 0 (both)', family)
-    // The family chooses between the addresses of a host name. It has no meaning for an IP address.
-    if (family && isIP(native.host ?? '') === 0) native.family = family
-  } else {
-    if (family !== undefined) throw invalidArgRedacted(`${where}.family`, 'be absent for a socket path')
-    // ioredis takes a part of some wrong URLs for a path.
-    if (!/^(\.{0,2}\/|\0)[^@\0]*$/.test(path))
-      throw invalidArgRedacted(where, 'name a socket path, like /run/redis.sock')
-    native.path = path.startsWith('\0') ? path : resolve(path)
+// -- From the fields to the configuration
+
+/** Validates the remaining fields, and builds the addon's configuration. `input` is empty for a plain URL. */
+function buildNodeConfig(label: string, fields: NodeFields, input: NodeInput = {}): ParsedNode {
+  const { path, username, password, db = 0, tls } = fields
+  const { config, location } =
+    path === undefined ? parseTcpEndpoint(label, fields, input) : parseSocketEndpoint(label, path, fields.family)
+
+  config.db = validateInteger(`${label}.db`, db, 0, MAX_DB, { unit: '' })
+
+  const natMap = input.natMap ?? fields.natMap
+  if (natMap !== undefined) config.natMap = parseNatMap(`${label}.natMap`, natMap)
+
+  if (username !== undefined) config.username = username
+  if (typeof password === 'string') {
+    config.password = password
+  } else if (username !== undefined && password === undefined) {
+    config.password = '' // an ACL user that needs no password still has to log in
   }
-  native.db = validateInteger(`${where}.db`, db, 0, MAX_DB, { unit: '' })
-  if (natMap !== undefined) native.natMap = natMapOf(`${where}.natMap`, natMap)
 
-  if (username !== undefined) native.username = username
-  if (typeof secret === 'string') native.password = secret
-  // A user may need no password, but has to log in.
-  else if (username !== undefined && secret === undefined) native.password = ''
-
-  if (node.tls !== undefined) {
-    if (path !== undefined) throw invalidArgRedacted(`${where}.tls`, 'be absent for a socket path')
-    native.tls = parseTls(`${where}.tls`, typeof node.tls === 'function' ? true : node.tls)
+  if (input.tls !== undefined) {
+    if (path !== undefined) throw invalidArgRedacted(`${label}.tls`, 'be absent for a socket path')
+    config.tls = parseTls(`${label}.tls`, typeof input.tls === 'function' ? true : input.tls)
   } else if (tls) {
-    native.tls = parseTls(`${where}.tls`, tls)
+    config.tls = parseTls(`${label}.tls`, tls)
   }
 
-  const credentialProviders = {}
-  if (typeof secret === 'function') credentialProviders.password = secret
-  if (typeof node.tls === 'function') credentialProviders.tls = node.tls
-  if (typeof fields.sentinelPassword === 'function') credentialProviders.sentinelPassword = fields.sentinelPassword
-  const ids = [
-    idOf(credentialProviders.password),
-    idOf(credentialProviders.tls),
-    idOf(credentialProviders.sentinelPassword),
-  ]
-  if (node.tls?.ca !== undefined || node.tls?.cert !== undefined) {
-    // The user may put new certificates into the object. Instances with equal certificates still share their
-    // connections.
-    credentialProviders.tls = () => node.tls
-    ids[1] = 'object'
-  }
-  if (Object.keys(credentialProviders).length > 0) native.askedOf = ids.join()
+  const { credentialProviders, providerIds } = collectCredentialProviders(fields, input.tls)
+  if (Object.keys(credentialProviders).length > 0) config.askedOf = providerIds.join()
 
-  const { sentinels } = native
-  const place = path === undefined ? (sentinels?.group ?? formatAddress(native)) : native.path
-  const known = sentinels === undefined ? place : `${place}@${sentinels.hosts.map(formatAddress).sort()}`
   return {
-    native,
-    name: node.name === undefined ? place : checkName(`${where}.name`, node.name),
+    config,
+    name: input.name === undefined ? location : validateNodeName(`${label}.name`, input.name),
     credentialProviders,
-    address: `${path === undefined ? known.toLowerCase() : `unix:${place}`}/${native.db}${native.tls?.servername ? `#${native.tls.servername}` : ''}`,
+    address: formatCanonicalAddress(config, location),
   }
 }
 
-const formatAddress = ({ host, port }) => (isIPv6(host) ? `[${host}]:${port}` : `${host}:${port}`)
+interface Endpoint {
+  /** So far, only the part of the configuration that says where to connect. */
+  config: NodeConfig
+  /** Host and port, the Sentinel group, or the socket path. It is the default name of the node. */
+  location: string
+}
 
-/**
- * Gives the nodes the hash tag of the key prefix. All keys of a cluster with the same hash tag are on one server.
- *
- * @param {import('../../src/binding/binding').NodeConfig[]} natives
- */
-export function tagNodes(nodeConfigs, keyPrefix) {
-  const hashTag = /^[^{]*\{([^}]+)\}/.exec(keyPrefix)?.[1]
-  const isTagged = hashTag !== undefined
-  if (!isTagged && nodeConfigs.some(({ others }) => others !== undefined)) {
-    const word = /^[^{}]+$/.test(keyPrefix) ? keyPrefix.replace(/:$/, '') : 'locks'
-    const wanted = `have a hash tag, since a cluster must have all locks on one server: write keyPrefix: '{${word}}:'`
-    throw invalidArgValue('keyPrefix', wanted, keyPrefix)
+function parseTcpEndpoint(label: string, fields: NodeFields, input: NodeInput): Endpoint {
+  const endpoint = parseServers(label, fields, input)
+
+  // The family chooses between the addresses of a host name, so it has no meaning for an IP address.
+  const { family = 0 } = fields
+  if (family !== 0 && family !== 4 && family !== 6) {
+    throw invalidArgType(`${label}.family`, 'be 4, 6 or 0 (both)', family)
   }
-  return isTagged ? nodeConfigs.map((native) => ({ ...native, hashTag })) : nodeConfigs
+  if (family !== 0 && isIP(endpoint.config.host ?? '') === 0) endpoint.config.family = family
+
+  return endpoint
 }
 
-/** Writes IPv6 addresses in their shortest form without brackets, so that equal addresses have equal texts. */
-export function hostName(where, host) {
-  const bare = host.startsWith('[') && host.endsWith(']') ? host.slice(1, -1) : host
-  if (isIPv6(bare)) return bare.includes('%') ? bare : new URL(`http://[${bare}]/`).hostname.slice(1, -1)
-  if (/^[\w.-]+$/.test(host)) return host
-  if (/^[\p{L}\p{M}\p{N}._-]+$/u.test(host)) return domainToASCII(host)
-  throw invalidArgRedacted(where, 'have one host name or address, without scheme, port or password')
+function parseServers(label: string, fields: NodeFields, input: NodeInput): Endpoint {
+  const { host, port = DEFAULT_PORT } = fields
+  if (host !== undefined) {
+    const server = { host: normalizeHostName(label, host), port }
+    return { config: server, location: formatAddress(server) }
+  }
+
+  if (fields.sentinels !== undefined) {
+    // As in ioredis, `name` can give the name of the group.
+    const sentinels = parseSentinels(label, { ...fields, group: fields.group ?? input.name }, input.tls ?? fields.tls)
+    return { config: { sentinels }, location: sentinels.group }
+  }
+
+  const [first, ...others] = parseHostList(`${label}.cluster`, fields.cluster, DEFAULT_PORT)
+  return { config: { ...first, others }, location: formatAddress(first) }
 }
 
-const password = (name, value) =>
-  typeof value === 'function' ? value : text(name, value, 'be a string or a function that returns one')
+function parseSocketEndpoint(label: string, path: string, family: unknown): Endpoint {
+  if (family !== undefined) throw invalidArgRedacted(`${label}.family`, 'be absent for a socket path')
 
-/** The value is not empty. */
-export function text(name, value, wanted) {
-  if (typeof value === 'string' && value !== '') return value
-  throw argError(TypeError, 'ERR_INVALID_ARG_TYPE', name, wanted, describeType(value))
+  // ioredis mistakes a part of some malformed URLs for a path.
+  if (!/^(\.{0,2}\/|\0)[^@\0]*$/.test(path)) throw invalidArgRedacted(label, 'name a socket path, like /run/redis.sock')
+
+  const isAbstractSocket = path.startsWith('\0')
+  const location = isAbstractSocket ? path : resolve(path)
+  return { config: { path: location }, location }
 }
 
-function checkName(name, value) {
-  if (typeof value !== 'string') throw invalidArgType(name, `be a string of 1 to ${MAX_NAME_CHARS} characters`, value)
+/** `serverTls` is the TLS option of the Redis servers, which `sentinelTLS: true` reuses for the Sentinels. */
+function parseSentinels(label: string, fields: NodeFields, serverTls: unknown): SentinelConfig {
+  const { sentinels, group, sentinelUsername, sentinelPassword, sentinelTLS } = fields
+  const expectedGroup = 'be the name by which the Sentinels know the primary, like mymaster'
+  const config: SentinelConfig = {
+    hosts: parseHostList(`${label}.sentinels`, sentinels, DEFAULT_SENTINEL_PORT),
+    group: validateNonEmptyString(`${label}.group`, group, expectedGroup),
+  }
+
+  if (sentinelUsername !== undefined) config.username = validateUsername(`${label}.sentinelUsername`, sentinelUsername)
+  if (sentinelPassword !== undefined) {
+    const password = validatePassword(`${label}.sentinelPassword`, sentinelPassword)
+    if (typeof password === 'string') config.password = password
+  }
+
+  if (sentinelTLS !== undefined) {
+    const reusesServerTls = sentinelTLS === true && typeof serverTls === 'object'
+    config.tls = parseTls(`${label}.sentinelTLS`, reusesServerTls ? serverTls : sentinelTLS)
+  }
+  return config
+}
+
+function parseNatMap(label: string, value: unknown): Record<string, HostConfig> {
+  const natMap = validateObject(label, value, "be an object like { '10.0.0.1:6379': { host, port } }")
+  return Object.fromEntries(
+    Object.entries(natMap).map(([announced, reachable], i) => [
+      announced,
+      parseHost(`${label} (entry ${i + 1})`, reachable),
+    ]),
+  )
+}
+
+/** Also returns an id for each provider. The addon lets instances share their connections if these ids are equal. */
+function collectCredentialProviders(
+  { password, sentinelPassword }: NodeFields,
+  tls: unknown,
+): { credentialProviders: CredentialProviders; providerIds: string[] } {
+  const credentialProviders: CredentialProviders = {}
+  if (isCredentialProvider(password)) credentialProviders.password = password
+  if (isCredentialProvider(tls)) credentialProviders.tls = tls
+  if (isCredentialProvider(sentinelPassword)) credentialProviders.sentinelPassword = sentinelPassword
+
+  let tlsId = getProviderId(credentialProviders.tls)
+  const tlsOptions = tls as TlsOptions | undefined
+  if (tlsOptions?.ca !== undefined || tlsOptions?.cert !== undefined) {
+    // The user may put renewed certificates into the object, so it is read again for each connection. The id is a
+    // constant, so that instances with equal certificates still share their connections.
+    credentialProviders.tls = () => tls
+    tlsId = 'object'
+  }
+
+  return {
+    credentialProviders,
+    providerIds: [
+      getProviderId(credentialProviders.password),
+      tlsId,
+      getProviderId(credentialProviders.sentinelPassword),
+    ],
+  }
+}
+
+const idsByProvider = new WeakMap<CredentialProvider, string>()
+
+function getProviderId(provider: CredentialProvider | undefined): string {
+  if (provider === undefined) return ''
+
+  let id = idsByProvider.get(provider)
+  if (id === undefined) {
+    id = randomUUID()
+    idsByProvider.set(provider, id)
+  }
+  return id
+}
+
+function isCredentialProvider(value: unknown): value is CredentialProvider {
+  return typeof value === 'function'
+}
+
+/** Nodes count as different if they differ in their location, their database or their TLS server name. */
+function formatCanonicalAddress({ path, sentinels, db, tls }: NodeConfig, location: string): string {
+  const suffix = tls?.servername ? `/${db}#${tls.servername}` : `/${db}`
+  if (path !== undefined) return `unix:${path}${suffix}`
+
+  const server = sentinels === undefined ? location : `${location}@${sentinels.hosts.map(formatAddress).sort()}`
+  return `${server.toLowerCase()}${suffix}`
+}
+
+function validateUsername(label: string, value: unknown): string {
+  return validateNonEmptyString(label, value, 'be a user name')
+}
+
+function validatePassword(label: string, value: unknown): string | CredentialProvider {
+  if (isCredentialProvider(value)) return value
+  return validateNonEmptyString(label, value, 'be a string or a function that returns one')
+}
+
+function validateNodeName(label: string, value: unknown): string {
+  if (typeof value !== 'string') throw invalidArgType(label, `be a string of 1 to ${MAX_NAME_CHARS} characters`, value)
   if (value === '' || value.length > MAX_NAME_CHARS || /\p{Cc}|:\/\//u.test(value) || !value.isWellFormed()) {
-    throw invalidArgRedacted(name, `be a string of 1 to ${MAX_NAME_CHARS} printable characters, and no URL`)
+    throw invalidArgRedacted(label, `be a string of 1 to ${MAX_NAME_CHARS} printable characters, and no URL`)
   }
   return value
 }
 
-function refuseMemory(parsed, where) {
-  const at = parsed.findIndex(({ memory }) => memory)
-  if (at !== -1) throw invalidArgValue(where(at), "be a URL or an object: 'memory' stands alone", parsed[at].name)
-}
+// -- Rules for the list as a whole
 
-function refuseRepetition(parsed, where) {
-  const seen = new Map()
-  parsed.forEach(({ address }, i) => {
-    const first = seen.get(address)
-    if (first !== undefined) {
-      throw outOfRange(where(i), `differ from ${where(first)} in host, port or db (a server votes once)`, address)
+function assertNoMemoryNode(nodes: ParsedNode[], getLabel: (index: number) => string): void {
+  nodes.forEach(({ config, name }, i) => {
+    if (config.memory !== undefined) {
+      throw invalidArgValue(getLabel(i), "be a URL or an object: 'memory' stands alone", name)
     }
-    seen.set(address, i)
   })
 }
 
-/** `a`, `a`, `b` -> `a`, `a#2`, `b` */
-function distinct(names) {
-  const taken = new Set(names)
-  const seen = new Set()
+function assertDistinctAddresses(nodes: ParsedNode[], getLabel: (index: number) => string): void {
+  const indexByAddress = new Map<string, number>()
+  nodes.forEach(({ address }, i) => {
+    const first = indexByAddress.get(address)
+    if (first !== undefined) {
+      throw outOfRange(getLabel(i), `differ from ${getLabel(first)} in host, port or db (a server votes once)`, address)
+    }
+    indexByAddress.set(address, i)
+  })
+}
+
+/** Numbers the duplicates, so that `a`, `a`, `b` become `a`, `a#2`, `b`. It skips names that another node has. */
+function makeNamesUnique(names: string[]): string[] {
+  const original = new Set(names)
+  const assigned = new Set<string>()
+
   return names.map((name) => {
     let unique = name
-    for (let n = 2; seen.has(unique) || (unique !== name && taken.has(unique)); n += 1) unique = `${name}#${n}`
-    seen.add(unique)
+    for (let n = 2; assigned.has(unique) || (unique !== name && original.has(unique)); n += 1) unique = `${name}#${n}`
+    assigned.add(unique)
     return unique
   })
 }

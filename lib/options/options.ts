@@ -1,16 +1,30 @@
-// The options of an instance and of one call. The constructor checks its options and fills in the defaults once. The
-// result is the frozen `settings`, which all other files read. `settings.native` contains the passwords. Functions that
-// return passwords stay in `settings.askers`. `undefined` means "not given".
+// Parses the options of an instance and of a single call. The table `OPTIONS` describes all of them, and an option
+// whose value is `undefined` counts as absent.
+//
+// The constructor calls `parseOptions` once, which yields the frozen `Settings` that all other files read. A call that
+// locks passes its arguments to `parseRequest`, which yields a `LockRequest`.
 
+import type { ClientConfig } from '../../src/binding/binding'
+import type { AbortSignalLike } from '../abort-listeners'
 import { createClientName } from '../client-name'
-import { FAKE_CLUSTER, systemClock } from '../clock'
+import { type Clock, FAKE_CLUSTER, systemClock } from '../clock'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
+import type { FakeCluster } from '../testing/fake-cluster'
+import type {
+  AcquireOptions,
+  BatchOptions,
+  CreateLockOptions,
+  LockKey,
+  RedlockOptions,
+  WithLockOptions,
+} from '../types'
 import { validateKeyPrefix, validateLockKey } from './keys'
-import { parseNodes, tagNodes } from './nodes'
-import { expectPrefix, isRedisClient } from './redis-clients'
+import { type CredentialProviders, parseNodes, tagNodes } from './nodes'
+import { assertNoClientPrefix, isRedisClient } from './redis-clients'
 import {
   MAX_MS,
   MIN_TTL_MS,
+  type UnknownObject,
   validateAbortSignal,
   validateBoolean,
   validateFunction,
@@ -21,118 +35,313 @@ import {
   validateTtl,
 } from './validate'
 
-/** Native code has the same order. */
-const GUARDS = [false, 'observed', 'strict', 'reclaim']
-
-export const MAX_TTL_MS = 86_400_000
-/** The default of `defaultTtl`. */
-export const DEFAULT_TTL_MS = 5000
-/** The most calls that can hold a key at once. */
-export const MAX_LIMIT = 128
-
-const milliseconds = (least, most) => (name, value) => validateInteger(name, value, least, most ?? MAX_MS)
-/** For a limit that may be switched off. */
-const millisecondsOrInfinity = (least) => (name, value) =>
-  value === Infinity ? value : validateInteger(name, value, least, MAX_MS, { unit: 'in milliseconds, or Infinity' })
-const count = (least, most) => (name, value) => validateInteger(name, value, least, most, { unit: '' })
-const oneOf = (...values) => {
-  const shown = values.map((value) => (typeof value === 'string' ? `'${value}'` : value))
-  const wanted = `be ${shown.slice(0, -1).join(', ')} or ${shown.at(-1)}`
-  return (name, value) => {
-    if (!values.includes(value)) throw invalidArgValue(name, wanted, value)
-    return value
-  }
+/**
+ * The validated options of an instance, with all defaults applied.
+ *
+ * Most options only matter to the addon, and so exist only in `native`. That object contains the passwords that were
+ * given as strings, so it must never be logged or attached to an error. Passwords that come from the user's functions
+ * are not stored: the addon requests them for each connection, through `credentialProviders`.
+ *
+ * `native.nodes`, `names` and `credentialProviders` are all in the order in which the user listed the nodes, which is
+ * also the order of the node indexes that the addon reports.
+ */
+export interface Settings {
+  readonly native: ClientConfig
+  /** The names of the nodes in votes, events and statistics. */
+  readonly names: readonly string[]
+  readonly credentialProviders: readonly CredentialProviders[]
+  /** The in-memory nodes of a `TestRedlock`, or null for any other instance. */
+  readonly fakeCluster: FakeCluster | null
+  readonly clock: Clock
+  /** Equal for instances with the same node addresses and key prefix, which therefore compete for the same locks. */
+  readonly scope: string
+  readonly retry: RetryPolicy
+  readonly maxTtl: number
+  readonly defaultTtl: number
 }
 
-const CALLS = ['acquire', 'withLock', 'batch']
+/** How long a call waits for a lock, and how often it polls. All durations are in milliseconds. */
+export interface RetryPolicy {
+  readonly wait: number
+  /** How much of `wait` the call may spend while too few nodes can vote. Without it, the call may spend all of it. */
+  readonly outageWait?: number
+  /** How many times the call may retry by polling. Without it, there is no limit. */
+  readonly retryCount?: number
+  /** The first delay. Each later one is twice as long, up to `retryDelayMax`. */
+  readonly retryDelay: number
+  readonly retryDelayMax: number
+}
 
 /**
- * Every option: which methods take it, its check, which returns the value or throws, and its default.
+ * The validated arguments of a call that locks.
  *
- * - `of`: `Redlock` is the constructor. `@WithLock` takes the options of `withLock`
- * - `postgres`: whether these methods of a `PostgresLockProvider` take it, too
- * - `default`: a value, or a function of the options above. If an instance takes the option, too, its value is a call's default
+ * The options that many calls use are properties of the request itself. The rare ones are grouped in `callOptions`, so
+ * that most requests can share the frozen `DEFAULT_CALL_OPTIONS` instead of allocating an object for them.
  */
-const OPTIONS = {
-  nodes: { of: ['Redlock'] },
-  keyPrefix: { of: ['Redlock'], check: (_name, value) => validateKeyPrefix(value), default: '' },
-  quorum: { of: ['Redlock'], check: checkQuorum, default: ({ nodes }) => majorityOf(nodes) },
-  driftFactor: { of: ['Redlock'], check: (name, value) => validateNumber(name, value, 0, 0.5), default: 0.01 },
-  // Many routers give up after 30 s, so a call waits for other holders for a little less.
-  wait: { of: ['Redlock', ...CALLS], postgres: true, check: millisecondsOrInfinity(0), default: 25_000 },
-  retryCount: { of: ['Redlock', ...CALLS], postgres: true, check: count(0, 1_000_000), default: 0 },
-  retryDelay: { of: ['Redlock', ...CALLS, 'createLock'], postgres: true, check: milliseconds(1), default: 50 },
-  signal: { of: ['acquire', 'withLock'], postgres: true, check: validateAbortSignal },
-  nodeTimeout: { of: ['Redlock'], check: milliseconds(1), default: 250 },
-  connectTimeout: { of: ['Redlock'], check: milliseconds(1), default: 2000 },
-  maxTtl: { of: ['Redlock'], check: milliseconds(MIN_TTL_MS, MAX_TTL_MS), default: 60_000 },
-  defaultTtl: { of: ['Redlock'], check: checkDefaultTtl, default: ({ maxTtl }) => Math.min(DEFAULT_TTL_MS, maxTtl) },
-  ttl: { of: ['createLock'], postgres: true }, // checked with the key
-  renew: { of: [...CALLS, 'createLock'], postgres: true, check: validateBoolean },
-  maxHold: { of: ['Redlock', ...CALLS], check: millisecondsOrInfinity(MIN_TTL_MS), default: 600_000 },
-  fencing: { of: ['Redlock'], check: validateBoolean, default: false },
-  restartGuard: {
-    of: ['Redlock'],
-    check: oneOf(...GUARDS.slice(1), false),
-    default: ({ nodes }) => (nodes >= 3 ? 'observed' : 'reclaim'),
-  },
-  clientName: { of: ['Redlock'], check: checkClientName },
-  limit: { of: [...CALLS, 'createLock'], check: count(1, MAX_LIMIT), default: 1 },
-  shared: { of: [...CALLS, 'createLock'], postgres: true, check: validateBoolean, default: false },
-  throwIfLost: { of: ['withLock'], postgres: true, check: validateBoolean, default: false },
-  holdForTtl: { of: ['withLock', 'batch'], postgres: true, check: validateBoolean, default: false },
-  deferRelease: { of: ['withLock'], postgres: true, check: checkDeferRelease },
-  // If the process dies, this many callers do not know whether they were served.
-  max: { of: ['batch'], check: count(1, Number.MAX_SAFE_INTEGER), default: 1000 },
+export interface LockRequest extends ParsedCallOptions {
+  /** The key as the user gave it, for errors and events. An array is a frozen copy. */
+  key: LockKey
+  /** The distinct keys if `key` is an array, or null if it is a string. */
+  keys: string[] | null
+  ttl: number
 }
 
-/** The names of the options that a method takes. */
-export const allowedOptions = (method, isPostgres = false) =>
-  Object.keys(OPTIONS).filter((name) => OPTIONS[name].of.includes(method) && (!isPostgres || OPTIONS[name].postgres))
-const OF_INSTANCE = allowedOptions('Redlock')
-const OF_ACQUIRE = allowedOptions('acquire')
+export interface ParsedCallOptions {
+  /** Null if the call uses the policy of its instance. */
+  retry: RetryPolicy | null
+  signal: AbortSignalLike | null
+  renew: boolean
+  callOptions: CallOptions
+}
 
-/** Times that are the same for everybody, in milliseconds. Only tests change them. */
+/** The options that few calls use, with their defaults applied. */
+export interface CallOptions {
+  /** Undefined if the call uses the `maxHold` of its instance. */
+  readonly maxHold: number | undefined
+  readonly limit: number
+  readonly shared: boolean
+  readonly throwIfLost: boolean
+  readonly holdForTtl: boolean
+  readonly deferRelease: OptionValue<'deferRelease'> | undefined
+  readonly max: number
+  /** Not a user's option. It marks a call that expects contention, which is then not reported as a failure. */
+  readonly isTry?: boolean
+}
+
+/** The part of the settings that the options of a call depend on. */
+interface CallSettings {
+  readonly retry: RetryPolicy
+  readonly native?: Pick<ClientConfig, 'fencing'>
+}
+
+export const MAX_TTL_MS = 86_400_000
+
+/** The default of `defaultTtl`. */
+export const DEFAULT_TTL_MS = 5000
+
+/** The most permits that a semaphore can have. */
+export const MAX_LIMIT = 128
+
+/** Durations in milliseconds that users cannot configure. Only our own tests change them. */
 export const TIMING = {
   /**
-   * How long locks are renewed while the event loop is blocked. Work that blocks it for a shorter time keeps its locks. An
-   * endless loop must not keep them for ever.
+   * How long locks are still renewed while the event loop is blocked. Work that blocks it for less keeps its locks, but
+   * an endless loop must not keep them forever.
    */
   stallLimit: 60_000,
+
   /**
-   * How long the calls of this process may pass a key to each other before other processes may try. Most calls then need no
-   * request, and the others wait only briefly.
+   * How long the calls of this process may hand a key to each other before they yield to other processes. Most calls
+   * then need no request to the nodes, and the other processes still wait only briefly.
    */
   handoverLimit: 50,
 }
 
-/**
- * While too few nodes can vote, a call waits only for `outageWait`. That outlasts the lock of a process that has died, if its ttl is
- * 5 s. Delays double up to `retryDelayMax`. Nodes call the next process, so a longer delay only matters if they cannot.
- */
 export const DEFAULT_RETRY = Object.freeze({
-  wait: OPTIONS.wait.default,
+  // Many HTTP routers give up after 30 s, so a call waits a little less than that for other holders.
+  wait: 25_000,
+  // Long enough to outlast the lock of a crashed process, if its TTL is 5 s.
   outageWait: 6550,
-  retryDelay: OPTIONS.retryDelay.default,
+  retryDelay: 50,
+  // The nodes notify the next waiter, so long delays only matter where they cannot.
   retryDelayMax: 1000,
-})
+}) satisfies RetryPolicy
 
-/** @typedef {ReturnType<typeof parseOptions>} Settings */
+/** The addon takes the restart guard as an index into this list. */
+const RESTART_GUARDS = [false, 'observed', 'strict', 'reclaim'] as const
 
-export function parseOptions(options) {
-  const wanted = "be an object with nodes, like { nodes: ['redis://localhost:6379'] }"
-  validateObject('options', options, wanted)
-  if (isRedisClient(options)) throw invalidArgType('options', wanted, options)
-  validateKnownOptions('options', options, OF_INSTANCE)
+// -- The table of options
+
+/** The public options of each method. `Redlock` is the constructor, and `@WithLock` takes those of `withLock`. */
+interface OptionsByMethod {
+  Redlock: RedlockOptions
+  acquire: AcquireOptions
+  withLock: WithLockOptions
+  batch: BatchOptions
+  createLock: CreateLockOptions
+}
+
+type Method = keyof OptionsByMethod
+
+/** The names of the options that any of these methods takes. */
+export type OptionName<M extends Method = Method> = M extends Method ? keyof OptionsByMethod[M] : never
+
+export type CallOptionName = OptionName<'acquire' | 'withLock' | 'batch'>
+
+/** The methods whose public interface has this option. */
+type MethodWith<Name> = { [M in Method]: Name extends OptionName<M> ? M : never }[Method]
+
+/** The public type of an option, without `undefined`. */
+type OptionValue<Name> = NonNullable<
+  { [M in Method]: Name extends keyof OptionsByMethod[M] ? OptionsByMethod[M][Name] : never }[Method]
+>
+
+type Validator<Value> = (name: string, value: unknown) => Value
+
+/** What the validator or the default of a constructor option may depend on. `maxTtl` is set from its row on. */
+interface OptionContext {
+  nodeCount: number
+  maxTtl: number
+}
+
+interface OptionUsage<Name> {
+  /** The methods that take the option. They must be exactly those whose public interface has it. */
+  methods: Record<MethodWith<Name>, true> & Partial<Record<Exclude<Method, MethodWith<Name>>, never>>
+  /** Whether the same methods of a `PostgresLockProvider` take the option too. */
+  postgres?: true
+}
+
+interface OptionSpec<Name> extends OptionUsage<Name> {
+  /** Returns the value, or throws if it is invalid. */
+  validate: Name extends CallOptionName
+    ? Validator<OptionValue<Name>>
+    : (name: string, value: unknown, context: OptionContext) => OptionValue<Name>
+  /** If both the constructor and a call take the option, the value of the instance is the default of the call. */
+  default?: OptionValue<Name> | ((context: OptionContext) => OptionValue<Name>)
+}
+
+/**
+ * One row for each option of the public interfaces, so that the compiler notices if the table and the interfaces
+ * disagree. `nodes` has its own parser, and `ttl` is validated together with the key.
+ */
+type OptionTable = { [Name in OptionName]: Name extends 'nodes' | 'ttl' ? OptionUsage<Name> : OptionSpec<Name> }
+
+const INSTANCE = { Redlock: true } as const
+const CALLS = { acquire: true, withLock: true, batch: true } as const
+
+/** Options are validated, and listed in error messages, in this order. */
+const OPTIONS: OptionTable = {
+  nodes: { methods: INSTANCE },
+  keyPrefix: { methods: INSTANCE, validate: (_name, value) => validateKeyPrefix(value), default: '' },
+  quorum: { methods: INSTANCE, validate: validateQuorum, default: ({ nodeCount }) => getMajority(nodeCount) },
+  driftFactor: { methods: INSTANCE, validate: (name, value) => validateNumber(name, value, 0, 0.5), default: 0.01 },
+  wait: {
+    methods: { ...INSTANCE, ...CALLS },
+    postgres: true,
+    validate: millisecondsOrInfinity(0),
+    default: DEFAULT_RETRY.wait,
+  },
+  retryCount: { methods: { ...INSTANCE, ...CALLS }, postgres: true, validate: count(0, 1_000_000), default: 0 },
+  retryDelay: {
+    methods: { ...INSTANCE, ...CALLS, createLock: true },
+    postgres: true,
+    validate: milliseconds(1),
+    default: DEFAULT_RETRY.retryDelay,
+  },
+  signal: { methods: { acquire: true, withLock: true }, postgres: true, validate: validateAbortSignal },
+  nodeTimeout: { methods: INSTANCE, validate: milliseconds(1), default: 250 },
+  connectTimeout: { methods: INSTANCE, validate: milliseconds(1), default: 2000 },
+  maxTtl: { methods: INSTANCE, validate: milliseconds(MIN_TTL_MS, MAX_TTL_MS), default: 60_000 },
+  defaultTtl: {
+    methods: INSTANCE,
+    validate: validateDefaultTtl,
+    default: ({ maxTtl }) => Math.min(DEFAULT_TTL_MS, maxTtl),
+  },
+  ttl: { methods: { createLock: true }, postgres: true },
+  renew: { methods: { ...CALLS, createLock: true }, postgres: true, validate: validateBoolean },
+  maxHold: { methods: { ...INSTANCE, ...CALLS }, validate: millisecondsOrInfinity(MIN_TTL_MS), default: 600_000 },
+  fencing: { methods: INSTANCE, validate: validateBoolean, default: false },
+  restartGuard: {
+    methods: INSTANCE,
+    validate: oneOf(...RESTART_GUARDS.slice(1), false),
+    default: ({ nodeCount }) => (nodeCount >= 3 ? 'observed' : 'reclaim'),
+  },
+  clientName: { methods: INSTANCE, validate: validateClientName },
+  limit: { methods: { ...CALLS, createLock: true }, validate: count(1, MAX_LIMIT), default: 1 },
+  shared: { methods: { ...CALLS, createLock: true }, postgres: true, validate: validateBoolean, default: false },
+  throwIfLost: { methods: { withLock: true }, postgres: true, validate: validateBoolean, default: false },
+  holdForTtl: { methods: { withLock: true, batch: true }, postgres: true, validate: validateBoolean, default: false },
+  deferRelease: { methods: { withLock: true }, postgres: true, validate: validateDeferRelease },
+  // If the process crashes during a batch, up to this many callers do not know whether they were served.
+  max: { methods: { batch: true }, validate: count(1, Number.MAX_SAFE_INTEGER), default: 1000 },
+}
+
+/** The names of the options that a method takes, on a `Redlock` or on a `PostgresLockProvider`. */
+export function allowedOptions<M extends Method>(method: M, isPostgres = false): OptionName<M>[] {
+  return Object.entries(OPTIONS)
+    .filter(([, { methods, postgres }]) => method in methods && (!isPostgres || postgres))
+    .map(([name]) => name as OptionName<M>)
+}
+
+const INSTANCE_OPTIONS = allowedOptions('Redlock')
+const ACQUIRE_OPTIONS = allowedOptions('acquire')
+
+function milliseconds(min: number, max = MAX_MS): Validator<number> {
+  return (name, value) => validateInteger(name, value, min, max)
+}
+
+/** For a time limit that `Infinity` switches off. */
+function millisecondsOrInfinity(min: number): Validator<number> {
+  return (name, value) =>
+    value === Infinity ? value : validateInteger(name, value, min, MAX_MS, { unit: 'in milliseconds, or Infinity' })
+}
+
+function count(min: number, max: number): Validator<number> {
+  return (name, value) => validateInteger(name, value, min, max, { unit: '' })
+}
+
+function oneOf<Value extends string | boolean>(...choices: Value[]): Validator<Value> {
+  const literals = choices.map((choice) => (typeof choice === 'string' ? `'${choice}'` : choice))
+  const expected = `be ${literals.slice(0, -1).join(', ')} or ${literals.at(-1)}`
+
+  return (name, value) => {
+    const match = choices.find((choice) => choice === value)
+    if (match === undefined) throw invalidArgValue(name, expected, value)
+    return match
+  }
+}
+
+function getMajority(nodeCount: number): number {
+  return Math.floor(nodeCount / 2) + 1
+}
+
+function validateQuorum(name: string, value: unknown, { nodeCount }: OptionContext): number {
+  return validateInteger(name, value, getMajority(nodeCount), nodeCount, {
+    unit: '',
+    minName: 'the majority',
+    maxName: 'all nodes',
+  })
+}
+
+function validateDefaultTtl(name: string, value: unknown, { maxTtl }: OptionContext): number {
+  validateTtl(value, maxTtl, name)
+  return value
+}
+
+function validateClientName(name: string, value: unknown): string {
+  if (typeof value !== 'string' || value === '') throw invalidArgType(name, 'be a string, and not empty', value)
+  return value
+}
+
+function validateDeferRelease(name: string, value: unknown): OptionValue<'deferRelease'> {
+  const expected = 'be a function, like (release) => runOnTransactionComplete(release)'
+  return validateFunction(name, value, expected) as OptionValue<'deferRelease'>
+}
+
+// -- The options of an instance
+
+/** The options of the constructor, with their defaults applied. Only `clientName` has no default in the table. */
+type InstanceValues = OptionContext & { clientName: string | undefined } & {
+  [Name in Exclude<OptionName<'Redlock'>, 'nodes' | 'clientName'>]: OptionValue<Name>
+}
+
+/** Validates the options of the constructor, and applies their defaults. */
+export function parseOptions(input: unknown): Settings {
+  const expected = "be an object with nodes, like { nodes: ['redis://localhost:6379'] }"
+  const options: UnknownObject & { [FAKE_CLUSTER]?: FakeCluster } = validateObject('options', input, expected)
+  if (isRedisClient(input)) throw invalidArgType('options', expected, options)
+  validateKnownOptions('options', options, INSTANCE_OPTIONS)
 
   const fakeCluster = options[FAKE_CLUSTER] ?? null
   const { nodeConfigs, names, credentialProviders, addresses } =
     fakeCluster === null ? parseNodes(options.nodes) : fakeCluster.nodes
-  if (options.keyPrefix === undefined) expectPrefix(options.nodes)
+  if (options.keyPrefix === undefined) assertNoClientPrefix(options.nodes)
+
   const values = applyDefaults(options, nodeConfigs.length)
   const { keyPrefix, maxTtl, defaultTtl, clientName } = values
-  const retry = resolveRetry(options, DEFAULT_RETRY) ?? DEFAULT_RETRY
-  const native = {
+  const retry = resolveRetry(options as RetryOptions, DEFAULT_RETRY) ?? DEFAULT_RETRY
+
+  const native: ClientConfig = {
     nodes: tagNodes(nodeConfigs, keyPrefix),
     keyPrefix,
     quorum: values.quorum,
@@ -145,7 +354,7 @@ export function parseOptions(options) {
     stallLimit: TIMING.stallLimit,
     handoverLimit: TIMING.handoverLimit,
     fencing: values.fencing,
-    restartGuard: GUARDS.indexOf(values.restartGuard),
+    restartGuard: RESTART_GUARDS.indexOf(values.restartGuard),
     process: createClientName(clientName),
     isNamed: clientName !== undefined,
   }
@@ -163,144 +372,149 @@ export function parseOptions(options) {
   })
 }
 
-/** The options of an instance, with the defaults. `nodes` is their number. */
-function applyDefaults(options, nodes) {
-  const values = { nodes }
-  for (const name of OF_INSTANCE.slice(1)) {
-    const { check, default: usual } = OPTIONS[name]
+function applyDefaults(options: UnknownObject, nodeCount: number): InstanceValues {
+  // The loop fills this in the order of the table, so each row can depend on the rows above it.
+  const values = { nodeCount } as InstanceValues
+
+  for (const name of INSTANCE_OPTIONS) {
+    if (name === 'nodes') continue
+
+    const { validate, default: defaultValue } = OPTIONS[name]
     const value = options[name]
-    if (value !== undefined) values[name] = check(name, value, values)
-    else values[name] = typeof usual === 'function' ? usual(values) : usual
+    let resolved: unknown
+    if (value !== undefined) resolved = validate(name, value, values)
+    else if (typeof defaultValue === 'function') resolved = defaultValue(values)
+    else resolved = defaultValue
+    Object.assign(values, { [name]: resolved })
   }
+
   return values
 }
 
-const majorityOf = (nodes) => Math.floor(nodes / 2) + 1
+// -- The options of a call
 
-function checkQuorum(name, value, { nodes }) {
-  return validateInteger(name, value, majorityOf(nodes), nodes, {
-    unit: '',
-    minName: 'the majority',
-    maxName: 'all nodes',
-  })
-}
+/** The defaults of `CallOptions`. This stays unfrozen for copying, because V8 copies frozen objects slowly. */
+const EXTRA_DEFAULTS = {
+  maxHold: undefined,
+  limit: OPTIONS.limit.default,
+  shared: OPTIONS.shared.default,
+  throwIfLost: OPTIONS.throwIfLost.default,
+  holdForTtl: OPTIONS.holdForTtl.default,
+  deferRelease: undefined,
+  max: OPTIONS.max.default,
+} as CallOptions
 
-function checkDefaultTtl(name, value, { maxTtl }) {
-  validateTtl(value, maxTtl, name)
-  return value
-}
+/** The `callOptions` that all calls share which use none of the rare options. */
+export const DEFAULT_CALL_OPTIONS: CallOptions = Object.freeze({ ...EXTRA_DEFAULTS })
 
-function checkClientName(name, value) {
-  if (typeof value !== 'string' || value === '') throw invalidArgType(name, 'be a string, and not empty', value)
-  return value
-}
-
-function checkDeferRelease(name, value) {
-  return validateFunction(name, value, 'be a function, like (release) => runOnTransactionComplete(release)')
-}
-
-/** The options that many calls use. `more` has the others. */
-const HOT_PATH_OPTIONS = ['wait', 'retryCount', 'retryDelay', 'signal', 'renew']
-/** The defaults of the others. Undefined means: as the instance. */
-const EXTRA_DEFAULTS = Object.fromEntries(
-  Object.entries(OPTIONS)
-    .filter(([name, { of }]) => CALLS.some((call) => of.includes(call)) && !HOT_PATH_OPTIONS.includes(name))
-    .map(([name, option]) => [name, option.of.includes('Redlock') ? undefined : option.default]),
-)
-/** `more` of a call that uses none of them. Other calls copy `RARE`, because V8 copies frozen objects slowly. */
-export const DEFAULT_CALL_OPTIONS = Object.freeze({ ...EXTRA_DEFAULTS })
-
-/**
- * The parsed options of a call. `retry: null` means: as the instance.
- *
- * @typedef {{ retry: Retry | null, signal: AbortSignal | null, renew: boolean, more: typeof DEFAULT_CALL_OPTIONS }} CallOptions
- * @typedef {{ wait: number, retryDelay: number, retryDelayMax: number, outageWait?: number, retryCount?: number }} Retry
- * @typedef {CallOptions & { key: string | readonly string[], keys: string[] | null, ttl: number }} Request
- */
-
-/** @returns {CallOptions} */
-export function parseCallOptions(options, settings, renewDefault, names = OF_ACQUIRE) {
-  validateObject('options', options)
-  validateKnownOptions('options', options, names)
-  /** @type {Record<string, any>} */
-  let callOptions = DEFAULT_CALL_OPTIONS
-  // Looking up every name is slower, but also finds inherited options.
-  const isPlain = Object.getPrototypeOf(options) === Object.prototype
-  for (const name of isPlain ? Object.keys(options) : names) {
-    const value = options[name]
-    if (value === undefined) continue
-    OPTIONS[name].check(name, value)
-    if (!(name in DEFAULT_CALL_OPTIONS) || value === DEFAULT_CALL_OPTIONS[name]) continue
-    if (callOptions === DEFAULT_CALL_OPTIONS) callOptions = { ...EXTRA_DEFAULTS }
-    callOptions[name] = value
-  }
-  if (callOptions.shared) checkShared(options, settings.native?.fencing)
-  const { signal = null, renew = renewDefault } = options
-  return { retry: resolveRetry(options, settings.retry), signal, renew, callOptions }
-}
-
-/**
- * Checks all arguments of a call before anything is sent.
- *
- * @returns {Request}
- */
-export function parseRequest(settings, key, ttl, options, renewDefault, names = undefined) {
+/** Validates all arguments of a call before anything is sent. `names` lists the options that the method takes. */
+export function parseRequest(
+  settings: CallSettings & Pick<Settings, 'maxTtl'>,
+  key: LockKey,
+  ttl: number,
+  options: unknown,
+  renewDefault: boolean,
+  names?: readonly CallOptionName[],
+): LockRequest {
   const keys = validateLockKey(key)
-  validateTtl(ttl, settings.maxTtl, 'ttl', options?.holdForTtl === true)
-  const given = options === undefined ? {} : options
-  const parsed = parseCallOptions(given, settings, renewDefault, names)
+  validateTtl(ttl, settings.maxTtl, 'ttl', (options as WithLockOptions | null | undefined)?.holdForTtl === true)
+  const parsed = parseCallOptions(options === undefined ? {} : options, settings, renewDefault, names)
+
   const isList = typeof key !== 'string'
   if (isList && parsed.callOptions.limit > 1) throw invalidArgType('key', 'be a string if there is a limit', key)
   return { key: isList ? Object.freeze([...key]) : key, keys: isList ? keys : null, ttl, ...parsed }
 }
 
-function checkShared({ limit, holdForTtl }, fencing) {
-  if (limit !== undefined)
+export function parseCallOptions(
+  input: unknown,
+  settings: CallSettings,
+  renewDefault: boolean,
+  names: readonly CallOptionName[] = ACQUIRE_OPTIONS,
+): ParsedCallOptions {
+  const options = validateObject('options', input)
+  validateKnownOptions('options', options, names)
+
+  // Reading every allowed name is slower than reading the own keys, but it also finds inherited options.
+  const isPlain = Object.getPrototypeOf(options) === Object.prototype
+  let callOptions = DEFAULT_CALL_OPTIONS
+  for (const name of isPlain ? (Object.keys(options) as CallOptionName[]) : names) {
+    const value = options[name]
+    if (value === undefined) continue
+    OPTIONS[name].validate(name, value)
+
+    if (!isRareOption(name) || value === DEFAULT_CALL_OPTIONS[name]) continue
+    if (callOptions === DEFAULT_CALL_OPTIONS) callOptions = { ...EXTRA_DEFAULTS }
+    const writable: Partial<Record<CallOptionName, unknown>> = callOptions
+    writable[name] = value
+  }
+  if (callOptions.shared) validateShared(options, settings.native?.fencing)
+
+  const { signal = null, renew = renewDefault } = options as AcquireOptions
+  return { retry: resolveRetry(options, settings.retry), signal, renew, callOptions }
+}
+
+/** Validates options for later calls on an instance that is not known yet, as far as they do not depend on it. */
+export function validateCallOptions(options: unknown, names: readonly CallOptionName[]): void {
+  parseCallOptions(options, { retry: DEFAULT_RETRY }, true, names)
+}
+
+function isRareOption(name: CallOptionName): name is CallOptionName & keyof CallOptions {
+  return name in DEFAULT_CALL_OPTIONS
+}
+
+/** Rejects the options that cannot be combined with `shared: true`. */
+function validateShared({ limit, holdForTtl }: UnknownObject, fencing: boolean | undefined): void {
+  if (limit !== undefined) {
     throw invalidArgValue('limit', 'be absent with shared: true, since any number of calls may share the key', limit)
-  if (holdForTtl)
-    throw invalidArgValue(
-      'holdForTtl',
-      'be false with shared: true, since others may share the key at once',
-      holdForTtl,
-    )
-  if (fencing)
+  }
+  if (holdForTtl) {
+    const expected = 'be false with shared: true, since others may share the key at once'
+    throw invalidArgValue('holdForTtl', expected, holdForTtl)
+  }
+  if (fencing) {
     throw invalidArgValue('shared', 'be false with fencing: calls that share have no order for their tokens', true)
+  }
 }
 
+// -- Retries
+
+type RetryOptions = Pick<AcquireOptions, 'wait' | 'retryCount' | 'retryDelay'>
+
 /**
- * Options of a call override those of the instance, which override the defaults. `retryCount` limits the retries by polling. Without
- * a `wait`, it also sets the deadline: the sum of that many delays, before jitter.
+ * Applies validated retry options on top of `base`: those of a call override the instance's, which override the
+ * defaults. Returns null if there are none.
  *
- * @returns {Retry | null} null if there are none
+ * `retryCount` limits the retries by polling. Without a `wait`, it also sets the deadline, to the sum of that many
+ * delays before jitter.
  */
-function resolveRetry({ wait, retryCount, retryDelay }, base) {
+function resolveRetry({ wait, retryCount, retryDelay }: RetryOptions, base: RetryPolicy): RetryPolicy | null {
   if (wait === undefined && retryCount === undefined && retryDelay === undefined) return null
+
   const delay = retryDelay ?? base.retryDelay
-  const retry = { retryDelay: delay, retryDelayMax: Math.max(base.retryDelayMax, delay) }
-  if (retryCount !== undefined) return { ...retry, retryCount, wait: wait ?? sumOfDelays(retryCount, retry) }
-  return wait === undefined ? { ...base, ...retry } : { ...retry, wait }
+  const delays = { retryDelay: delay, retryDelayMax: Math.max(base.retryDelayMax, delay) }
+  if (retryCount !== undefined) return { ...delays, retryCount, wait: wait ?? sumOfDelays(retryCount, delays) }
+  return wait === undefined ? { ...base, ...delays } : { ...delays, wait }
 }
 
-/**
- * @param {number} count
- * @param {{ retryDelay: number, retryDelayMax: number }} delays
- */
-export function sumOfDelays(count, { retryDelay, retryDelayMax }) {
+/** The total of the first `retryCount` delays of the exponential backoff, in milliseconds and without jitter. */
+export function sumOfDelays(
+  retryCount: number,
+  { retryDelay, retryDelayMax }: Pick<RetryPolicy, 'retryDelay' | 'retryDelayMax'>,
+): number {
   let sum = 0
   let delay = retryDelay
-  for (let round = 0; round < count; round += 1) {
-    if (delay >= retryDelayMax) return sum + (count - round) * retryDelayMax
+  for (let retry = 0; retry < retryCount; retry += 1) {
+    if (delay >= retryDelayMax) return sum + (retryCount - retry) * retryDelayMax
     sum += delay
     delay *= 2
   }
   return sum
 }
 
-/** Whether a call has a wait of its own. That of the instance is not for calls that would rather do without the lock. */
-export const hasWait = (options) => options?.wait !== undefined || options?.retryCount !== undefined
-
 /**
- * Checks options for later calls of an instance that is not known yet. Whether they are valid does not depend on the
- * instance.
+ * Whether a call sets its own wait. `tryAcquire` and `tryWithLock` only wait for a holder in that case, because the
+ * instance's wait is not meant for calls that can do without the lock.
  */
-export const validateCallOptions = (options, names) => parseCallOptions(options, { retry: DEFAULT_RETRY }, true, names)
+export function hasWait(options: RetryOptions | undefined): boolean {
+  return options?.wait !== undefined || options?.retryCount !== undefined
+}

@@ -1,137 +1,216 @@
+// Converts the TLS options of a node, which follow those of `tls.connect`, into the addon's `TlsConfig`.
+//
+// The addon opens the connections itself, but it should accept the same input and trust the same authorities as
+// Node.js. So this file lets Node.js read the certificates and keys, passes them on as canonical PEM, and works out
+// which certificates Node.js trusts by default.
+
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { readdirSync, readFileSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
+import type { TlsConfig } from '../../src/binding/binding'
 import { argError, invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
 import { describeType } from '../format'
-import { hostName, text } from './nodes'
-import { TLS_NAMES } from './redis-clients'
-import { validateBoolean, validateFunction, validateKnownOptions } from './validate'
+import type { TlsOptions } from '../types'
+import { normalizeHostName } from './hosts'
+import { isObject, validateBoolean, validateFunction, validateKnownOptions, validateNonEmptyString } from './validate'
 
-/** Options of `tls.connect` that have no effect here: the address stands beside them, and no weak versions and ciphers are supported. */
-const NEEDLESS_TLS_NAMES = [
-  ...['ALPNProtocols', 'agent', 'ciphers', 'host', 'maxVersion', 'minVersion', 'port', 'requestCert', 'secureProtocol'],
+/** The options of `tls.connect` that quorlock supports. */
+export const TLS_OPTIONS: readonly (keyof TlsOptions)[] = [
+  'ca',
+  'cert',
+  'key',
+  'passphrase',
+  'servername',
+  'rejectUnauthorized',
+  'checkServerIdentity',
 ]
 
-export function parseTls(name, value) {
-  const given = value === true ? {} : checkTls(name, value)
-  /** @type {import('../../src/binding/binding').TlsConfig} */
-  const tls = { rejectUnauthorized: process.env.NODE_TLS_REJECT_UNAUTHORIZED !== '0', ...given }
-  if (tls.rejectUnauthorized) tls.ca ??= defaultCaCerts()
-  return tls
+/**
+ * Options of `tls.connect` that are accepted but have no effect. The address is given beside the TLS options, and the
+ * addon supports no weak protocol versions or ciphers.
+ */
+const IGNORED_TLS_OPTIONS = [
+  'ALPNProtocols',
+  'agent',
+  'ciphers',
+  'host',
+  'maxVersion',
+  'minVersion',
+  'port',
+  'requestCert',
+  'secureProtocol',
+]
+
+type PemKind = 'CERTIFICATE' | 'PRIVATE KEY'
+
+/** Parses `true` or an object with TLS options, and applies the defaults of Node.js. */
+export function parseTls(name: string, value: unknown): TlsConfig {
+  const explicit = value === true ? {} : parseTlsOptions(name, value)
+  const config: TlsConfig = { rejectUnauthorized: process.env.NODE_TLS_REJECT_UNAUTHORIZED !== '0', ...explicit }
+  if (config.rejectUnauthorized) config.ca ??= getDefaultCaCerts()
+  return config
 }
 
-let known
+function parseTlsOptions(name: string, value: unknown): Partial<TlsConfig> {
+  if (!isObject(value)) {
+    // The error shows only the type, because a string may be a private key.
+    const expected = 'be true, an object or a function that gives one (leave it out for a connection without TLS)'
+    throw argError(TypeError, 'ERR_INVALID_ARG_TYPE', name, expected, describeType(value))
+  }
 
-/** What Node.js trusts. Node.js itself warns of a file that it cannot read. */
-function defaultCaCerts() {
-  if (known !== undefined) return known
-  /** @type {any} the types of Node.js 20 do not have all of it */
-  const tls = require('node:tls')
+  const { ca, cert, key, passphrase, servername, rejectUnauthorized, checkServerIdentity, ...others } = value
+  for (const ignored of IGNORED_TLS_OPTIONS) delete others[ignored]
+  validateKnownOptions(name, others, TLS_OPTIONS)
+
+  const config: Partial<TlsConfig> = {}
+  if (rejectUnauthorized !== undefined) {
+    config.rejectUnauthorized = validateBoolean(`${name}.rejectUnauthorized`, rejectUnauthorized)
+  }
+  if (servername !== undefined && servername !== '') {
+    const host = validateNonEmptyString(`${name}.servername`, servername, 'be a host name')
+    config.servername = normalizeHostName(`${name}.servername`, host)
+  }
+  if (checkServerIdentity !== undefined) {
+    assertAcceptsAnyName(`${name}.checkServerIdentity`, checkServerIdentity)
+    config.anyName = true
+  }
+  if (ca != null) config.ca = parseCertificates(`${name}.ca`, ca)
+  if (cert != null) config.cert = parseCertificates(`${name}.cert`, cert)
+  if (key != null) config.key = parsePrivateKey(`${name}.key`, key, passphrase)
+
+  if (config.cert !== undefined && config.key === undefined) {
+    throw invalidArgValue(name, 'have a key when it has a cert', value)
+  }
+  if (config.key !== undefined && config.cert === undefined) {
+    throw invalidArgValue(name, 'have a cert when it has a key', value)
+  }
+  return config
+}
+
+/**
+ * The addon must be able to connect while the event loop is blocked, so it cannot call `checkServerIdentity`. We only
+ * support a function that accepts everything, and recognize it by calling it once with an empty certificate.
+ */
+function assertAcceptsAnyName(name: string, value: unknown): void {
+  const checkServerIdentity = validateFunction(name, value) as (host: string, certificate: object) => unknown
+  try {
+    if (checkServerIdentity('quorlock.invalid', {}) === undefined) return
+  } catch {
+    // A function that throws has not accepted the certificate either.
+  }
+
+  const expected = 'accept each certificate, like () => undefined (to expect another name, give servername)'
+  throw invalidArgRedacted(name, expected)
+}
+
+// -- PEM
+
+function parseCertificates(name: string, value: unknown): string {
+  const blocksByInput = [value]
+    .flat()
+    .map((input, i) => parsePem(Array.isArray(value) ? `${name}[${i}]` : name, input, 'CERTIFICATE'))
+  if (blocksByInput.length === 0) throw invalidArgValue(name, 'have at least one certificate', value)
+
+  const certificates = normalizeCertificates(blocksByInput.flat())
+  if (certificates.length === 0) throw invalidArgRedacted(name, 'have a certificate that Node.js can read')
+  return certificates.join('')
+}
+
+/** Node.js reads more kinds of PEM than the addon, so it re-encodes them. Like Node.js, we skip what it cannot read. */
+function normalizeCertificates(blocks: string[]): string[] {
+  return blocks.flatMap((block) => tryOrEmpty(() => [new X509Certificate(block).toString()]))
+}
+
+function parsePrivateKey(name: string, value: unknown, passphrase: unknown): string {
+  const [key] = parsePem(name, [value].flat()[0], 'PRIVATE KEY')
+  try {
+    // Node.js validates the passphrase.
+    const privateKey = createPrivateKey({ key, passphrase: passphrase as string | undefined })
+    return privateKey.export({ type: 'pkcs8', format: 'pem' }).toString()
+  } catch {
+    throw invalidArgRedacted(name, 'be a private key that Node.js can read (an encrypted one needs its tls.passphrase)')
+  }
+}
+
+/** Returns the blocks of one kind in a string or a buffer, and throws if there are none. */
+function parsePem(name: string, value: unknown, kind: PemKind): [string, ...string[]] {
+  const expected = `be PEM text ("-----BEGIN ... ${kind}-----" to "-----END ... ${kind}-----"), as a string or Buffer`
+  if (typeof value !== 'string' && !ArrayBuffer.isView(value)) throw invalidArgType(name, expected, value)
+
+  const [first, ...others] = findPemBlocks(typeof value === 'string' ? value : decodeUtf8(value), kind)
+  if (first === undefined) throw invalidArgRedacted(name, expected)
+  return [first, ...others]
+}
+
+function findPemBlocks(pem: string, kind: PemKind): string[] {
+  const label = `[A-Z0-9 ]*${kind}-----`
+  const matches = [...pem.matchAll(new RegExp(`(-----BEGIN ${label})(.*?)(-----END ${label})`, 'gs'))]
+  return matches.map(([, begin, body = '', end]) => `${begin}${restoreLineBreaks(body)}${end}\n`)
+}
+
+/** Environment variables and secret stores often turn line breaks into spaces, or into a backslash and an `n`. */
+function restoreLineBreaks(body: string): string {
+  // Some encrypted keys begin with headers such as `DEK-Info: AES-256-CBC`, which must keep their spaces.
+  const hasHeaders = body.includes(':')
+  return hasHeaders ? body : body.replace(/(\\[nr]|\s)+/g, '\n')
+}
+
+function decodeUtf8(view: ArrayBufferView): string {
+  return Buffer.from(view.buffer, view.byteOffset, view.byteLength).toString('utf8')
+}
+
+// -- The certificates that Node.js trusts
+
+/** What we use of node:tls. `getCACertificates` was added in Node.js 22.15. */
+interface TlsModule {
+  rootCertificates: readonly string[]
+  getCACertificates?: (type: 'default') => readonly string[]
+}
+
+let defaultCaCerts: string | undefined
+
+/** Files that cannot be read are skipped silently, because Node.js itself warns about them. */
+function getDefaultCaCerts(): string {
+  if (defaultCaCerts !== undefined) return defaultCaCerts
+
+  const tls: TlsModule = require('node:tls')
   const { getCACertificates = () => tls.rootCertificates } = tls
-  const own = usesOpenSslStore() ? openSslStore() : getCACertificates('default')
-  // Node.js before 22.15 does not tell those of this file.
-  known = [...own, ...certificatesIn(process.env.NODE_EXTRA_CA_CERTS)].join('\n')
-  return known
+  const trusted = usesOpenSslStore() ? readOpenSslStore() : getCACertificates('default')
+
+  // Before 22.15, Node.js does not report the certificates from this file.
+  const extraFile = process.env.NODE_EXTRA_CA_CERTS
+  const extra = extraFile === undefined ? [] : readCertificateFile(extraFile)
+
+  defaultCaCerts = [...trusted, ...extra].join('\n')
+  return defaultCaCerts
 }
 
-/** Debian's Node.js does so by default. */
-function usesOpenSslStore() {
-  const given = [process.env.NODE_OPTIONS, ...process.execArgv].join(' ')
-  const { defines = [] } = /** @type {any} */ (process.config.target_defaults)
-  const isDefault = defines.includes('NODE_OPENSSL_CERT_STORE') && !given.includes('--use-bundled-ca')
-  return isDefault || given.includes('--use-openssl-ca')
+/** Whether Node.js trusts OpenSSL's store instead of its bundled certificates, as Debian's build does by default. */
+function usesOpenSslStore(): boolean {
+  const flags = [process.env.NODE_OPTIONS, ...process.execArgv].join(' ')
+  const { defines = [] } = process.config.target_defaults
+  const isBuildDefault = defines.includes('NODE_OPENSSL_CERT_STORE') && !flags.includes('--use-bundled-ca')
+  return isBuildDefault || flags.includes('--use-openssl-ca')
 }
 
-function openSslStore() {
+function readOpenSslStore(): string[] {
   const { SSL_CERT_FILE = '/etc/ssl/cert.pem', SSL_CERT_DIR = '/etc/ssl/certs' } = process.env
   const folders = SSL_CERT_DIR.split(delimiter)
   const files = folders.flatMap((folder) => tryOrEmpty(() => readdirSync(folder).map((file) => join(folder, file))))
-  // OpenSSL finds a certificate by its hash, which is the name of its file.
-  return [SSL_CERT_FILE, ...files.filter((file) => /[\da-f]{8}\.\d+$/.test(file))].flatMap(certificatesIn)
+
+  // OpenSSL looks a certificate up by its hash, so it only finds files that are named after one.
+  const hashedFiles = files.filter((file) => /[\da-f]{8}\.\d+$/.test(file))
+  return [SSL_CERT_FILE, ...hashedFiles].flatMap(readCertificateFile)
 }
 
-const certificatesIn = (file) => tryOrEmpty(() => readable(blocks(readFileSync(file, 'utf8'), 'CERTIFICATE')))
+function readCertificateFile(file: string): string[] {
+  return tryOrEmpty(() => normalizeCertificates(findPemBlocks(readFileSync(file, 'utf8'), 'CERTIFICATE')))
+}
 
-function tryOrEmpty(read) {
+function tryOrEmpty<T>(read: () => T[]): T[] {
   try {
     return read()
   } catch {
     return []
   }
 }
-
-function checkTls(name, value) {
-  if (value === null || typeof value !== 'object' || Array.isArray(value)) {
-    const wanted = 'be true, an object or a function that gives one (leave it out for a connection without TLS)'
-    throw argError(TypeError, 'ERR_INVALID_ARG_TYPE', name, wanted, describeType(value)) // a string may be a private key
-  }
-  const { ca, cert, key, passphrase, servername, rejectUnauthorized, checkServerIdentity, ...others } = value
-  for (const needless of NEEDLESS_TLS_NAMES) delete others[needless]
-  validateKnownOptions(name, others, TLS_NAMES)
-
-  const tls = {}
-  if (rejectUnauthorized !== undefined)
-    tls.rejectUnauthorized = validateBoolean(`${name}.rejectUnauthorized`, rejectUnauthorized)
-  if (servername !== undefined && servername !== '')
-    tls.servername = hostName(`${name}.servername`, text(`${name}.servername`, servername, 'be a host name'))
-  if (checkServerIdentity !== undefined)
-    tls.anyName = acceptsAnyName(`${name}.checkServerIdentity`, checkServerIdentity)
-  if (ca != null) tls.ca = certificates(`${name}.ca`, ca)
-  if (cert != null) tls.cert = certificates(`${name}.cert`, cert)
-  if (key != null) tls.key = privateKey(`${name}.key`, key, passphrase)
-  if (tls.cert !== undefined && tls.key === undefined)
-    throw invalidArgValue(name, 'have a key when it has a cert', value)
-  if (tls.key !== undefined && tls.cert === undefined)
-    throw invalidArgValue(name, 'have a cert when it has a key', value)
-  return tls
-}
-
-/** Connections are made while the event loop may be blocked. So the function is asked once, about a certificate that says nothing. */
-function acceptsAnyName(name, check) {
-  validateFunction(name, check)
-  if (tryOrEmpty(() => check('quorlock.invalid', {})) === undefined) return true
-  throw invalidArgRedacted(
-    name,
-    'accept each certificate, like () => undefined (to expect another name, give servername)',
-  )
-}
-
-/** Node.js reads more kinds of PEM than native code, and skips what it cannot read. */
-function certificates(name, value) {
-  const found = [value].flat().map((one, i) => pem(Array.isArray(value) ? `${name}[${i}]` : name, one, 'CERTIFICATE'))
-  if (found.length === 0) throw invalidArgValue(name, 'have at least one certificate', value)
-  const certificates = readable(found.flat())
-  if (certificates.length === 0) throw invalidArgRedacted(name, 'have a certificate that Node.js can read')
-  return certificates.join('')
-}
-
-const readable = (list) => list.flatMap((one) => tryOrEmpty(() => [new X509Certificate(one).toString()]))
-
-function privateKey(name, value, passphrase) {
-  const [key] = pem(name, [value].flat()[0], 'PRIVATE KEY')
-  try {
-    return createPrivateKey({ key, passphrase }).export({ type: 'pkcs8', format: 'pem' })
-  } catch {
-    throw invalidArgRedacted(name, 'be a private key that Node.js can read (an encrypted one needs its tls.passphrase)')
-  }
-}
-
-/** The blocks of this kind. */
-function pem(name, value, kind) {
-  const wanted = `be PEM text ("-----BEGIN ... ${kind}-----" to "-----END ... ${kind}-----"), as a string or Buffer`
-  if (typeof value !== 'string' && !ArrayBuffer.isView(value)) throw invalidArgType(name, wanted, value)
-  const found = blocks(typeof value === 'string' ? value : bytesOf(value).toString('utf8'), kind)
-  if (found.length === 0) throw invalidArgRedacted(name, wanted)
-  return found
-}
-
-/** In variables and secret stores, their line breaks often are `\n`, which are two characters, or spaces. */
-function blocks(text, kind) {
-  const label = `[A-Z0-9 ]*${kind}-----`
-  const found = [...text.matchAll(new RegExp(`(-----BEGIN ${label})(.*?)(-----END ${label})`, 'gs'))]
-  // Some encrypted keys begin with headers like `DEK-Info: AES-256-CBC`, which keep their spaces.
-  const broken = (lines) => (lines.includes(':') ? lines : lines.replace(/(\\[nr]|\s)+/g, '\n'))
-  return found.map(([, begin, lines, end]) => `${begin}${broken(lines)}${end}\n`)
-}
-
-const bytesOf = (view) => Buffer.from(view.buffer, view.byteOffset, view.byteLength)

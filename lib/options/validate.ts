@@ -1,34 +1,46 @@
-// Checks of single arguments, and the errors about them: `<argument> must be <what is wanted>; got <what was given>`.
-// Each check returns the value or throws. Callers replace `undefined` by the default before the check.
+// Validators for single arguments. Each one throws an error from errors/arguments.ts if the value is invalid, and
+// otherwise returns the value with a narrower type or asserts that type. Callers apply their defaults first, because
+// `undefined` is never valid here.
 //
-// No error shows a text that may be an address, a password or a certificate. So an error about a wrong type names only the
-// type: the value may be a URL where an object is wanted.
+// No error may show an address, a password or a certificate. That is why an error about a wrong type never quotes a
+// string: the user may have passed a URL where an object was expected.
 
-import { argError, invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
-import { quote } from '../format'
+import { type ArgError, argError, invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
+import { describeType, quote } from '../format'
 
-/** Native code takes times and counts as 32-bit integers. 2^31 - 1 ms is 24.8 days. */
+/** The addon takes durations and counts as 32-bit integers. 2^31 - 1 ms is 24.8 days. */
 export const MAX_MS = 2_147_483_647
 
-/** The shortest ttl. Drift and one round trip take most of it. */
+/** The shortest TTL. Clock drift and one round trip use up most of it. */
 export const MIN_TTL_MS = 10
 
-/** A shorter ttl was probably meant in seconds, which some other libraries take. */
+/** A TTL below this was probably meant in seconds, the unit of some other libraries. */
 export const SUSPICIOUS_TTL_MS = 1000
 
-export function validateObject(name, value, wanted = 'be an object') {
-  if (value === null || typeof value !== 'object' || Array.isArray(value)) throw invalidArgType(name, wanted, value)
+/** An object from the user whose properties have not been validated yet. */
+export type UnknownObject = Record<string, unknown>
+
+export type AnyFunction = (...args: never[]) => unknown
+
+/** Whether the value is an object other than an array. */
+export function isObject(value: unknown): value is UnknownObject {
+  return value !== null && typeof value === 'object' && !Array.isArray(value)
+}
+
+export function validateObject<T>(name: string, value: T, expected = 'be an object'): T & UnknownObject {
+  if (!isObject(value)) throw invalidArgType(name, expected, value)
   return value
 }
 
-export function validateKnownOptions(name, object, known) {
+/** Rejects an object that has an own property which is not listed in `known`. */
+export function validateKnownOptions(name: string, object: object, known: readonly string[]): void {
   for (const key of Object.keys(object)) {
-    if (!known.includes(key)) throw unknownName(name, key, known)
+    if (!known.includes(key)) throw unknownOptionError(name, key, known)
   }
 }
 
-/** What other libraries call our options, in lower case, and what earlier builds of this one did. */
-const SYNONYMS = new Map([
+/** Maps the option names of other libraries and of earlier builds of this one, in lower case, to ours. */
+const SYNONYMS: ReadonlyMap<string, string> = new Map([
   ['timeout', 'wait'],
   ['acquiretimeout', 'wait'],
   ['retries', 'retryCount'],
@@ -39,76 +51,118 @@ const SYNONYMS = new Map([
   ['until', 'deferRelease'],
 ])
 
-function unknownName(name, key, known) {
-  const given = key.toLowerCase()
-  const isMisspelt = (one) => [given, given.slice(0, -1)].includes(one.toLowerCase())
-  const meant = known.find((one) => isMisspelt(one) || one === SYNONYMS.get(given))
-  const advice = meant === undefined ? `The known ones are ${known.join(', ')}` : `Did you mean ${meant}?`
-  return argError(TypeError, 'ERR_INVALID_ARG_VALUE', name, 'only have known names', `${quote(key)}. ${advice}`)
+/** Suggests a known option if `key` is its synonym, or differs from it only in case or by one extra last character. */
+function unknownOptionError(name: string, key: string, known: readonly string[]): ArgError {
+  const lowerCaseKey = key.toLowerCase()
+  const spellings = [lowerCaseKey, lowerCaseKey.slice(0, -1)]
+  const synonym = SYNONYMS.get(lowerCaseKey)
+  const suggestion = known.find((option) => spellings.includes(option.toLowerCase()) || option === synonym)
+
+  const hint = suggestion === undefined ? `The known ones are ${known.join(', ')}` : `Did you mean ${suggestion}?`
+  return argError(TypeError, 'ERR_INVALID_ARG_VALUE', name, 'only have known names', `${quote(key)}. ${hint}`)
 }
 
-export function validateInteger(name, value, min, max, texts = {}) {
-  if (Number.isInteger(value) && value >= min && value <= max) return value // the usual case, which needs no text
-  const { unit = 'in milliseconds', minName = '', maxName = '', tooLarge = '' } = texts
+/** Adjusts the error message of `validateInteger`. */
+export interface IntegerWording {
+  /** Follows the range. It is "in milliseconds" by default, so pass '' for a count. */
+  unit?: string
+  /** Explains the lower limit, as in "2 (the majority)". */
+  minName?: string
+  /** Explains the upper limit, as in "60000 (maxTtl)". */
+  maxName?: string
+  /** A hint that is appended if the value is above the upper limit. */
+  tooLarge?: string
+}
+
+export function validateInteger(
+  name: string,
+  value: unknown,
+  min: number,
+  max: number,
+  wording: IntegerWording = {},
+): number {
+  if (typeof value === 'number' && Number.isInteger(value) && value >= min && value <= max) return value
+
+  const { unit = 'in milliseconds', minName = '', maxName = '', tooLarge = '' } = wording
   const from = minName === '' ? min : `${min} (${minName})`
   const to = maxName === '' ? max : `${max} (${maxName})`
-  const wanted = `be an integer between ${from} and ${to}${unit === '' ? '' : `, ${unit}`}`
-  if (typeof value !== 'number') throw invalidArgType(name, wanted, value)
+  const expected = `be an integer between ${from} and ${to}${unit === '' ? '' : `, ${unit}`}`
+
+  if (typeof value !== 'number') throw invalidArgType(name, expected, value)
   if (value > max && tooLarge !== '') {
-    throw argError(RangeError, 'ERR_OUT_OF_RANGE', name, wanted, `${value}. ${tooLarge}`)
+    throw argError(RangeError, 'ERR_OUT_OF_RANGE', name, expected, `${value}. ${tooLarge}`)
   }
-  throw outOfRange(name, wanted, value)
+  throw outOfRange(name, expected, value)
 }
 
-export function validateNumber(name, value, min, max) {
-  const wanted = `be a number between ${min} and ${max}`
-  if (typeof value !== 'number') throw invalidArgType(name, wanted, value)
-  if (!(value >= min && value <= max)) throw outOfRange(name, wanted, value)
+export function validateNumber(name: string, value: unknown, min: number, max: number): number {
+  const expected = `be a number between ${min} and ${max}`
+  if (typeof value !== 'number') throw invalidArgType(name, expected, value)
+  if (!(value >= min && value <= max)) throw outOfRange(name, expected, value) // written this way to reject NaN
   return value
 }
 
-export function validateBoolean(name, value) {
+export function validateBoolean(name: string, value: unknown): boolean {
   if (typeof value !== 'boolean') throw invalidArgType(name, 'be true or false', value)
   return value
 }
 
-export function validateFunction(name, value, wanted = 'be a function') {
-  if (typeof value !== 'function') throw invalidArgType(name, wanted, value)
+/** Accepts a string that is not empty. The error shows only the type of the value, which may be a password. */
+export function validateNonEmptyString(name: string, value: unknown, expected: string): string {
+  if (typeof value === 'string' && value !== '') return value
+  throw argError(TypeError, 'ERR_INVALID_ARG_TYPE', name, expected, describeType(value))
+}
+
+export function validateFunction<T>(name: string, value: T, expected = 'be a function'): T & AnyFunction {
+  if (typeof value !== 'function') throw invalidArgType(name, expected, value)
+  return value as T & AnyFunction
+}
+
+/** Validates the callback of `withLock`. The error shows the order of the arguments, since other libraries differ. */
+export function validateCallback(fn: unknown): asserts fn is AnyFunction {
+  const callback: AnyFunction & { [Symbol.toStringTag]?: string } = validateFunction(
+    'fn',
+    fn,
+    'be a function, as in withLock(key, ttl, fn, options)',
+  )
+
+  // A generator only starts when the caller reads its first value, and by then the lock has been released.
+  if (callback[Symbol.toStringTag]?.endsWith('GeneratorFunction')) throw invalidArgValue('fn', 'not be a generator', fn)
+}
+
+/** Checks the shape instead of the class, so that signals from polyfills and from other realms are accepted too. */
+export function validateAbortSignal(name: string, value: unknown): AbortSignal {
+  if (!isAbortSignal(value)) throw invalidArgType(name, 'be an AbortSignal', value)
   return value
 }
 
-/** Checks the function of `withLock`. The error shows the order of arguments, which other libraries have otherwise. */
-export function validateCallback(fn) {
-  validateFunction('fn', fn, 'be a function, as in withLock(key, ttl, fn, options)')
-  // Its work begins when the caller reads the first value, and that is after the release.
-  if (fn[Symbol.toStringTag]?.endsWith('GeneratorFunction')) throw invalidArgValue('fn', 'not be a generator', fn)
+function isAbortSignal(value: unknown): value is AbortSignal {
+  const signal = value as Partial<AbortSignal> | null | undefined
+  return (
+    typeof signal?.aborted === 'boolean' &&
+    typeof signal.addEventListener === 'function' &&
+    typeof signal.removeEventListener === 'function'
+  )
 }
 
-/** Also accepts signals of other realms and of polyfills. */
-export function validateAbortSignal(name, value) {
-  const isSignal =
-    typeof value?.aborted === 'boolean' &&
-    typeof value.addEventListener === 'function' &&
-    typeof value.removeEventListener === 'function'
-  if (!isSignal) throw invalidArgType(name, 'be an AbortSignal', value)
-  return value
-}
+/**
+ * Many users assume that the TTL must cover all of their work. We point them to renewal, because raising `maxTtl` keeps
+ * a restarted node from voting for longer.
+ */
+const RENEWAL_HINT =
+  'For longer work, a few seconds are enough: with renew: true, the default of withLock, the lock is renewed until ' +
+  'its release, for up to maxHold'
 
-/** Many take the ttl for the time that the work may last. A larger `maxTtl` costs a restarted node its vote for longer. */
-const FOR_LONGER_WORK =
-  'For longer work, a few seconds are enough: with renew: true, the default of withLock, the lock is renewed until its ' +
-  'release, for up to maxHold'
-
-/** Renewal does not help a lock that must last for its whole ttl. */
-const FOR_WHOLE_TTL =
+/** Renewal does not help a lock that must be held for its whole TTL. */
+const MAX_TTL_HINT =
   'To hold a lock for that long, raise maxTtl in all processes. A restarted node then does not vote for as long'
 
-/** Runs for every call, so a cheap test comes first. The second one makes the error. */
-export function validateTtl(ttl, maxTtl, name = 'ttl', holdForTtl = false) {
-  if (!Number.isInteger(ttl) || ttl < MIN_TTL_MS || ttl > maxTtl) {
+/** Runs for every call, so it only calls `validateInteger`, with its wording, once it knows that the TTL is invalid. */
+export function validateTtl(ttl: unknown, maxTtl: number, name = 'ttl', holdForTtl = false): asserts ttl is number {
+  if (typeof ttl !== 'number' || !Number.isInteger(ttl) || ttl < MIN_TTL_MS || ttl > maxTtl) {
     validateInteger(name, ttl, MIN_TTL_MS, maxTtl, {
       maxName: 'maxTtl',
-      tooLarge: holdForTtl ? FOR_WHOLE_TTL : FOR_LONGER_WORK,
+      tooLarge: holdForTtl ? MAX_TTL_HINT : RENEWAL_HINT,
     })
   }
 }
