@@ -18,7 +18,7 @@ import type {
   RedlockOptions,
   WithLockOptions,
 } from '../types'
-import { validateKeyPrefix, validateLockKey } from './keys'
+import { validateKey, validateKeyPrefix, validateLockKey } from './keys'
 import { type CredentialProviders, parseNodes, tagNodes } from './nodes'
 import { assertNoClientPrefix, isRedisClient } from './redis-clients'
 import {
@@ -407,7 +407,12 @@ const EXTRA_DEFAULTS = {
 /** The `callOptions` that all calls share which use none of the rare options. */
 export const DEFAULT_CALL_OPTIONS: CallOptions = Object.freeze({ ...EXTRA_DEFAULTS })
 
-/** Validates all arguments of a call before anything is sent. `names` lists the options that the method takes. */
+/**
+ * Validates all arguments of a call before anything is sent. `names` lists the options that the method takes.
+ *
+ * This runs for every `withLock`, and for every `acquire` with options. It therefore builds the request with literals
+ * of the same shape instead of spreading objects, which is several times slower.
+ */
 export function parseRequest(
   settings: CallSettings & Pick<Settings, 'maxTtl'>,
   key: LockKey,
@@ -416,13 +421,20 @@ export function parseRequest(
   renewDefault: boolean,
   names?: readonly CallOptionName[],
 ): LockRequest {
-  const keys = validateLockKey(key)
-  validateTtl(ttl, settings.maxTtl, 'ttl', (options as WithLockOptions | null | undefined)?.holdForTtl === true)
-  const parsed = parseCallOptions(options === undefined ? {} : options, settings, renewDefault, names)
+  let keys: string[] | null = null
+  if (typeof key === 'string') validateKey(key)
+  else keys = validateLockKey(key)
 
-  const isList = typeof key !== 'string'
-  if (isList && parsed.callOptions.limit > 1) throw invalidArgType('key', 'be a string if there is a limit', key)
-  return { key: isList ? Object.freeze([...key]) : key, keys: isList ? keys : null, ttl, ...parsed }
+  validateTtl(ttl, settings.maxTtl, 'ttl', (options as WithLockOptions | null | undefined)?.holdForTtl === true)
+
+  const ownKey = typeof key === 'string' ? key : Object.freeze([...key])
+  if (options === undefined) {
+    return { key: ownKey, keys, ttl, retry: null, signal: null, renew: renewDefault, callOptions: DEFAULT_CALL_OPTIONS }
+  }
+
+  const { retry, signal, renew, callOptions } = parseCallOptions(options, settings, renewDefault, names)
+  if (keys !== null && callOptions.limit > 1) throw invalidArgType('key', 'be a string if there is a limit', key)
+  return { key: ownKey, keys, ttl, retry, signal, renew, callOptions }
 }
 
 export function parseCallOptions(
@@ -491,9 +503,14 @@ function resolveRetry({ wait, retryCount, retryDelay }: RetryOptions, base: Retr
   if (wait === undefined && retryCount === undefined && retryDelay === undefined) return null
 
   const delay = retryDelay ?? base.retryDelay
-  const delays = { retryDelay: delay, retryDelayMax: Math.max(base.retryDelayMax, delay) }
-  if (retryCount !== undefined) return { ...delays, retryCount, wait: wait ?? sumOfDelays(retryCount, delays) }
-  return wait === undefined ? { ...base, ...delays } : { ...delays, wait }
+  const retryDelayMax = Math.max(base.retryDelayMax, delay)
+
+  if (retryCount !== undefined) {
+    const timeout = wait ?? sumOfDelays(retryCount, { retryDelay: delay, retryDelayMax })
+    return { retryDelay: delay, retryDelayMax, retryCount, wait: timeout }
+  }
+  if (wait !== undefined) return { retryDelay: delay, retryDelayMax, wait }
+  return { ...base, retryDelay: delay, retryDelayMax }
 }
 
 /** The total of the first `retryCount` delays of the exponential backoff, in milliseconds and without jitter. */
