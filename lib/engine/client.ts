@@ -554,10 +554,10 @@ function sendAcquire(
 
   const { limit, maxHold } = callOptions
   const hasRareRetry = retry !== null && (retry.outageWait !== undefined || retry.retryCount !== undefined)
-  if (keys !== null || limit > 1 || maxHold !== undefined || hasRareRetry) {
-    // `keys` is null exactly if `key` is a string, and the addon treats an undefined `maxHold` as an absent one.
+  if (typeof key !== 'string' || limit > 1 || maxHold !== undefined || hasRareRetry) {
+    // The addon treats an undefined `maxHold` as an absent one.
     const config = { limit, maxHold } as binding.CallConfig
-    return client.nativeClient.acquireWith(keys ?? [key as string], ttl, flags, retry ?? client.settings.retry, config)
+    return client.nativeClient.acquireWith(keys ?? [key].flat(), ttl, flags, retry ?? client.settings.retry, config)
   }
 
   if (retry === null) return client.native.acquire(client.id, key, ttl, flags)
