@@ -109,6 +109,37 @@ export abstract class Repository<Entity extends { id: string }> {
   }
 }
 
+export class GenericMethods {
+  @WithLock('lock')
+  async identity<T>(value: T): Promise<T> {
+    return value
+  }
+
+  @WithLock((entity: { id: string }) => `lock:${entity.id}`)
+  async save<Entity extends { id: string }>(entity: Entity): Promise<Entity> {
+    return entity
+  }
+
+  @TryWithLock((id: string) => `lock:${id}`)
+  async update<T>(_id: string, value: T, change: (value: T) => Promise<T>): Promise<T | undefined> {
+    return change(value)
+  }
+
+  // @ts-expect-error the method takes no number
+  @WithLock((id: number) => `lock:${id}`)
+  async other<T>(_id: string, _value: T) {}
+
+  // @ts-expect-error the method has no second argument
+  @WithLock((order: Order, count: number) => `${order.id}:${count}`)
+  async shorter<T extends Order>(_order: T) {}
+
+  // @ts-expect-error a skipped call resolves with undefined
+  @TryWithLock('lock:skip')
+  async list<T>(value: T): Promise<T[]> {
+    return [value]
+  }
+}
+
 export const service = (redlock: RedlockService): Redlock => redlock
 export const fenced = (redlock: RedlockService<true>): RedlockService => redlock
 export const token = (redlock: RedlockService<true>) => redlock.withLock('key', 1000, (lock) => lock.fencingToken)
