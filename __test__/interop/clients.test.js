@@ -43,6 +43,15 @@ const login = { username: 'ann', password: 's3cret' }
 const ca = new X509Certificate(rootCertificates[0]).toString()
 const secure = { ca, rejectUnauthorized: true }
 
+test('a tls function beside options of ioredis is used', () => {
+  const tls = () => ({ ca })
+  assert.deepEqual(parseNodes([{ host: 'a', ...idle, tls }]).credentialProviders, [{ tls }])
+})
+
+test('a client of a cluster without servers gets the error for an empty list', () => {
+  assert.throws(() => parseNodes([new Redis.Cluster([], idle)]), /cluster must /)
+})
+
 test('a client behind Sentinels says how to reach them, and the server', () => {
   const sentinel = { sentinelUsername: 'eve', sentinelPassword: 'watch', sentinelTLS: { ca } }
   const options = { ...idle, sentinels: hosts, name: 'mymaster', db: 2, ...login, ...sentinel, natMap, tls: { ca } }

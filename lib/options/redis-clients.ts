@@ -181,7 +181,7 @@ function fromCluster(
   options: ForeignOptions,
 ): TranslatedOptions {
   const servers = seeds.map(normalizeOptions)
-  const firstServer = servers[0] as UnknownObject
+  const firstServer = servers[0] ?? {}
   const defaults = normalizeOptions(serverDefaults)
   const { username, password } = defaults.password ? defaults : firstServer
 
@@ -242,6 +242,8 @@ function readCredentials(label: string, options: UnknownObject): TranslatedOptio
   })
 
   const login = { username: username || undefined, password: password || undefined }
+  if (typeof tls === 'function') return { ...login, tls } // our own form of the option, beside those of ioredis
+
   return tls ? { ...login, tls: pickTlsOptions(toObject(tls)) } : login
 }
 
