@@ -1,0 +1,264 @@
+// The machinery that @WithLock, @TryWithLock and @OncePerTick share. Each of them replaces a method with a wrapper that
+// runs it under a lock of the application's Redlock, and that keeps the metadata which other decorators have set.
+//
+// A decorator first validates its arguments with parseDecoratorArguments(), and then passes the result to
+// createLockDecorator().
+
+import { rejectLazyResult } from '../calls/lazy-result'
+import { type LockCall, runInLockContext } from '../current-lock'
+import { invalidArgType } from '../errors/arguments'
+import { RedlockClosedError } from '../errors/classes'
+import { validateLockKey } from '../options/keys'
+import { allowedOptions, MAX_TTL_MS, validateCallOptions } from '../options/options'
+import {
+  MIN_TTL_MS,
+  validateFunction,
+  validateInteger,
+  validateKnownOptions,
+  validateObject,
+} from '../options/validate'
+import { unwrapProxy } from '../proxy'
+import { CLAIM_TICK } from '../redlock'
+import type { Lock, LockKey, WithLockOptions } from '../types'
+import { warnThrough } from '../warnings'
+import {
+  type BaseDeclaration,
+  closing,
+  getContainer,
+  getOwnDeclarations,
+  injectContainer,
+  resolveRedlock,
+  resolveTtl,
+} from './discovery'
+import { getMethod, getSchedulerType, identifyTrigger, type Trigger } from './schedule'
+import { watchForSelfDeadlock } from './self-deadlock'
+import { DEFAULT_NAME, validateInstanceName } from './tokens'
+import type { WithLockDecoratorOptions } from './with-lock.decorator'
+
+/**
+ * What a decorator records about a method that it has wrapped.
+ *
+ * The record is kept on the prototype of the method's class, where the application finds it at start-up (discovery.ts).
+ * The application then checks that the Redlock exists and accepts the ttl, and that a job can run once per tick. The
+ * wrapper itself does not read it.
+ */
+export interface LockedMethod extends BaseDeclaration {
+  kind: 'method'
+  property: string | symbol
+  /** Undefined if a function computes the key for each call. */
+  key: LockKey | undefined
+  wait: number | undefined
+  isOncePerTick: boolean
+  /**
+   * Whether the lock must last for its whole ttl, which changes the advice for a ttl above `maxTtl`. This is a function
+   * because `@Cron` may be applied after our decorator.
+   */
+  needsWholeTtl(): boolean
+}
+
+/** A user's method, or a function that is called with the same `this` and arguments. */
+type Method<Result = unknown> = (this: object, ...args: unknown[]) => Result
+
+/** The validated arguments of a decorator. */
+interface DecoratorArguments extends Pick<BaseDeclaration, 'decorator' | 'name' | 'ttl'> {
+  /** Undefined if a function computes the key for each call. */
+  fixedKey: LockKey | undefined
+  getKey: Method<LockKey>
+  getSignal: Method<AbortSignal | undefined> | undefined
+  /** The options that are the same for all calls. */
+  callOptions: WithLockOptions
+}
+
+/** How the three decorators differ. */
+interface DecoratorBehavior extends Pick<BaseDeclaration, 'isEnabled'> {
+  /** Whether a call is skipped while the lock is held. */
+  isTry: boolean
+  isOncePerTick: boolean
+}
+
+/**
+ * The options of `withLock` that a decorator passes on unchanged. A signal belongs to one call, so the decorator takes
+ * a function.
+ */
+const CALL_OPTIONS = allowedOptions('withLock').filter((name) => name !== 'signal')
+
+const DECORATOR_OPTIONS = ['ttl', 'name', 'signal', ...CALL_OPTIONS]
+
+const UNKNOWN_TRIGGER: Trigger = { kind: 'unknown' }
+
+export function parseDecoratorArguments(
+  decorator: string,
+  key: LockKey | ((...args: never) => LockKey),
+  options: WithLockDecoratorOptions,
+): DecoratorArguments {
+  const isFixedKey = typeof key === 'string' || (Array.isArray(key) && key.every((part) => typeof part === 'string'))
+  if (!isFixedKey && typeof key !== 'function') {
+    throw invalidArgType(
+      `key of ${decorator}`,
+      'be a key, an array of keys, or a function that returns one of these',
+      key,
+    )
+  }
+  if (isFixedKey) validateLockKey(key)
+
+  validateObject(`options of ${decorator}`, options, 'be an object like { ttl: 5000 }')
+  validateKnownOptions(`options of ${decorator}`, options, DECORATOR_OPTIONS)
+
+  const { ttl, name = DEFAULT_NAME, signal, ...callOptions } = options
+  if (ttl !== undefined) validateInteger('ttl', ttl, MIN_TTL_MS, MAX_TTL_MS)
+  validateCallOptions(callOptions, CALL_OPTIONS)
+  validateInstanceName(name)
+  if (signal !== undefined) validateFunction('signal', signal, "be a function of the method's arguments")
+
+  return {
+    decorator,
+    name,
+    ttl,
+    fixedKey: typeof key === 'function' ? undefined : key,
+    // The decorator's public signature has checked that the function takes the arguments of the method.
+    getKey: typeof key === 'function' ? (key as Method<LockKey>) : () => key,
+    getSignal: signal,
+    callOptions,
+  }
+}
+
+export function createLockDecorator(args: DecoratorArguments, behavior: DecoratorBehavior) {
+  const { decorator, name, ttl, fixedKey, callOptions } = args
+  const { isOncePerTick, isEnabled } = behavior
+
+  return (target: unknown, property: string | symbol, descriptor: PropertyDescriptor): PropertyDescriptor => {
+    // A standard decorator, as opposed to an experimental one, receives a context object as its second argument.
+    if (typeof property === 'object') throw new TypeError(`${decorator} needs experimentalDecorators, as Nest does`)
+
+    const method: Method | undefined = descriptor?.value
+    const where = `${typeof target === 'function' ? target.name : target?.constructor?.name}.${String(property)}`
+    if (typeof method !== 'function') throw new TypeError(`${decorator} on ${where}: it must stand on a method`)
+    if (typeof target === 'function') {
+      throw new TypeError(`${decorator} on ${where}: a static method belongs to no application`)
+    }
+
+    const prototype = target as object
+    injectContainer(prototype)
+    getOwnDeclarations(prototype).push({
+      kind: 'method',
+      decorator,
+      where,
+      property,
+      name,
+      key: fixedKey,
+      ttl,
+      wait: callOptions.wait,
+      isOncePerTick,
+      isEnabled,
+      // A job of @Cron is protected by the claim of its tick rather than by the ttl.
+      needsWholeTtl: () =>
+        callOptions.holdForTtl === true && !(isOncePerTick && getSchedulerType(getMethod(prototype, property))),
+    })
+
+    const wrapper = createWrapper(method, where, property, args, behavior)
+    copyMetadata(method, wrapper)
+    descriptor.value = wrapper
+    return descriptor
+  }
+}
+
+/**
+ * Creates the function that replaces the method.
+ *
+ * For @WithLock and @TryWithLock, it only calls `withLock()` or `tryWithLock()`. For a tick of `@Cron`, @OncePerTick
+ * takes two steps. It first claims the tick on the nodes, which only one process can do, however late the others are.
+ * That process then takes the lock, which keeps the run from overlapping with an earlier tick or a manual call.
+ */
+function createWrapper(
+  method: Method,
+  where: string,
+  property: string | symbol,
+  decoratorArguments: DecoratorArguments,
+  { isTry, isOncePerTick, isEnabled }: DecoratorBehavior,
+): Method<Promise<unknown>> {
+  const { decorator, name, getKey, getSignal, callOptions } = decoratorArguments
+
+  return async function (...args) {
+    if (!isEnabled()) return method.apply(this, args)
+
+    const redlock = resolveRedlock(this, name)
+    if (typeof redlock === 'string') throw new Error(`${decorator} on ${where}: ${redlock}`)
+
+    const ttl = resolveTtl(decoratorArguments, redlock)
+    const skip = (subject: string, reason: string): void => {
+      warnThrough(redlock, 'SKIPPED', `${subject} of ${where} was skipped, because ${reason}`)
+    }
+
+    // It stays undefined if the call is not a tick, or if the Redlock is a mock that cannot claim ticks.
+    let isClaimed: boolean | undefined
+    let hasStarted = false
+
+    try {
+      const key = getKey.apply(this, args)
+      const options = getSignal === undefined ? callOptions : { ...callOptions, signal: getSignal.apply(this, args) }
+      const call: LockCall = { redlock, key, options, where }
+      const runMethod = async (lock: Lock): Promise<unknown> => {
+        hasStarted = true
+        const result = await runInLockContext(lock, () => method.apply(this, args), call)
+        return callOptions.deferRelease === undefined ? rejectLazyResult(result, `the result of ${where}`) : result
+      }
+
+      const trigger = isOncePerTick ? identifyTrigger(getContainer(this), this, property) : UNKNOWN_TRIGGER
+      if (trigger.kind === 'tick') {
+        isClaimed = await redlock[CLAIM_TICK]?.(key, trigger.nextTickAt, ttl)
+
+        // Losing a tick to another process is normal. A late call is logged, though, because it looks just like a
+        // manual call after the scheduler has left out a tick.
+        if (isClaimed === false) {
+          return trigger.isLate ? skip('a late call', 'another process has run its tick') : undefined
+        }
+        // By now, the claim of another process would have expired.
+        if (isClaimed && Date.now() >= trigger.nextTickAt + ttl) {
+          return skip('a tick', 'it is too old to tell whether another process has run it')
+        }
+      }
+
+      // No other process repeats a claimed tick or a manual call, so its lock can end with the method. For any other
+      // tick, only a lock that lasts for its whole ttl keeps other processes from repeating it.
+      const isOnlyRun = isClaimed === true || trigger.kind === 'manual'
+      const lockOptions = isOnlyRun ? { ...options, holdForTtl: false } : options
+      const result = await watchForSelfDeadlock(call, runMethod, (callback) =>
+        isTry
+          ? redlock.tryWithLock(key, ttl, callback, lockOptions)
+          : redlock.withLock(key, ttl, callback, lockOptions),
+      )
+
+      if (isOnlyRun && !hasStarted) {
+        return skip(trigger.kind === 'manual' ? 'a call by hand' : 'a tick', 'its lock is held')
+      }
+      return result
+    } catch (error) {
+      // The method's own errors pass through, even a RedlockClosedError, which may concern another lock.
+      if (hasStarted) throw error
+
+      // Schedulers log every rejection as an error, but a tick that is cut off by the shutdown of its application is
+      // not one.
+      const isShutdown = error instanceof RedlockClosedError && closing.has(unwrapProxy(redlock))
+      if (isShutdown && isClaimed) return skip('a tick', 'the application is shutting down')
+      if (isShutdown && (isOncePerTick || getSchedulerType(getMethod(this, property)))) return undefined
+      throw error
+    }
+  }
+}
+
+/**
+ * Copies `name`, `length`, any other properties and the metadata of `reflect-metadata` from a method to its wrapper.
+ */
+function copyMetadata(method: Method, wrapper: Method): void {
+  for (const property of Reflect.ownKeys(method)) {
+    if (property === 'prototype') continue
+
+    const descriptor = Object.getOwnPropertyDescriptor(method, property)
+    const isReplaceable = Object.getOwnPropertyDescriptor(wrapper, property)?.configurable ?? true
+    if (descriptor !== undefined && isReplaceable) Object.defineProperty(wrapper, property, descriptor)
+  }
+
+  for (const metadataKey of Reflect.getOwnMetadataKeys?.(method) ?? []) {
+    Reflect.defineMetadata(metadataKey, Reflect.getOwnMetadata(metadataKey, method), wrapper)
+  }
+}
