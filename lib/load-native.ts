@@ -113,16 +113,21 @@ function loadError(message: string, options?: ErrorOptions): Error {
 }
 
 function explainUnsupported(platform: string): string {
-  const problem = `quorlock has no binary for ${platform}, only for Linux and macOS on x64 and arm64, and for Windows on x64.`
-  const build = 'clone the repository, run "npm pack /path/to/clone" and install the file that it writes.'
+  const supported = 'Binaries exist for Linux and macOS on x64 and arm64, and for Windows on x64.'
+  return `quorlock has no prebuilt binary for ${platform}. ${supported}\n${getPlatformHint(platform)}`
+}
+
+function getPlatformHint(platform: string): string {
+  const buildHint =
+    'To build from source, clone the repository, run "npm pack /path/to/clone" and install the resulting tarball.'
 
   switch (platform.split('-')[0]) {
     case 'linux':
-      return `${problem}\nUse a system or an image for x64 or arm64. Docker runs one with "--platform linux/amd64". Or ${build}`
+      return `Use an x64 or arm64 system or image. Docker can emulate one with "--platform linux/amd64". ${buildHint}`
     case 'win32':
-      return `${problem}\nUse the x64 version of Node.js. Windows on ARM runs it too.`
+      return 'Use the x64 version of Node.js, which also runs on Windows on ARM.'
     default:
-      return `${problem}\nTo build it on this machine, ${build}`
+      return buildHint
   }
 }
 
@@ -134,9 +139,9 @@ function explainMissing(platform: string): string {
 
   return [
     problem,
-    'If the application is bundled or copied, take the .node file along, or mark quorlock as external.',
-    'If quorlock was installed from git, install it again without "--ignore-scripts".',
-    'Otherwise delete node_modules/quorlock and install again.',
+    'If you bundle or copy your application, include the .node file, or mark quorlock as external.',
+    'If you installed quorlock from git, reinstall it without "--ignore-scripts".',
+    'Otherwise, delete node_modules/quorlock and reinstall it.',
   ].join('\n')
 }
 
@@ -144,15 +149,15 @@ function explainMissing(platform: string): string {
 const LOADER_HINTS: readonly { pattern: RegExp; hint: string }[] = [
   {
     pattern: /addons is disabled/,
-    hint: 'Start Node.js without --no-addons. With --permission, add --allow-addons.',
+    hint: 'Start Node.js without --no-addons. If you use --permission, add --allow-addons.',
   },
   {
     pattern: /failed to map segment/,
-    hint: 'Either its file system is mounted with noexec, or the process can get no more memory.',
+    hint: 'Check that its file system is not mounted with noexec, and that the process has not run out of memory.',
   },
   {
     pattern: /ELF|too short|GLIBC|No such file|mach-o|architecture|Win32/,
-    hint: 'Install quorlock on the system that runs it.',
+    hint: 'Reinstall quorlock on the system that runs your application.',
   },
 ]
 

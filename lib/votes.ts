@@ -117,7 +117,7 @@ export function isRevoked({ holder, heldBy }: Vote): boolean {
 // -- Formatting
 
 /**
- * For example: `redis-1 refused, held by orders@pod-7f9c:17 for another 1840 ms; redis-2 granted; redis-3 faulted:
+ * For example: `redis-1 refused, held by orders@pod-7f9c:17 for another 1840 ms; redis-2 granted; redis-3 failed:
  * CONNECT connection refused`.
  *
  * @param mentioned a vote whose holder the message has named already, and which the list need not repeat
@@ -129,7 +129,8 @@ export function formatVotes(votes: readonly Vote[], mentioned?: Vote): string {
 function formatVote(vote: Vote, mentionedHeldBy: string | undefined): string {
   const { node, holder, heldBy, remaining } = vote
   const fault = formatFault(vote)
-  const summary = `${node} ${vote.vote}${fault && `: ${fault}`}`
+  const verb = vote.vote === 'faulted' ? 'failed' : vote.vote
+  const summary = `${node} ${verb}${fault && `: ${fault}`}`
 
   const showsHolder = holder !== undefined && !isRevoked(vote) && (heldBy === undefined || heldBy !== mentionedHeldBy)
   const byHolder = showsHolder ? ` by ${heldBy ?? holder.slice(-SHOWN_ID_CHARS)}` : ''

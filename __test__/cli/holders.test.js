@@ -252,7 +252,7 @@ describe('quorlock list, inspect, unlock', () => {
     assert.equal((await quorlock(cluster.urls, 'unlock', key, '--yes')).code, 0)
     const other = await connected(t, cluster.urls, elsewhere)
     const { message } = await other.acquire(key, 20_000, { wait: 0 }).catch((error) => error)
-    assert.match(message, /: taken away by an operator, and not free yet on \d of 3 nodes/)
+    assert.match(message, /: the lock was force-released by an operator, but has not expired yet on \d of 3 nodes/)
     assert.doesNotMatch(message, /ffff|held by/)
   })
 

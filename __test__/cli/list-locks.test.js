@@ -72,7 +72,7 @@ describe('listLocks()', () => {
     await servers[1].stop()
     await assert.rejects(redlock.listLocks(), (error) => {
       assert.equal(error.code, 'ERR_QUORUM_UNAVAILABLE')
-      assert.match(error.message, /^could not list the locks: 1 of 3 nodes answered, and a majority is needed \(/)
+      assert.match(error.message, /^could not list the locks: a majority of the nodes is needed, but 2 of 3 failed \(/)
       assert.deepEqual(
         error.votes.map(({ vote, code }) => [vote, code]),
         Array(2).fill(['faulted', 'CONNECT']),
@@ -92,7 +92,7 @@ describe('listLocks()', () => {
     await redlock.acquire('lock:a', 30_000)
     assert.equal((await redlock.listLocks()).length, 1)
     password = () => JSON.parse('wrong')
-    await assert.rejects(redlock.listLocks(), /faulted: AUTH the password function of .* failed: SyntaxError/)
+    await assert.rejects(redlock.listLocks(), /is unavailable: AUTH the password function of .* failed: SyntaxError/)
     password = () => 'secret'
     await servers[0].command('ACL', 'SETUSER', 'app', '-scan')
     await assert.rejects(redlock.listLocks(), /NOPERM .*scan/)

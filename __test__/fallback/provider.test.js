@@ -61,7 +61,7 @@ describe('a provider that fails: the error has its cause and the votes of the no
     'a long text': [new Error('x'.repeat(5000)), /x{200}…$/],
     'no quorum of its own': [
       new QuorumUnavailableError('could not lock'),
-      /no quorum of nodes, and the fallback has failed: could not lock$/,
+      /too few nodes are available, and the fallback has failed: could not lock$/,
     ],
   }
   for (const [what, [value, message]] of Object.entries(rejects)) {

@@ -65,6 +65,9 @@ test('inside a shared lock, a call shares its key again, and another process wai
     await gateIsClosed(key)
     await redlock.withLock(key, TTL, assert.fail, { shared: true, wait: 0 })
   }
-  await assert.rejects(redlock.withLock(key, TTL, outer, SHARED), /: shared by .*\. This process shares it, too\. /)
+  await assert.rejects(
+    redlock.withLock(key, TTL, outer, SHARED),
+    /: shared by .*\. This process is one of the holders\. /,
+  )
   await within(SOON, between, 'the call between them')
 })

@@ -127,7 +127,7 @@ test('the error of a call says how long it has waited, and if this process has t
   await redlock.advance(2000)
   assert.match(
     await refused,
-    /: held by another on 3 of 3 nodes after 1 attempt in 2\.0 s\. That is this process\. .* \(.*\)$/,
+    /: held by another caller on 3 of 3 nodes after 1 attempt in 2\.0 s\. That is this process\. .* \(.*\)$/,
   )
   await lock.release()
 })

@@ -101,17 +101,33 @@ test('an error about a shared key says who shares it', () => {
   const by = 'could not lock "k": shared by orders@pod-7f9c:17 on 3 of 3 nodes after 1 attempt'
   const votes = ' (n0 refused; n1 refused, shared by stock@pod-2a11:9; n2 refused, shared by 99999999)'
   assert.equal(text(), by + votes)
-  assert.equal(text(true), `${by}. This process shares it, too. ${NESTED}${votes}`)
+  assert.equal(text(true), `${by}. This process is one of the holders. ${NESTED}${votes}`)
 })
 
 const inMemory = decodeVotes([{ node: 0, vote: 1, holder: 'e'.repeat(32) }], ['memory'])
 const heldInMemory = (advice) =>
-  `could not lock "k": held by another on 1 of 3 nodes after 1 attempt. ${advice} (memory refused, held by eeeeeeee)`
+  `could not lock "k": held by another caller on 1 of 3 nodes after 1 attempt. ${advice} (memory refused, held by eeeeeeee)`
+
+const restarted = decodeVotes(
+  [0, 1].map((node) => ({ node, vote: 2, code: 'QUARANTINED', message: 'restarted' })),
+  ['n0', 'n1'],
+)
 
 for (const [error, text] of [
   [
+    errors.unavailableError('k', { attempts: 2, retryAfter: 500, votes: restarted }, 3, 2),
+    'could not lock "k": too few nodes are available after 2 attempts: 1 of 3 can vote, and the quorum is 2. ' +
+      'Try again in 500 ms (n0 failed: QUARANTINED restarted; n1 failed: QUARANTINED restarted)',
+  ],
+  [
+    errors.contendedError('k', { attempts: 1, votes: [refused] }, 1),
+    'could not lock "k": held by another caller after 1 attempt (n0 refused)',
+  ],
+  [
     contended(inMemory, ''),
-    heldInMemory("The whole process shares 'memory': in tests, use 'memory:<unique name>' or a TestRedlock"),
+    heldInMemory(
+      "All instances on 'memory' in this process share their locks. To isolate tests, use 'memory:<unique name>' or a TestRedlock",
+    ),
   ],
   [contended(inMemory, '', true), heldInMemory(`That is this process. ${NESTED}`)],
   [
@@ -123,15 +139,15 @@ for (const [error, text] of [
     ),
     'could not lock "k": Redis at h:6379 is unavailable after 7 attempts: CONNECT refused',
   ],
-  [contended([], ''), 'could not lock "k": not granted in time after 1 attempt'],
-  [contended([granted]), 'could not lock "k": not granted in time after 1 attempt (n0 granted)'],
+  [contended([], ''), 'could not lock "k": the lock was not granted in time after 1 attempt'],
+  [contended([granted]), 'could not lock "k": the lock was not granted in time after 1 attempt (n0 granted)'],
   [
     contended(decodeVotes([{ node: 0, vote: 1, holder: inTheFuture }], ['n0'])),
     'could not lock "k": held by orders@pod-7f9c:17 on 1 of 3 nodes after 1 attempt (n0 refused)',
   ],
   [
     errors.closedError('lock', ['a', 'b', 'x'.repeat(100), 'd', 'e']),
-    `could not lock "a", "b", "${'x'.repeat(80)}…" and 2 more: this Redlock was closed, or drained to be closed`,
+    `could not lock "a", "b", "${'x'.repeat(80)}…" and 2 more: this Redlock is closed or shutting down`,
   ],
 ]) {
   test(text.slice(0, 100), () => assert.equal(error.message, text))

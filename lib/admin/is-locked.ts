@@ -26,7 +26,7 @@ export async function isLocked(client: Client, key: string, limit: number): Prom
   }
 
   if (failedNodes.length >= names.length / 2) {
-    throw noMajorityError(failedNodes, names.length, `ask who holds ${formatKeys(key)}`)
+    throw noMajorityError(failedNodes, names.length, `check whether ${formatKeys(key)} is locked`)
   }
   return freeNodes <= names.length / 2
 }

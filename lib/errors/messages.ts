@@ -1,6 +1,10 @@
 // Creates the errors about locks, with their messages. The addon creates none of them: it reports plain values, such as
 // the nodes' votes, and this file puts them into words. The classes are in `classes.ts`, and the errors about invalid
 // arguments in `arguments.ts`.
+//
+// A message says first what went wrong, then what to do about it, and ends with the votes. It names a cause only if the
+// cause is known, and gives advice only if it fits every call that can get the message. Users search their logs for the
+// prefixes `could not lock "key": ` and `lost the lock "key"`, so those have to stay as they are.
 
 import { quote, redactErrorMessage } from '../format'
 import { computeHeldFor } from '../lock-value'
@@ -29,6 +33,8 @@ const MAX_SHOWN_KEYS = 3
 
 /** A shorter wait is not worth mentioning in a message. */
 const MIN_SHOWN_WAIT_MS = 50
+
+const PANIC_HINT = 'Create a new one, and report the warning that describes the bug'
 
 /** What is known about any call that the nodes did not grant. */
 export interface FailureDetails {
@@ -79,10 +85,11 @@ export function contendedError(
   if (holdsData) obstacle = formatForeignValue(votes)
   else if (limit > 1) obstacle = `all ${limit} permits are held`
   // Nodes also refuse a shared lock on a key that nobody holds, while an exclusive waiter is queued for it.
-  else if (shared && !votes.some(isExplainedRefusal)) obstacle = 'refused'
+  else if (shared && !votes.some(isExplainedRefusal)) obstacle = 'a shared lock was refused'
   else obstacle = formatHolder(holder, idTime)
 
-  const problem = refusals > 0 ? `${obstacle} on ${refusals} of ${nodeCount} nodes` : 'not granted in time'
+  const onNodes = nodeCount === 1 ? '' : ` on ${refusals} of ${nodeCount} nodes`
+  const problem = refusals > 0 ? obstacle + onNodes : 'the lock was not granted in time'
   const hint = holdsData ? FOREIGN_VALUE_HINT : getHolderHint(holder, isOwn, memoryName)
   const explanation = `${problem}${formatAttempts(attempts, waited)}${hint}${formatVoteList(votes, holder)}`
 
@@ -100,26 +107,30 @@ function formatForeignValue(votes: readonly Vote[]): string {
 }
 
 function formatHolder(vote: HolderVote | undefined, idTime: number | null | undefined): string {
-  if (vote === undefined) return 'held by another'
+  if (vote === undefined) return `held by ${UNKNOWN_HOLDER}`
 
-  const subject = vote.key === undefined ? '' : `${formatKeys(vote.key)} is `
-  if (isRevoked(vote)) return `${subject}taken away by an operator, and not free yet`
+  const key = vote.key === undefined ? undefined : formatKeys(vote.key)
+  if (isRevoked(vote)) return `${key ?? 'the lock'} was force-released by an operator, but has not expired yet`
 
+  const subject = key === undefined ? '' : `${key} is `
   const heldForMs = computeHeldFor(vote.holder, vote.heldBy, idTime)
   const duration = heldForMs === undefined ? '' : ` for ${formatSeconds(heldForMs)}`
-  return `${subject}${formatMode(vote)} by ${vote.heldBy ?? 'another'}${duration}`
+  return `${subject}${formatMode(vote)} by ${vote.heldBy ?? UNKNOWN_HOLDER}${duration}`
 }
+
+const UNKNOWN_HOLDER = 'another caller'
 
 const FOREIGN_VALUE_HINT = '. Give the lock a key of its own'
 
 /** Tests that each create their own Redlock on plain `'memory'` share their locks by mistake. */
-const UNNAMED_MEMORY_HINT = ". The whole process shares 'memory': in tests, use 'memory:<unique name>' or a TestRedlock"
+const UNNAMED_MEMORY_HINT =
+  ". All instances on 'memory' in this process share their locks. To isolate tests, use 'memory:<unique name>' or a TestRedlock"
 
 function getHolderHint(holder: Vote | undefined, isOwn: boolean | undefined, memoryName: string | undefined): string {
   if (holder === undefined) return ''
 
   if (isOwn) {
-    const who = holder.shared ? 'This process shares it, too' : 'That is this process'
+    const who = holder.shared ? 'This process is one of the holders' : 'That is this process'
     return `. ${who}. Locks are not reentrant, so check that this call is not nested in the holder`
   }
 
@@ -131,7 +142,11 @@ export function alreadyAcquiredError(
   key: LockKey,
   state: 'is being acquired' | 'holds it already',
 ): LockContendedError {
-  const message = couldNotLock(key, `this DistributedLock ${state}; release() it first, or use another one`)
+  const explanation =
+    state === 'holds it already'
+      ? 'this DistributedLock already holds it. Call release() first'
+      : 'this DistributedLock is already acquiring it. Wait for that call'
+  const message = couldNotLock(key, `${explanation}, or give each caller its own DistributedLock`)
   return new LockContendedError(message, { key, reentrant: true })
 }
 
@@ -142,7 +157,7 @@ export function selfDeadlockError({ key, attempts, votes }: LockError, explanati
 
 /** The lock was lost before its callback started, for example to a blocked event loop, and no time is left to retry. */
 export function lostBeforeUseError(key: LockKey, attempts: number): LockContendedError {
-  const explanation = `it was granted, but lost before the function could start${formatAttempts(attempts)}`
+  const explanation = `the lock was granted${formatAttempts(attempts)}, but lost before the callback could start`
   return markSplitVote(new LockContendedError(couldNotLock(key, explanation), { key, attempts }))
 }
 
@@ -150,39 +165,39 @@ export function lostBeforeUseError(key: LockKey, attempts: number): LockContende
 
 export function unavailableError(
   key: LockKey,
-  { attempts, retryAfter, votes }: FailureDetails,
+  details: FailureDetails,
   nodeCount: number,
   quorum: number,
 ): QuorumUnavailableError {
-  const explanation = formatQuorum(votes, nodeCount, quorum, formatAttempts(attempts)) + formatRetryAfter(retryAfter)
+  const { attempts, retryAfter, votes } = details
+  const explanation = formatOutage(details, nodeCount, quorum, formatAttempts(attempts))
   return new QuorumUnavailableError(couldNotLock(key, explanation), { key, attempts, retryAfter, votes })
 }
 
 export function connectTimeoutError(
   timeoutMs: number,
-  { attempts, retryAfter, votes }: FailureDetails,
+  details: FailureDetails,
   nodeCount: number,
   quorum: number,
 ): QuorumUnavailableError {
-  const explanation = formatQuorum(votes, nodeCount, quorum) + formatRetryAfter(retryAfter)
-  const message = `could not connect within ${timeoutMs} ms: ${explanation}`
+  const { attempts, retryAfter, votes } = details
+  const message = `could not connect within ${timeoutMs} ms: ${formatOutage(details, nodeCount, quorum)}`
   return new QuorumUnavailableError(message, { attempts, retryAfter, votes })
 }
 
-function formatQuorum(votes: readonly Vote[], nodeCount: number, quorum: number, afterAttempts = ''): string {
+function formatOutage(details: FailureDetails, nodeCount: number, quorum: number, afterAttempts = ''): string {
+  const { retryAfter, votes } = details
+  const hint = retryAfter === undefined ? '' : `. Try again in ${retryAfter} ms`
+
   // With a single node, a count of votes would only hide the reason.
   const [first] = votes
   if (nodeCount === 1 && first?.vote === 'faulted') {
-    return `Redis at ${first.node} is unavailable${afterAttempts}: ${formatFault(first)}`
+    return `Redis at ${first.node} is unavailable${afterAttempts}: ${formatFault(first)}${hint}`
   }
 
   const voters = nodeCount - countVotes(votes, 'faulted')
-  const tally = `${voters} of ${nodeCount} nodes could vote and ${quorum} are needed`
-  return `no quorum, ${tally}${afterAttempts}${formatVoteList(votes)}`
-}
-
-function formatRetryAfter(retryAfterMs: number | undefined): string {
-  return retryAfterMs === undefined ? '' : `; try again in ${retryAfterMs} ms`
+  const tally = `${voters} of ${nodeCount} can vote, and the quorum is ${quorum}`
+  return `too few nodes are available${afterAttempts}: ${tally}${hint}${formatVoteList(votes)}`
 }
 
 /** The nodes may just be slower than this call's `wait`, so the error proves no outage and triggers no fallback. */
@@ -191,7 +206,7 @@ export function noReplyError(
   { attempts, votes }: FailureDetails,
   waitedMs: number,
 ): QuorumUnavailableError {
-  const message = couldNotLock(key, `no node has answered within ${Math.round(waitedMs)} ms${formatVoteList(votes)}`)
+  const message = couldNotLock(key, `no node replied within ${Math.round(waitedMs)} ms${formatVoteList(votes)}`)
   return markUnprovenOutage(new QuorumUnavailableError(message, { key, attempts, votes }))
 }
 
@@ -208,8 +223,13 @@ export function noMajorityError(
   operation = 'list the locks',
 ): QuorumUnavailableError {
   const votes = failedNodes.map(toFaultedVote)
-  const explanation = `${nodeCount - votes.length} of ${nodeCount} nodes answered, and a majority is needed`
-  return new QuorumUnavailableError(`could not ${operation}: ${explanation}${formatVoteList(votes)}`, { votes })
+  const [first] = votes
+
+  const explanation =
+    nodeCount === 1 && first !== undefined
+      ? `Redis at ${first.node} is unavailable: ${formatFault(first)}`
+      : `a majority of the nodes is needed, but ${votes.length} of ${nodeCount} failed${formatVoteList(votes)}`
+  return new QuorumUnavailableError(`could not ${operation}: ${explanation}`, { votes })
 }
 
 function toFaultedVote({ name, error }: FailedNode): Vote {
@@ -221,7 +241,7 @@ function toFaultedVote({ name, error }: FailedNode): Vote {
 /** The system has run out of file descriptors or threads, so no node can be reached. */
 export function startupError(message: string, names: readonly string[]): QuorumUnavailableError {
   const votes = names.map((node): Vote => Object.freeze({ node, vote: 'faulted', code: 'CONNECT', message }))
-  return new QuorumUnavailableError(`could not start: ${message}`, { votes })
+  return new QuorumUnavailableError(`could not start the Redlock: ${message}`, { votes })
 }
 
 /**
@@ -236,7 +256,7 @@ export function fallbackFailedError(
   causeMessage: string,
 ): QuorumUnavailableError {
   const reason = redactErrorMessage(cause, causeMessage)
-  const message = couldNotLock(key, `no quorum of nodes, and the fallback has failed: ${reason}`)
+  const message = couldNotLock(key, `too few nodes are available, and the fallback has failed: ${reason}`)
   return new QuorumUnavailableError(message, { key, attempts: outage.attempts, votes: outage.votes, cause })
 }
 
@@ -246,14 +266,14 @@ export function fallbackFailedError(
 export type LossMessages = Readonly<Partial<Record<LostReason, string>>>
 
 const LOSS_MESSAGES: Required<LossMessages> = {
-  expired: 'its validity ran out, and no quorum of nodes had confirmed a renewal',
-  gone: 'its keys are gone or held by another on too many nodes',
-  maxHold: 'it was held for maxHold, after which it is not renewed any more',
-  stalled: 'the event loop was blocked for a minute, after which it is not renewed any more',
-  revoked: 'an operator has taken it away (npx quorlock unlock)',
-  closed: 'this Redlock was closed before it was released',
-  broken: 'a bug in quorlock has stopped its Redlock',
-  released: 'it has been released',
+  expired: 'it expired because it was not renewed in time',
+  gone: 'its key is gone, or belongs to another holder, on too many nodes',
+  maxHold: 'it reached maxHold, the time limit for automatic renewal. If the work needs longer, raise maxHold',
+  stalled: 'automatic renewal stopped because the event loop was blocked for a minute',
+  revoked: 'an operator force-released it with "npx quorlock unlock"',
+  closed: 'its Redlock was closed while the lock was still held',
+  broken: `a bug in quorlock has stopped its Redlock. ${PANIC_HINT}`,
+  released: 'it has already been released',
 }
 
 export function lostError(
@@ -307,18 +327,17 @@ export function withResult({ message, key, reason, attempts, votes }: LockLostEr
 // These errors end calls that will never get a reply. `operation` completes "could not …", as in `lock` or `connect`.
 
 export function closedError(operation: string, key?: LockKey): RedlockClosedError {
-  return createClosedError(operation, key, 'this Redlock was closed, or drained to be closed')
+  return createClosedError(operation, key, 'this Redlock is closed or shutting down')
 }
 
 /** After a panic in the addon. */
 export function panicError(operation: string, key?: LockKey): RedlockClosedError {
-  const explanation = 'a bug in quorlock has stopped this Redlock. Create a new one, and report the process warning'
-  return createClosedError(operation, key, explanation)
+  return createClosedError(operation, key, `a bug in quorlock has stopped this Redlock. ${PANIC_HINT}`)
 }
 
 /** After `reset()` of a TestRedlock. */
 export function resetError(operation: string, key?: LockKey): RedlockClosedError {
-  return createClosedError(operation, key, 'reset() was called meanwhile')
+  return createClosedError(operation, key, 'the TestRedlock was reset while this call was pending')
 }
 
 function createClosedError(operation: string, key: LockKey | undefined, explanation: string): RedlockClosedError {

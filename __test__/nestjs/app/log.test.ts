@@ -82,7 +82,7 @@ test('one line when calls begin to use the fallback, one when the nodes vote aga
   await until(() => ours().length === 2)
   const voted = `${nodes
     .slice(1)
-    .map(({ port }) => `\\S+:${port} faulted: TIMEOUT[^;]*`)
+    .map(({ port }) => `\\S+:${port} failed: TIMEOUT[^;]*`)
     .join('; ')}$`
   const began = `^warn \\[Redlock\\] no quorum of nodes, so calls use their fallback from now on: .*${voted}`
   assert.match(ours()[0] ?? '', new RegExp(began))
@@ -110,7 +110,7 @@ test('a call that gets no lock from the nodes and none from the fallback: one li
   await assert.rejects(redlock.acquire('lock:a', 1000, { wait: 1000 }))
   await assert.rejects(redlock.withLock('lock:b', 1000, () => assert.fail(), { wait: 1000 }))
   const refused = logger.lines.filter((line) => line.includes('got no lock'))
-  const why = 'could not lock "lock:a": no quorum of nodes, and the fallback has failed: no database'
+  const why = 'could not lock "lock:a": too few nodes are available, and the fallback has failed: no database'
   assert.deepEqual(refused, [`warn [Redlock] a call got no lock: ${why}`])
 })
 
