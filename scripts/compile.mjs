@@ -1,17 +1,63 @@
-// Compiles lib/ into dist/.
+// Compiles lib/ into dist/, with source maps, and generates the declarations of each entry.
+//
+// The declarations of the main entry are the top-level index.d.ts. That file is committed, because it is the readable description of
+// the API and shows in a review what a change means for users. This script updates it, except in CI, where a stale file is an error.
 
-import { execFileSync } from 'node:child_process'
-import { cpSync, readFileSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { execFileSync, spawnSync } from 'node:child_process'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { root } from './support/addon.mjs'
+import { bundleDeclarations } from './support/declarations.mjs'
 
-// The sources have no type annotations yet, and the declarations are still written by hand.
-const tsc = join(root, 'node_modules', 'typescript-latest', 'bin', 'tsc')
-execFileSync(process.execPath, [tsc, '--project', join(root, 'lib'), '--noCheck'], { stdio: 'inherit' })
+const dist = join(root, 'dist')
+const declarationDir = mkdtempSync(join(tmpdir(), 'quorlock-declarations-'))
+process.on('exit', () => rmSync(declarationDir, { recursive: true }))
 
-const { exports } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
-for (const entry of Object.values(exports).filter((entry) => entry.require && entry !== exports['.'])) {
-  cpSync(join(root, entry.require.types.replace('dist', 'lib')), join(root, entry.require.types))
-  writeFileSync(join(root, dirname(entry.require.types), 'index.d.mts'), "export * from './index.js'\n")
+compile()
+for (const folder of listSecondaryEntries()) await writeSecondaryEntry(folder)
+await writeMainEntry()
+
+function compile() {
+  rmSync(dist, { recursive: true, force: true })
+
+  const tsc = join(root, 'node_modules', 'typescript', 'bin', 'tsc')
+  const args = ['--project', join(root, 'lib'), '--declaration', '--declarationDir', declarationDir]
+  const { status } = spawnSync(process.execPath, [tsc, ...args], { cwd: root, stdio: 'inherit' })
+  if (status !== 0) process.exit(1)
 }
-writeFileSync(join(root, 'dist', 'index.d.mts'), "export * from '../index.js'\n")
+
+/** The folders of `quorlock/nestjs` and the other entries beside the main one, as package.json lists them. */
+function listSecondaryEntries() {
+  const { exports } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
+  const subpaths = Object.keys(exports).filter((subpath) => subpath !== '.' && subpath !== './package.json')
+  return subpaths.map((subpath) => subpath.slice('./'.length))
+}
+
+async function writeSecondaryEntry(folder) {
+  writeFileSync(join(dist, folder, 'index.d.ts'), format(await bundleDeclarations(declarationDir, folder)))
+  writeFileSync(join(dist, folder, 'index.d.mts'), "export * from './index.js'\n")
+}
+
+async function writeMainEntry() {
+  const file = join(root, 'index.d.ts')
+  const generated = format(await bundleDeclarations(declarationDir, '.'))
+
+  if (generated !== readFileSync(file, 'utf8').replaceAll('\r\n', '\n')) {
+    if (process.env.CI) {
+      console.error('index.d.ts does not match the sources in lib/. Run "npm run compile" and commit the result.')
+      process.exit(1)
+    }
+    writeFileSync(file, generated)
+  }
+
+  // This file comes last, because its age tells `isDistFresh` that the compilation has succeeded.
+  writeFileSync(join(dist, 'index.d.mts'), "export * from '../index.js'\n")
+}
+
+function format(source) {
+  const biome = join(root, 'node_modules', '@biomejs', 'biome', 'bin', 'biome')
+  // A checkout that npm makes for an installation from git need not be a repository.
+  const args = ['format', '--vcs-enabled=false', '--stdin-file-path=index.d.ts']
+  return execFileSync(process.execPath, [biome, ...args], { cwd: root, input: source, encoding: 'utf8' })
+}

@@ -4,6 +4,7 @@
 import { styleText } from 'node:util'
 import { runCommand } from './support/command.mjs'
 import { ensurePackages } from './support/prepare.mjs'
+import { ensureDist } from './support/start.mjs'
 
 const quick = {
   'JS, TS, JSON, YAML': 'npx --no-install biome check --error-on-warnings .',
@@ -23,6 +24,7 @@ const thorough = {
 const checks = { ...quick, ...(process.argv.includes('--quick') ? {} : thorough) }
 
 await ensurePackages()
+await ensureDist() // the compiler checks the types of lib/
 for (const [name, command] of Object.entries(checks)) {
   const [program, ...args] = command.split(' ')
   const { code, output } = await runCommand(program, args)

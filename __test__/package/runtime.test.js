@@ -65,7 +65,7 @@ describe('in Node', () => {
   test('only the entries and package.json can be loaded', () => {
     write(
       'deep.cjs',
-      `for (const name of ['index.js', 'dist/redlock.js', 'dist/metrics/prom.js', 'dist/nestjs/module.js']) {
+      `for (const name of ['index.js', 'dist/redlock.js', 'dist/metrics/prom.js', 'dist/nestjs/redlock.module.js']) {
          try { require('quorlock/' + name); console.log(name) } catch (error) { console.log(error.code) }
        }
        console.log(require('quorlock/package.json').version)`,
