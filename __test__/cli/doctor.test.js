@@ -39,7 +39,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.equal(code, 1, stdout)
     assert.match(
       stdout,
-      /^Locks are granted by 2 of 3 nodes, and 2 are needed\.\n.* CONNECT connect to .*: Connection\s+refused/m,
+      /^Locks are granted by 2 of 3 nodes, and the quorum is 2\.\n.* CONNECT connect to .*: Connection\s+refused/m,
     )
     assert.match(stdout, /\nLocks do not survive the loss of one more server\.\n$/)
   })
@@ -153,7 +153,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
       ),
     )
     const { stdout } = await quorlock(urls, 'doctor')
-    assert.match(stdout, /^NO LOCKS: 0 of 1 nodes can vote, and 1 are needed\.\n[\s\S]*SCRIPT\s+KILL/)
+    assert.match(stdout, /^NO LOCKS: 0 of 1 nodes can vote, and the quorum is 1\.\n[\s\S]*SCRIPT\s+KILL/)
     assert.doesNotMatch(stdout, /INFO|Don't restart/, 'a script that has written can only be ended with its server')
     await servers[0].command('SCRIPT', 'KILL')
     assert.match(await script, /killed/i)

@@ -245,7 +245,7 @@ describe('quorlock list, inspect, unlock', () => {
     assert.equal(await lock.release(), 'released')
   })
 
-  test('after unlock, calls that still wait hear that the lock was taken away', async (t) => {
+  test('after unlock, calls that still wait hear that the lock was force-released', async (t) => {
     const key = uniqueKey('lock')
     const redlock = await connected(t, cluster.urls)
     await redlock.acquire(key, 30_000)
@@ -270,7 +270,7 @@ describe('quorlock list, inspect, unlock', () => {
     await until(() => !second.isHeld)
   })
 
-  test('a lock is taken away from a running section: the next holder comes after its validity', async (t) => {
+  test('a lock is force-released while its callback runs: the next holder comes after its validity', async (t) => {
     const holder = await connected(t, cluster.urls)
     const next = startProcess(t, 'next', { nodes: cluster.urls })
     await next.do('connect')
@@ -320,13 +320,13 @@ describe('quorlock list, inspect, unlock', () => {
     assert.match(stdout, new RegExp(`^orders@\\S+:${orders.child.pid} .* 3$`, 'm'))
 
     const taken = await quorlock(cluster.urls, 'unlock', key, '--yes')
-    assert.match(taken.stdout, new RegExp(`^Shared by ${heldBy} and 2 others .*Taking it away:`))
+    assert.match(taken.stdout, new RegExp(`^Shared by ${heldBy} and 2 others .*Force-releasing it:`))
     assert.match(taken.stdout, /Changed on 3 of 3 nodes/)
     assert.equal(await redlock.tryAcquire(key, 20_000, { shared: true }), null)
     await assert.rejects(lock.extend(), { reason: /^(gone|revoked)$/ })
   })
 
-  test('the servers are out of memory: unlock takes a lock away all the same', async (t) => {
+  test('the servers are out of memory: unlock force-releases a lock all the same', async (t) => {
     const redlock = await connected(t, cluster.urls)
     const locks = await Promise.all(
       [{}, { shared: true }].map((how) => redlock.acquire(uniqueKey('lock'), 30_000, how)),

@@ -92,7 +92,7 @@ function inspectPermits(states: KeyState[], serverTime: number | undefined): Ins
 
 function formatLock({ value, id, heldBy, for: heldForMs, left, sharedBy }: InspectedPermit): string {
   const remaining = formatDuration(left)
-  if (value === REVOKED_ID) return `TAKEN AWAY by an operator; free at ${formatTimeOfDay(left)} (in ${remaining})`
+  if (value === REVOKED_ID) return `FORCE-RELEASED by an operator; free at ${formatTimeOfDay(left)} (in ${remaining})`
   if (id === undefined) return `HELD by another program, value ${JSON.stringify(value)}, ${remaining} left`
 
   const status = sharedBy === undefined ? 'HELD' : 'SHARED'

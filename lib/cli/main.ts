@@ -17,7 +17,7 @@ const COMMANDS = {
   doctor: 'Checks the nodes, and finds processes that use other ones',
   list: 'Lists all locks, or those whose keys match a pattern',
   inspect: 'Shows who holds a key',
-  unlock: 'Takes a lock away from its holder',
+  unlock: 'Force-releases a lock',
 }
 
 type CommandName = keyof typeof COMMANDS

@@ -78,7 +78,7 @@ export const command: Command<UnlockOptions> = {
     json: JSON_OPTION,
   },
   exitCodes: {
-    0: 'the lock was taken away, or the key is free',
+    0: 'the lock was force-released, or the key is free',
     1: 'nothing was changed: not confirmed, no lock, a pattern instead of a key, or it has another holder by now',
     2: 'fewer than a majority of the nodes could be changed',
   },
@@ -109,7 +109,7 @@ async function unlock(nodes: AdminNode[], target: Target, options: CommonOptions
   const held = mergePermit(states, permit)
   if (held === null) return explainFreePermit(nodes, states, target, options)
   if (isForeign(held)) return { code: 1, text: formatForeignValue(held, key, states) }
-  if (held.value === REVOKED_ID) return { code: 0, text: `It was taken away already; ${formatFreeAt(held.left)}.` }
+  if (held.value === REVOKED_ID) return { code: 0, text: `It was force-released already; ${formatFreeAt(held.left)}.` }
 
   const lockValue = parseLockValue(held.value)
   if (lockValue === null) {
@@ -154,7 +154,7 @@ function formatConsequences(held: MergedPermit, lockValue: LockValue, serverTime
   const abort = shared ? 'the signals of all holders abort' : "the holder's signal aborts"
 
   return [
-    `${shared ? 'Shared' : 'Held'} by ${holder}${heldFor}. Taking it away:`,
+    `${shared ? 'Shared' : 'Held'} by ${holder}${heldFor}. Force-releasing it:`,
     `  1  ${abort} at the next renewal, or when the lock expires`,
     `  2  nobody else can acquire it until it expires, in ${formatDuration(held.left)} or a little later`,
     'Code that ignores lock.signal keeps running.',

@@ -18,12 +18,12 @@ interface LeaseParts {
 }
 
 const LOSS_MESSAGES: LossMessages = {
-  expired: 'its ttl has passed without renewal',
-  gone: 'the connection that had it is gone',
-  maxHold: 'it was held for maxHold, after which it is not renewed any more',
-  stalled: 'the event loop was blocked for a minute, after which it is not renewed any more',
-  closed: 'its PostgresLockProvider was closed before it was released',
-  released: 'it has been released',
+  expired: 'it expired because its ttl passed without a renewal',
+  gone: 'the connection to Postgres that held it is gone',
+  maxHold: 'it reached maxHold, the time limit for automatic renewal. If the work needs longer, raise maxHold',
+  stalled: 'automatic renewal stopped because the event loop was blocked for a minute',
+  closed: 'its PostgresLockProvider was closed while the lock was still held',
+  released: 'it has already been released',
 }
 
 /**

@@ -40,8 +40,8 @@ export function formatReport(report: Report): string {
 function formatVerdict({ rules: { quorum }, nodes, voterCount }: Report, unhealthy: UnhealthyNode[]): string {
   if (unhealthy.length > 0) {
     const voters = `${voterCount} of ${nodes.length} nodes`
-    if (voterCount >= quorum) return `Locks are granted by ${voters}, and ${quorum} are needed.`
-    return `NO LOCKS${formatCaveat(nodes, unhealthy)}: ${voters} can vote, and ${quorum} are needed.`
+    if (voterCount >= quorum) return `Locks are granted by ${voters}, and the quorum is ${quorum}.`
+    return `NO LOCKS${formatCaveat(nodes, unhealthy)}: ${voters} can vote, and the quorum is ${quorum}.`
   }
 
   if (nodes.filter(({ lockError }) => lockError === undefined).length < quorum) {
