@@ -26,6 +26,7 @@ const excepted = [
   /^npm (version|trust) |scripts\/release/, // publish
   /^npm run ci/, // is CI itself
   /^npm start$/, // __test__/docs/first-sample.test.js does that
+  /^npm run compile$/, // is part of the first build, and would replace dist/ while tests use it
   /^npm run sim$/, // runs histories that other stages run, too
   /^node __test__\/histories/, // runs until it is stopped
 ]
