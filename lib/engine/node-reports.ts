@@ -51,7 +51,7 @@ export function createReportReader(client: Client): () => void {
 }
 
 function createReportHandler(client: Client): (report: Report) => void {
-  const { settings, emitter } = client
+  const { settings, emitter, nativeClient } = client
   const warnIfNoServer = createNoServerWarning(emitter)
 
   return (report) => {
@@ -65,7 +65,12 @@ function createReportHandler(client: Client): (report: Report) => void {
         handlePanic(client, report.message)
         break
       case 'credentials':
-        supplyCredentials(client, report.node, name)
+        supplyCredentials(
+          nativeClient,
+          settings.credentialProviders[report.node] as CredentialProviders,
+          report.node,
+          name,
+        )
         break
       default: {
         const error = createNodeError(report)
@@ -138,9 +143,18 @@ export interface CredentialsFailure {
   reason: string
 }
 
-/** If a provider throws or returns an invalid value, the engine marks the node as down, with that as the reason. */
-async function supplyCredentials({ settings, nativeClient }: Client, node: number, name: string): Promise<void> {
-  const providers = settings.credentialProviders[node] as CredentialProviders
+/**
+ * If a provider throws or returns an invalid value, the engine marks the node as down, with that as the reason.
+ *
+ * A pending provider keeps this function's arguments alive. They must not include the `Client`, or a Redlock that the
+ * user has dropped could not be garbage-collected.
+ */
+async function supplyCredentials(
+  nativeClient: Client['nativeClient'],
+  providers: CredentialProviders,
+  node: number,
+  name: string,
+): Promise<void> {
   const { credentials, failure } = await requestCredentials(providers, name)
 
   try {

@@ -86,7 +86,8 @@ type ThrottleKey = string | typeof OUTAGE
 /** The failures of one key since its last line in the log. */
 interface SuppressedFailures {
   count: number
-  lastError: LockError
+  /** Absent until a failure is suppressed, so that an error which has been logged can be garbage-collected. */
+  lastError?: LockError
 }
 
 /**
@@ -98,7 +99,7 @@ function createFailureLog(warn: WriteLog): (error: LockError, key: ThrottleKey) 
   const throttled = new Map<ThrottleKey, SuppressedFailures>()
 
   function writeLine(key: ThrottleKey, count: number, error: LockError): unknown {
-    const suppressed = { count: 0, lastError: error }
+    const suppressed: SuppressedFailures = { count: 0 }
     throttled.set(key, suppressed)
     setTimeout(() => flush(key, suppressed), THROTTLE_MS).unref()
 
@@ -108,7 +109,7 @@ function createFailureLog(warn: WriteLog): (error: LockError, key: ThrottleKey) 
   function flush(key: ThrottleKey, { count, lastError }: SuppressedFailures): void {
     throttled.delete(key)
     // This runs in a timer, where an error of the user's logger would end the process.
-    if (count > 0) callListener(ACQUIRE_FAILED, () => writeLine(key, count, lastError))
+    if (lastError !== undefined) callListener(ACQUIRE_FAILED, () => writeLine(key, count, lastError))
   }
 
   return (error, key) => {

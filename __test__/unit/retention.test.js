@@ -1,0 +1,58 @@
+'use strict'
+
+// Pending work and timers must not keep objects alive that nobody needs any more.
+
+const assert = require('node:assert/strict')
+const { once } = require('node:events')
+const { createServer } = require('node:net')
+const { test } = require('node:test')
+const { setFlagsFromString } = require('node:v8')
+const { runInNewContext } = require('node:vm')
+const { attachLogger } = require('../../dist/nestjs/logger')
+const { open, uniqueKey, Redlock } = require('../support/quorlock')
+const { sleep, until } = require('../support/until')
+
+setFlagsFromString('--expose-gc')
+const collectGarbage = runInNewContext('gc')
+
+/** Gives up after about 5 s, which is before the log's throttle of 10 s ends. */
+async function isCollected(reference) {
+  for (let i = 0; i < 100; i += 1) {
+    // A WeakRef keeps its target alive until the end of the turn in which it was read.
+    await sleep(50)
+    collectGarbage()
+    if (reference.deref() === undefined) return true
+  }
+  return false
+}
+
+test('a dropped Redlock is collected while its password function is pending', async (t) => {
+  const server = createServer((socket) => socket.unref().on('error', () => {})).listen(0, '127.0.0.1')
+  t.after(() => void server.close())
+  await once(server, 'listening')
+
+  const resolvers = []
+  const password = () => new Promise((resolve) => resolvers.push(resolve))
+  const createAndDrop = async () => {
+    const redlock = new Redlock({ nodes: [{ host: '127.0.0.1', port: server.address().port, password }] })
+    await redlock.connect({ timeout: 100 }).catch(() => {})
+    await until(() => resolvers.length > 0)
+    return new WeakRef(redlock)
+  }
+
+  assert.ok(await isCollected(await createAndDrop()))
+  for (const resolve of resolvers) resolve('too late')
+})
+
+test('the log of RedlockModule does not keep an error that it has written', async (t) => {
+  const redlock = open(t, 'memory')
+  const warnings = []
+  attachLogger(redlock, { log() {}, warn: (line) => warnings.push(line) })
+
+  const key = uniqueKey()
+  await redlock.acquire(key, 60_000)
+  const reference = await redlock.acquire(key, 5000, { wait: 0 }).catch((error) => new WeakRef(error))
+
+  assert.ok(await isCollected(reference))
+  assert.match(warnings.join('\n'), /^a call got no lock: /)
+})
