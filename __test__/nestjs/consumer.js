@@ -66,9 +66,9 @@ function writeJson(file, value) {
 }
 
 /** Throws what tsc printed. */
-function compile(folder, type, { skipLibCheck, files = ['*.ts'], noEmit = false }) {
+function compile(folder, type, { skipLibCheck, files = ['*.ts'], noEmit = false, declaration = false }) {
   const place = path.join(folder, type)
-  const options = { ...compilerOptions, skipLibCheck, noEmit }
+  const options = { ...compilerOptions, skipLibCheck, noEmit, declaration }
   writeJson(path.join(place, 'tsconfig.json'), { compilerOptions: options, include: files })
   try {
     execFileSync(process.execPath, [tsc, '--project', place], { cwd: place, encoding: 'utf8', stdio: 'pipe' })

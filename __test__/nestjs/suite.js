@@ -57,7 +57,7 @@ function suite(version) {
       })
 
       test(`${type}, with all declarations checked, also those of Nest`, () => {
-        compile(folder, type, { skipLibCheck: false, files: ['types.ts'], noEmit: true })
+        compile(folder, type, { skipLibCheck: false, files: ['types.ts'], noEmit: true, declaration: true })
       })
 
       test(`${type}, at run time: ${files.join(', ')}`, async () => {

@@ -13,12 +13,14 @@ export type RedlockModuleOptions = RedlockSettings & RegistrationOptions
  */
 export type RedlockSettings = ModuleOptions & Omit<RedlockOptions, 'nodes'> & (Pick<RedlockOptions, 'nodes'> | NoNodes)
 
-/** Allows `nodes` to be absent, but rejects `nodes: undefined`, which is what a misspelled setting gives. */
+/**
+ * Allows `nodes` to be absent, but rejects `nodes: undefined`, which is what a misspelled setting gives. No value has
+ * the type of `nodes` here, and its key is a hint that appears in the compiler's error.
+ */
 export interface NoNodes {
-  nodes?: { [noNodes]: never }
+  // A unique symbol would not do as the key, because the declaration files of users could not name it (TS4023).
+  nodes?: { 'omit nodes to read them from the environment': never }
 }
-
-declare const noNodes: unique symbol
 
 /** The options that the module adds to those of the {@link Redlock}. */
 export interface ModuleOptions {

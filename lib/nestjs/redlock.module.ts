@@ -20,6 +20,7 @@ import { MANUAL_CLOCK, now, withTimeout } from '../clock'
 import { DEFAULT_CLOSE_TIMEOUT_MS, DRAIN } from '../engine/close'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
 import { FallbackLock } from '../fallback-lock'
+import { allowedOptions } from '../options/options'
 import {
   MAX_MS,
   validateBoolean,
@@ -58,7 +59,10 @@ const EXPECTED_OPTIONS = "be an object with nodes, like { nodes: ['redis://local
 const EXPECTED_ASYNC_OPTIONS = 'be an object with useFactory, useClass or useExisting'
 
 const OPTION_SOURCES = ['useFactory', 'useClass', 'useExisting'] as const
-const ASYNC_OPTIONS = ['imports', 'inject', ...OPTION_SOURCES]
+const REGISTRATION_OPTIONS = ['name', 'isGlobal']
+const ASYNC_OPTIONS = ['imports', 'inject', ...OPTION_SOURCES, ...REGISTRATION_OPTIONS]
+const FACTORY_OPTIONS = [...allowedOptions('Redlock'), 'fallback', 'shutdownTimeout', 'logger', 'exceptionFilter']
+const ROOT_OPTIONS = [...FACTORY_OPTIONS, ...REGISTRATION_OPTIONS]
 
 /** The value of the options provider. */
 interface ModuleSettings {
@@ -129,7 +133,7 @@ export class RedlockModule {
 
     // This provider is a value rather than a factory, because Nest 10 treats functions with the same source text as
     // equal.
-    const settings = parseSettings(rest, 'options', options)
+    const settings = parseSettings(rest, 'options', ROOT_OPTIONS, options)
     return createDynamicModule(name, isGlobal, [{ provide: getOptionsToken(name), useValue: settings }], [])
   }
 
@@ -371,11 +375,13 @@ function validateAsyncOptions(options: RedlockModuleAsyncOptions): void {
  * to the Redlock, whose errors take care not to show passwords.
  *
  * @param source names the options in error messages
+ * @param knownNames the options that this source may have
  * @param original the user's own object, if `options` is a copy of it
  */
 function parseSettings(
   options: ModuleOptions & Omit<RedlockOptions, 'nodes'>,
   source: string,
+  knownNames: readonly string[] = FACTORY_OPTIONS,
   original: object = options,
 ): ModuleSettings {
   // `nodes: undefined` counts as present, and so becomes an error: a misspelled setting must not lead to locks on
@@ -390,6 +396,9 @@ function parseSettings(
   // The environment is read only when Nest creates the instance, which is after `ConfigModule` has loaded it from a
   // file.
   const create = (): Redlock => {
+    // The Redlock would reject an unknown name too, but it could not list or suggest the module's own options.
+    validateKnownOptions('options', rest, knownNames)
+
     const redlock = hasNodes ? new RedlockService(rest as RedlockOptions) : RedlockService.fromEnv(process.env, rest)
     return fallback === undefined ? redlock : new FallbackLock(redlock, fallback)
   }

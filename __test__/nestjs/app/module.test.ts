@@ -161,9 +161,10 @@ test('wrong options of forRoot; the errors show no password', async (t) => {
   for (const options of [{ nodes: 'memory', node: 1 }, { node: 1 }]) {
     await assert.rejects(
       start(t, { imports: [wrong(options)()] }),
-      /known names; got "node"\. The known ones are nodes, /,
+      /known names; got "node"\. The known ones are nodes, .*, shutdownTimeout, logger, exceptionFilter, name, isGlobal$/,
     )
   }
+  await assert.rejects(start(t, { imports: [wrong({ shutdowntimeout: 1 })()] }), /Did you mean shutdownTimeout\?$/)
 })
 
 test('wrong options of forRootAsync', async (t) => {
@@ -176,7 +177,7 @@ test('wrong options of forRootAsync', async (t) => {
   assert.throws(wrong({ useFactory: 'x' }), /useFactory must be a function/)
   assert.throws(wrong({ useFactory, inject: Config }), /inject must be an array/)
   assert.throws(wrong({ useFactory, nodes: 'redis://:geheim@host' }), (error: Error) => {
-    assert.match(error.message, /known names; got "nodes"\. The known ones are imports, /)
+    assert.match(error.message, /known names; got "nodes"\. The known ones are imports, .*, name, isGlobal$/)
     assert.doesNotMatch(error.message, /geheim/)
     return true
   })
@@ -185,7 +186,7 @@ test('wrong options of forRootAsync', async (t) => {
   await rejects([wrong({ useFactory: () => undefined })()], /what useFactory returns must be an object/)
   await rejects(
     [wrong({ useFactory: () => ({ nodes: 'memory', name: 'x' }) })()],
-    /known names; got "name"\. The known ones are nodes, /,
+    /known names; got "name"\. The known ones are nodes, .*, shutdownTimeout, logger, exceptionFilter$/,
   )
   await rejects([wrong({ useClass: Config })()], /createRedlockOptions/)
 })

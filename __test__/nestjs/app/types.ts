@@ -7,11 +7,12 @@ import { type Lock, Redlock } from 'quorlock'
 import {
   RedlockModule,
   type RedlockModuleAsyncOptions,
+  type RedlockModuleOptions,
   type RedlockService,
   TryWithLock,
   WithLock,
 } from 'quorlock/nestjs'
-import { RedlockMetricsModule } from 'quorlock/nestjs/metrics'
+import { RedlockMetricsModule, type RedlockMetricsOptions } from 'quorlock/nestjs/metrics'
 import type { RedlockHealthIndicator } from 'quorlock/nestjs/terminus'
 
 interface Order {
@@ -170,3 +171,7 @@ export const metrics: DynamicModule[] = [
   // @ts-expect-error a class is a text
   RedlockMetricsModule.forRoot({ keyClass: () => 1 }),
 ]
+
+// With `declaration: true`, the compiler must be able to name every type in these copies.
+export const copyOptions = (given: RedlockModuleOptions) => ({ ...given })
+export const copyMetricsOptions = (given: RedlockMetricsOptions) => ({ ...given })
