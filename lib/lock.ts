@@ -8,14 +8,17 @@ import { channels, traceRelease } from './diagnostics'
 import type { Emitter } from './emitter'
 import { Completion } from './engine/completion'
 import { type LockLostError, rejectWithAsyncStack } from './errors/classes'
-import { extendFailedError, lostBeforeReleaseError, lostError, ttlExpiredError } from './errors/messages'
+import { extendFailedError, type Loss, lostBeforeReleaseError, lostError } from './errors/messages'
 import { checkBeforeThrowing } from './lock-signal'
 import { validateTtl } from './options/validate'
 import type { LockKey, LostReason, FencedLock as PublicFencedLock, Lock as PublicLock, Vote } from './types'
 import { NO_VOTES } from './votes'
 import { isFirstWarning, warn } from './warnings'
 
-/** The property that says whether `release()` was called, by the user or by `withLock`, even if the lock was lost. */
+/**
+ * The property that says whether the lock's release has begun, even if the lock was lost before. That is the case once
+ * the user or `withLock` has called `release()`, and also after a revocation with {@link REVOKE}.
+ */
 export const IS_RELEASED = Symbol('released')
 
 /**
@@ -99,7 +102,7 @@ interface LockInternals {
 
   /** Ends the lock for `holdForTtl`: the holder is done, but the key stays taken for the rest of the TTL. */
   keep(lock: Lock): Promise<ReleaseOutcome>
-  /** Sets a listener that runs when `release()` is first called, while the lock is still held. */
+  /** Sets a listener that runs just before `release()` begins the release. The lock may already be lost. */
   beforeRelease(lock: Lock, listener: () => void): void
   /** The promise of the release that was sent to the native engine, whoever sent it, or null if none was sent yet. */
   nativeRelease(lock: Lock): Promise<ReleaseOutcome> | null
@@ -147,7 +150,7 @@ export class Lock implements PublicLock {
 
   /** Settles the extension in flight. */
   #resolveExtension: ((result: Lock | Promise<never>) => void) | null = null
-  /** Whether the lock was meant to outlive its first TTL: it is renewed automatically, or `extend()` was called. */
+  /** Whether the lock was meant to outlive its first TTL: it is renewed, or `extend()` was called in time. */
   #expectsExtension: boolean
   /** The tail of the queue of `extend()` calls, which run one at a time. */
   #lastExtension: Promise<Lock> | null = null
@@ -272,7 +275,8 @@ export class Lock implements PublicLock {
 
     return new Promise((resolve) => {
       this.#resolveExtension = resolve
-      this.#expectsExtension = true
+      // After a blocked event loop, the lock may have expired although no loss has been reported yet.
+      this.#expectsExtension ||= this.isHeld
       this.#backend.extend(this.#slot, ttl, this)
     })
   }
@@ -286,7 +290,7 @@ export class Lock implements PublicLock {
   #createExtendError(): LockLostError {
     const votes = this.#lossError?.votes ?? NO_VOTES
     const reason = this.#getExtendFailureReason()
-    return extendFailedError(this.#key, reason, this.#attempts, votes, this.#backend.lossMessages)
+    return extendFailedError(this.#describeLoss(reason, votes))
   }
 
   /** The report of the loss may arrive before or after the failed extension. If it is missing, infer the reason. */
@@ -357,10 +361,18 @@ export class Lock implements PublicLock {
   }
 
   #createLossError(reason: LostReason, votes: readonly Vote[]): LockLostError {
-    if (reason === 'expired' && !this.#expectsExtension) {
-      return ttlExpiredError(this.#key, this.#ttl, this.#attempts, votes)
+    return lostError(this.#describeLoss(reason, votes))
+  }
+
+  #describeLoss(reason: LostReason, votes: readonly Vote[]): Loss {
+    return {
+      key: this.#key,
+      reason,
+      attempts: this.#attempts,
+      votes,
+      messages: this.#backend.lossMessages,
+      unrenewedTtlMs: this.#expectsExtension ? undefined : this.#ttl,
     }
-    return lostError(this.#key, reason, this.#attempts, votes, this.#backend.lossMessages)
   }
 
   async #rejectIfLost(result: unknown): Promise<void> {
@@ -374,7 +386,7 @@ export class Lock implements PublicLock {
 
     const reason = this.#lossError?.reason ?? 'expired'
     const votes = this.#lossError?.votes ?? NO_VOTES
-    throw lostBeforeReleaseError(this.#key, reason, this.#attempts, votes, result, this.#backend.lossMessages)
+    throw lostBeforeReleaseError(this.#describeLoss(reason, votes), result)
   }
 
   /**

@@ -18,7 +18,10 @@ async function warningsOf(kind, ttl) {
 for (const kind of ['withLock', 'tryWithLock', 'acquire', 'extend', 'createLock', 'batch', 'runAsLeader']) {
   test(`${kind} with a ttl of 999 gives one warning`, async () => {
     const [warning, ...others] = await warningsOf(kind, 999)
-    assert.match(warning, /^ttl is in milliseconds, .* For 999 seconds, write 999000$/)
+    assert.match(
+      warning,
+      /^ttl is in milliseconds, and a call passed a ttl of 999 ms\. .* For 999 seconds, write 999000$/,
+    )
     assert.deepEqual(others, [])
   })
 }

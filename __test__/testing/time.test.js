@@ -127,7 +127,7 @@ test('the error of a call says how long it has waited, and if this process has t
   await redlock.advance(2000)
   assert.match(
     await refused,
-    /: held by another caller on 3 of 3 nodes after 1 attempt in 2\.0 s\. That is this process\. .* \(.*\)$/,
+    /: held by this process on 3 of 3 nodes after 1 attempt in 2\.0 s\. Locks are not reentrant, .* \(.*\)$/,
   )
   await lock.release()
 })
@@ -138,4 +138,39 @@ test('a lock that is not renewed expires: the error says so, and does not blame 
   await redlock.advance(2000)
   const text = 'lost the lock "e": it expired after its ttl of 2000 ms. To have it renewed, pass renew: true'
   assert.deepEqual([signal.reason.reason, signal.reason.message], ['expired', text])
+})
+
+test('a late extend() and throwIfLost explain an expiry as the signal does', async (t) => {
+  const redlock = open(t)
+  const explanation = 'it expired after its ttl of 2000 ms. To have it renewed, pass renew: true'
+
+  const lock = await redlock.acquire('e', 2000)
+  await redlock.advance(2000)
+  await assert.rejects(lock.extend(), { message: `could not extend the lock "e": ${explanation}` })
+
+  const outlive = () => redlock.advance(2000)
+  await assert.rejects(redlock.withLock('f', 2000, outlive, { renew: false, throwIfLost: true }), {
+    message: `lost the lock "f" before its release: ${explanation}`,
+  })
+})
+
+test('extend() gives the same explanation if a blocked event loop has delayed the report of the expiry', async (t) => {
+  const redlock = new Redlock({ nodes: 'memory:late extension' })
+  t.after(() => redlock.close({ timeout: 0 }))
+
+  const lock = await redlock.acquire('e', 1000)
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100)
+  await assert.rejects(lock.extend(), {
+    message: /^could not extend the lock "e": it expired after its ttl of 1000 ms/,
+  })
+})
+
+test('the advice for a ttl above maxTtl also fits calls that have no option renew', async (t) => {
+  const redlock = open(t)
+  const lock = await redlock.acquire('key', 5000)
+  const message = /got 600000\. The ttl need not .* renewed or extended in time\. .* raise maxTtl in all processes$/
+
+  await assert.rejects(lock.extend(600_000), { message })
+  await assert.rejects(async () => redlock.runAsLeader('leader', 600_000, assert.fail), { message })
+  await lock.release()
 })

@@ -105,8 +105,8 @@ test('an error about a shared key says who shares it', () => {
 })
 
 const inMemory = decodeVotes([{ node: 0, vote: 1, holder: 'e'.repeat(32) }], ['memory'])
-const heldInMemory = (advice) =>
-  `could not lock "k": held by another caller on 1 of 3 nodes after 1 attempt. ${advice} (memory refused, held by eeeeeeee)`
+const heldInMemory = (advice, holder = 'another caller') =>
+  `could not lock "k": held by ${holder} on 1 of 3 nodes after 1 attempt. ${advice} (memory refused, held by eeeeeeee)`
 
 const restarted = decodeVotes(
   [0, 1].map((node) => ({ node, vote: 2, code: 'QUARANTINED', message: 'restarted' })),
@@ -129,7 +129,7 @@ for (const [error, text] of [
       "All instances on 'memory' in this process share their locks. To isolate tests, use 'memory:<unique name>' or a TestRedlock",
     ),
   ],
-  [contended(inMemory, '', true), heldInMemory(`That is this process. ${NESTED}`)],
+  [contended(inMemory, '', true), heldInMemory(NESTED, 'this process')],
   [
     errors.unavailableError(
       'k',
@@ -152,3 +152,20 @@ for (const [error, text] of [
 ]) {
   test(text.slice(0, 100), () => assert.equal(error.message, text))
 }
+
+test('the message of a loss lists the votes unless all are granted', () => {
+  const lost = (votes) => errors.lostError({ key: 'k', reason: 'expired', attempts: 1, votes })
+  const text = 'lost the lock "k": it expired because it was not renewed in time'
+
+  assert.equal(lost([granted]).message, text)
+  assert.deepEqual(lost([granted]).votes, [granted])
+  assert.equal(lost([granted, { node: 'n1', vote: 'pending' }]).message, `${text} (n0 granted; n1 pending)`)
+})
+
+test('an error says once that this process is the holder, beside its name', () => {
+  const votes = [{ node: 'n0', vote: 'refused', holder: 'f'.repeat(32), heldBy: 'orders@pod-7f9c:17' }]
+  assert.equal(
+    contended(votes, undefined, true).message,
+    `could not lock "k": held by orders@pod-7f9c:17 (this process) on 1 of 3 nodes after 1 attempt. ${NESTED} (n0 refused)`,
+  )
+})

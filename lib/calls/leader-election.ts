@@ -71,7 +71,8 @@ async function serveTerm(lock: Lock, fn: (lock: Lock) => unknown, stop: AbortSig
   let hasReleased = false
   internals.beforeRelease(lock, () => {
     hasReleased = !lock.signal.aborted
-    internals.interrupt(lock, lostError(lock.key, 'released', lock.attempts, NO_VOTES))
+    const { key, attempts } = lock
+    internals.interrupt(lock, lostError({ key, reason: 'released', attempts, votes: NO_VOTES }))
   })
 
   // A held lock does not keep the process alive, and `fn` may be waiting for nothing but its signal.

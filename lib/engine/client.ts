@@ -282,7 +282,7 @@ export class Client implements RevokingLockBackend {
 
     const risk = 'A lock this short is lost whenever a process or a server pauses for that long'
     const hint = `For ${ttl} seconds, write ${ttl * 1000}`
-    this.emitter.warn('TTL', `ttl is in milliseconds, and a call has ${ttl}. ${risk}. ${hint}`)
+    this.emitter.warn('TTL', `ttl is in milliseconds, and a call passed a ttl of ${ttl} ms. ${risk}. ${hint}`)
   }
 
   // -- The backend of locks (see LockBackend)

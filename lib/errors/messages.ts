@@ -86,7 +86,7 @@ export function contendedError(
   else if (limit > 1) obstacle = `all ${limit} permits are held`
   // Nodes also refuse a shared lock on a key that nobody holds, while an exclusive waiter is queued for it.
   else if (shared && !votes.some(isExplainedRefusal)) obstacle = 'a shared lock was refused'
-  else obstacle = formatHolder(holder, idTime)
+  else obstacle = formatHolder(holder, idTime, isOwn)
 
   const onNodes = nodeCount === 1 ? '' : ` on ${refusals} of ${nodeCount} nodes`
   const problem = refusals > 0 ? obstacle + onNodes : 'the lock was not granted in time'
@@ -106,7 +106,7 @@ function formatForeignValue(votes: readonly Vote[]): string {
   return `${key === undefined ? 'the key' : formatKeys(key)} already holds other data`
 }
 
-function formatHolder(vote: HolderVote | undefined, idTime: number | null | undefined): string {
+function formatHolder(vote: HolderVote | undefined, idTime: number | null | undefined, isOwn = false): string {
   if (vote === undefined) return `held by ${UNKNOWN_HOLDER}`
 
   const key = vote.key === undefined ? undefined : formatKeys(vote.key)
@@ -115,7 +115,13 @@ function formatHolder(vote: HolderVote | undefined, idTime: number | null | unde
   const subject = key === undefined ? '' : `${key} is `
   const heldForMs = computeHeldFor(vote.holder, vote.heldBy, idTime)
   const duration = heldForMs === undefined ? '' : ` for ${formatSeconds(heldForMs)}`
-  return `${subject}${formatMode(vote)} by ${vote.heldBy ?? UNKNOWN_HOLDER}${duration}`
+  return `${subject}${formatMode(vote)} by ${formatHolderName(vote, isOwn)}${duration}`
+}
+
+function formatHolderName({ heldBy, shared }: HolderVote, isOwn: boolean): string {
+  // A vote names only one of the holders of a shared lock, which need not be the one in this process.
+  if (!isOwn || shared) return heldBy ?? UNKNOWN_HOLDER
+  return heldBy === undefined ? 'this process' : `${heldBy} (this process)`
 }
 
 const UNKNOWN_HOLDER = 'another caller'
@@ -130,8 +136,8 @@ function getHolderHint(holder: Vote | undefined, isOwn: boolean | undefined, mem
   if (holder === undefined) return ''
 
   if (isOwn) {
-    const who = holder.shared ? 'This process is one of the holders' : 'That is this process'
-    return `. ${who}. Locks are not reentrant, so check that this call is not nested in the holder`
+    const who = holder.shared ? '. This process is one of the holders' : ''
+    return `${who}. Locks are not reentrant, so check that this call is not nested in the holder`
   }
 
   return memoryName === '' ? UNNAMED_MEMORY_HINT : ''
@@ -276,45 +282,43 @@ const LOSS_MESSAGES: Required<LossMessages> = {
   released: 'it has already been released',
 }
 
-export function lostError(
-  key: LockKey,
-  reason: LostReason,
-  attempts: number,
-  votes: readonly Vote[],
-  messages: LossMessages = LOSS_MESSAGES,
-): LockLostError {
-  const message = `lost the lock ${formatKeys(key)}: ${messages[reason]}${formatVoteList(votes)}`
+/** What is known about the loss of a lock. */
+export interface Loss {
+  key: LockKey
+  reason: LostReason
+  attempts: number
+  votes: readonly Vote[]
+  messages?: LossMessages | undefined
+  /** The lock's TTL, if nobody tried to renew or extend the lock while it was held. */
+  unrenewedTtlMs?: number | undefined
+}
+
+export function lostError(loss: Loss): LockLostError {
+  const { key, reason, attempts, votes } = loss
+  const message = `lost the lock ${formatKeys(key)}: ${explainLoss(loss)}`
   return new LockLostError(message, { key, reason, attempts, votes })
 }
 
-/** For a lock that nobody tried to extend. The nodes are not to blame for that, so the message leaves them out. */
-export function ttlExpiredError(key: LockKey, ttlMs: number, attempts: number, votes: readonly Vote[]): LockLostError {
-  const explanation = `it expired after its ttl of ${ttlMs} ms. To have it renewed, pass renew: true`
-  const message = `lost the lock ${formatKeys(key)}: ${explanation}`
-  return new LockLostError(message, { key, reason: 'expired', attempts, votes })
-}
-
-export function lostBeforeReleaseError(
-  key: LockKey,
-  reason: LostReason,
-  attempts: number,
-  votes: readonly Vote[],
-  result: unknown,
-  messages: LossMessages = LOSS_MESSAGES,
-): LockLostError {
-  const message = `lost the lock ${formatKeys(key)} before its release: ${messages[reason]}${formatVoteList(votes)}`
+export function lostBeforeReleaseError(loss: Loss, result: unknown): LockLostError {
+  const { key, reason, attempts, votes } = loss
+  const message = `lost the lock ${formatKeys(key)} before its release: ${explainLoss(loss)}`
   return new LockLostError(message, { key, reason, attempts, votes, result })
 }
 
-export function extendFailedError(
-  key: LockKey,
-  reason: LostReason,
-  attempts: number,
-  votes: readonly Vote[],
-  messages: LossMessages = LOSS_MESSAGES,
-): LockLostError {
-  const message = `could not extend the lock ${formatKeys(key)}: ${messages[reason]}${formatVoteList(votes)}`
+export function extendFailedError(loss: Loss): LockLostError {
+  const { key, reason, attempts, votes } = loss
+  const message = `could not extend the lock ${formatKeys(key)}: ${explainLoss(loss)}`
   return new LockLostError(message, { key, reason, attempts, votes })
+}
+
+/** Lists the votes only if the nodes may be to blame, which is not so if all granted or none was asked to renew. */
+function explainLoss({ reason, votes, messages = LOSS_MESSAGES, unrenewedTtlMs }: Loss): string {
+  if (reason === 'expired' && unrenewedTtlMs !== undefined) {
+    return `it expired after its ttl of ${unrenewedTtlMs} ms. To have it renewed, pass renew: true`
+  }
+
+  const allGranted = countVotes(votes, 'granted') === votes.length
+  return `${messages[reason]}${allGranted ? '' : formatVoteList(votes)}`
 }
 
 /** Copies the error from a lost lock's signal, and adds the result of the callback that held the lock. */

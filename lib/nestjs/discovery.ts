@@ -114,7 +114,7 @@ export function resolveRedlock(object: object | undefined, name: string): Provid
 
   if (anotherContainer) return AMBIGUOUS_APP_MESSAGE
   if (container === undefined) {
-    return `${missingInstanceMessage(name)}. An object of a factory finds it once the application runs`
+    return `${missingInstanceMessage(name)}. If a factory created this object, call the method only after the application has started`
   }
   return findRedlock(container, name) ?? missingInstanceMessage(name)
 }

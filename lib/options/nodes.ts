@@ -114,7 +114,7 @@ const UNSET_IF_EMPTY_OPTIONS = [...NUMERIC_OPTIONS, 'username', 'password', 'sen
 
 const EXPECTED_NODES =
   "be 'memory', a URL like redis://host:6379, or an array of URLs or objects like { host, port } (there is no " +
-  'default: each server that shares a lock must name the same nodes)'
+  'default: each process that shares a lock must name the same nodes)'
 
 /** Parses one node or an array of nodes. Errors call the whole option `label`, and an element `getElementLabel(i)`. */
 export function parseNodes(

@@ -146,12 +146,12 @@ function isAbortSignal(value: unknown): value is AbortSignal {
 }
 
 /**
- * Many users assume that the TTL must cover all of their work. We point them to renewal, because raising `maxTtl` keeps
- * a restarted node from voting for longer.
+ * Many users assume that the TTL must cover all of their work. We mention renewal first, because raising `maxTtl` keeps
+ * a restarted node from voting for longer. The hint names no option for it, since not every call takes `renew`.
  */
 const RENEWAL_HINT =
-  'For longer work, a few seconds are enough: with renew: true, the default of withLock, the lock is renewed until ' +
-  'its release, for up to maxHold'
+  'The ttl need not cover all of the work: a few seconds are enough if the lock is renewed or extended in time. ' +
+  'If you do need a longer ttl, raise maxTtl in all processes'
 
 /** Renewal does not help a lock that must be held for its whole TTL. */
 const MAX_TTL_HINT =

@@ -92,7 +92,7 @@ module.exports = (backend) => {
     const lock = await redlock.acquire(uniqueKey(), 5000)
     const tooLong = 600_000
     const message =
-      /60000 \(maxTtl\), in milliseconds; got 600000\. For longer work, a few seconds are enough: with renew: true/
+      /60000 \(maxTtl\), in milliseconds; got 600000\. The ttl need not cover all of the work: a few seconds are enough if the lock is renewed or extended in time\. If you do need a longer ttl, raise maxTtl in all processes$/
     await assert.rejects(redlock.acquire(key, tooLong), { message })
     await assert.rejects(redlock.withLock(key, tooLong, fn), { message })
     await assert.rejects(redlock.withLock(key, tooLong, fn, { holdForTtl: true }), {
