@@ -79,7 +79,6 @@ export class CombinedSignal implements AbortSignalLike {
     return this.#sources.some(({ aborted }) => aborted)
   }
 
-  /** Unlike the `reason` of an `AbortSignal`, this may only be read once the signal has aborted. */
   get reason(): unknown {
     const source = this.#sources.find(({ aborted }) => aborted)
     return source === undefined ? undefined : getAbortReason(source)

@@ -521,6 +521,8 @@ const baseWithLock = Implementation.prototype.withLock
  * ends if that is earlier. Later calls then go to the fallback at once, until a quorum votes again. For calls that must
  * never fall back, use the Redlock itself.
  *
+ * A FallbackLock is not `instanceof Redlock`, and it cannot be the first argument of another FallbackLock.
+ *
  * @example
  * ```ts
  * const strict = new Redlock({ nodes: 'redis://localhost:6379' })
@@ -541,7 +543,10 @@ export const FallbackLock = Implementation as unknown as {
   new <Fencing extends boolean>(redlock: Redlock<Fencing>, fallback: Fallback): FallbackLock<Fencing>
 }
 
-/** A Redlock with a fallback. You can use it wherever a {@link Redlock} is expected. */
+/**
+ * A Redlock with a fallback. It has the methods of a {@link Redlock}, but it is not `instanceof Redlock`, and it cannot
+ * be the first argument of another FallbackLock.
+ */
 export interface FallbackLock<Fencing extends boolean = boolean> extends Redlock<Fencing> {}
 
 /** Acquires a lock from the primary or the fallback, and passes it to `start`. */

@@ -431,7 +431,7 @@ export class Redlock<out Fencing extends boolean = boolean> implements LockProvi
    * const reserve = redlock.batch(
    *   (order: Order) => `lock:book:${order.book}`,
    *   5000,
-   *   (orders) => warehouse.reserve(orders),
+   *   (orders) => warehouse.reserve([...orders]),
    * )
    *
    * const book = await reserve({ id, book: 'novel' })
@@ -516,6 +516,8 @@ export class Redlock<out Fencing extends boolean = boolean> implements LockProvi
    * Checks whether any call in any process holds the key, exclusively or shared. The result may be out of date by the
    * time you get it, so do not use it to decide whether to start work. Use `tryAcquire` for that, which checks and
    * locks in one step.
+   *
+   * The result is also true if the key holds data that is not a lock, because nobody can lock such a key.
    *
    * @example
    * ```ts
@@ -645,12 +647,12 @@ export class Redlock<out Fencing extends boolean = boolean> implements LockProvi
   /**
    * Like {@link Redlock.on}, but removes the listener after its first call.
    *
-   * To await an event, wrap this method in a promise, as in the example. `once(redlock, 'nodeUp')` from `node:events`
+   * To await an event, wrap this method in a promise, as in the example. `once(redlock, 'nodeDown')` from `node:events`
    * works at run time too, but TypeScript only accepts it with a cast, since a `Redlock` is not a full `EventEmitter`.
    *
    * @example
    * ```ts
-   * const { node } = await new Promise<RedlockEvents['nodeUp']>((resolve) => redlock.once('nodeUp', resolve))
+   * const { node } = await new Promise<RedlockEvents['nodeDown']>((resolve) => redlock.once('nodeDown', resolve))
    * ```
    *
    * @param event The name of the event.
@@ -709,7 +711,10 @@ export class Redlock<out Fencing extends boolean = boolean> implements LockProvi
    *
    * @example
    * ```ts
-   * process.once('SIGTERM', () => redlock.close({ timeout: 10_000 }))
+   * process.once('SIGTERM', async () => {
+   *   await redlock.close({ timeout: 10_000 })
+   *   process.exit() // with a listener, the signal no longer ends the process
+   * })
    * ```
    *
    * @param options How long to wait for holders.

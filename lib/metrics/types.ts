@@ -40,7 +40,9 @@ export interface Observation {
    * @example
    * ```ts
    * const observation = observeWithProm({ redlock })
-   * process.once('SIGTERM', () => observation.stop())
+   *
+   * // Later, when you no longer need the metrics:
+   * observation.stop()
    * ```
    */
   stop(): void
