@@ -68,6 +68,7 @@ export class LockContendedError extends LockError {
   /** @internal */
   static override readonly code = 'ERR_LOCK_CONTENDED'
 
+  /** The same for all errors of this class, and stable across versions. */
   declare readonly code: 'ERR_LOCK_CONTENDED'
   /**
    * True if the caller itself held the lock, which is a mistake in your code. Either a `DistributedLock` already holds
@@ -100,6 +101,7 @@ export class QuorumUnavailableError extends LockError {
   /** @internal */
   static override readonly code = 'ERR_QUORUM_UNAVAILABLE'
 
+  /** The same for all errors of this class, and stable across versions. */
   declare readonly code: 'ERR_QUORUM_UNAVAILABLE'
 }
 
@@ -108,6 +110,7 @@ export class LockLostError extends LockError {
   /** @internal */
   static override readonly code = 'ERR_LOCK_LOST'
 
+  /** The same for all errors of this class, and stable across versions. */
   declare readonly code: 'ERR_LOCK_LOST'
   /** Why the lock was lost. */
   declare readonly reason: LostReason
@@ -135,6 +138,7 @@ export class RedlockClosedError extends LockError {
   /** @internal */
   static override readonly code = 'ERR_REDLOCK_CLOSED'
 
+  /** The same for all errors of this class, and stable across versions. */
   declare readonly code: 'ERR_REDLOCK_CLOSED'
 }
 

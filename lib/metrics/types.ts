@@ -50,16 +50,29 @@ export interface Observation {
 
 /** The exports of prom-client, as in `import * as client from 'prom-client'`. */
 export interface PromClient {
+  /** The global registry, which is the default. */
   register: PromRegistry
-  Histogram: new (configuration: never) => object
-  Counter: new (configuration: never) => object
-  Gauge: new (configuration: never) => object
+  /** The class for waiting and holding times. */
+  Histogram: new (
+    configuration: never,
+  ) => object
+  /** The class for totals. */
+  Counter: new (
+    configuration: never,
+  ) => object
+  /** The class for current values. */
+  Gauge: new (
+    configuration: never,
+  ) => object
 }
 
 /** A `Registry` of prom-client. */
 export interface PromRegistry {
+  /** Finds out whether a name is taken. */
   getSingleMetric(name: string): unknown
+  /** Called by prom-client for each metric that quorlock creates. */
   registerMetric(metric: never): void
+  /** Removes a metric when the last observation stops. */
   removeSingleMetric(name: string): void
 }
 
@@ -82,17 +95,25 @@ export interface PromOptions extends ObserveOptions {
 
 /** A `Meter` of OpenTelemetry. */
 export interface MetricsMeter {
+  /** Creates the instruments for waiting and holding times. */
   createHistogram(name: string, options?: object): { record(value: number, attributes?: Record<string, string>): void }
+  /** Creates the instrument for lost locks. */
   createCounter(name: string, options?: object): { add(value: number, attributes?: Record<string, string>): void }
+  /** Creates the instruments for totals that are read from `stats()`. */
   createObservableCounter(name: string, options?: object): object
+  /** Creates the instruments for current counts that are read from `stats()`. */
   createObservableUpDownCounter(name: string, options?: object): object
+  /** Creates the instruments for other current values that are read from `stats()`. */
   createObservableGauge(name: string, options?: object): object
+  /** Registers the callback that reads `stats()` for each collection. */
   addBatchObservableCallback(callback: never, observables: never): void
+  /** Removes that callback when the observation stops. */
   removeBatchObservableCallback(callback: never, observables: never): void
 }
 
 /** A `Tracer` of OpenTelemetry. */
 export interface WaitTracer {
+  /** Creates the span of a wait, once that wait has ended. */
   startSpan(
     name: string,
     options?: { startTime?: number; attributes?: Record<string, string | number> },

@@ -252,7 +252,7 @@ export class PostgresLockProvider implements api.LockProvider {
    * @example
    * ```ts
    * await using lock = locks.createLock('job:report', { ttl: 10_000 })
-   * if (await lock.tryAcquire()) await sendReport()
+   * if (await lock.tryAcquire()) return await sendReport()
    * ```
    */
   createLock(resource: api.LockKey, options: Omit<api.CreateLockOptions, 'limit'> = {}): api.DistributedLock {

@@ -7,7 +7,9 @@ import type { AcquireOptions, WithLockOptions } from '../types'
 
 /** A `Pool` of the package `pg`. */
 export interface PostgresPool {
+  /** Checks out a connection. */
   connect(callback: (error: unknown, client: unknown) => void): void
+  /** How many connections the pool has. A single `Client` lacks this property, and so is not accepted. */
   readonly totalCount: number
 }
 

@@ -46,9 +46,13 @@ export interface RedlockEvents {
  * ```
  */
 export interface DiagnosticsMessages {
+  /** A call for a lock has ended, with or without the lock. */
   'quorlock:acquire': AcquireMessage
+  /** A lock has been released. */
   'quorlock:release': ReleaseMessage
+  /** A lock has been lost. */
   'quorlock:lost': LostMessage
+  /** The state of a node has changed. */
   'quorlock:node': NodeMessage
 }
 
