@@ -1,7 +1,7 @@
 //! What must be true in every state: sentences of `docs/guarantees.md` and `crates/core/src/redlock/mod.rs`.
 
 use crate::clock::{MS, Time};
-use crate::world::{Held, Process, RECOVERY, What, World};
+use crate::world::{ActionKind, Held, Process, RECOVERY, World};
 
 pub(crate) const ONE_HOLDER: &str = "a key never has two valid locks at once";
 pub(crate) const QUORUM: &str = "the holder stops relying on the lock before any of these nodes lets the key expire";
@@ -108,7 +108,7 @@ impl World<'_> {
             return Some(EVERYWHERE);
         }
         // The last request of a connection that was cut may arrive after those of the next one.
-        let may_be_left = self.left[What::Cut as usize] < self.scope.limits[What::Cut as usize]
+        let may_be_left = self.left[ActionKind::Cut as usize] < self.scope.limits[ActionKind::Cut as usize]
             || self.processes.iter().any(|process| !process.waiting.is_empty());
         let keys = self.sites.iter().flat_map(|site| site.server.locks().keys().map(|key| site.server.holder(key)));
         let is_left = |id| !held().any(|held| held.id == id);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorlock_core::{Call, Config, Keys, RestartGuard, Retry};
 
 use crate::clock::{Clock, MS, Time};
-use crate::world::{LIMITED, What};
+use crate::world::{ActionKind, BUDGETED_ACTIONS};
 
 /// The words of a scope, with their usual numbers. `/` separates processes, and the last number counts for all further ones.
 const WORDS: [(&str, &str, &str); 28] = [
@@ -56,7 +56,7 @@ pub(crate) struct Program {
 
 pub(crate) struct Scope {
     /// How often each of the first kinds of `What` may happen.
-    pub(crate) limits: [u8; LIMITED],
+    pub(crate) limits: [u8; BUDGETED_ACTIONS],
     pub(crate) programs: Vec<Program>,
     pub(crate) servers: Vec<Clock>,
     /// Links whose requests, or whose replies, are late from the beginning.
@@ -136,7 +136,7 @@ impl Scope {
         let is_unguarded = self.programs.iter().any(|program| program.config.restart_guard == RestartGuard::Off);
         if speeds().max().zip(speeds().min()).is_some_and(|(fastest, slowest)| fastest - slowest > 10_000) {
             Some("All clocks run at the same speed")
-        } else if self.limits[What::Restart as usize] > 0 && (self.together || is_unguarded) {
+        } else if self.limits[ActionKind::Restart as usize] > 0 && (self.together || is_unguarded) {
             Some("No server loses keys")
         } else {
             None

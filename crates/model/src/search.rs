@@ -5,7 +5,7 @@ use std::hash::{BuildHasherDefault, Hasher};
 use std::rc::Rc;
 
 use crate::scope::Scope;
-use crate::world::{Action, LIMITED, What, World};
+use crate::world::{Action, ActionKind, BUDGETED_ACTIONS, World};
 
 /// The last step on the way to a state, and those before it.
 pub(crate) struct Step {
@@ -17,12 +17,12 @@ type History = Option<Rc<Step>>;
 
 /// Up to so many states wait for their turn, the nearest come first. So small scopes give the shortest history. Above that, the latest
 /// come first, which needs little memory.
-const WAITING: usize = 100_000;
+const MAX_BFS_FRONTIER: usize = 100_000;
 
 #[derive(Default)]
 pub(crate) struct Search<'a> {
     /// What may still happen in each state.
-    pub(crate) seen: HashMap<u64, [u8; LIMITED], BuildHasherDefault<Folded>>,
+    pub(crate) seen: HashMap<u64, [u8; BUDGETED_ACTIONS], BuildHasherDefault<FoldHasher>>,
     waiting: VecDeque<(World<'a>, History)>,
     pub(crate) events: u64,
     /// The rule that a history breaks, and its steps.
@@ -33,7 +33,7 @@ impl<'a> Search<'a> {
     pub(crate) fn run(scope: &'a Scope) -> Self {
         let mut search = Self::default();
         let world = World::new(scope);
-        let first = world.prompt().unwrap_or(Action(What::Wait, 0));
+        let first = world.prompt().unwrap_or(Action(ActionKind::Wait, 0));
         search.go_on(world, None, first);
         while let Some((world, history)) = search.next() {
             world.choices().for_each(|action| search.go_on(world.clone(), history.clone(), action));
@@ -44,7 +44,7 @@ impl<'a> Search<'a> {
     fn next(&mut self) -> Option<(World<'a>, History)> {
         match self.waiting.len() {
             _ if self.broken.is_some() => None,
-            ..WAITING => self.waiting.pop_front(),
+            ..MAX_BFS_FRONTIER => self.waiting.pop_front(),
             _ => self.waiting.pop_back(),
         }
     }
@@ -67,7 +67,7 @@ impl<'a> Search<'a> {
             }
         }
         let (hash, left) = (world.hash(), world.left);
-        let has_more = |known: &[u8; LIMITED]| known.iter().zip(left).any(|(known, left)| *known < left);
+        let has_more = |known: &[u8; BUDGETED_ACTIONS]| known.iter().zip(left).any(|(known, left)| *known < left);
         if self.broken.is_none() && self.seen.get(&hash).is_none_or(has_more) {
             self.seen.insert(hash, left);
             self.waiting.push_back((world, history));
@@ -77,9 +77,9 @@ impl<'a> Search<'a> {
 
 /// Multiplies into 128 bits and folds them. The standard hasher takes three times as long.
 #[derive(Default)]
-pub(crate) struct Folded(u64);
+pub(crate) struct FoldHasher(u64);
 
-impl Hasher for Folded {
+impl Hasher for FoldHasher {
     fn finish(&self) -> u64 {
         self.0
     }

@@ -4,7 +4,7 @@ use quorlock_core::Command;
 
 use crate::clock::MS;
 use crate::scope::Scope;
-use crate::world::{Action, What, World};
+use crate::world::{Action, ActionKind, World};
 
 /// Prints numbered steps.
 pub(crate) fn tell(scope: &Scope, steps: &[Action]) {
@@ -29,7 +29,7 @@ fn name(process: usize) -> char {
 fn told(before: &World<'_>, after: &World<'_>, Action(what, on): Action) -> Option<String> {
     let (process, server) = (name(before.ends(on).0), before.ends(on).1 + 1);
     Some(match what {
-        What::Arrive => {
+        ActionKind::Arrive => {
             let reply = match after.links[on].back.back()?.as_ref()?.reply.votes() {
                 Some((_, _, Some(_))) => "it fails",
                 Some((0, _, _)) => "no",
@@ -49,23 +49,23 @@ fn told(before: &World<'_>, after: &World<'_>, Action(what, on): Action) -> Opti
             };
             format!("{process} asks server {server} {wish}: {reply}")
         }
-        What::Hear if after.links[on].connections > before.links[on].connections => {
+        ActionKind::Hear if after.links[on].connections > before.links[on].connections => {
             format!("{process} connects to server {server}")
         }
-        What::Delay => format!("what {process} sends to server {server} is late"),
-        What::DelayReply => format!("what server {server} sends to {process} is late"),
-        What::Resume => format!("what was late between {process} and server {server} arrives"),
-        What::Cut => format!("the connection of {process} to server {server} ends"),
-        What::Partition => format!("{process} cannot reach server {server}"),
-        What::Start => format!("{} starts", name(on)),
-        What::Restart => format!("server {} restarts without its data", on + 1),
-        What::Die => format!("{} dies", name(on)),
-        What::Pause => format!("{} is suspended", name(on)),
-        What::Wake => format!("{} goes on", name(on)),
-        What::Call => format!("{} wants the lock", name(on)),
-        What::Extend => format!("{} extends its lock", name(on)),
-        What::Release => format!("{} releases its lock", name(on)),
-        What::Hear | What::Tick | What::Wait => return None,
+        ActionKind::Delay => format!("what {process} sends to server {server} is late"),
+        ActionKind::DelayReply => format!("what server {server} sends to {process} is late"),
+        ActionKind::Resume => format!("what was late between {process} and server {server} arrives"),
+        ActionKind::Cut => format!("the connection of {process} to server {server} ends"),
+        ActionKind::Partition => format!("{process} cannot reach server {server}"),
+        ActionKind::Start => format!("{} starts", name(on)),
+        ActionKind::Restart => format!("server {} restarts without its data", on + 1),
+        ActionKind::Die => format!("{} dies", name(on)),
+        ActionKind::Pause => format!("{} is suspended", name(on)),
+        ActionKind::Wake => format!("{} goes on", name(on)),
+        ActionKind::Call => format!("{} wants the lock", name(on)),
+        ActionKind::Extend => format!("{} extends its lock", name(on)),
+        ActionKind::Release => format!("{} releases its lock", name(on)),
+        ActionKind::Hear | ActionKind::Tick | ActionKind::Wait => return None,
     })
 }
 

@@ -2,29 +2,29 @@
 
 use quorlock_core::RestartGuard;
 
-use super::history::History;
-use super::plan::{Regime, What};
+use super::history::Simulation;
+use super::plan::{FaultKind, FaultModel};
 use super::process::Process;
-use super::site::Site;
+use super::site::SimServer;
 
-impl History {
+impl Simulation {
     /// With the `observed` guard, a process is safe only if it has seen each server before the server restarts. So if
     /// all promises are checked, no process is replaced after a restart, and no server restarts before each new process
     /// has reached all servers. And one server never restarts: otherwise, a holder that comes back late may lose its lock.
-    pub(super) fn is_allowed(&self, what: What) -> bool {
+    pub(super) fn is_allowed(&self, what: FaultKind) -> bool {
         let is_observed = self.plan.config.restart_guard == RestartGuard::Observed;
-        if !is_observed || self.plan.regime != Regime::Assumed || self.plan.is_staged {
+        if !is_observed || self.plan.regime != FaultModel::WithinAssumptions || self.plan.is_staged {
             return true;
         }
         let nodes = self.plan.config.nodes;
         let has_seen_all = |(number, process): (usize, &Process)| {
             let mut links = self.links[number * nodes..][..nodes].iter();
-            process.life == 0 || links.all(|link| link.is_up)
+            process.incarnation == 0 || links.all(|link| link.is_up)
         };
         match what {
-            What::Crash { .. } => self.sites.iter().all(|site| site.run == 0 && site.is_up),
-            What::Restart { server, .. } => {
-                let keeps_running = |(other, site): (usize, &Site)| other != server && site.run == 0;
+            FaultKind::Crash { .. } => self.sites.iter().all(|site| site.run == 0 && site.is_up),
+            FaultKind::Restart { server, .. } => {
+                let keeps_running = |(other, site): (usize, &SimServer)| other != server && site.run == 0;
                 self.sites.iter().enumerate().any(keeps_running)
                     && self.processes.iter().all(|process| process.is_alive)
                     && self.processes.iter().enumerate().all(has_seen_all)

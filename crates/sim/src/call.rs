@@ -8,7 +8,7 @@ use super::clock::Time;
 use super::plan::Op;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stage {
+pub(crate) enum CallState {
     Idle,
     Waiting,
     /// The call was cancelled, and the core has not yet confirmed it.
@@ -36,7 +36,7 @@ pub(crate) struct Hold {
 pub(crate) struct Call {
     pub(crate) op: Op,
     pub(crate) keys: Keys,
-    pub(crate) stage: Stage,
+    pub(crate) stage: CallState,
     pub(crate) slot: Slot,
     pub(crate) since: Moment,
     pub(crate) began: Time,
@@ -72,7 +72,7 @@ pub(crate) fn place_key(key: usize, place: usize) -> String {
 }
 
 /// A number for each place of each key.
-pub(crate) fn row(key: usize, place: usize) -> usize {
+pub(crate) fn permit_index(key: usize, place: usize) -> usize {
     key + KEYS.len() * place
 }
 
@@ -90,7 +90,7 @@ impl Calls {
         self.list.push(Call {
             keys: keys(op.keys),
             op,
-            stage: Stage::Idle,
+            stage: CallState::Idle,
             slot: 0,
             since: Moment::default(),
             began: 0,
@@ -118,7 +118,7 @@ impl Calls {
     }
 
     pub(crate) fn close(&mut self, call: usize) {
-        self.list[call].stage = Stage::Over;
+        self.list[call].stage = CallState::Over;
         self.open.retain(|other| *other != call);
         self.forget(call);
     }
@@ -154,7 +154,7 @@ impl Calls {
     pub(crate) fn held(&self) -> impl Iterator<Item = (usize, &Call, &Hold)> {
         self.open.iter().filter_map(|index| {
             let call = &self.list[*index];
-            let hold = call.hold.as_ref().filter(|_| call.stage == Stage::Held)?;
+            let hold = call.hold.as_ref().filter(|_| call.stage == CallState::Held)?;
             Some((*index, call, hold))
         })
     }

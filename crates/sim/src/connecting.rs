@@ -3,24 +3,24 @@
 use quorlock_core::{Event, Fault, FaultCode, NodeStatus, Reply, ServerIdentity, TaggedReply};
 
 use super::clock::{SECOND, Time};
-use super::history::History;
+use super::history::Simulation;
 use super::link::RECONNECT;
-use super::next::Next;
+use super::next::SimEvent;
 use super::site::RECONNECT_MAX;
 
 pub(super) fn refused() -> Fault {
     Fault::new(FaultCode::Connect, "the link is broken")
 }
 
-impl History {
+impl Simulation {
     /// The network breaks a connection. The process notices it later.
     pub(crate) fn cut(&mut self, process: usize, node: usize, late: Option<Time>) {
         let (now, latency) = (self.now, self.plan.latency.clone());
         let link = self.link(process, node);
         let epoch = link.epoch;
-        link.bury(now, late);
+        link.close(now, late);
         let at = now + link.span(&latency);
-        self.push(at, Next::Broken { process, node, epoch });
+        self.push(at, SimEvent::Broken { process, node, epoch });
     }
 
     pub(crate) fn lose_link(&mut self, process: usize, node: usize, epoch: u32) {
@@ -46,18 +46,18 @@ impl History {
 
     /// Tries to connect again later.
     pub(crate) fn reconnect(&mut self, process: usize, node: usize) {
-        let life = self.processes[process].life;
+        let life = self.processes[process].incarnation;
         let link = self.link(process, node);
         let delay = link.delay;
         link.delay = (delay * 2).min(RECONNECT_MAX);
         let at = self.now + delay / 2 + self.rng.below(delay / 2 + 1);
-        self.push(at, Next::Connect { process, node, life });
+        self.push(at, SimEvent::Connect { process, node, life });
     }
 
     pub(crate) fn connect(&mut self, process: usize, node: usize, life: u32) {
         let server = self.plan.addresses[node];
         let place = &self.processes[process];
-        if place.life != life || !place.is_alive {
+        if place.incarnation != life || !place.is_alive {
             return;
         }
         let is_open = self.sites[server].is_up && !self.sites[server].is_stopped;
@@ -72,13 +72,13 @@ impl History {
         let is_held = link.held_there + link.held_back > 0;
         if is_open && !is_held {
             let link = self.link(process, node);
-            let (epoch, at) = (link.epoch, link.there(now, &latency) + link.span(&latency));
+            let (epoch, at) = (link.epoch, link.request_arrival(now, &latency) + link.span(&latency));
             link.run = run;
-            self.push(at, Next::Greeted { process, node, epoch, life, identity });
+            self.push(at, SimEvent::Connected { process, node, epoch, life, identity });
         } else {
             self.step(process, Event::Node { node, status: NodeStatus::Down(refused()) });
             if self.sites[server].is_up {
-                self.push(now + timeout.min(SECOND), Next::Connect { process, node, life });
+                self.push(now + timeout.min(SECOND), SimEvent::Connect { process, node, life });
             } else {
                 self.reconnect(process, node);
             }
@@ -87,7 +87,7 @@ impl History {
 
     pub(crate) fn greet(&mut self, process: usize, node: usize, (epoch, life): (u32, u32), identity: ServerIdentity) {
         let place = &self.processes[process];
-        if place.life != life || !place.is_alive {
+        if place.incarnation != life || !place.is_alive {
             return;
         }
         let link = self.link(process, node);

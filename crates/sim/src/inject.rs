@@ -2,19 +2,19 @@
 
 use quorlock_core::Value;
 
-use super::call::{KEYS, Stage};
+use super::call::{CallState, KEYS};
 use super::clock::Time;
-use super::history::History;
+use super::history::Simulation;
 use super::link::RECONNECT;
-use super::next::Next;
-use super::plan::{Span, What, When};
+use super::next::SimEvent;
+use super::plan::{FaultKind, PauseLength, Trigger};
 use super::process::Process;
 
-impl History {
-    pub(crate) fn trigger(&mut self, is_now: impl Fn(When) -> bool) {
+impl Simulation {
+    pub(crate) fn trigger(&mut self, is_now: impl Fn(Trigger) -> bool) {
         for index in 0..self.begun.len() {
             if !self.begun[index] && is_now(self.plan.faults[index].when) {
-                self.push(self.now, Next::Fault(index));
+                self.push(self.now, SimEvent::Fault(index));
             }
         }
     }
@@ -26,7 +26,7 @@ impl History {
         }
         if let Some(later) = self.settles_at() {
             // The server has a new lock, which may be on a bare majority.
-            self.push(later, Next::Fault(index));
+            self.push(later, SimEvent::Fault(index));
             return;
         }
         if std::mem::replace(&mut self.begun[index], true) {
@@ -35,86 +35,86 @@ impl History {
         self.figures.faults += 1;
         self.trace.note(self.now, [20, index as u64, 0], || format!("fault: {what:?}"));
         let now = self.now;
-        let over = |span: Time| (now + span.max(1), Next::Mend(index));
+        let over = |span: Time| (now + span.max(1), SimEvent::EndFault(index));
         let mend = match what {
-            What::Pause { process, span } => {
+            FaultKind::Pause { process, span } => {
                 let span = self.pause_span(process, span);
                 let place = &mut self.processes[process];
                 (place.is_paused, place.disturbed) = (true, now);
                 Some(over(span))
             }
-            What::Stall { process, span } => {
+            FaultKind::Stall { process, span } => {
                 let place = &mut self.processes[process];
                 (place.is_stalled, place.disturbed) = (true, now);
                 Some(over(span))
             }
-            What::Crash { process, span } => {
+            FaultKind::Crash { process, span } => {
                 self.crash(process);
                 Some(over(span))
             }
-            What::Stop { server, span } => {
+            FaultKind::FreezeServer { server, span } => {
                 self.sites[server].is_stopped = self.sites[server].is_up;
                 Some(over(span))
             }
-            What::Lag { server, delay, span } => {
+            FaultKind::Lag { server, delay, span } => {
                 self.sites[server].lag = delay;
                 Some(over(span))
             }
-            What::Restart { server, span, forgets } => {
+            FaultKind::Restart { server, span, forgets } => {
                 if self.sites[server].is_up {
                     self.kill(server, span, forgets);
                 }
                 None
             }
-            What::Cut { process, node, arrives, late } => {
+            FaultKind::ResetConnection { process, node, arrives, late } => {
                 self.cut(process, node, arrives.then_some(late));
                 None
             }
-            What::Hold { process, node, there, back, span } => {
+            FaultKind::Partition { process, node, there, back, span } => {
                 let link = self.link(process, node);
                 link.held_there += u32::from(there);
                 link.held_back += u32::from(back);
                 Some(over(span))
             }
-            What::Duplicate { process, node, late } => {
+            FaultKind::Duplicate { process, node, late } => {
                 self.link(process, node).duplicate = Some(late);
                 None
             }
-            What::Fill { server, span } => {
+            FaultKind::OutOfMemory { server, span } => {
                 self.sites[server].fill(1);
                 Some(over(span))
             }
-            What::Jump { server, ms } => {
+            FaultKind::ClockJump { server, ms } => {
                 self.sites[server].clock.wall += ms * 1000;
                 None
             }
-            What::Flush { server, fences } => {
+            FaultKind::Flush { server, fences } => {
                 let flushed = &mut self.sites[server].server;
                 if fences {
                     flushed.delete_all()
                 } else {
                     flushed.delete_locks()
                 }
-                self.tell(server);
+                self.publish(server);
                 None
             }
-            What::Delete { server, key } => {
+            FaultKind::Delete { server, key } => {
                 self.sites[server].server.delete(KEYS[usize::from(key)]);
-                self.tell(server);
+                self.publish(server);
                 None
             }
-            What::Squat { server, key, ms } => {
+            FaultKind::ForeignWrite { server, key, ms } => {
                 let key = KEYS[usize::from(key)].into();
                 let site = &mut self.sites[server];
                 site.expire(now);
                 let expiry = ms.map(|ms| site.wall(now) / 1000 + ms);
                 if !site.server.locks().contains_key(&key) {
                     site.server.set(&key, Value::Text("another's".to_owned()), expiry);
-                    self.tell(server);
+                    self.publish(server);
                 }
                 None
             }
-            What::Move { process, from, to } => {
+            FaultKind::DnsChange { process, from, to } => {
                 self.follow_name(process, from, to);
                 self.processes[process].moved = self.now;
                 None
@@ -126,13 +126,13 @@ impl History {
     }
 
     /// How long a pause lasts. It may end about when the locks of the process end.
-    fn pause_span(&mut self, process: usize, span: Span) -> Time {
+    fn pause_span(&mut self, process: usize, span: PauseLength) -> Time {
         let past = match span {
-            Span::For(span) => return span,
-            Span::PastDeadline(past) => past,
+            PauseLength::For(span) => return span,
+            PauseLength::PastDeadline(past) => past,
         };
         let place = &mut self.processes[process];
-        let moment = place.look(self.now);
+        let moment = place.read_clock(self.now);
         let held = self.calls.held().filter(|(_, call, _)| call.op.process == process);
         let last = held.map(|(_, call, _)| place.core.remaining(moment, call.slot)).max();
         let deadline = last.map_or(self.now, |left| place.clock.time_of(moment + left));
@@ -146,18 +146,18 @@ impl History {
         let what = self.plan.faults[index].what;
         self.trace.note(self.now, [21, index as u64, 0], || format!("over: {what:?}"));
         match what {
-            What::Pause { process, .. } => self.resume(process),
-            What::Stall { process, .. } => self.unblock(process),
-            What::Crash { process, .. } => self.revive(process),
-            What::Stop { server, .. } => self.proceed(server),
-            What::Lag { server, .. } => self.sites[server].lag = 0,
-            What::Hold { process, node, there, back, .. } => {
+            FaultKind::Pause { process, .. } => self.resume(process),
+            FaultKind::Stall { process, .. } => self.unblock(process),
+            FaultKind::Crash { process, .. } => self.revive(process),
+            FaultKind::FreezeServer { server, .. } => self.proceed(server),
+            FaultKind::Lag { server, .. } => self.sites[server].lag = 0,
+            FaultKind::Partition { process, node, there, back, .. } => {
                 let link = self.link(process, node);
                 link.held_there = link.held_there.saturating_sub(u32::from(there));
                 link.held_back = link.held_back.saturating_sub(u32::from(back));
                 self.free_link(process, node);
             }
-            What::Fill { server, .. } => {
+            FaultKind::OutOfMemory { server, .. } => {
                 self.sites[server].fill(-1);
             }
             _ => {}
@@ -173,7 +173,7 @@ impl History {
         }
         place.disturbed = now;
         let stash = std::mem::take(&mut place.stash);
-        let is_thread = |next: &Next| !matches!(next.process(), Some((_, false)));
+        let is_thread = |next: &SimEvent| !matches!(next.process(), Some((_, false)));
         let (mut thread, mut network): (Vec<_>, Vec<_>) = stash.into_iter().partition(is_thread);
         thread.reverse();
         network.reverse();
@@ -181,7 +181,7 @@ impl History {
         while self.violation.is_none() {
             let of_thread = network.is_empty() || (!thread.is_empty() && self.rng.percent(share));
             let Some(next) = (if of_thread { thread.pop() } else { network.pop() }) else { return };
-            self.happen(next);
+            self.dispatch(next);
             self.check();
         }
     }
@@ -192,7 +192,7 @@ impl History {
         place.is_stalled = false;
         place.disturbed = now;
         for next in std::mem::take(&mut place.thread_stash) {
-            self.happen(next);
+            self.dispatch(next);
             self.check();
         }
     }
@@ -200,13 +200,13 @@ impl History {
     pub(super) fn proceed(&mut self, server: usize) {
         self.sites[server].is_stopped = false;
         for next in std::mem::take(&mut self.sites[server].stash) {
-            self.happen(next);
+            self.dispatch(next);
         }
     }
 
     pub(super) fn free_link(&mut self, process: usize, node: usize) {
         for next in std::mem::take(&mut self.link(process, node).stash) {
-            self.happen(next);
+            self.dispatch(next);
         }
     }
 
@@ -238,7 +238,7 @@ impl History {
         if place.is_alive {
             return;
         }
-        let life = place.life + 1;
+        let life = place.incarnation + 1;
         let clock = place.clock.clone();
         if let Some(new) = self.plan.lists.last().cloned() {
             // In a rolling deployment, a process that starts again has the new list of nodes.
@@ -248,7 +248,7 @@ impl History {
             Process::new(&self.plan.config_of(process), &clock, life, self.plan.seed, process as u64, self.now);
         self.processes[process].disturbed = self.now;
         for node in self.plan.nodes_of(process) {
-            self.push(self.now, Next::Connect { process, node, life });
+            self.push(self.now, SimEvent::Connect { process, node, life });
         }
     }
 
@@ -257,7 +257,7 @@ impl History {
         self.calls.open.iter().any(|index| {
             let call = &self.calls.list[*index];
             let place = &self.processes[call.op.process];
-            call.stage == Stage::Waiting && call.op.keys == mask && !place.is_paused && !place.is_stalled
+            call.stage == CallState::Waiting && call.op.keys == mask && !place.is_paused && !place.is_stalled
         })
     }
 }

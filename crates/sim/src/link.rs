@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use quorlock_core::{Command, Id, Moment, Tag};
 
 use super::clock::{SECOND, Time};
-use super::next::Next;
+use super::next::SimEvent;
 use super::plan::Latency;
 use super::rng::Rng;
 
@@ -20,7 +20,7 @@ pub(crate) struct Sent {
 
 /// A connection that has ended.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Grave {
+pub(crate) struct ClosedConnection {
     pub(crate) at: Time,
     /// How much later the requests on their way arrive. `None` if they are lost.
     pub(crate) late: Option<Time>,
@@ -45,8 +45,8 @@ pub(crate) struct Link {
     /// How many faults hold back the requests. `held_back` counts the same for the replies.
     pub(crate) held_there: u32,
     pub(crate) held_back: u32,
-    pub(crate) stash: Vec<Next>,
-    pub(crate) graves: Vec<Grave>,
+    pub(crate) stash: Vec<SimEvent>,
+    pub(crate) graves: Vec<ClosedConnection>,
     /// How much later the next request arrives a second time.
     pub(crate) duplicate: Option<Time>,
 }
@@ -83,12 +83,12 @@ impl Link {
     }
 
     /// When a request that is sent now arrives. Requests arrive in the order in which they were sent.
-    pub(crate) fn there(&mut self, now: Time, latency: &Latency) -> Time {
+    pub(crate) fn request_arrival(&mut self, now: Time, latency: &Latency) -> Time {
         self.there_last = (now + self.span(latency)).max(self.there_last + 1);
         self.there_last
     }
 
-    pub(crate) fn back(&mut self, now: Time, latency: &Latency) -> Time {
+    pub(crate) fn reply_arrival(&mut self, now: Time, latency: &Latency) -> Time {
         self.back_last = (now + self.span(latency)).max(self.back_last + 1);
         self.back_last
     }
@@ -100,13 +100,13 @@ impl Link {
 
     /// How much later a request of an ended connection arrives, or `None` if it never does. A request that was sent
     /// after the end never arrives.
-    pub(crate) fn fate(&self, epoch: u32, sent: Time) -> Option<Time> {
+    pub(crate) fn delivery_after_close(&self, epoch: u32, sent: Time) -> Option<Time> {
         let grave = self.graves.get(epoch as usize)?;
         grave.late.filter(|_| sent <= grave.at)
     }
 
-    pub(crate) fn bury(&mut self, now: Time, late: Option<Time>) {
-        self.graves.push(Grave { at: now, late });
+    pub(crate) fn close(&mut self, now: Time, late: Option<Time>) {
+        self.graves.push(ClosedConnection { at: now, late });
         self.epoch += 1;
         (self.there_last, self.back_last) = (now, now);
     }

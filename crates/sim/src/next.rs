@@ -3,10 +3,10 @@
 use quorlock_core::{Called, Request, ServerIdentity, TaggedReply};
 
 use super::clock::Time;
-use super::plan::Forgets;
+use super::plan::DataLoss;
 
 #[derive(Clone, Debug)]
-pub(crate) enum Next {
+pub(crate) enum SimEvent {
     /// A user calls.
     Op(usize),
     /// The timer of a process' core, which was set to `at`.
@@ -26,7 +26,7 @@ pub(crate) enum Next {
     Cancel(usize),
     Fault(usize),
     /// A fault ends.
-    Mend(usize),
+    EndFault(usize),
     Request {
         process: usize,
         node: usize,
@@ -36,7 +36,7 @@ pub(crate) enum Next {
         request: Request,
     },
     /// A request arrives, but nobody will get the reply.
-    Ghost {
+    OrphanRequest {
         node: usize,
         run: u32,
         request: Request,
@@ -58,7 +58,7 @@ pub(crate) enum Next {
         node: usize,
         life: u32,
     },
-    Greeted {
+    Connected {
         process: usize,
         node: usize,
         epoch: u32,
@@ -66,12 +66,12 @@ pub(crate) enum Next {
         identity: ServerIdentity,
     },
     /// A process checks whether a node has stopped answering.
-    Silence {
+    CheckTimeout {
         process: usize,
         node: usize,
         epoch: u32,
     },
-    Sight {
+    Notification {
         process: usize,
         node: usize,
         epoch: u32,
@@ -79,15 +79,15 @@ pub(crate) enum Next {
     },
     Started {
         server: usize,
-        forgets: Forgets,
+        forgets: DataLoss,
     },
     /// All faults end, but some servers may go away.
     Heal,
     /// These servers are back.
-    Return,
+    RestoreServers,
 }
 
-impl Next {
+impl SimEvent {
     /// The process that gets the event, and whether its JavaScript thread must run for that.
     pub(crate) fn process(&self) -> Option<(usize, bool)> {
         match self {
@@ -96,9 +96,9 @@ impl Next {
             | Self::Answer { process, .. }
             | Self::Broken { process, .. }
             | Self::Connect { process, .. }
-            | Self::Greeted { process, .. }
-            | Self::Silence { process, .. }
-            | Self::Sight { process, .. } => Some((*process, false)),
+            | Self::Connected { process, .. }
+            | Self::CheckTimeout { process, .. }
+            | Self::Notification { process, .. } => Some((*process, false)),
             _ => None,
         }
     }

@@ -9,20 +9,20 @@ use super::clock::{Clock, Time};
 
 /// Which promises are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Regime {
+pub(crate) enum FaultModel {
     /// All assumptions hold, so every promise must hold.
-    Assumed,
+    WithinAssumptions,
     /// Clocks of servers jump, and keys are deleted. Only promises that need no assumption must hold, and no two
     /// holders may share a token.
-    Broken,
+    BeyondAssumptions,
     /// As in `Broken`, and fences are lost too.
-    Fenceless,
+    LosesFences,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
-    pub(crate) regime: Regime,
+    pub(crate) regime: FaultModel,
     pub(crate) config: Config,
     pub(crate) servers: Vec<Clock>,
     /// The server that each address leads to. Two addresses may lead to the same one.
@@ -55,12 +55,12 @@ pub(crate) struct Plan {
     /// No holder may lose its lock.
     pub(crate) keeps_locks: bool,
     /// Servers that go away when all other faults end.
-    pub(crate) away: Option<Away>,
+    pub(crate) away: Option<MinorityOutage>,
 }
 
 /// A minority of servers. Calls must succeed without them.
 #[derive(Clone, Debug)]
-pub(crate) struct Away {
+pub(crate) struct MinorityOutage {
     pub(crate) servers: Vec<usize>,
     /// The servers are stopped. Otherwise they are killed.
     pub(crate) hang: bool,
@@ -104,7 +104,7 @@ pub(crate) struct Op {
     /// How many calls may hold the key at once.
     pub(crate) limit: usize,
     /// The holder releases the lock as soon as it hears that it has lost it.
-    pub(crate) looks: bool,
+    pub(crate) releases_on_loss: bool,
     /// The call holds its keys together with others, and writes nothing.
     pub(crate) shared: bool,
 }
@@ -117,12 +117,12 @@ pub(crate) enum Cancel {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Fault {
-    pub(crate) when: When,
-    pub(crate) what: What,
+    pub(crate) when: Trigger,
+    pub(crate) what: FaultKind,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum When {
+pub(crate) enum Trigger {
     At(Time),
     /// A process has been granted a lock for the nth time.
     Granted {
@@ -142,41 +142,41 @@ pub(crate) enum When {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum What {
+pub(crate) enum FaultKind {
     /// A process stops for a while.
-    Pause { process: usize, span: Span },
+    Pause { process: usize, span: PauseLength },
     /// The JavaScript thread of a process hangs. The lock's core goes on.
     Stall { process: usize, span: Time },
     /// A process is killed. Later a new one takes its place.
     Crash { process: usize, span: Time },
     /// A server stops for a while. Then it carries out the requests that arrived meanwhile.
-    Stop { server: usize, span: Time },
+    FreezeServer { server: usize, span: Time },
     /// A server answers every request, but `delay` later.
     Lag { server: usize, delay: Time, span: Time },
     /// A server is killed. It starts again later, and may have lost data.
-    Restart { server: usize, span: Time, forgets: Forgets },
+    Restart { server: usize, span: Time, forgets: DataLoss },
     /// A connection breaks. Requests on their way are lost, or arrive later.
-    Cut { process: usize, node: usize, arrives: bool, late: Time },
+    ResetConnection { process: usize, node: usize, arrives: bool, late: Time },
     /// No message gets through, in one direction or in both.
-    Hold { process: usize, node: usize, there: bool, back: bool, span: Time },
+    Partition { process: usize, node: usize, there: bool, back: bool, span: Time },
     /// The next request arrives a second time, `late` after the first time.
     Duplicate { process: usize, node: usize, late: Time },
     /// A server has no memory for new keys.
-    Fill { server: usize, span: Time },
+    OutOfMemory { server: usize, span: Time },
     /// The wall clock of a server jumps.
-    Jump { server: usize, ms: i64 },
+    ClockJump { server: usize, ms: i64 },
     /// All locks on a server are deleted, and the fences too if `fences` is set.
     Flush { server: usize, fences: bool },
     /// One key on a server is deleted.
     Delete { server: usize, key: u8 },
     /// Another program writes to a key, with or without a ttl.
-    Squat { server: usize, key: u8, ms: Option<u64> },
+    ForeignWrite { server: usize, key: u8, ms: Option<u64> },
     /// A process looks up the name of a node, which leads to another one.
-    Move { process: usize, from: usize, to: usize },
+    DnsChange { process: usize, from: usize, to: usize },
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Forgets {
+pub(crate) enum DataLoss {
     Everything,
     Since(Time),
     Nothing,
@@ -185,7 +185,7 @@ pub(crate) enum Forgets {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Span {
+pub(crate) enum PauseLength {
     For(Time),
     /// Until the locks of the process end, plus this many nanoseconds.
     PastDeadline(i64),
@@ -193,18 +193,21 @@ pub(crate) enum Span {
 
 /// If a server's clock jumps by more milliseconds than this, locks may outlive the history, and fences may be too high
 /// for any quorum.
-pub(crate) const LEAP: u64 = 4000;
+pub(crate) const LARGE_CLOCK_JUMP_MS: u64 = 4000;
 
 impl Plan {
     /// Whether all processes use the same servers, and these keep each key until it expires.
     pub(crate) fn keeps_keys(&self) -> bool {
-        let is_loss = |fault: &Fault| matches!(fault.what, What::Restart { .. } | What::Move { .. });
-        self.regime == Regime::Assumed && !self.is_staged && self.lists.is_empty() && !self.faults.iter().any(is_loss)
+        let is_loss = |fault: &Fault| matches!(fault.what, FaultKind::Restart { .. } | FaultKind::DnsChange { .. });
+        self.regime == FaultModel::WithinAssumptions
+            && !self.is_staged
+            && self.lists.is_empty()
+            && !self.faults.iter().any(is_loss)
     }
 
     /// Whether a server's clock jumps by more than [`LEAP`]. Tokens must be right even then, but calls may fail.
     pub(crate) fn has_leaps(&self) -> bool {
-        let is_leap = |fault: &Fault| matches!(fault.what, What::Jump { ms, .. } if ms.unsigned_abs() > LEAP);
+        let is_leap = |fault: &Fault| matches!(fault.what, FaultKind::ClockJump { ms, .. } if ms.unsigned_abs() > LARGE_CLOCK_JUMP_MS);
         self.faults.iter().any(is_leap)
     }
 }

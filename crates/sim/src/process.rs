@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use quorlock_core::{ClientId, Config, Engine, Moment, Slot, System};
 
 use super::clock::{Clock, Time};
-use super::next::Next;
+use super::next::SimEvent;
 use super::rng::Rng;
 use super::turns::Turn;
 
 /// The random numbers and the wall clock for the core.
-pub(crate) struct Draws {
+pub(crate) struct SimPlatform {
     rng: Rng,
     wall: u64,
 }
 
-impl System for Draws {
+impl System for SimPlatform {
     fn bits(&mut self) -> u64 {
         self.rng.bits()
     }
@@ -27,19 +27,19 @@ impl System for Draws {
 
 pub(crate) struct Process {
     pub(crate) core: Engine,
-    pub(crate) draws: Draws,
+    pub(crate) draws: SimPlatform,
     pub(crate) clock: Clock,
     pub(crate) client: ClientId,
     /// How often the process was killed and replaced.
-    pub(crate) life: u32,
+    pub(crate) incarnation: u32,
     pub(crate) is_alive: bool,
     pub(crate) is_paused: bool,
     /// The JavaScript thread hangs.
     pub(crate) is_stalled: bool,
     /// Events that wait until the process goes on.
-    pub(crate) stash: Vec<Next>,
+    pub(crate) stash: Vec<SimEvent>,
     /// Events that wait for the JavaScript thread.
-    pub(crate) thread_stash: Vec<Next>,
+    pub(crate) thread_stash: Vec<SimEvent>,
     /// The call of each slot.
     pub(crate) calls: BTreeMap<Slot, usize>,
     /// The last lock that the nodes granted for each set of keys.
@@ -64,10 +64,10 @@ impl Process {
         let client = core.join(clock.moment(now), "").expect("a new engine has room for a client");
         Self {
             core,
-            draws: Draws { rng: Rng::new(seed, 1000 + number * 100 + u64::from(life)), wall: clock.wall(now) },
+            draws: SimPlatform { rng: Rng::new(seed, 1000 + number * 100 + u64::from(life)), wall: clock.wall(now) },
             clock: clock.clone(),
             client,
-            life,
+            incarnation: life,
             is_alive: true,
             is_paused: false,
             is_stalled: false,
@@ -87,7 +87,7 @@ impl Process {
     }
 
     /// Returns the time on the monotonic clock of the process, and sets the wall clock for the core.
-    pub(crate) fn look(&mut self, now: Time) -> Moment {
+    pub(crate) fn read_clock(&mut self, now: Time) -> Moment {
         self.draws.wall = self.clock.wall(now);
         self.clock.moment(now)
     }

@@ -8,7 +8,7 @@ use quorlock_core::Config;
 use super::clock::{Clock, MS};
 use super::draw::draw;
 use super::history::run;
-use super::plan::{Latency, Op, Plan, Regime};
+use super::plan::{FaultModel, Latency, Op, Plan};
 use super::rng::Rng;
 use super::stage_turns::share_keys;
 
@@ -17,7 +17,7 @@ fn check(seeds: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Vec<Op>)) {
     for seed in 0..seeds {
         let clock = Clock { ppm: 0, wall: 1_763_000_000_000_000, is_frozen: false };
         let mut plan = Plan {
-            regime: Regime::Assumed,
+            regime: FaultModel::WithinAssumptions,
             config: Config { max_ttl: Duration::from_secs(2), ..Config::new(3) },
             servers: vec![clock.clone(); 3],
             addresses: vec![0, 1, 2],

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use super::draw::draw;
-use super::history::{Figures, Violation, run, run_seed};
+use super::history::{Stats, Violation, run, run_seed};
 use super::shrink::shrink;
 
 /// Every seed that is a multiple of this runs twice, and must give the same history.
@@ -14,7 +14,7 @@ const TWICE: u64 = 100;
 
 #[derive(Default)]
 struct Sum {
-    figures: Figures,
+    figures: Stats,
     histories: u64,
     hash: u64,
     failure: Option<(u64, Violation)>,

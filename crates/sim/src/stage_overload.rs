@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::clock::{MS, SECOND};
-use super::plan::{Fault, Op, Plan, What, When};
+use super::plan::{Fault, FaultKind, Op, Plan, Trigger};
 use super::rng::Rng;
 use super::stage::op;
 
@@ -26,8 +26,8 @@ pub(super) fn answer_late(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, ser
 
     // Some processes wait four times as long as the plan's `node_timeout`.
     let lag = |server: &usize| {
-        let what = What::Lag { server: *server, delay: rng.between(410, 900) * MS, span };
-        Fault { when: When::At(begin + SECOND), what }
+        let what = FaultKind::Lag { server: *server, delay: rng.between(410, 900) * MS, span };
+        Fault { when: Trigger::At(begin + SECOND), what }
     };
     plan.faults = servers[..2].iter().map(lag).collect();
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use quorlock_core::RestartGuard;
 
 use super::clock::{MS, SECOND};
-use super::plan::{Fault, Forgets, Op, Plan, Span, What, When};
+use super::plan::{DataLoss, Fault, FaultKind, Op, PauseLength, Plan, Trigger};
 use super::rng::Rng;
-use super::stage::{away, op};
+use super::stage::{op, partition};
 
 /// How far the clocks of processes are wrong, in microseconds: a little less than the servers tolerate.
 const OFF: i64 = 990_000;
@@ -33,13 +33,16 @@ pub(super) fn rewind(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [lost, l
     let second = ttl + ttl / 50 + SECOND + rng.below(SECOND / 2);
     *ops = vec![op(plan, 0, begin, long), op(plan, 1, begin + second, MS)];
     plan.end = begin + long;
-    let granted = When::Granted { process: 0, nth: 1 };
-    let restart = What::Restart { server: lost, span: rng.below(20 * MS), forgets: Forgets::Everything };
+    let granted = Trigger::Granted { process: 0, nth: 1 };
+    let restart = FaultKind::Restart { server: lost, span: rng.below(20 * MS), forgets: DataLoss::Everything };
     plan.faults = vec![
-        Fault { when: When::At(begin - MS / 2), what: What::Cut { process: 0, node: late, arrives: false, late: 0 } },
+        Fault {
+            when: Trigger::At(begin - MS / 2),
+            what: FaultKind::ResetConnection { process: 0, node: late, arrives: false, late: 0 },
+        },
         Fault { when: granted, what: restart },
-        Fault { when: granted, what: What::Pause { process: 0, span: Span::For(long) } },
-        Fault { when: granted, what: away(1, own, long) },
+        Fault { when: granted, what: FaultKind::Pause { process: 0, span: PauseLength::For(long) } },
+        Fault { when: granted, what: partition(1, own, long) },
     ];
 }
 
@@ -66,13 +69,13 @@ pub(super) fn reclaim(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.faults.clear();
     for number in 1..=restarts {
         let (at, span) = (begin + 4 * SECOND * number, rng.below(SECOND));
-        let forgets = rng.pick(&[Forgets::Everything, Forgets::AsReplica]);
-        plan.faults.push(Fault { when: When::At(at), what: What::Restart { server: 0, span, forgets } });
+        let forgets = rng.pick(&[DataLoss::Everything, DataLoss::AsReplica]);
+        plan.faults.push(Fault { when: Trigger::At(at), what: FaultKind::Restart { server: 0, span, forgets } });
         if rng.percent(50) {
             let process = rng.index(plan.processes.len());
             let any = rng.below(span + 1);
             let start = rng.pick(&[any, span + any / 10]);
-            plan.faults.push(Fault { when: When::At(at + 1), what: What::Crash { process, span: start } });
+            plan.faults.push(Fault { when: Trigger::At(at + 1), what: FaultKind::Crash { process, span: start } });
             // It wants a lock at once.
             ops.push(op(plan, process, at + start + rng.between(1, 50) * MS, MS));
         }
@@ -94,13 +97,13 @@ pub(super) fn lose_all(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.end = begin + long;
     plan.faults.clear();
     for server in 0..plan.servers.len() {
-        let restart = What::Restart { server, span: rng.below(SECOND / 4), forgets: Forgets::Everything };
-        plan.faults.push(Fault { when: When::At(at), what: restart });
+        let restart = FaultKind::Restart { server, span: rng.below(SECOND / 4), forgets: DataLoss::Everything };
+        plan.faults.push(Fault { when: Trigger::At(at), what: restart });
     }
     *ops = vec![Op { renew: true, ttl: Duration::from_secs(5), ..op(plan, 0, begin, long) }];
     for process in 1..plan.processes.len() {
         let start = rng.below(SECOND);
-        plan.faults.push(Fault { when: When::At(at), what: What::Crash { process, span: start } });
+        plan.faults.push(Fault { when: Trigger::At(at), what: FaultKind::Crash { process, span: start } });
         ops.push(op(plan, process, at + start + rng.between(1, 500) * MS, MS));
     }
 }

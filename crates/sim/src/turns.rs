@@ -3,7 +3,7 @@
 use quorlock_core::Id;
 
 use super::clock::Time;
-use super::history::History;
+use super::history::Simulation;
 
 /// A lock that the nodes have granted to a process, and that its calls may have handed over since.
 #[derive(Clone, Debug)]
@@ -14,7 +14,7 @@ pub(crate) struct Turn {
     freed: Time,
 }
 
-impl History {
+impl Simulation {
     /// A call got the lock, from the nodes or from the call before it.
     pub(crate) fn check_turn(&mut self, index: usize, id: Id) {
         let (now, op) = (self.now, self.calls.list[index].op.clone());
