@@ -5,7 +5,7 @@
 use std::ops::Deref;
 use std::rc::Rc;
 
-use quorlock_core::{Call, Event, Keys, PLACES_MAX, Retry};
+use quorlock_core::{Call, Event, Keys, MAX_PERMITS, Retry};
 
 use super::settings::{CallConfig, span};
 use super::table::{KEEP, NO_WAIT, RENEW, SHARED};
@@ -50,7 +50,7 @@ impl JsClient {
         call.may_be_kept = has(KEEP);
         call.shared = has(SHARED);
         if let Some(CallConfig { limit, max_hold }) = config {
-            call.limit = limit.map_or(1, |limit| limit as usize).clamp(1, PLACES_MAX);
+            call.limit = limit.map_or(1, |limit| limit as usize).clamp(1, MAX_PERMITS);
             call.max_hold = max_hold.map(span);
         }
         self.client.call(|slot| Event::Acquire { slot, call })

@@ -322,7 +322,7 @@ impl Attempt {
             return;
         };
         self.round.answer_late(node, (yes, no, fault.clone()));
-        let is_asked = self.asks_about_all_places();
+        let is_asked = self.reads_all_permits();
         if let Some(ballot) = &mut self.last_failed {
             ballot.cast(node, yes, no, fault.clone());
             if no != 0 && !is_asked {
@@ -414,7 +414,7 @@ impl Attempt {
         if !self.waits_for_others() {
             self.deadline = context.now + context.config.patience(self.call.ttl);
         }
-        if self.call.limit > 1 && !self.choose_place(context) {
+        if self.call.limit > 1 && !self.choose_permit(context) {
             // This process has all places that the call knows of.
             return if self.may_retry(context) { self.sleep(context) } else { Step::OutOfTime };
         }
@@ -473,7 +473,7 @@ impl Attempt {
         self.yield_unused_keys(context);
         if self.call.limit > 1 {
             // Another call of this process may ask for the place.
-            context.lines.leave_place(call, &self.spot);
+            context.lines.unreserve_permit(call, &self.spot);
         }
         let return_end = context.return_end().min(self.connections_deadline());
         if context.now < self.deadline.min(return_end) {
@@ -487,10 +487,10 @@ impl Attempt {
         }
 
         self.plan_probe(context);
-        let keys = self.places_to_probe(context);
+        let keys = self.permits_to_read(context);
         for (node, vote) in self.round.ballot().votes().iter().enumerate() {
             // A node that granted one place, or has not answered yet, still knows which other places are free.
-            let is_asked = if self.asks_about_all_places() { vote.fault.is_none() } else { vote.no != 0 };
+            let is_asked = if self.reads_all_permits() { vote.fault.is_none() } else { vote.no != 0 };
             if is_asked {
                 context.probe(node, call, self.rounds, &keys);
             }
@@ -568,16 +568,16 @@ impl Attempt {
             return Step::Wait(self.timer());
         }
         self.close_gate(context, node, &found);
-        let found = self.note_places(node, found);
+        let found = self.record_free_permits(node, found);
         let Some(ballot) = &mut self.last_failed else {
             return Step::Wait(self.timer());
         };
         ballot.note_holdings(node, context.now, found);
         if matches!(self.phase, Phase::Probing { .. }) && self.knows_enough(context) {
-            return self.try_free_place(context).unwrap_or_else(|| self.end(context));
+            return self.retry_free_permit(context).unwrap_or_else(|| self.end(context));
         }
         if self.is_asleep()
-            && let Some(step) = self.try_free_place(context)
+            && let Some(step) = self.retry_free_permit(context)
         {
             return step;
         }

@@ -205,7 +205,7 @@ mod tests {
             let values = [Value::Array(numbers.iter().copied().map(Value::Int).collect())];
             read_all(&group, HASH, &values).unwrap().remove(0)
         };
-        let entered = |free, remaining| Reply::Entered(Entered { ahead: 3, free, remaining });
+        let entered = |free, remaining| Reply::Entered(Entered { ahead: 3, free_permit: free, remaining });
         assert_eq!(read(&[3, 2, 0]), entered(Some(1), Duration::ZERO));
         assert_eq!(read(&[3, 0, 70]), entered(None, Duration::from_millis(70)));
         assert_eq!(read(&[3, 0, -1]), entered(None, Duration::MAX));

@@ -9,9 +9,9 @@ use crate::types::Keys;
 
 impl Attempt {
     /// Chooses the place for the next round. Returns false if this process uses all places that the call knows of.
-    pub(super) fn choose_place(&mut self, context: &mut CallContext<'_>) -> bool {
+    pub(super) fn choose_permit(&mut self, context: &mut CallContext<'_>) -> bool {
         let (call, named, bits) = (context.call, self.free_place.take(), context.system.bits());
-        let chosen = context.lines.choose((call, &self.spot, self.call.limit), named, bits);
+        let chosen = context.lines.reserve_permit((call, &self.spot, self.call.limit), named, bits);
         let is_chosen = chosen.is_some();
         if let Some((place, keys)) = chosen {
             (self.spot.place, self.keys) = (place, keys);
@@ -30,17 +30,17 @@ impl Attempt {
         self.free_on.clear();
     }
 
-    pub(super) fn asks_about_all_places(&self) -> bool {
+    pub(super) fn reads_all_permits(&self) -> bool {
         self.probes_all_places
     }
 
-    pub(super) fn places_to_probe(&self, context: &CallContext<'_>) -> Keys {
-        if self.asks_about_all_places() { context.lines.keys(&self.spot, self.call.limit) } else { self.keys.clone() }
+    pub(super) fn permits_to_read(&self, context: &CallContext<'_>) -> Keys {
+        if self.reads_all_permits() { context.lines.keys(&self.spot, self.call.limit) } else { self.keys.clone() }
     }
 
     /// Notes which places are free. Returns what the node has said about the place that the call asked for.
-    pub(super) fn note_places(&mut self, node: usize, mut found: Vec<KeyState>) -> Vec<KeyState> {
-        if !self.asks_about_all_places() {
+    pub(super) fn record_free_permits(&mut self, node: usize, mut found: Vec<KeyState>) -> Vec<KeyState> {
+        if !self.reads_all_permits() {
             return found;
         }
         self.free_on.resize(found.len(), NodeSet::default());
@@ -52,7 +52,7 @@ impl Attempt {
 
     /// The call may have asked for a taken place while others are free. Then it asks for one of those at once, but only once between
     /// two polls. It picks at random, so that processes that look at the same time do not all ask for the same place.
-    pub(super) fn try_free_place(&mut self, context: &mut CallContext<'_>) -> Option<Step> {
+    pub(super) fn retry_free_permit(&mut self, context: &mut CallContext<'_>) -> Option<Step> {
         let is_free = |place: &usize| {
             self.free_on[*place].len() >= context.quorum() && !context.lines.is_place_used(&self.spot, *place)
         };

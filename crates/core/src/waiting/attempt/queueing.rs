@@ -10,7 +10,7 @@ use crate::prelude::*;
 use crate::redlock::ballot::Ballot;
 use crate::slots::SlotKey;
 use crate::types::{FaultCode, Id, Keys, Moment};
-use crate::waiting::lines::place_of;
+use crate::waiting::lines::parse_permit_key;
 use crate::waiting::queue::{Calling, Entering, queue_node};
 
 /// How often the first call in a queue checks whether the key is free. Some programs release it without calling the next process. The
@@ -151,7 +151,7 @@ impl Attempt {
         if round != self.rounds || !self.is_asleep() {
             return Step::Wait(self.timer());
         }
-        let Reply::Entered(Entered { ahead, free, remaining }) = *reply else {
+        let Reply::Entered(Entered { ahead, free_permit: free, remaining }) = *reply else {
             let code = reply.votes().and_then(|(_, _, fault)| Some(fault.as_ref()?.code));
             self.is_queued &= code == Some(FaultCode::Connect); // then it enters again as soon as the connection is back
             if code == Some(FaultCode::NoPerm) {
@@ -206,7 +206,7 @@ impl Attempt {
 
     /// It is the turn of this call: the key is free, or others share it. Returns `None` if the call cannot use it.
     pub(crate) fn on_called(&mut self, context: &mut CallContext<'_>, key: &str) -> Option<Step> {
-        let place = place_of(key).1;
+        let place = parse_permit_key(key).1;
         if place >= self.call.limit {
             return None;
         }
