@@ -113,7 +113,7 @@ pub(crate) struct Attempt {
     has_asked_twice: bool,
     /// For each place of the key, the nodes on which it is free.
     free_on: Vec<NodeSet>,
-    gate: Option<Lock>,
+    intent_lock: Option<Lock>,
 }
 
 impl Attempt {
@@ -151,7 +151,7 @@ impl Attempt {
             probes_all_places: false,
             has_asked_twice: false,
             free_on: Vec::new(),
-            gate: None,
+            intent_lock: None,
             call,
         }
     }
@@ -567,7 +567,7 @@ impl Attempt {
         if round != self.rounds || !self.is_between_rounds() {
             return Step::Wait(self.timer());
         }
-        self.close_gate(context, node, &found);
+        self.acquire_intent(context, node, &found);
         let found = self.record_free_permits(node, found);
         let Some(ballot) = &mut self.last_failed else {
             return Step::Wait(self.timer());
@@ -654,7 +654,7 @@ impl Attempt {
     /// Whether nodes call this one when it is its turn. Then it only polls to keep its seat, and in case that the queue is lost. But only a
     /// round tells whether others share the key, and closes the gate again.
     fn hears_calls(&self) -> bool {
-        self.is_queued && self.gate.is_none()
+        self.is_queued && self.intent_lock.is_none()
     }
 
     /// The last round has failed. The call sleeps until the next poll.
@@ -713,7 +713,7 @@ impl Attempt {
     /// The call has got this lock.
     pub(crate) fn on_granted(&mut self, context: &mut Context, call: SlotKey, lock: SlotKey) {
         self.phase = Phase::Granted { lock };
-        self.open_gate(context);
+        self.release_intent(context);
         self.leave_queues(context, call);
     }
 

@@ -6,12 +6,12 @@ use core::time::Duration;
 
 use super::Attempt;
 use crate::context::{CallContext, Context, Unwanted};
-use crate::message::{Extra, GATE, KeyState};
+use crate::message::{Extra, INTENT_KEY_SUFFIX, KeyState};
 use crate::prelude::*;
 use crate::types::{Keys, SHARED};
 
 /// The gate opens after this time if the process has died that closed it. A call that waits longer keeps it closed.
-const CLOSED_MAX: Duration = Duration::from_secs(5);
+const INTENT_TTL: Duration = Duration::from_secs(5);
 
 /// Whether the key is held by calls that share it.
 fn is_shared(state: &KeyState) -> bool {
@@ -20,22 +20,22 @@ fn is_shared(state: &KeyState) -> bool {
 
 impl Attempt {
     /// A node has said who holds the keys. If they are shared, the call closes the gate there.
-    pub(super) fn close_gate(&mut self, context: &mut CallContext<'_>, node: usize, found: &[KeyState]) {
+    pub(super) fn acquire_intent(&mut self, context: &mut CallContext<'_>, node: usize, found: &[KeyState]) {
         let waits = self.waits_for_others() && !self.spot.shared && self.call.limit == 1;
         if !waits || !found.iter().any(is_shared) {
             return;
         }
-        let gate = self.gate.get_or_insert_with(|| {
-            let left = self.deadline.since(context.now).min(CLOSED_MAX);
-            let keys = self.call.keys.iter().map(|key| format!("{key}{GATE}").into()).collect();
+        let gate = self.intent_lock.get_or_insert_with(|| {
+            let left = self.deadline.since(context.now).min(INTENT_TTL);
+            let keys = self.call.keys.iter().map(|key| format!("{key}{INTENT_KEY_SUFFIX}").into()).collect();
             context.new_lock(Keys::many(keys), Extra::default(), left)
         });
         gate.acquire(context, node);
     }
 
     /// The call has the keys, or waits no longer.
-    pub(crate) fn open_gate(&mut self, context: &mut Context) {
-        if let Some(lock) = self.gate.take() {
+    pub(crate) fn release_intent(&mut self, context: &mut Context) {
+        if let Some(lock) = self.intent_lock.take() {
             context.unwanted.push(Unwanted { lock, asked_by: None });
         }
     }
