@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorlock_core::{Fault, FaultCode, Registry, Reply, Told};
+use quorlock_core::{Fault, FaultCode, MembershipReply, Reply, Told};
 use quorlock_redis::ServerInfo;
 
 /// The process is warned if its clock and a server's are further apart. Less only costs fenced locks a second round trip.
@@ -31,7 +31,7 @@ impl Warnings {
     }
 }
 
-pub(super) const OTHER_NODES: &str = "for half an hour, other processes have used other nodes with this keyPrefix. If a node fails, two of them \
+pub(super) const MEMBERSHIP_CONFLICT_WARNING: &str = "for half an hour, other processes have used other nodes with this keyPrefix. If a node fails, two of them \
      can hold one lock. Give all processes the same nodes, or a keyPrefix of their own: quorlock/docs/operations.md#changing-the-nodes";
 
 /// The topic and the text of the warning that this reply gives reason for. `wall` is this process's clock in
@@ -40,10 +40,10 @@ pub(super) fn from_reply(reply: &Reply, wall: impl FnOnce() -> u64) -> Option<(&
     match reply {
         Reply::Voted { fault: Some(fault), .. } => from_fault(fault),
         Reply::Unrecorded { told: Told { clock: Some(clock), .. }, .. } => from_clock(*clock, wall()),
-        Reply::Registered(registry) if !registry.closed_for.is_zero() => {
+        Reply::Membership(registry) if !registry.version_barrier_for.is_zero() => {
             Some(("version", Fault::outdated().message.to_string()))
         }
-        Reply::Registered(Registry { clock: Some(clock), .. }) => from_clock(*clock, wall()),
+        Reply::Membership(MembershipReply { clock: Some(clock), .. }) => from_clock(*clock, wall()),
         _ => None,
     }
 }
@@ -99,10 +99,10 @@ mod tests {
             assert_eq!(topic(&told(Some(clock))), Some("clock"));
         }
         assert_eq!(topic(&told(Some(WALL + APART))), None, "this far apart is still allowed");
-        let registry = Registry { clock: Some(WALL - APART - 1), ..Registry::default() };
-        assert_eq!(topic(&Reply::Registered(registry.clone())), Some("clock"));
-        let closed = Registry { closed_for: Duration::from_secs(1), ..registry };
-        assert_eq!(topic(&Reply::Registered(closed)), Some("version"));
+        let registry = MembershipReply { clock: Some(WALL - APART - 1), ..MembershipReply::default() };
+        assert_eq!(topic(&Reply::Membership(registry.clone())), Some("clock"));
+        let closed = MembershipReply { version_barrier_for: Duration::from_secs(1), ..registry };
+        assert_eq!(topic(&Reply::Membership(closed)), Some("version"));
     }
 
     #[test]

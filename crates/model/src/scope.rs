@@ -93,7 +93,7 @@ impl Scope {
                 fencing: of("fencing", process) == 1,
                 drift_factor: of("drift", process) as f64 / 1000.0,
                 restart_guard: *guard.unwrap_or(&usual.restart_guard),
-                has_records: of("records", 0) == 1,
+                tracks_membership: of("records", 0) == 1,
                 ..usual
             };
             let keys = of("keys", process).to_string().chars().map(|key| String::from(key).into()).collect();
@@ -122,7 +122,7 @@ impl Scope {
 
 impl Scope {
     pub(crate) fn has_records(&self) -> bool {
-        self.programs[0].config.has_records
+        self.programs[0].config.tracks_membership
     }
 
     /// Whether restarted servers may vote again before the locks that they have forgotten have expired.

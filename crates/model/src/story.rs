@@ -43,7 +43,7 @@ fn told(before: &World<'_>, after: &World<'_>, Action(what, on): Action) -> Opti
                 Command::RecordTokens { .. } => "to record larger tokens",
                 Command::Release => "to delete its lock",
                 Command::Mark(_) => "to note that it grants locks",
-                Command::Register(_) | Command::ReadRecords => "which nodes are in use",
+                Command::SyncMembership(_) | Command::ReadRecords => "which nodes are in use",
                 Command::Probe => "who has the lock",
                 _ => "for something else",
             };

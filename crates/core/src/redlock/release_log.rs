@@ -11,7 +11,7 @@
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use crate::context::NO_CALL;
+use crate::context::MEMBERSHIP_SLOT;
 use crate::message::{Command, Extra};
 use crate::redlock::net::{IGNORED, Net, RequestBody};
 use crate::types::{Id, Keys, Moment};
@@ -68,7 +68,7 @@ impl Net {
 
         for Released { keys, id, shared, .. } in log.entries.iter().rev().filter(|entry| now < entry.expiry) {
             let extra = Extra { shared: *shared, ..Extra::default() };
-            self.send(node, NO_CALL, IGNORED, Command::Release, RequestBody { keys, id: *id, extra });
+            self.send(node, MEMBERSHIP_SLOT, IGNORED, Command::Release, RequestBody { keys, id: *id, extra });
         }
         self.release_log = log;
     }

@@ -9,7 +9,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 impl Script {
     fn connected_with_records() -> Self {
-        let mut script = Self::unconnected(Config { has_records: true, ..config(3) });
+        let mut script = Self::unconnected(Config { tracks_membership: true, ..config(3) });
         for node in 0..3 {
             let run = Some(format!("{:08x}", node + 1).into());
             let identity = ServerIdentity { run, uptime: Some(100 * SECOND), ..ServerIdentity::default() };
@@ -71,5 +71,5 @@ fn the_first_lock_after_a_long_time_waits_for_the_records() {
     script.requests_in(120);
     script.acquire(call("k", ms(5000)));
     let commands = script.commands(0);
-    assert!(matches!(commands[..], [Command::Register(_)]), "{commands:?}");
+    assert!(matches!(commands[..], [Command::SyncMembership(_)]), "{commands:?}");
 }

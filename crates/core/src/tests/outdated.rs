@@ -14,7 +14,7 @@ fn used() -> Script {
 
 fn with_uptime(uptime: Duration) -> Script {
     let restart_guard = RestartGuard::Observed;
-    let mut script = Script::unconnected(Config { has_records: true, restart_guard, ..config(3) });
+    let mut script = Script::unconnected(Config { tracks_membership: true, restart_guard, ..config(3) });
     for node in 0..3 {
         let run = Some(format!("{:08x}", node + 1).into());
         let identity = ServerIdentity { run, uptime: Some(uptime), ..ServerIdentity::default() };
@@ -60,10 +60,10 @@ fn a_new_process_asks_new_nodes_for_no_lock_before_it_has_read_their_records() {
     let mut script = with_uptime(Duration::ZERO);
     let slot = script.acquire(call("k", ms(5000)));
     script.advance(ms(1000));
-    while script.core.context.node_lists.is_new {
+    while script.core.context.node_lists.needs_initial_sync {
         for node in 0..3 {
             for request in script.take(node) {
-                assert!(!request.command.is_new() || !script.core.context.node_lists.is_new);
+                assert!(!request.command.is_new() || !script.core.context.node_lists.needs_initial_sync);
                 script.execute(node, &request);
             }
         }

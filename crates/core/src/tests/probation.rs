@@ -2,8 +2,8 @@
 
 use super::script::{Script, call, ms};
 use crate::{
-    Call, Command, Config, Event, FaultCode, Id, Keys, ListEntry, NodeList, NodeStatus, NoticeKind, Request, Retry,
-    ServerIdentity, Tag,
+    Call, Command, Config, Event, FaultCode, Id, Keys, Membership, MembershipRecord, NodeStatus, NoticeKind, Request,
+    Retry, ServerIdentity, Tag,
 };
 
 const OLD: Option<u64> = Some(1000);
@@ -11,7 +11,7 @@ const UNREACHABLE: Option<u64> = None;
 
 /// A process that has not connected yet. The `run_id`s of its servers are 1, 2 and 3.
 fn newcomer() -> Script {
-    Script::unconnected(Config { has_records: true, ..Config::new(3) })
+    Script::unconnected(Config { tracks_membership: true, ..Config::new(3) })
 }
 
 impl Script {
@@ -30,12 +30,16 @@ impl Script {
 
     /// Another process tells a node that it has been locking on these servers since that second of the node's uptime.
     fn record(&mut self, node: usize, servers: &[u32], since: u32) {
-        let list = NodeList { nodes: 3, quorum: 2, max_ttl_ms: 60_000, ..NodeList::default() };
-        let entry =
-            ListEntry { list: list.with_servers(servers.iter().copied()), run: node as u32 + 1, since, seen: since };
+        let list = Membership { nodes: 3, quorum: 2, max_ttl_ms: 60_000, ..Membership::default() };
+        let entry = MembershipRecord {
+            list: list.with_servers(servers.iter().copied()),
+            run: node as u32 + 1,
+            since,
+            seen: since,
+        };
         let request = Request {
             tag: Tag { slot: 0, generation: 0, number: 0 },
-            command: Command::Register(Box::new(entry)),
+            command: Command::SyncMembership(Box::new(entry)),
             keys: Keys::one(":quorlock:nodes"),
             id: Id::NIL,
             tokens: None,

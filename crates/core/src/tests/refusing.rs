@@ -1,7 +1,7 @@
 //! A node that answers, and refuses all locks.
 
 use super::script::{Script, call, config, ms};
-use crate::{Event, Fault, FaultCode, NodeChange, NoticeKind, Registry, Reply, Tag, TaggedReply};
+use crate::{Event, Fault, FaultCode, MembershipReply, NodeChange, NoticeKind, Reply, Tag, TaggedReply};
 
 impl Script {
     fn change(&mut self) -> Option<(usize, &'static str)> {
@@ -80,7 +80,7 @@ fn the_answer_to_the_list_of_nodes_counts_as_a_vote() {
     assert_eq!(answer(refused(FaultCode::NoPerm)), None, "the right to the record is not needed for locks");
     assert_eq!(answer(refused(FaultCode::ReadOnly)), Some((1, "refusing")));
     assert_eq!(answer(refused(FaultCode::ReadOnly)), None);
-    assert_eq!(answer(Reply::Registered(Registry::default())), Some((1, "up")));
+    assert_eq!(answer(Reply::Membership(MembershipReply::default())), Some((1, "up")));
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn a_server_that_takes_the_list_of_nodes_may_still_deny_locks() {
     let change = script.change();
     let Some((node, "refusing")) = change else { panic!("{change:?}") };
     let tag = Tag { slot: u32::MAX, generation: 0, number: 0 };
-    let answer = TaggedReply { tag, reply: Reply::Registered(Registry::default()) };
+    let answer = TaggedReply { tag, reply: Reply::Membership(MembershipReply::default()) };
     script.step(Event::Answer { node, answer });
     assert_eq!(script.change(), None);
 }

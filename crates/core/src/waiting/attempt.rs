@@ -280,7 +280,7 @@ impl Attempt {
         if context.nodes.voting() < context.quorum() || context.now >= until {
             return self.end(context);
         }
-        if !context.node_lists.are_awaited() {
+        if !context.node_lists.is_syncing() {
             return self.stand_ready();
         }
         self.phase = Phase::Contact { until };
@@ -354,7 +354,7 @@ impl Attempt {
             Phase::Ready if self.rounds == 0 => Step::OutOfTime,
             Phase::Ready => self.end(context),
             Phase::Sleeping { .. } if context.now >= self.wait_limit() => self.try_a_last_time(context),
-            Phase::Sleeping { poll, expiry, wakeup } if context.node_lists.are_awaited() => {
+            Phase::Sleeping { poll, expiry, wakeup } if context.node_lists.is_syncing() => {
                 // A node will say in a moment which lists of nodes are in use.
                 let soon = context.now + SLEEP_FLOOR;
                 self.phase =
@@ -438,10 +438,10 @@ impl Attempt {
 
     fn decide(&mut self, context: &mut CallContext<'_>) -> Step {
         let (mut count, mut recorders) = (self.round.count(context), context.quorum());
-        self.gives_way |= context.node_lists.gives_way();
+        self.gives_way |= context.node_lists.has_conflict();
         if self.gives_way {
             // Each node may be the only one that processes with another list use too.
-            count = self.round.ballot().count_all(count, |node| context.nodes.fault(node).is_some());
+            count = self.round.ballot().unanimous_result(count, |node| context.nodes.fault(node).is_some());
             recorders = self.round.ballot().fewest_yes();
         }
         if count != Count::Open {
@@ -643,7 +643,7 @@ impl Attempt {
     fn try_a_last_time(&mut self, context: &mut CallContext<'_>) -> Step {
         let is_on_time = context.now.since(self.wait_limit()) <= context.config.patience(self.call.ttl);
         let may_retry = self.rounds == 0 || self.is_called || self.retries_left() > 0;
-        if !is_on_time || !may_retry || context.node_lists.are_awaited() {
+        if !is_on_time || !may_retry || context.node_lists.is_syncing() {
             return self.end_once_told(context);
         }
 

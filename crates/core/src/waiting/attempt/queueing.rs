@@ -274,7 +274,7 @@ impl Attempt {
 
     fn wake(&mut self, context: &mut CallContext<'_>, delay: Duration) -> Step {
         let Phase::Sleeping { wakeup, .. } = &mut self.phase else { return Step::Wait(self.timer()) };
-        if delay.is_zero() && !context.node_lists.are_awaited() {
+        if delay.is_zero() && !context.node_lists.is_syncing() {
             return self.stand_ready();
         }
         *wakeup = (*wakeup).min(context.now + delay.max(SLEEP_FLOOR));
