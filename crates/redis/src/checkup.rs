@@ -28,7 +28,7 @@ pub struct Checkup {
 
 /// Fails if the server ends the connection. The caller limits the time.
 pub async fn check_up(connected: Connected, key_prefix: &str) -> Result<Checkup, Fault> {
-    let Connected { mut connection, name, .. } = connected;
+    let Connected { mut connection, channel: name, .. } = connected;
     let random = RandomState::new().hash_one(key_prefix);
     let key = format!("{key_prefix}:quorlock:probe:{random:016x}");
     let lock = |command| request(command, &key, Id::from_bits(random, random));
@@ -54,7 +54,7 @@ pub async fn check_up(connected: Connected, key_prefix: &str) -> Result<Checkup,
 
     if let (Ok(name), None, None) = (name, &polling, &refusal) {
         let seat = Id::seat(subscriber_name(name, key_prefix), 0);
-        for command in [Command::Enter { waited_us: 0, shared: false }, Command::CallNext { may_be_late: false }] {
+        for command in [Command::Enqueue { waited_us: 0, shared: false }, Command::NotifyNext { may_be_late: false }] {
             let fault = exchange(&mut connection, request(command, &key, seat)).await?;
             polling = polling.or(fault);
         }

@@ -45,9 +45,9 @@ impl ToRedisArgs for KeyWith<'_> {
 }
 
 /// The seat of a call in a queue, as an argument.
-pub(super) struct Seat(pub(super) Id);
+pub(super) struct WaiterIdArg(pub(super) Id);
 
-impl ToRedisArgs for Seat {
+impl ToRedisArgs for WaiterIdArg {
     fn write_redis_args<W: RedisWrite + ?Sized>(&self, out: &mut W) {
         out.write_arg(self.0.hex(&mut [0; HEX_LENGTH]).as_bytes());
     }

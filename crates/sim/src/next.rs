@@ -1,6 +1,6 @@
 //! The events of a history.
 
-use quorlock_core::{Called, Request, ServerIdentity, TaggedReply};
+use quorlock_core::{Notification, Request, ServerIdentity, TaggedReply};
 
 use super::clock::Time;
 use super::plan::DataLoss;
@@ -75,7 +75,7 @@ pub(crate) enum SimEvent {
         process: usize,
         node: usize,
         epoch: u32,
-        called: Called,
+        called: Notification,
     },
     Started {
         server: usize,

@@ -8,13 +8,13 @@ use crate::prelude::*;
 use crate::slots::SlotKey;
 use crate::types::{Id, Keys};
 use crate::waiting::attempt::Attempt;
-use crate::waiting::queue::{Calling, call_with};
+use crate::waiting::queue::{NotifyTask, call_with};
 
 impl Engine {
     /// A node calls this process by a new name. It cannot reach seats with the old one, and may have removed them.
-    pub(super) fn on_listening(&mut self, system: &mut dyn System, node: usize, name: Option<u64>) {
+    pub(super) fn on_subscribed(&mut self, system: &mut dyn System, node: usize, name: Option<u64>) {
         let queued = self.leave_all_queues(|_| true);
-        self.context.names[node] = Some(name);
+        self.context.subscriptions[node] = Some(name);
         self.context.refused_prefixes.retain(|_, nodes| {
             nodes.remove(node);
             !nodes.is_empty()
@@ -32,7 +32,7 @@ impl Engine {
     /// The calls enter their queues again where they can, and poll otherwise.
     fn resume_waiting(&mut self, system: &mut dyn System, queued: Vec<SlotKey>) {
         for call in queued {
-            self.step_attempt(system, call, Attempt::wait_for_turn);
+            self.step_attempt(system, call, Attempt::await_notification);
         }
     }
 
@@ -44,22 +44,22 @@ impl Engine {
         });
         for call in &queued {
             if let Some(Entry::Attempt(attempt)) = self.slots.get_mut(*call) {
-                attempt.leave_queues(&mut self.context, *call);
+                attempt.dequeue_remote(&mut self.context, *call);
             }
         }
         queued
     }
 
     /// It is the turn of a call. If it cannot use this place, or does not wait any more, the next one is called.
-    pub(super) fn on_called(&mut self, system: &mut dyn System, node: usize, seat: Id, key: Arc<str>) {
+    pub(super) fn on_notified(&mut self, system: &mut dyn System, node: usize, seat: Id, key: Arc<str>) {
         let call = call_with(seat);
         if let Some(Entry::Attempt(attempt)) = self.slots.get_mut(call)
-            && let Some(step) = attempt.on_called(&mut self.context.of(call, system), &key)
+            && let Some(step) = attempt.on_notified(&mut self.context.of(call, system), &key)
         {
             return self.apply_step(system, call, step);
         }
-        self.context.callings.push(Calling::first(self.context.now, node, Keys::One(key), seat));
+        self.context.pending_notifies.push(NotifyTask::first(self.context.now, node, Keys::One(key), seat));
         // The call may still wait, for another place.
-        self.step_attempt(system, call, Attempt::enter_later);
+        self.step_attempt(system, call, Attempt::delay_enqueue);
     }
 }

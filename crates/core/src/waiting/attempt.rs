@@ -86,7 +86,7 @@ pub(crate) struct Attempt {
     /// Since when this call wants the keys on behalf of this process.
     leads_since: Moment,
     /// It is the turn of this call, as a node has said since its last round.
-    is_called: bool,
+    was_notified: bool,
     /// The call shares its key, and was parked behind the delegate of its line.
     is_follower: bool,
     /// The call stands in the queues of the nodes.
@@ -134,7 +134,7 @@ impl Attempt {
             began: context.now,
             discounted_until: context.now,
             leads_since: context.now,
-            is_called: false,
+            was_notified: false,
             is_follower: false,
             is_queued: false,
             queued_on: NodeSet::default(),
@@ -232,10 +232,10 @@ impl Attempt {
         // A delegate that has got the lock has got the turn for its followers, too.
         let call = context.call;
         let has_turn = core::mem::take(&mut self.is_follower) && !context.lines.is_delegate(call, &self.spot);
-        self.is_called |= has_turn;
+        self.was_notified |= has_turn;
         let turn = context.lines.turn(&self.spot);
-        let must_queue = self.waits_for_others() && turn.is_wanted && context.is_settled();
-        if must_queue && !has_turn && self.enter_queues(context) {
+        let must_queue = self.waits_for_others() && turn.has_remote_waiters && context.is_settled();
+        if must_queue && !has_turn && self.enqueue_remote(context) {
             context.lines.offer_delegate(call, &self.spot);
             return self.sleep(context);
         }
@@ -364,16 +364,16 @@ impl Attempt {
             Phase::Sleeping { poll, expiry, .. } if context.now < poll => {
                 // Only the first one in a queue asks when the key has expired. The others look whether it does.
                 let others_ask = self.ahead.is_some_and(|ahead| ahead > 0 || context.now < expiry);
-                if self.is_queued && !self.is_called && others_ask {
-                    return self.look_at_queues(context);
+                if self.is_queued && !self.was_notified && others_ask {
+                    return self.poll_remote_queues(context);
                 }
-                if self.is_called { self.stand_ready() } else { self.retry(context) }
+                if self.was_notified { self.stand_ready() } else { self.retry(context) }
             }
             // A waiter in a queue only checks that it is still there. The one at the head also asks for the lock, because the queue's node
             // may be the only one that still has the key.
-            Phase::Sleeping { .. } if self.hears_calls() && self.rounds > 0 && self.ahead != Some(0) => {
+            Phase::Sleeping { .. } if self.expects_notification() && self.rounds > 0 && self.ahead != Some(0) => {
                 self.sleep(context);
-                self.look_at_queues(context)
+                self.poll_remote_queues(context)
             }
             Phase::Sleeping { .. } => {
                 self.polls = self.polls.saturating_add(1);
@@ -419,8 +419,8 @@ impl Attempt {
             return if self.may_retry(context) { self.sleep(context) } else { Step::OutOfTime };
         }
         let tokens = context.config.fencing.then(|| Tokens::from(context.system.wall()));
-        let is_called = core::mem::take(&mut self.is_called);
-        let extra = Extra { shared: self.spot.shared, tokens, is_called, ..Extra::default() };
+        let is_called = core::mem::take(&mut self.was_notified);
+        let extra = Extra { shared: self.spot.shared, tokens, was_notified: is_called, ..Extra::default() };
         let key_ttl = self.key_ttl(context);
         let lock = context.new_lock(self.keys.clone(), extra, key_ttl);
         context.leave_marks();
@@ -507,7 +507,11 @@ impl Attempt {
         if self.may_retry(context) {
             // If another call of this process has the lock meanwhile, it may still hand it over.
             let step = self.sleep(context);
-            if refused && context.lines.may_ask(context.call, &self.spot) { self.wait_for_turn(context) } else { step }
+            if refused && context.lines.may_ask(context.call, &self.spot) {
+                self.await_notification(context)
+            } else {
+                step
+            }
         } else if refused {
             let until = context.now + context.config.patience(self.call.ttl);
             self.phase = Phase::Probing { until };
@@ -601,7 +605,7 @@ impl Attempt {
         }
         if let Some(free) = self.last_failed.as_ref().and_then(|ballot| ballot.free_at(context.quorum())) {
             let at = free + context.random_between(Duration::ZERO, EXPIRY_JITTER);
-            if self.expect(at.max(context.now + SLEEP_FLOOR)) {
+            if self.set_expiry_hint(at.max(context.now + SLEEP_FLOOR)) {
                 self.free_place = Some(self.spot.place);
             }
         }
@@ -613,7 +617,7 @@ impl Attempt {
     }
 
     fn may_be_notified(&self, context: &Context) -> bool {
-        self.contended && self.call.keys.iter().all(|key| context.queue_of(self.client, key).is_some())
+        self.contended && self.call.keys.iter().all(|key| context.subscribed_queue_node(self.client, key).is_some())
     }
 
     fn retries_left(&self) -> u32 {
@@ -630,7 +634,7 @@ impl Attempt {
         // A waiter in a queue saves its last retry for the deadline.
         if self.is_queued && self.retries_left() <= 1 {
             self.sleep(context);
-            return self.look_at_queues(context);
+            return self.poll_remote_queues(context);
         }
         if self.retries_left() == 0 {
             return self.end_once_told(context);
@@ -642,18 +646,18 @@ impl Attempt {
     /// The wait is over. The call makes one last attempt, which also shows who has the keys, unless its process has slept through that.
     fn try_a_last_time(&mut self, context: &mut CallContext<'_>) -> Step {
         let is_on_time = context.now.since(self.wait_limit()) <= context.config.patience(self.call.ttl);
-        let may_retry = self.rounds == 0 || self.is_called || self.retries_left() > 0;
+        let may_retry = self.rounds == 0 || self.was_notified || self.retries_left() > 0;
         if !is_on_time || !may_retry || context.node_lists.is_syncing() {
             return self.end_once_told(context);
         }
 
-        self.retries += u32::from(self.rounds > 0 && !self.is_called);
+        self.retries += u32::from(self.rounds > 0 && !self.was_notified);
         self.stand_ready()
     }
 
     /// Whether nodes call this one when it is its turn. Then it only polls to keep its seat, and in case that the queue is lost. But only a
     /// round tells whether others share the key, and closes the gate again.
-    fn hears_calls(&self) -> bool {
+    fn expects_notification(&self) -> bool {
         self.is_queued && self.intent_lock.is_none()
     }
 
@@ -667,7 +671,7 @@ impl Attempt {
     /// Exponential backoff with jitter: each delay is drawn from the upper half of its nominal value. No poll is later than the deadline.
     fn next_poll(&self, context: &mut CallContext<'_>) -> Moment {
         let retry = &self.call.retry;
-        let only_listens = self.hears_calls() || self.is_queued && self.retries_left() <= 1;
+        let only_listens = self.expects_notification() || self.is_queued && self.retries_left() <= 1;
         let delay = if only_listens { (retry.delay_max * 2).min(QUEUE_POLL) } else { retry.nominal_delay(self.polls) };
         let mut poll = context.now + context.random_between(delay / 2, delay).max(SLEEP_FLOOR);
 
@@ -714,7 +718,7 @@ impl Attempt {
     pub(crate) fn on_granted(&mut self, context: &mut Context, call: SlotKey, lock: SlotKey) {
         self.phase = Phase::Granted { lock };
         self.release_intent(context);
-        self.leave_queues(context, call);
+        self.dequeue_remote(context, call);
     }
 
     /// How long JavaScript has to accept the lock. An event loop that has missed one will probably be as slow again, so after a miss

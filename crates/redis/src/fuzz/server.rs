@@ -1,7 +1,7 @@
 //! The right replies of a server whose keys are in any state.
 
 use super::super::script::{
-    ACQUIRE_FENCED, CALL_NEXT, ENTER, EXTEND, EXTEND_MANY, FILL, LuaScript, RECORD_TOKENS, RELEASE, RELEASE_MANY,
+    ACQUIRE_FENCED, ENTER, EXTEND, EXTEND_MANY, FILL, LuaScript, NOTIFY_NEXT, RECORD_TOKENS, RELEASE, RELEASE_MANY,
 };
 use super::source::Source;
 
@@ -28,14 +28,14 @@ pub(super) fn call_of(script: &[u8]) -> Option<Call> {
         (&RECORD_TOKENS, Call::RecordTokens),
         (&FILL, Call::Fill),
         (&ENTER, Call::Enter),
-        (&CALL_NEXT, Call::Next),
+        (&NOTIFY_NEXT, Call::Next),
     ];
     calls.into_iter().find(|(own, _)| is(own)).map(|(_, call)| call)
 }
 
 /// True if the script returns a list, however many keys it gets.
 pub(super) fn answers_in_a_list(script: &[u8]) -> bool {
-    [&EXTEND, &RELEASE, &CALL_NEXT]
+    [&EXTEND, &RELEASE, &NOTIFY_NEXT]
         .into_iter()
         .all(|own| script != own.hash().as_bytes() && script != own.source.as_bytes())
 }

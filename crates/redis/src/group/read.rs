@@ -32,7 +32,7 @@ pub(crate) fn read(
         return Some(CallMode { source: true, ..repeat });
     }
     // A server may refuse the queue. Then the lock ends without it.
-    if group.iter().any(|request| command::seat_of(request, mode).is_some()) && errors().next().is_some() {
+    if group.iter().any(|request| command::waiter_to_dequeue(request, mode).is_some()) && errors().next().is_some() {
         return Some(CallMode { alone: true, ..repeat });
     }
     let is_release = matches!(group, [first, ..] if first.command == Command::Release);
@@ -61,7 +61,7 @@ pub(crate) fn read(
         let (own, others) = rest.split_at(count.min(rest.len()));
         rest = others;
         let mut reply = command::read(request, own);
-        if let (true, Reply::Voted { no, .. } | Reply::Called { no, .. }) =
+        if let (true, Reply::Voted { no, .. } | Reply::Notified { no, .. }) =
             (mode.again && request.command.is_release(), &mut reply)
         {
             *no = 0;
@@ -170,7 +170,7 @@ mod tests {
     fn a_release_says_whether_the_next_one_was_called() {
         let seat = Id::seat(7, 8);
         let [text, called] = [Value::BulkString(seat.value(None).into()), Value::Int(1)];
-        let reply = Reply::Called { yes: 1, no: 0, seats: vec![(0, seat)] };
+        let reply = Reply::Notified { yes: 1, no: 0, seats: vec![(0, seat)] };
         let group =
             ["k", "l", "m"].map(|key| Request { seat: Some(Id::NIL), ..request(Command::Release, Keys::one(key)) });
         assert_eq!(read_all(&group[..1], HASH, std::slice::from_ref(&text)), Ok(vec![reply.clone()]));
@@ -200,12 +200,12 @@ mod tests {
     #[test]
     fn a_node_tells_who_stands_before_a_call_and_which_place_is_free() {
         let places = Keys::many(vec!["k".into(), "k:quorlock:place:1".into()]);
-        let group = [request(Command::Enter { waited_us: 0, shared: false }, places)];
+        let group = [request(Command::Enqueue { waited_us: 0, shared: false }, places)];
         let read = |numbers: &[i64]| {
             let values = [Value::Array(numbers.iter().copied().map(Value::Int).collect())];
             read_all(&group, HASH, &values).unwrap().remove(0)
         };
-        let entered = |free, remaining| Reply::Entered(Entered { ahead: 3, free_permit: free, remaining });
+        let entered = |free, remaining| Reply::Enqueued(Entered { ahead: 3, free_permit: free, remaining });
         assert_eq!(read(&[3, 2, 0]), entered(Some(1), Duration::ZERO));
         assert_eq!(read(&[3, 0, 70]), entered(None, Duration::from_millis(70)));
         assert_eq!(read(&[3, 0, -1]), entered(None, Duration::MAX));

@@ -24,7 +24,8 @@ impl Attempt {
     pub(super) fn plan_probe(&mut self, context: &CallContext<'_>) {
         let has_queue = || {
             let was_refused_by_queue = self.rounds > 1 && !self.is_queued;
-            !was_refused_by_queue && self.call.keys.iter().all(|key| context.queue_of(self.client, key).is_some())
+            !was_refused_by_queue
+                && self.call.keys.iter().all(|key| context.subscribed_queue_node(self.client, key).is_some())
         };
         self.probes_all_places = self.call.limit > 1 && !(self.waits_for_others() && has_queue());
         self.free_on.clear();

@@ -11,19 +11,19 @@ use crate::redlock::ballot::Ballot;
 use crate::slots::SlotKey;
 use crate::types::{FaultCode, Id, Keys, Moment};
 use crate::waiting::lines::parse_permit_key;
-use crate::waiting::queue::{Calling, Entering, queue_node};
+use crate::waiting::queue::{NotifyTask, PendingEnqueue, queue_node};
 
 /// How often the first call in a queue checks whether the key is free. Some programs release it without calling the next process. The
 /// first checks come sooner, since many locks are short.
-const LOOKS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_millis(200);
+const HEAD_POLL_INTERVAL: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_millis(200);
 /// After split votes, the first call in the queue asks again after a pause, which doubles this many times.
-const SPLITS_MAX: u32 = 5;
+const MAX_SPLIT_VOTE_BACKOFF_EXP: u32 = 5;
 /// A call that was called for a place beyond its limit enters the queue again after this time.
-const ENTER_LATER: Duration = Duration::from_millis(20);
+const REENQUEUE_DELAY: Duration = Duration::from_millis(20);
 /// A call for several keys pauses when it is called for a free one while another is taken. The pause doubles this many times.
-const VAIN_MAX: u32 = 8;
+const MAX_MULTI_KEY_BACKOFF_EXP: u32 = 8;
 /// A call further back in the queue than this waits no longer than one at this place before it looks what the others do.
-const AHEAD_MAX: u32 = 50;
+const MAX_STAGGER_STEPS: u32 = 50;
 
 impl Attempt {
     /// The queues for the keys of this call, each with the node that has it and the keys of all places.
@@ -31,21 +31,21 @@ impl Attempt {
         let keys = self.call.keys.iter_arcs();
         let places =
             |key| if self.call.limit > 1 { context.lines.keys(&self.spot, self.call.limit) } else { Keys::One(key) };
-        keys.map(|key| (context.queue_of(self.client, &key), places(key))).collect()
+        keys.map(|key| (context.subscribed_queue_node(self.client, &key), places(key))).collect()
     }
 
     /// The call has the lock. If it has it alone, its seat stays in the queue until the lock is released. So those that come later see that
     /// somebody is before them. A lock that is kept would leave its seat there, since nothing releases it.
-    pub(crate) fn take_seat(&mut self, context: &Context, call: SlotKey) -> Id {
+    pub(crate) fn transfer_waiter_id(&mut self, context: &Context, call: SlotKey) -> Id {
         let may_stay = self.is_queued && self.call.limit == 1 && !self.spot.shared && !self.call.may_be_kept;
         let only = self.call.keys.single().filter(|_| may_stay);
-        let Some(node) = only.and_then(|key| context.queue_of(self.client, key)) else { return Id::NIL };
+        let Some(node) = only.and_then(|key| context.subscribed_queue_node(self.client, key)) else { return Id::NIL };
         self.is_queued = false;
-        context.seat_at(node, self.client, call)
+        context.waiter_id(node, self.client, call)
     }
 
     /// The call enters the queue for each key that was refused, or stays in it. Returns false if it cannot be called.
-    pub(super) fn enter_queues(&mut self, context: &mut CallContext<'_>) -> bool {
+    pub(super) fn enqueue_remote(&mut self, context: &mut CallContext<'_>) -> bool {
         let mut queues = self.queues(context);
         let refused = self.round.ballot().votes().iter().fold(0, |refused, vote| refused | vote.no);
         if queues.len() > 1 && refused != 0 {
@@ -60,29 +60,37 @@ impl Attempt {
         for (node, keys) in queues {
             let (call, node) = (context.call, node.unwrap_or_default());
             self.queued_on.insert(node);
-            context.entering.push(Entering { call, client: self.client, node, keys, waited, shared, round });
+            context.pending_enqueues.push(PendingEnqueue {
+                call,
+                client: self.client,
+                node,
+                keys,
+                waited,
+                shared,
+                round,
+            });
         }
         self.is_queued = true;
         true
     }
 
     /// The call does not wait any more, or has the lock together with others.
-    pub(crate) fn leave_queues(&mut self, context: &mut Context, call: SlotKey) {
+    pub(crate) fn dequeue_remote(&mut self, context: &mut Context, call: SlotKey) {
         // What this call was granted in a round that failed may have kept the one out whose turn it is.
         let had_votes = self.round.lock().is_some() || self.round.ballot().votes().iter().any(|vote| vote.yes != 0);
         if core::mem::take(&mut self.is_queued) || had_votes {
-            self.call_next(context, Some(call));
+            self.notify_next(context, Some(call));
         }
         // A queue moves while its node is down.
         for node in core::mem::take(&mut self.queued_on).iter() {
             for (_, keys) in self.queues(context) {
                 let present = keys.iter().next().and_then(|key| queue_node(&context.nodes, key));
                 if present != Some(node) && self.call.keys.single().is_some() {
-                    context.callings.push(Calling::first(
+                    context.pending_notifies.push(NotifyTask::first(
                         context.now,
                         node,
                         keys,
-                        context.seat_at(node, self.client, call),
+                        context.waiter_id(node, self.client, call),
                     ));
                 }
             }
@@ -102,31 +110,31 @@ impl Attempt {
 
         let unused = granted & !refused;
         for (_, key) in self.keys.iter_arcs().enumerate().filter(|(index, _)| unused >> index & 1 == 1) {
-            if let Some(node) = context.queue_of(self.client, &key) {
-                let seat = context.seat_at(node, self.client, context.call);
+            if let Some(node) = context.subscribed_queue_node(self.client, &key) {
+                let seat = context.waiter_id(node, self.client, context.call);
                 context.skip_if_late(node, key, seat, self.round.sent_at());
             }
         }
     }
 
     /// The call leaves the queues, if one is given. Then the nodes call the first one, if a key is free.
-    fn call_next(&self, context: &mut Context, leaving: Option<SlotKey>) {
+    fn notify_next(&self, context: &mut Context, leaving: Option<SlotKey>) {
         for (_, keys) in self.queues(context) {
             // This process may not be called there yet. Others may.
             let node = keys.iter().next().and_then(|key| queue_node(&context.nodes, key));
             if let Some(node) = node {
-                let seat = leaving.map_or(Id::NIL, |call| context.seat_at(node, self.client, call));
-                context.callings.push(Calling::first(context.now, node, keys, seat));
+                let seat = leaving.map_or(Id::NIL, |call| context.waiter_id(node, self.client, call));
+                context.pending_notifies.push(NotifyTask::first(context.now, node, keys, seat));
             }
         }
     }
 
     /// The call sleeps, and may ask. It enters its queues, or stays in them. Until it can, it polls.
-    pub(crate) fn wait_for_turn(&mut self, context: &mut CallContext<'_>) -> Step {
+    pub(crate) fn await_notification(&mut self, context: &mut CallContext<'_>) -> Step {
         if !self.is_asleep() {
             return Step::Wait(self.timer());
         }
-        if self.enter_queues(context) {
+        if self.enqueue_remote(context) {
             return self.sleep(context);
         }
         let next = self.next_poll(context);
@@ -138,27 +146,33 @@ impl Attempt {
 
     /// The call has left the queue, since it was called for a place that it cannot use. At once, it would be called for it again. So it
     /// enters the queue after a pause.
-    pub(crate) fn enter_later(&mut self, context: &mut CallContext<'_>) -> Step {
+    pub(crate) fn delay_enqueue(&mut self, context: &mut CallContext<'_>) -> Step {
         if let Phase::Sleeping { wakeup, .. } = &mut self.phase {
-            *wakeup = (*wakeup).min(context.now + ENTER_LATER);
+            *wakeup = (*wakeup).min(context.now + REENQUEUE_DELAY);
             self.ahead = Some(1); // it looks at the queue when it wakes
         }
         Step::Wait(self.timer())
     }
 
     /// A node has said where the call stands in its queue, or why it has none.
-    pub(crate) fn on_entered(&mut self, context: &mut CallContext<'_>, node: usize, round: u32, reply: &Reply) -> Step {
+    pub(crate) fn on_enqueued(
+        &mut self,
+        context: &mut CallContext<'_>,
+        node: usize,
+        round: u32,
+        reply: &Reply,
+    ) -> Step {
         if round != self.rounds || !self.is_asleep() {
             return Step::Wait(self.timer());
         }
-        let Reply::Entered(Entered { ahead, free_permit: free, remaining }) = *reply else {
+        let Reply::Enqueued(Entered { ahead, free_permit: free, remaining }) = *reply else {
             let code = reply.votes().and_then(|(_, _, fault)| Some(fault.as_ref()?.code));
             self.is_queued &= code == Some(FaultCode::Connect); // then it enters again as soon as the connection is back
             if code == Some(FaultCode::NoPerm) {
                 context.refuse_queues(node, self.client);
                 return Step::Wait(self.timer());
             }
-            return self.wake(context, *LOOKS.end());
+            return self.schedule_retry(context, *HEAD_POLL_INTERVAL.end());
         };
         // Several calls may have split the votes, or the holder's key is still missing here. This call has given the key back, and so may
         // have kept the one out whose turn it is.
@@ -167,45 +181,52 @@ impl Attempt {
             (self.contended, self.ahead) = (true, Some(ahead));
             // Between two holders, the key has no expiry yet. The next one probably has the same ttl as this call.
             let is_free = remaining == Duration::MAX;
-            let remaining = if is_free { self.call.ttl.max(*LOOKS.end()) } else { remaining };
-            self.expect(context.now + remaining + self.time_to_others(context));
+            let remaining = if is_free { self.call.ttl.max(*HEAD_POLL_INTERVAL.end()) } else { remaining };
+            self.set_expiry_hint(context.now + remaining + self.stagger_delay(context));
             if ahead == 0 && self.rounds == 0 {
                 // The node may keep the key of a process that has died, while a quorum has it free.
-                return self.wake(context, Duration::ZERO);
+                return self.schedule_retry(context, Duration::ZERO);
             }
             // The first seat may belong to the holder, so the second waiter looks, too. Those further back only poll, which keeps the
             // traffic low.
             if let Phase::Sleeping { wakeup, .. } = &mut self.phase {
                 let since_round = context.now.since(self.round.sent_at());
                 match ahead {
-                    0 => *wakeup = context.now + since_round.clamp(*LOOKS.start(), *LOOKS.end()),
-                    1 => *wakeup = (*wakeup).min(context.now + *LOOKS.end()),
+                    0 => {
+                        *wakeup =
+                            context.now + since_round.clamp(*HEAD_POLL_INTERVAL.start(), *HEAD_POLL_INTERVAL.end())
+                    }
+                    1 => *wakeup = (*wakeup).min(context.now + *HEAD_POLL_INTERVAL.end()),
                     _ => {}
                 }
             }
             // Unless this process has just passed the key on, the first seat may belong to a holder whose lock has expired.
-            let is_stuck = is_free && context.now.since(context.lines.turn(&self.spot).granted_at) > *LOOKS.end();
+            let is_stuck =
+                is_free && context.now.since(context.lines.turn(&self.spot).granted_at) > *HEAD_POLL_INTERVAL.end();
             // A call for several keys may be the first one for some of them. It would call itself all the time.
             if (had_it || is_stuck) && self.call.keys.single().is_some() {
-                self.call_next(context, None);
+                self.notify_next(context, None);
             }
             return Step::Wait(self.timer());
         };
         self.splits = if had_it { self.splits + 1 } else { 0 };
-        (self.free_place, self.is_called) = (Some(place), true);
-        self.wake(context, if had_it { SLEEP_FLOOR * 2u32.pow(self.splits.min(SPLITS_MAX)) } else { Duration::ZERO })
+        (self.free_place, self.was_notified) = (Some(place), true);
+        self.schedule_retry(
+            context,
+            if had_it { SLEEP_FLOOR * 2u32.pow(self.splits.min(MAX_SPLIT_VOTE_BACKOFF_EXP)) } else { Duration::ZERO },
+        )
     }
 
     /// How much later than the first one this call asks, or looks whether the first one does.
-    fn time_to_others(&self, context: &mut CallContext<'_>) -> Duration {
+    fn stagger_delay(&self, context: &mut CallContext<'_>) -> Duration {
         match self.ahead {
-            Some(ahead) if self.is_queued => SLEEP_FLOOR * ahead.min(AHEAD_MAX),
+            Some(ahead) if self.is_queued => SLEEP_FLOOR * ahead.min(MAX_STAGGER_STEPS),
             _ => context.random_between(Duration::ZERO, EXPIRY_JITTER),
         }
     }
 
     /// It is the turn of this call: the key is free, or others share it. Returns `None` if the call cannot use it.
-    pub(crate) fn on_called(&mut self, context: &mut CallContext<'_>, key: &str) -> Option<Step> {
+    pub(crate) fn on_notified(&mut self, context: &mut CallContext<'_>, key: &str) -> Option<Step> {
         let place = parse_permit_key(key).1;
         if place >= self.call.limit {
             return None;
@@ -213,11 +234,13 @@ impl Attempt {
         if !self.is_asleep() {
             return Some(Step::Wait(self.timer()));
         }
-        (self.free_place, self.is_called) = (Some(place), true);
+        (self.free_place, self.was_notified) = (Some(place), true);
         if self.call.keys.single().is_none() && !self.was_refused(key) {
             // Another one of its keys is taken. Each round gives this one back, and so the node calls it again.
             self.splits += 1;
-            return Some(self.wake(context, SLEEP_FLOOR * 2u32.pow(self.splits.min(VAIN_MAX))));
+            return Some(
+                self.schedule_retry(context, SLEEP_FLOOR * 2u32.pow(self.splits.min(MAX_MULTI_KEY_BACKOFF_EXP))),
+            );
         }
         self.splits = 0;
         Some(self.stand_ready())
@@ -231,14 +254,14 @@ impl Attempt {
 
     /// The key may be free, although nobody has called this one. If so, the nodes call the first one in the queue. The first one itself
     /// hears that it is free.
-    pub(super) fn look_at_queues(&mut self, context: &mut CallContext<'_>) -> Step {
+    pub(super) fn poll_remote_queues(&mut self, context: &mut CallContext<'_>) -> Step {
         if self.ahead.take() != Some(0) {
-            self.call_next(context, None);
+            self.notify_next(context, None);
         }
         if let Phase::Sleeping { expiry, wakeup, .. } = &mut self.phase {
             (*expiry, *wakeup) = (Moment::NEVER, Moment::NEVER);
         }
-        self.enter_queues(context);
+        self.enqueue_remote(context);
         Step::Wait(self.timer())
     }
 
@@ -251,7 +274,7 @@ impl Attempt {
         }
 
         self.is_follower = true;
-        self.is_called = false;
+        self.was_notified = false;
         self.contended = true;
         self.last_failed = None;
         self.phase = Phase::Parked;
@@ -259,7 +282,7 @@ impl Attempt {
     }
 
     /// Notes when a lock should have expired. Returns whether no other one is known to expire before.
-    pub(super) fn expect(&mut self, at: Moment) -> bool {
+    pub(super) fn set_expiry_hint(&mut self, at: Moment) -> bool {
         let Phase::Sleeping { expiry, .. } = &mut self.phase else { return false };
         let is_first = at < *expiry;
         *expiry = (*expiry).min(at);
@@ -269,10 +292,10 @@ impl Attempt {
     /// A node may now grant what it did not grant in the last round.
     pub(crate) fn on_node_ready(&mut self, context: &mut CallContext<'_>) -> Step {
         let can_win = context.nodes.voting() >= context.quorum();
-        if can_win { self.wake(context, Duration::ZERO) } else { Step::Wait(self.timer()) }
+        if can_win { self.schedule_retry(context, Duration::ZERO) } else { Step::Wait(self.timer()) }
     }
 
-    fn wake(&mut self, context: &mut CallContext<'_>, delay: Duration) -> Step {
+    fn schedule_retry(&mut self, context: &mut CallContext<'_>, delay: Duration) -> Step {
         let Phase::Sleeping { wakeup, .. } = &mut self.phase else { return Step::Wait(self.timer()) };
         if delay.is_zero() && !context.node_lists.is_syncing() {
             return self.stand_ready();
@@ -282,7 +305,7 @@ impl Attempt {
     }
 
     /// Whether the call sleeps, and this node could not vote in its last round.
-    pub(crate) fn lacks(&self, node: usize) -> bool {
+    pub(crate) fn missed_vote_of(&self, node: usize) -> bool {
         let is_faulted = |ballot: &Ballot| ballot.votes()[node].fault.is_some();
         matches!(self.phase, Phase::Sleeping { .. }) && self.last_failed.as_ref().is_some_and(is_faulted)
     }
