@@ -28,7 +28,7 @@ impl Simulation {
             return self.check_queue(op.process, op.keys);
         };
         // The clocks of processes run at different speeds, so 1 % more is fine.
-        let most = self.plan.config.handover_limit.as_nanos() as u64 / 100 * 101;
+        let most = self.plan.config.time_slice.as_nanos() as u64 / 100 * 101;
         if turn.freed - turn.since > most {
             self.violate("I10", format!("call {index} is handed what its process has had for too long"));
         }

@@ -8,7 +8,7 @@ const LIMIT: u64 = 20;
 
 /// A holder releases its lock after the process's turn has ended, while another call waits.
 fn released_after_its_turn(holder: Call, next: Call) -> (Script, Slot) {
-    let mut script = Script::with(Config { handover_limit: ms(LIMIT), ..config(3) });
+    let mut script = Script::with(Config { time_slice: ms(LIMIT), ..config(3) });
     (0..3).for_each(|node| script.step(Event::Subscribed { node, channel: None }));
     let first = script.grant(holder);
     script.settle();

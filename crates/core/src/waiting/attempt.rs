@@ -19,7 +19,7 @@ use crate::redlock::lock::Lock;
 use crate::redlock::round::Round;
 use crate::slots::SlotKey;
 use crate::types::{Keys, Moment, Tokens};
-use crate::waiting::lines::Spot;
+use crate::waiting::lines::QueueHandle;
 
 /// The result of one step of an attempt.
 #[expect(clippy::large_enum_variant, reason = "there is one at a time, and it is used at once")]
@@ -62,7 +62,7 @@ enum Phase {
 pub(crate) struct Attempt {
     pub(crate) call: Call,
     pub(crate) client: ClientId,
-    pub(crate) spot: Spot,
+    pub(crate) queues: QueueHandle,
     /// The keys of its place on the nodes.
     pub(crate) keys: Keys,
     pub(crate) round: Round,
@@ -118,7 +118,7 @@ pub(crate) struct Attempt {
 
 impl Attempt {
     pub(crate) fn new(call: Call, client: ClientId, context: &mut Context) -> Self {
-        let spot = context.lines.open(&call);
+        let spot = context.lines.add_ref(&call);
         // Such a call does not wait for other holders, but it waits for the connections.
         let deadline = if call.retry.wait.is_zero() { Moment::NEVER } else { context.now + call.retry.wait };
         Self {
@@ -146,7 +146,7 @@ impl Attempt {
             contended: false,
             misses: 0,
             time_to_accept: TIME_TO_ACCEPT,
-            spot,
+            queues: spot,
             keys: call.keys.clone(),
             probes_all_places: false,
             has_asked_twice: false,
@@ -218,9 +218,9 @@ impl Attempt {
         if self.misses == 0 && !self.is_follower {
             self.leads_since = context.now;
         }
-        if self.call.limit == 1 && !self.spot.shared && self.waits_for_others() {
+        if self.call.limit == 1 && !self.queues.shared && self.waits_for_others() {
             // The votes may come from the calls before this one.
-            self.last_failed = context.lines.failed_round(&self.spot, context.now).cloned();
+            self.last_failed = context.lines.failed_round(&self.queues, context.now).cloned();
         }
         if context.now >= self.wait_limit() {
             return self.end(context);
@@ -231,16 +231,16 @@ impl Attempt {
 
         // A delegate that has got the lock has got the turn for its followers, too.
         let call = context.call;
-        let has_turn = core::mem::take(&mut self.is_follower) && !context.lines.is_delegate(call, &self.spot);
+        let has_turn = core::mem::take(&mut self.is_follower) && !context.lines.is_delegate(call, &self.queues);
         self.was_notified |= has_turn;
-        let turn = context.lines.turn(&self.spot);
+        let turn = context.lines.turn(&self.queues);
         let must_queue = self.waits_for_others() && turn.has_remote_waiters && context.is_settled();
         if must_queue && !has_turn && self.enqueue_remote(context) {
-            context.lines.offer_delegate(call, &self.spot);
+            context.lines.offer_delegate(call, &self.queues);
             return self.sleep(context);
         }
-        if self.waits_for_others() && context.now < turn.closed_until && turn.closed_until < self.deadline {
-            self.phase = Phase::Sleeping { poll: Moment::NEVER, expiry: Moment::NEVER, wakeup: turn.closed_until };
+        if self.waits_for_others() && context.now < turn.yield_until && turn.yield_until < self.deadline {
+            self.phase = Phase::Sleeping { poll: Moment::NEVER, expiry: Moment::NEVER, wakeup: turn.yield_until };
             return Step::Wait(self.timer());
         }
         let until = (context.now + context.config.connect_timeout).min(self.connections_deadline());
@@ -420,7 +420,7 @@ impl Attempt {
         }
         let tokens = context.config.fencing.then(|| Tokens::from(context.system.wall()));
         let is_called = core::mem::take(&mut self.was_notified);
-        let extra = Extra { shared: self.spot.shared, tokens, was_notified: is_called, ..Extra::default() };
+        let extra = Extra { shared: self.queues.shared, tokens, was_notified: is_called, ..Extra::default() };
         let key_ttl = self.key_ttl(context);
         let lock = context.new_lock(self.keys.clone(), extra, key_ttl);
         context.leave_marks();
@@ -473,14 +473,14 @@ impl Attempt {
         self.yield_unused_keys(context);
         if self.call.limit > 1 {
             // Another call of this process may ask for the place.
-            context.lines.unreserve_permit(call, &self.spot);
+            context.lines.unreserve_permit(call, &self.queues);
         }
         let return_end = context.return_end().min(self.connections_deadline());
         if context.now < self.deadline.min(return_end) {
             return self.wait_for_connections(return_end);
         }
         if refused && self.may_retry(context) {
-            context.lines.offer_delegate(call, &self.spot);
+            context.lines.offer_delegate(call, &self.queues);
             if let Some(parked) = self.follow_delegate(context) {
                 return parked;
             }
@@ -507,7 +507,7 @@ impl Attempt {
         if self.may_retry(context) {
             // If another call of this process has the lock meanwhile, it may still hand it over.
             let step = self.sleep(context);
-            if refused && context.lines.may_ask(context.call, &self.spot) {
+            if refused && context.lines.may_ask(context.call, &self.queues) {
                 self.await_notification(context)
             } else {
                 step
@@ -606,7 +606,7 @@ impl Attempt {
         if let Some(free) = self.last_failed.as_ref().and_then(|ballot| ballot.free_at(context.quorum())) {
             let at = free + context.random_between(Duration::ZERO, EXPIRY_JITTER);
             if self.set_expiry_hint(at.max(context.now + SLEEP_FLOOR)) {
-                self.free_place = Some(self.spot.place);
+                self.free_place = Some(self.queues.place);
             }
         }
     }

@@ -21,7 +21,7 @@ fn is_shared(state: &KeyState) -> bool {
 impl Attempt {
     /// A node has said who holds the keys. If they are shared, the call closes the gate there.
     pub(super) fn acquire_intent(&mut self, context: &mut CallContext<'_>, node: usize, found: &[KeyState]) {
-        let waits = self.waits_for_others() && !self.spot.shared && self.call.limit == 1;
+        let waits = self.waits_for_others() && !self.queues.shared && self.call.limit == 1;
         if !waits || !found.iter().any(is_shared) {
             return;
         }

@@ -11,10 +11,10 @@ impl Attempt {
     /// Chooses the place for the next round. Returns false if this process uses all places that the call knows of.
     pub(super) fn choose_permit(&mut self, context: &mut CallContext<'_>) -> bool {
         let (call, named, bits) = (context.call, self.free_place.take(), context.system.bits());
-        let chosen = context.lines.reserve_permit((call, &self.spot, self.call.limit), named, bits);
+        let chosen = context.lines.reserve_permit((call, &self.queues, self.call.limit), named, bits);
         let is_chosen = chosen.is_some();
         if let Some((place, keys)) = chosen {
-            (self.spot.place, self.keys) = (place, keys);
+            (self.queues.place, self.keys) = (place, keys);
         }
         is_chosen
     }
@@ -36,7 +36,7 @@ impl Attempt {
     }
 
     pub(super) fn permits_to_read(&self, context: &CallContext<'_>) -> Keys {
-        if self.reads_all_permits() { context.lines.keys(&self.spot, self.call.limit) } else { self.keys.clone() }
+        if self.reads_all_permits() { context.lines.keys(&self.queues, self.call.limit) } else { self.keys.clone() }
     }
 
     /// Notes which places are free. Returns what the node has said about the place that the call asked for.
@@ -48,14 +48,14 @@ impl Attempt {
         for (nodes, _) in self.free_on.iter_mut().zip(&found).filter(|(_, state)| **state == KeyState::Free) {
             nodes.insert(node);
         }
-        if self.spot.place < found.len() { vec![found.swap_remove(self.spot.place)] } else { found }
+        if self.queues.place < found.len() { vec![found.swap_remove(self.queues.place)] } else { found }
     }
 
     /// The call may have asked for a taken place while others are free. Then it asks for one of those at once, but only once between
     /// two polls. It picks at random, so that processes that look at the same time do not all ask for the same place.
     pub(super) fn retry_free_permit(&mut self, context: &mut CallContext<'_>) -> Option<Step> {
         let is_free = |place: &usize| {
-            self.free_on[*place].len() >= context.quorum() && !context.lines.is_place_used(&self.spot, *place)
+            self.free_on[*place].len() >= context.quorum() && !context.lines.is_place_used(&self.queues, *place)
         };
         let free: Vec<usize> = (0..self.free_on.len()).filter(is_free).collect();
         if free.is_empty() || self.has_asked_twice || context.now >= self.wait_limit() && self.waits_for_others() {

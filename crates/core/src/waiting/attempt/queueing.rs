@@ -30,14 +30,14 @@ impl Attempt {
     fn queues(&self, context: &Context) -> Vec<(Option<usize>, Keys)> {
         let keys = self.call.keys.iter_arcs();
         let places =
-            |key| if self.call.limit > 1 { context.lines.keys(&self.spot, self.call.limit) } else { Keys::One(key) };
+            |key| if self.call.limit > 1 { context.lines.keys(&self.queues, self.call.limit) } else { Keys::One(key) };
         keys.map(|key| (context.subscribed_queue_node(self.client, &key), places(key))).collect()
     }
 
     /// The call has the lock. If it has it alone, its seat stays in the queue until the lock is released. So those that come later see that
     /// somebody is before them. A lock that is kept would leave its seat there, since nothing releases it.
     pub(crate) fn transfer_waiter_id(&mut self, context: &Context, call: SlotKey) -> Id {
-        let may_stay = self.is_queued && self.call.limit == 1 && !self.spot.shared && !self.call.may_be_kept;
+        let may_stay = self.is_queued && self.call.limit == 1 && !self.queues.shared && !self.call.may_be_kept;
         let only = self.call.keys.single().filter(|_| may_stay);
         let Some(node) = only.and_then(|key| context.subscribed_queue_node(self.client, key)) else { return Id::NIL };
         self.is_queued = false;
@@ -56,7 +56,7 @@ impl Attempt {
             self.is_queued = false; // a queue may have moved to a node that calls nobody
             return false;
         }
-        let (waited, shared, round) = (context.now.since(self.leads_since), self.spot.shared, self.rounds);
+        let (waited, shared, round) = (context.now.since(self.leads_since), self.queues.shared, self.rounds);
         for (node, keys) in queues {
             let (call, node) = (context.call, node.unwrap_or_default());
             self.queued_on.insert(node);
@@ -202,7 +202,7 @@ impl Attempt {
             }
             // Unless this process has just passed the key on, the first seat may belong to a holder whose lock has expired.
             let is_stuck =
-                is_free && context.now.since(context.lines.turn(&self.spot).granted_at) > *HEAD_POLL_INTERVAL.end();
+                is_free && context.now.since(context.lines.turn(&self.queues).granted_at) > *HEAD_POLL_INTERVAL.end();
             // A call for several keys may be the first one for some of them. It would call itself all the time.
             if (had_it || is_stuck) && self.call.keys.single().is_some() {
                 self.notify_next(context, None);
@@ -269,7 +269,7 @@ impl Attempt {
     pub(super) fn follow_delegate(&mut self, context: &mut CallContext<'_>) -> Option<Step> {
         let call = context.call;
         let can_wait = self.waits_for_others() && context.now < self.deadline;
-        if !self.spot.shared || !can_wait || !context.lines.follow_delegate(call, &self.spot) {
+        if !self.queues.shared || !can_wait || !context.lines.follow_delegate(call, &self.queues) {
             return None;
         }
 

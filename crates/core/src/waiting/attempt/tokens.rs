@@ -80,7 +80,7 @@ impl Attempt {
         if !is_sure && self.round.ballot().votes().iter().any(|vote| vote.no != 0) || next == tokens {
             return Some(self.fail_round(context));
         }
-        let extra = Extra { shared: self.spot.shared, tokens: Some(next), ..Extra::default() };
+        let extra = Extra { shared: self.queues.shared, tokens: Some(next), ..Extra::default() };
         self.round.ask_again(context, extra);
         Some(self.decide(context))
     }
