@@ -446,7 +446,7 @@ impl Attempt {
         }
         if count != Count::Open {
             let (now, timeout) = (context.now, context.config.node_timeout);
-            context.admission.adapt(now, self.round.sent_at(), timeout);
+            context.admission.on_round_finished(now, self.round.sent_at(), timeout);
         }
         match count {
             Count::Open => Step::Wait(self.timer()),
