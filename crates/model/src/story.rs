@@ -39,7 +39,7 @@ fn told(before: &World<'_>, after: &World<'_>, Action(what, on): Action) -> Opti
             let wish = match before.links[on].there.front()?.command {
                 Command::Acquire { .. } => "for the lock",
                 Command::Extend { .. } => "to extend its lock",
-                Command::Fill { .. } => "to keep its lock, or set it again",
+                Command::Repair { .. } => "to keep its lock, or set it again",
                 Command::RecordTokens { .. } => "to record larger tokens",
                 Command::Release => "to delete its lock",
                 Command::Mark(_) => "to note that it grants locks",

@@ -3,7 +3,7 @@
 use quorlock_core::{BLOCK, Command, HEX_LENGTH, KeyAnswer, Request, Told};
 use redis::{Cmd, Value};
 
-use super::script::{ACQUIRE_FENCED, CallMode, FILL, RECORD_TOKENS};
+use super::script::{ACQUIRE_FENCED, CallMode, RECORD_TOKENS, REPAIR};
 use super::value::{KeyWith, LockValue};
 
 const FENCE: &str = ":quorlock:token";
@@ -25,7 +25,7 @@ pub(super) fn pack(parts: &[Part<'_>], mode: CallMode, process: &str) -> Option<
     let bytes = parts.iter().map(|part| 2 * part.key.len() + FENCE.len() + HEX_LENGTH + process.len() + 64).sum();
     let script = match parts.first()?.request.command {
         Command::RecordTokens { .. } => &RECORD_TOKENS,
-        Command::Fill { .. } => &FILL,
+        Command::Repair { .. } => &REPAIR,
         _ => &ACQUIRE_FENCED,
     };
     let mark = parts.first()?.request.unless_marked.as_deref();
@@ -39,7 +39,7 @@ pub(super) fn pack(parts: &[Part<'_>], mode: CallMode, process: &str) -> Option<
     cmd.arg(BLOCK - 1);
     for Part { request, .. } in parts {
         let last = request.tokens.map_or(0, |tokens| tokens.last);
-        if let Command::Acquire { ttl_ms } | Command::RecordTokens { ttl_ms } | Command::Fill { ttl_ms } =
+        if let Command::Acquire { ttl_ms } | Command::RecordTokens { ttl_ms } | Command::Repair { ttl_ms } =
             request.command
         {
             cmd.arg(LockValue { id: request.id, process, shared: false }).arg(ttl_ms).arg(last);

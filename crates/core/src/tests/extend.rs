@@ -70,7 +70,7 @@ fn a_key_that_a_node_had_lost_lives_at_least_as_long_as_the_handle() {
         requests.iter().for_each(|request| script.execute(0, request));
         (1..3).for_each(|node| script.deliver(node));
         requests.iter().find_map(|request| match request.command {
-            Command::Fill { ttl_ms } => Some((ms(ttl_ms), left)),
+            Command::Repair { ttl_ms } => Some((ms(ttl_ms), left)),
             _ => None,
         })
     });

@@ -145,7 +145,7 @@ fn a_node_that_lost_the_key_gets_it_back_and_counts_from_the_next_round_on() {
     script.deliver(2);
     script.advance(ms(1));
     let fill = script.take(2).remove(0);
-    assert!(fill.command == Command::Fill { ttl_ms: 1050 }, "the repair is also the renewal: {fill:?}");
+    assert!(fill.command == Command::Repair { ttl_ms: 1050 }, "the repair is also the renewal: {fill:?}");
     script.execute(2, &fill);
     script.deliver(0);
     assert!(script.remaining(slot) < ms(700), "only one node of three has confirmed the renewal");
@@ -308,7 +308,7 @@ fn a_node_that_gets_the_key_during_a_renewal_does_not_confirm_it() {
     script.settle();
     script.advance(ms(340));
     let fill = script.take(0);
-    assert!(matches!(fill[0].command, Command::Fill { .. }), "{fill:?}");
+    assert!(matches!(fill[0].command, Command::Repair { .. }), "{fill:?}");
     script.deliver(1);
     let before = script.remaining(slot);
     for _ in 0..2 {

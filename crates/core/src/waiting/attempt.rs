@@ -13,7 +13,7 @@ use crate::context::{CallContext, Context, Unwanted};
 use crate::message::{Call, ClientId, Extra, Failure, FailureKind, KeyState, Reply, Told};
 use crate::node_set::NodeSet;
 use crate::prelude::*;
-use crate::redlock::ballot::{Ballot, Count};
+use crate::redlock::ballot::{Tally, VoteResult};
 use crate::redlock::hold::Hold;
 use crate::redlock::lock::Lock;
 use crate::redlock::round::Round;
@@ -101,7 +101,7 @@ pub(crate) struct Attempt {
     free_place: Option<usize>,
     phase: Phase,
     /// The last complete round that failed.
-    last_failed: Option<Ballot>,
+    last_failed: Option<Tally>,
     /// The call found a key taken, by this process or another.
     pub(crate) contended: bool,
     /// How many locks JavaScript did not accept in time.
@@ -189,7 +189,7 @@ impl Attempt {
     /// A round that began later says nothing: the call may have waited for a holder until then.
     pub(crate) fn waits_for_unanswered(&self, first: &Attempt, now: Moment) -> bool {
         let is_silent =
-            matches!(first.phase, Phase::Asking) && !first.round.ballot().votes().iter().any(|vote| vote.answered);
+            matches!(first.phase, Phase::Asking) && !first.round.ballot().votes().iter().any(|vote| vote.replied);
         let is_old = now.since(first.round.sent_at()) > now.since(self.began) * 9 / 10;
         self.is_parked() && self.waits_for_others() && is_silent && is_old
     }
@@ -288,7 +288,7 @@ impl Attempt {
     }
 
     /// The last complete round that failed, of this call or of those before it.
-    pub(crate) fn failed_round(&self) -> Option<&Ballot> {
+    pub(crate) fn failed_round(&self) -> Option<&Tally> {
         self.last_failed.as_ref()
     }
 
@@ -324,7 +324,7 @@ impl Attempt {
         self.round.answer_late(node, (yes, no, fault.clone()));
         let is_asked = self.reads_all_permits();
         if let Some(ballot) = &mut self.last_failed {
-            ballot.cast(node, yes, no, fault.clone());
+            ballot.record(node, yes, no, fault.clone());
             if no != 0 && !is_asked {
                 let call = context.call;
                 context.probe(node, call, self.rounds, &self.keys);
@@ -444,17 +444,17 @@ impl Attempt {
             count = self.round.ballot().unanimous_result(count, |node| context.nodes.fault(node).is_some());
             recorders = self.round.ballot().fewest_yes();
         }
-        if count != Count::Open {
+        if count != VoteResult::Pending {
             let (now, timeout) = (context.now, context.config.node_timeout);
             context.admission.on_round_finished(now, self.round.sent_at(), timeout);
         }
         match count {
-            Count::Open => Step::Wait(self.timer()),
-            Count::Impossible => self.fail_round(context),
-            Count::Granted if context.config.fencing && !self.round.ballot().is_recorded(recorders) => {
+            VoteResult::Pending => Step::Wait(self.timer()),
+            VoteResult::Rejected => self.fail_round(context),
+            VoteResult::Granted if context.config.fencing && !self.round.ballot().is_recorded(recorders) => {
                 self.propose_again(context, recorders).unwrap_or_else(|| Step::Wait(self.timer()))
             }
-            Count::Granted => match self.round.hold(context) {
+            VoteResult::Granted => match self.round.hold(context) {
                 Some(hold) => {
                     context.outage = None;
                     Step::Granted(hold)
@@ -468,7 +468,7 @@ impl Attempt {
     fn fail_round(&mut self, context: &mut CallContext<'_>) -> Step {
         let call = context.call;
         self.drop_lock(context, call);
-        let refused = self.round.ballot().votes().iter().any(|vote| vote.no != 0);
+        let refused = self.round.ballot().votes().iter().any(|vote| vote.refused != 0);
         self.contended |= refused;
         self.yield_unused_keys(context);
         if self.call.limit > 1 {
@@ -490,15 +490,15 @@ impl Attempt {
         let keys = self.permits_to_read(context);
         for (node, vote) in self.round.ballot().votes().iter().enumerate() {
             // A node that granted one place, or has not answered yet, still knows which other places are free.
-            let is_asked = if self.reads_all_permits() { vote.fault.is_none() } else { vote.no != 0 };
+            let is_asked = if self.reads_all_permits() { vote.fault.is_none() } else { vote.refused != 0 };
             if is_asked {
                 context.probe(node, call, self.rounds, &keys);
             }
         }
         let mut ballot = self.round.ballot().clone();
-        if ballot.verdict(context.quorum()) == FailureKind::Unavailable {
-            let before = self.last_failed.as_ref().and_then(|before| before.lacks_votes_since);
-            ballot.lacks_votes_since = before.or(Some(self.note_outage(context)));
+        if ballot.failure_kind(context.quorum()) == FailureKind::Unavailable {
+            let before = self.last_failed.as_ref().and_then(|before| before.unavailable_since);
+            ballot.unavailable_since = before.or(Some(self.note_outage(context)));
             ballot.lacked_votes_at = Some(context.now);
         } else {
             context.outage = None;
@@ -532,7 +532,7 @@ impl Attempt {
 
     /// When the call gives up. It waits longer for other holders than for nodes that cannot vote.
     fn wait_limit(&self) -> Moment {
-        let lacks_votes_since = self.last_failed.as_ref().and_then(|ballot| ballot.lacks_votes_since);
+        let lacks_votes_since = self.last_failed.as_ref().and_then(|ballot| ballot.unavailable_since);
         lacks_votes_since
             .map_or(self.deadline, |since| self.deadline.min(since.max(self.began) + self.call.retry.outage))
     }
@@ -576,7 +576,7 @@ impl Attempt {
         let Some(ballot) = &mut self.last_failed else {
             return Step::Wait(self.timer());
         };
-        ballot.note_holdings(node, context.now, found);
+        ballot.record_holders(node, context.now, found);
         if matches!(self.phase, Phase::Probing { .. }) && self.knows_enough(context) {
             return self.retry_free_permit(context).unwrap_or_else(|| self.end(context));
         }
@@ -591,8 +591,8 @@ impl Attempt {
 
     /// Whether enough nodes have said who holds the keys, after the last round.
     fn knows_enough(&self, context: &Context) -> bool {
-        let is_enough = |ballot: &Ballot| {
-            if self.call.limit > 1 { ballot.is_told(context.quorum()) } else { ballot.is_probed() }
+        let is_enough = |ballot: &Tally| {
+            if self.call.limit > 1 { ballot.has_quorum_of_holders(context.quorum()) } else { ballot.has_all_holders() }
         };
         self.last_failed.as_ref().is_none_or(is_enough)
     }
@@ -687,7 +687,7 @@ impl Attempt {
 
 impl Attempt {
     /// The call may not ask any more. It reports these votes.
-    pub(crate) fn end_with(&mut self, context: &Context, known: Ballot) -> Step {
+    pub(crate) fn end_with(&mut self, context: &Context, known: Tally) -> Step {
         self.rounds = self.rounds.max(1);
         self.last_failed = Some(known);
         self.end(context)
@@ -704,13 +704,13 @@ impl Attempt {
     }
 
     fn end(&mut self, context: &Context) -> Step {
-        Step::Failed(self.outcome(context).verdict(context.quorum()))
+        Step::Failed(self.outcome(context).failure_kind(context.quorum()))
     }
 
     /// The votes to report: those of the last round that failed. If the call has asked no node, they only say which nodes
     /// cannot vote.
-    fn outcome(&self, context: &Context) -> Cow<'_, Ballot> {
-        let unasked = || Cow::Owned(context.blank_ballot(&self.keys));
+    fn outcome(&self, context: &Context) -> Cow<'_, Tally> {
+        let unasked = || Cow::Owned(context.tally_of_errors(&self.keys));
         self.last_failed.as_ref().map_or_else(unasked, Cow::Borrowed)
     }
 
@@ -747,10 +747,10 @@ impl Attempt {
     }
 
     /// The lock ended before JavaScript accepted it, so this was a failed round.
-    pub(crate) fn take_back(&mut self, context: &mut CallContext<'_>, votes: Ballot) -> Step {
+    pub(crate) fn take_back(&mut self, context: &mut CallContext<'_>, votes: Tally) -> Step {
         // Another call may have handed its lock over before this call asked the nodes.
         self.rounds = self.rounds.max(1);
-        self.round.take_back(votes);
+        self.round.restore_tally(votes);
         self.phase = Phase::Asking;
         self.fail_round(context)
     }
@@ -766,7 +766,7 @@ impl Attempt {
     pub(crate) fn failure(&self, context: &Context) -> Failure {
         let ballot = self.outcome(context);
         let (quorum, now) = (context.quorum(), context.now);
-        let is_unavailable = ballot.verdict(quorum) == FailureKind::Unavailable;
+        let is_unavailable = ballot.failure_kind(quorum) == FailureKind::Unavailable;
         let retry_at = context.nodes.voting_at(quorum).filter(|_| is_unavailable);
         Failure {
             rounds: self.rounds,
@@ -774,7 +774,7 @@ impl Attempt {
             is_connecting: is_unavailable && context.is_first_contact_pending(),
             is_unanswered: false,
             is_foreign: ballot.is_foreign(quorum, self.gives_way),
-            votes: ballot.seen(now),
+            votes: ballot.to_reports(now),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The right replies of a server whose keys are in any state.
 
 use super::super::script::{
-    ACQUIRE_FENCED, ENTER, EXTEND, EXTEND_MANY, FILL, LuaScript, NOTIFY_NEXT, RECORD_TOKENS, RELEASE, RELEASE_MANY,
+    ACQUIRE_FENCED, ENTER, EXTEND, EXTEND_MANY, LuaScript, NOTIFY_NEXT, RECORD_TOKENS, RELEASE, RELEASE_MANY, REPAIR,
 };
 use super::source::Source;
 
@@ -26,7 +26,7 @@ pub(super) fn call_of(script: &[u8]) -> Option<Call> {
         (&RELEASE_MANY, Call::Release),
         (&ACQUIRE_FENCED, Call::AcquireFenced),
         (&RECORD_TOKENS, Call::RecordTokens),
-        (&FILL, Call::Fill),
+        (&REPAIR, Call::Fill),
         (&ENTER, Call::Enter),
         (&NOTIFY_NEXT, Call::Next),
     ];

@@ -7,7 +7,7 @@ use super::{Attempt, EXPIRY_JITTER, Phase, SLEEP_FLOOR, Step};
 use crate::context::{CallContext, Context};
 use crate::message::{Entered, Reply};
 use crate::prelude::*;
-use crate::redlock::ballot::Ballot;
+use crate::redlock::ballot::Tally;
 use crate::slots::SlotKey;
 use crate::types::{FaultCode, Id, Keys, Moment};
 use crate::waiting::lines::parse_permit_key;
@@ -47,7 +47,7 @@ impl Attempt {
     /// The call enters the queue for each key that was refused, or stays in it. Returns false if it cannot be called.
     pub(super) fn enqueue_remote(&mut self, context: &mut CallContext<'_>) -> bool {
         let mut queues = self.queues(context);
-        let refused = self.round.ballot().votes().iter().fold(0, |refused, vote| refused | vote.no);
+        let refused = self.round.ballot().votes().iter().fold(0, |refused, vote| refused | vote.refused);
         if queues.len() > 1 && refused != 0 {
             let mut keys = 0..;
             queues.retain(|_| keys.next().is_some_and(|key: u32| refused >> key & 1 == 1));
@@ -77,7 +77,7 @@ impl Attempt {
     /// The call does not wait any more, or has the lock together with others.
     pub(crate) fn dequeue_remote(&mut self, context: &mut Context, call: SlotKey) {
         // What this call was granted in a round that failed may have kept the one out whose turn it is.
-        let had_votes = self.round.lock().is_some() || self.round.ballot().votes().iter().any(|vote| vote.yes != 0);
+        let had_votes = self.round.lock().is_some() || self.round.ballot().votes().iter().any(|vote| vote.granted != 0);
         if core::mem::take(&mut self.is_queued) || had_votes {
             self.notify_next(context, Some(call));
         }
@@ -102,8 +102,8 @@ impl Attempt {
     /// notified waiter does, because it would starve if it could never wait for both keys at once.
     pub(super) fn yield_unused_keys(&self, context: &mut CallContext<'_>) {
         let votes = self.round.ballot().votes();
-        let granted = votes.iter().fold(0, |granted, vote| granted | vote.yes);
-        let refused = votes.iter().fold(0, |refused, vote| refused | vote.no);
+        let granted = votes.iter().fold(0, |granted, vote| granted | vote.granted);
+        let refused = votes.iter().fold(0, |refused, vote| refused | vote.refused);
         if !self.is_queued || refused == 0 {
             return;
         }
@@ -176,7 +176,7 @@ impl Attempt {
         };
         // Several calls may have split the votes, or the holder's key is still missing here. This call has given the key back, and so may
         // have kept the one out whose turn it is.
-        let had_it = self.round.ballot().votes().get(node).is_some_and(|vote| vote.yes != 0);
+        let had_it = self.round.ballot().votes().get(node).is_some_and(|vote| vote.granted != 0);
         let Some(place) = free else {
             (self.contended, self.ahead) = (true, Some(ahead));
             // Between two holders, the key has no expiry yet. The next one probably has the same ttl as this call.
@@ -249,7 +249,7 @@ impl Attempt {
     /// Whether a node refused this key in the last round.
     fn was_refused(&self, key: &str) -> bool {
         let bit = self.keys.iter().position(|asked| asked == key);
-        bit.is_some_and(|bit| self.round.ballot().votes().iter().any(|vote| vote.no >> bit & 1 == 1))
+        bit.is_some_and(|bit| self.round.ballot().votes().iter().any(|vote| vote.refused >> bit & 1 == 1))
     }
 
     /// The key may be free, although nobody has called this one. If so, the nodes call the first one in the queue. The first one itself
@@ -306,7 +306,7 @@ impl Attempt {
 
     /// Whether the call sleeps, and this node could not vote in its last round.
     pub(crate) fn missed_vote_of(&self, node: usize) -> bool {
-        let is_faulted = |ballot: &Ballot| ballot.votes()[node].fault.is_some();
+        let is_faulted = |ballot: &Tally| ballot.votes()[node].fault.is_some();
         matches!(self.phase, Phase::Sleeping { .. }) && self.last_failed.as_ref().is_some_and(is_faulted)
     }
 }

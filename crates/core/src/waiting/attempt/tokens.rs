@@ -9,7 +9,7 @@ use crate::context::CallContext;
 use crate::message::{Extra, Reply, Told};
 use crate::node_set::NodeSet;
 use crate::prelude::*;
-use crate::redlock::ballot::{Ballot, Vote};
+use crate::redlock::ballot::{Tally, Vote};
 use crate::types::{SKEW, Tokens};
 
 /// Clocks that are not wrong differ by less, and so do tokens that follow them.
@@ -53,7 +53,7 @@ impl Attempt {
         let fence_of = |node| self.told.iter().find(|(known, _)| *known == node).map_or(0, |(_, told)| told.fence);
         let votes = self.round.ballot().votes().iter().enumerate();
         let mut fences: Vec<u64> =
-            votes.filter(|(_, vote)| !vote.answered || vote.yes != 0).map(|(node, _)| fence_of(node)).collect();
+            votes.filter(|(_, vote)| !vote.replied || vote.granted != 0).map(|(node, _)| fence_of(node)).collect();
         fences.sort_unstable();
         let of_quorum = fences.get(recorders - 1).copied().unwrap_or(0);
         // Any other fence that is not far ahead is followed, too. That saves a round trip.
@@ -77,7 +77,7 @@ impl Attempt {
         }
         // A node that has given the lock to another client may help in the next round, and so may one that cannot be reached. Or
         // a program has written the largest possible token to a fence.
-        if !is_sure && self.round.ballot().votes().iter().any(|vote| vote.no != 0) || next == tokens {
+        if !is_sure && self.round.ballot().votes().iter().any(|vote| vote.refused != 0) || next == tokens {
             return Some(self.fail_round(context));
         }
         let extra = Extra { shared: self.queues.shared, tokens: Some(next), ..Extra::default() };
@@ -86,29 +86,29 @@ impl Attempt {
     }
 }
 
-impl Ballot {
+impl Tally {
     /// The nodes that recorded the tokens of a key.
     pub(crate) fn recorders(&self) -> NodeSet {
-        self.nodes(|vote| vote.recorded != 0)
+        self.nodes(|vote| vote.tokens_recorded != 0)
     }
 
     /// Whether a node has not answered yet.
     pub(crate) fn is_open(&self) -> bool {
-        self.votes.iter().any(|vote| !vote.answered)
+        self.votes.iter().any(|vote| !vote.replied)
     }
 
     /// Whether a quorum recorded the tokens of each key.
     pub(crate) fn is_recorded(&self, quorum: usize) -> bool {
-        self.fewest(|vote| vote.recorded) >= quorum
+        self.fewest(|vote| vote.tokens_recorded) >= quorum
     }
 
     /// The number of nodes that say yes to the key with the fewest such nodes.
     pub(crate) fn fewest_yes(&self) -> usize {
-        self.fewest(|vote| vote.yes)
+        self.fewest(|vote| vote.granted)
     }
 
     fn fewest(&self, keys_of: impl Fn(&Vote) -> u64) -> usize {
-        let mut keys = self.all;
+        let mut keys = self.all_keys;
         let mut fewest = self.votes.len();
         while keys != 0 {
             let key = keys & keys.wrapping_neg();
