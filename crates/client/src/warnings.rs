@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorlock_core::{Fault, FaultCode, MembershipReply, Reply, Told};
+use quorlock_core::{MembershipReply, NodeError, NodeErrorKind, Reply, Told};
 use quorlock_redis::ServerInfo;
 
 /// The process is warned if its clock and a server's are further apart. Less only costs fenced locks a second round trip.
@@ -41,7 +41,7 @@ pub(super) fn from_reply(reply: &Reply, wall: impl FnOnce() -> u64) -> Option<(&
         Reply::Voted { fault: Some(fault), .. } => from_fault(fault),
         Reply::Unrecorded { told: Told { clock: Some(clock), .. }, .. } => from_clock(*clock, wall()),
         Reply::Membership(registry) if !registry.version_barrier_for.is_zero() => {
-            Some(("version", Fault::outdated().message.to_string()))
+            Some(("version", NodeError::outdated().message.to_string()))
         }
         Reply::Membership(MembershipReply { clock: Some(clock), .. }) => from_clock(*clock, wall()),
         _ => None,
@@ -56,12 +56,12 @@ pub(super) fn from_server_info(info: &ServerInfo, wall: u64) -> impl Iterator<It
 }
 
 /// The warning that a server does not notify waiters.
-pub(super) fn polling(fault: &Fault) -> String {
+pub(super) fn polling(fault: &NodeError) -> String {
     format!("the server does not call waiting processes, so they poll instead: {}", fault.message)
 }
 
-fn from_fault(fault: &Fault) -> Option<(&'static str, String)> {
-    matches!(fault.code, FaultCode::NoPerm | FaultCode::KeyDenied)
+fn from_fault(fault: &NodeError) -> Option<(&'static str, String)> {
+    matches!(fault.code, NodeErrorKind::NoPerm | NodeErrorKind::KeyDenied)
         .then(|| ("rights", format!("the server refuses commands that locks need: {}", fault.message)))
 }
 
@@ -90,9 +90,9 @@ mod tests {
 
     #[test]
     fn warns_only_of_missing_rights_and_wrong_clocks() {
-        let fault = |code| Reply::fault(Fault::new(code, "no permission"));
-        assert_eq!(topic(&fault(FaultCode::NoPerm)), Some("rights"));
-        assert_eq!(topic(&fault(FaultCode::Timeout)), None);
+        let fault = |code| Reply::fault(NodeError::new(code, "no permission"));
+        assert_eq!(topic(&fault(NodeErrorKind::NoPerm)), Some("rights"));
+        assert_eq!(topic(&fault(NodeErrorKind::Timeout)), None);
         assert_eq!(topic(&Reply::Voted { yes: 1, no: 0, fault: None }), None);
         assert_eq!(topic(&told(None)), None);
         for clock in [WALL - APART - 1, WALL + APART + 1] {

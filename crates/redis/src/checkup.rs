@@ -7,7 +7,7 @@ use std::future::poll_fn;
 use std::hash::{BuildHasher, RandomState};
 use std::task::Poll;
 
-use quorlock_core::{Command, Fault, Id, Keys, Moment, Request, Tag, TaggedReply, Tokens, subscriber_name};
+use quorlock_core::{Command, Id, Keys, Moment, NodeError, Request, Tag, TaggedReply, Tokens, subscriber_name};
 
 use super::connect::Connected;
 use super::connection::Connection;
@@ -19,15 +19,15 @@ const TTL_MS: u64 = 5000;
 #[derive(Debug)]
 pub struct Checkup {
     /// Why a lock could not be acquired, extended or released.
-    pub refusal: Option<Fault>,
+    pub refusal: Option<NodeError>,
     /// Why waiters would have to poll instead of being notified.
-    pub polling: Option<Fault>,
+    pub polling: Option<NodeError>,
     /// Why only locks without fencing tokens could be acquired.
-    pub fencing: Option<Fault>,
+    pub fencing: Option<NodeError>,
 }
 
 /// Fails if the server ends the connection. The caller limits the time.
-pub async fn check_up(connected: Connected, key_prefix: &str) -> Result<Checkup, Fault> {
+pub async fn check_up(connected: Connected, key_prefix: &str) -> Result<Checkup, NodeError> {
     let Connected { mut connection, channel: name, .. } = connected;
     let random = RandomState::new().hash_one(key_prefix);
     let key = format!("{key_prefix}:quorlock:probe:{random:016x}");
@@ -68,7 +68,7 @@ fn request(command: Command, key: &str, id: Id) -> Request {
 }
 
 /// Sends a request, and returns the fault in its reply.
-async fn exchange(connection: &mut Connection, request: Request) -> Result<Option<Fault>, Fault> {
+async fn exchange(connection: &mut Connection, request: Request) -> Result<Option<NodeError>, NodeError> {
     connection.send(Moment::default(), vec![request]);
 
     let mut replies = Vec::new();

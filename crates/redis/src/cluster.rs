@@ -2,7 +2,7 @@
 //! belongs to one primary.
 
 use futures::FutureExt;
-use quorlock_core::{Fault, FaultCode};
+use quorlock_core::{NodeError, NodeErrorKind};
 use redis::{Pipeline, Value};
 
 use super::diagnosis::Progress;
@@ -28,7 +28,7 @@ pub(super) async fn locate(
     password: Option<&str>,
     named: &[Place],
     progress: &Progress,
-) -> Result<Option<Vec<Place>>, Fault> {
+) -> Result<Option<Vec<Place>>, NodeError> {
     let (Some(tag), Address::Tcp { hosts }) = (&options.hash_tag, &options.address) else { return Ok(None) };
     progress.note_cluster(true);
     let servers = named.iter().map(Server::Named).chain(others(hosts).into_iter().map(Server::Told));
@@ -49,7 +49,7 @@ async fn ask_one(
     server: Server<'_>,
     slot: i64,
     progress: &Progress,
-) -> Result<Option<Vec<Host>>, Fault> {
+) -> Result<Option<Vec<Host>>, NodeError> {
     let places = match &server {
         Server::Named(place) => vec![(*place).clone()],
         Server::Told(host) => places(host, options).await?,
@@ -63,13 +63,15 @@ async fn ask_one(
     });
     match (read(&asked.await?.answers, slot, &place.host)?, server) {
         // Another server may have got its address.
-        (None, Server::Told(_)) => Err(Fault::new(FaultCode::Protocol, format!("{} is in no cluster", place.address))),
+        (None, Server::Told(_)) => {
+            Err(NodeError::new(NodeErrorKind::Protocol, format!("{} is in no cluster", place.address)))
+        }
         (found, _) => Ok(found),
     }
 }
 
 /// The servers of the cluster, first the one that has the slot. `None` if the server `asked` is in no cluster.
-fn read(answers: &[Value], slot: i64, asked: &str) -> Result<Option<Vec<Host>>, Fault> {
+fn read(answers: &[Value], slot: i64, asked: &str) -> Result<Option<Vec<Host>>, NodeError> {
     let (ranges, state) = match answers {
         [Value::Array(ranges), state, _] => (ranges, state),
         // The user may have no right to CLUSTER SLOTS.
@@ -81,10 +83,10 @@ fn read(answers: &[Value], slot: i64, asked: &str) -> Result<Option<Vec<Host>>, 
         _ => return Ok(None),
     };
     if ranges.is_empty() {
-        return Err(Fault::new(FaultCode::Protocol, "the server knows no cluster with slots"));
+        return Err(NodeError::new(NodeErrorKind::Protocol, "the server knows no cluster with slots"));
     }
     if text(state).is_some_and(|state| state.contains("cluster_state:fail")) {
-        return Err(Fault::new(FaultCode::Loading, "the cluster is down: a part of its slots has no primary"));
+        return Err(NodeError::new(NodeErrorKind::Loading, "the cluster is down: a part of its slots has no primary"));
     }
     let host = |server: &Value| match server {
         Value::Array(server) => match &server[..] {
@@ -110,7 +112,7 @@ fn read(answers: &[Value], slot: i64, asked: &str) -> Result<Option<Vec<Host>>, 
         }
     }
     let missing =
-        || Fault::new(FaultCode::Loading, format!("no server of the cluster has the slot {slot} of the locks"));
+        || NodeError::new(NodeErrorKind::Loading, format!("no server of the cluster has the slot {slot} of the locks"));
     let primary = primary.ok_or_else(missing)?;
     Ok(Some([primary].into_iter().chain(servers).collect()))
 }
@@ -150,7 +152,7 @@ mod tests {
         for unknown in ["$0\r\n", "$-1"] {
             assert_eq!(read(&answers(unknown, "cluster_state:ok"), 0, "c"), at("c", [7000, 7000, 7001]));
         }
-        assert_eq!(read(&answers("$1\r\nb", "cluster_state:fail"), 0, "c").unwrap_err().code, FaultCode::Loading);
+        assert_eq!(read(&answers("$1\r\nb", "cluster_state:fail"), 0, "c").unwrap_err().code, NodeErrorKind::Loading);
         let alone = [Value::Array(Vec::new()), Value::BulkString(b"cluster_state:fail".to_vec()), Value::Nil];
         assert!(read(&alone, 0, "c").unwrap_err().message.contains("knows no cluster"));
     }
@@ -167,6 +169,6 @@ mod tests {
         let found =
             |server: &[u8]| read(&[refusal.clone(), refusal.clone(), Value::BulkString(server.to_vec())], 0, "a");
         assert_eq!(found(b"redis_mode:standalone\r\n"), Ok(None));
-        assert_eq!(found(b"redis_mode:cluster\r\n").unwrap_err().code, FaultCode::NoPerm);
+        assert_eq!(found(b"redis_mode:cluster\r\n").unwrap_err().code, NodeErrorKind::NoPerm);
     }
 }

@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use quorlock_core::{Fault, FaultCode};
+use quorlock_core::{NodeError, NodeErrorKind};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
@@ -65,11 +65,11 @@ impl Progress {
 }
 
 /// The fault of a server that has not let the client in within this time. `places` are those that were tried.
-pub fn silence(options: &Options, places: &[Place], progress: &Progress, time: &str) -> Fault {
+pub fn silence(options: &Options, places: &[Place], progress: &Progress, time: &str) -> NodeError {
     let is_accepted = progress.is_accepted.load(Ordering::Relaxed);
     if is_accepted && progress.speaks_tls.load(Ordering::Relaxed) {
-        return Fault::new(
-            FaultCode::Tls,
+        return NodeError::new(
+            NodeErrorKind::Tls,
             format!("no answer {time}, but the server uses TLS: {}", tls_advice(options)),
         );
     }
@@ -78,19 +78,19 @@ pub fn silence(options: &Options, places: &[Place], progress: &Progress, time: &
     let place = places.first().filter(|_| options.hash_tag.is_none());
     let to = place.map_or_else(String::new, |place| format!(" to {}", place.address));
     let accepted = if is_accepted { "accepted, but " } else { "" };
-    let fault = Fault::new(FaultCode::Timeout, format!("connect{to}: {accepted}no answer {time}"));
+    let fault = NodeError::new(NodeErrorKind::Timeout, format!("connect{to}: {accepted}no answer {time}"));
     if place.is_some() && options.has_sentinels() { as_told(options, fault) } else { fault }
 }
 
 /// Replaces the fault of a failed attempt with its cause, if a test can establish that.
-pub(super) async fn explain(options: &Options, places: &[Place], fault: Fault) -> Fault {
+pub(super) async fn explain(options: &Options, places: &[Place], fault: NodeError) -> NodeError {
     if options.have_worked || places.is_empty() {
         return fault;
     }
 
     // It may be no Redis, either.
     if fault.message.ends_with(tls::WITHOUT) && timeout(TEST_TIMEOUT, answers_without_tls(places)).await == Ok(true) {
-        return Fault::new(FaultCode::Tls, format!("{}: {}", fault.message, tls_advice(options)));
+        return NodeError::new(NodeErrorKind::Tls, format!("{}: {}", fault.message, tls_advice(options)));
     }
     if !fault.message.contains(CLOSED) {
         return fault;
@@ -100,10 +100,10 @@ pub(super) async fn explain(options: &Options, places: &[Place], fault: Fault) -
             "the server answers PING, but closes the connection on {command}, which the client sends to each server. If it is a \
              proxy, such as twemproxy, name a server behind it instead"
         );
-        return Fault::new(FaultCode::Protocol, message);
+        return NodeError::new(NodeErrorKind::Protocol, message);
     }
     if options.tls.is_none() && speaks_tls(places).await {
-        return Fault::new(FaultCode::Tls, format!("the server uses TLS: {}", tls_advice(options)));
+        return NodeError::new(NodeErrorKind::Tls, format!("the server uses TLS: {}", tls_advice(options)));
     }
     fault
 }

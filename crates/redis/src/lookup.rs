@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use quorlock_core::{Fault, FaultCode};
+use quorlock_core::{NodeError, NodeErrorKind};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -42,12 +42,12 @@ pub struct Place {
 }
 
 /// The places of a server, in the order in which they are tried. None for a socket path.
-pub async fn look_up(options: &Options) -> Result<Vec<Place>, Fault> {
+pub async fn look_up(options: &Options) -> Result<Vec<Place>, NodeError> {
     look_up_again(options, &mut OpenSentinels::default()).await
 }
 
 /// Keeps the connections to Sentinels for the next time.
-pub async fn look_up_again(options: &Options, open: &mut OpenSentinels) -> Result<Vec<Place>, Fault> {
+pub async fn look_up_again(options: &Options, open: &mut OpenSentinels) -> Result<Vec<Place>, NodeError> {
     match &options.address {
         Address::Unix { .. } => Ok(Vec::new()),
         Address::Tcp { hosts } => places_of_all(hosts, options).await,
@@ -59,7 +59,7 @@ pub async fn look_up_again(options: &Options, open: &mut OpenSentinels) -> Resul
 }
 
 /// The places of several hosts, in their order. One of them is enough, so the others get little time once one is known.
-async fn places_of_all(hosts: &[Host], options: &Options) -> Result<Vec<Place>, Fault> {
+async fn places_of_all(hosts: &[Host], options: &Options) -> Result<Vec<Place>, NodeError> {
     let mut asked: FuturesUnordered<_> = hosts.iter().map(|host| places(host, options)).collect();
     let (mut found, mut fault) = (Vec::new(), None);
     while let Ok(Some(answer)) = timeout(if found.is_empty() { Duration::MAX } else { PATIENCE }, asked.next()).await {
@@ -74,7 +74,7 @@ async fn places_of_all(hosts: &[Host], options: &Options) -> Result<Vec<Place>, 
     fault.filter(|_| found.is_empty() && others(hosts).is_empty()).map_or(Ok(found), Err)
 }
 
-pub(super) async fn places((host, port): &Host, options: &Options) -> Result<Vec<Place>, Fault> {
+pub(super) async fn places((host, port): &Host, options: &Options) -> Result<Vec<Place>, NodeError> {
     let mut of_family = match host.parse() {
         Ok(ip) => vec![SocketAddr::new(ip, *port)],
         Err(_) => ask(host, options.names_age).await?,
@@ -84,7 +84,7 @@ pub(super) async fn places((host, port): &Host, options: &Options) -> Result<Vec
     if of_family.is_empty() {
         let version = if options.family == IpFamily::V4 { 4 } else { 6 };
         let text = format!("look up {host}: it has no IPv{version} address, which family: {version} asks for");
-        return Err(Fault::new(FaultCode::Connect, text));
+        return Err(NodeError::new(NodeErrorKind::Connect, text));
     }
     let host: Arc<str> = host.as_str().into();
     Ok(order(of_family).into_iter().map(|address| Place { address, host: host.clone() }).collect())
@@ -115,7 +115,7 @@ pub fn leads_elsewhere(places: &[Place], present: SocketAddr) -> bool {
 }
 
 /// The addresses have no port yet. Some IPv6 addresses have a zone.
-type Answer = Result<Vec<SocketAddr>, Fault>;
+type Answer = Result<Vec<SocketAddr>, NodeError>;
 
 /// A name that is being looked up.
 struct Question {
@@ -161,7 +161,7 @@ async fn ask(host: &str, age: Duration) -> Answer {
         question.waiting.push(answer);
         (question.since, known.addresses.get(host).cloned())
     };
-    let ended = |_| Err(Fault::new(FaultCode::Connect, "the process ends"));
+    let ended = |_| Err(NodeError::new(NodeErrorKind::Connect, "the process ends"));
     let answered = async { answered.await.unwrap_or_else(ended) };
     match last {
         Some(last) => timeout_at(since + PATIENCE, answered).await.unwrap_or(Ok(last)),
@@ -235,10 +235,10 @@ pub(super) fn nat(options: &Options, told: Host) -> Host {
 }
 
 /// Says who has named the address. It may lead there only from their network: then `natMap` helps.
-pub(super) fn as_told(options: &Options, Fault { code, message }: Fault) -> Fault {
+pub(super) fn as_told(options: &Options, NodeError { code, message }: NodeError) -> NodeError {
     let teller = if options.has_sentinels() { "The Sentinels name" } else { "The cluster names" };
     let mapped = if options.nat_map.is_empty() { "" } else { ", or one that natMap translates to it" };
-    Fault::new(code, format!("{message}. {teller} this address{mapped}"))
+    NodeError::new(code, format!("{message}. {teller} this address{mapped}"))
 }
 
 #[cfg(test)]

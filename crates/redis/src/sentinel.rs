@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use quorlock_core::{Fault, FaultCode};
+use quorlock_core::{NodeError, NodeErrorKind};
 use redis::{Pipeline, Value};
 use tokio::time::{sleep, timeout};
 
@@ -49,7 +49,7 @@ pub(super) async fn find_primary(
     sentinels: &Sentinels,
     group: &str,
     OpenSentinels(known): &mut OpenSentinels,
-) -> Result<Host, Fault> {
+) -> Result<Host, NodeError> {
     let progress = Progress::default();
     let Address::Tcp { hosts: named } = &sentinels.options.address else {
         return Err(silence(sentinels, &[], &progress));
@@ -59,7 +59,7 @@ pub(super) async fn find_primary(
         hosts.iter().map(|host| ask_one(sentinels, host, group, known.remove(host), &progress)).collect();
     let mut answers = Vec::new();
     let mut told = Vec::new();
-    let mut fault: Option<Fault> = None;
+    let mut fault: Option<NodeError> = None;
     while let Ok(Some(answer)) = timeout(if answers.is_empty() { PATIENCE } else { OTHERS }, asked.next()).await {
         match answer {
             Ok(Told { answer, reachable, host, asked }) => {
@@ -68,7 +68,7 @@ pub(super) async fn find_primary(
                 known.insert(host, asked);
             }
             // A refusal says more than a Sentinel that is away.
-            Err(other) if !fault.as_ref().is_some_and(Fault::is_lasting) => fault = Some(other),
+            Err(other) if !fault.as_ref().is_some_and(NodeError::is_permanent) => fault = Some(other),
             Err(_) => {}
         }
     }
@@ -143,7 +143,7 @@ async fn listen_to(
             pipeline
         };
         let asked = login::ask(options, password.as_deref(), stream, &ping).await?;
-        let closed = || Fault::new(FaultCode::Connect, login::CLOSED);
+        let closed = || NodeError::new(NodeErrorKind::Connect, login::CLOSED);
         let asked = asked.ask_again(Pipeline::new().cmd("HELLO").arg(3)).await.ok_or_else(closed)?;
         check_resp3(asked.answers.first())?;
         asked.ask_again(&subscribe).await.ok_or_else(closed)
@@ -180,10 +180,10 @@ async fn listen_to(
     Some(())
 }
 
-fn silence(sentinels: &Sentinels, hosts: &[Host], progress: &Progress) -> Fault {
+fn silence(sentinels: &Sentinels, hosts: &[Host], progress: &Progress) -> NodeError {
     let names: Vec<_> = hosts.iter().map(|(host, port)| format!("{host}:{port}")).collect();
     let fault = diagnosis::silence(&sentinels.options, &[], progress, &format!("within {} ms", PATIENCE.as_millis()));
-    fault::at(&format!("Sentinel {}", names.join(", ")), fault)
+    fault::with_address(&format!("Sentinel {}", names.join(", ")), fault)
 }
 
 /// What one Sentinel says, which Sentinels can reach each other (none if it is alone), and the connection to it.
@@ -201,7 +201,7 @@ async fn ask_one(
     group: &str,
     earlier: Option<Asked>,
     progress: &Progress,
-) -> Result<Told, Fault> {
+) -> Result<Told, NodeError> {
     let Sentinels { options, password } = sentinels;
     let questions = |mut pipeline: Pipeline| {
         pipeline.cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(group);
@@ -238,18 +238,21 @@ async fn ask_one(
         }
         Ok(Told { answer: read(&asked.answers, group)?, reachable, host: host.clone(), asked })
     };
-    work.await.map_err(|fault| fault::at(&format!("Sentinel {}:{}", host.0, host.1), fault))
+    work.await.map_err(|fault| fault::with_address(&format!("Sentinel {}:{}", host.0, host.1), fault))
 }
 
-fn read(answers: &[Value], group: &str) -> Result<Answer, Fault> {
-    let unexpected = || Fault::new(FaultCode::Protocol, "it does not answer as a Sentinel does");
+fn read(answers: &[Value], group: &str) -> Result<Answer, NodeError> {
+    let unexpected = || NodeError::new(NodeErrorKind::Protocol, "it does not answer as a Sentinel does");
     let host = match answers.first() {
         Some(Value::Nil) => {
             let text = format!("it knows no group {group:?}: SENTINEL MASTERS lists those that it knows");
-            return Err(Fault::new(FaultCode::Protocol, text));
+            return Err(NodeError::new(NodeErrorKind::Protocol, text));
         }
         Some(Value::ServerError(error)) if error.details().is_some_and(|text| text.starts_with("unknown command")) => {
-            return Err(Fault::new(FaultCode::Protocol, "it is no Sentinel: it does not know the command SENTINEL"));
+            return Err(NodeError::new(
+                NodeErrorKind::Protocol,
+                "it is no Sentinel: it does not know the command SENTINEL",
+            ));
         }
         Some(Value::ServerError(error)) => return Err(fault::from_server(error)),
         answer => answer.and_then(read_primary),
@@ -291,7 +294,7 @@ pub(super) fn text(value: &Value) -> Option<&str> {
 mod tests {
     use super::*;
 
-    fn answers(text: &str) -> Result<Answer, Fault> {
+    fn answers(text: &str) -> Result<Answer, NodeError> {
         let Ok(Value::Array(answers)) = redis::parse_redis_value(text.as_bytes()) else { panic!("{text}") };
         read(&answers, "main")
     }
@@ -333,9 +336,9 @@ mod tests {
     fn other_answers_are_faults_that_say_why() {
         let fault = |text| answers(text).unwrap_err();
         assert!(fault("*2\r\n*-1\r\n-ERR No such master\r\n").message.starts_with("it knows no group \"main\": "));
-        assert_eq!(fault("*2\r\n-NOAUTH Authentication required.\r\n+OK\r\n").code, FaultCode::Auth);
+        assert_eq!(fault("*2\r\n-NOAUTH Authentication required.\r\n+OK\r\n").code, NodeErrorKind::Auth);
         for text in ["*1\r\n+OK\r\n", "*0\r\n", "*1\r\n*1\r\n$1\r\na\r\n", "*1\r\n*2\r\n$1\r\na\r\n$1\r\na\r\n"] {
-            assert_eq!(fault(text).code, FaultCode::Protocol, "{text}");
+            assert_eq!(fault(text).code, NodeErrorKind::Protocol, "{text}");
         }
     }
 }

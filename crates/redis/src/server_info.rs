@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorlock_core::{Fault, FaultCode, ServerIdentity};
+use quorlock_core::{NodeError, NodeErrorKind, ServerIdentity};
 use redis::{Pipeline, ServerError, Value};
 
 use super::fault;
@@ -97,7 +97,7 @@ pub struct ServerInfo {
 }
 
 /// Reads the answers to [`questions`]. Fails if the server must not vote.
-pub(super) fn read_server_info(answers: &[Value]) -> Result<ServerInfo, Fault> {
+pub(super) fn read_server_info(answers: &[Value]) -> Result<ServerInfo, NodeError> {
     for answer in answers {
         // The server cannot vote now, whatever its other answers say.
         if let Value::ServerError(error) = answer
@@ -109,16 +109,19 @@ pub(super) fn read_server_info(answers: &[Value]) -> Result<ServerInfo, Fault> {
     let info = info(answers.first())?;
     if let (Some(Value::ServerError(error)), Some(Value::BulkString(_))) = (answers.first(), answers.get(EVAL)) {
         // Each answer belongs to the command before. A proxy that sends the PROXY protocol does this.
-        let Fault { message, .. } = fault::from_server(error);
+        let NodeError { message, .. } = fault::from_server(error);
         let text = format!("the server got a command that the client has not sent: {message}");
-        return Err(Fault::new(FaultCode::Protocol, text));
+        return Err(NodeError::new(NodeErrorKind::Protocol, text));
     }
     if let Some(role) = field(&info, "role")
         && role != "master"
     {
         let primary = field(&info, "master_host").zip(field(&info, "master_port"));
         let of = primary.map_or_else(String::new, |(host, port)| format!(" of {host}:{port}"));
-        return Err(Fault::new(FaultCode::NotMaster, format!("the server is a replica{of}: only a primary can vote")));
+        return Err(NodeError::new(
+            NodeErrorKind::NotMaster,
+            format!("the server is a replica{of}: only a primary can vote"),
+        ));
     }
     if let Some(Value::ServerError(error)) = answers.get(EVAL) {
         check_script_error(error)?;
@@ -148,13 +151,13 @@ pub(super) fn read_server_info(answers: &[Value]) -> Result<ServerInfo, Fault> {
 
 /// Fails unless the server has only refused the keys of the probe, and may still run the scripts for locks. An ACL may deny this
 /// prefix and allow others on the same connection, and a server whose slot is being migrated still serves the keys that it has.
-fn check_script_error(error: &ServerError) -> Result<(), Fault> {
+fn check_script_error(error: &ServerError) -> Result<(), NodeError> {
     let fault = fault::from_server(error);
     match error.code() {
-        _ if fault.code == FaultCode::KeyDenied => Ok(()),
+        _ if fault.code == NodeErrorKind::KeyDenied => Ok(()),
         "ASK" | "TRYAGAIN" => Ok(()),
         "MOVED" | "CLUSTERDOWN" => Err(fault),
-        _ => Err(Fault::new(fault.code, format!("the server refuses EVAL, which locks need: {}", fault.message))),
+        _ => Err(NodeError::new(fault.code, format!("the server refuses EVAL, which locks need: {}", fault.message))),
     }
 }
 
@@ -165,11 +168,11 @@ pub(super) fn is_sentinel(answer: &Value) -> bool {
 
 /// Fails if the server is sharded, and the key prefix has no hash tag. Redis Enterprise calls itself standalone even if it has
 /// shards, so only its refusal of keys in different slots shows them.
-pub(super) fn check_mode(options: &Options, answers: &[Value]) -> Result<(), Fault> {
+pub(super) fn check_mode(options: &Options, answers: &[Value]) -> Result<(), NodeError> {
     let refuses_two_slots = matches!(answers.get(EVAL), Some(Value::ServerError(error)) if error.code() == "CROSSSLOT");
     let is_sharded = is_cluster_mode(answers) || refuses_two_slots;
     if is_sharded && options.hash_tag.is_none() {
-        return Err(Fault::new(FaultCode::Protocol, NO_HASH_TAG));
+        return Err(NodeError::new(NodeErrorKind::Protocol, NO_HASH_TAG));
     }
     Ok(())
 }
@@ -236,12 +239,12 @@ fn text(answer: &Value) -> String {
 }
 
 /// As [`text`]. Any other answer shows that this is not a Redis server.
-fn info(answer: Option<&Value>) -> Result<String, Fault> {
+fn info(answer: Option<&Value>) -> Result<String, NodeError> {
     match answer {
         Some(answer @ (Value::BulkString(_) | Value::VerbatimString { .. } | Value::ServerError(_))) => {
             Ok(text(answer))
         }
-        _ => Err(Fault::new(FaultCode::Protocol, "the server does not answer INFO as a Redis server does")),
+        _ => Err(NodeError::new(NodeErrorKind::Protocol, "the server does not answer INFO as a Redis server does")),
     }
 }
 
@@ -337,7 +340,7 @@ mod tests {
             assert!(read_server_info(&refusing(line)).is_ok(), "{line}");
             assert!(next_questions(&refusing(line)).is_some(), "{line}");
         }
-        assert_eq!(read_server_info(&refusing("MOVED 1236 10.0.0.1:6379")).unwrap_err().code, FaultCode::NotMaster);
+        assert_eq!(read_server_info(&refusing("MOVED 1236 10.0.0.1:6379")).unwrap_err().code, NodeErrorKind::NotMaster);
 
         let options = Options::new(Address::Tcp { hosts: Vec::new() });
         assert_eq!(&*check_mode(&options, &refusing("CROSSSLOT Keys in request")).unwrap_err().message, NO_HASH_TAG);
@@ -369,7 +372,7 @@ mod tests {
         let mut answers = vec![bulk(""); EVAL + 1];
         answers[0] = unknown;
         let fault = read_server_info(&answers).unwrap_err();
-        assert_eq!(fault.code, FaultCode::Protocol);
+        assert_eq!(fault.code, NodeErrorKind::Protocol);
         assert!(fault.message.ends_with("not sent: ERR unknown command 'PROXY'"), "{}", fault.message);
         answers[EVAL] = Value::Int(0);
         assert!(read_server_info(&answers).is_ok(), "the server only refuses INFO");
@@ -378,7 +381,7 @@ mod tests {
     #[test]
     fn a_replica_does_not_vote() {
         let fault = read_server_info(&[bulk("run_id:abc\r\nrole:slave\r\n")]).unwrap_err();
-        assert_eq!(fault.code, FaultCode::NotMaster);
+        assert_eq!(fault.code, NodeErrorKind::NotMaster);
     }
 
     #[test]
@@ -402,7 +405,7 @@ mod tests {
         add(&mut answers, &[refused.clone(), refused.clone()]);
         assert_eq!(answers[0], refused);
         add(&mut answers, &[bulk("# Server\r\nrun_id:abc\r\n"), bulk("# Replication\r\nrole:slave\r\n"), refused]);
-        assert_eq!(read_server_info(&answers).unwrap_err().code, FaultCode::NotMaster);
+        assert_eq!(read_server_info(&answers).unwrap_err().code, NodeErrorKind::NotMaster);
         assert!(next_questions(&answers).is_none());
     }
 
@@ -410,13 +413,13 @@ mod tests {
     fn a_server_that_loads_its_data_does_not_vote_yet() {
         let loading = redis::parse_redis_value(b"-LOADING Redis is loading the dataset in memory\r\n").unwrap();
         let fault = read_server_info(&[bulk("run_id:abc\r\n"), loading]).unwrap_err();
-        assert_eq!(fault.code, FaultCode::Loading);
+        assert_eq!(fault.code, NodeErrorKind::Loading);
     }
 
     #[test]
     fn a_server_that_says_ok_to_everything_is_refused() {
         for answers in [&[Value::Okay, Value::Okay][..], &[Value::Int(3)], &[]] {
-            assert_eq!(read_server_info(answers).unwrap_err().code, FaultCode::Protocol);
+            assert_eq!(read_server_info(answers).unwrap_err().code, NodeErrorKind::Protocol);
         }
     }
 }

@@ -4,7 +4,7 @@
 //! the other keys on the wrong server, where they exclude nobody. A cluster refuses such a script, but a proxy may not. So if a
 //! server behaves like a proxy, the handshake asks through several keys for the `run_id` of the server behind each.
 
-use quorlock_core::{Fault, FaultCode};
+use quorlock_core::{NodeError, NodeErrorKind};
 use redis::{Pipeline, Value};
 
 use super::options::Options;
@@ -29,7 +29,7 @@ pub(super) fn probes(options: &Options, answers: &[Value]) -> Option<Pipeline> {
 }
 
 /// Fails if different servers have answered the probes.
-pub(super) fn check(options: &Options, answers: &[Value]) -> Result<(), Fault> {
+pub(super) fn check(options: &Options, answers: &[Value]) -> Result<(), NodeError> {
     let mut run_ids = answers.iter().filter(|answer| matches!(answer, Value::BulkString(_)));
     let first = run_ids.next();
     if run_ids.all(|other| Some(other) == first) {
@@ -43,5 +43,5 @@ pub(super) fn check(options: &Options, answers: &[Value]) -> Result<(), Fault> {
     let message = format!(
         "a proxy spreads the keys over several servers, but all locks must be on one: name one of those servers, or {advice}"
     );
-    Err(Fault::new(FaultCode::Protocol, message))
+    Err(NodeError::new(NodeErrorKind::Protocol, message))
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use quorlock_core::{Fault, FaultCode};
+use quorlock_core::{NodeError, NodeErrorKind};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 #[cfg(unix)]
@@ -40,7 +40,7 @@ const PACKET: u32 = 1220;
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Connects to the first of these places that works, and returns it. The caller limits the time.
-pub(super) async fn dial(places: &[Place]) -> Result<(TcpStream, &Place), Fault> {
+pub(super) async fn dial(places: &[Place]) -> Result<(TcpStream, &Place), NodeError> {
     let stream = race(places.iter().map(|place| open_tcp(place.address).boxed()).collect(), NEXT_ADDRESS).await?;
     tune(&stream).map_err(|error| fault::from_io(&error, "set socket options"))?;
     let peer = stream.peer_addr().ok();
@@ -49,16 +49,19 @@ pub(super) async fn dial(places: &[Place]) -> Result<(TcpStream, &Place), Fault>
 }
 
 #[cfg(unix)]
-pub(super) async fn dial_unix(path: &Path) -> Result<UnixStream, Fault> {
+pub(super) async fn dial_unix(path: &Path) -> Result<UnixStream, NodeError> {
     let stream = UnixStream::connect(path).await;
     stream.map_err(|error| fault::from_io(&error, &format!("connect to {}", path.display())))
 }
 
 /// "Happy Eyeballs" (RFC 8305): each try begins when the one before fails or takes this long. The first one that succeeds wins.
-pub(super) async fn race<T>(tries: Vec<BoxFuture<'_, Result<T, Fault>>>, patience: Duration) -> Result<T, Fault> {
+pub(super) async fn race<T>(
+    tries: Vec<BoxFuture<'_, Result<T, NodeError>>>,
+    patience: Duration,
+) -> Result<T, NodeError> {
     let mut later = tries.into_iter();
     let mut tries = FuturesUnordered::new();
-    let mut fault = Fault::new(FaultCode::Connect, "connect: no address is known");
+    let mut fault = NodeError::new(NodeErrorKind::Connect, "connect: no address is known");
     loop {
         tries.extend(later.next());
         let limit = if later.len() > 0 { patience } else { Duration::MAX };
@@ -71,7 +74,7 @@ pub(super) async fn race<T>(tries: Vec<BoxFuture<'_, Result<T, Fault>>>, patienc
     }
 }
 
-async fn open_tcp(address: SocketAddr) -> Result<TcpStream, Fault> {
+async fn open_tcp(address: SocketAddr) -> Result<TcpStream, NodeError> {
     let stream = connect(address).await;
     stream.map_err(|error| fault::from_io(&error, &format!("connect to {address}")))
 }
@@ -108,12 +111,15 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 /// Connects to the first of these places that works, and returns it, too.
-pub(super) async fn open<'a>(options: &Options, places: &'a [Place]) -> Result<(Box<dyn Stream>, &'a Place), Fault> {
+pub(super) async fn open<'a>(
+    options: &Options,
+    places: &'a [Place],
+) -> Result<(Box<dyn Stream>, &'a Place), NodeError> {
     let (stream, place) = dial(places).await?;
     Ok((secure(options, place, stream).await?, place))
 }
 
-pub(super) async fn secure(options: &Options, place: &Place, stream: TcpStream) -> Result<Box<dyn Stream>, Fault> {
+pub(super) async fn secure(options: &Options, place: &Place, stream: TcpStream) -> Result<Box<dyn Stream>, NodeError> {
     let Some(settings) = &options.tls else { return Ok(Box::new(stream)) };
     let other_names = configured_names(options, place);
     // A Sentinel has only a second for its answer, and the test must end before that.
@@ -121,7 +127,7 @@ pub(super) async fn secure(options: &Options, place: &Place, stream: TcpStream) 
     tokio::select! {
         secured = tls::wrap(settings, &place.host, &other_names, stream) => Ok(Box::new(secured?)),
         true = async { sleep(delay).await; answers_without_tls(slice::from_ref(place)).await }, if !options.have_worked => {
-            Err(Fault::new(FaultCode::Tls, tls::WITHOUT))
+            Err(NodeError::new(NodeErrorKind::Tls, tls::WITHOUT))
         }
     }
 }
@@ -166,7 +172,7 @@ mod tests {
         (listener, address)
     }
 
-    fn connected_to(addresses: Vec<SocketAddr>) -> Result<SocketAddr, Fault> {
+    fn connected_to(addresses: Vec<SocketAddr>) -> Result<SocketAddr, NodeError> {
         let tries = addresses.into_iter().map(|address| open_tcp(address).boxed()).collect();
         run(race(tries, NEXT_ADDRESS)).map(|stream| stream.peer_addr().unwrap())
     }
@@ -195,7 +201,7 @@ mod tests {
         let (_listener, good) = listener();
         assert_eq!(connected_to(vec![refusing, good]), Ok(good));
         let fault = connected_to(vec![refusing, refusing]).unwrap_err();
-        assert!(fault.code == FaultCode::Connect && fault.message.contains("refused"), "{}", fault.message);
+        assert!(fault.code == NodeErrorKind::Connect && fault.message.contains("refused"), "{}", fault.message);
     }
 
     #[test]
@@ -230,6 +236,6 @@ mod tests {
         };
         assert_eq!(dialed(IpFamily::V4), Ok(address));
         assert_eq!(dialed(IpFamily::Any), Ok(address));
-        assert_eq!(dialed(IpFamily::V6).unwrap_err().code, FaultCode::Connect);
+        assert_eq!(dialed(IpFamily::V6).unwrap_err().code, NodeErrorKind::Connect);
     }
 }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use quorlock_core::Fault;
+use quorlock_core::NodeError;
 use redis::aio::MultiplexedConnection;
 use redis::{Pipeline, Value};
 
@@ -19,7 +19,7 @@ use super::fault;
 #[derive(Debug)]
 pub struct Refusal {
     pub key_prefix: Arc<str>,
-    pub fault: Fault,
+    pub fault: NodeError,
 }
 
 pub(super) struct Subscriptions {
@@ -79,7 +79,7 @@ impl Subscriptions {
             });
 
             match fault {
-                Some(fault) if fault.is_lasting() => refusals.push(Refusal { key_prefix, fault }),
+                Some(fault) if fault.is_permanent() => refusals.push(Refusal { key_prefix, fault }),
                 Some(_) => _ = self.to_retry.insert(key_prefix),
                 None => {}
             }

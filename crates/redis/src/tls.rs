@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use quorlock_core::{Fault, FaultCode};
+use quorlock_core::{NodeError, NodeErrorKind};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{CryptoProvider, ring};
@@ -23,8 +23,8 @@ use tokio_rustls::client::TlsStream;
 
 use super::options::TlsOptions;
 
-fn fault(text: impl Into<String>) -> Fault {
-    Fault::new(FaultCode::Tls, text.into())
+fn fault(text: impl Into<String>) -> NodeError {
+    NodeError::new(NodeErrorKind::Tls, text.into())
 }
 
 /// Makes a TLS connection over this stream. The certificate must be for `host` or one of `other_names`, unless the options have a
@@ -34,7 +34,7 @@ pub(super) async fn wrap(
     host: &str,
     other_names: &[&str],
     stream: TcpStream,
-) -> Result<TlsStream<TcpStream>, Fault> {
+) -> Result<TlsStream<TcpStream>, NodeError> {
     let other_names = if options.servername.is_none() { other_names } else { &[] };
     let other_names = other_names.iter().filter_map(|name| ServerName::try_from((*name).to_owned()).ok());
     let config = config(options, other_names.collect())?;
@@ -88,10 +88,10 @@ const REASONS: [(&str, &str); 10] = [
 ];
 
 /// The fault of a server that refuses TLS, or that the client refuses.
-pub(super) fn refusal(error: &io::Error) -> Fault {
+pub(super) fn refusal(error: &io::Error) -> NodeError {
     if error.kind() != io::ErrorKind::InvalidData {
         // A proxy does this while its server restarts.
-        return Fault::new(FaultCode::Connect, "the connection was closed in the TLS handshake");
+        return NodeError::new(NodeErrorKind::Connect, "the connection was closed in the TLS handshake");
     }
     let text = error.to_string();
     let reason = REASONS.iter().find(|(words, _)| text.contains(words)).map(|(_, reason)| *reason);
@@ -99,7 +99,7 @@ pub(super) fn refusal(error: &io::Error) -> Fault {
     fault(format!("handshake: {}", reason.unwrap_or_else(|| text.split(" { ").next().unwrap_or_default())))
 }
 
-fn config(options: &TlsOptions, other_names: Vec<ServerName<'static>>) -> Result<ClientConfig, Fault> {
+fn config(options: &TlsOptions, other_names: Vec<ServerName<'static>>) -> Result<ClientConfig, NodeError> {
     #[expect(deprecated, reason = "no post-quantum algorithms; the provider that has them is banned in deny.toml")]
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
@@ -136,7 +136,7 @@ fn config(options: &TlsOptions, other_names: Vec<ServerName<'static>>) -> Result
     }
 }
 
-fn certificates(pem: &str, option: &str) -> Result<Vec<CertificateDer<'static>>, Fault> {
+fn certificates(pem: &str, option: &str) -> Result<Vec<CertificateDer<'static>>, NodeError> {
     let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     match parsed {
         Ok(list) if !list.is_empty() => Ok(list),
@@ -152,7 +152,7 @@ const KNOWN_MAX: usize = 8;
 /// After this time, the client reads them again, since some may have expired.
 const READ_AGAIN: Duration = Duration::from_secs(3600);
 
-fn trusted(ca: &str, provider: &Arc<CryptoProvider>) -> Result<Arc<Trusted>, Fault> {
+fn trusted(ca: &str, provider: &Arc<CryptoProvider>) -> Result<Arc<Trusted>, NodeError> {
     let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
     known.retain(|(_, at, _)| at.elapsed() < READ_AGAIN);
     if let Some((_, _, trusted)) = known.iter().find(|(text, ..)| text == ca) {
@@ -172,7 +172,7 @@ struct Trusted {
 }
 
 impl Trusted {
-    fn new(certificates: Vec<CertificateDer<'static>>, provider: Arc<CryptoProvider>) -> Result<Self, Fault> {
+    fn new(certificates: Vec<CertificateDer<'static>>, provider: Arc<CryptoProvider>) -> Result<Self, NodeError> {
         let trust = |certificates: Vec<CertificateDer<'static>>| {
             let mut roots = RootCertStore::empty();
             // The system's own list may have some that rustls cannot read.

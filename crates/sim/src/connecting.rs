@@ -1,6 +1,6 @@
 //! How processes connect to servers, and lose their connections.
 
-use quorlock_core::{Event, Fault, FaultCode, NodeStatus, Reply, ServerIdentity, TaggedReply};
+use quorlock_core::{Event, NodeError, NodeErrorKind, NodeStatus, Reply, ServerIdentity, TaggedReply};
 
 use super::clock::{SECOND, Time};
 use super::history::Simulation;
@@ -8,8 +8,8 @@ use super::link::RECONNECT;
 use super::next::SimEvent;
 use super::site::RECONNECT_MAX;
 
-pub(super) fn refused() -> Fault {
-    Fault::new(FaultCode::Connect, "the link is broken")
+pub(super) fn refused() -> NodeError {
+    NodeError::new(NodeErrorKind::Connect, "the link is broken")
 }
 
 impl Simulation {

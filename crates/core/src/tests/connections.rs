@@ -2,8 +2,8 @@
 
 use super::script::{Script, call, ms};
 use crate::{
-    Call, Command, Event, Fault, FaultCode, Id, Keys, NodeStatus, NoticeKind, Reply, Request, Retry, ServerIdentity,
-    Slot, TaggedReply,
+    Call, Command, Event, Id, Keys, NodeError, NodeErrorKind, NodeStatus, NoticeKind, Reply, Request, Retry,
+    ServerIdentity, Slot, TaggedReply,
 };
 
 fn once(key: &str) -> Call {
@@ -19,7 +19,7 @@ fn connect(script: &mut Script, node: usize, connection: u64) {
 fn cut(script: &mut Script, node: usize, requests: &[Request]) {
     script.step(Event::Node { node, status: NodeStatus::Connecting });
     for request in requests {
-        let reply = Reply::fault(Fault::new(FaultCode::Connect, "the connection was closed"));
+        let reply = Reply::fault(NodeError::new(NodeErrorKind::Connect, "the connection was closed"));
         script.step(Event::Answer { node, answer: TaggedReply { tag: request.tag, reply } });
     }
 }

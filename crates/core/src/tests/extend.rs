@@ -1,7 +1,7 @@
 //! The user extends a lock.
 
 use super::script::{Script, call, ms};
-use crate::{Call, Command, Event, FaultCode, LossReason, NoticeKind};
+use crate::{Call, Command, Event, LossReason, NodeErrorKind, NoticeKind};
 
 #[test]
 fn a_short_extension_shortens_the_handle_but_never_the_key_on_a_node() {
@@ -22,14 +22,14 @@ fn an_extension_that_no_quorum_confirms_fails_when_the_lock_is_lost() {
     let slot = script.grant(call("k", ms(1000)));
     script.step(Event::Extend { slot, ttl: ms(5000) });
     for node in 0..3 {
-        script.fail(node, FaultCode::NoPerm);
+        script.fail(node, NodeErrorKind::NoPerm);
     }
     let mut kinds = Vec::new();
     while !kinds.contains(&NoticeKind::Lost(LossReason::Expired)) {
         script.now = script.core.next_timer();
         script.step(Event::Tick);
         for node in 0..3 {
-            script.fail(node, FaultCode::NoPerm);
+            script.fail(node, NodeErrorKind::NoPerm);
         }
         kinds.extend(script.drain().into_iter().map(|(_, kind)| kind));
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::node::TestNode;
 use super::script::{Script, UNAVAILABLE, call, config, ms};
 use crate::{
-    Call, Command, Config, Event, FaultCode, Id, Keys, LossReason, NodeStatus, NoticeKind, ReleaseResult, Request,
+    Call, Command, Config, Event, Id, Keys, LossReason, NodeErrorKind, NodeStatus, NoticeKind, ReleaseResult, Request,
     RestartGuard, Retry, ServerIdentity, Slot, Tag,
 };
 
@@ -198,7 +198,7 @@ fn while_a_replica_is_promoted_locks_are_extended_and_released_but_not_granted()
     let mut script = Script::with_primary();
     let held = script.grant(call("held", TTL));
     script.step(Event::Failover { node: 0, is_pending: true });
-    assert_eq!(script.core.fault(script.now, 0).map(|fault| fault.code), Some(FaultCode::FailingOver));
+    assert_eq!(script.core.fault(script.now, 0).map(|fault| fault.code), Some(NodeErrorKind::FailingOver));
 
     let refused = script.acquire(Call { retry: Retry::NO_WAIT, ..call("new", TTL) });
     assert_eq!(script.run(refused, ms(100)), UNAVAILABLE);

@@ -2,8 +2,8 @@
 
 use super::script::{Script, call, ms};
 use crate::{
-    Call, Command, Config, Event, FaultCode, Id, Keys, Membership, MembershipRecord, NodeStatus, NoticeKind, Request,
-    Retry, ServerIdentity, Tag,
+    Call, Command, Config, Event, Id, Keys, Membership, MembershipRecord, NodeErrorKind, NodeStatus, NoticeKind,
+    Request, Retry, ServerIdentity, Tag,
 };
 
 const OLD: Option<u64> = Some(1000);
@@ -57,7 +57,7 @@ impl Script {
 
     fn is_quarantined(&self, node: usize) -> bool {
         let (state, fault) = self.core.node_state(self.now, node);
-        state == "quarantined" && fault.is_some_and(|fault| fault.code == FaultCode::Quarantined)
+        state == "quarantined" && fault.is_some_and(|fault| fault.code == NodeErrorKind::Quarantined)
     }
 }
 
@@ -131,6 +131,6 @@ fn records_that_were_read_before_the_restart_vouch_for_nothing() {
 fn a_user_who_may_not_read_the_records_can_still_lock_after_a_cold_start() {
     let mut script = newcomer();
     script.meet([Some(5), Some(10), Some(20)]);
-    (0..3).for_each(|node| script.fail(node, FaultCode::KeyDenied));
+    (0..3).for_each(|node| script.fail(node, NodeErrorKind::KeyDenied));
     assert!(script.can_lock());
 }

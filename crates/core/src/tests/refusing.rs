@@ -1,7 +1,7 @@
 //! A node that answers, and refuses all locks.
 
 use super::script::{Script, call, config, ms};
-use crate::{Event, Fault, FaultCode, MembershipReply, NodeChange, NoticeKind, Reply, Tag, TaggedReply};
+use crate::{Event, MembershipReply, NodeChange, NodeError, NodeErrorKind, NoticeKind, Reply, Tag, TaggedReply};
 
 impl Script {
     fn change(&mut self) -> Option<(usize, &'static str)> {
@@ -16,7 +16,7 @@ impl Script {
     }
 
     /// One lock, which node 2 refuses with this fault. It answers after the grant.
-    fn refused_by_one(&mut self, code: FaultCode) {
+    fn refused_by_one(&mut self, code: NodeErrorKind) {
         let slot = self.acquire(call("k", ms(5000)));
         self.deliver(0);
         self.deliver(1);
@@ -29,13 +29,13 @@ impl Script {
 #[test]
 fn a_node_refuses_from_its_first_refusal_to_its_next_vote() {
     let mut script = Script::heard();
-    script.refused_by_one(FaultCode::Oom);
+    script.refused_by_one(NodeErrorKind::Oom);
     assert_eq!(script.change(), Some((2, "refusing")));
     script.settle();
     script.drain();
     assert_eq!(script.change(), None, "the release is no vote");
     let (state, fault) = script.core.node_state(script.now, 2);
-    assert_eq!((state, fault.map(|fault| fault.code)), ("refusing", Some(FaultCode::Oom)));
+    assert_eq!((state, fault.map(|fault| fault.code)), ("refusing", Some(NodeErrorKind::Oom)));
     let slot = script.acquire(call("l", ms(5000)));
     script.settle();
     assert_eq!(script.drain(), [(slot, NoticeKind::Granted)]);
@@ -45,7 +45,7 @@ fn a_node_refuses_from_its_first_refusal_to_its_next_vote() {
 #[test]
 fn a_vote_counts_that_comes_after_the_release() {
     let mut script = Script::heard();
-    script.refused_by_one(FaultCode::Oom);
+    script.refused_by_one(NodeErrorKind::Oom);
     assert_eq!(script.change(), Some((2, "refusing")));
     script.settle();
     script.drain();
@@ -60,7 +60,7 @@ fn a_vote_counts_that_comes_after_the_release() {
 
 #[test]
 fn only_a_refusal_of_all_locks_changes_the_state() {
-    for code in [FaultCode::KeyDenied, FaultCode::Timeout, FaultCode::Connect] {
+    for code in [NodeErrorKind::KeyDenied, NodeErrorKind::Timeout, NodeErrorKind::Connect] {
         let mut script = Script::heard();
         script.refused_by_one(code);
         assert_eq!(script.change(), None, "{code:?}");
@@ -76,17 +76,17 @@ fn the_answer_to_the_list_of_nodes_counts_as_a_vote() {
         script.step(Event::Answer { node: 1, answer: TaggedReply { tag, reply } });
         script.change()
     };
-    let refused = |code| Reply::fault(Fault::new(code, "no"));
-    assert_eq!(answer(refused(FaultCode::NoPerm)), None, "the right to the record is not needed for locks");
-    assert_eq!(answer(refused(FaultCode::ReadOnly)), Some((1, "refusing")));
-    assert_eq!(answer(refused(FaultCode::ReadOnly)), None);
+    let refused = |code| Reply::fault(NodeError::new(code, "no"));
+    assert_eq!(answer(refused(NodeErrorKind::NoPerm)), None, "the right to the record is not needed for locks");
+    assert_eq!(answer(refused(NodeErrorKind::ReadOnly)), Some((1, "refusing")));
+    assert_eq!(answer(refused(NodeErrorKind::ReadOnly)), None);
     assert_eq!(answer(Reply::Membership(MembershipReply::default())), Some((1, "up")));
 }
 
 #[test]
 fn a_server_that_takes_the_list_of_nodes_may_still_deny_locks() {
     let mut script = Script::heard();
-    script.refused_by_one(FaultCode::NoPerm);
+    script.refused_by_one(NodeErrorKind::NoPerm);
     let change = script.change();
     let Some((node, "refusing")) = change else { panic!("{change:?}") };
     let tag = Tag { slot: u32::MAX, generation: 0, number: 0 };

@@ -2,8 +2,8 @@
 
 use super::script::{Script, call, ms};
 use crate::{
-    Call, Command, Event, Fault, FaultCode, Keys, LossReason, NodeStatus, NoticeKind, ReleaseResult, Reply, Slot,
-    TaggedReply,
+    Call, Command, Event, Keys, LossReason, NodeError, NodeErrorKind, NodeStatus, NoticeKind, ReleaseResult, Reply,
+    Slot, TaggedReply,
 };
 
 fn release(script: &mut Script, slot: Slot) -> ReleaseResult {
@@ -104,7 +104,7 @@ fn a_node_that_cannot_answer_counts_for_the_lock_only_if_it_had_granted_it() {
         script.deliver(0);
         script.deliver(1);
         assert_eq!(script.drain(), []);
-        script.fail(2, FaultCode::Connect);
+        script.fail(2, NodeErrorKind::Connect);
         assert_eq!(script.drain().last(), Some(&(slot, NoticeKind::Released(expected))));
     }
 }
@@ -130,7 +130,7 @@ fn a_repeated_release_that_finds_no_key_proves_no_loss() {
     // The node deletes the key, but its answer gets lost with the connection.
     let request = script.take(0).remove(0);
     script.nodes[0].run(script.now, &request);
-    let reply = Reply::fault(Fault::new(FaultCode::Connect, "closed"));
+    let reply = Reply::fault(NodeError::new(NodeErrorKind::Connect, "closed"));
     script.step(Event::Answer { node: 0, answer: TaggedReply { tag: request.tag, reply } });
     let others = [script.take(1), script.take(2)];
     script.advance(ms(100));
@@ -160,8 +160,8 @@ fn without_a_quorum_the_result_is_unknown_and_the_release_goes_on() {
     script.down(1);
     let start = script.now;
     script.step(Event::Release { slot });
-    script.fail(0, FaultCode::Connect);
-    script.fail(1, FaultCode::Connect);
+    script.fail(0, NodeErrorKind::Connect);
+    script.fail(1, NodeErrorKind::Connect);
     assert_eq!(script.drain(), [(slot, NoticeKind::Released(ReleaseResult::Unknown))]);
     assert_eq!(script.now, start, "at once: a quorum cannot be reached");
     script.deliver(2);
@@ -179,7 +179,7 @@ fn a_release_that_failed_just_before_its_node_went_down_is_sent_again() {
     let slot = script.grant(call("k", ms(30_000)));
     script.step(Event::Release { slot });
     for node in 0..2 {
-        script.fail(node, FaultCode::Connect);
+        script.fail(node, NodeErrorKind::Connect);
         script.down(node);
     }
     assert_eq!(script.drain(), [(slot, NoticeKind::Released(ReleaseResult::Unknown))]);
@@ -211,14 +211,14 @@ fn a_release_that_failed_on_a_live_node_is_sent_again() {
     let mut script = Script::new(3);
     let slot = script.grant(call("k", ms(5000)));
     script.step(Event::Release { slot });
-    script.fail(0, FaultCode::NoPerm);
+    script.fail(0, NodeErrorKind::NoPerm);
     script.settle();
     script.drain();
     let mut tries = 0;
     for _ in 0..5100 {
         script.advance(ms(1));
         tries += script.take(0).iter().filter(|request| request.command == Command::Release).count();
-        script.fail(0, FaultCode::NoPerm);
+        script.fail(0, NodeErrorKind::NoPerm);
     }
     assert_eq!(tries, 1, "the second request gets no answer, so there is no third one");
 }
@@ -252,7 +252,7 @@ fn a_release_that_failed_with_its_connection_is_sent_again_on_the_next_one() {
     let mut script = Script::new(3);
     let slot = script.grant(call("k", ms(5000)));
     script.step(Event::Release { slot });
-    script.fail(0, FaultCode::Connect);
+    script.fail(0, NodeErrorKind::Connect);
     script.step(Event::Node { node: 0, status: NodeStatus::Connecting });
     script.up(0);
     assert_eq!(script.commands(0), [Command::Release]);

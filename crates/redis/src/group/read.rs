@@ -99,7 +99,7 @@ mod tests {
 
     const NUMBER: Command = Command::RecordTokens { ttl_ms: 5000 };
     use super::*;
-    use quorlock_core::{Entered, FaultCode, Id, Keys};
+    use quorlock_core::{Entered, Id, Keys, NodeErrorKind};
     use std::time::Duration;
 
     fn read_all(group: &[Request], mode: CallMode, values: &[Value]) -> Result<Vec<Reply>, CallMode> {
@@ -247,7 +247,7 @@ mod tests {
         let alone = CallMode { alone: true, ..HASH };
         let is_fault = |group: &[Request], mode, values: &[Value]| {
             let replies = read_all(group, mode, values).unwrap();
-            matches!(&replies[..], [Reply::Voted { yes: 0, no: 0, fault: Some(fault) }] if fault.code == FaultCode::Protocol)
+            matches!(&replies[..], [Reply::Voted { yes: 0, no: 0, fault: Some(fault) }] if fault.code == NodeErrorKind::Protocol)
         };
         for mode in [HASH, alone] {
             assert_eq!(read_all(&fenced(ACQUIRE), mode, &list(Value::Int(1))), Ok(vec![YES]));
@@ -277,7 +277,7 @@ mod tests {
                 let group = [request(command.clone(), Keys::one("k"))];
                 let replies = read_all(&group, HASH, std::slice::from_ref(value)).unwrap();
                 let [Reply::Voted { yes, no, fault }] = &replies[..] else { panic!("a vote was expected") };
-                assert_eq!((*yes, *no, fault.as_ref().map(|fault| fault.code)), (0, 0, Some(FaultCode::Protocol)));
+                assert_eq!((*yes, *no, fault.as_ref().map(|fault| fault.code)), (0, 0, Some(NodeErrorKind::Protocol)));
             }
         }
     }

@@ -9,7 +9,7 @@ use crate::message::{Entered, Reply};
 use crate::prelude::*;
 use crate::redlock::ballot::Tally;
 use crate::slots::SlotKey;
-use crate::types::{FaultCode, Id, Keys, Moment};
+use crate::types::{Id, Keys, Moment, NodeErrorKind};
 use crate::waiting::lines::parse_permit_key;
 use crate::waiting::queue::{NotifyTask, PendingEnqueue, queue_node};
 
@@ -167,8 +167,8 @@ impl Attempt {
         }
         let Reply::Enqueued(Entered { ahead, free_permit: free, remaining }) = *reply else {
             let code = reply.votes().and_then(|(_, _, fault)| Some(fault.as_ref()?.code));
-            self.is_queued &= code == Some(FaultCode::Connect); // then it enters again as soon as the connection is back
-            if code == Some(FaultCode::NoPerm) {
+            self.is_queued &= code == Some(NodeErrorKind::Connect); // then it enters again as soon as the connection is back
+            if code == Some(NodeErrorKind::NoPerm) {
                 context.refuse_queues(node, self.client);
                 return Step::Wait(self.timer());
             }
