@@ -47,7 +47,7 @@ impl Context {
 
     fn awaits_evidence(&self, node: usize) -> bool {
         let is_reading = |other: usize| self.is_unread(other, node) && self.node_lists.will_read(other);
-        !self.nodes.are_tried() || (0..self.nodes.len()).any(is_reading)
+        !self.nodes.all_attempted() || (0..self.nodes.len()).any(is_reading)
     }
 
     /// Whether a node can be reached, but has not told yet what its records say about the server on probation.

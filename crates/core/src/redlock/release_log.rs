@@ -13,7 +13,7 @@ use core::time::Duration;
 
 use crate::context::MEMBERSHIP_SLOT;
 use crate::message::{Command, Extra};
-use crate::redlock::net::{IGNORED, Net, RequestBody};
+use crate::redlock::net::{NO_REPLY_SEQ, RedlockContext, RequestBody};
 use crate::types::{Id, Keys, Moment};
 
 /// The log holds at most this many keys. A server deletes as many in some tens of milliseconds.
@@ -59,7 +59,7 @@ impl ReleaseLog {
     }
 }
 
-impl Net {
+impl RedlockContext {
     /// Sends the recent releases to a node whose server may have missed them. The newest come first, since their keys would
     /// block others for longest.
     pub(crate) fn repeat_releases(&mut self, node: usize) {
@@ -68,7 +68,7 @@ impl Net {
 
         for Released { keys, id, shared, .. } in log.entries.iter().rev().filter(|entry| now < entry.expiry) {
             let extra = Extra { shared: *shared, ..Extra::default() };
-            self.send(node, MEMBERSHIP_SLOT, IGNORED, Command::Release, RequestBody { keys, id: *id, extra });
+            self.send(node, MEMBERSHIP_SLOT, NO_REPLY_SEQ, Command::Release, RequestBody { keys, id: *id, extra });
         }
         self.release_log = log;
     }

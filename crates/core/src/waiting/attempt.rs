@@ -14,8 +14,8 @@ use crate::message::{Call, ClientId, Extra, Failure, FailureKind, KeyState, Repl
 use crate::node_set::NodeSet;
 use crate::prelude::*;
 use crate::redlock::ballot::{Tally, VoteResult};
-use crate::redlock::hold::Hold;
-use crate::redlock::lock::Lock;
+use crate::redlock::hold::QuorumLease;
+use crate::redlock::lock::ReplicatedLock;
 use crate::redlock::round::Round;
 use crate::slots::SlotKey;
 use crate::types::{Keys, Moment, Tokens};
@@ -27,7 +27,7 @@ pub(crate) enum Step {
     Wait(Moment),
     /// The call wants to ask the nodes, once there is room.
     Ask,
-    Granted(Hold),
+    Granted(QuorumLease),
     Failed(FailureKind),
     /// The call may not ask any more. The engine looks up which votes to report.
     OutOfTime,
@@ -113,7 +113,7 @@ pub(crate) struct Attempt {
     has_asked_twice: bool,
     /// For each place of the key, the nodes on which it is free.
     free_on: Vec<NodeSet>,
-    intent_lock: Option<Lock>,
+    intent_lock: Option<ReplicatedLock>,
 }
 
 impl Attempt {
@@ -276,8 +276,8 @@ impl Attempt {
     /// The wait has ended while the call was waiting for nodes. If a quorum votes by now, the call makes its last attempt, and waits
     /// for the nodes' records as it would for their votes.
     fn end_contact(&mut self, context: &mut CallContext<'_>) -> Step {
-        let until = self.deadline + context.config.patience(self.call.ttl);
-        if context.nodes.voting() < context.quorum() || context.now >= until {
+        let until = self.deadline + context.config.round_timeout(self.call.ttl);
+        if context.nodes.voter_count() < context.quorum() || context.now >= until {
             return self.end(context);
         }
         if !context.node_lists.is_syncing() {
@@ -308,7 +308,7 @@ impl Attempt {
 
     /// A node has voted on the lock of the present round.
     pub(crate) fn answer(&mut self, context: &mut CallContext<'_>, node: usize, number: u32, reply: &Reply) -> Step {
-        if !self.round.answer(context, node, number, reply) {
+        if !self.round.on_reply(context, node, number, reply) {
             return Step::Wait(self.timer());
         }
         self.note_tokens(node, reply);
@@ -321,7 +321,7 @@ impl Attempt {
         let Some((yes, no, fault)) = reply.votes().filter(|_| round == self.rounds && self.is_between_rounds()) else {
             return;
         };
-        self.round.answer_late(node, (yes, no, fault.clone()));
+        self.round.on_late_reply(node, (yes, no, fault.clone()));
         let is_asked = self.reads_all_permits();
         if let Some(ballot) = &mut self.last_failed {
             ballot.record(node, yes, no, fault.clone());
@@ -412,7 +412,7 @@ impl Attempt {
             return parked;
         }
         if !self.waits_for_others() {
-            self.deadline = context.now + context.config.patience(self.call.ttl);
+            self.deadline = context.now + context.config.round_timeout(self.call.ttl);
         }
         if self.call.limit > 1 && !self.choose_permit(context) {
             // This process has all places that the call knows of.
@@ -437,7 +437,7 @@ impl Attempt {
     }
 
     fn decide(&mut self, context: &mut CallContext<'_>) -> Step {
-        let (mut count, mut recorders) = (self.round.count(context), context.quorum());
+        let (mut count, mut recorders) = (self.round.result(context), context.quorum());
         self.gives_way |= context.node_lists.has_conflict();
         if self.gives_way {
             // Each node may be the only one that processes with another list use too.
@@ -454,7 +454,7 @@ impl Attempt {
             VoteResult::Granted if context.config.fencing && !self.round.ballot().is_recorded(recorders) => {
                 self.propose_again(context, recorders).unwrap_or_else(|| Step::Wait(self.timer()))
             }
-            VoteResult::Granted => match self.round.hold(context) {
+            VoteResult::Granted => match self.round.take_lease(context) {
                 Some(hold) => {
                     context.outage = None;
                     Step::Granted(hold)
@@ -513,7 +513,7 @@ impl Attempt {
                 step
             }
         } else if refused {
-            let until = context.now + context.config.patience(self.call.ttl);
+            let until = context.now + context.config.round_timeout(self.call.ttl);
             self.phase = Phase::Probing { until };
             Step::Wait(until)
         } else {
@@ -645,7 +645,7 @@ impl Attempt {
 
     /// The wait is over. The call makes one last attempt, which also shows who has the keys, unless its process has slept through that.
     fn try_a_last_time(&mut self, context: &mut CallContext<'_>) -> Step {
-        let is_on_time = context.now.since(self.wait_limit()) <= context.config.patience(self.call.ttl);
+        let is_on_time = context.now.since(self.wait_limit()) <= context.config.round_timeout(self.call.ttl);
         let may_retry = self.rounds == 0 || self.was_notified || self.retries_left() > 0;
         if !is_on_time || !may_retry || context.node_lists.is_syncing() {
             return self.end_once_told(context);
@@ -695,7 +695,7 @@ impl Attempt {
 
     /// Ends the call, since its wait is over. If nodes are still to say who holds the keys, the call waits for their answers first.
     fn end_once_told(&mut self, context: &Context) -> Step {
-        let until = self.round.sent_at() + context.config.patience(self.call.ttl);
+        let until = self.round.sent_at() + context.config.round_timeout(self.call.ttl);
         if context.now >= until || self.knows_enough(context) {
             return self.end(context);
         }
@@ -758,7 +758,7 @@ impl Attempt {
     /// The present round is over, without a lock. Whatever nodes have granted is released. Nodes that refused all keys have nothing
     /// to release.
     pub(crate) fn drop_lock(&mut self, context: &mut Context, call: SlotKey) {
-        if let Some(lock) = self.round.end() {
+        if let Some(lock) = self.round.abort() {
             context.unwanted.push(Unwanted { lock, asked_by: Some((call, self.rounds)) });
         }
     }
@@ -767,7 +767,7 @@ impl Attempt {
         let ballot = self.outcome(context);
         let (quorum, now) = (context.quorum(), context.now);
         let is_unavailable = ballot.failure_kind(quorum) == FailureKind::Unavailable;
-        let retry_at = context.nodes.voting_at(quorum).filter(|_| is_unavailable);
+        let retry_at = context.nodes.quorum_expected_at(quorum).filter(|_| is_unavailable);
         Failure {
             rounds: self.rounds,
             retry_after: retry_at.map(|at| at.since(now)),

@@ -291,7 +291,7 @@ impl Attempt {
 
     /// A node may now grant what it did not grant in the last round.
     pub(crate) fn on_node_ready(&mut self, context: &mut CallContext<'_>) -> Step {
-        let can_win = context.nodes.voting() >= context.quorum();
+        let can_win = context.nodes.voter_count() >= context.quorum();
         if can_win { self.schedule_retry(context, Duration::ZERO) } else { Step::Wait(self.timer()) }
     }
 

@@ -81,7 +81,7 @@ impl Attempt {
             return Some(self.fail_round(context));
         }
         let extra = Extra { shared: self.queues.shared, tokens: Some(next), ..Extra::default() };
-        self.round.ask_again(context, extra);
+        self.round.resend_with_tokens(context, extra);
         Some(self.decide(context))
     }
 }
