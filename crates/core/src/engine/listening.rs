@@ -7,7 +7,7 @@ use crate::message::System;
 use crate::prelude::*;
 use crate::slots::SlotKey;
 use crate::types::{Id, Keys};
-use crate::waiting::attempt::Attempt;
+use crate::waiting::attempt::Acquisition;
 use crate::waiting::queue::{NotifyTask, call_with};
 
 impl Engine {
@@ -32,7 +32,7 @@ impl Engine {
     /// The calls enter their queues again where they can, and poll otherwise.
     fn resume_waiting(&mut self, system: &mut dyn System, queued: Vec<SlotKey>) {
         for call in queued {
-            self.step_attempt(system, call, Attempt::await_notification);
+            self.step_attempt(system, call, Acquisition::await_notification);
         }
     }
 
@@ -60,6 +60,6 @@ impl Engine {
         }
         self.context.pending_notifies.push(NotifyTask::first(self.context.now, node, Keys::One(key), seat));
         // The call may still wait, for another place.
-        self.step_attempt(system, call, Attempt::delay_enqueue);
+        self.step_attempt(system, call, Acquisition::delay_enqueue);
     }
 }

@@ -23,34 +23,34 @@ use crate::waiting::lines::QueueHandle;
 
 /// The result of one step of an attempt.
 #[expect(clippy::large_enum_variant, reason = "there is one at a time, and it is used at once")]
-pub(crate) enum Step {
+pub(crate) enum NextAction {
     Wait(Moment),
     /// The call wants to ask the nodes, once there is room.
-    Ask,
+    StartRound,
     Granted(QuorumLease),
     Failed(FailureKind),
     /// The call may not ask any more. The engine looks up which votes to report.
-    OutOfTime,
+    TimedOut,
 }
 
 #[derive(Clone, Debug, Hash)]
 enum Phase {
     /// The call waits behind another call of this process.
-    Parked,
+    QueuedLocally,
     /// The call waits until each node has been reached, or has failed, for the first time.
-    Contact { until: Moment },
+    AwaitingConnection { until: Moment },
     /// The call would ask the nodes now, but waits until fewer others do.
-    Ready,
+    AwaitingAdmission,
     /// A round is under way.
-    Asking,
+    Voting,
     /// The call sleeps until the next poll, the known expiry of the keys, or a wake-up, whichever is first.
     Sleeping { poll: Moment, expiry: Moment, wakeup: Moment },
     /// The last round failed. The client now asks the nodes who holds the keys.
-    Probing { until: Moment },
+    ReadingHolders { until: Moment },
     /// A quorum has granted the lock. JavaScript has not accepted it yet.
     Granted { lock: SlotKey },
     /// JavaScript did not accept the lock in time, since its event loop is blocked. Until it reacts, others go first.
-    Aside { since: Moment },
+    Suspended { since: Moment },
 }
 
 /// A call that wants a lock, and does not have it yet. It belongs to its slot in the engine.
@@ -59,7 +59,7 @@ enum Phase {
 /// returns what comes next. After `Step::Granted` the lock has a [`Lease`](crate::lease::Lease). If that ends before JavaScript
 /// accepts it, the attempt goes on with `take_back`.
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Attempt {
+pub(crate) struct Acquisition {
     pub(crate) call: Call,
     pub(crate) client: ClientId,
     pub(crate) queues: QueueHandle,
@@ -67,10 +67,10 @@ pub(crate) struct Attempt {
     pub(crate) keys: Keys,
     pub(crate) round: Round,
     /// What nodes have said in this round instead of recording the tokens.
-    told: Vec<(usize, Told)>,
+    token_rejections: Vec<(usize, Told)>,
     /// Processes with another list of nodes may have the lock. A node that fails in this round does not change that: its vote may
     /// count.
-    gives_way: bool,
+    needs_all_nodes: bool,
     /// The number of rounds begun.
     pub(crate) rounds: u32,
     /// How often the call has looked by itself whether the keys are free.
@@ -84,19 +84,19 @@ pub(crate) struct Attempt {
     /// The deadlines have been moved by the part of [`Context::startup`] that lies before this moment.
     discounted_until: Moment,
     /// Since when this call wants the keys on behalf of this process.
-    leads_since: Moment,
+    head_since: Moment,
     /// It is the turn of this call, as a node has said since its last round.
     was_notified: bool,
     /// The call shares its key, and was parked behind the delegate of its line.
     is_follower: bool,
     /// The call stands in the queues of the nodes.
-    is_queued: bool,
+    is_queued_remotely: bool,
     /// The nodes on which it may stand in a queue.
     queued_on: NodeSet,
     /// How many calls are ahead of it in the queue, if a node has said that since the call last asked or looked.
     ahead: Option<u32>,
     /// How many times in a row the call could not use its turn: votes were split, or another of its keys was taken.
-    splits: u32,
+    backoff_exponent: u32,
     /// A node has said that this place is free.
     free_place: Option<usize>,
     phase: Phase,
@@ -105,7 +105,7 @@ pub(crate) struct Attempt {
     /// The call found a key taken, by this process or another.
     pub(crate) contended: bool,
     /// How many locks JavaScript did not accept in time.
-    misses: u32,
+    missed_grants: u32,
     time_to_accept: Duration,
     /// After the last round, the nodes were asked about all places of the key.
     probes_all_places: bool,
@@ -116,7 +116,7 @@ pub(crate) struct Attempt {
     intent_lock: Option<ReplicatedLock>,
 }
 
-impl Attempt {
+impl Acquisition {
     pub(crate) fn new(call: Call, client: ClientId, context: &mut Context) -> Self {
         let spot = context.lines.add_ref(&call);
         // Such a call does not wait for other holders, but it waits for the connections.
@@ -124,8 +124,8 @@ impl Attempt {
         Self {
             client,
             round: Round::default(),
-            told: Vec::new(),
-            gives_way: false,
+            token_rejections: Vec::new(),
+            needs_all_nodes: false,
             rounds: 0,
             polls: 0,
             retries: 0,
@@ -133,19 +133,19 @@ impl Attempt {
             connect_deadline: context.now + context.config.connect_timeout,
             began: context.now,
             discounted_until: context.now,
-            leads_since: context.now,
+            head_since: context.now,
             was_notified: false,
             is_follower: false,
-            is_queued: false,
+            is_queued_remotely: false,
             queued_on: NodeSet::default(),
             ahead: None,
-            splits: 0,
+            backoff_exponent: 0,
             free_place: None,
-            phase: Phase::Parked,
+            phase: Phase::QueuedLocally,
             last_failed: None,
             contended: false,
-            misses: 0,
-            time_to_accept: TIME_TO_ACCEPT,
+            missed_grants: 0,
+            time_to_accept: ACCEPT_TIMEOUT,
             queues: spot,
             keys: call.keys.clone(),
             probes_all_places: false,
@@ -158,40 +158,40 @@ impl Attempt {
 
     /// Whether the call waits until the nodes have been reached.
     pub(crate) fn awaits_contact(&self) -> bool {
-        matches!(self.phase, Phase::Contact { .. })
+        matches!(self.phase, Phase::AwaitingConnection { .. })
     }
 
     /// Whether the call waits for other holders. One that does not stands in no line, and ends when it is refused. But it waits for the
     /// connections.
-    pub(crate) fn waits_for_others(&self) -> bool {
+    pub(crate) fn is_blocking(&self) -> bool {
         !self.call.retry.wait.is_zero()
     }
 
     pub(crate) fn is_parked(&self) -> bool {
-        matches!(self.phase, Phase::Parked)
+        matches!(self.phase, Phase::QueuedLocally)
     }
 
     /// When the call's wait ends. A call that does not wait goes first.
-    pub(crate) fn wait_end(&self, now: Moment) -> Moment {
-        if self.waits_for_others() { self.deadline } else { now }
+    pub(crate) fn admission_deadline(&self, now: Moment) -> Moment {
+        if self.is_blocking() { self.deadline } else { now }
     }
 
     pub(crate) fn is_ready(&self) -> bool {
-        matches!(self.phase, Phase::Ready)
+        matches!(self.phase, Phase::AwaitingAdmission)
     }
 
     /// Whether this round is under way, or has led to a lock that JavaScript has not accepted yet.
     pub(crate) fn is_busy(&self, round: u32) -> bool {
-        self.rounds == round && matches!(self.phase, Phase::Asking | Phase::Granted { .. })
+        self.rounds == round && matches!(self.phase, Phase::Voting | Phase::Granted { .. })
     }
 
     /// Whether this call is still parked behind `first`, whose round has had no answer for most of the time that this call has waited.
     /// A round that began later says nothing: the call may have waited for a holder until then.
-    pub(crate) fn waits_for_unanswered(&self, first: &Attempt, now: Moment) -> bool {
+    pub(crate) fn waits_for_unanswered(&self, first: &Acquisition, now: Moment) -> bool {
         let is_silent =
-            matches!(first.phase, Phase::Asking) && !first.round.ballot().votes().iter().any(|vote| vote.replied);
+            matches!(first.phase, Phase::Voting) && !first.round.ballot().votes().iter().any(|vote| vote.replied);
         let is_old = now.since(first.round.sent_at()) > now.since(self.began) * 9 / 10;
-        self.is_parked() && self.waits_for_others() && is_silent && is_old
+        self.is_parked() && self.is_blocking() && is_silent && is_old
     }
 
     /// The lock that the nodes are asked for now.
@@ -205,7 +205,7 @@ impl Attempt {
     }
 
     pub(crate) fn is_queued(&self) -> bool {
-        self.is_queued
+        self.is_queued_remotely
     }
 
     pub(crate) fn is_asleep(&self) -> bool {
@@ -213,16 +213,16 @@ impl Attempt {
     }
 
     /// The call is first in this process. It asks the nodes, or first lets other processes try.
-    pub(crate) fn lead(&mut self, context: &mut CallContext<'_>) -> Step {
+    pub(crate) fn start(&mut self, context: &mut CallContext<'_>) -> NextAction {
         self.discount_startup(context);
-        if self.misses == 0 && !self.is_follower {
-            self.leads_since = context.now;
+        if self.missed_grants == 0 && !self.is_follower {
+            self.head_since = context.now;
         }
-        if self.call.limit == 1 && !self.queues.shared && self.waits_for_others() {
+        if self.call.limit == 1 && !self.queues.shared && self.is_blocking() {
             // The votes may come from the calls before this one.
             self.last_failed = context.lines.failed_round(&self.queues, context.now).cloned();
         }
-        if context.now >= self.wait_limit() {
+        if context.now >= self.effective_deadline() {
             return self.end(context);
         }
         if let Some(parked) = self.follow_delegate(context) {
@@ -234,23 +234,23 @@ impl Attempt {
         let has_turn = core::mem::take(&mut self.is_follower) && !context.lines.is_delegate(call, &self.queues);
         self.was_notified |= has_turn;
         let turn = context.lines.turn(&self.queues);
-        let must_queue = self.waits_for_others() && turn.has_remote_waiters && context.is_settled();
+        let must_queue = self.is_blocking() && turn.has_remote_waiters && context.is_settled();
         if must_queue && !has_turn && self.enqueue_remote(context) {
             context.lines.offer_delegate(call, &self.queues);
             return self.sleep(context);
         }
-        if self.waits_for_others() && context.now < turn.yield_until && turn.yield_until < self.deadline {
+        if self.is_blocking() && context.now < turn.yield_until && turn.yield_until < self.deadline {
             self.phase = Phase::Sleeping { poll: Moment::NEVER, expiry: Moment::NEVER, wakeup: turn.yield_until };
-            return Step::Wait(self.timer());
+            return NextAction::Wait(self.timer());
         }
         let until = (context.now + context.config.connect_timeout).min(self.connections_deadline());
-        self.phase = Phase::Contact { until };
+        self.phase = Phase::AwaitingConnection { until };
         self.begin_first_round(context)
     }
 
     /// Until when the call may wait for connections.
     fn connections_deadline(&self) -> Moment {
-        if self.waits_for_others() { self.deadline } else { self.connect_deadline }
+        if self.is_blocking() { self.deadline } else { self.connect_deadline }
     }
 
     /// Servers that have just started grant no locks for a second. That time does not count against the call's deadlines.
@@ -262,7 +262,7 @@ impl Attempt {
         self.discounted_until = startup.end;
 
         self.postpone(span);
-        if let Phase::Contact { until } = &mut self.phase {
+        if let Phase::AwaitingConnection { until } = &mut self.phase {
             *until = *until + span;
         }
     }
@@ -275,16 +275,16 @@ impl Attempt {
 
     /// The wait has ended while the call was waiting for nodes. If a quorum votes by now, the call makes its last attempt, and waits
     /// for the nodes' records as it would for their votes.
-    fn end_contact(&mut self, context: &mut CallContext<'_>) -> Step {
+    fn end_contact(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let until = self.deadline + context.config.round_timeout(self.call.ttl);
         if context.nodes.voter_count() < context.quorum() || context.now >= until {
             return self.end(context);
         }
         if !context.node_lists.is_syncing() {
-            return self.stand_ready();
+            return self.request_admission();
         }
-        self.phase = Phase::Contact { until };
-        Step::Wait(until)
+        self.phase = Phase::AwaitingConnection { until };
+        NextAction::Wait(until)
     }
 
     /// The last complete round that failed, of this call or of those before it.
@@ -293,23 +293,29 @@ impl Attempt {
     }
 
     /// Begins the first round, once it is known which nodes can be asked.
-    pub(crate) fn begin_first_round(&mut self, context: &mut CallContext<'_>) -> Step {
+    pub(crate) fn begin_first_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         self.discount_startup(context);
         match self.phase {
-            Phase::Contact { .. } if context.now >= self.deadline => self.end_contact(context),
-            Phase::Contact { until } if !context.is_settled() && context.now < until => {
+            Phase::AwaitingConnection { .. } if context.now >= self.deadline => self.end_contact(context),
+            Phase::AwaitingConnection { until } if !context.is_settled() && context.now < until => {
                 let patience_end = if context.now < context.patience_end() { context.patience_end() } else { until };
-                Step::Wait(until.min(patience_end))
+                NextAction::Wait(until.min(patience_end))
             }
-            Phase::Contact { .. } => self.stand_ready(),
-            _ => Step::Wait(self.timer()),
+            Phase::AwaitingConnection { .. } => self.request_admission(),
+            _ => NextAction::Wait(self.timer()),
         }
     }
 
     /// A node has voted on the lock of the present round.
-    pub(crate) fn answer(&mut self, context: &mut CallContext<'_>, node: usize, number: u32, reply: &Reply) -> Step {
+    pub(crate) fn answer(
+        &mut self,
+        context: &mut CallContext<'_>,
+        node: usize,
+        number: u32,
+        reply: &Reply,
+    ) -> NextAction {
         if !self.round.on_reply(context, node, number, reply) {
-            return Step::Wait(self.timer());
+            return NextAction::Wait(self.timer());
         }
         self.note_tokens(node, reply);
         self.decide(context)
@@ -333,41 +339,41 @@ impl Attempt {
     }
 
     fn is_between_rounds(&self) -> bool {
-        matches!(self.phase, Phase::Sleeping { .. } | Phase::Probing { .. })
+        matches!(self.phase, Phase::Sleeping { .. } | Phase::ReadingHolders { .. })
     }
 
-    pub(crate) fn tick(&mut self, context: &mut CallContext<'_>) -> Step {
+    pub(crate) fn tick(&mut self, context: &mut CallContext<'_>) -> NextAction {
         self.discount_startup(context);
         if context.now < self.timer() && !self.awaits_contact() {
-            return Step::Wait(self.timer());
+            return NextAction::Wait(self.timer());
         }
         match self.phase {
-            Phase::Contact { .. } => self.begin_first_round(context),
-            Phase::Asking => {
+            Phase::AwaitingConnection { .. } => self.begin_first_round(context),
+            Phase::Voting => {
                 self.round.time_out();
                 self.decide(context)
             }
             // A delegate that has to poll may not have asked since the key became free.
-            Phase::Parked if self.is_follower && !self.may_be_notified(context) => self.try_a_last_time(context),
+            Phase::QueuedLocally if self.is_follower && !self.may_be_notified(context) => self.try_a_last_time(context),
             // The engine looks up which votes to report, since this call has asked no node.
-            Phase::Parked => Step::OutOfTime,
-            Phase::Ready if self.rounds == 0 => Step::OutOfTime,
-            Phase::Ready => self.end(context),
-            Phase::Sleeping { .. } if context.now >= self.wait_limit() => self.try_a_last_time(context),
+            Phase::QueuedLocally => NextAction::TimedOut,
+            Phase::AwaitingAdmission if self.rounds == 0 => NextAction::TimedOut,
+            Phase::AwaitingAdmission => self.end(context),
+            Phase::Sleeping { .. } if context.now >= self.effective_deadline() => self.try_a_last_time(context),
             Phase::Sleeping { poll, expiry, wakeup } if context.node_lists.is_syncing() => {
                 // A node will say in a moment which lists of nodes are in use.
-                let soon = context.now + SLEEP_FLOOR;
+                let soon = context.now + MIN_RETRY_DELAY;
                 self.phase =
                     Phase::Sleeping { poll: poll.max(soon), expiry: expiry.max(soon), wakeup: wakeup.max(soon) };
-                Step::Wait(self.timer())
+                NextAction::Wait(self.timer())
             }
             Phase::Sleeping { poll, expiry, .. } if context.now < poll => {
                 // Only the first one in a queue asks when the key has expired. The others look whether it does.
                 let others_ask = self.ahead.is_some_and(|ahead| ahead > 0 || context.now < expiry);
-                if self.is_queued && !self.was_notified && others_ask {
+                if self.is_queued_remotely && !self.was_notified && others_ask {
                     return self.poll_remote_queues(context);
                 }
-                if self.was_notified { self.stand_ready() } else { self.retry(context) }
+                if self.was_notified { self.request_admission() } else { self.retry(context) }
             }
             // A waiter in a queue only checks that it is still there. The one at the head also asks for the lock, because the queue's node
             // may be the only one that still has the key.
@@ -381,42 +387,42 @@ impl Attempt {
                 self.free_place = None;
                 self.retry(context)
             }
-            Phase::Probing { .. } => self.end(context),
-            Phase::Granted { .. } | Phase::Aside { .. } => Step::Wait(Moment::NEVER),
+            Phase::ReadingHolders { .. } => self.end(context),
+            Phase::Granted { .. } | Phase::Suspended { .. } => NextAction::Wait(Moment::NEVER),
         }
     }
 
     pub(crate) fn timer(&self) -> Moment {
         match self.phase {
-            Phase::Parked => self.deadline,
-            Phase::Ready => self.wait_limit(),
-            Phase::Contact { until } | Phase::Probing { until } => until,
-            Phase::Asking => self.round.timer(),
-            Phase::Sleeping { poll, expiry, wakeup } => poll.min(expiry).min(wakeup).min(self.wait_limit()),
-            Phase::Granted { .. } | Phase::Aside { .. } => Moment::NEVER,
+            Phase::QueuedLocally => self.deadline,
+            Phase::AwaitingAdmission => self.effective_deadline(),
+            Phase::AwaitingConnection { until } | Phase::ReadingHolders { until } => until,
+            Phase::Voting => self.round.timer(),
+            Phase::Sleeping { poll, expiry, wakeup } => poll.min(expiry).min(wakeup).min(self.effective_deadline()),
+            Phase::Granted { .. } | Phase::Suspended { .. } => Moment::NEVER,
         }
     }
 }
 
 // One round of an attempt: which nodes it asks, when it is decided, and what follows when it fails.
 
-impl Attempt {
-    fn stand_ready(&mut self) -> Step {
-        self.phase = Phase::Ready;
-        Step::Ask
+impl Acquisition {
+    fn request_admission(&mut self) -> NextAction {
+        self.phase = Phase::AwaitingAdmission;
+        NextAction::StartRound
     }
 
     /// There is room to ask the nodes.
-    pub(crate) fn begin_round(&mut self, context: &mut CallContext<'_>) -> Step {
+    pub(crate) fn begin_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         if let Some(parked) = self.follow_delegate(context) {
             return parked;
         }
-        if !self.waits_for_others() {
+        if !self.is_blocking() {
             self.deadline = context.now + context.config.round_timeout(self.call.ttl);
         }
         if self.call.limit > 1 && !self.choose_permit(context) {
             // This process has all places that the call knows of.
-            return if self.may_retry(context) { self.sleep(context) } else { Step::OutOfTime };
+            return if self.may_retry(context) { self.sleep(context) } else { NextAction::TimedOut };
         }
         let tokens = context.config.fencing.then(|| Tokens::from(context.system.wall()));
         let is_called = core::mem::take(&mut self.was_notified);
@@ -425,7 +431,8 @@ impl Attempt {
         let lock = context.new_lock(self.keys.clone(), extra, key_ttl);
         context.leave_marks();
         self.round = Round::begin(context, lock, self.call.ttl);
-        (self.told, self.gives_way, self.ahead, self.phase) = (Vec::new(), false, None, Phase::Asking);
+        (self.token_rejections, self.needs_all_nodes, self.ahead, self.phase) =
+            (Vec::new(), false, None, Phase::Voting);
         self.rounds += 1;
         self.decide(context)
     }
@@ -436,10 +443,10 @@ impl Attempt {
         if may_be_kept { context.config.kept_ttl(ttl) + context.config.drift(ttl) } else { ttl }
     }
 
-    fn decide(&mut self, context: &mut CallContext<'_>) -> Step {
+    fn decide(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let (mut count, mut recorders) = (self.round.result(context), context.quorum());
-        self.gives_way |= context.node_lists.has_conflict();
-        if self.gives_way {
+        self.needs_all_nodes |= context.node_lists.has_conflict();
+        if self.needs_all_nodes {
             // Each node may be the only one that processes with another list use too.
             count = self.round.ballot().unanimous_result(count, |node| context.nodes.fault(node).is_some());
             recorders = self.round.ballot().fewest_yes();
@@ -449,15 +456,15 @@ impl Attempt {
             context.admission.on_round_finished(now, self.round.sent_at(), timeout);
         }
         match count {
-            VoteResult::Pending => Step::Wait(self.timer()),
+            VoteResult::Pending => NextAction::Wait(self.timer()),
             VoteResult::Rejected => self.fail_round(context),
             VoteResult::Granted if context.config.fencing && !self.round.ballot().is_recorded(recorders) => {
-                self.propose_again(context, recorders).unwrap_or_else(|| Step::Wait(self.timer()))
+                self.propose_again(context, recorders).unwrap_or_else(|| NextAction::Wait(self.timer()))
             }
             VoteResult::Granted => match self.round.take_lease(context) {
                 Some(hold) => {
                     context.outage = None;
-                    Step::Granted(hold)
+                    NextAction::Granted(hold)
                 }
                 None => self.fail_round(context),
             },
@@ -465,7 +472,7 @@ impl Attempt {
     }
 
     /// Releases all that the round was granted. Then the call sleeps, or ends.
-    fn fail_round(&mut self, context: &mut CallContext<'_>) -> Step {
+    fn fail_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let call = context.call;
         self.drop_lock(context, call);
         let refused = self.round.ballot().votes().iter().any(|vote| vote.refused != 0);
@@ -514,8 +521,8 @@ impl Attempt {
             }
         } else if refused {
             let until = context.now + context.config.round_timeout(self.call.ttl);
-            self.phase = Phase::Probing { until };
-            Step::Wait(until)
+            self.phase = Phase::ReadingHolders { until };
+            NextAction::Wait(until)
         } else {
             self.end(context)
         }
@@ -531,7 +538,7 @@ impl Attempt {
     }
 
     /// When the call gives up. It waits longer for other holders than for nodes that cannot vote.
-    fn wait_limit(&self) -> Moment {
+    fn effective_deadline(&self) -> Moment {
         let lacks_votes_since = self.last_failed.as_ref().and_then(|ballot| ballot.unavailable_since);
         lacks_votes_since
             .map_or(self.deadline, |since| self.deadline.min(since.max(self.began) + self.call.retry.outage))
@@ -539,45 +546,45 @@ impl Attempt {
 
     /// Connections have ended in this round, and this process connects again. Then the call makes another round, with a new
     /// id, even if it does not wait for other holders.
-    fn wait_for_connections(&mut self, return_end: Moment) -> Step {
-        if !self.waits_for_others() {
+    fn wait_for_connections(&mut self, return_end: Moment) -> NextAction {
+        if !self.is_blocking() {
             self.deadline = Moment::NEVER;
         }
-        self.phase = Phase::Contact { until: return_end };
-        Step::Wait(return_end)
+        self.phase = Phase::AwaitingConnection { until: return_end };
+        NextAction::Wait(return_end)
     }
 }
 
 // Between two rounds: how long the call sleeps, and what it learns about the holders.
 
 /// The shortest sleep, whatever the caller's settings are. It prevents a hot loop.
-const SLEEP_FLOOR: Duration = Duration::from_millis(1);
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(1);
 /// A call in a queue looks at least this often whether it is still there. A node keeps a queue for a minute.
-const QUEUE_POLL: Duration = Duration::from_secs(2);
+const QUEUE_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// If JavaScript gives no sign of life for this long after a grant, others get the lock.
-const TIME_TO_ACCEPT: Duration = Duration::from_millis(300);
+const ACCEPT_TIMEOUT: Duration = Duration::from_millis(300);
 /// The call asks for an expired key after a random delay of at most this length.
 const EXPIRY_JITTER: Duration = Duration::from_millis(1);
 
-impl Attempt {
+impl Acquisition {
     /// A node has said who holds the keys, after the given round.
-    pub(crate) fn learn(
+    pub(crate) fn on_holders(
         &mut self,
         context: &mut CallContext<'_>,
         node: usize,
         round: u32,
         found: Vec<KeyState>,
-    ) -> Step {
+    ) -> NextAction {
         if round != self.rounds || !self.is_between_rounds() {
-            return Step::Wait(self.timer());
+            return NextAction::Wait(self.timer());
         }
         self.acquire_intent(context, node, &found);
         let found = self.record_free_permits(node, found);
         let Some(ballot) = &mut self.last_failed else {
-            return Step::Wait(self.timer());
+            return NextAction::Wait(self.timer());
         };
         ballot.record_holders(node, context.now, found);
-        if matches!(self.phase, Phase::Probing { .. }) && self.knows_enough(context) {
+        if matches!(self.phase, Phase::ReadingHolders { .. }) && self.knows_holders(context) {
             return self.retry_free_permit(context).unwrap_or_else(|| self.end(context));
         }
         if self.is_asleep()
@@ -586,11 +593,11 @@ impl Attempt {
             return step;
         }
         self.update_expiry(context);
-        Step::Wait(self.timer())
+        NextAction::Wait(self.timer())
     }
 
     /// Whether enough nodes have said who holds the keys, after the last round.
-    fn knows_enough(&self, context: &Context) -> bool {
+    fn knows_holders(&self, context: &Context) -> bool {
         let is_enough = |ballot: &Tally| {
             if self.call.limit > 1 { ballot.has_quorum_of_holders(context.quorum()) } else { ballot.has_all_holders() }
         };
@@ -600,12 +607,12 @@ impl Attempt {
     /// Computes when the holders' keys expire, as far as is known.
     fn update_expiry(&mut self, context: &mut CallContext<'_>) {
         // A limited number of retries is spread over the whole wait, and not spent on the expiries of a holder that renews its lock.
-        if self.call.retry.max_retries.is_some() && !self.is_queued {
+        if self.call.retry.max_retries.is_some() && !self.is_queued_remotely {
             return;
         }
         if let Some(free) = self.last_failed.as_ref().and_then(|ballot| ballot.free_at(context.quorum())) {
             let at = free + context.random_between(Duration::ZERO, EXPIRY_JITTER);
-            if self.set_expiry_hint(at.max(context.now + SLEEP_FLOOR)) {
+            if self.set_expiry_hint(at.max(context.now + MIN_RETRY_DELAY)) {
                 self.free_place = Some(self.queues.place);
             }
         }
@@ -613,7 +620,7 @@ impl Attempt {
 
     fn may_retry(&self, context: &Context) -> bool {
         let has_chance = self.retries_left() > 0 || self.may_be_notified(context);
-        self.waits_for_others() && context.now < self.wait_limit() && has_chance
+        self.is_blocking() && context.now < self.effective_deadline() && has_chance
     }
 
     fn may_be_notified(&self, context: &Context) -> bool {
@@ -625,86 +632,90 @@ impl Attempt {
     }
 
     /// Begins a round that no notification has asked for, if the call may still retry.
-    fn retry(&mut self, context: &mut CallContext<'_>) -> Step {
+    fn retry(&mut self, context: &mut CallContext<'_>) -> NextAction {
         self.has_asked_twice = false;
         if self.rounds == 0 {
-            return self.stand_ready();
+            return self.request_admission();
         }
 
         // A waiter in a queue saves its last retry for the deadline.
-        if self.is_queued && self.retries_left() <= 1 {
+        if self.is_queued_remotely && self.retries_left() <= 1 {
             self.sleep(context);
             return self.poll_remote_queues(context);
         }
         if self.retries_left() == 0 {
-            return self.end_once_told(context);
+            return self.fail_after_reading_holders(context);
         }
         self.retries += 1;
-        self.stand_ready()
+        self.request_admission()
     }
 
     /// The wait is over. The call makes one last attempt, which also shows who has the keys, unless its process has slept through that.
-    fn try_a_last_time(&mut self, context: &mut CallContext<'_>) -> Step {
-        let is_on_time = context.now.since(self.wait_limit()) <= context.config.round_timeout(self.call.ttl);
+    fn try_a_last_time(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        let is_on_time = context.now.since(self.effective_deadline()) <= context.config.round_timeout(self.call.ttl);
         let may_retry = self.rounds == 0 || self.was_notified || self.retries_left() > 0;
         if !is_on_time || !may_retry || context.node_lists.is_syncing() {
-            return self.end_once_told(context);
+            return self.fail_after_reading_holders(context);
         }
 
         self.retries += u32::from(self.rounds > 0 && !self.was_notified);
-        self.stand_ready()
+        self.request_admission()
     }
 
     /// Whether nodes call this one when it is its turn. Then it only polls to keep its seat, and in case that the queue is lost. But only a
     /// round tells whether others share the key, and closes the gate again.
     fn expects_notification(&self) -> bool {
-        self.is_queued && self.intent_lock.is_none()
+        self.is_queued_remotely && self.intent_lock.is_none()
     }
 
     /// The last round has failed. The call sleeps until the next poll.
-    fn sleep(&mut self, context: &mut CallContext<'_>) -> Step {
+    fn sleep(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let poll = self.next_poll(context);
         self.phase = Phase::Sleeping { poll, expiry: Moment::NEVER, wakeup: Moment::NEVER };
-        Step::Wait(self.timer())
+        NextAction::Wait(self.timer())
     }
 
     /// Exponential backoff with jitter: each delay is drawn from the upper half of its nominal value. No poll is later than the deadline.
     fn next_poll(&self, context: &mut CallContext<'_>) -> Moment {
         let retry = &self.call.retry;
-        let only_listens = self.expects_notification() || self.is_queued && self.retries_left() <= 1;
-        let delay = if only_listens { (retry.delay_max * 2).min(QUEUE_POLL) } else { retry.nominal_delay(self.polls) };
-        let mut poll = context.now + context.random_between(delay / 2, delay).max(SLEEP_FLOOR);
+        let only_listens = self.expects_notification() || self.is_queued_remotely && self.retries_left() <= 1;
+        let delay = if only_listens {
+            (retry.delay_max * 2).min(QUEUE_REFRESH_INTERVAL)
+        } else {
+            retry.nominal_delay(self.polls)
+        };
+        let mut poll = context.now + context.random_between(delay / 2, delay).max(MIN_RETRY_DELAY);
 
         // The last of a limited number of retries makes up for the time that jitter has taken off the others.
-        if let Some(max) = retry.max_retries.filter(|_| !self.is_queued && self.retries_left() == 1) {
+        if let Some(max) = retry.max_retries.filter(|_| !self.is_queued_remotely && self.retries_left() == 1) {
             poll = poll.max(self.began + retry.total_delay(max));
         }
-        poll.min(self.wait_limit())
+        poll.min(self.effective_deadline())
     }
 }
 
 // The end of an attempt.
 
-impl Attempt {
+impl Acquisition {
     /// The call may not ask any more. It reports these votes.
-    pub(crate) fn end_with(&mut self, context: &Context, known: Tally) -> Step {
+    pub(crate) fn end_with(&mut self, context: &Context, known: Tally) -> NextAction {
         self.rounds = self.rounds.max(1);
         self.last_failed = Some(known);
         self.end(context)
     }
 
     /// Ends the call, since its wait is over. If nodes are still to say who holds the keys, the call waits for their answers first.
-    fn end_once_told(&mut self, context: &Context) -> Step {
+    fn fail_after_reading_holders(&mut self, context: &Context) -> NextAction {
         let until = self.round.sent_at() + context.config.round_timeout(self.call.ttl);
-        if context.now >= until || self.knows_enough(context) {
+        if context.now >= until || self.knows_holders(context) {
             return self.end(context);
         }
-        self.phase = Phase::Probing { until };
-        Step::Wait(until)
+        self.phase = Phase::ReadingHolders { until };
+        NextAction::Wait(until)
     }
 
-    fn end(&mut self, context: &Context) -> Step {
-        Step::Failed(self.outcome(context).failure_kind(context.quorum()))
+    fn end(&mut self, context: &Context) -> NextAction {
+        NextAction::Failed(self.outcome(context).failure_kind(context.quorum()))
     }
 
     /// The votes to report: those of the last round that failed. If the call has asked no node, they only say which nodes
@@ -728,18 +739,18 @@ impl Attempt {
     }
 
     /// JavaScript did not accept the lock in time.
-    pub(crate) fn stand_aside(&mut self, granted_at: Moment) {
-        self.misses += 1;
-        self.phase = Phase::Aside { since: granted_at };
+    pub(crate) fn suspend(&mut self, granted_at: Moment) {
+        self.missed_grants += 1;
+        self.phase = Phase::Suspended { since: granted_at };
     }
 
     /// JavaScript reacts again. The call has as much time left as before. Returns when that ends, or `None` if it does not stand aside.
-    pub(crate) fn come_back(&mut self, now: Moment) -> Option<Moment> {
-        let Phase::Aside { since } = self.phase else { return None };
-        self.phase = Phase::Parked;
+    pub(crate) fn resume(&mut self, now: Moment) -> Option<Moment> {
+        let Phase::Suspended { since } = self.phase else { return None };
+        self.phase = Phase::QueuedLocally;
         let missed = now.since(since);
         self.postpone(missed);
-        if !self.waits_for_others() {
+        if !self.is_blocking() {
             self.deadline = Moment::NEVER;
         }
         self.time_to_accept = 2 * missed.max(self.time_to_accept);
@@ -747,11 +758,11 @@ impl Attempt {
     }
 
     /// The lock ended before JavaScript accepted it, so this was a failed round.
-    pub(crate) fn take_back(&mut self, context: &mut CallContext<'_>, votes: Tally) -> Step {
+    pub(crate) fn on_grant_expired(&mut self, context: &mut CallContext<'_>, votes: Tally) -> NextAction {
         // Another call may have handed its lock over before this call asked the nodes.
         self.rounds = self.rounds.max(1);
         self.round.restore_tally(votes);
-        self.phase = Phase::Asking;
+        self.phase = Phase::Voting;
         self.fail_round(context)
     }
 
@@ -773,7 +784,7 @@ impl Attempt {
             retry_after: retry_at.map(|at| at.since(now)),
             is_connecting: is_unavailable && context.is_first_contact_pending(),
             is_unanswered: false,
-            is_foreign: ballot.is_foreign(quorum, self.gives_way),
+            is_foreign: ballot.is_foreign(quorum, self.needs_all_nodes),
             votes: ballot.to_reports(now),
         }
     }

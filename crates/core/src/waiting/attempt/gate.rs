@@ -4,7 +4,7 @@
 
 use core::time::Duration;
 
-use super::Attempt;
+use super::Acquisition;
 use crate::context::{CallContext, Context, Unwanted};
 use crate::message::{Extra, INTENT_KEY_SUFFIX, KeyState};
 use crate::prelude::*;
@@ -18,10 +18,10 @@ fn is_shared(state: &KeyState) -> bool {
     matches!(state, KeyState::Held { value, .. } if value.ends_with(SHARED))
 }
 
-impl Attempt {
+impl Acquisition {
     /// A node has said who holds the keys. If they are shared, the call closes the gate there.
     pub(super) fn acquire_intent(&mut self, context: &mut CallContext<'_>, node: usize, found: &[KeyState]) {
-        let waits = self.waits_for_others() && !self.queues.shared && self.call.limit == 1;
+        let waits = self.is_blocking() && !self.queues.shared && self.call.limit == 1;
         if !waits || !found.iter().any(is_shared) {
             return;
         }

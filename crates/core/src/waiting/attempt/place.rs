@@ -1,13 +1,13 @@
 //! A call for a key with several places: it chooses a place for each round.
 
-use super::{Attempt, Step};
+use super::{Acquisition, NextAction};
 use crate::context::CallContext;
 use crate::message::KeyState;
 use crate::node_set::NodeSet;
 use crate::prelude::*;
 use crate::types::Keys;
 
-impl Attempt {
+impl Acquisition {
     /// Chooses the place for the next round. Returns false if this process uses all places that the call knows of.
     pub(super) fn choose_permit(&mut self, context: &mut CallContext<'_>) -> bool {
         let (call, named, bits) = (context.call, self.free_place.take(), context.system.bits());
@@ -23,11 +23,11 @@ impl Attempt {
     /// call that cannot be in one does that: it never waits, or it has to poll.
     pub(super) fn plan_probe(&mut self, context: &CallContext<'_>) {
         let has_queue = || {
-            let was_refused_by_queue = self.rounds > 1 && !self.is_queued;
+            let was_refused_by_queue = self.rounds > 1 && !self.is_queued_remotely;
             !was_refused_by_queue
                 && self.call.keys.iter().all(|key| context.subscribed_queue_node(self.client, key).is_some())
         };
-        self.probes_all_places = self.call.limit > 1 && !(self.waits_for_others() && has_queue());
+        self.probes_all_places = self.call.limit > 1 && !(self.is_blocking() && has_queue());
         self.free_on.clear();
     }
 
@@ -53,17 +53,17 @@ impl Attempt {
 
     /// The call may have asked for a taken place while others are free. Then it asks for one of those at once, but only once between
     /// two polls. It picks at random, so that processes that look at the same time do not all ask for the same place.
-    pub(super) fn retry_free_permit(&mut self, context: &mut CallContext<'_>) -> Option<Step> {
+    pub(super) fn retry_free_permit(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
         let is_free = |place: &usize| {
             self.free_on[*place].len() >= context.quorum() && !context.lines.is_place_used(&self.queues, *place)
         };
         let free: Vec<usize> = (0..self.free_on.len()).filter(is_free).collect();
-        if free.is_empty() || self.has_asked_twice || context.now >= self.wait_limit() && self.waits_for_others() {
+        if free.is_empty() || self.has_asked_twice || context.now >= self.effective_deadline() && self.is_blocking() {
             return None;
         }
 
         self.has_asked_twice = true;
         self.free_place = Some(free[(context.system.bits() % free.len() as u64) as usize]);
-        Some(self.stand_ready())
+        Some(self.request_admission())
     }
 }

@@ -3,7 +3,7 @@
 use core::ops::RangeInclusive;
 use core::time::Duration;
 
-use super::{Attempt, EXPIRY_JITTER, Phase, SLEEP_FLOOR, Step};
+use super::{Acquisition, EXPIRY_JITTER, MIN_RETRY_DELAY, NextAction, Phase};
 use crate::context::{CallContext, Context};
 use crate::message::{Entered, Reply};
 use crate::prelude::*;
@@ -25,7 +25,7 @@ const MAX_MULTI_KEY_BACKOFF_EXP: u32 = 8;
 /// A call further back in the queue than this waits no longer than one at this place before it looks what the others do.
 const MAX_STAGGER_STEPS: u32 = 50;
 
-impl Attempt {
+impl Acquisition {
     /// The queues for the keys of this call, each with the node that has it and the keys of all places.
     fn queues(&self, context: &Context) -> Vec<(Option<usize>, Keys)> {
         let keys = self.call.keys.iter_arcs();
@@ -37,10 +37,10 @@ impl Attempt {
     /// The call has the lock. If it has it alone, its seat stays in the queue until the lock is released. So those that come later see that
     /// somebody is before them. A lock that is kept would leave its seat there, since nothing releases it.
     pub(crate) fn transfer_waiter_id(&mut self, context: &Context, call: SlotKey) -> Id {
-        let may_stay = self.is_queued && self.call.limit == 1 && !self.queues.shared && !self.call.may_be_kept;
+        let may_stay = self.is_queued_remotely && self.call.limit == 1 && !self.queues.shared && !self.call.may_be_kept;
         let only = self.call.keys.single().filter(|_| may_stay);
         let Some(node) = only.and_then(|key| context.subscribed_queue_node(self.client, key)) else { return Id::NIL };
-        self.is_queued = false;
+        self.is_queued_remotely = false;
         context.waiter_id(node, self.client, call)
     }
 
@@ -53,10 +53,10 @@ impl Attempt {
             queues.retain(|_| keys.next().is_some_and(|key: u32| refused >> key & 1 == 1));
         }
         if queues.iter().any(|(node, _)| node.is_none()) {
-            self.is_queued = false; // a queue may have moved to a node that calls nobody
+            self.is_queued_remotely = false; // a queue may have moved to a node that calls nobody
             return false;
         }
-        let (waited, shared, round) = (context.now.since(self.leads_since), self.queues.shared, self.rounds);
+        let (waited, shared, round) = (context.now.since(self.head_since), self.queues.shared, self.rounds);
         for (node, keys) in queues {
             let (call, node) = (context.call, node.unwrap_or_default());
             self.queued_on.insert(node);
@@ -70,7 +70,7 @@ impl Attempt {
                 round,
             });
         }
-        self.is_queued = true;
+        self.is_queued_remotely = true;
         true
     }
 
@@ -78,7 +78,7 @@ impl Attempt {
     pub(crate) fn dequeue_remote(&mut self, context: &mut Context, call: SlotKey) {
         // What this call was granted in a round that failed may have kept the one out whose turn it is.
         let had_votes = self.round.lock().is_some() || self.round.ballot().votes().iter().any(|vote| vote.granted != 0);
-        if core::mem::take(&mut self.is_queued) || had_votes {
+        if core::mem::take(&mut self.is_queued_remotely) || had_votes {
             self.notify_next(context, Some(call));
         }
         // A queue moves while its node is down.
@@ -104,7 +104,7 @@ impl Attempt {
         let votes = self.round.ballot().votes();
         let granted = votes.iter().fold(0, |granted, vote| granted | vote.granted);
         let refused = votes.iter().fold(0, |refused, vote| refused | vote.refused);
-        if !self.is_queued || refused == 0 {
+        if !self.is_queued_remotely || refused == 0 {
             return;
         }
 
@@ -130,9 +130,9 @@ impl Attempt {
     }
 
     /// The call sleeps, and may ask. It enters its queues, or stays in them. Until it can, it polls.
-    pub(crate) fn await_notification(&mut self, context: &mut CallContext<'_>) -> Step {
+    pub(crate) fn await_notification(&mut self, context: &mut CallContext<'_>) -> NextAction {
         if !self.is_asleep() {
-            return Step::Wait(self.timer());
+            return NextAction::Wait(self.timer());
         }
         if self.enqueue_remote(context) {
             return self.sleep(context);
@@ -141,17 +141,17 @@ impl Attempt {
         if let Phase::Sleeping { poll, .. } = &mut self.phase {
             *poll = (*poll).min(next);
         }
-        Step::Wait(self.timer())
+        NextAction::Wait(self.timer())
     }
 
     /// The call has left the queue, since it was called for a place that it cannot use. At once, it would be called for it again. So it
     /// enters the queue after a pause.
-    pub(crate) fn delay_enqueue(&mut self, context: &mut CallContext<'_>) -> Step {
+    pub(crate) fn delay_enqueue(&mut self, context: &mut CallContext<'_>) -> NextAction {
         if let Phase::Sleeping { wakeup, .. } = &mut self.phase {
             *wakeup = (*wakeup).min(context.now + REENQUEUE_DELAY);
             self.ahead = Some(1); // it looks at the queue when it wakes
         }
-        Step::Wait(self.timer())
+        NextAction::Wait(self.timer())
     }
 
     /// A node has said where the call stands in its queue, or why it has none.
@@ -161,16 +161,16 @@ impl Attempt {
         node: usize,
         round: u32,
         reply: &Reply,
-    ) -> Step {
+    ) -> NextAction {
         if round != self.rounds || !self.is_asleep() {
-            return Step::Wait(self.timer());
+            return NextAction::Wait(self.timer());
         }
         let Reply::Enqueued(Entered { ahead, free_permit: free, remaining }) = *reply else {
             let code = reply.votes().and_then(|(_, _, fault)| Some(fault.as_ref()?.code));
-            self.is_queued &= code == Some(NodeErrorKind::Connect); // then it enters again as soon as the connection is back
+            self.is_queued_remotely &= code == Some(NodeErrorKind::Connect); // then it enters again as soon as the connection is back
             if code == Some(NodeErrorKind::NoPerm) {
                 context.refuse_queues(node, self.client);
-                return Step::Wait(self.timer());
+                return NextAction::Wait(self.timer());
             }
             return self.schedule_retry(context, *HEAD_POLL_INTERVAL.end());
         };
@@ -207,43 +207,48 @@ impl Attempt {
             if (had_it || is_stuck) && self.call.keys.single().is_some() {
                 self.notify_next(context, None);
             }
-            return Step::Wait(self.timer());
+            return NextAction::Wait(self.timer());
         };
-        self.splits = if had_it { self.splits + 1 } else { 0 };
+        self.backoff_exponent = if had_it { self.backoff_exponent + 1 } else { 0 };
         (self.free_place, self.was_notified) = (Some(place), true);
         self.schedule_retry(
             context,
-            if had_it { SLEEP_FLOOR * 2u32.pow(self.splits.min(MAX_SPLIT_VOTE_BACKOFF_EXP)) } else { Duration::ZERO },
+            if had_it {
+                MIN_RETRY_DELAY * 2u32.pow(self.backoff_exponent.min(MAX_SPLIT_VOTE_BACKOFF_EXP))
+            } else {
+                Duration::ZERO
+            },
         )
     }
 
     /// How much later than the first one this call asks, or looks whether the first one does.
     fn stagger_delay(&self, context: &mut CallContext<'_>) -> Duration {
         match self.ahead {
-            Some(ahead) if self.is_queued => SLEEP_FLOOR * ahead.min(MAX_STAGGER_STEPS),
+            Some(ahead) if self.is_queued_remotely => MIN_RETRY_DELAY * ahead.min(MAX_STAGGER_STEPS),
             _ => context.random_between(Duration::ZERO, EXPIRY_JITTER),
         }
     }
 
     /// It is the turn of this call: the key is free, or others share it. Returns `None` if the call cannot use it.
-    pub(crate) fn on_notified(&mut self, context: &mut CallContext<'_>, key: &str) -> Option<Step> {
+    pub(crate) fn on_notified(&mut self, context: &mut CallContext<'_>, key: &str) -> Option<NextAction> {
         let place = parse_permit_key(key).1;
         if place >= self.call.limit {
             return None;
         }
         if !self.is_asleep() {
-            return Some(Step::Wait(self.timer()));
+            return Some(NextAction::Wait(self.timer()));
         }
         (self.free_place, self.was_notified) = (Some(place), true);
         if self.call.keys.single().is_none() && !self.was_refused(key) {
             // Another one of its keys is taken. Each round gives this one back, and so the node calls it again.
-            self.splits += 1;
-            return Some(
-                self.schedule_retry(context, SLEEP_FLOOR * 2u32.pow(self.splits.min(MAX_MULTI_KEY_BACKOFF_EXP))),
-            );
+            self.backoff_exponent += 1;
+            return Some(self.schedule_retry(
+                context,
+                MIN_RETRY_DELAY * 2u32.pow(self.backoff_exponent.min(MAX_MULTI_KEY_BACKOFF_EXP)),
+            ));
         }
-        self.splits = 0;
-        Some(self.stand_ready())
+        self.backoff_exponent = 0;
+        Some(self.request_admission())
     }
 
     /// Whether a node refused this key in the last round.
@@ -254,7 +259,7 @@ impl Attempt {
 
     /// The key may be free, although nobody has called this one. If so, the nodes call the first one in the queue. The first one itself
     /// hears that it is free.
-    pub(super) fn poll_remote_queues(&mut self, context: &mut CallContext<'_>) -> Step {
+    pub(super) fn poll_remote_queues(&mut self, context: &mut CallContext<'_>) -> NextAction {
         if self.ahead.take() != Some(0) {
             self.notify_next(context, None);
         }
@@ -262,13 +267,13 @@ impl Attempt {
             (*expiry, *wakeup) = (Moment::NEVER, Moment::NEVER);
         }
         self.enqueue_remote(context);
-        Step::Wait(self.timer())
+        NextAction::Wait(self.timer())
     }
 
     /// Parks a shared waiter if another one already waits for the key on behalf of this process.
-    pub(super) fn follow_delegate(&mut self, context: &mut CallContext<'_>) -> Option<Step> {
+    pub(super) fn follow_delegate(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
         let call = context.call;
-        let can_wait = self.waits_for_others() && context.now < self.deadline;
+        let can_wait = self.is_blocking() && context.now < self.deadline;
         if !self.queues.shared || !can_wait || !context.lines.follow_delegate(call, &self.queues) {
             return None;
         }
@@ -277,8 +282,8 @@ impl Attempt {
         self.was_notified = false;
         self.contended = true;
         self.last_failed = None;
-        self.phase = Phase::Parked;
-        Some(Step::Wait(self.timer()))
+        self.phase = Phase::QueuedLocally;
+        Some(NextAction::Wait(self.timer()))
     }
 
     /// Notes when a lock should have expired. Returns whether no other one is known to expire before.
@@ -290,18 +295,18 @@ impl Attempt {
     }
 
     /// A node may now grant what it did not grant in the last round.
-    pub(crate) fn on_node_ready(&mut self, context: &mut CallContext<'_>) -> Step {
+    pub(crate) fn on_node_ready(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let can_win = context.nodes.voter_count() >= context.quorum();
-        if can_win { self.schedule_retry(context, Duration::ZERO) } else { Step::Wait(self.timer()) }
+        if can_win { self.schedule_retry(context, Duration::ZERO) } else { NextAction::Wait(self.timer()) }
     }
 
-    fn schedule_retry(&mut self, context: &mut CallContext<'_>, delay: Duration) -> Step {
-        let Phase::Sleeping { wakeup, .. } = &mut self.phase else { return Step::Wait(self.timer()) };
+    fn schedule_retry(&mut self, context: &mut CallContext<'_>, delay: Duration) -> NextAction {
+        let Phase::Sleeping { wakeup, .. } = &mut self.phase else { return NextAction::Wait(self.timer()) };
         if delay.is_zero() && !context.node_lists.is_syncing() {
-            return self.stand_ready();
+            return self.request_admission();
         }
-        *wakeup = (*wakeup).min(context.now + delay.max(SLEEP_FLOOR));
-        Step::Wait(self.timer())
+        *wakeup = (*wakeup).min(context.now + delay.max(MIN_RETRY_DELAY));
+        NextAction::Wait(self.timer())
     }
 
     /// Whether the call sleeps, and this node could not vote in its last round.

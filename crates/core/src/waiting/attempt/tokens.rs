@@ -4,7 +4,7 @@
 //! One node may have a wrong clock, or a fence that followed one. If tokens followed it, later ones would be smaller once the
 //! nodes have forgotten their fences. So the client follows the clocks of most nodes, and the fences of a quorum.
 
-use super::{Attempt, Step};
+use super::{Acquisition, NextAction};
 use crate::context::CallContext;
 use crate::message::{Extra, Reply, Told};
 use crate::node_set::NodeSet;
@@ -13,9 +13,9 @@ use crate::redlock::ballot::{Tally, Vote};
 use crate::types::{SKEW, Tokens};
 
 /// Clocks that are not wrong differ by less, and so do tokens that follow them.
-const FAR: u64 = 2 * SKEW;
+const MAX_CLOCK_SPREAD_US: u64 = 2 * SKEW;
 
-impl Attempt {
+impl Acquisition {
     /// The tokens that the present ballot proposes.
     fn tokens(&self) -> Option<Tokens> {
         self.round.lock()?.extra.tokens
@@ -23,15 +23,15 @@ impl Attempt {
 
     pub(super) fn note_tokens(&mut self, node: usize, reply: &Reply) {
         if let Reply::Unrecorded { told, .. } = reply {
-            self.note_told(node, *told);
+            self.record_rejection(node, *told);
         }
     }
 
     /// A node tells its clock only once in a round. If it has recorded the tokens of one key, the fence of another may be larger.
-    fn note_told(&mut self, node: usize, told: Told) {
-        match self.told.iter_mut().find(|(known, _)| *known == node) {
+    fn record_rejection(&mut self, node: usize, told: Told) {
+        match self.token_rejections.iter_mut().find(|(known, _)| *known == node) {
             Some((_, known)) => *known = Told { fence: known.fence.max(told.fence), clock: known.clock.or(told.clock) },
-            None => self.told.push((node, told)),
+            None => self.token_rejections.push((node, told)),
         }
     }
 
@@ -39,25 +39,26 @@ impl Attempt {
     /// wrong follows the nodes. Also returns whether they are right if one node tells nonsense.
     fn next_tokens(&self, proposed: Tokens, recorders: usize) -> (Tokens, bool) {
         let first = proposed.first;
-        let mut clocks: Vec<u64> = self.told.iter().filter_map(|(_, told)| told.clock).collect();
+        let mut clocks: Vec<u64> = self.token_rejections.iter().filter_map(|(_, told)| told.clock).collect();
         clocks.sort_unstable();
         let (earliest, latest) = (*clocks.first().unwrap_or(&first), *clocks.last().unwrap_or(&first));
         let middle = |index: usize| clocks.get(index).copied().unwrap_or(first);
         let clock = first.clamp(middle(clocks.len().saturating_sub(1) / 2), middle(clocks.len() / 2));
         // If two clocks disagree, a third node decides. This client may be on the machine with the wrong clock.
-        let is_clear = latest - earliest <= FAR || clocks.len() > 2;
-        if !is_clear && clocks.iter().all(|clock| clock.abs_diff(first) > FAR) {
+        let is_clear = latest - earliest <= MAX_CLOCK_SPREAD_US || clocks.len() > 2;
+        if !is_clear && clocks.iter().all(|clock| clock.abs_diff(first) > MAX_CLOCK_SPREAD_US) {
             // No two clocks agree, so the right time is unknown.
             return (proposed, false);
         }
-        let fence_of = |node| self.told.iter().find(|(known, _)| *known == node).map_or(0, |(_, told)| told.fence);
+        let fence_of =
+            |node| self.token_rejections.iter().find(|(known, _)| *known == node).map_or(0, |(_, told)| told.fence);
         let votes = self.round.ballot().votes().iter().enumerate();
         let mut fences: Vec<u64> =
             votes.filter(|(_, vote)| !vote.replied || vote.granted != 0).map(|(node, _)| fence_of(node)).collect();
         fences.sort_unstable();
         let of_quorum = fences.get(recorders - 1).copied().unwrap_or(0);
         // Any other fence that is not far ahead is followed, too. That saves a round trip.
-        let is_far = |fence: &u64| *fence > clock.saturating_add(FAR);
+        let is_far = |fence: &u64| *fence > clock.saturating_add(MAX_CLOCK_SPREAD_US);
         let near = fences.iter().copied().filter(|fence| !is_far(fence)).max().unwrap_or(0);
         let has_proof = !is_far(&of_quorum) || fences.iter().filter(|fence| is_far(fence)).count() > 1;
         let next = Tokens::from(clock.max(of_quorum.max(near).saturating_add(1)));
@@ -66,13 +67,13 @@ impl Attempt {
 
     /// Proposes other tokens to each node that may have the lock. Answers to different proposals never count together. `None` if
     /// another node has to answer first.
-    pub(super) fn propose_again(&mut self, context: &mut CallContext<'_>, recorders: usize) -> Option<Step> {
+    pub(super) fn propose_again(&mut self, context: &mut CallContext<'_>, recorders: usize) -> Option<NextAction> {
         let tokens = self.tokens()?;
-        for node in self.round.ballot().recorders().iter() {
-            self.note_told(node, Told { fence: tokens.last, clock: Some(tokens.first) });
+        for node in self.round.ballot().nodes_with_tokens().iter() {
+            self.record_rejection(node, Told { fence: tokens.last, clock: Some(tokens.first) });
         }
         let (next, is_sure) = self.next_tokens(tokens, recorders);
-        if !is_sure && self.round.ballot().is_open() {
+        if !is_sure && self.round.ballot().has_pending() {
             return None;
         }
         // A node that has given the lock to another client may help in the next round, and so may one that cannot be reached. Or
@@ -88,12 +89,12 @@ impl Attempt {
 
 impl Tally {
     /// The nodes that recorded the tokens of a key.
-    pub(crate) fn recorders(&self) -> NodeSet {
+    pub(crate) fn nodes_with_tokens(&self) -> NodeSet {
         self.nodes(|vote| vote.tokens_recorded != 0)
     }
 
     /// Whether a node has not answered yet.
-    pub(crate) fn is_open(&self) -> bool {
+    pub(crate) fn has_pending(&self) -> bool {
         self.votes.iter().any(|vote| !vote.replied)
     }
 
