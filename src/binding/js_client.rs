@@ -5,7 +5,7 @@
 use std::ops::Deref;
 use std::rc::Rc;
 
-use quorlock_core::{Call, Event, Keys, MAX_PERMITS, Retry};
+use quorlock_core::{AcquireParams, Event, Keys, MAX_PERMITS, RetryPolicy};
 
 use super::settings::{CallConfig, span};
 use super::table::{KEEP, NO_WAIT, RENEW, SHARED};
@@ -14,7 +14,7 @@ use quorlock_client::Client;
 pub(super) struct JsClient {
     client: Client,
     prefix: String,
-    retry: Retry,
+    retry: RetryPolicy,
 }
 
 impl Deref for JsClient {
@@ -26,7 +26,7 @@ impl Deref for JsClient {
 }
 
 impl JsClient {
-    pub(super) fn new(client: Client, prefix: String, retry: Retry) -> Rc<Self> {
+    pub(super) fn new(client: Client, prefix: String, retry: RetryPolicy) -> Rc<Self> {
         Rc::new(Self { client, prefix, retry })
     }
 
@@ -34,7 +34,7 @@ impl JsClient {
         &self.prefix
     }
 
-    pub(super) fn retry(&self) -> Retry {
+    pub(super) fn retry(&self) -> RetryPolicy {
         self.retry
     }
 
@@ -43,11 +43,18 @@ impl JsClient {
     }
 
     /// Queues an acquire, and returns its slot. The next flush sends the requests.
-    pub(super) fn acquire(&self, keys: Keys, ttl: f64, flags: u32, retry: Retry, config: Option<CallConfig>) -> u32 {
+    pub(super) fn acquire(
+        &self,
+        keys: Keys,
+        ttl: f64,
+        flags: u32,
+        retry: RetryPolicy,
+        config: Option<CallConfig>,
+    ) -> u32 {
         let has = |flag: usize| flags & flag as u32 != 0;
-        let retry = if has(NO_WAIT) { Retry::NO_WAIT } else { retry };
-        let mut call = Call::new(keys, span(ttl), has(RENEW), retry);
-        call.may_be_kept = has(KEEP);
+        let retry = if has(NO_WAIT) { RetryPolicy::NO_WAIT } else { retry };
+        let mut call = AcquireParams::new(keys, span(ttl), has(RENEW), retry);
+        call.keep_until_ttl = has(KEEP);
         call.shared = has(SHARED);
         if let Some(CallConfig { limit, max_hold }) = config {
             call.limit = limit.map_or(1, |limit| limit as usize).clamp(1, MAX_PERMITS);

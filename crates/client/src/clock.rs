@@ -4,14 +4,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, SystemTime};
 
-use quorlock_core::Moment;
+use quorlock_core::Instant;
 
 static START: LazyLock<Reading> = LazyLock::new(Reading::now);
 
 /// Time since the first reading. It includes the time that the computer was suspended, which counts against a lock's
 /// validity. On Linux this is the larger one of `CLOCK_BOOTTIME` and `CLOCK_MONOTONIC`.
-pub(crate) fn now() -> Moment {
-    Moment::from_nanos(Reading::now().since(&START))
+pub(crate) fn now() -> Instant {
+    Instant::from_nanos(Reading::now().since(&START))
 }
 
 /// The wall clock in microseconds since 1970. `System::wall` says what depends on it. No lock's validity
@@ -31,7 +31,7 @@ pub(super) enum Clock {
 }
 
 impl Clock {
-    pub(super) fn now(&self) -> Moment {
+    pub(super) fn now(&self) -> Instant {
         match self {
             Self::System => now(),
             Self::Hand(clock) => clock.now(),
@@ -39,10 +39,10 @@ impl Clock {
     }
 
     /// Converts a moment to wall-clock time, only for people to read.
-    pub(super) fn unix_time(&self, moment: Moment) -> Duration {
+    pub(super) fn unix_time(&self, moment: Instant) -> Duration {
         match self {
-            Self::System => unix_epoch_now().saturating_sub(now().since(moment)),
-            Self::Hand(clock) => clock.epoch + moment.since(Moment::default()),
+            Self::System => unix_epoch_now().saturating_sub(now().saturating_duration_since(moment)),
+            Self::Hand(clock) => clock.epoch + moment.saturating_duration_since(Instant::default()),
         }
     }
 }
@@ -69,16 +69,16 @@ impl ManualClock {
         Self { nanos: Arc::default(), epoch: Duration::from_millis(millis) }
     }
 
-    pub(super) fn now(&self) -> Moment {
-        Moment::from_nanos(self.nanos.load(Ordering::SeqCst))
+    pub(super) fn now(&self) -> Instant {
+        Instant::from_nanos(self.nanos.load(Ordering::SeqCst))
     }
 
     /// The wall clock in microseconds since 1970. It moves with this clock.
     pub(super) fn wall(&self) -> u64 {
-        micros(self.epoch + self.now().since(Moment::default()))
+        micros(self.epoch + self.now().saturating_duration_since(Instant::default()))
     }
 
-    pub(super) fn move_to(&self, moment: Moment) {
+    pub(super) fn move_to(&self, moment: Instant) {
         self.nanos.fetch_max(moment.as_nanos(), Ordering::SeqCst);
     }
 }
@@ -158,10 +158,10 @@ mod tests {
         let clock = Clock::Hand(hand.clone());
         let born = clock.unix_time(clock.now());
         std::thread::sleep(Duration::from_millis(2));
-        assert_eq!(clock.now(), Moment::default());
-        hand.move_to(Moment::from_nanos(5_000_000));
-        hand.move_to(Moment::from_nanos(4_000_000));
-        assert_eq!(clock.now(), Moment::from_nanos(5_000_000));
+        assert_eq!(clock.now(), Instant::default());
+        hand.move_to(Instant::from_nanos(5_000_000));
+        hand.move_to(Instant::from_nanos(4_000_000));
+        assert_eq!(clock.now(), Instant::from_nanos(5_000_000));
         assert_eq!(clock.unix_time(clock.now()), born + Duration::from_millis(5));
     }
 }

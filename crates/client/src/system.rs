@@ -1,7 +1,7 @@
 //! Random bits and the wall clock, for the core. The bits come from the operating system, many at a time, so that an id
 //! needs no system call. In users' tests a seed decides them.
 
-use quorlock_core::System;
+use quorlock_core::Platform;
 
 use super::clock::{self, ManualClock};
 
@@ -98,8 +98,8 @@ const fn mixed(state: u64) -> u64 {
     word ^ (word >> 31)
 }
 
-impl System for RandomPool {
-    fn bits(&mut self) -> u64 {
+impl Platform for RandomPool {
+    fn random_u64(&mut self) -> u64 {
         if self.left == 0 {
             self.fill();
         }
@@ -108,7 +108,7 @@ impl System for RandomPool {
         std::mem::take(&mut self.words[self.left])
     }
 
-    fn wall(&mut self) -> u64 {
+    fn unix_micros(&mut self) -> u64 {
         let own = self.own_wall();
         self.servers.time(own).unwrap_or(own)
     }
@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn never_gives_a_number_twice() {
         let mut system = RandomPool::new(0);
-        let words: BTreeSet<u64> = (0..AHEAD * 3).map(|_| system.bits()).collect();
+        let words: BTreeSet<u64> = (0..AHEAD * 3).map(|_| system.random_u64()).collect();
         assert_eq!(words.len(), AHEAD * 3);
     }
 
@@ -151,7 +151,7 @@ mod tests {
     fn only_the_same_seed_gives_the_same_numbers() {
         let words = |seed| {
             let mut system = RandomPool::seeded(seed, ManualClock::new());
-            (0..AHEAD * 2).map(|_| system.bits()).collect::<Vec<_>>()
+            (0..AHEAD * 2).map(|_| system.random_u64()).collect::<Vec<_>>()
         };
         let (one, other) = (words(0), words(1));
         assert_eq!(one, words(0));

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorlock_core::{MembershipReply, NodeError, NodeErrorKind, Reply, Told};
+use quorlock_core::{MembershipReply, NodeError, NodeErrorKind, Reply, TokenRejection};
 use quorlock_redis::ServerInfo;
 
 /// The process is warned if its clock and a server's are further apart. Less only costs fenced locks a second round trip.
@@ -39,7 +39,7 @@ pub(super) const MEMBERSHIP_CONFLICT_WARNING: &str = "for half an hour, other pr
 pub(super) fn from_reply(reply: &Reply, wall: impl FnOnce() -> u64) -> Option<(&'static str, String)> {
     match reply {
         Reply::Voted { fault: Some(fault), .. } => from_fault(fault),
-        Reply::Unrecorded { told: Told { clock: Some(clock), .. }, .. } => from_clock(*clock, wall()),
+        Reply::TokensRejected { told: TokenRejection { clock: Some(clock), .. }, .. } => from_clock(*clock, wall()),
         Reply::Membership(registry) if !registry.version_barrier_for.is_zero() => {
             Some(("version", NodeError::outdated().message.to_string()))
         }
@@ -81,7 +81,13 @@ mod tests {
     const APART: u64 = CLOCKS_APART.as_micros() as u64;
 
     fn told(clock: Option<u64>) -> Reply {
-        Reply::Unrecorded { yes: 1, no: 0, fault: None, recorded: 0, told: Told { fence: 2 * WALL, clock } }
+        Reply::TokensRejected {
+            yes: 1,
+            no: 0,
+            fault: None,
+            recorded: 0,
+            told: TokenRejection { fence: 2 * WALL, clock },
+        }
     }
 
     fn topic(reply: &Reply) -> Option<&'static str> {

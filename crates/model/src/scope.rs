@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorlock_core::{Call, Config, Keys, RestartGuard, Retry};
+use quorlock_core::{AcquireParams, Config, Keys, RestartGuard, RetryPolicy};
 
 use crate::clock::{Clock, MS, Time};
 use crate::world::{ActionKind, BUDGETED_ACTIONS};
@@ -49,7 +49,7 @@ pub(crate) struct Program {
     pub(crate) clock: Clock,
     pub(crate) calls: i64,
     pub(crate) starts_late: bool,
-    pub(crate) call: Call,
+    pub(crate) call: AcquireParams,
     /// The `ttl` of an extension.
     pub(crate) extension: Duration,
 }
@@ -97,13 +97,13 @@ impl Scope {
                 ..usual
             };
             let keys = of("keys", process).to_string().chars().map(|key| String::from(key).into()).collect();
-            let retry = Retry::new(ms("wait", process), Duration::from_millis(100), Duration::from_millis(400));
+            let retry = RetryPolicy::new(ms("wait", process), Duration::from_millis(100), Duration::from_millis(400));
             Program {
                 config,
                 clock: clock(process, of("ahead", process)),
                 calls: of("calls", process),
                 starts_late: of("starts", process) == 1,
-                call: Call::new(Keys::many(keys), ms("ttl", process), false, retry),
+                call: AcquireParams::new(Keys::many(keys), ms("ttl", process), false, retry),
                 extension: ms("extend", process),
             }
         };

@@ -44,7 +44,7 @@ fn told(before: &World<'_>, after: &World<'_>, Action(what, on): Action) -> Opti
                 Command::Release => "to delete its lock",
                 Command::Mark(_) => "to note that it grants locks",
                 Command::SyncMembership(_) | Command::ReadRecords => "which nodes are in use",
-                Command::Probe => "who has the lock",
+                Command::GetHolder => "who has the lock",
                 _ => "for something else",
             };
             format!("{process} asks server {server} {wish}: {reply}")

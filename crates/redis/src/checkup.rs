@@ -7,7 +7,9 @@ use std::future::poll_fn;
 use std::hash::{BuildHasher, RandomState};
 use std::task::Poll;
 
-use quorlock_core::{Command, Id, Keys, Moment, NodeError, Request, Tag, TaggedReply, Tokens, subscriber_name};
+use quorlock_core::{
+    Command, Instant, Keys, LockId, NodeError, ReplyEnvelope, Request, RequestId, TokenRange, subscriber_name,
+};
 
 use super::connect::Connected;
 use super::connection::Connection;
@@ -31,11 +33,12 @@ pub async fn check_up(connected: Connected, key_prefix: &str) -> Result<Checkup,
     let Connected { mut connection, channel: name, .. } = connected;
     let random = RandomState::new().hash_one(key_prefix);
     let key = format!("{key_prefix}:quorlock:probe:{random:016x}");
-    let lock = |command| request(command, &key, Id::from_bits(random, random));
+    let lock = |command| request(command, &key, LockId::from_bits(random, random));
 
     // An ACL may deny the record and still allow locks, so its fault does not count.
     connection.subscribe(key_prefix.into());
-    exchange(&mut connection, request(Command::ReadRecords, &format!("{key_prefix}:quorlock:nodes"), Id::NIL)).await?;
+    exchange(&mut connection, request(Command::ReadRecords, &format!("{key_prefix}:quorlock:nodes"), LockId::NIL))
+        .await?;
     let mut polling = name.clone().err().or(connection.take_inbox().refusals.pop().map(|refusal| refusal.fault));
 
     let mut refusal = None;
@@ -47,14 +50,16 @@ pub async fn check_up(connected: Connected, key_prefix: &str) -> Result<Checkup,
     let mut fencing = None;
     if refusal.is_none() {
         // The server does not record tokens that are so far from its clock, so no fence is left behind.
-        let fenced = Request { tokens: Some(Tokens::from(1)), ..lock(Command::Acquire { ttl_ms: TTL_MS }) };
+        let fenced = Request { tokens: Some(TokenRange::starting_at(1)), ..lock(Command::Acquire { ttl_ms: TTL_MS }) };
         fencing = exchange(&mut connection, fenced).await?;
         exchange(&mut connection, lock(Command::Release)).await?;
     }
 
     if let (Ok(name), None, None) = (name, &polling, &refusal) {
-        let seat = Id::seat(subscriber_name(name, key_prefix), 0);
-        for command in [Command::Enqueue { waited_us: 0, shared: false }, Command::NotifyNext { may_be_late: false }] {
+        let seat = LockId::seat(subscriber_name(name, key_prefix), 0);
+        for command in
+            [Command::Enqueue { waited_us: 0, shared: false }, Command::NotifyNext { evict_unresponsive: false }]
+        {
             let fault = exchange(&mut connection, request(command, &key, seat)).await?;
             polling = polling.or(fault);
         }
@@ -62,21 +67,21 @@ pub async fn check_up(connected: Connected, key_prefix: &str) -> Result<Checkup,
     Ok(Checkup { refusal, polling, fencing })
 }
 
-fn request(command: Command, key: &str, id: Id) -> Request {
-    let tag = Tag { slot: 0, generation: 0, number: 0 };
+fn request(command: Command, key: &str, id: LockId) -> Request {
+    let tag = RequestId { slot: 0, generation: 0, seq: 0 };
     Request { tag, command, keys: Keys::one(key), id, tokens: None, seat: None, unless_marked: None }
 }
 
 /// Sends a request, and returns the fault in its reply.
 async fn exchange(connection: &mut Connection, request: Request) -> Result<Option<NodeError>, NodeError> {
-    connection.send(Moment::default(), vec![request]);
+    connection.send(Instant::default(), vec![request]);
 
     let mut replies = Vec::new();
     poll_fn(|context| {
-        connection.drive(Moment::default(), context, &mut replies, |_| ());
+        connection.drive(Instant::default(), context, &mut replies, |_| ());
         match (replies.pop(), connection.death()) {
             (_, Some(death)) => Poll::Ready(Err(death.clone())),
-            (Some(TaggedReply { reply, .. }), None) => {
+            (Some(ReplyEnvelope { reply, .. }), None) => {
                 Poll::Ready(Ok(reply.votes().and_then(|(_, _, fault)| fault.clone())))
             }
             (None, None) => Poll::Pending,

@@ -1,6 +1,6 @@
 //! Calls of the scripts that record fencing tokens: one call for any number of keys, each with its fence.
 
-use quorlock_core::{BLOCK, Command, HEX_LENGTH, KeyAnswer, Request, Told};
+use quorlock_core::{Command, KeyReply, LOCK_ID_HEX_LEN, Request, TOKEN_RANGE_LEN, TokenRejection};
 use redis::{Cmd, Value};
 
 use super::script::{ACQUIRE_FENCED, CallMode, RECORD_TOKENS, REPAIR};
@@ -22,7 +22,7 @@ pub(super) fn parts(group: &[Request]) -> Vec<Part<'_>> {
 
 /// Makes one call for keys of requests of one kind.
 pub(super) fn pack(parts: &[Part<'_>], mode: CallMode, process: &str) -> Option<Cmd> {
-    let bytes = parts.iter().map(|part| 2 * part.key.len() + FENCE.len() + HEX_LENGTH + process.len() + 64).sum();
+    let bytes = parts.iter().map(|part| 2 * part.key.len() + FENCE.len() + LOCK_ID_HEX_LEN + process.len() + 64).sum();
     let script = match parts.first()?.request.command {
         Command::RecordTokens { .. } => &RECORD_TOKENS,
         Command::Repair { .. } => &REPAIR,
@@ -36,7 +36,7 @@ pub(super) fn pack(parts: &[Part<'_>], mode: CallMode, process: &str) -> Option<
     if let Some(mark) = mark {
         cmd.arg(&*mark.key);
     }
-    cmd.arg(BLOCK - 1);
+    cmd.arg(TOKEN_RANGE_LEN - 1);
     for Part { request, .. } in parts {
         let last = request.tokens.map_or(0, |tokens| tokens.last);
         if let Command::Acquire { ttl_ms } | Command::RecordTokens { ttl_ms } | Command::Repair { ttl_ms } =
@@ -52,12 +52,12 @@ pub(super) fn pack(parts: &[Part<'_>], mode: CallMode, process: &str) -> Option<
 }
 
 /// Reads a script's answer for one key. `None` if it does not fit.
-pub(super) fn read(command: &Command, value: &Value) -> Option<KeyAnswer> {
-    let told = |fence, clock| Some(KeyAnswer::Unrecorded(Told { fence, clock }));
+pub(super) fn read(command: &Command, value: &Value) -> Option<KeyReply> {
+    let told = |fence, clock| Some(KeyReply::TokensRejected(TokenRejection { fence, clock }));
     match (command, value) {
-        (_, Value::Int(0)) => Some(KeyAnswer::No),
-        (_, Value::Int(1)) => Some(KeyAnswer::Yes),
-        (Command::RecordTokens { .. }, Value::Int(-1)) => Some(KeyAnswer::Revoked),
+        (_, Value::Int(0)) => Some(KeyReply::No),
+        (_, Value::Int(1)) => Some(KeyReply::Yes),
+        (Command::RecordTokens { .. }, Value::Int(-1)) => Some(KeyReply::Revoked),
         (Command::RecordTokens { .. }, fence) => told(number(fence)?, None),
         (Command::Acquire { .. }, Value::Array(values)) => match &values[..] {
             [fence, clock] => told(number(fence)?, Some(number(clock)?)),
@@ -75,9 +75,9 @@ fn number(value: &Value) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorlock_core::{Id, Keys, Tag, Tokens};
+    use quorlock_core::{Keys, LockId, RequestId, TokenRange};
 
-    const TOKENS: Tokens = Tokens { first: 1_750_000_000_000_000, last: 1_750_000_000_000_063 };
+    const TOKENS: TokenRange = TokenRange { first: 1_750_000_000_000_000, last: 1_750_000_000_000_063 };
     const ACQUIRE: Command = Command::Acquire { ttl_ms: 70 };
     const NUMBER: Command = Command::RecordTokens { ttl_ms: 70 };
 
@@ -86,9 +86,16 @@ mod tests {
         let (id, last) = ("0".repeat(32), TOKENS.last.to_string());
         for (command, script) in [(ACQUIRE, &ACQUIRE_FENCED), (NUMBER, &RECORD_TOKENS)] {
             let keys = Keys::many(vec!["a".into(), "b".into()]);
-            let tag = Tag { slot: 0, generation: 0, number: 0 };
-            let group =
-                [Request { tag, command, keys, id: Id::NIL, tokens: Some(TOKENS), seat: None, unless_marked: None }];
+            let tag = RequestId { slot: 0, generation: 0, seq: 0 };
+            let group = [Request {
+                tag,
+                command,
+                keys,
+                id: LockId::NIL,
+                tokens: Some(TOKENS),
+                seat: None,
+                unless_marked: None,
+            }];
             let cmd = pack(&parts(&group), CallMode::default(), "").unwrap();
             let text = String::from_utf8(cmd.get_packed_command()).unwrap();
             let words = text.split("\r\n").filter(|word| !word.is_empty() && !word.starts_with(['*', '$']));
@@ -102,7 +109,7 @@ mod tests {
     fn an_answer_fits_its_command_or_is_none() {
         let text = |text: &str| Value::BulkString(text.into());
         let both = Value::Array(vec![text("7"), text("1750000000000000")]);
-        let told = |clock| Some(KeyAnswer::Unrecorded(Told { fence: 7, clock }));
+        let told = |clock| Some(KeyReply::TokensRejected(TokenRejection { fence: 7, clock }));
         assert_eq!(read(&ACQUIRE, &both), told(Some(1_750_000_000_000_000)));
         assert_eq!(read(&NUMBER, &text("7")), told(None));
         for wrong in [both, text(""), text("-7"), text("7.5"), Value::Int(2), Value::Nil, Value::Okay] {

@@ -140,10 +140,10 @@ pub(super) fn read_server_info(answers: &[Value]) -> Result<ServerInfo, NodeErro
     let warning = (!warnings.is_empty()).then(|| warnings.join("; "));
     let uptime = field(&info, "uptime_in_seconds").and_then(|seconds| seconds.parse().ok());
     let identity = ServerIdentity {
-        run: run.map(Arc::from),
-        promotion: promotion(&info).map(Arc::from),
+        run_id: run.map(Arc::from),
+        promoted_replid: promotion(&info).map(Arc::from),
         uptime: uptime.map(Duration::from_secs),
-        connection: connection(run, answers.last()),
+        connection_id: connection(run, answers.last()),
         is_in_cluster: is_cluster_mode(answers),
     };
     Ok(ServerInfo { identity, warning, clock: clock(&info) })
@@ -265,7 +265,7 @@ mod tests {
     fn reads_identity_and_role() {
         let answers = [bulk("\nrun_id:abc\nuptime_in_seconds:7\nrole:master")];
         let identity = ServerIdentity {
-            run: Some("abc".into()),
+            run_id: Some("abc".into()),
             uptime: Some(Duration::from_secs(7)),
             ..ServerIdentity::default()
         };
@@ -276,7 +276,7 @@ mod tests {
     fn each_connection_to_any_run_of_a_server_differs() {
         let connection = |run: &str, number: Value| {
             let answers = [bulk(&format!("run_id:{run}\r\n")), number];
-            read_server_info(&answers).unwrap().identity.connection
+            read_server_info(&answers).unwrap().identity.connection_id
         };
         let first = connection("abc", Value::Int(7));
         assert!(first.is_some());
@@ -299,13 +299,13 @@ mod tests {
     fn only_a_master_that_was_a_replica_has_a_promotion() {
         let promotion = |first: &str, second: &str| {
             let text = format!("role:master\r\nmaster_replid:{first}\r\nmaster_replid2:{second}\r\n");
-            read_server_info(&[bulk(&text)]).unwrap().identity.promotion
+            read_server_info(&[bulk(&text)]).unwrap().identity.promoted_replid
         };
         assert_eq!(promotion("4dd6", &"0".repeat(40)), None);
         assert_eq!(promotion("d4a8", "5b55").as_deref(), Some("d4a8"));
         assert_eq!(promotion("d4a8", ""), None);
         let info = read_server_info(&[bulk("run_id:abc\r\nrole:master\r\n")]).unwrap();
-        assert_eq!(info.identity.promotion, None, "a server that does not say");
+        assert_eq!(info.identity.promoted_replid, None, "a server that does not say");
     }
 
     #[test]
@@ -325,7 +325,7 @@ mod tests {
     #[test]
     fn a_placeholder_is_no_run_id() {
         for info in ["run_id:0\r\n", "run_id:\r\n"] {
-            assert_eq!(read_server_info(&[bulk(info)]).unwrap().identity.run, None);
+            assert_eq!(read_server_info(&[bulk(info)]).unwrap().identity.run_id, None);
         }
     }
 

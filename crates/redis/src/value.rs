@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use quorlock_core::{HEX_LENGTH, Id, SHARED};
+use quorlock_core::{LOCK_ID_HEX_LEN, LockId, SHARED_VALUE_SUFFIX};
 use redis::{RedisWrite, ToRedisArgs};
 
 /// No value of a lock has more bytes.
@@ -11,21 +11,21 @@ pub(super) const VALUE_MAX: usize = 128;
 /// A value as an argument, without a string of its own.
 #[derive(Clone, Copy)]
 pub(super) struct LockValue<'a> {
-    pub(super) id: Id,
+    pub(super) id: LockId,
     pub(super) process: &'a str,
     pub(super) shared: bool,
 }
 
 impl ToRedisArgs for LockValue<'_> {
     fn write_redis_args<W: RedisWrite + ?Sized>(&self, out: &mut W) {
-        let mut buffer = [0; HEX_LENGTH];
+        let mut buffer = [0; LOCK_ID_HEX_LEN];
         let id = self.id.hex(&mut buffer).as_bytes();
         if self.process.is_empty() && !self.shared {
             return out.write_arg(id);
         }
         let mut argument = out.writer_for_next_arg();
         let space = if self.process.is_empty() { "" } else { " " };
-        let end = if self.shared { SHARED } else { "" };
+        let end = if self.shared { SHARED_VALUE_SUFFIX } else { "" };
         for part in [id, space.as_bytes(), self.process.as_bytes(), end.as_bytes()] {
             // The bytes go to memory, which cannot fail.
             let _ = argument.write_all(part);
@@ -45,11 +45,11 @@ impl ToRedisArgs for KeyWith<'_> {
 }
 
 /// The seat of a call in a queue, as an argument.
-pub(super) struct WaiterIdArg(pub(super) Id);
+pub(super) struct WaiterIdArg(pub(super) LockId);
 
 impl ToRedisArgs for WaiterIdArg {
     fn write_redis_args<W: RedisWrite + ?Sized>(&self, out: &mut W) {
-        out.write_arg(self.0.hex(&mut [0; HEX_LENGTH]).as_bytes());
+        out.write_arg(self.0.hex(&mut [0; LOCK_ID_HEX_LEN]).as_bytes());
     }
 }
 
@@ -59,12 +59,12 @@ mod tests {
 
     #[test]
     fn a_value_names_the_process_if_it_has_a_name() {
-        let words = |process| LockValue { id: Id::NIL, process, shared: false }.to_redis_args();
-        let id = "0".repeat(HEX_LENGTH);
+        let words = |process| LockValue { id: LockId::NIL, process, shared: false }.to_redis_args();
+        let id = "0".repeat(LOCK_ID_HEX_LEN);
         assert_eq!(words("orders@pod:17"), [format!("{id} orders@pod:17").into_bytes()]);
-        assert_eq!(words("orders@pod:17"), [Id::NIL.value(Some("orders@pod:17")).into_bytes()]);
+        assert_eq!(words("orders@pod:17"), [LockId::NIL.to_redis_value(Some("orders@pod:17")).into_bytes()]);
         assert_eq!(words(""), [id.into_bytes()]);
-        let shared = LockValue { id: Id::NIL, process: "a@b:1", shared: true }.to_redis_args();
-        assert_eq!(shared, [format!("{} a@b:1 shared", "0".repeat(HEX_LENGTH)).into_bytes()]);
+        let shared = LockValue { id: LockId::NIL, process: "a@b:1", shared: true }.to_redis_args();
+        assert_eq!(shared, [format!("{} a@b:1 shared", "0".repeat(LOCK_ID_HEX_LEN)).into_bytes()]);
     }
 }

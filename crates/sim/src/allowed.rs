@@ -16,7 +16,7 @@ impl Simulation {
         if !is_observed || self.plan.regime != FaultModel::WithinAssumptions || self.plan.is_staged {
             return true;
         }
-        let nodes = self.plan.config.nodes;
+        let nodes = self.plan.config.node_count;
         let has_seen_all = |(number, process): (usize, &Process)| {
             let mut links = self.links[number * nodes..][..nodes].iter();
             process.incarnation == 0 || links.all(|link| link.is_up)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorlock_core::{Id, Keys, Moment, Slot};
+use quorlock_core::{Instant, Keys, LockId, Slot};
 
 use super::clock::Time;
 use super::plan::Op;
@@ -21,7 +21,7 @@ pub(crate) enum CallState {
 /// The lock that a call holds.
 #[derive(Clone, Debug)]
 pub(crate) struct Hold {
-    pub(crate) id: Id,
+    pub(crate) id: LockId,
     pub(crate) place: usize,
     pub(crate) since: Time,
     /// When the client began the latest extension.
@@ -38,7 +38,7 @@ pub(crate) struct Call {
     pub(crate) keys: Keys,
     pub(crate) stage: CallState,
     pub(crate) slot: Slot,
-    pub(crate) since: Moment,
+    pub(crate) since: Instant,
     pub(crate) began: Time,
     /// Grows with each call that begins.
     pub(crate) order: u64,
@@ -92,7 +92,7 @@ impl Calls {
             op,
             stage: CallState::Idle,
             slot: 0,
-            since: Moment::default(),
+            since: Instant::default(),
             began: 0,
             order: 0,
             first_step: 0,
@@ -138,12 +138,12 @@ impl Calls {
         self.list[call].hold = Some(hold);
     }
 
-    pub(crate) fn holder(&mut self, id: Id) -> Option<(usize, &mut Hold)> {
+    pub(crate) fn holder(&mut self, id: LockId) -> Option<(usize, &mut Hold)> {
         let call = *self.by_id.get(id.as_bytes())?;
         self.list[call].hold.as_mut().map(|hold| (call, hold))
     }
 
-    pub(crate) fn note_extension(&mut self, now: Time, id: Id, round: u32) {
+    pub(crate) fn note_extension(&mut self, now: Time, id: LockId, round: u32) {
         if let Some((_, hold)) = self.holder(id)
             && hold.round != round
         {

@@ -1,6 +1,6 @@
 //! Clocks that show different times and run at different speeds.
 
-use quorlock_core::Moment;
+use quorlock_core::Instant;
 
 /// True time, in nanoseconds since the history began.
 pub(crate) type Time = u64;
@@ -31,8 +31,8 @@ impl Clock {
     }
 
     /// The time on the monotonic clock of a process.
-    pub(crate) fn moment(&self, time: Time) -> Moment {
-        Moment::from_nanos(BOOT + self.elapsed(time))
+    pub(crate) fn moment(&self, time: Time) -> Instant {
+        Instant::from_nanos(BOOT + self.elapsed(time))
     }
 
     pub(crate) fn wall(&self, time: Time) -> u64 {
@@ -53,8 +53,8 @@ impl Clock {
     }
 
     /// The first true time at which the monotonic clock shows `moment`.
-    pub(crate) fn time_of(&self, moment: Moment) -> Time {
-        if moment == Moment::NEVER { Time::MAX } else { self.time_of_elapsed(moment.as_nanos().saturating_sub(BOOT)) }
+    pub(crate) fn time_of(&self, moment: Instant) -> Time {
+        if moment == Instant::NEVER { Time::MAX } else { self.time_of_elapsed(moment.as_nanos().saturating_sub(BOOT)) }
     }
 
     /// The first true time at which the wall clock shows this number of whole milliseconds.

@@ -1,6 +1,6 @@
 //! How processes connect to servers, and lose their connections.
 
-use quorlock_core::{Event, NodeError, NodeErrorKind, NodeStatus, Reply, ServerIdentity, TaggedReply};
+use quorlock_core::{Event, NodeError, NodeErrorKind, NodeStatus, Reply, ReplyEnvelope, ServerIdentity};
 
 use super::clock::{SECOND, Time};
 use super::history::Simulation;
@@ -36,10 +36,10 @@ impl Simulation {
         // After a connection that was in use, the client connects again at once, and does not call the node down yet.
         let is_down = was_silent || self.rng.percent(50);
         let status = if is_down { NodeStatus::Down(refused()) } else { NodeStatus::Connecting };
-        self.step(process, Event::Node { node, status });
+        self.step(process, Event::NodeStatusChanged { node, status });
         for sent in outstanding {
-            let answer = TaggedReply { tag: sent.tag, reply: Reply::fault(refused()) };
-            self.step(process, Event::Answer { node, answer });
+            let answer = ReplyEnvelope { tag: sent.tag, reply: Reply::fault(refused()) };
+            self.step(process, Event::Reply { node, answer });
         }
         self.reconnect(process, node);
     }
@@ -76,7 +76,7 @@ impl Simulation {
             link.run = run;
             self.push(at, SimEvent::Connected { process, node, epoch, life, identity });
         } else {
-            self.step(process, Event::Node { node, status: NodeStatus::Down(refused()) });
+            self.step(process, Event::NodeStatusChanged { node, status: NodeStatus::Down(refused()) });
             if self.sites[server].is_up {
                 self.push(now + timeout.min(SECOND), SimEvent::Connect { process, node, life });
             } else {
@@ -104,7 +104,7 @@ impl Simulation {
         self.trace.note(self.now, [4, process as u64, node as u64], || {
             format!("process {process} has reached node {node}: {identity:?}")
         });
-        self.step(process, Event::Node { node, status: NodeStatus::Up(identity) });
+        self.step(process, Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
         self.processes[process].connected = self.now;
         self.report_name(process, node);
     }

@@ -67,7 +67,7 @@ fn draw_span(rng: &mut Rng, plan: &Plan) -> Time {
 
 fn draw_what(rng: &mut Rng, plan: &Plan) -> Option<FaultKind> {
     let process = rng.index(plan.processes.len());
-    let node = rng.index(plan.config.nodes);
+    let node = rng.index(plan.config.node_count);
     let server = plan.addresses[node];
     let span = draw_span(rng, plan);
     let is_assumed = plan.regime == FaultModel::WithinAssumptions;

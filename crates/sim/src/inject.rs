@@ -1,6 +1,6 @@
 //! Begins and ends the faults of a plan.
 
-use quorlock_core::Value;
+use quorlock_core::StoredValue;
 
 use super::call::{CallState, KEYS};
 use super::clock::Time;
@@ -109,7 +109,7 @@ impl Simulation {
                 site.expire(now);
                 let expiry = ms.map(|ms| site.wall(now) / 1000 + ms);
                 if !site.server.locks().contains_key(&key) {
-                    site.server.set(&key, Value::Text("another's".to_owned()), expiry);
+                    site.server.set(&key, StoredValue::Text("another's".to_owned()), expiry);
                     self.publish(server);
                 }
                 None
@@ -223,7 +223,7 @@ impl Simulation {
             self.calls.open.iter().copied().filter(|call| self.calls.process(*call) == process).collect();
         lost.into_iter().for_each(|call| self.calls.close(call));
         let arrives = self.rng.percent(70).then_some(0);
-        for node in 0..self.plan.config.nodes {
+        for node in 0..self.plan.config.node_count {
             self.cut(process, node, arrives);
             let link = self.link(process, node);
             link.is_up = false;

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use quorlock_core::{Command, Id, Moment, Tag};
+use quorlock_core::{Command, Instant, LockId, RequestId};
 
 use super::clock::{SECOND, Time};
 use super::next::SimEvent;
@@ -12,10 +12,10 @@ use super::rng::Rng;
 /// A request that has no reply yet.
 #[derive(Clone, Debug)]
 pub(crate) struct Sent {
-    pub(crate) at: Moment,
-    pub(crate) tag: Tag,
+    pub(crate) at: Instant,
+    pub(crate) tag: RequestId,
     pub(crate) command: Command,
-    pub(crate) id: Id,
+    pub(crate) id: LockId,
 }
 
 /// A connection that has ended.
@@ -35,7 +35,7 @@ pub(crate) struct Link {
     pub(crate) own_epoch: u32,
     pub(crate) run: u32,
     pub(crate) outstanding: VecDeque<Sent>,
-    pub(crate) silent: Option<Moment>,
+    pub(crate) silent: Option<Instant>,
     pub(crate) is_supervised: bool,
     /// When the process next checks whether the node has fallen silent.
     pub(crate) next_check: Time,

@@ -1,6 +1,6 @@
 //! The events of a history.
 
-use quorlock_core::{Notification, Request, ServerIdentity, TaggedReply};
+use quorlock_core::{Notification, ReplyEnvelope, Request, ServerIdentity};
 
 use super::clock::Time;
 use super::plan::DataLoss;
@@ -45,7 +45,7 @@ pub(crate) enum SimEvent {
         process: usize,
         node: usize,
         epoch: u32,
-        answer: TaggedReply,
+        answer: ReplyEnvelope,
     },
     /// A process notices that its connection is broken.
     Broken {

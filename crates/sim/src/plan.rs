@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorlock_core::{Config, Retry};
+use quorlock_core::{Config, RetryPolicy};
 
 use super::clock::{Clock, Time};
 
@@ -93,7 +93,7 @@ pub(crate) struct Op {
     pub(crate) keys: u8,
     pub(crate) ttl: Duration,
     pub(crate) renew: bool,
-    pub(crate) retry: Retry,
+    pub(crate) retry: RetryPolicy,
     /// From the grant to the release.
     pub(crate) hold: Time,
     pub(crate) extend: Option<(Time, Duration)>,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorlock_core::{ClientId, Config, Engine, Moment, Slot, System};
+use quorlock_core::{ClientId, Config, Engine, Instant, Platform, Slot};
 
 use super::clock::{Clock, Time};
 use super::next::SimEvent;
@@ -15,12 +15,12 @@ pub(crate) struct SimPlatform {
     wall: u64,
 }
 
-impl System for SimPlatform {
-    fn bits(&mut self) -> u64 {
+impl Platform for SimPlatform {
+    fn random_u64(&mut self) -> u64 {
         self.rng.bits()
     }
 
-    fn wall(&mut self) -> u64 {
+    fn unix_micros(&mut self) -> u64 {
         self.wall
     }
 }
@@ -87,7 +87,7 @@ impl Process {
     }
 
     /// Returns the time on the monotonic clock of the process, and sets the wall clock for the core.
-    pub(crate) fn read_clock(&mut self, now: Time) -> Moment {
+    pub(crate) fn read_clock(&mut self, now: Time) -> Instant {
         self.draws.wall = self.clock.wall(now);
         self.clock.moment(now)
     }

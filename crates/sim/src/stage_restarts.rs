@@ -50,7 +50,7 @@ pub(super) fn rewind(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [lost, l
 /// is away, or just after that. Holders must bring their keys back, and nobody else may get them.
 pub(super) fn reclaim(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.config.restart_guard = RestartGuard::Reclaim;
-    (plan.config.nodes, plan.config.quorum) = (1, 1);
+    (plan.config.node_count, plan.config.quorum) = (1, 1);
     plan.addresses.truncate(1);
     plan.servers.truncate(1);
     plan.latency.slow = (0, 0);

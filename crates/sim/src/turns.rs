@@ -1,6 +1,6 @@
 //! The rule I10: how long a process may keep keys among its own calls.
 
-use quorlock_core::Id;
+use quorlock_core::LockId;
 
 use super::clock::Time;
 use super::history::Simulation;
@@ -8,7 +8,7 @@ use super::history::Simulation;
 /// A lock that the nodes have granted to a process, and that its calls may have handed over since.
 #[derive(Clone, Debug)]
 pub(crate) struct Turn {
-    id: Id,
+    id: LockId,
     since: Time,
     /// When the latest holder released it.
     freed: Time,
@@ -16,7 +16,7 @@ pub(crate) struct Turn {
 
 impl Simulation {
     /// A call got the lock, from the nodes or from the call before it.
-    pub(crate) fn check_turn(&mut self, index: usize, id: Id) {
+    pub(crate) fn check_turn(&mut self, index: usize, id: LockId) {
         let (now, op) = (self.now, self.calls.list[index].op.clone());
         let turns = &mut self.processes[op.process].turns;
         let Some(turn) = turns.get(&op.keys).filter(|turn| turn.id == id) else {

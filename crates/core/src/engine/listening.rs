@@ -3,16 +3,16 @@
 use alloc::sync::Arc;
 
 use crate::engine::{Engine, Entry};
-use crate::message::System;
+use crate::message::Platform;
 use crate::prelude::*;
 use crate::slots::SlotKey;
-use crate::types::{Id, Keys};
+use crate::types::{Keys, LockId};
 use crate::waiting::attempt::Acquisition;
 use crate::waiting::queue::{NotifyTask, call_with};
 
 impl Engine {
     /// A node calls this process by a new name. It cannot reach seats with the old one, and may have removed them.
-    pub(super) fn on_subscribed(&mut self, system: &mut dyn System, node: usize, name: Option<u64>) {
+    pub(super) fn on_subscribed(&mut self, system: &mut dyn Platform, node: usize, name: Option<u64>) {
         let queued = self.leave_all_queues(|_| true);
         self.context.subscriptions[node] = Some(name);
         self.context.refused_prefixes.retain(|_, nodes| {
@@ -23,14 +23,14 @@ impl Engine {
     }
 
     /// A node will not notify the waiters with this prefix, so those that have entered its queues already go back to polling.
-    pub(super) fn on_subscription_refused(&mut self, system: &mut dyn System, node: usize, key_prefix: Arc<str>) {
+    pub(super) fn on_subscription_refused(&mut self, system: &mut dyn Platform, node: usize, key_prefix: Arc<str>) {
         let queued = self.leave_all_queues(|prefix| *prefix == *key_prefix);
         self.context.refused_prefixes.entry(key_prefix).or_default().insert(node);
         self.resume_waiting(system, queued);
     }
 
     /// The calls enter their queues again where they can, and poll otherwise.
-    fn resume_waiting(&mut self, system: &mut dyn System, queued: Vec<SlotKey>) {
+    fn resume_waiting(&mut self, system: &mut dyn Platform, queued: Vec<SlotKey>) {
         for call in queued {
             self.step_attempt(system, call, Acquisition::await_notification);
         }
@@ -51,7 +51,7 @@ impl Engine {
     }
 
     /// It is the turn of a call. If it cannot use this place, or does not wait any more, the next one is called.
-    pub(super) fn on_notified(&mut self, system: &mut dyn System, node: usize, seat: Id, key: Arc<str>) {
+    pub(super) fn on_notified(&mut self, system: &mut dyn Platform, node: usize, seat: LockId, key: Arc<str>) {
         let call = call_with(seat);
         if let Some(Entry::Attempt(attempt)) = self.slots.get_mut(call)
             && let Some(step) = attempt.on_notified(&mut self.context.of(call, system), &key)

@@ -12,9 +12,9 @@ use alloc::collections::VecDeque;
 use core::time::Duration;
 
 use crate::context::MEMBERSHIP_SLOT;
-use crate::message::{Command, Extra};
+use crate::message::{Command, RequestMeta};
 use crate::redlock::net::{NO_REPLY_SEQ, RedlockContext, RequestBody};
-use crate::types::{Id, Keys, Moment};
+use crate::types::{Instant, Keys, LockId};
 
 /// The log holds at most this many keys. A server deletes as many in some tens of milliseconds.
 const MAX_KEYS: usize = 10_000;
@@ -24,10 +24,10 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug)]
 pub(super) struct Released {
     pub(super) keys: Keys,
-    pub(super) id: Id,
+    pub(super) id: LockId,
     pub(super) shared: bool,
     /// By then the keys have expired on any server that still had them.
-    pub(super) expiry: Moment,
+    pub(super) expiry: Instant,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -35,11 +35,11 @@ pub(super) struct ReleaseLog {
     /// Oldest first.
     entries: VecDeque<Released>,
     key_count: usize,
-    next_sweep: Moment,
+    next_sweep: Instant,
 }
 
 impl ReleaseLog {
-    pub(super) fn push(&mut self, now: Moment, released: Released) {
+    pub(super) fn push(&mut self, now: Instant, released: Released) {
         self.key_count += released.keys.len();
         self.entries.push_back(released);
 
@@ -67,7 +67,7 @@ impl RedlockContext {
         let now = self.now;
 
         for Released { keys, id, shared, .. } in log.entries.iter().rev().filter(|entry| now < entry.expiry) {
-            let extra = Extra { shared: *shared, ..Extra::default() };
+            let extra = RequestMeta { shared: *shared, ..RequestMeta::default() };
             self.send(node, MEMBERSHIP_SLOT, NO_REPLY_SEQ, Command::Release, RequestBody { keys, id: *id, extra });
         }
         self.release_log = log;

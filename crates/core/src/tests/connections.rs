@@ -2,25 +2,25 @@
 
 use super::script::{Script, call, ms};
 use crate::{
-    Call, Command, Event, Id, Keys, NodeError, NodeErrorKind, NodeStatus, NoticeKind, Reply, Request, Retry,
-    ServerIdentity, Slot, TaggedReply,
+    AcquireParams, ClientEventKind, Command, Event, Keys, LockId, NodeError, NodeErrorKind, NodeStatus, Reply,
+    ReplyEnvelope, Request, RetryPolicy, ServerIdentity, Slot,
 };
 
-fn once(key: &str) -> Call {
-    Call::new(Keys::one(key), ms(1000), false, Retry::NO_WAIT)
+fn once(key: &str) -> AcquireParams {
+    AcquireParams::new(Keys::one(key), ms(1000), false, RetryPolicy::NO_WAIT)
 }
 
 fn connect(script: &mut Script, node: usize, connection: u64) {
-    let identity = ServerIdentity { connection: Some(connection), ..ServerIdentity::default() };
-    script.step(Event::Node { node, status: NodeStatus::Up(identity) });
+    let identity = ServerIdentity { connection_id: Some(connection), ..ServerIdentity::default() };
+    script.step(Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
 }
 
 /// The connection ends with these requests on it, and the client connects again.
 fn cut(script: &mut Script, node: usize, requests: &[Request]) {
-    script.step(Event::Node { node, status: NodeStatus::Connecting });
+    script.step(Event::NodeStatusChanged { node, status: NodeStatus::Connecting });
     for request in requests {
         let reply = Reply::fault(NodeError::new(NodeErrorKind::Connect, "the connection was closed"));
-        script.step(Event::Answer { node, answer: TaggedReply { tag: request.tag, reply } });
+        script.step(Event::Reply { node, answer: ReplyEnvelope { tag: request.tag, reply } });
     }
 }
 
@@ -44,7 +44,7 @@ fn changes_of_nodes_do_not_pile_up_for_a_client_that_has_left() {
     assert!(!script.core.has_changes(client));
 }
 
-fn acquired(requests: &[Request]) -> Vec<Id> {
+fn acquired(requests: &[Request]) -> Vec<LockId> {
     let acquires = requests.iter().filter(|request| matches!(request.command, Command::Acquire { .. }));
     acquires.map(|request| request.id).collect()
 }
@@ -81,7 +81,7 @@ fn a_single_round_whose_connections_end_is_made_again_with_a_new_id() {
         assert!(!ids.contains(&id));
         requests.iter().for_each(|request| script.execute(node, request));
     }
-    assert_eq!(script.run(slot, ms(0)), NoticeKind::Granted);
+    assert_eq!(script.run(slot, ms(0)), ClientEventKind::Granted);
     assert_eq!(script.holders("k"), 3);
 }
 
@@ -104,7 +104,7 @@ fn a_single_round_has_one_deadline_however_often_its_connection_breaks() {
     let mut script = Script::new(1);
     let (slot, began) = (script.acquire(once("k")), script.now);
     while script.drain().is_empty() {
-        assert!(script.now.since(began) <= script.core.context.config.connect_timeout + ms(100));
+        assert!(script.now.saturating_duration_since(began) <= script.core.context.config.connect_timeout + ms(100));
         let requests = script.take(0);
         script.advance(ms(100));
         cut(&mut script, 0, &requests);
@@ -138,7 +138,7 @@ fn a_request_that_was_not_sent_before_its_connection_ended_is_never_sent() {
     connect(&mut script, 0, 7);
     assert_eq!(acquired(&script.take(0)), []);
     script.settle();
-    let granted = [slot, other].map(|slot| (slot, NoticeKind::Granted));
+    let granted = [slot, other].map(|slot| (slot, ClientEventKind::Granted));
     assert_eq!(script.drain(), granted, "the other two nodes are a quorum");
 }
 
@@ -146,7 +146,7 @@ fn a_request_that_was_not_sent_before_its_connection_ended_is_never_sent() {
 fn a_lost_round_is_released_where_it_may_have_the_key() {
     let mut script = Script::new(3);
     for node in 0..2 {
-        script.nodes[node].set("k", Id::from_bits(1, 1), script.now + ms(60_000));
+        script.nodes[node].set("k", LockId::from_bits(1, 1), script.now + ms(60_000));
     }
     script.acquire(once("k"));
     script.deliver(0);

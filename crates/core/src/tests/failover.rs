@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::node::TestNode;
 use super::script::{Script, UNAVAILABLE, call, config, ms};
 use crate::{
-    Call, Command, Config, Event, Id, Keys, LossReason, NodeErrorKind, NodeStatus, NoticeKind, ReleaseResult, Request,
-    RestartGuard, Retry, ServerIdentity, Slot, Tag,
+    AcquireParams, ClientEventKind, Command, Config, Event, Keys, LockId, LossReason, NodeErrorKind, NodeStatus,
+    ReleaseResult, Request, RequestId, RestartGuard, RetryPolicy, ServerIdentity, Slot,
 };
 
 const TTL: Duration = ms(10_000);
@@ -19,8 +19,8 @@ impl Script {
     }
 
     fn connects_to(&mut self, run: &str) {
-        let identity = ServerIdentity { run: Some(run.into()), uptime: Some(ms(3_600_000)), ..Default::default() };
-        self.step(Event::Node { node: 0, status: NodeStatus::Up(identity) });
+        let identity = ServerIdentity { run_id: Some(run.into()), uptime: Some(ms(3_600_000)), ..Default::default() };
+        self.step(Event::NodeStatusChanged { node: 0, status: NodeStatus::Up(identity) });
     }
 
     fn promotes(&mut self, replica: TestNode) {
@@ -31,11 +31,11 @@ impl Script {
 
     fn releases(&mut self, slot: Slot) {
         self.step(Event::Release { slot });
-        assert_eq!(self.run(slot, ms(100)), NoticeKind::Released(ReleaseResult::Valid));
+        assert_eq!(self.run(slot, ms(100)), ClientEventKind::Released(ReleaseResult::Valid));
     }
 
     fn has_lost(&self, slot: Slot) -> bool {
-        self.kinds.contains(&(slot, NoticeKind::Lost(LossReason::Gone)))
+        self.kinds.contains(&(slot, ClientEventKind::Lost(LossReason::QuorumLost)))
     }
 
     fn repeated_releases(&mut self) -> usize {
@@ -45,10 +45,10 @@ impl Script {
     /// Another process is about to ask the promoted replica for a lock.
     fn leaves_mark(&mut self) {
         let mark = Request {
-            tag: Tag { slot: 0, generation: 0, number: 0 },
+            tag: RequestId { slot: 0, generation: 0, seq: 0 },
             command: Command::Mark("replica".into()),
             keys: Keys::one(":quorlock:granting"),
-            id: Id::NIL,
+            id: LockId::NIL,
             tokens: None,
             seat: None,
             unless_marked: None,
@@ -59,7 +59,7 @@ impl Script {
     /// Holds the key `k`, and promotes a replica on which another process's lock still has it.
     fn meets_stale_key(&mut self) -> Slot {
         let mut replica = TestNode::default();
-        replica.set("k", Id::NIL, self.now + TTL);
+        replica.set("k", LockId::NIL, self.now + TTL);
         let slot = self.grant(call("k", TTL));
         self.promotes(replica);
         slot
@@ -70,7 +70,7 @@ impl Script {
 fn a_release_that_the_replica_has_missed_is_repeated() {
     for shared in [false, true] {
         let mut script = Script::with_primary();
-        let slot = script.grant(Call { shared, ..call("k", TTL) });
+        let slot = script.grant(AcquireParams { shared, ..call("k", TTL) });
         let replica = script.nodes[0].clone();
         script.releases(slot);
 
@@ -88,11 +88,11 @@ fn a_lock_that_was_handed_over_or_kept_is_not_released_by_a_repeat() {
     let mut script = Script::with_primary();
     let first = script.grant(call("handed over", TTL));
     let second = script.acquire(call("handed over", TTL));
-    let kept = script.grant(Call { may_be_kept: true, ..call("kept", TTL) });
+    let kept = script.grant(AcquireParams { keep_until_ttl: true, ..call("kept", TTL) });
     script.step(Event::Release { slot: first });
-    script.step(Event::Keep { slot: kept });
+    script.step(Event::Finish { slot: kept });
     script.live(ms(10));
-    assert!(script.kinds.contains(&(second, NoticeKind::Granted)));
+    assert!(script.kinds.contains(&(second, ClientEventKind::Granted)));
 
     script.promotes(script.nodes[0].clone());
     assert_eq!(script.repeated_releases(), 0);
@@ -187,7 +187,7 @@ fn a_release_that_meets_a_stale_key_reports_a_loss_only_if_others_may_have_been_
 
             script.step(Event::Release { slot });
             script.live(ms(1));
-            assert_eq!(script.kinds.last(), Some(&(slot, NoticeKind::Released(result))), "after {after:?}");
+            assert_eq!(script.kinds.last(), Some(&(slot, ClientEventKind::Released(result))), "after {after:?}");
             assert_eq!(script.has_lost(slot), is_marked);
         }
     }
@@ -200,11 +200,11 @@ fn while_a_replica_is_promoted_locks_are_extended_and_released_but_not_granted()
     script.step(Event::Failover { node: 0, is_pending: true });
     assert_eq!(script.core.fault(script.now, 0).map(|fault| fault.code), Some(NodeErrorKind::FailingOver));
 
-    let refused = script.acquire(Call { retry: Retry::NO_WAIT, ..call("new", TTL) });
+    let refused = script.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..call("new", TTL) });
     assert_eq!(script.run(refused, ms(100)), UNAVAILABLE);
     assert_eq!(script.holders("new"), 0);
     script.step(Event::Extend { slot: held, ttl: TTL });
-    assert_eq!(script.run(held, ms(100)), NoticeKind::Extended { ttl_ms: 10_000 });
+    assert_eq!(script.run(held, ms(100)), ClientEventKind::Extended { ttl_ms: 10_000 });
     script.releases(held);
 }
 
@@ -216,8 +216,8 @@ fn locks_are_granted_again_when_the_failover_ends_is_aborted_or_hangs() {
         script.step(Event::Failover { node: 0, is_pending: true });
         let slot = script.acquire(call("k", TTL));
         end(&mut script);
-        assert_eq!(script.run(slot, TTL), NoticeKind::Granted);
-        script.now.since(start).as_secs()
+        assert_eq!(script.run(slot, TTL), ClientEventKind::Granted);
+        script.now.saturating_duration_since(start).as_secs()
     };
 
     assert_eq!(waits_for(|script| script.step(Event::Failover { node: 0, is_pending: false })), 0);

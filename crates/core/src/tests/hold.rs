@@ -2,18 +2,19 @@
 
 use super::script::{Script, call, config, ms};
 use crate::{
-    Call, Command, Config, Event, FailureKind, Id, LossReason, Moment, NoticeKind, Reply, Retry, Slot, TaggedReply,
+    AcquireFailure, AcquireParams, ClientEventKind, Command, Config, Event, Instant, LockId, LossReason, Reply,
+    ReplyEnvelope, RetryPolicy, Slot,
 };
 
-fn renewed(ttl: u64) -> Call {
-    Call { renew: true, ..call("k", ms(ttl)) }
+fn renewed(ttl: u64) -> AcquireParams {
+    AcquireParams { renew: true, ..call("k", ms(ttl)) }
 }
 
 /// Lets time pass. All messages are delivered, and the JavaScript thread gives signs of life.
 fn live(script: &mut Script, span: u64) {
     for _ in 0..span / 5 {
         script.advance(ms(5));
-        script.step(Event::Seen { client: 0 });
+        script.step(Event::Heartbeat { client: 0 });
         script.settle();
     }
 }
@@ -21,7 +22,7 @@ fn live(script: &mut Script, span: u64) {
 fn lost(script: &mut Script, slot: Slot) -> Option<LossReason> {
     let kinds = script.drain();
     kinds.into_iter().find_map(|(of, kind)| match kind {
-        NoticeKind::Lost(reason) if of == slot => Some(reason),
+        ClientEventKind::Lost(reason) if of == slot => Some(reason),
         _ => None,
     })
 }
@@ -132,7 +133,7 @@ fn a_lock_is_lost_only_if_a_majority_has_lost_its_key() {
     script.nodes[0].restart_empty();
     script.nodes[1].restart_empty();
     live(&mut script, 400);
-    assert_eq!(lost(&mut script, slot), Some(LossReason::Gone));
+    assert_eq!(lost(&mut script, slot), Some(LossReason::QuorumLost));
 }
 
 #[test]
@@ -161,14 +162,14 @@ fn a_node_that_answers_the_acquire_late_is_asked_to_extend() {
     let slot = script.acquire(call("k", ms(1000)));
     script.deliver(0);
     script.deliver(1);
-    assert_eq!(script.drain(), [(slot, NoticeKind::Granted)]);
+    assert_eq!(script.drain(), [(slot, ClientEventKind::Granted)]);
     script.step(Event::Extend { slot, ttl: ms(5000) });
     script.deliver(2);
     let next = script.take(2);
     assert_eq!(next[0].command, Command::Extend { ttl_ms: 5050 });
     script.execute(2, &next[0]);
     script.deliver(0);
-    assert_eq!(script.drain(), [(slot, NoticeKind::Extended { ttl_ms: 5000 })], "the late vote counts");
+    assert_eq!(script.drain(), [(slot, ClientEventKind::Extended { ttl_ms: 5000 })], "the late vote counts");
     assert_eq!(script.nodes[2].expiry("k"), Some(script.now + ms(5050)));
 }
 
@@ -238,10 +239,10 @@ fn renewal_stops_when_the_javascript_thread_hangs() {
         script.advance(ms(5));
         script.settle();
         asked |= script.core.has_news(0);
-        assert!(script.now.since(start) < ms(5000));
+        assert!(script.now.saturating_duration_since(start) < ms(5000));
     }
     assert!(asked, "the thread was asked for a sign of life");
-    assert!(script.now.since(start) > ms(3000));
+    assert!(script.now.saturating_duration_since(start) > ms(3000));
 }
 
 #[test]
@@ -253,7 +254,7 @@ fn an_idle_javascript_thread_that_answers_keeps_its_lock() {
         script.advance(ms(5));
         script.settle();
         if script.core.has_news(0) {
-            script.step(Event::Seen { client: 0 });
+            script.step(Event::Heartbeat { client: 0 });
         }
         assert_eq!(lost(&mut script, slot), None);
     }
@@ -263,11 +264,11 @@ fn an_idle_javascript_thread_that_answers_keeps_its_lock() {
 fn a_key_that_another_client_holds_is_not_extended() {
     let mut script = Script::new(1);
     let slot = script.grant(call("k", ms(1000)));
-    script.nodes[0].set("k", Id::from_bits(9, 9), Moment::NEVER);
+    script.nodes[0].set("k", LockId::from_bits(9, 9), Instant::NEVER);
     script.step(Event::Extend { slot, ttl: ms(1000) });
     script.settle();
     let kinds: Vec<_> = script.drain().into_iter().map(|(_, kind)| kind).collect();
-    assert_eq!(kinds, [NoticeKind::ExtendFailed, NoticeKind::Lost(LossReason::Gone)]);
+    assert_eq!(kinds, [ClientEventKind::ExtendFailed, ClientEventKind::Lost(LossReason::QuorumLost)]);
 }
 
 #[test]
@@ -280,7 +281,7 @@ fn a_renewal_finds_that_an_operator_has_taken_the_lock_away() {
         assert_eq!(lost(&mut script, slot), None);
         let reply = Reply::Revoked { yes: 0, no: 1 };
         let tag = script.take(node)[0].tag;
-        script.step(Event::Answer { node, answer: TaggedReply { tag, reply } });
+        script.step(Event::Reply { node, answer: ReplyEnvelope { tag, reply } });
     }
     assert_eq!(lost(&mut script, slot), Some(LossReason::Revoked));
 }
@@ -288,22 +289,22 @@ fn a_renewal_finds_that_an_operator_has_taken_the_lock_away() {
 #[test]
 fn a_call_without_wait_that_took_its_grant_too_late_leaves_the_key_free() {
     let mut script = Script::new(3);
-    let slot = script.acquire(Call { retry: Retry::NO_WAIT, ..call("k", ms(500)) });
+    let slot = script.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..call("k", ms(500)) });
     script.settle();
     live(&mut script, 1000);
     assert_eq!(
         script.drain(),
-        [(slot, NoticeKind::Failed(FailureKind::Contended))],
+        [(slot, ClientEventKind::Failed(AcquireFailure::Contended))],
         "JavaScript took the grant too late"
     );
     let next = script.acquire(call("k", ms(500)));
-    assert_eq!(script.run(next, ms(100)), NoticeKind::Granted);
+    assert_eq!(script.run(next, ms(100)), ClientEventKind::Granted);
 }
 
 #[test]
 fn a_node_that_gets_the_key_during_a_renewal_does_not_confirm_it() {
     let mut script = Script::new(3);
-    script.nodes[0].set("k", Id::NIL, script.now + ms(300));
+    script.nodes[0].set("k", LockId::NIL, script.now + ms(300));
     let slot = script.grant(renewed(1000));
     script.settle();
     script.advance(ms(340));
@@ -314,8 +315,8 @@ fn a_node_that_gets_the_key_during_a_renewal_does_not_confirm_it() {
     for _ in 0..2 {
         script.execute(0, &fill[0]);
         let granted = Reply::Voted { yes: 1, no: 0, fault: None };
-        let answer = TaggedReply { tag: fill[0].tag, reply: granted };
-        script.step(Event::Answer { node: 0, answer });
+        let answer = ReplyEnvelope { tag: fill[0].tag, reply: granted };
+        script.step(Event::Reply { node: 0, answer });
     }
     assert_eq!(script.remaining(slot), before, "only one node of three has confirmed the extension");
     script.deliver(2);

@@ -12,8 +12,8 @@ impl Script {
         let mut script = Self::unconnected(Config { tracks_membership: true, ..config(3) });
         for node in 0..3 {
             let run = Some(format!("{:08x}", node + 1).into());
-            let identity = ServerIdentity { run, uptime: Some(100 * SECOND), ..ServerIdentity::default() };
-            script.step(Event::Node { node, status: NodeStatus::Up(identity) });
+            let identity = ServerIdentity { run_id: run, uptime: Some(100 * SECOND), ..ServerIdentity::default() };
+            script.step(Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
         }
         script.settle();
         script

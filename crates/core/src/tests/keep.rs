@@ -2,17 +2,17 @@
 
 use super::script::{Script, call, config, ms};
 use super::wake::patient;
-use crate::{Call, Config, Event, Id, NoticeKind, ReleaseResult, Retry, Slot};
+use crate::{AcquireParams, ClientEventKind, Config, Event, LockId, ReleaseResult, RetryPolicy, Slot};
 
-const KEPT: NoticeKind = NoticeKind::Released(ReleaseResult::Kept);
+const KEPT: ClientEventKind = ClientEventKind::Released(ReleaseResult::Kept);
 
-fn once(ttl: u64) -> Call {
-    Call { may_be_kept: true, ..call("k", ms(ttl)) }
+fn once(ttl: u64) -> AcquireParams {
+    AcquireParams { keep_until_ttl: true, ..call("k", ms(ttl)) }
 }
 
 impl Script {
     fn keep(&mut self, slot: Slot) {
-        self.step(Event::Keep { slot });
+        self.step(Event::Finish { slot });
         self.settle();
     }
 
@@ -37,8 +37,8 @@ fn a_kept_lock_is_not_held_but_nobody_gets_it_before_its_ttl_has_passed() {
     assert_eq!((script.remaining(slot), script.core.held(0)), (ms(0), 0));
     script.pass(890);
     assert_eq!(script.holders("k"), 3);
-    let other = script.acquire(Call { retry: Retry::NO_WAIT, ..call("k", ms(1000)) });
-    assert!(matches!(script.run(other, ms(500)), NoticeKind::Failed(_)));
+    let other = script.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..call("k", ms(1000)) });
+    assert!(matches!(script.run(other, ms(500)), ClientEventKind::Failed(_)));
     script.failure(other);
     script.pass(20);
     assert_eq!(script.holders("k"), 0);
@@ -56,9 +56,9 @@ fn the_ttl_of_a_kept_lock_begins_when_its_holder_hears_of_the_grant() {
         let answers: Vec<_> =
             requests.iter().map(|(node, request)| (*node, script.nodes[*node].run(script.now, request))).collect();
         script.pass(answered);
-        answers.into_iter().for_each(|(node, answer)| script.step(Event::Answer { node, answer }));
+        answers.into_iter().for_each(|(node, answer)| script.step(Event::Reply { node, answer }));
         script.pass(heard);
-        assert_eq!(script.drain(), [(slot, NoticeKind::Granted)]);
+        assert_eq!(script.drain(), [(slot, ClientEventKind::Granted)]);
         script.keep(slot);
         script.drain();
         script.pass(995);
@@ -73,10 +73,10 @@ fn a_kept_lock_lasts_for_its_whole_ttl_however_late_its_holder_hears_of_the_gran
     const TTL: u64 = 4000;
     for heard in (0..TTL).step_by(10) {
         let mut script = Script::with(Config { node_timeout: ms(2000), ..config(3) });
-        let slot = script.acquire(Call { may_be_kept: true, ..call("k", ms(TTL)) });
+        let slot = script.acquire(AcquireParams { keep_until_ttl: true, ..call("k", ms(TTL)) });
         script.settle();
         script.pass(heard);
-        if script.drain() == [(slot, NoticeKind::Granted)] {
+        if script.drain() == [(slot, ClientEventKind::Granted)] {
             script.keep(slot);
             script.pass(TTL - 5);
             assert_eq!(script.holders("k"), 3, "after {heard} ms");
@@ -87,17 +87,17 @@ fn a_kept_lock_lasts_for_its_whole_ttl_however_late_its_holder_hears_of_the_gran
 #[test]
 fn a_lock_whose_ttl_has_passed_is_released_at_once() {
     let mut script = Script::new(3);
-    let slot = script.grant(Call { renew: true, ..once(1000) });
+    let slot = script.grant(AcquireParams { renew: true, ..once(1000) });
     script.pass(1500);
     script.keep(slot);
-    assert_eq!(script.drain(), [(slot, NoticeKind::Released(ReleaseResult::Valid))]);
+    assert_eq!(script.drain(), [(slot, ClientEventKind::Released(ReleaseResult::Valid))]);
     assert_eq!(script.holders("k"), 0);
 }
 
 #[test]
 fn a_renewed_lock_is_released_at_its_first_end() {
     let mut script = Script::new(3);
-    let slot = script.grant(Call { renew: true, ..once(1000) });
+    let slot = script.grant(AcquireParams { renew: true, ..once(1000) });
     script.pass(900);
     script.keep(slot);
     script.drain();
@@ -112,7 +112,7 @@ fn the_key_of_a_kept_lock_is_deleted_and_the_next_call_of_the_process_acquires_i
     script.keep(slot);
     script.drain();
     script.nodes.iter_mut().for_each(|node| node.delete("k"));
-    script.grant(Call { retry: Retry::NO_WAIT, ..call("k", ms(1000)) });
+    script.grant(AcquireParams { retry: RetryPolicy::NO_WAIT, ..call("k", ms(1000)) });
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn the_key_of_a_kept_lock_is_deleted_and_its_next_holder_keeps_it() {
     let mut script = Script::new(3);
     let slot = script.grant(once(100_000));
     script.keep(slot);
-    let next = Id::from_bits(9, 9);
+    let next = LockId::from_bits(9, 9);
     let until = script.now + ms(100_000);
     script.nodes.iter_mut().for_each(|node| node.set("k", next, until));
     for node in 0..3 {
@@ -135,13 +135,13 @@ fn the_key_of_a_kept_lock_is_deleted_and_its_next_holder_keeps_it() {
 fn the_next_call_gets_a_kept_lock_for_a_whole_ttl() {
     let mut script = Script::new(3);
     let first = script.grant(once(1000));
-    let next = script.acquire(Call { may_be_kept: true, ..patient("k") });
+    let next = script.acquire(AcquireParams { keep_until_ttl: true, ..patient("k") });
     script.keep(first);
     assert_eq!(script.drain(), [(first, KEPT)]);
     script.pass(990);
     assert_eq!(script.drain(), []);
     // Here no node reports that the key is free, and nodes keep it a little longer.
-    assert_eq!(script.run(next, ms(350)), NoticeKind::Granted);
+    assert_eq!(script.run(next, ms(350)), ClientEventKind::Granted);
     let since = script.now;
     script.keep(next);
     script.drain();
@@ -172,7 +172,7 @@ fn a_client_that_closes_leaves_its_kept_lock_to_its_ttl_even_if_the_job_still_ru
 #[test]
 fn a_renewed_lock_is_shortened_before_its_call_ends_and_after_the_pending_renewal() {
     let mut script = Script::new(3);
-    let slot = script.grant(Call { renew: true, ..once(5000) });
+    let slot = script.grant(AcquireParams { renew: true, ..once(5000) });
     let first_end = script.now + ms(5000);
     script.pass(1400);
     script.advance(ms(300));
@@ -188,17 +188,21 @@ fn a_renewed_lock_is_shortened_before_its_call_ends_and_after_the_pending_renewa
     // The process may exit now, so the keys have to expire by themselves.
     for node in &script.nodes {
         let expiry = node.expiry("k").unwrap();
-        assert!(first_end < expiry && expiry < first_end + ms(100), "{:?}", expiry.since(first_end));
+        assert!(
+            first_end < expiry && expiry < first_end + ms(100),
+            "{:?}",
+            expiry.saturating_duration_since(first_end)
+        );
     }
 }
 
 #[test]
 fn a_silent_node_delays_the_end_of_a_kept_lock_by_two_timeouts_at_most() {
     let mut script = Script::new(3);
-    let slot = script.grant(Call { renew: true, ..once(5000) });
+    let slot = script.grant(AcquireParams { renew: true, ..once(5000) });
     script.pass(2000);
 
-    script.step(Event::Keep { slot });
+    script.step(Event::Finish { slot });
     script.take(0);
     script.pass(500);
     assert_eq!(script.drain(), [(slot, KEPT)]);

@@ -2,12 +2,12 @@
 
 use super::script::{CONTENDED, Script, call, config, ms};
 use super::wake::{patient, several};
-use crate::{Call, Config, Event, NoticeKind, Retry, Slot, VoteReport};
+use crate::{AcquireParams, ClientEventKind, Config, Event, RetryPolicy, Slot, VoteReport};
 
 const LIMIT: u64 = 20;
 
 /// A holder releases its lock after the process's turn has ended, while another call waits.
-fn released_after_its_turn(holder: Call, next: Call) -> (Script, Slot) {
+fn released_after_its_turn(holder: AcquireParams, next: AcquireParams) -> (Script, Slot) {
     let mut script = Script::with(Config { time_slice: ms(LIMIT), ..config(3) });
     (0..3).for_each(|node| script.step(Event::Subscribed { node, channel: None }));
     let first = script.grant(holder);
@@ -29,7 +29,7 @@ fn after_the_limit_other_processes_try_first() {
     for keys in [&["k"][..], &["k", "l"]] {
         let (mut script, slot) = released_after_its_turn(several(keys), several(keys));
         assert!(keys.iter().all(|key| is_free(&mut script, key)));
-        assert_eq!(script.run(slot, ms(100)), NoticeKind::Granted, "no other process wants the keys");
+        assert_eq!(script.run(slot, ms(100)), ClientEventKind::Granted, "no other process wants the keys");
     }
 }
 
@@ -40,13 +40,13 @@ fn a_new_call_after_the_limit_lets_others_try_first() {
     script.settle();
     let again = script.acquire(patient("k"));
     assert!((0..3).all(|node| !script.core.has_requests(node)));
-    assert_eq!(script.run(again, ms(100)), NoticeKind::Granted);
+    assert_eq!(script.run(again, ms(100)), ClientEventKind::Granted);
 }
 
 #[test]
 fn a_call_that_ends_while_others_try_reports_no_fault() {
     let (mut script, _) = released_after_its_turn(patient("k"), patient("k"));
-    let behind = script.acquire(Call { retry: Retry::new(ms(2), ms(50), ms(50)), ..patient("k") });
+    let behind = script.acquire(AcquireParams { retry: RetryPolicy::new(ms(2), ms(50), ms(50)), ..patient("k") });
     assert_eq!(script.run(behind, ms(300)), CONTENDED);
     assert!(!script.failure(behind).votes.iter().any(|vote| matches!(vote, VoteReport::Faulted(_))));
 }
@@ -56,8 +56,8 @@ fn a_call_that_has_no_time_to_let_others_try_asks_at_once() {
     let (mut script, slot) = released_after_its_turn(patient("k"), patient("other"));
     script.step(Event::Cancel { slot });
     script.settle();
-    let hasty = Call { retry: Retry::new(ms(1), ms(50), ms(50)), ..call("k", ms(5000)) };
+    let hasty = AcquireParams { retry: RetryPolicy::new(ms(1), ms(50), ms(50)), ..call("k", ms(5000)) };
     let hasty = script.acquire(hasty);
     script.settle();
-    assert!(script.drain().contains(&(hasty, NoticeKind::Granted)));
+    assert!(script.drain().contains(&(hasty, ClientEventKind::Granted)));
 }

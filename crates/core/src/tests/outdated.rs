@@ -4,8 +4,8 @@ use core::time::Duration;
 
 use super::script::{Script, UNAVAILABLE, call, config, ms};
 use crate::{
-    Call, Config, Event, LossReason, NodeErrorKind, NodeStatus, NoticeKind, RestartGuard, Retry, ServerIdentity, Slot,
-    VoteReport,
+    AcquireParams, ClientEventKind, Config, Event, LossReason, NodeErrorKind, NodeStatus, RestartGuard, RetryPolicy,
+    ServerIdentity, Slot, VoteReport,
 };
 
 fn used() -> Script {
@@ -17,8 +17,8 @@ fn with_uptime(uptime: Duration) -> Script {
     let mut script = Script::unconnected(Config { tracks_membership: true, restart_guard, ..config(3) });
     for node in 0..3 {
         let run = Some(format!("{:08x}", node + 1).into());
-        let identity = ServerIdentity { run, uptime: Some(uptime), ..ServerIdentity::default() };
-        script.step(Event::Node { node, status: NodeStatus::Up(identity) });
+        let identity = ServerIdentity { run_id: run, uptime: Some(uptime), ..ServerIdentity::default() };
+        script.step(Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
     }
     script
 }
@@ -29,8 +29,8 @@ impl Script {
         self.nodes[nodes].iter_mut().for_each(|node| node.close(until));
     }
 
-    fn ask(&mut self, key: &str) -> (Slot, NoticeKind) {
-        let slot = self.acquire(Call { retry: Retry::NO_WAIT, ..call(key, ms(5000)) });
+    fn ask(&mut self, key: &str) -> (Slot, ClientEventKind) {
+        let slot = self.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..call(key, ms(5000)) });
         (slot, self.run(slot, ms(2000)))
     }
 }
@@ -41,7 +41,7 @@ fn a_new_process_takes_no_lock_on_nodes_that_are_closed_to_its_version() {
         let mut script = used();
         script.close(0..closed, 60_000);
         let (slot, outcome) = script.ask("k");
-        assert_eq!(outcome == NoticeKind::Granted, is_granted, "{closed} nodes");
+        assert_eq!(outcome == ClientEventKind::Granted, is_granted, "{closed} nodes");
         if !is_granted {
             assert_eq!(outcome, UNAVAILABLE);
             let failure = script.failure(slot);
@@ -49,7 +49,7 @@ fn a_new_process_takes_no_lock_on_nodes_that_are_closed_to_its_version() {
             let is_outdated = |vote: &&VoteReport| matches!(vote, VoteReport::Faulted(fault) if fault.code == NodeErrorKind::Outdated);
             assert_eq!(failure.votes.iter().filter(is_outdated).count(), closed);
             script.live(ms(60_000));
-            assert_eq!(script.ask("k").1, NoticeKind::Granted, "the later version has gone");
+            assert_eq!(script.ask("k").1, ClientEventKind::Granted, "the later version has gone");
         }
     }
 }
@@ -62,24 +62,24 @@ fn a_new_process_asks_new_nodes_for_no_lock_before_it_has_read_their_records() {
     while script.core.context.node_lists.needs_initial_sync {
         for node in 0..3 {
             for request in script.take(node) {
-                assert!(!request.command.is_new() || !script.core.context.node_lists.needs_initial_sync);
+                assert!(!request.command.is_acquire() || !script.core.context.node_lists.needs_initial_sync);
                 script.execute(node, &request);
             }
         }
     }
-    assert_eq!(script.run(slot, ms(0)), NoticeKind::Granted);
+    assert_eq!(script.run(slot, ms(0)), ClientEventKind::Granted);
 }
 
 #[test]
 fn a_running_process_keeps_its_locks_and_takes_no_others_within_25_seconds() {
     let mut script = used();
-    let held = script.grant(Call { renew: true, ..call("held", ms(5000)) });
+    let held = script.grant(AcquireParams { renew: true, ..call("held", ms(5000)) });
     script.close(0..3, 100_000);
     script.live(ms(25_000));
     assert_eq!(script.ask("k").1, UNAVAILABLE);
     script.live(ms(60_000));
-    let is_lost = |(slot, kind): &(Slot, NoticeKind)| {
-        *slot == held && matches!(kind, NoticeKind::Lost(LossReason::Expired | LossReason::Gone))
+    let is_lost = |(slot, kind): &(Slot, ClientEventKind)| {
+        *slot == held && matches!(kind, ClientEventKind::Lost(LossReason::Expired | LossReason::QuorumLost))
     };
     assert!(!script.kinds.iter().any(is_lost) && script.remaining(held) > ms(2000));
     assert_eq!(script.holders("held"), 3);
@@ -102,5 +102,5 @@ fn a_node_that_is_opened_early_votes_after_the_next_reading() {
     assert_eq!(script.ask("k").1, UNAVAILABLE);
     script.close(0..3, 0);
     script.live(ms(25_000));
-    assert_eq!(script.ask("k").1, NoticeKind::Granted);
+    assert_eq!(script.ask("k").1, ClientEventKind::Granted);
 }

@@ -2,8 +2,8 @@
 
 use super::script::{Script, call, ms};
 use crate::{
-    Call, Command, Config, Event, Id, Keys, Membership, MembershipRecord, NodeErrorKind, NodeStatus, NoticeKind,
-    Request, Retry, ServerIdentity, Tag,
+    AcquireParams, ClientEventKind, Command, Config, Event, Keys, LockId, Membership, MembershipRecord, NodeErrorKind,
+    NodeStatus, Request, RequestId, RetryPolicy, ServerIdentity,
 };
 
 const OLD: Option<u64> = Some(1000);
@@ -23,8 +23,9 @@ impl Script {
                 continue;
             };
             let run = Some(format!("{:08x}", node + 1).into());
-            let identity = ServerIdentity { run, uptime: Some(ms(seconds * 1000)), ..ServerIdentity::default() };
-            self.step(Event::Node { node, status: NodeStatus::Up(identity) });
+            let identity =
+                ServerIdentity { run_id: run, uptime: Some(ms(seconds * 1000)), ..ServerIdentity::default() };
+            self.step(Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
         }
     }
 
@@ -33,15 +34,15 @@ impl Script {
         let list = Membership { nodes: 3, quorum: 2, max_ttl_ms: 60_000, ..Membership::default() };
         let entry = MembershipRecord {
             list: list.with_servers(servers.iter().copied()),
-            run: node as u32 + 1,
-            since,
-            seen: since,
+            run_id_prefix: node as u32 + 1,
+            first_seen_s: since,
+            last_seen_s: since,
         };
         let request = Request {
-            tag: Tag { slot: 0, generation: 0, number: 0 },
+            tag: RequestId { slot: 0, generation: 0, seq: 0 },
             command: Command::SyncMembership(Box::new(entry)),
             keys: Keys::one(":quorlock:nodes"),
-            id: Id::NIL,
+            id: LockId::NIL,
             tokens: None,
             seat: None,
             unless_marked: None,
@@ -51,8 +52,8 @@ impl Script {
 
     /// Whether a call that tries once gets a free key, within the start-up second.
     fn can_lock(&mut self) -> bool {
-        let slot = self.acquire(Call { retry: Retry::NO_WAIT, ..call("k", ms(5000)) });
-        self.run(slot, ms(1000)) == NoticeKind::Granted
+        let slot = self.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..call("k", ms(5000)) });
+        self.run(slot, ms(1000)) == ClientEventKind::Granted
     }
 
     fn is_quarantined(&self, node: usize) -> bool {

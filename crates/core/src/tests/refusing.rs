@@ -1,7 +1,9 @@
 //! A node that answers, and refuses all locks.
 
 use super::script::{Script, call, config, ms};
-use crate::{Event, MembershipReply, NodeChange, NodeError, NodeErrorKind, NoticeKind, Reply, Tag, TaggedReply};
+use crate::{
+    ClientEventKind, Event, MembershipReply, NodeChange, NodeError, NodeErrorKind, Reply, ReplyEnvelope, RequestId,
+};
 
 impl Script {
     fn change(&mut self) -> Option<(usize, &'static str)> {
@@ -20,7 +22,7 @@ impl Script {
         let slot = self.acquire(call("k", ms(5000)));
         self.deliver(0);
         self.deliver(1);
-        assert_eq!(self.drain(), [(slot, NoticeKind::Granted)]);
+        assert_eq!(self.drain(), [(slot, ClientEventKind::Granted)]);
         self.fail(2, code);
         self.step(Event::Release { slot });
     }
@@ -38,7 +40,7 @@ fn a_node_refuses_from_its_first_refusal_to_its_next_vote() {
     assert_eq!((state, fault.map(|fault| fault.code)), ("refusing", Some(NodeErrorKind::Oom)));
     let slot = script.acquire(call("l", ms(5000)));
     script.settle();
-    assert_eq!(script.drain(), [(slot, NoticeKind::Granted)]);
+    assert_eq!(script.drain(), [(slot, ClientEventKind::Granted)]);
     assert_eq!(script.change(), Some((2, "up")));
 }
 
@@ -52,7 +54,7 @@ fn a_vote_counts_that_comes_after_the_release() {
     let slot = script.acquire(call("l", ms(5000)));
     script.deliver(0);
     script.deliver(1);
-    assert_eq!(script.drain(), [(slot, NoticeKind::Granted)]);
+    assert_eq!(script.drain(), [(slot, ClientEventKind::Granted)]);
     script.step(Event::Release { slot });
     script.deliver(2);
     assert_eq!(script.change(), Some((2, "up")));
@@ -72,8 +74,8 @@ fn only_a_refusal_of_all_locks_changes_the_state() {
 fn the_answer_to_the_list_of_nodes_counts_as_a_vote() {
     let mut script = Script::heard();
     let mut answer = |reply: Reply| {
-        let tag = Tag { slot: u32::MAX, generation: 0, number: 0 };
-        script.step(Event::Answer { node: 1, answer: TaggedReply { tag, reply } });
+        let tag = RequestId { slot: u32::MAX, generation: 0, seq: 0 };
+        script.step(Event::Reply { node: 1, answer: ReplyEnvelope { tag, reply } });
         script.change()
     };
     let refused = |code| Reply::fault(NodeError::new(code, "no"));
@@ -89,8 +91,8 @@ fn a_server_that_takes_the_list_of_nodes_may_still_deny_locks() {
     script.refused_by_one(NodeErrorKind::NoPerm);
     let change = script.change();
     let Some((node, "refusing")) = change else { panic!("{change:?}") };
-    let tag = Tag { slot: u32::MAX, generation: 0, number: 0 };
-    let answer = TaggedReply { tag, reply: Reply::Membership(MembershipReply::default()) };
-    script.step(Event::Answer { node, answer });
+    let tag = RequestId { slot: u32::MAX, generation: 0, seq: 0 };
+    let answer = ReplyEnvelope { tag, reply: Reply::Membership(MembershipReply::default()) };
+    script.step(Event::Reply { node, answer });
     assert_eq!(script.change(), None);
 }

@@ -2,14 +2,14 @@
 
 use super::script::{Script, call, ms};
 use crate::{
-    Call, Command, Event, Keys, LossReason, NodeError, NodeErrorKind, NodeStatus, NoticeKind, ReleaseResult, Reply,
-    Slot, TaggedReply,
+    AcquireParams, ClientEventKind, Command, Event, Keys, LossReason, NodeError, NodeErrorKind, NodeStatus,
+    ReleaseResult, Reply, ReplyEnvelope, Slot,
 };
 
 fn release(script: &mut Script, slot: Slot) -> ReleaseResult {
     script.step(Event::Release { slot });
     match script.run(slot, ms(1000)) {
-        NoticeKind::Released(outcome) => outcome,
+        ClientEventKind::Released(outcome) => outcome,
         other => panic!("{other:?}"),
     }
 }
@@ -22,7 +22,7 @@ fn a_lock_is_released_once_a_quorum_has_answered() {
     script.deliver(0);
     assert_eq!(script.drain(), []);
     script.deliver(1);
-    assert_eq!(script.drain(), [(slot, NoticeKind::Released(ReleaseResult::Valid))]);
+    assert_eq!(script.drain(), [(slot, ClientEventKind::Released(ReleaseResult::Valid))]);
     assert_eq!(script.core.held(0), 0);
 }
 
@@ -37,8 +37,8 @@ fn the_result_is_expired_if_the_lock_was_not_valid_any_more() {
 }
 
 /// What a holder hears whose lock was lost before its release.
-fn loss(slot: Slot, reason: LossReason) -> [(Slot, NoticeKind); 2] {
-    [(slot, NoticeKind::Lost(reason)), (slot, NoticeKind::Released(ReleaseResult::Expired))]
+fn loss(slot: Slot, reason: LossReason) -> [(Slot, ClientEventKind); 2] {
+    [(slot, ClientEventKind::Lost(reason)), (slot, ClientEventKind::Released(ReleaseResult::Expired))]
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn a_lock_is_lost_if_too_few_nodes_had_its_key_at_the_release() {
     script.deliver(1);
     assert_eq!(script.drain(), [], "the third node decides");
     script.deliver(2);
-    assert_eq!(script.drain(), loss(slot, LossReason::Gone));
+    assert_eq!(script.drain(), loss(slot, LossReason::QuorumLost));
     assert_eq!((script.core.counters(0).lost, script.core.held(0)), (1, 0));
 }
 
@@ -60,7 +60,7 @@ fn a_lock_is_lost_if_too_few_nodes_had_its_key_at_the_release() {
 fn a_lock_of_two_keys_is_lost_if_too_few_nodes_had_one_of_them() {
     let mut script = Script::new(3);
     let keys = Keys::many(vec!["k".into(), "l".into()]);
-    let slot = script.grant(Call { keys, ..call("k", ms(1000)) });
+    let slot = script.grant(AcquireParams { keys, ..call("k", ms(1000)) });
     script.nodes[0].delete("k");
     script.nodes[1].delete("l");
     script.step(Event::Release { slot });
@@ -68,15 +68,15 @@ fn a_lock_of_two_keys_is_lost_if_too_few_nodes_had_one_of_them() {
     script.deliver(1);
     assert_eq!(script.drain(), []);
     script.deliver(2);
-    assert_eq!(script.drain(), [(slot, NoticeKind::Released(ReleaseResult::Valid))]);
+    assert_eq!(script.drain(), [(slot, ClientEventKind::Released(ReleaseResult::Valid))]);
 
     let keys = Keys::many(vec!["k".into(), "l".into()]);
-    let slot = script.grant(Call { keys, ..call("k", ms(1000)) });
+    let slot = script.grant(AcquireParams { keys, ..call("k", ms(1000)) });
     script.nodes[0].delete("l");
     script.nodes[1].delete("l");
     script.step(Event::Release { slot });
     script.settle();
-    assert_eq!(script.drain(), loss(slot, LossReason::Gone));
+    assert_eq!(script.drain(), loss(slot, LossReason::QuorumLost));
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn a_node_that_cannot_answer_counts_for_the_lock_only_if_it_had_granted_it() {
         script.deliver(1);
         assert_eq!(script.drain(), []);
         script.fail(2, NodeErrorKind::Connect);
-        assert_eq!(script.drain().last(), Some(&(slot, NoticeKind::Released(expected))));
+        assert_eq!(script.drain().last(), Some(&(slot, ClientEventKind::Released(expected))));
     }
 }
 
@@ -117,7 +117,7 @@ fn a_node_that_never_got_the_keys_does_not_count_for_the_lock() {
     script.nodes[0].delete("k");
     script.step(Event::Release { slot });
     script.settle();
-    assert_eq!(script.drain(), loss(slot, LossReason::Gone));
+    assert_eq!(script.drain(), loss(slot, LossReason::QuorumLost));
 }
 
 #[test]
@@ -131,14 +131,14 @@ fn a_repeated_release_that_finds_no_key_proves_no_loss() {
     let request = script.take(0).remove(0);
     script.nodes[0].run(script.now, &request);
     let reply = Reply::fault(NodeError::new(NodeErrorKind::Connect, "closed"));
-    script.step(Event::Answer { node: 0, answer: TaggedReply { tag: request.tag, reply } });
+    script.step(Event::Reply { node: 0, answer: ReplyEnvelope { tag: request.tag, reply } });
     let others = [script.take(1), script.take(2)];
     script.advance(ms(100));
     script.deliver(0);
     assert_eq!(script.drain(), []);
     script.execute(2, &others[1][0]);
     script.execute(1, &others[0][0]);
-    assert_eq!(script.drain(), [(slot, NoticeKind::Released(ReleaseResult::Valid))]);
+    assert_eq!(script.drain(), [(slot, ClientEventKind::Released(ReleaseResult::Valid))]);
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn a_key_that_expires_before_the_release_arrives_proves_no_loss() {
     script.step(Event::Release { slot });
     script.advance(ms(10));
     script.settle();
-    assert_eq!(script.drain(), [(slot, NoticeKind::Released(ReleaseResult::Valid))]);
+    assert_eq!(script.drain(), [(slot, ClientEventKind::Released(ReleaseResult::Valid))]);
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn without_a_quorum_the_result_is_unknown_and_the_release_goes_on() {
     script.step(Event::Release { slot });
     script.fail(0, NodeErrorKind::Connect);
     script.fail(1, NodeErrorKind::Connect);
-    assert_eq!(script.drain(), [(slot, NoticeKind::Released(ReleaseResult::Unknown))]);
+    assert_eq!(script.drain(), [(slot, ClientEventKind::Released(ReleaseResult::Unknown))]);
     assert_eq!(script.now, start, "at once: a quorum cannot be reached");
     script.deliver(2);
     assert_eq!(script.holders("k"), 2);
@@ -182,7 +182,7 @@ fn a_release_that_failed_just_before_its_node_went_down_is_sent_again() {
         script.fail(node, NodeErrorKind::Connect);
         script.down(node);
     }
-    assert_eq!(script.drain(), [(slot, NoticeKind::Released(ReleaseResult::Unknown))]);
+    assert_eq!(script.drain(), [(slot, ClientEventKind::Released(ReleaseResult::Unknown))]);
     script.settle();
     script.advance(ms(5000));
     script.up(0);
@@ -200,7 +200,7 @@ fn the_result_is_unknown_if_the_nodes_stay_silent_for_the_node_timeout() {
     script.advance(ms(249));
     assert_eq!(script.drain(), []);
     script.advance(ms(1));
-    assert_eq!(script.drain(), [(slot, NoticeKind::Released(ReleaseResult::Unknown))]);
+    assert_eq!(script.drain(), [(slot, ClientEventKind::Released(ReleaseResult::Unknown))]);
     assert_eq!(script.core.context.slots.len(), 1, "answers may still come");
     script.advance(ms(1012));
     assert_eq!(script.core.context.slots.len(), 0, "by now the keys have expired");
@@ -235,7 +235,7 @@ fn a_node_that_was_down_at_the_acquire_gets_no_release() {
 #[test]
 fn a_release_ignores_replies_to_an_earlier_renewal() {
     let mut script = Script::new(3);
-    let slot = script.grant(crate::Call { renew: true, ..call("k", ms(1000)) });
+    let slot = script.grant(crate::AcquireParams { renew: true, ..call("k", ms(1000)) });
     script.advance(ms(330));
     let renewals: Vec<_> = (0..3).map(|node| script.take(node)).collect();
     script.step(Event::Release { slot });
@@ -244,7 +244,7 @@ fn a_release_ignores_replies_to_an_earlier_renewal() {
     }
     assert_eq!(script.drain(), []);
     script.settle();
-    assert_eq!(script.drain(), [(slot, NoticeKind::Released(ReleaseResult::Valid))]);
+    assert_eq!(script.drain(), [(slot, ClientEventKind::Released(ReleaseResult::Valid))]);
 }
 
 #[test]
@@ -253,7 +253,7 @@ fn a_release_that_failed_with_its_connection_is_sent_again_on_the_next_one() {
     let slot = script.grant(call("k", ms(5000)));
     script.step(Event::Release { slot });
     script.fail(0, NodeErrorKind::Connect);
-    script.step(Event::Node { node: 0, status: NodeStatus::Connecting });
+    script.step(Event::NodeStatusChanged { node: 0, status: NodeStatus::Connecting });
     script.up(0);
     assert_eq!(script.commands(0), [Command::Release]);
 }
@@ -261,11 +261,11 @@ fn a_release_that_failed_with_its_connection_is_sent_again_on_the_next_one() {
 #[test]
 fn a_node_that_extends_a_lock_after_its_loss_gets_the_release_even_if_it_is_down_by_then() {
     let mut script = Script::new(3);
-    let slot = script.grant(crate::Call { renew: true, ..call("k", ms(1000)) });
+    let slot = script.grant(crate::AcquireParams { renew: true, ..call("k", ms(1000)) });
     script.advance(ms(330));
     let renewal = script.take(2);
     script.advance(ms(700));
-    assert_eq!(script.drain(), [(slot, NoticeKind::Lost(LossReason::Expired))]);
+    assert_eq!(script.drain(), [(slot, ClientEventKind::Lost(LossReason::Expired))]);
     script.execute(2, &renewal[0]);
     script.down(2);
     script.step(Event::Release { slot });

@@ -8,7 +8,7 @@ use alloc::collections::{BTreeSet, VecDeque};
 use core::time::Duration;
 
 use crate::slots::SlotKey;
-use crate::types::Moment;
+use crate::types::Instant;
 
 /// How many calls may ask at once. Few in the simulator, which makes few calls.
 const MAX_WINDOW: usize = if cfg!(feature = "simulator") { 4 } else { 1024 };
@@ -22,10 +22,10 @@ pub(crate) type RoundId = (SlotKey, u32);
 pub(crate) struct Admission {
     /// The rounds that have begun, oldest first. Some may be over.
     in_flight: VecDeque<RoundId>,
-    waiting: BTreeSet<(Moment, u64, SlotKey)>,
+    waiting: BTreeSet<(Instant, u64, SlotKey)>,
     window: usize,
     /// When the room was last halved. What rounds from before take says nothing of the smaller room.
-    halved_at: Moment,
+    halved_at: Instant,
     /// How long the shortest round has taken. Nodes may be far away.
     min_rtt: Duration,
     /// How many calls found no room since all rounds in `inside` were last checked.
@@ -37,7 +37,7 @@ pub(crate) struct Admission {
 impl Default for Admission {
     fn default() -> Self {
         let (inside, waiting) = (VecDeque::new(), BTreeSet::new());
-        let (halved_at, shortest) = (Moment::default(), Duration::MAX);
+        let (halved_at, shortest) = (Instant::default(), Duration::MAX);
         Self {
             in_flight: inside,
             waiting,
@@ -59,7 +59,7 @@ impl core::hash::Hash for Admission {
 
 impl Admission {
     /// Lets a call ask, or makes it wait. `is_busy` says which rounds are still under way.
-    pub(crate) fn try_admit(&mut self, round: RoundId, wait_end: Moment, is_busy: impl Fn(RoundId) -> bool) -> bool {
+    pub(crate) fn try_admit(&mut self, round: RoundId, wait_end: Instant, is_busy: impl Fn(RoundId) -> bool) -> bool {
         let is_free = self.waiting.is_empty() && self.has_room(is_busy);
         if is_free {
             self.in_flight.push_back(round);
@@ -83,8 +83,8 @@ impl Admission {
     }
 
     /// A round that began at this moment is over. The nodes have this time to answer.
-    pub(crate) fn on_round_finished(&mut self, now: Moment, began: Moment, timeout: Duration) {
-        let span = now.since(began);
+    pub(crate) fn on_round_finished(&mut self, now: Instant, began: Instant, timeout: Duration) {
+        let span = now.saturating_duration_since(began);
         if span.is_zero() {
             return; // no node could be asked
         }
@@ -121,8 +121,8 @@ mod tests {
         SlotKey { slot: slot as u32, generation: 0 }
     }
 
-    fn at(ms: u64) -> Moment {
-        Moment::default() + Duration::from_millis(ms)
+    fn at(ms: u64) -> Instant {
+        Instant::default() + Duration::from_millis(ms)
     }
 
     #[test]

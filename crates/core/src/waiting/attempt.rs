@@ -10,25 +10,27 @@ use alloc::borrow::Cow;
 use core::time::Duration;
 
 use crate::context::{CallContext, Context, Unwanted};
-use crate::message::{Call, ClientId, Extra, Failure, FailureKind, KeyState, Reply, Told};
-use crate::node_set::NodeSet;
+use crate::message::{
+    AcquireFailure, AcquireParams, ClientId, FailureReport, KeyState, Reply, RequestMeta, TokenRejection,
+};
+use crate::node_set::NodeMask;
 use crate::prelude::*;
 use crate::redlock::ballot::{Tally, VoteResult};
 use crate::redlock::hold::QuorumLease;
 use crate::redlock::lock::ReplicatedLock;
 use crate::redlock::round::Round;
 use crate::slots::SlotKey;
-use crate::types::{Keys, Moment, Tokens};
+use crate::types::{Instant, Keys, TokenRange};
 use crate::waiting::lines::QueueHandle;
 
 /// The result of one step of an attempt.
 #[expect(clippy::large_enum_variant, reason = "there is one at a time, and it is used at once")]
 pub(crate) enum NextAction {
-    Wait(Moment),
+    Wait(Instant),
     /// The call wants to ask the nodes, once there is room.
     StartRound,
     Granted(QuorumLease),
-    Failed(FailureKind),
+    Failed(AcquireFailure),
     /// The call may not ask any more. The engine looks up which votes to report.
     TimedOut,
 }
@@ -38,19 +40,19 @@ enum Phase {
     /// The call waits behind another call of this process.
     QueuedLocally,
     /// The call waits until each node has been reached, or has failed, for the first time.
-    AwaitingConnection { until: Moment },
+    AwaitingConnection { until: Instant },
     /// The call would ask the nodes now, but waits until fewer others do.
     AwaitingAdmission,
     /// A round is under way.
     Voting,
     /// The call sleeps until the next poll, the known expiry of the keys, or a wake-up, whichever is first.
-    Sleeping { poll: Moment, expiry: Moment, wakeup: Moment },
+    Sleeping { poll: Instant, expiry: Instant, wakeup: Instant },
     /// The last round failed. The client now asks the nodes who holds the keys.
-    ReadingHolders { until: Moment },
+    ReadingHolders { until: Instant },
     /// A quorum has granted the lock. JavaScript has not accepted it yet.
     Granted { lock: SlotKey },
     /// JavaScript did not accept the lock in time, since its event loop is blocked. Until it reacts, others go first.
-    Suspended { since: Moment },
+    Suspended { since: Instant },
 }
 
 /// A call that wants a lock, and does not have it yet. It belongs to its slot in the engine.
@@ -60,14 +62,14 @@ enum Phase {
 /// accepts it, the attempt goes on with `take_back`.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Acquisition {
-    pub(crate) call: Call,
+    pub(crate) call: AcquireParams,
     pub(crate) client: ClientId,
     pub(crate) queues: QueueHandle,
     /// The keys of its place on the nodes.
     pub(crate) keys: Keys,
     pub(crate) round: Round,
     /// What nodes have said in this round instead of recording the tokens.
-    token_rejections: Vec<(usize, Told)>,
+    token_rejections: Vec<(usize, TokenRejection)>,
     /// Processes with another list of nodes may have the lock. A node that fails in this round does not change that: its vote may
     /// count.
     needs_all_nodes: bool,
@@ -77,14 +79,14 @@ pub(crate) struct Acquisition {
     polls: u32,
     /// How many rounds it has begun on its own initiative after the first, which [`Retry::max_retries`](crate::Retry) limits.
     retries: u32,
-    deadline: Moment,
+    deadline: Instant,
     /// A call that only tries once waits for connections until then, however often they break.
-    connect_deadline: Moment,
-    began: Moment,
+    connect_deadline: Instant,
+    began: Instant,
     /// The deadlines have been moved by the part of [`Context::startup`] that lies before this moment.
-    discounted_until: Moment,
+    discounted_until: Instant,
     /// Since when this call wants the keys on behalf of this process.
-    head_since: Moment,
+    head_since: Instant,
     /// It is the turn of this call, as a node has said since its last round.
     was_notified: bool,
     /// The call shares its key, and was parked behind the delegate of its line.
@@ -92,7 +94,7 @@ pub(crate) struct Acquisition {
     /// The call stands in the queues of the nodes.
     is_queued_remotely: bool,
     /// The nodes on which it may stand in a queue.
-    queued_on: NodeSet,
+    queued_on: NodeMask,
     /// How many calls are ahead of it in the queue, if a node has said that since the call last asked or looked.
     ahead: Option<u32>,
     /// How many times in a row the call could not use its turn: votes were split, or another of its keys was taken.
@@ -112,15 +114,15 @@ pub(crate) struct Acquisition {
     /// The call has asked for a second place since its last poll.
     has_asked_twice: bool,
     /// For each place of the key, the nodes on which it is free.
-    free_on: Vec<NodeSet>,
+    free_on: Vec<NodeMask>,
     intent_lock: Option<ReplicatedLock>,
 }
 
 impl Acquisition {
-    pub(crate) fn new(call: Call, client: ClientId, context: &mut Context) -> Self {
+    pub(crate) fn new(call: AcquireParams, client: ClientId, context: &mut Context) -> Self {
         let spot = context.lines.add_ref(&call);
         // Such a call does not wait for other holders, but it waits for the connections.
-        let deadline = if call.retry.wait.is_zero() { Moment::NEVER } else { context.now + call.retry.wait };
+        let deadline = if call.retry.wait.is_zero() { Instant::NEVER } else { context.now + call.retry.wait };
         Self {
             client,
             round: Round::default(),
@@ -137,7 +139,7 @@ impl Acquisition {
             was_notified: false,
             is_follower: false,
             is_queued_remotely: false,
-            queued_on: NodeSet::default(),
+            queued_on: NodeMask::default(),
             ahead: None,
             backoff_exponent: 0,
             free_place: None,
@@ -172,7 +174,7 @@ impl Acquisition {
     }
 
     /// When the call's wait ends. A call that does not wait goes first.
-    pub(crate) fn admission_deadline(&self, now: Moment) -> Moment {
+    pub(crate) fn admission_deadline(&self, now: Instant) -> Instant {
         if self.is_blocking() { self.deadline } else { now }
     }
 
@@ -187,10 +189,11 @@ impl Acquisition {
 
     /// Whether this call is still parked behind `first`, whose round has had no answer for most of the time that this call has waited.
     /// A round that began later says nothing: the call may have waited for a holder until then.
-    pub(crate) fn waits_for_unanswered(&self, first: &Acquisition, now: Moment) -> bool {
+    pub(crate) fn waits_for_unanswered(&self, first: &Acquisition, now: Instant) -> bool {
         let is_silent =
             matches!(first.phase, Phase::Voting) && !first.round.ballot().votes().iter().any(|vote| vote.replied);
-        let is_old = now.since(first.round.sent_at()) > now.since(self.began) * 9 / 10;
+        let is_old =
+            now.saturating_duration_since(first.round.sent_at()) > now.saturating_duration_since(self.began) * 9 / 10;
         self.is_parked() && self.is_blocking() && is_silent && is_old
     }
 
@@ -240,7 +243,7 @@ impl Acquisition {
             return self.sleep(context);
         }
         if self.is_blocking() && context.now < turn.yield_until && turn.yield_until < self.deadline {
-            self.phase = Phase::Sleeping { poll: Moment::NEVER, expiry: Moment::NEVER, wakeup: turn.yield_until };
+            self.phase = Phase::Sleeping { poll: Instant::NEVER, expiry: Instant::NEVER, wakeup: turn.yield_until };
             return NextAction::Wait(self.timer());
         }
         let until = (context.now + context.config.connect_timeout).min(self.connections_deadline());
@@ -249,7 +252,7 @@ impl Acquisition {
     }
 
     /// Until when the call may wait for connections.
-    fn connections_deadline(&self) -> Moment {
+    fn connections_deadline(&self) -> Instant {
         if self.is_blocking() { self.deadline } else { self.connect_deadline }
     }
 
@@ -258,7 +261,7 @@ impl Acquisition {
         let Some(startup) = context.startup.as_ref().filter(|startup| startup.end > self.discounted_until) else {
             return;
         };
-        let span = startup.end.since(startup.start.max(self.discounted_until));
+        let span = startup.end.saturating_duration_since(startup.start.max(self.discounted_until));
         self.discounted_until = startup.end;
 
         self.postpone(span);
@@ -388,18 +391,18 @@ impl Acquisition {
                 self.retry(context)
             }
             Phase::ReadingHolders { .. } => self.end(context),
-            Phase::Granted { .. } | Phase::Suspended { .. } => NextAction::Wait(Moment::NEVER),
+            Phase::Granted { .. } | Phase::Suspended { .. } => NextAction::Wait(Instant::NEVER),
         }
     }
 
-    pub(crate) fn timer(&self) -> Moment {
+    pub(crate) fn timer(&self) -> Instant {
         match self.phase {
             Phase::QueuedLocally => self.deadline,
             Phase::AwaitingAdmission => self.effective_deadline(),
             Phase::AwaitingConnection { until } | Phase::ReadingHolders { until } => until,
             Phase::Voting => self.round.timer(),
             Phase::Sleeping { poll, expiry, wakeup } => poll.min(expiry).min(wakeup).min(self.effective_deadline()),
-            Phase::Granted { .. } | Phase::Suspended { .. } => Moment::NEVER,
+            Phase::Granted { .. } | Phase::Suspended { .. } => Instant::NEVER,
         }
     }
 }
@@ -424,9 +427,10 @@ impl Acquisition {
             // This process has all places that the call knows of.
             return if self.may_retry(context) { self.sleep(context) } else { NextAction::TimedOut };
         }
-        let tokens = context.config.fencing.then(|| Tokens::from(context.system.wall()));
+        let tokens = context.config.fencing.then(|| TokenRange::starting_at(context.system.unix_micros()));
         let is_called = core::mem::take(&mut self.was_notified);
-        let extra = Extra { shared: self.queues.shared, tokens, was_notified: is_called, ..Extra::default() };
+        let extra =
+            RequestMeta { shared: self.queues.shared, tokens, was_notified: is_called, ..RequestMeta::default() };
         let key_ttl = self.key_ttl(context);
         let lock = context.new_lock(self.keys.clone(), extra, key_ttl);
         context.leave_marks();
@@ -439,7 +443,7 @@ impl Acquisition {
 
     /// For how long the nodes are to keep the keys.
     fn key_ttl(&self, context: &Context) -> Duration {
-        let Call { ttl, may_be_kept, .. } = self.call;
+        let AcquireParams { ttl, keep_until_ttl: may_be_kept, .. } = self.call;
         if may_be_kept { context.config.kept_ttl(ttl) + context.config.drift(ttl) } else { ttl }
     }
 
@@ -503,7 +507,7 @@ impl Acquisition {
             }
         }
         let mut ballot = self.round.ballot().clone();
-        if ballot.failure_kind(context.quorum()) == FailureKind::Unavailable {
+        if ballot.failure_kind(context.quorum()) == AcquireFailure::Unavailable {
             let before = self.last_failed.as_ref().and_then(|before| before.unavailable_since);
             ballot.unavailable_since = before.or(Some(self.note_outage(context)));
             ballot.lacked_votes_at = Some(context.now);
@@ -529,26 +533,27 @@ impl Acquisition {
     }
 
     /// The last round got too few votes. Returns when that began for any call, since this one may have waited for room to ask.
-    fn note_outage(&self, context: &mut Context) -> Moment {
+    fn note_outage(&self, context: &mut Context) -> Instant {
         let sent_at = self.round.sent_at();
-        let is_same = |(_, last): &(Moment, Moment)| sent_at.since(*last) < self.call.retry.outage;
+        let is_same =
+            |(_, last): &(Instant, Instant)| sent_at.saturating_duration_since(*last) < self.call.retry.outage_wait;
         let (since, _) = context.outage.filter(is_same).unwrap_or((sent_at, sent_at));
         context.outage = Some((since, sent_at));
         since
     }
 
     /// When the call gives up. It waits longer for other holders than for nodes that cannot vote.
-    fn effective_deadline(&self) -> Moment {
+    fn effective_deadline(&self) -> Instant {
         let lacks_votes_since = self.last_failed.as_ref().and_then(|ballot| ballot.unavailable_since);
         lacks_votes_since
-            .map_or(self.deadline, |since| self.deadline.min(since.max(self.began) + self.call.retry.outage))
+            .map_or(self.deadline, |since| self.deadline.min(since.max(self.began) + self.call.retry.outage_wait))
     }
 
     /// Connections have ended in this round, and this process connects again. Then the call makes another round, with a new
     /// id, even if it does not wait for other holders.
-    fn wait_for_connections(&mut self, return_end: Moment) -> NextAction {
+    fn wait_for_connections(&mut self, return_end: Instant) -> NextAction {
         if !self.is_blocking() {
-            self.deadline = Moment::NEVER;
+            self.deadline = Instant::NEVER;
         }
         self.phase = Phase::AwaitingConnection { until: return_end };
         NextAction::Wait(return_end)
@@ -652,7 +657,8 @@ impl Acquisition {
 
     /// The wait is over. The call makes one last attempt, which also shows who has the keys, unless its process has slept through that.
     fn try_a_last_time(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        let is_on_time = context.now.since(self.effective_deadline()) <= context.config.round_timeout(self.call.ttl);
+        let is_on_time = context.now.saturating_duration_since(self.effective_deadline())
+            <= context.config.round_timeout(self.call.ttl);
         let may_retry = self.rounds == 0 || self.was_notified || self.retries_left() > 0;
         if !is_on_time || !may_retry || context.node_lists.is_syncing() {
             return self.fail_after_reading_holders(context);
@@ -671,19 +677,16 @@ impl Acquisition {
     /// The last round has failed. The call sleeps until the next poll.
     fn sleep(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let poll = self.next_poll(context);
-        self.phase = Phase::Sleeping { poll, expiry: Moment::NEVER, wakeup: Moment::NEVER };
+        self.phase = Phase::Sleeping { poll, expiry: Instant::NEVER, wakeup: Instant::NEVER };
         NextAction::Wait(self.timer())
     }
 
     /// Exponential backoff with jitter: each delay is drawn from the upper half of its nominal value. No poll is later than the deadline.
-    fn next_poll(&self, context: &mut CallContext<'_>) -> Moment {
+    fn next_poll(&self, context: &mut CallContext<'_>) -> Instant {
         let retry = &self.call.retry;
         let only_listens = self.expects_notification() || self.is_queued_remotely && self.retries_left() <= 1;
-        let delay = if only_listens {
-            (retry.delay_max * 2).min(QUEUE_REFRESH_INTERVAL)
-        } else {
-            retry.nominal_delay(self.polls)
-        };
+        let delay =
+            if only_listens { (retry.delay_max * 2).min(QUEUE_REFRESH_INTERVAL) } else { retry.backoff(self.polls) };
         let mut poll = context.now + context.random_between(delay / 2, delay).max(MIN_RETRY_DELAY);
 
         // The last of a limited number of retries makes up for the time that jitter has taken off the others.
@@ -739,19 +742,19 @@ impl Acquisition {
     }
 
     /// JavaScript did not accept the lock in time.
-    pub(crate) fn suspend(&mut self, granted_at: Moment) {
+    pub(crate) fn suspend(&mut self, granted_at: Instant) {
         self.missed_grants += 1;
         self.phase = Phase::Suspended { since: granted_at };
     }
 
     /// JavaScript reacts again. The call has as much time left as before. Returns when that ends, or `None` if it does not stand aside.
-    pub(crate) fn resume(&mut self, now: Moment) -> Option<Moment> {
+    pub(crate) fn resume(&mut self, now: Instant) -> Option<Instant> {
         let Phase::Suspended { since } = self.phase else { return None };
         self.phase = Phase::QueuedLocally;
-        let missed = now.since(since);
+        let missed = now.saturating_duration_since(since);
         self.postpone(missed);
         if !self.is_blocking() {
-            self.deadline = Moment::NEVER;
+            self.deadline = Instant::NEVER;
         }
         self.time_to_accept = 2 * missed.max(self.time_to_accept);
         Some(self.deadline)
@@ -774,14 +777,14 @@ impl Acquisition {
         }
     }
 
-    pub(crate) fn failure(&self, context: &Context) -> Failure {
+    pub(crate) fn failure(&self, context: &Context) -> FailureReport {
         let ballot = self.outcome(context);
         let (quorum, now) = (context.quorum(), context.now);
-        let is_unavailable = ballot.failure_kind(quorum) == FailureKind::Unavailable;
+        let is_unavailable = ballot.failure_kind(quorum) == AcquireFailure::Unavailable;
         let retry_at = context.nodes.quorum_expected_at(quorum).filter(|_| is_unavailable);
-        Failure {
+        FailureReport {
             rounds: self.rounds,
-            retry_after: retry_at.map(|at| at.since(now)),
+            retry_after: retry_at.map(|at| at.saturating_duration_since(now)),
             is_connecting: is_unavailable && context.is_first_contact_pending(),
             is_unanswered: false,
             is_foreign: ballot.is_foreign(quorum, self.needs_all_nodes),

@@ -1,6 +1,6 @@
 //! Reads what a server answers to a group, for each of its requests.
 
-use quorlock_core::{Command, Reply, Request, TaggedReply};
+use quorlock_core::{Command, Reply, ReplyEnvelope, Request};
 use redis::Value;
 
 use super::{is_listed, is_one_call, key_count, share_of};
@@ -13,12 +13,12 @@ pub(crate) fn read(
     group: &[Request],
     mode: CallMode,
     values: &[Value],
-    answers: &mut Vec<TaggedReply>,
+    answers: &mut Vec<ReplyEnvelope>,
 ) -> Option<CallMode> {
     if let [request] = group
         && node_lists::is_about_records(request)
     {
-        answers.push(TaggedReply { tag: request.tag, reply: node_lists::read(request, values) });
+        answers.push(ReplyEnvelope { tag: request.tag, reply: node_lists::read(request, values) });
         return None;
     }
     let errors = || values.iter().filter_map(server_error);
@@ -57,7 +57,7 @@ pub(crate) fn read(
         rest = &single;
     }
     for request in group {
-        let count = if request.command == Command::Probe { rest.len() } else { request.keys.len() };
+        let count = if request.command == Command::GetHolder { rest.len() } else { request.keys.len() };
         let (own, others) = rest.split_at(count.min(rest.len()));
         rest = others;
         let mut reply = command::read(request, own);
@@ -66,7 +66,7 @@ pub(crate) fn read(
         {
             *no = 0;
         }
-        answers.push(TaggedReply { tag: request.tag, reply });
+        answers.push(ReplyEnvelope { tag: request.tag, reply });
     }
     None
 }
@@ -99,7 +99,7 @@ mod tests {
 
     const NUMBER: Command = Command::RecordTokens { ttl_ms: 5000 };
     use super::*;
-    use quorlock_core::{Entered, Id, Keys, NodeErrorKind};
+    use quorlock_core::{Keys, LockId, NodeErrorKind, QueueStatus};
     use std::time::Duration;
 
     fn read_all(group: &[Request], mode: CallMode, values: &[Value]) -> Result<Vec<Reply>, CallMode> {
@@ -153,7 +153,8 @@ mod tests {
     fn an_extension_says_that_an_operator_has_taken_the_lock_away() {
         let revoked = Reply::Revoked { yes: 0, no: 1 };
         assert_eq!(read_all(&[request(PROLONG, Keys::one("k"))], HASH, &[Value::Int(-1)]), Ok(vec![revoked.clone()]));
-        let numbered = Request { tokens: Some(quorlock_core::Tokens::from(1000)), ..request(NUMBER, Keys::one("k")) };
+        let numbered =
+            Request { tokens: Some(quorlock_core::TokenRange::starting_at(1000)), ..request(NUMBER, Keys::one("k")) };
         assert_eq!(read_all(&[numbered], HASH, &[Value::Array(vec![Value::Int(-1)])]), Ok(vec![revoked]));
         let pair = [request(PROLONG, Keys::many(vec!["a".into(), "b".into()]))];
         let fault = read_all(&pair, HASH, &[Value::Int(-1), error("NOPERM no")]).unwrap();
@@ -168,11 +169,11 @@ mod tests {
 
     #[test]
     fn a_release_says_whether_the_next_one_was_called() {
-        let seat = Id::seat(7, 8);
-        let [text, called] = [Value::BulkString(seat.value(None).into()), Value::Int(1)];
+        let seat = LockId::seat(7, 8);
+        let [text, called] = [Value::BulkString(seat.to_redis_value(None).into()), Value::Int(1)];
         let reply = Reply::Notified { yes: 1, no: 0, seats: vec![(0, seat)] };
         let group =
-            ["k", "l", "m"].map(|key| Request { seat: Some(Id::NIL), ..request(Command::Release, Keys::one(key)) });
+            ["k", "l", "m"].map(|key| Request { seat: Some(LockId::NIL), ..request(Command::Release, Keys::one(key)) });
         assert_eq!(read_all(&group[..1], HASH, std::slice::from_ref(&text)), Ok(vec![reply.clone()]));
         let values = [Value::Array(vec![called, text.clone(), Value::Int(0)])];
         assert_eq!(read_all(&group, HASH, &values), Ok(vec![YES, reply, NO]));
@@ -182,7 +183,7 @@ mod tests {
 
     #[test]
     fn a_release_is_repeated_without_the_queue_if_the_server_refuses_that() {
-        let group = [Request { seat: Some(Id::NIL), ..request(Command::Release, Keys::one("k")) }];
+        let group = [Request { seat: Some(LockId::NIL), ..request(Command::Release, Keys::one("k")) }];
         let alone = CallMode { alone: true, ..HASH };
         assert_eq!(read_all(&group, HASH, &[error("NOPERM No permissions to access a key")]), Err(alone));
         assert_eq!(read_all(&group, alone, &[Value::Int(1)]), Ok(vec![YES]));
@@ -191,7 +192,7 @@ mod tests {
     #[test]
     fn a_release_that_has_succeeded_for_one_of_its_keys_does_not_report_that_key_as_gone_when_it_is_repeated() {
         let keys = Keys::many(vec!["a".into(), "b".into()]);
-        let group = [Request { seat: Some(Id::NIL), ..request(Command::Release, keys) }];
+        let group = [Request { seat: Some(LockId::NIL), ..request(Command::Release, keys) }];
         let repeat = read_all(&group, HASH, &[Value::Int(1), error("NOPERM no")]).unwrap_err();
         let reply = Reply::Voted { yes: 0b10, no: 0, fault: None };
         assert_eq!(read_all(&group, repeat, &[Value::Int(0), Value::Int(1)]), Ok(vec![reply]));
@@ -205,7 +206,7 @@ mod tests {
             let values = [Value::Array(numbers.iter().copied().map(Value::Int).collect())];
             read_all(&group, HASH, &values).unwrap().remove(0)
         };
-        let entered = |free, remaining| Reply::Enqueued(Entered { ahead: 3, free_permit: free, remaining });
+        let entered = |free, remaining| Reply::Enqueued(QueueStatus { ahead: 3, free_permit: free, remaining });
         assert_eq!(read(&[3, 2, 0]), entered(Some(1), Duration::ZERO));
         assert_eq!(read(&[3, 0, 70]), entered(None, Duration::from_millis(70)));
         assert_eq!(read(&[3, 0, -1]), entered(None, Duration::MAX));
@@ -240,7 +241,7 @@ mod tests {
     #[test]
     fn a_value_that_fits_another_command_is_a_fault() {
         let fenced = |command| {
-            let tokens = Some(quorlock_core::Tokens::from(1000));
+            let tokens = Some(quorlock_core::TokenRange::starting_at(1000));
             [Request { tokens, ..request(command, Keys::one("k")) }]
         };
         let list = |value: Value| [Value::Array(vec![value])];

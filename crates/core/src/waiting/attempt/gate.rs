@@ -6,16 +6,16 @@ use core::time::Duration;
 
 use super::Acquisition;
 use crate::context::{CallContext, Context, Unwanted};
-use crate::message::{Extra, INTENT_KEY_SUFFIX, KeyState};
+use crate::message::{INTENT_KEY_SUFFIX, KeyState, RequestMeta};
 use crate::prelude::*;
-use crate::types::{Keys, SHARED};
+use crate::types::{Keys, SHARED_VALUE_SUFFIX};
 
 /// The gate opens after this time if the process has died that closed it. A call that waits longer keeps it closed.
 const INTENT_TTL: Duration = Duration::from_secs(5);
 
 /// Whether the key is held by calls that share it.
 fn is_shared(state: &KeyState) -> bool {
-    matches!(state, KeyState::Held { value, .. } if value.ends_with(SHARED))
+    matches!(state, KeyState::Held { value, .. } if value.ends_with(SHARED_VALUE_SUFFIX))
 }
 
 impl Acquisition {
@@ -26,9 +26,9 @@ impl Acquisition {
             return;
         }
         let gate = self.intent_lock.get_or_insert_with(|| {
-            let left = self.deadline.since(context.now).min(INTENT_TTL);
+            let left = self.deadline.saturating_duration_since(context.now).min(INTENT_TTL);
             let keys = self.call.keys.iter().map(|key| format!("{key}{INTENT_KEY_SUFFIX}").into()).collect();
-            context.new_lock(Keys::many(keys), Extra::default(), left)
+            context.new_lock(Keys::many(keys), RequestMeta::default(), left)
         });
         gate.acquire(context, node);
     }

@@ -3,14 +3,14 @@
 use super::{Acquisition, NextAction};
 use crate::context::CallContext;
 use crate::message::KeyState;
-use crate::node_set::NodeSet;
+use crate::node_set::NodeMask;
 use crate::prelude::*;
 use crate::types::Keys;
 
 impl Acquisition {
     /// Chooses the place for the next round. Returns false if this process uses all places that the call knows of.
     pub(super) fn choose_permit(&mut self, context: &mut CallContext<'_>) -> bool {
-        let (call, named, bits) = (context.call, self.free_place.take(), context.system.bits());
+        let (call, named, bits) = (context.call, self.free_place.take(), context.system.random_u64());
         let chosen = context.lines.reserve_permit((call, &self.queues, self.call.limit), named, bits);
         let is_chosen = chosen.is_some();
         if let Some((place, keys)) = chosen {
@@ -44,7 +44,7 @@ impl Acquisition {
         if !self.reads_all_permits() {
             return found;
         }
-        self.free_on.resize(found.len(), NodeSet::default());
+        self.free_on.resize(found.len(), NodeMask::default());
         for (nodes, _) in self.free_on.iter_mut().zip(&found).filter(|(_, state)| **state == KeyState::Free) {
             nodes.insert(node);
         }
@@ -63,7 +63,7 @@ impl Acquisition {
         }
 
         self.has_asked_twice = true;
-        self.free_place = Some(free[(context.system.bits() % free.len() as u64) as usize]);
+        self.free_place = Some(free[(context.system.random_u64() % free.len() as u64) as usize]);
         Some(self.request_admission())
     }
 }

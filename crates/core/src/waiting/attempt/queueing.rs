@@ -5,11 +5,11 @@ use core::time::Duration;
 
 use super::{Acquisition, EXPIRY_JITTER, MIN_RETRY_DELAY, NextAction, Phase};
 use crate::context::{CallContext, Context};
-use crate::message::{Entered, Reply};
+use crate::message::{QueueStatus, Reply};
 use crate::prelude::*;
 use crate::redlock::ballot::Tally;
 use crate::slots::SlotKey;
-use crate::types::{Id, Keys, Moment, NodeErrorKind};
+use crate::types::{Instant, Keys, LockId, NodeErrorKind};
 use crate::waiting::lines::parse_permit_key;
 use crate::waiting::queue::{NotifyTask, PendingEnqueue, queue_node};
 
@@ -36,10 +36,13 @@ impl Acquisition {
 
     /// The call has the lock. If it has it alone, its seat stays in the queue until the lock is released. So those that come later see that
     /// somebody is before them. A lock that is kept would leave its seat there, since nothing releases it.
-    pub(crate) fn transfer_waiter_id(&mut self, context: &Context, call: SlotKey) -> Id {
-        let may_stay = self.is_queued_remotely && self.call.limit == 1 && !self.queues.shared && !self.call.may_be_kept;
+    pub(crate) fn transfer_waiter_id(&mut self, context: &Context, call: SlotKey) -> LockId {
+        let may_stay =
+            self.is_queued_remotely && self.call.limit == 1 && !self.queues.shared && !self.call.keep_until_ttl;
         let only = self.call.keys.single().filter(|_| may_stay);
-        let Some(node) = only.and_then(|key| context.subscribed_queue_node(self.client, key)) else { return Id::NIL };
+        let Some(node) = only.and_then(|key| context.subscribed_queue_node(self.client, key)) else {
+            return LockId::NIL;
+        };
         self.is_queued_remotely = false;
         context.waiter_id(node, self.client, call)
     }
@@ -56,7 +59,8 @@ impl Acquisition {
             self.is_queued_remotely = false; // a queue may have moved to a node that calls nobody
             return false;
         }
-        let (waited, shared, round) = (context.now.since(self.head_since), self.queues.shared, self.rounds);
+        let (waited, shared, round) =
+            (context.now.saturating_duration_since(self.head_since), self.queues.shared, self.rounds);
         for (node, keys) in queues {
             let (call, node) = (context.call, node.unwrap_or_default());
             self.queued_on.insert(node);
@@ -123,7 +127,7 @@ impl Acquisition {
             // This process may not be called there yet. Others may.
             let node = keys.iter().next().and_then(|key| queue_node(&context.nodes, key));
             if let Some(node) = node {
-                let seat = leaving.map_or(Id::NIL, |call| context.waiter_id(node, self.client, call));
+                let seat = leaving.map_or(LockId::NIL, |call| context.waiter_id(node, self.client, call));
                 context.pending_notifies.push(NotifyTask::first(context.now, node, keys, seat));
             }
         }
@@ -165,7 +169,7 @@ impl Acquisition {
         if round != self.rounds || !self.is_asleep() {
             return NextAction::Wait(self.timer());
         }
-        let Reply::Enqueued(Entered { ahead, free_permit: free, remaining }) = *reply else {
+        let Reply::Enqueued(QueueStatus { ahead, free_permit: free, remaining }) = *reply else {
             let code = reply.votes().and_then(|(_, _, fault)| Some(fault.as_ref()?.code));
             self.is_queued_remotely &= code == Some(NodeErrorKind::Connect); // then it enters again as soon as the connection is back
             if code == Some(NodeErrorKind::NoPerm) {
@@ -190,7 +194,7 @@ impl Acquisition {
             // The first seat may belong to the holder, so the second waiter looks, too. Those further back only poll, which keeps the
             // traffic low.
             if let Phase::Sleeping { wakeup, .. } = &mut self.phase {
-                let since_round = context.now.since(self.round.sent_at());
+                let since_round = context.now.saturating_duration_since(self.round.sent_at());
                 match ahead {
                     0 => {
                         *wakeup =
@@ -201,8 +205,9 @@ impl Acquisition {
                 }
             }
             // Unless this process has just passed the key on, the first seat may belong to a holder whose lock has expired.
-            let is_stuck =
-                is_free && context.now.since(context.lines.turn(&self.queues).granted_at) > *HEAD_POLL_INTERVAL.end();
+            let is_stuck = is_free
+                && context.now.saturating_duration_since(context.lines.turn(&self.queues).granted_at)
+                    > *HEAD_POLL_INTERVAL.end();
             // A call for several keys may be the first one for some of them. It would call itself all the time.
             if (had_it || is_stuck) && self.call.keys.single().is_some() {
                 self.notify_next(context, None);
@@ -264,7 +269,7 @@ impl Acquisition {
             self.notify_next(context, None);
         }
         if let Phase::Sleeping { expiry, wakeup, .. } = &mut self.phase {
-            (*expiry, *wakeup) = (Moment::NEVER, Moment::NEVER);
+            (*expiry, *wakeup) = (Instant::NEVER, Instant::NEVER);
         }
         self.enqueue_remote(context);
         NextAction::Wait(self.timer())
@@ -287,7 +292,7 @@ impl Acquisition {
     }
 
     /// Notes when a lock should have expired. Returns whether no other one is known to expire before.
-    pub(super) fn set_expiry_hint(&mut self, at: Moment) -> bool {
+    pub(super) fn set_expiry_hint(&mut self, at: Instant) -> bool {
         let Phase::Sleeping { expiry, .. } = &mut self.phase else { return false };
         let is_first = at < *expiry;
         *expiry = (*expiry).min(at);

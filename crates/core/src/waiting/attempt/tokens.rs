@@ -6,38 +6,40 @@
 
 use super::{Acquisition, NextAction};
 use crate::context::CallContext;
-use crate::message::{Extra, Reply, Told};
-use crate::node_set::NodeSet;
+use crate::message::{Reply, RequestMeta, TokenRejection};
+use crate::node_set::NodeMask;
 use crate::prelude::*;
 use crate::redlock::ballot::{Tally, Vote};
-use crate::types::{SKEW, Tokens};
+use crate::types::{MAX_TOKEN_SKEW_US, TokenRange};
 
 /// Clocks that are not wrong differ by less, and so do tokens that follow them.
-const MAX_CLOCK_SPREAD_US: u64 = 2 * SKEW;
+const MAX_CLOCK_SPREAD_US: u64 = 2 * MAX_TOKEN_SKEW_US;
 
 impl Acquisition {
     /// The tokens that the present ballot proposes.
-    fn tokens(&self) -> Option<Tokens> {
+    fn tokens(&self) -> Option<TokenRange> {
         self.round.lock()?.extra.tokens
     }
 
     pub(super) fn note_tokens(&mut self, node: usize, reply: &Reply) {
-        if let Reply::Unrecorded { told, .. } = reply {
+        if let Reply::TokensRejected { told, .. } = reply {
             self.record_rejection(node, *told);
         }
     }
 
     /// A node tells its clock only once in a round. If it has recorded the tokens of one key, the fence of another may be larger.
-    fn record_rejection(&mut self, node: usize, told: Told) {
+    fn record_rejection(&mut self, node: usize, told: TokenRejection) {
         match self.token_rejections.iter_mut().find(|(known, _)| *known == node) {
-            Some((_, known)) => *known = Told { fence: known.fence.max(told.fence), clock: known.clock.or(told.clock) },
+            Some((_, known)) => {
+                *known = TokenRejection { fence: known.fence.max(told.fence), clock: known.clock.or(told.clock) }
+            }
             None => self.token_rejections.push((node, told)),
         }
     }
 
     /// The next tokens lie near the clocks of most nodes, and beyond the fences of `recorders` nodes. So a client whose clock is
     /// wrong follows the nodes. Also returns whether they are right if one node tells nonsense.
-    fn next_tokens(&self, proposed: Tokens, recorders: usize) -> (Tokens, bool) {
+    fn next_tokens(&self, proposed: TokenRange, recorders: usize) -> (TokenRange, bool) {
         let first = proposed.first;
         let mut clocks: Vec<u64> = self.token_rejections.iter().filter_map(|(_, told)| told.clock).collect();
         clocks.sort_unstable();
@@ -61,7 +63,7 @@ impl Acquisition {
         let is_far = |fence: &u64| *fence > clock.saturating_add(MAX_CLOCK_SPREAD_US);
         let near = fences.iter().copied().filter(|fence| !is_far(fence)).max().unwrap_or(0);
         let has_proof = !is_far(&of_quorum) || fences.iter().filter(|fence| is_far(fence)).count() > 1;
-        let next = Tokens::from(clock.max(of_quorum.max(near).saturating_add(1)));
+        let next = TokenRange::starting_at(clock.max(of_quorum.max(near).saturating_add(1)));
         (next, is_clear && has_proof)
     }
 
@@ -70,7 +72,7 @@ impl Acquisition {
     pub(super) fn propose_again(&mut self, context: &mut CallContext<'_>, recorders: usize) -> Option<NextAction> {
         let tokens = self.tokens()?;
         for node in self.round.ballot().nodes_with_tokens().iter() {
-            self.record_rejection(node, Told { fence: tokens.last, clock: Some(tokens.first) });
+            self.record_rejection(node, TokenRejection { fence: tokens.last, clock: Some(tokens.first) });
         }
         let (next, is_sure) = self.next_tokens(tokens, recorders);
         if !is_sure && self.round.ballot().has_pending() {
@@ -81,7 +83,7 @@ impl Acquisition {
         if !is_sure && self.round.ballot().votes().iter().any(|vote| vote.refused != 0) || next == tokens {
             return Some(self.fail_round(context));
         }
-        let extra = Extra { shared: self.queues.shared, tokens: Some(next), ..Extra::default() };
+        let extra = RequestMeta { shared: self.queues.shared, tokens: Some(next), ..RequestMeta::default() };
         self.round.resend_with_tokens(context, extra);
         Some(self.decide(context))
     }
@@ -89,7 +91,7 @@ impl Acquisition {
 
 impl Tally {
     /// The nodes that recorded the tokens of a key.
-    pub(crate) fn nodes_with_tokens(&self) -> NodeSet {
+    pub(crate) fn nodes_with_tokens(&self) -> NodeMask {
         self.nodes(|vote| vote.tokens_recorded != 0)
     }
 
