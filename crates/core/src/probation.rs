@@ -17,14 +17,14 @@
 
 use core::time::Duration;
 
-use crate::context::Context;
+use crate::context::EngineContext;
 use crate::message::NodeChange;
 use crate::prelude::*;
 
 /// Servers whose uptimes differ by no more than this have started together.
 const COLD_START: Duration = Duration::from_secs(2);
 
-impl Context {
+impl EngineContext {
     /// Ends the probation of each node that the records vouch for. It must be called whenever a node or a record has changed.
     pub(crate) fn review_probation(&mut self) -> Vec<NodeChange> {
         let now = self.now;

@@ -61,7 +61,7 @@ pub(crate) struct Process {
 impl Process {
     pub(crate) fn new(config: &Config, clock: &Clock, life: u32, seed: u64, number: u64, now: Time) -> Self {
         let mut core = Engine::new(config.clone());
-        let client = core.join(clock.moment(now), "").expect("a new engine has room for a client");
+        let client = core.add_client(clock.moment(now), "").expect("a new engine has room for a client");
         Self {
             core,
             draws: SimPlatform { rng: Rng::new(seed, 1000 + number * 100 + u64::from(life)), wall: clock.wall(now) },

@@ -2,7 +2,7 @@
 
 use alloc::sync::Arc;
 
-use crate::engine::{Engine, Entry};
+use crate::engine::{Engine, SlotState};
 use crate::message::Platform;
 use crate::prelude::*;
 use crate::slots::SlotKey;
@@ -38,12 +38,12 @@ impl Engine {
 
     /// Takes the calls with certain key prefixes out of their queues, and returns them.
     fn leave_all_queues(&mut self, has_prefix: impl Fn(&str) -> bool) -> Vec<SlotKey> {
-        let queued = self.find(|entry| match entry {
-            Entry::Attempt(attempt) => attempt.is_queued() && has_prefix(self.context.key_prefix(attempt.client)),
+        let queued = self.scan_slots(|entry| match entry {
+            SlotState::Attempt(attempt) => attempt.is_queued() && has_prefix(self.context.key_prefix(attempt.client)),
             _ => false,
         });
         for call in &queued {
-            if let Some(Entry::Attempt(attempt)) = self.slots.get_mut(*call) {
+            if let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(*call) {
                 attempt.dequeue_remote(&mut self.context, *call);
             }
         }
@@ -53,8 +53,8 @@ impl Engine {
     /// It is the turn of a call. If it cannot use this place, or does not wait any more, the next one is called.
     pub(super) fn on_notified(&mut self, system: &mut dyn Platform, node: usize, seat: LockId, key: Arc<str>) {
         let call = call_with(seat);
-        if let Some(Entry::Attempt(attempt)) = self.slots.get_mut(call)
-            && let Some(step) = attempt.on_notified(&mut self.context.of(call, system), &key)
+        if let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(call)
+            && let Some(step) = attempt.on_notified(&mut self.context.for_call(call, system), &key)
         {
             return self.apply_step(system, call, step);
         }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use super::script::{Script, Seeded, call, ms};
+use super::script::{Fixture, Seeded, call, ms};
 use super::wake::OTHER;
 use crate::{AcquireParams, ClientEventKind, Event, RetryPolicy};
 
 /// The times of a call's attempts for a key that stays taken, and the time at which it fails.
 fn attempts(seed: u64, retry: RetryPolicy) -> (Vec<Duration>, Duration) {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     script.entropy = Seeded::new(seed);
     let began = script.now;
     script.nodes.iter_mut().for_each(|node| node.set("k", OTHER, began + ms(100_000)));
@@ -56,7 +56,7 @@ fn a_limited_number_of_retries_ends_after_the_sum_of_their_delays_or_at_the_dead
 
 #[test]
 fn a_shared_call_behind_a_delegate_that_polls_rarely_makes_its_own_last_attempt() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let began = script.now;
     script.nodes.iter_mut().for_each(|node| node.set("k", OTHER, began + ms(100_000)));
     let shared = |retry| AcquireParams { shared: true, retry, ..call("k", ms(5000)) };

@@ -1,6 +1,6 @@
 //! What a connection means for ids: each is made after the connections that it is sent on, and for them alone.
 
-use super::script::{Script, call, ms};
+use super::script::{Fixture, call, ms};
 use crate::{
     AcquireParams, ClientEventKind, Command, Event, Keys, LockId, NodeError, NodeErrorKind, NodeStatus, Reply,
     ReplyEnvelope, Request, RetryPolicy, ServerIdentity, Slot,
@@ -10,13 +10,13 @@ fn once(key: &str) -> AcquireParams {
     AcquireParams::new(Keys::one(key), ms(1000), false, RetryPolicy::NO_WAIT)
 }
 
-fn connect(script: &mut Script, node: usize, connection: u64) {
+fn connect(script: &mut Fixture, node: usize, connection: u64) {
     let identity = ServerIdentity { connection_id: Some(connection), ..ServerIdentity::default() };
     script.step(Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
 }
 
 /// The connection ends with these requests on it, and the client connects again.
-fn cut(script: &mut Script, node: usize, requests: &[Request]) {
+fn cut(script: &mut Fixture, node: usize, requests: &[Request]) {
     script.step(Event::NodeStatusChanged { node, status: NodeStatus::Connecting });
     for request in requests {
         let reply = Reply::fault(NodeError::new(NodeErrorKind::Connect, "the connection was closed"));
@@ -25,8 +25,8 @@ fn cut(script: &mut Script, node: usize, requests: &[Request]) {
 }
 
 /// A call with `wait: 0` has asked all nodes. Their connections end before they answer.
-fn cut_in_a_single_round() -> (Script, Slot) {
-    let mut script = Script::new(3);
+fn cut_in_a_single_round() -> (Fixture, Slot) {
+    let mut script = Fixture::new(3);
     let slot = script.acquire(once("k"));
     for node in 0..3 {
         let requests = script.take(node);
@@ -37,9 +37,9 @@ fn cut_in_a_single_round() -> (Script, Slot) {
 
 #[test]
 fn changes_of_nodes_do_not_pile_up_for_a_client_that_has_left() {
-    let mut script = Script::new(1);
-    let client = script.core.join(script.now, "").unwrap();
-    script.core.quit(client);
+    let mut script = Fixture::new(1);
+    let client = script.core.add_client(script.now, "").unwrap();
+    script.core.remove_client(client);
     script.down(0);
     assert!(!script.core.has_changes(client));
 }
@@ -52,7 +52,7 @@ fn acquired(requests: &[Request]) -> Vec<LockId> {
 #[test]
 fn copies_of_a_saved_process_make_different_ids() {
     let id = |connections: [u64; 3]| {
-        let mut script = Script::new(3);
+        let mut script = Fixture::new(3);
         connections.into_iter().enumerate().for_each(|(node, number)| connect(&mut script, node, number));
         script.acquire(call("k", ms(1000)));
         acquired(&script.take(0))[0]
@@ -64,7 +64,7 @@ fn copies_of_a_saved_process_make_different_ids() {
 
 #[test]
 fn a_single_round_whose_connections_end_is_made_again_with_a_new_id() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.acquire(once("k"));
     let sent = [0, 1, 2].map(|node| script.take(node));
     let ids = acquired(&sent.concat());
@@ -101,7 +101,7 @@ fn a_single_round_waits_only_once_for_connections_that_do_not_come_back() {
 
 #[test]
 fn a_single_round_has_one_deadline_however_often_its_connection_breaks() {
-    let mut script = Script::new(1);
+    let mut script = Fixture::new(1);
     let (slot, began) = (script.acquire(once("k")), script.now);
     while script.drain().is_empty() {
         assert!(script.now.saturating_duration_since(began) <= script.core.context.config.connect_timeout + ms(100));
@@ -115,8 +115,8 @@ fn a_single_round_has_one_deadline_however_often_its_connection_breaks() {
 
 #[test]
 fn a_node_that_was_down_votes_only_once_it_is_connected() {
-    let mut script = Script::new(3);
-    let mut is_down = |step: fn(&mut Script)| {
+    let mut script = Fixture::new(3);
+    let mut is_down = |step: fn(&mut Fixture)| {
         step(&mut script);
         script.core.fault(script.now, 0).is_some()
     };
@@ -128,7 +128,7 @@ fn a_node_that_was_down_votes_only_once_it_is_connected() {
 
 #[test]
 fn a_request_that_was_not_sent_before_its_connection_ended_is_never_sent() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     // Just after the start, a call would wait for the connection.
     script.advance(ms(300));
     let slot = script.acquire(once("k"));
@@ -144,7 +144,7 @@ fn a_request_that_was_not_sent_before_its_connection_ended_is_never_sent() {
 
 #[test]
 fn a_lost_round_is_released_where_it_may_have_the_key() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     for node in 0..2 {
         script.nodes[node].set("k", LockId::from_bits(1, 1), script.now + ms(60_000));
     }
@@ -159,16 +159,16 @@ fn a_lost_round_is_released_where_it_may_have_the_key() {
 
 #[test]
 fn only_the_client_with_news_is_named_however_many_are_idle() {
-    let mut script = Script::new(1);
+    let mut script = Fixture::new(1);
     for _ in 1..crate::MAX_CLIENTS {
-        script.core.join(script.now, "").unwrap();
+        script.core.add_client(script.now, "").unwrap();
     }
-    assert_eq!(script.core.join(script.now, ""), None);
+    assert_eq!(script.core.add_client(script.now, ""), None);
     while script.core.next_notified().is_some() {}
 
     script.grant(once("k"));
     assert_eq!([script.core.next_notified(), script.core.next_notified()], [Some(0), None]);
 
-    script.core.quit(7);
-    assert_eq!(script.core.join(script.now, ""), Some(7));
+    script.core.remove_client(7);
+    assert_eq!(script.core.add_client(script.now, ""), Some(7));
 }

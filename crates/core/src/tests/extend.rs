@@ -1,11 +1,11 @@
 //! The user extends a lock.
 
-use super::script::{Script, call, ms};
+use super::script::{Fixture, call, ms};
 use crate::{AcquireParams, ClientEventKind, Command, Event, LossReason, NodeErrorKind};
 
 #[test]
 fn a_short_extension_shortens_the_handle_but_never_the_key_on_a_node() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(call("k", ms(1000)));
     script.step(Event::Extend { slot, ttl: ms(5000) });
     assert_eq!(script.run(slot, ms(100)), ClientEventKind::Extended { ttl_ms: 5000 });
@@ -18,7 +18,7 @@ fn a_short_extension_shortens_the_handle_but_never_the_key_on_a_node() {
 
 #[test]
 fn an_extension_that_no_quorum_confirms_fails_when_the_lock_is_lost() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(call("k", ms(1000)));
     script.step(Event::Extend { slot, ttl: ms(5000) });
     for node in 0..3 {
@@ -38,7 +38,7 @@ fn an_extension_that_no_quorum_confirms_fails_when_the_lock_is_lost() {
 
 #[test]
 fn an_extension_waits_for_a_renewal_under_way() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(AcquireParams { renew: true, ..call("k", ms(1000)) });
     script.advance(ms(330));
     script.step(Event::Extend { slot, ttl: ms(3000) });
@@ -49,7 +49,7 @@ fn an_extension_waits_for_a_renewal_under_way() {
 
 #[test]
 fn extending_a_lost_lock_fails() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(call("k", ms(100)));
     script.advance(ms(100));
     script.drain();
@@ -59,7 +59,7 @@ fn extending_a_lost_lock_fails() {
 
 #[test]
 fn a_key_that_a_node_had_lost_lives_at_least_as_long_as_the_handle() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(AcquireParams { renew: true, ..call("k", ms(1000)) });
     script.settle();
     script.nodes[0].restart_empty();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::node::TestNode;
-use super::script::{Script, UNAVAILABLE, call, config, ms};
+use super::script::{Fixture, UNAVAILABLE, call, config, ms};
 use crate::{
     AcquireParams, ClientEventKind, Command, Config, Event, Keys, LockId, LossReason, NodeErrorKind, NodeStatus,
     ReleaseResult, Request, RequestId, RestartGuard, RetryPolicy, ServerIdentity, Slot,
@@ -11,7 +11,7 @@ use crate::{
 
 const TTL: Duration = ms(10_000);
 
-impl Script {
+impl Fixture {
     fn with_primary() -> Self {
         let mut script = Self::unconnected(Config { restart_guard: RestartGuard::Reclaim, ..config(1) });
         script.connects_to("primary");
@@ -69,7 +69,7 @@ impl Script {
 #[test]
 fn a_release_that_the_replica_has_missed_is_repeated() {
     for shared in [false, true] {
-        let mut script = Script::with_primary();
+        let mut script = Fixture::with_primary();
         let slot = script.grant(AcquireParams { shared, ..call("k", TTL) });
         let replica = script.nodes[0].clone();
         script.releases(slot);
@@ -85,7 +85,7 @@ fn a_release_that_the_replica_has_missed_is_repeated() {
 
 #[test]
 fn a_lock_that_was_handed_over_or_kept_is_not_released_by_a_repeat() {
-    let mut script = Script::with_primary();
+    let mut script = Fixture::with_primary();
     let first = script.grant(call("handed over", TTL));
     let second = script.acquire(call("handed over", TTL));
     let kept = script.grant(AcquireParams { keep_until_ttl: true, ..call("kept", TTL) });
@@ -100,7 +100,7 @@ fn a_lock_that_was_handed_over_or_kept_is_not_released_by_a_repeat() {
 
 #[test]
 fn only_recent_releases_are_repeated_and_only_on_another_server() {
-    let mut script = Script::with_primary();
+    let mut script = Fixture::with_primary();
     for number in 0..10_050 {
         let slot = script.grant(call(&format!("k{number}"), TTL));
         script.releases(slot);
@@ -118,7 +118,7 @@ fn only_recent_releases_are_repeated_and_only_on_another_server() {
 
 #[test]
 fn releases_that_have_expired_do_not_push_an_older_one_out_of_the_log() {
-    let mut script = Script::with_primary();
+    let mut script = Fixture::with_primary();
     let slot = script.grant(call("long", TTL));
     let replica = script.nodes[0].clone();
     script.releases(slot);
@@ -138,7 +138,7 @@ fn releases_that_have_expired_do_not_push_an_older_one_out_of_the_log() {
 
 #[test]
 fn a_holder_outlasts_a_stale_key_that_its_owner_deletes_soon() {
-    let mut script = Script::with_primary();
+    let mut script = Fixture::with_primary();
     let slot = script.meets_stale_key();
     script.live(ms(690));
     script.nodes[0].delete("k");
@@ -150,7 +150,7 @@ fn a_holder_outlasts_a_stale_key_that_its_owner_deletes_soon() {
 
 #[test]
 fn a_holder_loses_its_lock_to_a_stale_key_that_stays_before_anybody_else_can_be_granted_it() {
-    let mut script = Script::with_primary();
+    let mut script = Fixture::with_primary();
     let slot = script.meets_stale_key();
 
     // Another process may have reached the replica 250 ms earlier, and waits for a second from then.
@@ -160,7 +160,7 @@ fn a_holder_loses_its_lock_to_a_stale_key_that_stays_before_anybody_else_can_be_
 
 #[test]
 fn a_holder_stops_restoring_as_soon_as_another_process_may_be_granted_the_key() {
-    let mut script = Script::with_primary();
+    let mut script = Fixture::with_primary();
     let slot = script.meets_stale_key();
     script.live(ms(300));
 
@@ -176,7 +176,7 @@ fn a_holder_stops_restoring_as_soon_as_another_process_may_be_granted_the_key() 
 fn a_release_that_meets_a_stale_key_reports_a_loss_only_if_others_may_have_been_granted_the_lock() {
     for after in [ms(0), ms(300)] {
         for (is_marked, result) in [(false, ReleaseResult::Valid), (true, ReleaseResult::Expired)] {
-            let mut script = Script::with_primary();
+            let mut script = Fixture::with_primary();
             let slot = script.meets_stale_key();
             if !after.is_zero() {
                 script.live(after);
@@ -195,7 +195,7 @@ fn a_release_that_meets_a_stale_key_reports_a_loss_only_if_others_may_have_been_
 
 #[test]
 fn while_a_replica_is_promoted_locks_are_extended_and_released_but_not_granted() {
-    let mut script = Script::with_primary();
+    let mut script = Fixture::with_primary();
     let held = script.grant(call("held", TTL));
     script.step(Event::Failover { node: 0, is_pending: true });
     assert_eq!(script.core.fault(script.now, 0).map(|fault| fault.code), Some(NodeErrorKind::FailingOver));
@@ -210,8 +210,8 @@ fn while_a_replica_is_promoted_locks_are_extended_and_released_but_not_granted()
 
 #[test]
 fn locks_are_granted_again_when_the_failover_ends_is_aborted_or_hangs() {
-    let waits_for = |end: fn(&mut Script)| {
-        let mut script = Script::with_primary();
+    let waits_for = |end: fn(&mut Fixture)| {
+        let mut script = Fixture::with_primary();
         let start = script.now;
         script.step(Event::Failover { node: 0, is_pending: true });
         let slot = script.acquire(call("k", TTL));

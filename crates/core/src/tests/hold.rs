@@ -1,6 +1,6 @@
 //! Keeping a lease, and losing it.
 
-use super::script::{Script, call, config, ms};
+use super::script::{Fixture, call, config, ms};
 use crate::{
     AcquireFailure, AcquireParams, ClientEventKind, Command, Config, Event, Instant, LockId, LossReason, Reply,
     ReplyEnvelope, RetryPolicy, Slot,
@@ -11,7 +11,7 @@ fn renewed(ttl: u64) -> AcquireParams {
 }
 
 /// Lets time pass. All messages are delivered, and the JavaScript thread gives signs of life.
-fn live(script: &mut Script, span: u64) {
+fn live(script: &mut Fixture, span: u64) {
     for _ in 0..span / 5 {
         script.advance(ms(5));
         script.step(Event::Heartbeat { client: 0 });
@@ -19,7 +19,7 @@ fn live(script: &mut Script, span: u64) {
     }
 }
 
-fn lost(script: &mut Script, slot: Slot) -> Option<LossReason> {
+fn lost(script: &mut Fixture, slot: Slot) -> Option<LossReason> {
     let kinds = script.drain();
     kinds.into_iter().find_map(|(of, kind)| match kind {
         ClientEventKind::Lost(reason) if of == slot => Some(reason),
@@ -29,7 +29,7 @@ fn lost(script: &mut Script, slot: Slot) -> Option<LossReason> {
 
 #[test]
 fn a_lock_without_renewal_is_lost_at_its_deadline() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(call("k", ms(1000)));
     live(&mut script, 985);
     assert_eq!(lost(&mut script, slot), None);
@@ -40,7 +40,7 @@ fn a_lock_without_renewal_is_lost_at_its_deadline() {
 
 #[test]
 fn validity_ends_at_the_deadline_before_any_timer_fires() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(renewed(1000));
     script.now = script.now + ms(988);
     assert_eq!(script.remaining(slot), ms(0), "the process was stopped, and no timer has fired yet");
@@ -48,7 +48,7 @@ fn validity_ends_at_the_deadline_before_any_timer_fires() {
 
 #[test]
 fn renewals_keep_a_lock() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(renewed(1000));
     live(&mut script, 20_000);
     assert_eq!(lost(&mut script, slot), None);
@@ -60,7 +60,7 @@ fn renewals_keep_a_lock() {
 
 #[test]
 fn a_renewal_counts_from_when_it_was_sent() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(renewed(1000));
     script.advance(ms(330));
     script.now = script.now + ms(200);
@@ -70,7 +70,7 @@ fn a_renewal_counts_from_when_it_was_sent() {
 
 #[test]
 fn one_confirmation_of_three_does_not_extend_a_lock() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(renewed(1000));
     script.advance(ms(330));
     script.deliver(0);
@@ -79,7 +79,7 @@ fn one_confirmation_of_three_does_not_extend_a_lock() {
 
 #[test]
 fn a_lock_is_lost_at_its_deadline_if_the_nodes_stay_silent() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(renewed(1000));
     let mut asked = 0;
     for _ in 0..987 {
@@ -96,7 +96,7 @@ fn a_lock_is_lost_at_its_deadline_if_the_nodes_stay_silent() {
 
 #[test]
 fn renewals_make_no_hot_loop_while_the_nodes_are_down() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(renewed(5000));
     (0..3).for_each(|node| script.down(node));
     let mut wakes = 0;
@@ -110,7 +110,7 @@ fn renewals_make_no_hot_loop_while_the_nodes_are_down() {
 
 #[test]
 fn an_uncertain_lock_is_kept_if_a_quorum_comes_back_in_time() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(renewed(1000));
     script.down(0);
     script.down(1);
@@ -125,7 +125,7 @@ fn an_uncertain_lock_is_kept_if_a_quorum_comes_back_in_time() {
 
 #[test]
 fn a_lock_is_lost_only_if_a_majority_has_lost_its_key() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(renewed(1000));
     script.nodes[0].restart_empty();
     live(&mut script, 1500);
@@ -138,7 +138,7 @@ fn a_lock_is_lost_only_if_a_majority_has_lost_its_key() {
 
 #[test]
 fn a_node_that_lost_the_key_gets_it_back_and_counts_from_the_next_round_on() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(renewed(1000));
     script.settle();
     script.nodes[2].restart_empty();
@@ -158,7 +158,7 @@ fn a_node_that_lost_the_key_gets_it_back_and_counts_from_the_next_round_on() {
 
 #[test]
 fn a_node_that_answers_the_acquire_late_is_asked_to_extend() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.acquire(call("k", ms(1000)));
     script.deliver(0);
     script.deliver(1);
@@ -175,7 +175,7 @@ fn a_node_that_answers_the_acquire_late_is_asked_to_extend() {
 
 #[test]
 fn a_node_that_got_the_key_later_replaces_one_that_went_down() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     script.down(2);
     let slot = script.grant(renewed(1000));
     script.up(2);
@@ -188,7 +188,7 @@ fn a_node_that_got_the_key_later_replaces_one_that_went_down() {
 
 #[test]
 fn a_late_answer_counts_from_when_its_request_was_sent() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(renewed(1000));
     script.advance(ms(330));
     let old: Vec<_> = (0..3).map(|node| script.take(node)).collect();
@@ -201,7 +201,7 @@ fn a_late_answer_counts_from_when_its_request_was_sent() {
 
 #[test]
 fn a_lost_lock_stays_lost() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(renewed(1000));
     script.advance(ms(330));
     let late: Vec<_> = (0..3).map(|node| script.take(node)).collect();
@@ -220,7 +220,7 @@ fn a_lost_lock_stays_lost() {
 fn the_last_renewal_ends_at_max_hold_but_the_first_ttl_is_not_cut() {
     // The lock is valid for its ttl less the drift.
     for (ttl, max_hold, end) in [(1000, 3000, 3000), (5000, 5000, 5000), (5000, 6000, 6000), (5000, 3000, 4940)] {
-        let mut script = Script::with(Config { max_hold: ms(max_hold), ..config(3) });
+        let mut script = Fixture::with(Config { max_hold: ms(max_hold), ..config(3) });
         let slot = script.grant(renewed(ttl));
         live(&mut script, end - 10);
         assert_eq!(lost(&mut script, slot), None, "{ttl}, {max_hold}");
@@ -231,14 +231,14 @@ fn the_last_renewal_ends_at_max_hold_but_the_first_ttl_is_not_cut() {
 
 #[test]
 fn renewal_stops_when_the_javascript_thread_hangs() {
-    let mut script = Script::with(Config { stall_limit: ms(3000), ..config(3) });
+    let mut script = Fixture::with(Config { stall_limit: ms(3000), ..config(3) });
     let slot = script.grant(renewed(1000));
     let mut asked = false;
     let start = script.now;
     while lost(&mut script, slot).is_none() {
         script.advance(ms(5));
         script.settle();
-        asked |= script.core.has_news(0);
+        asked |= script.core.has_events(0);
         assert!(script.now.saturating_duration_since(start) < ms(5000));
     }
     assert!(asked, "the thread was asked for a sign of life");
@@ -248,12 +248,12 @@ fn renewal_stops_when_the_javascript_thread_hangs() {
 #[test]
 fn an_idle_javascript_thread_that_answers_keeps_its_lock() {
     // The renewals are further apart than the stall limit.
-    let mut script = Script::with(Config { stall_limit: ms(300), ..config(3) });
+    let mut script = Fixture::with(Config { stall_limit: ms(300), ..config(3) });
     let slot = script.grant(renewed(6000));
     for _ in 0..60_000 / 5 {
         script.advance(ms(5));
         script.settle();
-        if script.core.has_news(0) {
+        if script.core.has_events(0) {
             script.step(Event::Heartbeat { client: 0 });
         }
         assert_eq!(lost(&mut script, slot), None);
@@ -262,7 +262,7 @@ fn an_idle_javascript_thread_that_answers_keeps_its_lock() {
 
 #[test]
 fn a_key_that_another_client_holds_is_not_extended() {
-    let mut script = Script::new(1);
+    let mut script = Fixture::new(1);
     let slot = script.grant(call("k", ms(1000)));
     script.nodes[0].set("k", LockId::from_bits(9, 9), Instant::NEVER);
     script.step(Event::Extend { slot, ttl: ms(1000) });
@@ -273,7 +273,7 @@ fn a_key_that_another_client_holds_is_not_extended() {
 
 #[test]
 fn a_renewal_finds_that_an_operator_has_taken_the_lock_away() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(renewed(1000));
     script.settle();
     script.advance(ms(330));
@@ -288,7 +288,7 @@ fn a_renewal_finds_that_an_operator_has_taken_the_lock_away() {
 
 #[test]
 fn a_call_without_wait_that_took_its_grant_too_late_leaves_the_key_free() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..call("k", ms(500)) });
     script.settle();
     live(&mut script, 1000);
@@ -303,7 +303,7 @@ fn a_call_without_wait_that_took_its_grant_too_late_leaves_the_key_free() {
 
 #[test]
 fn a_node_that_gets_the_key_during_a_renewal_does_not_confirm_it() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     script.nodes[0].set("k", LockId::NIL, script.now + ms(300));
     let slot = script.grant(renewed(1000));
     script.settle();

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use super::script::{Script, call, config, ms};
+use super::script::{Fixture, call, config, ms};
 use crate::{Command, Config, Event, NodeStatus, ServerIdentity};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-impl Script {
+impl Fixture {
     fn connected_with_records() -> Self {
         let mut script = Self::unconnected(Config { tracks_membership: true, ..config(3) });
         for node in 0..3 {
@@ -43,7 +43,7 @@ impl Script {
 
 #[test]
 fn a_process_without_locks_reports_its_nodes_every_ten_minutes() {
-    let mut script = Script::connected_with_records();
+    let mut script = Fixture::connected_with_records();
     script.lock_once();
     script.requests_in(60);
     assert_eq!(script.requests_in(3000), 5);
@@ -51,7 +51,7 @@ fn a_process_without_locks_reports_its_nodes_every_ten_minutes() {
 
 #[test]
 fn a_process_that_locks_now_and_then_reports_its_nodes_every_20_seconds() {
-    let mut script = Script::connected_with_records();
+    let mut script = Fixture::connected_with_records();
     let reports: usize = (0..40)
         .map(|_| {
             script.lock_once();
@@ -66,7 +66,7 @@ fn a_process_that_locks_now_and_then_reports_its_nodes_every_20_seconds() {
 
 #[test]
 fn the_first_lock_after_a_long_time_waits_for_the_records() {
-    let mut script = Script::connected_with_records();
+    let mut script = Fixture::connected_with_records();
     script.lock_once();
     script.requests_in(120);
     script.acquire(call("k", ms(5000)));

@@ -1,6 +1,6 @@
 //! A lock that is kept: it ends when its ttl has passed since the grant, not with the user's function.
 
-use super::script::{Script, call, config, ms};
+use super::script::{Fixture, call, config, ms};
 use super::wake::patient;
 use crate::{AcquireParams, ClientEventKind, Config, Event, LockId, ReleaseResult, RetryPolicy, Slot};
 
@@ -10,7 +10,7 @@ fn once(ttl: u64) -> AcquireParams {
     AcquireParams { keep_until_ttl: true, ..call("k", ms(ttl)) }
 }
 
-impl Script {
+impl Fixture {
     fn keep(&mut self, slot: Slot) {
         self.step(Event::Finish { slot });
         self.settle();
@@ -29,7 +29,7 @@ impl Script {
 
 #[test]
 fn a_kept_lock_is_not_held_but_nobody_gets_it_before_its_ttl_has_passed() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(once(1000));
     script.pass(100);
     script.keep(slot);
@@ -42,14 +42,14 @@ fn a_kept_lock_is_not_held_but_nobody_gets_it_before_its_ttl_has_passed() {
     script.failure(other);
     script.pass(20);
     assert_eq!(script.holders("k"), 0);
-    assert_eq!(script.core.leftovers(), (0, 0));
+    assert_eq!(script.core.resource_counts(), (0, 0));
 }
 
 #[test]
 fn the_ttl_of_a_kept_lock_begins_when_its_holder_hears_of_the_grant() {
     // The nodes answer after 200 ms, or the event loop of the holder is busy for that long.
     for (answered, heard) in [(200, 0), (0, 200)] {
-        let mut script = Script::new(3);
+        let mut script = Fixture::new(3);
         let slot = script.acquire(once(1000));
         let requests: Vec<_> =
             (0..3).flat_map(|node| script.take(node).into_iter().map(move |one| (node, one))).collect();
@@ -72,7 +72,7 @@ fn the_ttl_of_a_kept_lock_begins_when_its_holder_hears_of_the_grant() {
 fn a_kept_lock_lasts_for_its_whole_ttl_however_late_its_holder_hears_of_the_grant() {
     const TTL: u64 = 4000;
     for heard in (0..TTL).step_by(10) {
-        let mut script = Script::with(Config { node_timeout: ms(2000), ..config(3) });
+        let mut script = Fixture::with(Config { node_timeout: ms(2000), ..config(3) });
         let slot = script.acquire(AcquireParams { keep_until_ttl: true, ..call("k", ms(TTL)) });
         script.settle();
         script.pass(heard);
@@ -86,7 +86,7 @@ fn a_kept_lock_lasts_for_its_whole_ttl_however_late_its_holder_hears_of_the_gran
 
 #[test]
 fn a_lock_whose_ttl_has_passed_is_released_at_once() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(AcquireParams { renew: true, ..once(1000) });
     script.pass(1500);
     script.keep(slot);
@@ -96,7 +96,7 @@ fn a_lock_whose_ttl_has_passed_is_released_at_once() {
 
 #[test]
 fn a_renewed_lock_is_released_at_its_first_end() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(AcquireParams { renew: true, ..once(1000) });
     script.pass(900);
     script.keep(slot);
@@ -107,7 +107,7 @@ fn a_renewed_lock_is_released_at_its_first_end() {
 
 #[test]
 fn the_key_of_a_kept_lock_is_deleted_and_the_next_call_of_the_process_acquires_it() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(once(100_000));
     script.keep(slot);
     script.drain();
@@ -117,7 +117,7 @@ fn the_key_of_a_kept_lock_is_deleted_and_the_next_call_of_the_process_acquires_i
 
 #[test]
 fn the_key_of_a_kept_lock_is_deleted_and_its_next_holder_keeps_it() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(once(100_000));
     script.keep(slot);
     let next = LockId::from_bits(9, 9);
@@ -133,7 +133,7 @@ fn the_key_of_a_kept_lock_is_deleted_and_its_next_holder_keeps_it() {
 
 #[test]
 fn the_next_call_gets_a_kept_lock_for_a_whole_ttl() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let first = script.grant(once(1000));
     let next = script.acquire(AcquireParams { keep_until_ttl: true, ..patient("k") });
     script.keep(first);
@@ -154,24 +154,24 @@ fn the_next_call_gets_a_kept_lock_for_a_whole_ttl() {
 #[test]
 fn a_client_that_closes_leaves_its_kept_lock_to_its_ttl_even_if_the_job_still_runs() {
     for is_done in [true, false] {
-        let mut script = Script::new(3);
+        let mut script = Fixture::new(3);
         let slot = script.grant(once(1000));
         if is_done {
             script.keep(slot);
             script.drain();
         }
         let now = script.now;
-        script.core.surrender(now, &mut script.entropy, 0);
+        script.core.release_all(now, &mut script.entropy, 0);
         script.settle();
         assert_eq!(script.holders("k"), 3);
         script.pass(1100);
-        assert_eq!((script.holders("k"), script.core.leftovers()), (0, (0, 0)));
+        assert_eq!((script.holders("k"), script.core.resource_counts()), (0, (0, 0)));
     }
 }
 
 #[test]
 fn a_renewed_lock_is_shortened_before_its_call_ends_and_after_the_pending_renewal() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(AcquireParams { renew: true, ..once(5000) });
     let first_end = script.now + ms(5000);
     script.pass(1400);
@@ -198,7 +198,7 @@ fn a_renewed_lock_is_shortened_before_its_call_ends_and_after_the_pending_renewa
 
 #[test]
 fn a_silent_node_delays_the_end_of_a_kept_lock_by_two_timeouts_at_most() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(AcquireParams { renew: true, ..once(5000) });
     script.pass(2000);
 

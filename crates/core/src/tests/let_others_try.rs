@@ -1,14 +1,14 @@
 //! If the nodes cannot call waiting processes, one whose turn is over lets the others try first.
 
-use super::script::{CONTENDED, Script, call, config, ms};
+use super::script::{CONTENDED, Fixture, call, config, ms};
 use super::wake::{patient, several};
 use crate::{AcquireParams, ClientEventKind, Config, Event, RetryPolicy, Slot, VoteReport};
 
 const LIMIT: u64 = 20;
 
 /// A holder releases its lock after the process's turn has ended, while another call waits.
-fn released_after_its_turn(holder: AcquireParams, next: AcquireParams) -> (Script, Slot) {
-    let mut script = Script::with(Config { time_slice: ms(LIMIT), ..config(3) });
+fn released_after_its_turn(holder: AcquireParams, next: AcquireParams) -> (Fixture, Slot) {
+    let mut script = Fixture::with(Config { time_slice: ms(LIMIT), ..config(3) });
     (0..3).for_each(|node| script.step(Event::Subscribed { node, channel: None }));
     let first = script.grant(holder);
     script.settle();
@@ -20,7 +20,7 @@ fn released_after_its_turn(holder: AcquireParams, next: AcquireParams) -> (Scrip
     (script, slot)
 }
 
-fn is_free(script: &mut Script, key: &str) -> bool {
+fn is_free(script: &mut Fixture, key: &str) -> bool {
     (0..3).all(|node| script.nodes[node].holder(script.now, key).is_none())
 }
 

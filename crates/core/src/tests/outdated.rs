@@ -2,19 +2,19 @@
 
 use core::time::Duration;
 
-use super::script::{Script, UNAVAILABLE, call, config, ms};
+use super::script::{Fixture, UNAVAILABLE, call, config, ms};
 use crate::{
     AcquireParams, ClientEventKind, Config, Event, LossReason, NodeErrorKind, NodeStatus, RestartGuard, RetryPolicy,
     ServerIdentity, Slot, VoteReport,
 };
 
-fn used() -> Script {
+fn used() -> Fixture {
     with_uptime(ms(100_000))
 }
 
-fn with_uptime(uptime: Duration) -> Script {
+fn with_uptime(uptime: Duration) -> Fixture {
     let restart_guard = RestartGuard::Observed;
-    let mut script = Script::unconnected(Config { tracks_membership: true, restart_guard, ..config(3) });
+    let mut script = Fixture::unconnected(Config { tracks_membership: true, restart_guard, ..config(3) });
     for node in 0..3 {
         let run = Some(format!("{:08x}", node + 1).into());
         let identity = ServerIdentity { run_id: run, uptime: Some(uptime), ..ServerIdentity::default() };
@@ -23,7 +23,7 @@ fn with_uptime(uptime: Duration) -> Script {
     script
 }
 
-impl Script {
+impl Fixture {
     fn close(&mut self, nodes: core::ops::Range<usize>, span: u64) {
         let until = self.now + ms(span);
         self.nodes[nodes].iter_mut().for_each(|node| node.close(until));

@@ -1,6 +1,6 @@
 //! Which young servers a new process trusts.
 
-use super::script::{Script, call, ms};
+use super::script::{Fixture, call, ms};
 use crate::{
     AcquireParams, ClientEventKind, Command, Config, Event, Keys, LockId, Membership, MembershipRecord, NodeErrorKind,
     NodeStatus, Request, RequestId, RetryPolicy, ServerIdentity,
@@ -10,11 +10,11 @@ const OLD: Option<u64> = Some(1000);
 const UNREACHABLE: Option<u64> = None;
 
 /// A process that has not connected yet. The `run_id`s of its servers are 1, 2 and 3.
-fn newcomer() -> Script {
-    Script::unconnected(Config { tracks_membership: true, ..Config::new(3) })
+fn newcomer() -> Fixture {
+    Fixture::unconnected(Config { tracks_membership: true, ..Config::new(3) })
 }
 
-impl Script {
+impl Fixture {
     /// Connects to servers with these uptimes in seconds.
     fn meet(&mut self, uptimes: [Option<u64>; 3]) {
         for (node, uptime) in uptimes.into_iter().enumerate() {

@@ -1,11 +1,11 @@
 //! A node that answers, and refuses all locks.
 
-use super::script::{Script, call, config, ms};
+use super::script::{Fixture, call, config, ms};
 use crate::{
     ClientEventKind, Event, MembershipReply, NodeChange, NodeError, NodeErrorKind, Reply, ReplyEnvelope, RequestId,
 };
 
-impl Script {
+impl Fixture {
     fn change(&mut self) -> Option<(usize, &'static str)> {
         self.core.next_change(0).map(|NodeChange { node, state, .. }| (node, state))
     }
@@ -30,7 +30,7 @@ impl Script {
 
 #[test]
 fn a_node_refuses_from_its_first_refusal_to_its_next_vote() {
-    let mut script = Script::heard();
+    let mut script = Fixture::heard();
     script.refused_by_one(NodeErrorKind::Oom);
     assert_eq!(script.change(), Some((2, "refusing")));
     script.settle();
@@ -46,7 +46,7 @@ fn a_node_refuses_from_its_first_refusal_to_its_next_vote() {
 
 #[test]
 fn a_vote_counts_that_comes_after_the_release() {
-    let mut script = Script::heard();
+    let mut script = Fixture::heard();
     script.refused_by_one(NodeErrorKind::Oom);
     assert_eq!(script.change(), Some((2, "refusing")));
     script.settle();
@@ -63,7 +63,7 @@ fn a_vote_counts_that_comes_after_the_release() {
 #[test]
 fn only_a_refusal_of_all_locks_changes_the_state() {
     for code in [NodeErrorKind::KeyDenied, NodeErrorKind::Timeout, NodeErrorKind::Connect] {
-        let mut script = Script::heard();
+        let mut script = Fixture::heard();
         script.refused_by_one(code);
         assert_eq!(script.change(), None, "{code:?}");
     }
@@ -72,7 +72,7 @@ fn only_a_refusal_of_all_locks_changes_the_state() {
 /// So a process without calls hears of it, too.
 #[test]
 fn the_answer_to_the_list_of_nodes_counts_as_a_vote() {
-    let mut script = Script::heard();
+    let mut script = Fixture::heard();
     let mut answer = |reply: Reply| {
         let tag = RequestId { slot: u32::MAX, generation: 0, seq: 0 };
         script.step(Event::Reply { node: 1, answer: ReplyEnvelope { tag, reply } });
@@ -87,7 +87,7 @@ fn the_answer_to_the_list_of_nodes_counts_as_a_vote() {
 
 #[test]
 fn a_server_that_takes_the_list_of_nodes_may_still_deny_locks() {
-    let mut script = Script::heard();
+    let mut script = Fixture::heard();
     script.refused_by_one(NodeErrorKind::NoPerm);
     let change = script.change();
     let Some((node, "refusing")) = change else { panic!("{change:?}") };

@@ -1,12 +1,12 @@
 //! Releasing a lock, and the result of that.
 
-use super::script::{Script, call, ms};
+use super::script::{Fixture, call, ms};
 use crate::{
     AcquireParams, ClientEventKind, Command, Event, Keys, LossReason, NodeError, NodeErrorKind, NodeStatus,
     ReleaseResult, Reply, ReplyEnvelope, Slot,
 };
 
-fn release(script: &mut Script, slot: Slot) -> ReleaseResult {
+fn release(script: &mut Fixture, slot: Slot) -> ReleaseResult {
     script.step(Event::Release { slot });
     match script.run(slot, ms(1000)) {
         ClientEventKind::Released(outcome) => outcome,
@@ -16,7 +16,7 @@ fn release(script: &mut Script, slot: Slot) -> ReleaseResult {
 
 #[test]
 fn a_lock_is_released_once_a_quorum_has_answered() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(call("k", ms(1000)));
     script.step(Event::Release { slot });
     script.deliver(0);
@@ -28,7 +28,7 @@ fn a_lock_is_released_once_a_quorum_has_answered() {
 
 #[test]
 fn the_result_is_expired_if_the_lock_was_not_valid_any_more() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(call("k", ms(100)));
     script.advance(ms(100));
     script.settle();
@@ -43,7 +43,7 @@ fn loss(slot: Slot, reason: LossReason) -> [(Slot, ClientEventKind); 2] {
 
 #[test]
 fn a_lock_is_lost_if_too_few_nodes_had_its_key_at_the_release() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(call("k", ms(1000)));
     script.nodes[0].delete("k");
     script.nodes[2].delete("k");
@@ -58,7 +58,7 @@ fn a_lock_is_lost_if_too_few_nodes_had_its_key_at_the_release() {
 
 #[test]
 fn a_lock_of_two_keys_is_lost_if_too_few_nodes_had_one_of_them() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let keys = Keys::many(vec!["k".into(), "l".into()]);
     let slot = script.grant(AcquireParams { keys, ..call("k", ms(1000)) });
     script.nodes[0].delete("k");
@@ -81,7 +81,7 @@ fn a_lock_of_two_keys_is_lost_if_too_few_nodes_had_one_of_them() {
 
 #[test]
 fn a_lock_whose_deadline_has_passed_is_lost_even_if_its_release_comes_before_the_timer() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(call("k", ms(100)));
     script.now = script.now + ms(100);
     script.step(Event::Release { slot });
@@ -93,7 +93,7 @@ fn a_lock_whose_deadline_has_passed_is_lost_even_if_its_release_comes_before_the
 #[test]
 fn a_node_that_cannot_answer_counts_for_the_lock_only_if_it_had_granted_it() {
     for (had_it, expected) in [(true, ReleaseResult::Valid), (false, ReleaseResult::Expired)] {
-        let mut script = Script::new(3);
+        let mut script = Fixture::new(3);
         if !had_it {
             script.down(2);
         }
@@ -111,7 +111,7 @@ fn a_node_that_cannot_answer_counts_for_the_lock_only_if_it_had_granted_it() {
 
 #[test]
 fn a_node_that_never_got_the_keys_does_not_count_for_the_lock() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     script.down(2);
     let slot = script.grant(call("k", ms(1000)));
     script.nodes[0].delete("k");
@@ -122,7 +122,7 @@ fn a_node_that_never_got_the_keys_does_not_count_for_the_lock() {
 
 #[test]
 fn a_repeated_release_that_finds_no_key_proves_no_loss() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     script.down(2);
     let slot = script.grant(call("k", ms(1000)));
     script.up(2);
@@ -143,7 +143,7 @@ fn a_repeated_release_that_finds_no_key_proves_no_loss() {
 
 #[test]
 fn a_key_that_expires_before_the_release_arrives_proves_no_loss() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(call("k", ms(100)));
     script.advance(script.remaining(slot) - ms(1));
     script.step(Event::Release { slot });
@@ -154,7 +154,7 @@ fn a_key_that_expires_before_the_release_arrives_proves_no_loss() {
 
 #[test]
 fn without_a_quorum_the_result_is_unknown_and_the_release_goes_on() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(call("k", ms(1000)));
     script.down(0);
     script.down(1);
@@ -175,7 +175,7 @@ fn without_a_quorum_the_result_is_unknown_and_the_release_goes_on() {
 
 #[test]
 fn a_release_that_failed_just_before_its_node_went_down_is_sent_again() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(call("k", ms(30_000)));
     script.step(Event::Release { slot });
     for node in 0..2 {
@@ -193,7 +193,7 @@ fn a_release_that_failed_just_before_its_node_went_down_is_sent_again() {
 
 #[test]
 fn the_result_is_unknown_if_the_nodes_stay_silent_for_the_node_timeout() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(call("k", ms(1000)));
     script.step(Event::Release { slot });
     (0..3).for_each(|node| drop(script.take(node)));
@@ -208,7 +208,7 @@ fn the_result_is_unknown_if_the_nodes_stay_silent_for_the_node_timeout() {
 
 #[test]
 fn a_release_that_failed_on_a_live_node_is_sent_again() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(call("k", ms(5000)));
     script.step(Event::Release { slot });
     script.fail(0, NodeErrorKind::NoPerm);
@@ -225,7 +225,7 @@ fn a_release_that_failed_on_a_live_node_is_sent_again() {
 
 #[test]
 fn a_node_that_was_down_at_the_acquire_gets_no_release() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     script.down(2);
     let slot = script.grant(call("k", ms(1000)));
     script.step(Event::Release { slot });
@@ -234,7 +234,7 @@ fn a_node_that_was_down_at_the_acquire_gets_no_release() {
 
 #[test]
 fn a_release_ignores_replies_to_an_earlier_renewal() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(crate::AcquireParams { renew: true, ..call("k", ms(1000)) });
     script.advance(ms(330));
     let renewals: Vec<_> = (0..3).map(|node| script.take(node)).collect();
@@ -249,7 +249,7 @@ fn a_release_ignores_replies_to_an_earlier_renewal() {
 
 #[test]
 fn a_release_that_failed_with_its_connection_is_sent_again_on_the_next_one() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(call("k", ms(5000)));
     script.step(Event::Release { slot });
     script.fail(0, NodeErrorKind::Connect);
@@ -260,7 +260,7 @@ fn a_release_that_failed_with_its_connection_is_sent_again_on_the_next_one() {
 
 #[test]
 fn a_node_that_extends_a_lock_after_its_loss_gets_the_release_even_if_it_is_down_by_then() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.grant(crate::AcquireParams { renew: true, ..call("k", ms(1000)) });
     script.advance(ms(330));
     let renewal = script.take(2);

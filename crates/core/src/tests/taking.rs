@@ -1,11 +1,11 @@
 //! The time between a grant and the moment when JavaScript accepts it.
 
-use super::script::{Script, call, ms};
+use super::script::{Fixture, call, ms};
 use crate::{AcquireParams, ClientEventKind, Command, Event, Request};
 
 #[test]
 fn a_grant_that_was_not_taken_yet_can_be_cancelled() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.acquire(call("k", ms(1000)));
     script.settle();
     script.step(Event::Cancel { slot });
@@ -16,7 +16,7 @@ fn a_grant_that_was_not_taken_yet_can_be_cancelled() {
 
 #[test]
 fn a_grant_that_expired_before_it_was_taken_is_a_failed_round() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.acquire(call("k", ms(100)));
     script.settle();
     script.advance(ms(150));
@@ -27,7 +27,7 @@ fn a_grant_that_expired_before_it_was_taken_is_a_failed_round() {
 
 #[test]
 fn late_replies_to_renewals_do_not_count_as_grants() {
-    let mut script = Script::new(3);
+    let mut script = Fixture::new(3);
     let slot = script.acquire(AcquireParams { renew: true, ..call("k", ms(1000)) });
     script.settle();
     // The JavaScript thread is busy. The nodes receive the renewal, and their answers take long.
@@ -47,8 +47,8 @@ fn late_replies_to_renewals_do_not_count_as_grants() {
 
 #[test]
 fn a_grant_that_expires_at_a_blocked_thread_does_not_keep_the_others_waiting() {
-    let mut script = Script::new(3);
-    let other = script.core.join(script.now, "").unwrap();
+    let mut script = Fixture::new(3);
+    let other = script.core.add_client(script.now, "").unwrap();
     let blocked = script.core.reserve(other);
     script.step(Event::Acquire { slot: blocked, call: call("k", ms(100)) });
     let slot = script.acquire(call("k", ms(1000)));

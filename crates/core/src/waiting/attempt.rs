@@ -9,7 +9,7 @@ mod tokens;
 use alloc::borrow::Cow;
 use core::time::Duration;
 
-use crate::context::{CallContext, Context, Unwanted};
+use crate::context::{CallContext, EngineContext, OrphanedLock};
 use crate::message::{
     AcquireFailure, AcquireParams, ClientId, FailureReport, KeyState, Reply, RequestMeta, TokenRejection,
 };
@@ -119,7 +119,7 @@ pub(crate) struct Acquisition {
 }
 
 impl Acquisition {
-    pub(crate) fn new(call: AcquireParams, client: ClientId, context: &mut Context) -> Self {
+    pub(crate) fn new(call: AcquireParams, client: ClientId, context: &mut EngineContext) -> Self {
         let spot = context.lines.add_ref(&call);
         // Such a call does not wait for other holders, but it waits for the connections.
         let deadline = if call.retry.wait.is_zero() { Instant::NEVER } else { context.now + call.retry.wait };
@@ -237,7 +237,7 @@ impl Acquisition {
         let has_turn = core::mem::take(&mut self.is_follower) && !context.lines.is_delegate(call, &self.queues);
         self.was_notified |= has_turn;
         let turn = context.lines.turn(&self.queues);
-        let must_queue = self.is_blocking() && turn.has_remote_waiters && context.is_settled();
+        let must_queue = self.is_blocking() && turn.has_remote_waiters && context.is_ready_for_rounds();
         if must_queue && !has_turn && self.enqueue_remote(context) {
             context.lines.offer_delegate(call, &self.queues);
             return self.sleep(context);
@@ -257,7 +257,7 @@ impl Acquisition {
     }
 
     /// Servers that have just started grant no locks for a second. That time does not count against the call's deadlines.
-    fn discount_startup(&mut self, context: &Context) {
+    fn discount_startup(&mut self, context: &EngineContext) {
         let Some(startup) = context.startup.as_ref().filter(|startup| startup.end > self.discounted_until) else {
             return;
         };
@@ -300,8 +300,9 @@ impl Acquisition {
         self.discount_startup(context);
         match self.phase {
             Phase::AwaitingConnection { .. } if context.now >= self.deadline => self.end_contact(context),
-            Phase::AwaitingConnection { until } if !context.is_settled() && context.now < until => {
-                let patience_end = if context.now < context.patience_end() { context.patience_end() } else { until };
+            Phase::AwaitingConnection { until } if !context.is_ready_for_rounds() && context.now < until => {
+                let patience_end =
+                    if context.now < context.straggler_deadline() { context.straggler_deadline() } else { until };
                 NextAction::Wait(until.min(patience_end))
             }
             Phase::AwaitingConnection { .. } => self.request_admission(),
@@ -442,7 +443,7 @@ impl Acquisition {
     }
 
     /// For how long the nodes are to keep the keys.
-    fn key_ttl(&self, context: &Context) -> Duration {
+    fn key_ttl(&self, context: &EngineContext) -> Duration {
         let AcquireParams { ttl, keep_until_ttl: may_be_kept, .. } = self.call;
         if may_be_kept { context.config.kept_ttl(ttl) + context.config.drift(ttl) } else { ttl }
     }
@@ -486,7 +487,7 @@ impl Acquisition {
             // Another call of this process may ask for the place.
             context.lines.unreserve_permit(call, &self.queues);
         }
-        let return_end = context.return_end().min(self.connections_deadline());
+        let return_end = context.reconnect_deadline().min(self.connections_deadline());
         if context.now < self.deadline.min(return_end) {
             return self.wait_for_connections(return_end);
         }
@@ -533,7 +534,7 @@ impl Acquisition {
     }
 
     /// The last round got too few votes. Returns when that began for any call, since this one may have waited for room to ask.
-    fn note_outage(&self, context: &mut Context) -> Instant {
+    fn note_outage(&self, context: &mut EngineContext) -> Instant {
         let sent_at = self.round.sent_at();
         let is_same =
             |(_, last): &(Instant, Instant)| sent_at.saturating_duration_since(*last) < self.call.retry.outage_wait;
@@ -602,7 +603,7 @@ impl Acquisition {
     }
 
     /// Whether enough nodes have said who holds the keys, after the last round.
-    fn knows_holders(&self, context: &Context) -> bool {
+    fn knows_holders(&self, context: &EngineContext) -> bool {
         let is_enough = |ballot: &Tally| {
             if self.call.limit > 1 { ballot.has_quorum_of_holders(context.quorum()) } else { ballot.has_all_holders() }
         };
@@ -623,12 +624,12 @@ impl Acquisition {
         }
     }
 
-    fn may_retry(&self, context: &Context) -> bool {
+    fn may_retry(&self, context: &EngineContext) -> bool {
         let has_chance = self.retries_left() > 0 || self.may_be_notified(context);
         self.is_blocking() && context.now < self.effective_deadline() && has_chance
     }
 
-    fn may_be_notified(&self, context: &Context) -> bool {
+    fn may_be_notified(&self, context: &EngineContext) -> bool {
         self.contended && self.call.keys.iter().all(|key| context.subscribed_queue_node(self.client, key).is_some())
     }
 
@@ -701,14 +702,14 @@ impl Acquisition {
 
 impl Acquisition {
     /// The call may not ask any more. It reports these votes.
-    pub(crate) fn end_with(&mut self, context: &Context, known: Tally) -> NextAction {
+    pub(crate) fn end_with(&mut self, context: &EngineContext, known: Tally) -> NextAction {
         self.rounds = self.rounds.max(1);
         self.last_failed = Some(known);
         self.end(context)
     }
 
     /// Ends the call, since its wait is over. If nodes are still to say who holds the keys, the call waits for their answers first.
-    fn fail_after_reading_holders(&mut self, context: &Context) -> NextAction {
+    fn fail_after_reading_holders(&mut self, context: &EngineContext) -> NextAction {
         let until = self.round.sent_at() + context.config.round_timeout(self.call.ttl);
         if context.now >= until || self.knows_holders(context) {
             return self.end(context);
@@ -717,19 +718,19 @@ impl Acquisition {
         NextAction::Wait(until)
     }
 
-    fn end(&mut self, context: &Context) -> NextAction {
+    fn end(&mut self, context: &EngineContext) -> NextAction {
         NextAction::Failed(self.outcome(context).failure_kind(context.quorum()))
     }
 
     /// The votes to report: those of the last round that failed. If the call has asked no node, they only say which nodes
     /// cannot vote.
-    fn outcome(&self, context: &Context) -> Cow<'_, Tally> {
+    fn outcome(&self, context: &EngineContext) -> Cow<'_, Tally> {
         let unasked = || Cow::Owned(context.tally_of_errors(&self.keys));
         self.last_failed.as_ref().map_or_else(unasked, Cow::Borrowed)
     }
 
     /// The call has got this lock.
-    pub(crate) fn on_granted(&mut self, context: &mut Context, call: SlotKey, lock: SlotKey) {
+    pub(crate) fn on_granted(&mut self, context: &mut EngineContext, call: SlotKey, lock: SlotKey) {
         self.phase = Phase::Granted { lock };
         self.release_intent(context);
         self.dequeue_remote(context, call);
@@ -771,13 +772,13 @@ impl Acquisition {
 
     /// The present round is over, without a lock. Whatever nodes have granted is released. Nodes that refused all keys have nothing
     /// to release.
-    pub(crate) fn drop_lock(&mut self, context: &mut Context, call: SlotKey) {
+    pub(crate) fn drop_lock(&mut self, context: &mut EngineContext, call: SlotKey) {
         if let Some(lock) = self.round.abort() {
-            context.unwanted.push(Unwanted { lock, asked_by: Some((call, self.rounds)) });
+            context.pending_releases.push(OrphanedLock { lock, asked_by: Some((call, self.rounds)) });
         }
     }
 
-    pub(crate) fn failure(&self, context: &Context) -> FailureReport {
+    pub(crate) fn failure(&self, context: &EngineContext) -> FailureReport {
         let ballot = self.outcome(context);
         let (quorum, now) = (context.quorum(), context.now);
         let is_unavailable = ballot.failure_kind(quorum) == AcquireFailure::Unavailable;

@@ -5,7 +5,7 @@
 use core::time::Duration;
 
 use super::Acquisition;
-use crate::context::{CallContext, Context, Unwanted};
+use crate::context::{CallContext, EngineContext, OrphanedLock};
 use crate::message::{INTENT_KEY_SUFFIX, KeyState, RequestMeta};
 use crate::prelude::*;
 use crate::types::{Keys, SHARED_VALUE_SUFFIX};
@@ -34,9 +34,9 @@ impl Acquisition {
     }
 
     /// The call has the keys, or waits no longer.
-    pub(crate) fn release_intent(&mut self, context: &mut Context) {
+    pub(crate) fn release_intent(&mut self, context: &mut EngineContext) {
         if let Some(lock) = self.intent_lock.take() {
-            context.unwanted.push(Unwanted { lock, asked_by: None });
+            context.pending_releases.push(OrphanedLock { lock, asked_by: None });
         }
     }
 }

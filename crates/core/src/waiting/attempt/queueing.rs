@@ -4,7 +4,7 @@ use core::ops::RangeInclusive;
 use core::time::Duration;
 
 use super::{Acquisition, EXPIRY_JITTER, MIN_RETRY_DELAY, NextAction, Phase};
-use crate::context::{CallContext, Context};
+use crate::context::{CallContext, EngineContext};
 use crate::message::{QueueStatus, Reply};
 use crate::prelude::*;
 use crate::redlock::ballot::Tally;
@@ -27,7 +27,7 @@ const MAX_STAGGER_STEPS: u32 = 50;
 
 impl Acquisition {
     /// The queues for the keys of this call, each with the node that has it and the keys of all places.
-    fn queues(&self, context: &Context) -> Vec<(Option<usize>, Keys)> {
+    fn queues(&self, context: &EngineContext) -> Vec<(Option<usize>, Keys)> {
         let keys = self.call.keys.iter_arcs();
         let places =
             |key| if self.call.limit > 1 { context.lines.keys(&self.queues, self.call.limit) } else { Keys::One(key) };
@@ -36,7 +36,7 @@ impl Acquisition {
 
     /// The call has the lock. If it has it alone, its seat stays in the queue until the lock is released. So those that come later see that
     /// somebody is before them. A lock that is kept would leave its seat there, since nothing releases it.
-    pub(crate) fn transfer_waiter_id(&mut self, context: &Context, call: SlotKey) -> LockId {
+    pub(crate) fn transfer_waiter_id(&mut self, context: &EngineContext, call: SlotKey) -> LockId {
         let may_stay =
             self.is_queued_remotely && self.call.limit == 1 && !self.queues.shared && !self.call.keep_until_ttl;
         let only = self.call.keys.single().filter(|_| may_stay);
@@ -79,7 +79,7 @@ impl Acquisition {
     }
 
     /// The call does not wait any more, or has the lock together with others.
-    pub(crate) fn dequeue_remote(&mut self, context: &mut Context, call: SlotKey) {
+    pub(crate) fn dequeue_remote(&mut self, context: &mut EngineContext, call: SlotKey) {
         // What this call was granted in a round that failed may have kept the one out whose turn it is.
         let had_votes = self.round.lock().is_some() || self.round.ballot().votes().iter().any(|vote| vote.granted != 0);
         if core::mem::take(&mut self.is_queued_remotely) || had_votes {
@@ -122,7 +122,7 @@ impl Acquisition {
     }
 
     /// The call leaves the queues, if one is given. Then the nodes call the first one, if a key is free.
-    fn notify_next(&self, context: &mut Context, leaving: Option<SlotKey>) {
+    fn notify_next(&self, context: &mut EngineContext, leaving: Option<SlotKey>) {
         for (_, keys) in self.queues(context) {
             // This process may not be called there yet. Others may.
             let node = keys.iter().next().and_then(|key| queue_node(&context.nodes, key));
