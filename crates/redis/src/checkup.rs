@@ -79,7 +79,7 @@ async fn exchange(connection: &mut Connection, request: Request) -> Result<Optio
     let mut replies = Vec::new();
     poll_fn(|context| {
         connection.drive(Instant::default(), context, &mut replies, |_| ());
-        match (replies.pop(), connection.death()) {
+        match (replies.pop(), connection.error()) {
             (_, Some(death)) => Poll::Ready(Err(death.clone())),
             (Some(ReplyEnvelope { reply, .. }), None) => {
                 Poll::Ready(Ok(reply.votes().and_then(|(_, _, fault)| fault.clone())))

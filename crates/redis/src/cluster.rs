@@ -7,18 +7,18 @@ use redis::{Pipeline, Value};
 
 use super::diagnosis::Progress;
 use super::fault;
-use super::login::ask;
-use super::lookup::{Place, as_told, nat, others, places, remember_others};
+use super::login::open_session;
+use super::lookup::{Endpoint, add_discovery_context, discovered_peers, map_nat, resolve_host, set_discovered_peers};
 use super::options::{Address, Host, Options};
 use super::sentinel::text;
-use super::socket::{NEXT_ADDRESS, dial, race, secure};
+use super::socket::{CONNECTION_ATTEMPT_DELAY, dial, race_staggered, wrap_tls};
 
 /// A server to ask.
-enum Server<'a> {
+enum Candidate<'a> {
     /// The settings lead there.
-    Named(&'a Place),
+    Seed(&'a Endpoint),
     /// The cluster has told of it.
-    Told(Host),
+    Discovered(Host),
 }
 
 /// Asks the cluster to which these places lead for the primary of the locks. If they fail or are slow, the client asks the servers that
@@ -26,44 +26,48 @@ enum Server<'a> {
 pub(super) async fn locate(
     options: &Options,
     password: Option<&str>,
-    named: &[Place],
+    named: &[Endpoint],
     progress: &Progress,
-) -> Result<Option<Vec<Place>>, NodeError> {
+) -> Result<Option<Vec<Endpoint>>, NodeError> {
     let (Some(tag), Address::Tcp { hosts }) = (&options.hash_tag, &options.address) else { return Ok(None) };
     progress.note_cluster(true);
-    let servers = named.iter().map(Server::Named).chain(others(hosts).into_iter().map(Server::Told));
-    let tries = servers.map(|server| ask_one(options, password, server, slot_of(tag), progress).boxed()).collect();
-    let found = race(tries, NEXT_ADDRESS).await?;
+    let servers =
+        named.iter().map(Candidate::Seed).chain(discovered_peers(hosts).into_iter().map(Candidate::Discovered));
+    let tries =
+        servers.map(|server| query_slots(options, password, server, hash_slot(tag), progress).boxed()).collect();
+    let found = race_staggered(tries, CONNECTION_ATTEMPT_DELAY).await?;
     progress.note_cluster(found.is_some());
-    let found: Vec<_> = found.into_iter().flatten().map(|host| nat(options, host)).collect();
-    remember_others(hosts, &found);
+    let found: Vec<_> = found.into_iter().flatten().map(|host| map_nat(options, host)).collect();
+    set_discovered_peers(hosts, &found);
     match found.first() {
-        Some(primary) => places(primary, options).await.map(Some).map_err(|fault| as_told(options, fault)),
+        Some(primary) => {
+            resolve_host(primary, options).await.map(Some).map_err(|fault| add_discovery_context(options, fault))
+        }
         None => Ok(None),
     }
 }
 
-async fn ask_one(
+async fn query_slots(
     options: &Options,
     password: Option<&str>,
-    server: Server<'_>,
+    server: Candidate<'_>,
     slot: i64,
     progress: &Progress,
 ) -> Result<Option<Vec<Host>>, NodeError> {
     let places = match &server {
-        Server::Named(place) => vec![(*place).clone()],
-        Server::Told(host) => places(host, options).await?,
+        Candidate::Seed(place) => vec![(*place).clone()],
+        Candidate::Discovered(host) => resolve_host(host, options).await?,
     };
     let (stream, place) = dial(&places).await?;
     progress.note_accepted();
-    let stream = secure(options, place, stream).await?;
-    let asked = ask(options, password, stream, &|_, mut pipeline: Pipeline| {
+    let stream = wrap_tls(options, place, stream).await?;
+    let asked = open_session(options, password, stream, &|_, mut pipeline: Pipeline| {
         pipeline.cmd("CLUSTER").arg("SLOTS").cmd("CLUSTER").arg("INFO").cmd("INFO").arg("server");
         pipeline
     });
     match (read(&asked.await?.answers, slot, &place.host)?, server) {
         // Another server may have got its address.
-        (None, Server::Told(_)) => {
+        (None, Candidate::Discovered(_)) => {
             Err(NodeError::new(NodeErrorKind::Protocol, format!("{} is in no cluster", place.address)))
         }
         (found, _) => Ok(found),
@@ -118,7 +122,7 @@ fn read(answers: &[Value], slot: i64, asked: &str) -> Result<Option<Vec<Host>>, 
 }
 
 /// The slot of the keys with this hash tag: its CRC-16 (XMODEM).
-fn slot_of(tag: &str) -> i64 {
+fn hash_slot(tag: &str) -> i64 {
     let crc = tag.bytes().fold(0_u16, |crc, byte| {
         (0..8).fold(crc ^ (u16::from(byte) << 8), |crc, _| (crc << 1) ^ if crc & 0x8000 == 0 { 0 } else { 0x1021 })
     });
@@ -131,7 +135,7 @@ mod tests {
 
     #[test]
     fn the_slot_is_that_of_the_cluster() {
-        assert_eq!(["123456789", "locks"].map(slot_of), [12_739, 1236]);
+        assert_eq!(["123456789", "locks"].map(hash_slot), [12_739, 1236]);
     }
 
     #[test]

@@ -11,8 +11,8 @@ use quorlock_core::{NodeError, NodeErrorKind};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
-use super::login::CLOSED;
-use super::lookup::{Place, as_told};
+use super::login::CLOSED_IN_HANDSHAKE;
+use super::lookup::{Endpoint, add_discovery_context};
 use super::options::{Address, Options, TlsOptions};
 use super::socket::{answers_without_tls, dial, open};
 use super::tls;
@@ -48,9 +48,14 @@ impl Progress {
 
     /// Runs an attempt to connect, and tests beside it whether a silent server wants TLS. The test never ends the attempt, because
     /// some servers accept both, and may only be slow.
-    pub(super) async fn observe<T>(&self, options: &Options, places: &[Place], attempt: impl Future<Output = T>) -> T {
+    pub(super) async fn observe<T>(
+        &self,
+        options: &Options,
+        places: &[Endpoint],
+        attempt: impl Future<Output = T>,
+    ) -> T {
         let test = async {
-            if options.tls.is_none() && !options.have_worked {
+            if options.tls.is_none() && !options.has_connected {
                 sleep(TLS_TEST_DELAY).await;
                 self.speaks_tls.store(speaks_tls(places).await, Ordering::Relaxed);
             }
@@ -65,7 +70,7 @@ impl Progress {
 }
 
 /// The fault of a server that has not let the client in within this time. `places` are those that were tried.
-pub fn silence(options: &Options, places: &[Place], progress: &Progress, time: &str) -> NodeError {
+pub fn silence(options: &Options, places: &[Endpoint], progress: &Progress, time: &str) -> NodeError {
     let is_accepted = progress.is_accepted.load(Ordering::Relaxed);
     if is_accepted && progress.speaks_tls.load(Ordering::Relaxed) {
         return NodeError::new(
@@ -79,20 +84,22 @@ pub fn silence(options: &Options, places: &[Place], progress: &Progress, time: &
     let to = place.map_or_else(String::new, |place| format!(" to {}", place.address));
     let accepted = if is_accepted { "accepted, but " } else { "" };
     let fault = NodeError::new(NodeErrorKind::Timeout, format!("connect{to}: {accepted}no answer {time}"));
-    if place.is_some() && options.has_sentinels() { as_told(options, fault) } else { fault }
+    if place.is_some() && options.has_sentinels() { add_discovery_context(options, fault) } else { fault }
 }
 
 /// Replaces the fault of a failed attempt with its cause, if a test can establish that.
-pub(super) async fn explain(options: &Options, places: &[Place], fault: NodeError) -> NodeError {
-    if options.have_worked || places.is_empty() {
+pub(super) async fn diagnose_tls_mismatch(options: &Options, places: &[Endpoint], fault: NodeError) -> NodeError {
+    if options.has_connected || places.is_empty() {
         return fault;
     }
 
     // It may be no Redis, either.
-    if fault.message.ends_with(tls::WITHOUT) && timeout(TEST_TIMEOUT, answers_without_tls(places)).await == Ok(true) {
+    if fault.message.ends_with(tls::NO_TLS_MESSAGE)
+        && timeout(TEST_TIMEOUT, answers_without_tls(places)).await == Ok(true)
+    {
         return NodeError::new(NodeErrorKind::Tls, format!("{}: {}", fault.message, tls_advice(options)));
     }
-    if !fault.message.contains(CLOSED) {
+    if !fault.message.contains(CLOSED_IN_HANDSHAKE) {
         return fault;
     }
     if let Ok(Some(command)) = timeout(TEST_TIMEOUT, fatal_command(options, places)).await {
@@ -128,8 +135,8 @@ fn tls_advice(options: &Options) -> &'static str {
     }
 }
 
-async fn speaks_tls(places: &[Place]) -> bool {
-    let accept_any = TlsOptions { accept_any: true, ..TlsOptions::default() };
+async fn speaks_tls(places: &[Endpoint]) -> bool {
+    let accept_any = TlsOptions { danger_accept_invalid_certs: true, ..TlsOptions::default() };
     let handshake = async {
         let (stream, place) = dial(places).await?;
         tls::wrap(&accept_any, &place.host, &[], stream).await
@@ -138,7 +145,7 @@ async fn speaks_tls(places: &[Place]) -> bool {
 }
 
 /// The first command of the handshake on which a server closes the connection, although it has just answered `PING`.
-async fn fatal_command(options: &Options, places: &[Place]) -> Option<&'static str> {
+async fn fatal_command(options: &Options, places: &[Endpoint]) -> Option<&'static str> {
     let (mut stream, _) = open(options, places).await.ok()?;
     let mut first_byte = async |words: &[&str]| {
         let mut reply = [0; 4096];
@@ -170,7 +177,7 @@ mod tests {
         let tcp = || Options::new(Address::Tcp { hosts: Vec::new() });
         let sentinels = Box::new(Sentinels { options: tcp(), password: None });
         let behind = Options::new(Address::Sentinels { sentinels, group: "main".into() });
-        let place = Place { address: ([10, 0, 0, 1], 6379).into(), host: "10.0.0.1".into() };
+        let place = Endpoint { address: ([10, 0, 0, 1], 6379).into(), host: "10.0.0.1".into() };
         for (options, places, text) in [
             (
                 &behind,

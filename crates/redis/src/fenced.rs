@@ -3,8 +3,8 @@
 use quorlock_core::{Command, KeyReply, LOCK_ID_HEX_LEN, Request, TOKEN_RANGE_LEN, TokenRejection};
 use redis::{Cmd, Value};
 
-use super::script::{ACQUIRE_FENCED, CallMode, RECORD_TOKENS, REPAIR};
-use super::value::{KeyWith, LockValue};
+use super::script::{ACQUIRE_FENCED, RECORD_TOKENS, REPAIR, SendMode};
+use super::value::{LockValue, SuffixedKey};
 
 const FENCE: &str = ":quorlock:token";
 
@@ -21,7 +21,7 @@ pub(super) fn parts(group: &[Request]) -> Vec<Part<'_>> {
 }
 
 /// Makes one call for keys of requests of one kind.
-pub(super) fn pack(parts: &[Part<'_>], mode: CallMode, process: &str) -> Option<Cmd> {
+pub(super) fn pack(parts: &[Part<'_>], mode: SendMode, process: &str) -> Option<Cmd> {
     let bytes = parts.iter().map(|part| 2 * part.key.len() + FENCE.len() + LOCK_ID_HEX_LEN + process.len() + 64).sum();
     let script = match parts.first()?.request.command {
         Command::RecordTokens { .. } => &RECORD_TOKENS,
@@ -29,9 +29,9 @@ pub(super) fn pack(parts: &[Part<'_>], mode: CallMode, process: &str) -> Option<
         _ => &ACQUIRE_FENCED,
     };
     let mark = parts.first()?.request.unless_marked.as_deref();
-    let mut cmd = script.call(mode, 2 * parts.len() + usize::from(mark.is_some()), bytes);
+    let mut cmd = script.eval(mode, 2 * parts.len() + usize::from(mark.is_some()), bytes);
     for part in parts {
-        cmd.arg(part.key).arg(KeyWith(part.key, FENCE));
+        cmd.arg(part.key).arg(SuffixedKey(part.key, FENCE));
     }
     if let Some(mark) = mark {
         cmd.arg(&*mark.key);
@@ -96,7 +96,7 @@ mod tests {
                 seat: None,
                 unless_marked: None,
             }];
-            let cmd = pack(&parts(&group), CallMode::default(), "").unwrap();
+            let cmd = pack(&parts(&group), SendMode::default(), "").unwrap();
             let text = String::from_utf8(cmd.get_packed_command()).unwrap();
             let words = text.split("\r\n").filter(|word| !word.is_empty() && !word.starts_with(['*', '$']));
             let keys = ["EVALSHA", script.hash(), "4", "a", "a:quorlock:token", "b", "b:quorlock:token", "63"];

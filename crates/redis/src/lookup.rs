@@ -20,64 +20,66 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::fault;
 use super::options::{Address, Host, IpFamily, Options};
-use super::sentinel::{self, OpenSentinels};
+use super::sentinel::{self, SentinelPool};
 
 /// After this long without an answer, the client asks the system for the name once more, and then ever more rarely. If a question was
 /// lost in an outage of the name servers, the system repeats it only after five seconds, and perhaps on a path that stays dead.
-const ASK_AGAIN: Duration = Duration::from_secs(2);
+const DNS_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// How often it asks until the first answer. With the usual settings, the system gives up after 10 to 20 s.
-const TRIES: u32 = 5;
+const DNS_MAX_ATTEMPTS: u32 = 5;
 /// If the name servers have not answered for this long, their last answer counts. After a restart, holders have a second to bring
 /// their keys back.
-const PATIENCE: Duration = Duration::from_millis(500);
+const DNS_STALE_TIMEOUT: Duration = Duration::from_millis(500);
 /// At most this many Sentinels or servers of a cluster are remembered besides those that the settings of a node name.
-const REMEMBERED: usize = 16;
+const MAX_DISCOVERED_PEERS: usize = 16;
 
 /// Where a server is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct Endpoint {
     pub address: SocketAddr,
     /// The name that leads there. The server's certificate must have it.
     pub(super) host: Arc<str>,
 }
 
 /// The places of a server, in the order in which they are tried. None for a socket path.
-pub async fn look_up(options: &Options) -> Result<Vec<Place>, NodeError> {
-    look_up_again(options, &mut OpenSentinels::default()).await
+pub async fn resolve(options: &Options) -> Result<Vec<Endpoint>, NodeError> {
+    resolve_with(options, &mut SentinelPool::default()).await
 }
 
 /// Keeps the connections to Sentinels for the next time.
-pub async fn look_up_again(options: &Options, open: &mut OpenSentinels) -> Result<Vec<Place>, NodeError> {
+pub async fn resolve_with(options: &Options, open: &mut SentinelPool) -> Result<Vec<Endpoint>, NodeError> {
     match &options.address {
         Address::Unix { .. } => Ok(Vec::new()),
-        Address::Tcp { hosts } => places_of_all(hosts, options).await,
+        Address::Tcp { hosts } => resolve_hosts(hosts, options).await,
         Address::Sentinels { sentinels, group } => {
             let primary = sentinel::find_primary(options, sentinels, group, open).await?;
-            places(&primary, options).await.map_err(|fault| as_told(options, fault))
+            resolve_host(&primary, options).await.map_err(|fault| add_discovery_context(options, fault))
         }
     }
 }
 
 /// The places of several hosts, in their order. One of them is enough, so the others get little time once one is known.
-async fn places_of_all(hosts: &[Host], options: &Options) -> Result<Vec<Place>, NodeError> {
-    let mut asked: FuturesUnordered<_> = hosts.iter().map(|host| places(host, options)).collect();
+async fn resolve_hosts(hosts: &[Host], options: &Options) -> Result<Vec<Endpoint>, NodeError> {
+    let mut asked: FuturesUnordered<_> = hosts.iter().map(|host| resolve_host(host, options)).collect();
     let (mut found, mut fault) = (Vec::new(), None);
-    while let Ok(Some(answer)) = timeout(if found.is_empty() { Duration::MAX } else { PATIENCE }, asked.next()).await {
+    while let Ok(Some(answer)) =
+        timeout(if found.is_empty() { Duration::MAX } else { DNS_STALE_TIMEOUT }, asked.next()).await
+    {
         match answer {
             Ok(places) => found.extend(places),
             Err(other) => fault = Some(other),
         }
     }
-    found.sort_by_key(|Place { host, address }| {
+    found.sort_by_key(|Endpoint { host, address }| {
         hosts.iter().position(|(name, port)| **name == **host && *port == address.port())
     });
-    fault.filter(|_| found.is_empty() && others(hosts).is_empty()).map_or(Ok(found), Err)
+    fault.filter(|_| found.is_empty() && discovered_peers(hosts).is_empty()).map_or(Ok(found), Err)
 }
 
-pub(super) async fn places((host, port): &Host, options: &Options) -> Result<Vec<Place>, NodeError> {
+pub(super) async fn resolve_host((host, port): &Host, options: &Options) -> Result<Vec<Endpoint>, NodeError> {
     let mut of_family = match host.parse() {
         Ok(ip) => vec![SocketAddr::new(ip, *port)],
-        Err(_) => ask(host, options.names_age).await?,
+        Err(_) => lookup_cached(host, options.dns_max_age).await?,
     };
     of_family.retain(|address| options.family.includes(address));
     of_family.iter_mut().for_each(|address| address.set_port(*port));
@@ -87,13 +89,13 @@ pub(super) async fn places((host, port): &Host, options: &Options) -> Result<Vec
         return Err(NodeError::new(NodeErrorKind::Connect, text));
     }
     let host: Arc<str> = host.as_str().into();
-    Ok(order(of_family).into_iter().map(|address| Place { address, host: host.clone() }).collect())
+    Ok(interleave_families(of_family).into_iter().map(|address| Endpoint { address, host: host.clone() }).collect())
 }
 
 /// Alternates IPv6 and IPv4 addresses. Usually a whole family is broken, so the first two tries should differ in it.
 /// The resolver's order decides which family is first. Within a family the addresses are sorted: if they lead to several
 /// servers, all processes must choose the same one, and resolvers change their order with each answer.
-fn order(mut addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+fn interleave_families(mut addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let is_first_ipv6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
     addresses.sort_unstable();
     addresses.dedup();
@@ -108,44 +110,44 @@ fn order(mut addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
 
 /// Whether a connection to the address `present` should be replaced: the server is not there any more, or other processes
 /// would choose another address.
-pub fn leads_elsewhere(places: &[Place], present: SocketAddr) -> bool {
+pub fn address_changed(places: &[Endpoint], present: SocketAddr) -> bool {
     // A family that does not work must not be tried again and again.
     let first = places.iter().find(|place| place.address.is_ipv6() == present.is_ipv6());
     first.map_or(!places.is_empty(), |first| first.address != present)
 }
 
 /// The addresses have no port yet. Some IPv6 addresses have a zone.
-type Answer = Result<Vec<SocketAddr>, NodeError>;
+type LookupResult = Result<Vec<SocketAddr>, NodeError>;
 
 /// A name that is being looked up.
-struct Question {
+struct PendingLookup {
     since: Instant,
-    waiting: Vec<oneshot::Sender<Answer>>,
+    waiting: Vec<oneshot::Sender<LookupResult>>,
 }
 
-struct Known {
-    questions: BTreeMap<String, Question>,
+struct DnsCache {
+    questions: BTreeMap<String, PendingLookup>,
     /// The last answer for each name, and when it came.
-    answers: BTreeMap<String, (Instant, Answer)>,
+    answers: BTreeMap<String, (Instant, LookupResult)>,
     /// The last addresses of each name.
     addresses: BTreeMap<String, Vec<SocketAddr>>,
     /// The other Sentinels, or servers of the cluster, of those that the settings name.
     others: BTreeMap<Vec<Host>, Vec<Host>>,
 }
 
-static KNOWN: Mutex<Known> = Mutex::new(Known {
+static DNS_CACHE: Mutex<DnsCache> = Mutex::new(DnsCache {
     questions: BTreeMap::new(),
     answers: BTreeMap::new(),
     addresses: BTreeMap::new(),
     others: BTreeMap::new(),
 });
 
-fn known() -> MutexGuard<'static, Known> {
-    KNOWN.lock().unwrap_or_else(PoisonError::into_inner)
+fn known() -> MutexGuard<'static, DnsCache> {
+    DNS_CACHE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// An answer that is younger than `age` will do.
-async fn ask(host: &str, age: Duration) -> Answer {
+async fn lookup_cached(host: &str, age: Duration) -> LookupResult {
     let (answer, answered) = oneshot::channel();
     let (since, last) = {
         let mut known = known();
@@ -154,8 +156,8 @@ async fn ask(host: &str, age: Duration) -> Answer {
         }
         let question = known.questions.entry(host.to_owned()).or_insert_with(|| {
             // It goes on if this caller gives up: the next one needs the same answer.
-            tokio::spawn(ask_system(host.to_owned()));
-            Question { since: Instant::now(), waiting: Vec::new() }
+            tokio::spawn(lookup_with_retries(host.to_owned()));
+            PendingLookup { since: Instant::now(), waiting: Vec::new() }
         });
         question.waiting.retain(|other| !other.is_closed());
         question.waiting.push(answer);
@@ -164,20 +166,20 @@ async fn ask(host: &str, age: Duration) -> Answer {
     let ended = |_| Err(NodeError::new(NodeErrorKind::Connect, "the process ends"));
     let answered = async { answered.await.unwrap_or_else(ended) };
     match last {
-        Some(last) => timeout_at(since + PATIENCE, answered).await.unwrap_or(Ok(last)),
+        Some(last) => timeout_at(since + DNS_STALE_TIMEOUT, answered).await.unwrap_or(Ok(last)),
         None => answered.await,
     }
 }
 
 /// Passes the system's first answer to every waiting caller.
-async fn ask_system(host: String) {
+async fn lookup_with_retries(host: String) {
     let (sender, mut answers) = mpsc::channel(1);
-    let mut tries = 0..TRIES;
+    let mut tries = 0..DNS_MAX_ATTEMPTS;
     let found = loop {
         let patience = match tries.next() {
             Some(earlier) => {
                 start_lookup(&host, sender.clone());
-                ASK_AGAIN + ASK_AGAIN / 2 * earlier
+                DNS_RETRY_INTERVAL + DNS_RETRY_INTERVAL / 2 * earlier
             }
             None => Duration::MAX,
         };
@@ -200,12 +202,12 @@ async fn ask_system(host: String) {
 }
 
 /// The servers that `named` have told of when they last answered.
-pub(super) fn others(named: &[Host]) -> Vec<Host> {
+pub(super) fn discovered_peers(named: &[Host]) -> Vec<Host> {
     known().others.get(named).cloned().unwrap_or_default()
 }
 
 /// Remembers the servers that `named` have told of. Leaves out those that a name among `named` leads to.
-pub(super) fn remember_others(named: &[Host], told: &[Host]) {
+pub(super) fn set_discovered_peers(named: &[Host], told: &[Host]) {
     let mut known = known();
     let leads_to = |name: &String, host: &str| {
         name == host
@@ -213,7 +215,7 @@ pub(super) fn remember_others(named: &[Host], told: &[Host]) {
     };
     let is_new = |(host, port): &Host| !named.iter().any(|(name, at)| at == port && leads_to(name, host));
     let others: BTreeSet<_> = told.iter().filter(|host| is_new(host)).cloned().collect();
-    let others = others.into_iter().take(REMEMBERED).collect();
+    let others = others.into_iter().take(MAX_DISCOVERED_PEERS).collect();
     known.others.insert(named.to_vec(), others);
 }
 
@@ -230,12 +232,12 @@ fn start_lookup(host: &str, answers: mpsc::Sender<io::Result<Vec<SocketAddr>>>) 
 }
 
 /// The address by which this process reaches a host that a Sentinel or a cluster has named.
-pub(super) fn nat(options: &Options, told: Host) -> Host {
+pub(super) fn map_nat(options: &Options, told: Host) -> Host {
     options.nat_map.get(&format!("{}:{}", told.0, told.1)).cloned().unwrap_or(told)
 }
 
 /// Says who has named the address. It may lead there only from their network: then `natMap` helps.
-pub(super) fn as_told(options: &Options, NodeError { code, message }: NodeError) -> NodeError {
+pub(super) fn add_discovery_context(options: &Options, NodeError { code, message }: NodeError) -> NodeError {
     let teller = if options.has_sentinels() { "The Sentinels name" } else { "The cluster names" };
     let mapped = if options.nat_map.is_empty() { "" } else { ", or one that natMap translates to it" };
     NodeError::new(code, format!("{message}. {teller} this address{mapped}"))
@@ -248,17 +250,17 @@ mod tests {
     #[test]
     fn the_families_alternate_and_the_resolver_decides_only_which_is_first() {
         let found = parse(&["[::2]:1", "1.1.1.2:1", "[::3]:1", "[::1]:1", "1.1.1.1:1", "[::2]:1"]);
-        assert_eq!(order(found), parse(&["[::1]:1", "1.1.1.1:1", "[::2]:1", "1.1.1.2:1", "[::3]:1"]));
+        assert_eq!(interleave_families(found), parse(&["[::1]:1", "1.1.1.1:1", "[::2]:1", "1.1.1.2:1", "[::3]:1"]));
         let found = parse(&["1.1.1.1:1", "[::1]:1"]);
-        assert_eq!(order(found.clone()), found);
-        assert_eq!(order(Vec::new()), []);
+        assert_eq!(interleave_families(found.clone()), found);
+        assert_eq!(interleave_families(Vec::new()), []);
     }
 
     #[test]
     fn a_connection_is_replaced_if_its_address_is_gone_or_not_the_first_of_its_family() {
         let is_replaced = |found: &[&str], present: &str| {
-            let place = |address| Place { address, host: "".into() };
-            leads_elsewhere(&parse(found).into_iter().map(place).collect::<Vec<_>>(), parse(&[present])[0])
+            let place = |address| Endpoint { address, host: "".into() };
+            address_changed(&parse(found).into_iter().map(place).collect::<Vec<_>>(), parse(&[present])[0])
         };
         assert!(!is_replaced(&["[::1]:1", "1.1.1.1:1", "1.1.1.2:1"], "1.1.1.1:1"));
         assert!(is_replaced(&["[::1]:1", "1.1.1.1:1", "1.1.1.2:1"], "1.1.1.2:1"));
@@ -273,12 +275,12 @@ mod tests {
 
     #[test]
     fn a_name_without_an_answer_does_not_delay_the_others_of_a_cluster() {
-        let question = || Question { since: Instant::now(), waiting: Vec::new() };
+        let question = || PendingLookup { since: Instant::now(), waiting: Vec::new() };
         known().questions.insert("silent.test".into(), question());
         let hosts = ["silent.test", "localhost"].map(|host| (host.to_owned(), 6379)).to_vec();
         let options = Options::new(Address::Tcp { hosts });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-        let found = runtime.block_on(async { timeout(PATIENCE * 10, look_up(&options)).await });
+        let found = runtime.block_on(async { timeout(DNS_STALE_TIMEOUT * 10, resolve(&options)).await });
         assert!(found.is_ok_and(|places| !places.unwrap().is_empty()));
     }
 }

@@ -59,7 +59,7 @@ pub struct TlsOptions {
     pub servername: Option<String>,
     /// The certificate must be from a trusted authority, but may be for another host.
     pub accept_any_name: bool,
-    pub accept_any: bool,
+    pub danger_accept_invalid_certs: bool,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -80,9 +80,9 @@ pub struct Options {
     /// For addresses that Sentinels or a cluster tell, like `10.0.0.1:6379`: those that lead there from here.
     pub nat_map: BTreeMap<String, Host>,
     /// How old the answers of name servers may be.
-    pub names_age: Duration,
+    pub dns_max_age: Duration,
     /// A connection with these options has worked before. So they say rightly whether the server uses TLS.
-    pub have_worked: bool,
+    pub has_connected: bool,
     /// These are the options for the Sentinels of a node, and not for its servers.
     pub is_sentinel: bool,
 }
@@ -100,8 +100,8 @@ impl Options {
             key_prefix: String::new(),
             hash_tag: None,
             nat_map: BTreeMap::new(),
-            names_age: Duration::ZERO,
-            have_worked: false,
+            dns_max_age: Duration::ZERO,
+            has_connected: false,
             is_sentinel: false,
         }
     }
@@ -112,17 +112,17 @@ impl Options {
 
     /// A connection with these options has worked, so later failures need no diagnosis.
     pub fn note_success(&mut self) {
-        self.have_worked = true;
+        self.has_connected = true;
         if let Address::Sentinels { sentinels, .. } = &mut self.address {
-            sentinels.options.have_worked = true;
+            sentinels.options.has_connected = true;
         }
     }
 
     /// Uses the answers of name servers for this long, also for the names of Sentinels.
-    pub fn keep_names(&mut self, age: Duration) {
-        self.names_age = age;
+    pub fn set_dns_max_age(&mut self, age: Duration) {
+        self.dns_max_age = age;
         if let Address::Sentinels { sentinels, .. } = &mut self.address {
-            sentinels.options.names_age = age;
+            sentinels.options.dns_max_age = age;
         }
     }
 }

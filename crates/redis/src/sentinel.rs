@@ -14,57 +14,59 @@ use tokio::time::{sleep, timeout};
 use super::calls::check_resp3;
 use super::diagnosis::{self, Progress};
 use super::fault;
-use super::login::{self, Asked};
-use super::lookup::{nat, others, places, remember_others};
+use super::login::{self, Session};
+use super::lookup::{discovered_peers, map_nat, resolve_host, set_discovered_peers};
 use super::options::{Address, Host, Options, Sentinels};
-use super::socket::{NEXT_ADDRESS, dial, open, race, secure};
+use super::socket::{CONNECTION_ATTEMPT_DELAY, dial, open, race_staggered, wrap_tls};
 
 /// How long a Sentinel has for its answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SENTINEL_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the others have after each answer.
-const OTHERS: Duration = Duration::from_millis(100);
+const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The Sentinel that leads a failover publishes the first two of these events, and every Sentinel publishes the last one.
-const CHANGES: [&str; 3] = ["+selected-slave", "+promoted-slave", "+switch-master"];
+const FAILOVER_CHANNELS: [&str; 3] = ["+selected-slave", "+promoted-slave", "+switch-master"];
 /// The states of a failover between the selection of a replica and the moment when Sentinel names it as the primary.
 const PROMOTING: [&str; 2] = ["send_slaveof_noone", "wait_promotion"];
 /// How often a Sentinel is asked that refuses to publish changes to this user, or whose failover may still be aborted.
-const ASK_EVERY: Duration = Duration::from_millis(400);
+const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// How long the client waits before it connects to a Sentinel again. The delay doubles after each failure.
 const RECONNECT_DELAY: Duration = Duration::from_millis(250);
 const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(10);
 /// How often the client starts to listen again, to the Sentinels that it knows by then.
-const LISTEN_AGAIN: Duration = Duration::from_secs(60);
+const RESUBSCRIBE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What a Sentinel says: how often the group has changed its primary, whether that server says that it is one, and where it is.
-type Answer = (u64, bool, Host);
+type PrimaryInfo = (u64, bool, Host);
 
 /// Connections to the Sentinels that have answered. A client that waits for the next primary asks them several times a second.
 #[derive(Default)]
-pub struct OpenSentinels(BTreeMap<Host, Asked>);
+pub struct SentinelPool(BTreeMap<Host, Session>);
 
 /// Asks all Sentinels at once.
 pub(super) async fn find_primary(
     options: &Options,
     sentinels: &Sentinels,
     group: &str,
-    OpenSentinels(known): &mut OpenSentinels,
+    SentinelPool(known): &mut SentinelPool,
 ) -> Result<Host, NodeError> {
     let progress = Progress::default();
     let Address::Tcp { hosts: named } = &sentinels.options.address else {
         return Err(silence(sentinels, &[], &progress));
     };
-    let hosts = [&named[..], &others(named)].concat();
+    let hosts = [&named[..], &discovered_peers(named)].concat();
     let mut asked: FuturesUnordered<_> =
-        hosts.iter().map(|host| ask_one(sentinels, host, group, known.remove(host), &progress)).collect();
+        hosts.iter().map(|host| query_sentinel(sentinels, host, group, known.remove(host), &progress)).collect();
     let mut answers = Vec::new();
     let mut told = Vec::new();
     let mut fault: Option<NodeError> = None;
-    while let Ok(Some(answer)) = timeout(if answers.is_empty() { PATIENCE } else { OTHERS }, asked.next()).await {
+    while let Ok(Some(answer)) =
+        timeout(if answers.is_empty() { SENTINEL_TIMEOUT } else { STRAGGLER_TIMEOUT }, asked.next()).await
+    {
         match answer {
-            Ok(Told { answer, reachable, host, asked }) => {
+            Ok(SentinelReply { answer, reachable, host, asked }) => {
                 answers.push(answer);
-                told.extend(reachable.into_iter().map(|host| nat(options, host)));
+                told.extend(reachable.into_iter().map(|host| map_nat(options, host)));
                 known.insert(host, asked);
             }
             // A refusal says more than a Sentinel that is away.
@@ -73,16 +75,16 @@ pub(super) async fn find_primary(
         }
     }
     if !told.is_empty() {
-        remember_others(named, &told);
+        set_discovered_peers(named, &told);
     }
     let failure = || fault.unwrap_or_else(|| silence(sentinels, &hosts, &progress));
-    choose(&answers).map(|primary| nat(options, primary)).ok_or_else(failure)
+    select_primary(&answers).map(|primary| map_nat(options, primary)).ok_or_else(failure)
 }
 
 /// After a restart of all, each Sentinel may name another server. One that says it is a primary goes first. A Sentinel that was cut off
 /// may name an earlier primary, so the latest change counts, and then the server that most of them name. All clients must choose the
 /// same one, whichever Sentinel answers first.
-fn choose(answers: &[Answer]) -> Option<Host> {
+fn select_primary(answers: &[PrimaryInfo]) -> Option<Host> {
     let votes = |host: &Host| answers.iter().filter(|other| other.2 == *host).count();
     let best = answers.iter().max_by_key(|(epoch, is_primary, host)| (*is_primary, *epoch, votes(host), host));
     best.map(|(_, _, primary)| primary.clone())
@@ -102,12 +104,12 @@ pub enum SentinelEvent {
 type OnEvent<'a> = &'a (dyn Fn(SentinelEvent) + Sync);
 
 /// Passes on what the Sentinels report while `present` is the primary. Never returns.
-pub async fn listen(options: &Options, present: SocketAddr, on_event: OnEvent<'_>) {
+pub async fn watch_failovers(options: &Options, present: SocketAddr, on_event: OnEvent<'_>) {
     let Address::Sentinels { sentinels, group } = &options.address else { return std::future::pending().await };
     let Address::Tcp { hosts: named } = &sentinels.options.address else { return std::future::pending().await };
     let present = (present.ip().to_string(), present.port());
     loop {
-        let hosts = [&named[..], &others(named)].concat();
+        let hosts = [&named[..], &discovered_peers(named)].concat();
         let listeners = hosts.iter().map(|host| async {
             let mut delay = RECONNECT_DELAY;
             loop {
@@ -119,7 +121,7 @@ pub async fn listen(options: &Options, present: SocketAddr, on_event: OnEvent<'_
             }
         });
         // Others may have taken their place since.
-        let _: Result<Vec<()>, _> = timeout(LISTEN_AGAIN, join_all(listeners)).await;
+        let _: Result<Vec<()>, _> = timeout(RESUBSCRIBE_INTERVAL, join_all(listeners)).await;
     }
 }
 
@@ -133,22 +135,23 @@ async fn listen_to(
 ) -> Option<()> {
     let Sentinels { options, password } = sentinels;
     let mut subscribe = Pipeline::new();
-    for channel in CHANGES {
+    for channel in FAILOVER_CHANNELS {
         subscribe.cmd("SUBSCRIBE").arg(channel);
     }
     let subscribing = async {
-        let (stream, _) = open(options, &places(host, options).await?).await?;
+        let (stream, _) = open(options, &resolve_host(host, options).await?).await?;
         let ping = |_: &Options, mut pipeline: Pipeline| {
             pipeline.cmd("PING");
             pipeline
         };
-        let asked = login::ask(options, password.as_deref(), stream, &ping).await?;
-        let closed = || NodeError::new(NodeErrorKind::Connect, login::CLOSED);
-        let asked = asked.ask_again(Pipeline::new().cmd("HELLO").arg(3)).await.ok_or_else(closed)?;
+        let asked = login::open_session(options, password.as_deref(), stream, &ping).await?;
+        let closed = || NodeError::new(NodeErrorKind::Connect, login::CLOSED_IN_HANDSHAKE);
+        let asked = asked.query(Pipeline::new().cmd("HELLO").arg(3)).await.ok_or_else(closed)?;
         check_resp3(asked.answers.first())?;
-        asked.ask_again(&subscribe).await.ok_or_else(closed)
+        asked.query(&subscribe).await.ok_or_else(closed)
     };
-    let Asked { mut connection, driver, answers, mut pushed } = timeout(PATIENCE, subscribing).await.ok()?.ok()?;
+    let Session { mut connection, driver, answers, mut pushed } =
+        timeout(SENTINEL_TIMEOUT, subscribing).await.ok()?.ok()?;
     // This task ends with the connection.
     tokio::spawn(driver);
     let is_refused = answers.iter().any(|answer| matches!(answer, Value::ServerError(_)));
@@ -159,7 +162,7 @@ async fn listen_to(
     questions.cmd("SENTINEL").arg("MASTER").arg(group);
     let mut last = present.clone();
     let mut was_promoting = false;
-    while let Ok(Ok(answers)) = timeout(PATIENCE, connection.send_packed_commands(&questions, 0, 2)).await {
+    while let Ok(Ok(answers)) = timeout(SENTINEL_TIMEOUT, connection.send_packed_commands(&questions, 0, 2)).await {
         let changed = answers.first().and_then(read_primary).filter(|primary| *primary != last);
         let state = answers.get(1).and_then(|primary| field(primary, "failover-state"));
         let is_promoting = state.is_some_and(|state| PROMOTING.contains(&state));
@@ -175,33 +178,34 @@ async fn listen_to(
         }
 
         was_promoting = is_promoting;
-        let _ = timeout(if is_refused || is_promoting { ASK_EVERY } else { Duration::MAX }, pushed.recv()).await;
+        let _ = timeout(if is_refused || is_promoting { POLL_INTERVAL } else { Duration::MAX }, pushed.recv()).await;
     }
     Some(())
 }
 
 fn silence(sentinels: &Sentinels, hosts: &[Host], progress: &Progress) -> NodeError {
     let names: Vec<_> = hosts.iter().map(|(host, port)| format!("{host}:{port}")).collect();
-    let fault = diagnosis::silence(&sentinels.options, &[], progress, &format!("within {} ms", PATIENCE.as_millis()));
+    let fault =
+        diagnosis::silence(&sentinels.options, &[], progress, &format!("within {} ms", SENTINEL_TIMEOUT.as_millis()));
     fault::with_address(&format!("Sentinel {}", names.join(", ")), fault)
 }
 
 /// What one Sentinel says, which Sentinels can reach each other (none if it is alone), and the connection to it.
-struct Told {
-    answer: Answer,
+struct SentinelReply {
+    answer: PrimaryInfo,
     reachable: Vec<Host>,
     host: Host,
-    asked: Asked,
+    asked: Session,
 }
 
 /// Uses the `earlier` connection if that still works.
-async fn ask_one(
+async fn query_sentinel(
     sentinels: &Sentinels,
     host: &Host,
     group: &str,
-    earlier: Option<Asked>,
+    earlier: Option<Session>,
     progress: &Progress,
-) -> Result<Told, NodeError> {
+) -> Result<SentinelReply, NodeError> {
     let Sentinels { options, password } = sentinels;
     let questions = |mut pipeline: Pipeline| {
         pipeline.cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(group);
@@ -211,24 +215,24 @@ async fn ask_one(
     };
     let work = async {
         let again = match earlier {
-            Some(earlier) => earlier.ask_again(&questions(Pipeline::new())).await,
+            Some(earlier) => earlier.query(&questions(Pipeline::new())).await,
             None => None,
         };
         let asked = match again {
             Some(asked) => asked,
             None => {
-                let places = places(host, options).await?;
+                let places = resolve_host(host, options).await?;
                 let ask_from = async |first: usize| {
                     let (stream, place) = dial(&places[first..]).await?;
                     progress.note_accepted();
-                    let stream = secure(options, place, stream).await?;
-                    login::ask(options, password.as_deref(), stream, &|_, pipeline| questions(pipeline)).await
+                    let stream = wrap_tls(options, place, stream).await?;
+                    login::open_session(options, password.as_deref(), stream, &|_, pipeline| questions(pipeline)).await
                 };
                 // A name may lead to several Sentinels, and the first one may hang.
                 let tries = (0..places.len()).map(|first| ask_from(first).boxed()).collect();
-                match progress.observe(options, &places, race(tries, NEXT_ADDRESS)).await {
+                match progress.observe(options, &places, race_staggered(tries, CONNECTION_ATTEMPT_DELAY)).await {
                     Ok(asked) => asked,
-                    Err(fault) => return Err(diagnosis::explain(options, &places, fault).await),
+                    Err(fault) => return Err(diagnosis::diagnose_tls_mismatch(options, &places, fault).await),
                 }
             }
         };
@@ -236,12 +240,12 @@ async fn ask_one(
         if !reachable.is_empty() {
             reachable.push(host.clone());
         }
-        Ok(Told { answer: read(&asked.answers, group)?, reachable, host: host.clone(), asked })
+        Ok(SentinelReply { answer: read(&asked.answers, group)?, reachable, host: host.clone(), asked })
     };
     work.await.map_err(|fault| fault::with_address(&format!("Sentinel {}:{}", host.0, host.1), fault))
 }
 
-fn read(answers: &[Value], group: &str) -> Result<Answer, NodeError> {
+fn read(answers: &[Value], group: &str) -> Result<PrimaryInfo, NodeError> {
     let unexpected = || NodeError::new(NodeErrorKind::Protocol, "it does not answer as a Sentinel does");
     let host = match answers.first() {
         Some(Value::Nil) => {
@@ -294,7 +298,7 @@ pub(super) fn text(value: &Value) -> Option<&str> {
 mod tests {
     use super::*;
 
-    fn answers(text: &str) -> Result<Answer, NodeError> {
+    fn answers(text: &str) -> Result<PrimaryInfo, NodeError> {
         let Ok(Value::Array(answers)) = redis::parse_redis_value(text.as_bytes()) else { panic!("{text}") };
         read(&answers, "main")
     }
@@ -323,7 +327,7 @@ mod tests {
     #[test]
     fn the_latest_change_counts_and_then_what_most_sentinels_say() {
         let at = |epoch, host: &str| (epoch, host != "replica", (host.to_owned(), 6379));
-        let chosen = |answers: &[Answer]| choose(answers).map(|(host, _)| host);
+        let chosen = |answers: &[PrimaryInfo]| select_primary(answers).map(|(host, _)| host);
         assert_eq!(chosen(&[at(1, "old"), at(1, "old"), at(2, "new")]).as_deref(), Some("new"));
         assert_eq!(chosen(&[at(2, "stale"), at(2, "new"), at(2, "new")]).as_deref(), Some("new"));
         assert_eq!(chosen(&[at(2, "new"), at(2, "new"), at(2, "stale")]).as_deref(), Some("new"));

@@ -14,7 +14,7 @@ use super::script::SCRIPTS;
 const INFO: &str = include_str!("scripts/info.lua");
 /// One INFO command for each section, since servers before 7.0 accept only one section.
 const SECTIONS: [&str; 3] = ["server", "replication", "memory"];
-const HIDDEN_RUN: &str = "INFO does not tell the server's run_id, so the client does not notice when it restarts: one restart \
+const NO_RUN_ID_WARNING: &str = "INFO does not tell the server's run_id, so the client does not notice when it restarts: one restart \
     without its data can make two holders";
 const NO_HASH_TAG: &str = "the server is one of a cluster, which can keep keys on several servers. To have all locks on one, \
     give keyPrefix a hash tag, as in keyPrefix: '{locks}:'";
@@ -26,7 +26,7 @@ pub(super) fn probe_key(options: &Options, number: usize) -> String {
 }
 
 /// Adds the questions that follow the login.
-pub(super) fn questions(options: &Options, mut pipeline: Pipeline) -> Pipeline {
+pub(super) fn handshake_commands(options: &Options, mut pipeline: Pipeline) -> Pipeline {
     pipeline.cmd("EVAL").arg(INFO).arg(1).arg(probe_key(options, 0));
     for script in SCRIPTS {
         pipeline.cmd("SCRIPT").arg("LOAD").arg(script.source);
@@ -42,15 +42,15 @@ pub(super) fn questions(options: &Options, mut pipeline: Pipeline) -> Pipeline {
 }
 
 /// Where the answer to the second `EVAL` is.
-const EVAL: usize = 1 + SCRIPTS.len();
+const EVAL_REPLY_INDEX: usize = 1 + SCRIPTS.len();
 /// Where the one to `HELLO` is.
-pub(super) const HELLO: usize = EVAL + 1;
+pub(super) const HELLO_REPLY_INDEX: usize = EVAL_REPLY_INDEX + 1;
 
 /// What to ask next, if the first answers do not tell the server's `run_id`: the server may refuse INFO in scripts only, or the key
 /// that the script names.
-pub(super) fn next_questions(answers: &[Value]) -> Option<Pipeline> {
+pub(super) fn info_fallback_commands(answers: &[Value]) -> Option<Pipeline> {
     let has_run_id = run_id(&text(answers.first()?)).is_some();
-    let runs_scripts = match answers.get(EVAL)? {
+    let runs_scripts = match answers.get(EVAL_REPLY_INDEX)? {
         Value::Int(_) => true,
         Value::ServerError(error) => fault::concerns_keys(error),
         _ => false,
@@ -67,7 +67,7 @@ pub(super) fn next_questions(answers: &[Value]) -> Option<Pipeline> {
 }
 
 /// Puts the answers to [`next_questions`] among the first ones.
-pub(super) fn add(answers: &mut [Value], sections: &[Value]) {
+pub(super) fn merge_info(answers: &mut [Value], sections: &[Value]) {
     let info: String = sections.iter().map(text).collect();
     if let [first, ..] = answers
         && !info.is_empty()
@@ -107,7 +107,9 @@ pub(super) fn read_server_info(answers: &[Value]) -> Result<ServerInfo, NodeErro
         }
     }
     let info = info(answers.first())?;
-    if let (Some(Value::ServerError(error)), Some(Value::BulkString(_))) = (answers.first(), answers.get(EVAL)) {
+    if let (Some(Value::ServerError(error)), Some(Value::BulkString(_))) =
+        (answers.first(), answers.get(EVAL_REPLY_INDEX))
+    {
         // Each answer belongs to the command before. A proxy that sends the PROXY protocol does this.
         let NodeError { message, .. } = fault::from_server(error);
         let text = format!("the server got a command that the client has not sent: {message}");
@@ -123,16 +125,16 @@ pub(super) fn read_server_info(answers: &[Value]) -> Result<ServerInfo, NodeErro
             format!("the server is a replica{of}: only a primary can vote"),
         ));
     }
-    if let Some(Value::ServerError(error)) = answers.get(EVAL) {
+    if let Some(Value::ServerError(error)) = answers.get(EVAL_REPLY_INDEX) {
         check_script_error(error)?;
     }
     let refused = |index: usize| matches!(answers.get(index), Some(Value::ServerError(_)));
     let mut warnings = Vec::new();
     let run = run_id(&info);
     if run.is_none() {
-        warnings.push(HIDDEN_RUN.to_owned());
+        warnings.push(NO_RUN_ID_WARNING.to_owned());
     }
-    if (1..EVAL).any(refused) {
+    if (1..EVAL_REPLY_INDEX).any(refused) {
         warnings
             .push("the server refuses SCRIPT LOAD, so the first release and extend send the script's text".to_owned());
     }
@@ -169,7 +171,8 @@ pub(super) fn is_sentinel(answer: &Value) -> bool {
 /// Fails if the server is sharded, and the key prefix has no hash tag. Redis Enterprise calls itself standalone even if it has
 /// shards, so only its refusal of keys in different slots shows them.
 pub(super) fn check_mode(options: &Options, answers: &[Value]) -> Result<(), NodeError> {
-    let refuses_two_slots = matches!(answers.get(EVAL), Some(Value::ServerError(error)) if error.code() == "CROSSSLOT");
+    let refuses_two_slots =
+        matches!(answers.get(EVAL_REPLY_INDEX), Some(Value::ServerError(error)) if error.code() == "CROSSSLOT");
     let is_sharded = is_cluster_mode(answers) || refuses_two_slots;
     if is_sharded && options.hash_tag.is_none() {
         return Err(NodeError::new(NodeErrorKind::Protocol, NO_HASH_TAG));
@@ -182,7 +185,7 @@ pub(super) fn is_cluster_mode(answers: &[Value]) -> bool {
     let info = answers.first().map(text).unwrap_or_default();
     // Valkey can call this field `server_mode`.
     let by_info = ["redis_mode", "server_mode"].into_iter().any(|name| field(&info, name) == Some("cluster"));
-    by_info || answers.get(HELLO).is_some_and(|hello| has_mode(hello, "cluster"))
+    by_info || answers.get(HELLO_REPLY_INDEX).is_some_and(|hello| has_mode(hello, "cluster"))
 }
 
 /// Whether this answer to HELLO names the mode.
@@ -332,13 +335,13 @@ mod tests {
     #[test]
     fn a_refusal_of_the_probe_keys_is_no_refusal_of_scripts() {
         let refusing = |line: &str| {
-            let mut answers = vec![bulk(""); EVAL];
+            let mut answers = vec![bulk(""); EVAL_REPLY_INDEX];
             answers.push(redis::parse_redis_value(format!("-{line}\r\n").as_bytes()).unwrap());
             answers
         };
         for line in ["NOPERM No permissions to access a key", "ASK 1236 10.0.0.1:6379"] {
             assert!(read_server_info(&refusing(line)).is_ok(), "{line}");
-            assert!(next_questions(&refusing(line)).is_some(), "{line}");
+            assert!(info_fallback_commands(&refusing(line)).is_some(), "{line}");
         }
         assert_eq!(read_server_info(&refusing("MOVED 1236 10.0.0.1:6379")).unwrap_err().code, NodeErrorKind::NotMaster);
 
@@ -360,7 +363,7 @@ mod tests {
         let refused =
             redis::parse_redis_value(b"-ERR unknown command 'EVAL', with args beginning with: 'return 0' \r\n")
                 .unwrap();
-        let mut answers = vec![bulk(""); EVAL];
+        let mut answers = vec![bulk(""); EVAL_REPLY_INDEX];
         answers.push(refused);
         let fault = read_server_info(&answers).unwrap_err();
         assert_eq!(&*fault.message, "the server refuses EVAL, which locks need: ERR unknown command 'EVAL'");
@@ -369,12 +372,12 @@ mod tests {
     #[test]
     fn a_server_whose_answers_belong_to_other_commands_does_not_vote() {
         let unknown = redis::parse_redis_value(b"-ERR unknown command 'PROXY'\r\n").unwrap();
-        let mut answers = vec![bulk(""); EVAL + 1];
+        let mut answers = vec![bulk(""); EVAL_REPLY_INDEX + 1];
         answers[0] = unknown;
         let fault = read_server_info(&answers).unwrap_err();
         assert_eq!(fault.code, NodeErrorKind::Protocol);
         assert!(fault.message.ends_with("not sent: ERR unknown command 'PROXY'"), "{}", fault.message);
-        answers[EVAL] = Value::Int(0);
+        answers[EVAL_REPLY_INDEX] = Value::Int(0);
         assert!(read_server_info(&answers).is_ok(), "the server only refuses INFO");
     }
 
@@ -399,14 +402,17 @@ mod tests {
     #[test]
     fn a_server_that_refuses_info_only_in_scripts_is_asked_once_more() {
         let refused = redis::parse_redis_value(b"-ERR This Redis command is not allowed from script\r\n").unwrap();
-        let mut answers = vec![Value::Int(0); EVAL + 1];
+        let mut answers = vec![Value::Int(0); EVAL_REPLY_INDEX + 1];
         answers[0] = refused.clone();
-        assert_eq!(next_questions(&answers).unwrap().len(), SECTIONS.len());
-        add(&mut answers, &[refused.clone(), refused.clone()]);
+        assert_eq!(info_fallback_commands(&answers).unwrap().len(), SECTIONS.len());
+        merge_info(&mut answers, &[refused.clone(), refused.clone()]);
         assert_eq!(answers[0], refused);
-        add(&mut answers, &[bulk("# Server\r\nrun_id:abc\r\n"), bulk("# Replication\r\nrole:slave\r\n"), refused]);
+        merge_info(
+            &mut answers,
+            &[bulk("# Server\r\nrun_id:abc\r\n"), bulk("# Replication\r\nrole:slave\r\n"), refused],
+        );
         assert_eq!(read_server_info(&answers).unwrap_err().code, NodeErrorKind::NotMaster);
-        assert!(next_questions(&answers).is_none());
+        assert!(info_fallback_commands(&answers).is_none());
     }
 
     #[test]

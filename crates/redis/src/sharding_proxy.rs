@@ -8,7 +8,7 @@ use quorlock_core::{NodeError, NodeErrorKind};
 use redis::{Pipeline, Value};
 
 use super::options::Options;
-use super::server_info::{HELLO, probe_key};
+use super::server_info::{HELLO_REPLY_INDEX, probe_key};
 
 /// With two servers, the chance that this many keys are all on the same one is 1 in 32,768.
 const PROBES: usize = 16;
@@ -16,7 +16,8 @@ const READ_RUN_ID: &str = "return redis.call('INFO', 'server'):match('run_id:%w+
 
 /// The probes, if the answers of the handshake show that `HELLO` or `CLIENT ID` did not reach an ordinary server.
 pub(super) fn probes(options: &Options, answers: &[Value]) -> Option<Pipeline> {
-    let is_direct = matches!((answers.get(HELLO), answers.last()), (Some(Value::Map(_)), Some(Value::Int(_))));
+    let is_direct =
+        matches!((answers.get(HELLO_REPLY_INDEX), answers.last()), (Some(Value::Map(_)), Some(Value::Int(_))));
     if is_direct {
         return None;
     }

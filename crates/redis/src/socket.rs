@@ -18,12 +18,12 @@ use tokio::net::UnixStream;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{sleep, timeout};
 
-use super::lookup::Place;
+use super::lookup::Endpoint;
 use super::options::{Address, Options};
 use super::{fault, tls};
 
 /// After this long without an answer from one address, the client also tries the next one, as Node.js does.
-pub(super) const NEXT_ADDRESS: Duration = Duration::from_millis(250);
+pub(super) const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// After this long without traffic, TCP asks the other side whether it is still there.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 /// Time between two such questions. On Linux `USER_TIMEOUT` closes the connection when the second one is due, after 20
@@ -35,14 +35,16 @@ const USER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many bytes a packet has at most besides its headers, in both directions. Each network that carries IPv6 carries them.
 /// Some tunnels lose larger packets, and neither side hears of it. Then TCP repeats the same packet until the connection ends.
 #[cfg(target_os = "linux")]
-const PACKET: u32 = 1220;
+const TCP_MSS: u32 = 1220;
 /// After this long without an answer to the TLS handshake, the client asks the server without TLS.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TLS_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Connects to the first of these places that works, and returns it. The caller limits the time.
-pub(super) async fn dial(places: &[Place]) -> Result<(TcpStream, &Place), NodeError> {
-    let stream = race(places.iter().map(|place| open_tcp(place.address).boxed()).collect(), NEXT_ADDRESS).await?;
-    tune(&stream).map_err(|error| fault::from_io(&error, "set socket options"))?;
+pub(super) async fn dial(places: &[Endpoint]) -> Result<(TcpStream, &Endpoint), NodeError> {
+    let stream =
+        race_staggered(places.iter().map(|place| open_tcp(place.address).boxed()).collect(), CONNECTION_ATTEMPT_DELAY)
+            .await?;
+    set_socket_options(&stream).map_err(|error| fault::from_io(&error, "set socket options"))?;
     let peer = stream.peer_addr().ok();
     let place = places.iter().find(|place| Some(place.address) == peer).unwrap_or(&places[0]);
     Ok((stream, place))
@@ -55,7 +57,7 @@ pub(super) async fn dial_unix(path: &Path) -> Result<UnixStream, NodeError> {
 }
 
 /// "Happy Eyeballs" (RFC 8305): each try begins when the one before fails or takes this long. The first one that succeeds wins.
-pub(super) async fn race<T>(
+pub(super) async fn race_staggered<T>(
     tries: Vec<BoxFuture<'_, Result<T, NodeError>>>,
     patience: Duration,
 ) -> Result<T, NodeError> {
@@ -86,7 +88,7 @@ async fn connect(address: SocketAddr) -> std::io::Result<TcpStream> {
 async fn connect_with(socket: TcpSocket, address: SocketAddr) -> std::io::Result<TcpStream> {
     // The server learns the size with the first packet.
     #[cfg(target_os = "linux")]
-    SockRef::from(&socket).set_tcp_mss(PACKET)?;
+    SockRef::from(&socket).set_tcp_mss(TCP_MSS)?;
     let stream = socket.connect(address).await?;
     // If no server listens on a local port, the system may choose that very port for the client's end, and connect it to itself.
     if stream.local_addr()? == address {
@@ -97,7 +99,7 @@ async fn connect_with(socket: TcpSocket, address: SocketAddr) -> std::io::Result
     Ok(stream)
 }
 
-fn tune(stream: &TcpStream) -> std::io::Result<()> {
+fn set_socket_options(stream: &TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE_INTERVAL))?;
@@ -113,28 +115,32 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 /// Connects to the first of these places that works, and returns it, too.
 pub(super) async fn open<'a>(
     options: &Options,
-    places: &'a [Place],
-) -> Result<(Box<dyn Stream>, &'a Place), NodeError> {
+    places: &'a [Endpoint],
+) -> Result<(Box<dyn Stream>, &'a Endpoint), NodeError> {
     let (stream, place) = dial(places).await?;
-    Ok((secure(options, place, stream).await?, place))
+    Ok((wrap_tls(options, place, stream).await?, place))
 }
 
-pub(super) async fn secure(options: &Options, place: &Place, stream: TcpStream) -> Result<Box<dyn Stream>, NodeError> {
+pub(super) async fn wrap_tls(
+    options: &Options,
+    place: &Endpoint,
+    stream: TcpStream,
+) -> Result<Box<dyn Stream>, NodeError> {
     let Some(settings) = &options.tls else { return Ok(Box::new(stream)) };
     let other_names = configured_names(options, place);
     // A Sentinel has only a second for its answer, and the test must end before that.
-    let delay = if options.is_sentinel { PATIENCE / 2 } else { PATIENCE };
+    let delay = if options.is_sentinel { TLS_PROBE_TIMEOUT / 2 } else { TLS_PROBE_TIMEOUT };
     tokio::select! {
         secured = tls::wrap(settings, &place.host, &other_names, stream) => Ok(Box::new(secured?)),
-        true = async { sleep(delay).await; answers_without_tls(slice::from_ref(place)).await }, if !options.have_worked => {
-            Err(NodeError::new(NodeErrorKind::Tls, tls::WITHOUT))
+        true = async { sleep(delay).await; answers_without_tls(slice::from_ref(place)).await }, if !options.has_connected => {
+            Err(NodeError::new(NodeErrorKind::Tls, tls::NO_TLS_MESSAGE))
         }
     }
 }
 
 /// The host names in the settings, if `place` is an IP address that a cluster or a Sentinel has announced for one of its own kind.
 /// Providers such as Azure give all servers of a cluster one certificate, which has only the name that users put into their URL.
-fn configured_names<'a>(options: &'a Options, place: &Place) -> Vec<&'a str> {
+fn configured_names<'a>(options: &'a Options, place: &Endpoint) -> Vec<&'a str> {
     let Address::Tcp { hosts } = &options.address else { return Vec::new() };
     let is_ip = |host: &str| host.parse::<IpAddr>().is_ok();
     let is_configured = hosts.iter().any(|(host, _)| **host == *place.host);
@@ -145,7 +151,7 @@ fn configured_names<'a>(options: &'a Options, place: &Place) -> Vec<&'a str> {
 }
 
 /// A server without TLS takes the TLS handshake for the start of a command, and waits for the rest.
-pub(super) async fn answers_without_tls(places: &[Place]) -> bool {
+pub(super) async fn answers_without_tls(places: &[Endpoint]) -> bool {
     let Ok((mut stream, _)) = dial(places).await else { return false };
     stream.write_all(b"PING\r\n").await.is_ok() && matches!(stream.read_u8().await, Ok(b'+' | b'-'))
 }
@@ -158,7 +164,7 @@ mod tests {
     use socket2::{Domain, Socket, Type};
 
     use super::*;
-    use crate::lookup::look_up;
+    use crate::lookup::resolve;
     use crate::options::IpFamily;
 
     fn run<T>(work: impl Future<Output = T>) -> T {
@@ -174,7 +180,7 @@ mod tests {
 
     fn connected_to(addresses: Vec<SocketAddr>) -> Result<SocketAddr, NodeError> {
         let tries = addresses.into_iter().map(|address| open_tcp(address).boxed()).collect();
-        run(race(tries, NEXT_ADDRESS)).map(|stream| stream.peer_addr().unwrap())
+        run(race_staggered(tries, CONNECTION_ATTEMPT_DELAY)).map(|stream| stream.peer_addr().unwrap())
     }
 
     #[test]
@@ -222,7 +228,7 @@ mod tests {
         let connected = run(open_tcp(address)).unwrap();
         let (accepted, _) = listener.accept().unwrap();
         for side in [SockRef::from(&connected), SockRef::from(&accepted)] {
-            assert!(side.tcp_mss().unwrap() <= PACKET);
+            assert!(side.tcp_mss().unwrap() <= TCP_MSS);
         }
     }
 
@@ -232,7 +238,7 @@ mod tests {
         let dialed = |family| {
             let address = Address::Tcp { hosts: vec![("localhost".into(), address.port())] };
             let options = Options { family, ..Options::new(address) };
-            run(async { dial(&look_up(&options).await?).await.map(|(stream, _)| stream.peer_addr().unwrap()) })
+            run(async { dial(&resolve(&options).await?).await.map(|(stream, _)| stream.peer_addr().unwrap()) })
         };
         assert_eq!(dialed(IpFamily::V4), Ok(address));
         assert_eq!(dialed(IpFamily::Any), Ok(address));

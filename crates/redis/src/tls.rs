@@ -45,13 +45,13 @@ pub(super) async fn wrap(
     let server =
         server.map_err(|_| fault("tls.servername, or else the host, is neither a host name nor an address"))?;
     let stream = TlsConnector::from(Arc::new(config)).connect(server, stream).await;
-    stream.map_err(|error| refusal(&error))
+    stream.map_err(|error| handshake_error(&error))
 }
 
-pub(super) const WITHOUT: &str = "the server does not use TLS";
+pub(super) const NO_TLS_MESSAGE: &str = "the server does not use TLS";
 
 /// What to say instead of the errors of rustls that contain these words.
-const REASONS: [(&str, &str); 10] = [
+const ERROR_HINTS: [(&str, &str); 10] = [
     // `openssl x509 -req` makes certificates of version 1 unless it gets extensions. rustls does not read them.
     ("UnsupportedCertVersion", "the certificate has version 1: give it a subjectAltName, which makes it version 3"),
     (
@@ -84,17 +84,17 @@ const REASONS: [(&str, &str); 10] = [
         "the server wants a client certificate: give tls.cert and tls.key (in a URL: ?ssl_certfile=FILE&ssl_keyfile=FILE)",
     ),
     ("alert: UnknownCA", "the server does not trust the authority that has signed the client certificate"),
-    ("InvalidContentType", WITHOUT),
+    ("InvalidContentType", NO_TLS_MESSAGE),
 ];
 
 /// The fault of a server that refuses TLS, or that the client refuses.
-pub(super) fn refusal(error: &io::Error) -> NodeError {
+pub(super) fn handshake_error(error: &io::Error) -> NodeError {
     if error.kind() != io::ErrorKind::InvalidData {
         // A proxy does this while its server restarts.
         return NodeError::new(NodeErrorKind::Connect, "the connection was closed in the TLS handshake");
     }
     let text = error.to_string();
-    let reason = REASONS.iter().find(|(words, _)| text.contains(words)).map(|(_, reason)| *reason);
+    let reason = ERROR_HINTS.iter().find(|(words, _)| text.contains(words)).map(|(_, reason)| *reason);
     // After a brace come bytes of the certificate, as numbers.
     fault(format!("handshake: {}", reason.unwrap_or_else(|| text.split(" { ").next().unwrap_or_default())))
 }
@@ -104,7 +104,7 @@ fn config(options: &TlsOptions, other_names: Vec<ServerName<'static>>) -> Result
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| fault(format!("protocol versions: {error}")))?;
-    let trusted = match (&options.ca, options.accept_any) {
+    let trusted = match (&options.ca, options.danger_accept_invalid_certs) {
         (Some(ca), false) => Some(trusted(ca, &provider)?),
         (None, false) => return Err(fault("tls.ca is missing")),
         (_, true) => None,
@@ -147,31 +147,31 @@ fn certificates(pem: &str, option: &str) -> Result<Vec<CertificateDer<'static>>,
 
 /// The last PEM texts that were read, when, and their certificates. Reading those of Node.js takes a tenth of a second, which each try to
 /// connect would cost all nodes.
-static KNOWN: Mutex<Vec<(String, Instant, Arc<Trusted>)>> = Mutex::new(Vec::new());
-const KNOWN_MAX: usize = 8;
+static CA_CACHE: Mutex<Vec<(String, Instant, Arc<TrustStore>)>> = Mutex::new(Vec::new());
+const CA_CACHE_LEN: usize = 8;
 /// After this time, the client reads them again, since some may have expired.
-const READ_AGAIN: Duration = Duration::from_secs(3600);
+const CA_CACHE_TTL: Duration = Duration::from_secs(3600);
 
-fn trusted(ca: &str, provider: &Arc<CryptoProvider>) -> Result<Arc<Trusted>, NodeError> {
-    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-    known.retain(|(_, at, _)| at.elapsed() < READ_AGAIN);
+fn trusted(ca: &str, provider: &Arc<CryptoProvider>) -> Result<Arc<TrustStore>, NodeError> {
+    let mut known = CA_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    known.retain(|(_, at, _)| at.elapsed() < CA_CACHE_TTL);
     if let Some((_, _, trusted)) = known.iter().find(|(text, ..)| text == ca) {
         return Ok(trusted.clone());
     }
-    let trusted = Arc::new(Trusted::new(certificates(ca, "tls.ca")?, provider.clone())?);
-    known.truncate(KNOWN_MAX - 1);
+    let trusted = Arc::new(TrustStore::new(certificates(ca, "tls.ca")?, provider.clone())?);
+    known.truncate(CA_CACHE_LEN - 1);
     known.insert(0, (ca.to_owned(), Instant::now(), trusted.clone()));
     Ok(trusted)
 }
 
 /// The certificates that the user trusts.
 #[derive(Debug)]
-struct Trusted {
+struct TrustStore {
     certificates: Vec<CertificateDer<'static>>,
     authorities: Arc<WebPkiServerVerifier>,
 }
 
-impl Trusted {
+impl TrustStore {
     fn new(certificates: Vec<CertificateDer<'static>>, provider: Arc<CryptoProvider>) -> Result<Self, NodeError> {
         let trust = |certificates: Vec<CertificateDer<'static>>| {
             let mut roots = RootCertStore::empty();
@@ -204,7 +204,7 @@ fn is_for_another_name(verdict: &Result<ServerCertVerified, rustls::Error>) -> b
 #[derive(Debug)]
 struct Verifier {
     /// `None` with `rejectUnauthorized: false`: the connection is encrypted, but any server is accepted.
-    trusted: Option<Arc<Trusted>>,
+    trusted: Option<Arc<TrustStore>>,
     /// The certificate may be for one of these instead of the server's own name.
     other_names: Vec<ServerName<'static>>,
     accept_any_name: bool,
@@ -220,7 +220,7 @@ impl ServerCertVerifier for Verifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let Some(Trusted { certificates, authorities }) = self.trusted.as_deref() else {
+        let Some(TrustStore { certificates, authorities }) = self.trusted.as_deref() else {
             return Ok(ServerCertVerified::assertion());
         };
         let mut verdict = authorities.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);

@@ -34,9 +34,9 @@ impl ToRedisArgs for LockValue<'_> {
 }
 
 /// A key that belongs to a lock: the lock's key, and a suffix.
-pub(super) struct KeyWith<'a>(pub(super) &'a str, pub(super) &'static str);
+pub(super) struct SuffixedKey<'a>(pub(super) &'a str, pub(super) &'static str);
 
-impl ToRedisArgs for KeyWith<'_> {
+impl ToRedisArgs for SuffixedKey<'_> {
     fn write_redis_args<W: RedisWrite + ?Sized>(&self, out: &mut W) {
         let mut argument = out.writer_for_next_arg();
         // The bytes go to memory, which cannot fail.

@@ -1,7 +1,7 @@
 //! The right replies of a server whose keys are in any state.
 
 use super::super::script::{
-    ACQUIRE_FENCED, ENTER, EXTEND, EXTEND_MANY, LuaScript, NOTIFY_NEXT, RECORD_TOKENS, RELEASE, RELEASE_MANY, REPAIR,
+    ACQUIRE_FENCED, ENQUEUE, EXTEND, EXTEND_MANY, LuaScript, NOTIFY_NEXT, RECORD_TOKENS, RELEASE, RELEASE_MANY, REPAIR,
 };
 use super::source::Source;
 
@@ -27,7 +27,7 @@ pub(super) fn call_of(script: &[u8]) -> Option<Call> {
         (&ACQUIRE_FENCED, Call::AcquireFenced),
         (&RECORD_TOKENS, Call::RecordTokens),
         (&REPAIR, Call::Fill),
-        (&ENTER, Call::Enter),
+        (&ENQUEUE, Call::Enter),
         (&NOTIFY_NEXT, Call::Next),
     ];
     calls.into_iter().find(|(own, _)| is(own)).map(|(_, call)| call)

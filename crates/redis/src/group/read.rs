@@ -3,18 +3,18 @@
 use quorlock_core::{Command, Reply, ReplyEnvelope, Request};
 use redis::Value;
 
-use super::{is_listed, is_one_call, key_count, share_of};
-use crate::script::CallMode;
+use super::{is_single_eval, key_count, replies_with_array, share_of};
+use crate::script::SendMode;
 use crate::{command, node_lists};
 
 /// Reads the values of one group. A value that does not fit the command never counts as a vote. If the group must be
 /// sent again, returns the mode for that.
 pub(crate) fn read(
     group: &[Request],
-    mode: CallMode,
+    mode: SendMode,
     values: &[Value],
     answers: &mut Vec<ReplyEnvelope>,
-) -> Option<CallMode> {
+) -> Option<SendMode> {
     if let [request] = group
         && node_lists::is_about_records(request)
     {
@@ -26,21 +26,21 @@ pub(crate) fn read(
     // after it has removed a holder.
     let has_run_in_part =
         errors().count() < values.len() || share_of(group).is_some_and(|_| !errors().all(is_refused_unrun));
-    let repeat = CallMode { again: mode.again || has_run_in_part, ..mode };
+    let repeat = SendMode { is_resend: mode.is_resend || has_run_in_part, ..mode };
     // A server cannot lack a script that was sent as text.
-    if !mode.source && errors().any(|error| error.code() == "NOSCRIPT") {
-        return Some(CallMode { source: true, ..repeat });
+    if !mode.send_source && errors().any(|error| error.code() == "NOSCRIPT") {
+        return Some(SendMode { send_source: true, ..repeat });
     }
     // A server may refuse the queue. Then the lock ends without it.
     if group.iter().any(|request| command::waiter_to_dequeue(request, mode).is_some()) && errors().next().is_some() {
-        return Some(CallMode { alone: true, ..repeat });
+        return Some(SendMode { unbatched: true, ..repeat });
     }
     let is_release = matches!(group, [first, ..] if first.command == Command::Release);
     let single: Vec<Value>;
     let mut rest = values;
-    if is_one_call(group, mode) {
+    if is_single_eval(group, mode) {
         if errors().next().is_some() {
-            return Some(CallMode { alone: true, ..repeat });
+            return Some(SendMode { unbatched: true, ..repeat });
         }
         rest = match values {
             [Value::Array(answers)] if answers.len() == key_count(group) => answers,
@@ -51,7 +51,7 @@ pub(crate) fn read(
             }
             _ => &[],
         };
-    } else if is_listed(group) {
+    } else if replies_with_array(group) {
         // The script was called once for each key, and returns a list of one value each time.
         single = values.iter().map(only).collect();
         rest = &single;
@@ -60,9 +60,9 @@ pub(crate) fn read(
         let count = if request.command == Command::GetHolder { rest.len() } else { request.keys.len() };
         let (own, others) = rest.split_at(count.min(rest.len()));
         rest = others;
-        let mut reply = command::read(request, own);
+        let mut reply = command::decode(request, own);
         if let (true, Reply::Voted { no, .. } | Reply::Notified { no, .. }) =
-            (mode.again && request.command.is_release(), &mut reply)
+            (mode.is_resend && request.command.is_release(), &mut reply)
         {
             *no = 0;
         }
@@ -102,7 +102,7 @@ mod tests {
     use quorlock_core::{Keys, LockId, NodeErrorKind, QueueStatus};
     use std::time::Duration;
 
-    fn read_all(group: &[Request], mode: CallMode, values: &[Value]) -> Result<Vec<Reply>, CallMode> {
+    fn read_all(group: &[Request], mode: SendMode, values: &[Value]) -> Result<Vec<Reply>, SendMode> {
         let mut answers = Vec::new();
         match read(group, mode, values, &mut answers) {
             Some(mode) => Err(mode),
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_release_that_was_sent_before_does_not_tell_that_the_key_was_gone() {
-        let again = CallMode { again: true, ..HASH };
+        let again = SendMode { is_resend: true, ..HASH };
         let group = ["k", "l"].map(|key| request(Command::Release, Keys::one(key)));
         let nothing = Reply::Voted { yes: 0, no: 0, fault: None };
         assert_eq!(read_all(&group, again, &[Value::Int(1), Value::Int(0)]), Ok(vec![YES, nothing]));
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn a_release_is_repeated_without_the_queue_if_the_server_refuses_that() {
         let group = [Request { seat: Some(LockId::NIL), ..request(Command::Release, Keys::one("k")) }];
-        let alone = CallMode { alone: true, ..HASH };
+        let alone = SendMode { unbatched: true, ..HASH };
         assert_eq!(read_all(&group, HASH, &[error("NOPERM No permissions to access a key")]), Err(alone));
         assert_eq!(read_all(&group, alone, &[Value::Int(1)]), Ok(vec![YES]));
     }
@@ -218,13 +218,13 @@ mod tests {
     #[test]
     fn a_shared_call_that_fails_is_repeated_for_each_key() {
         let group = ["k", "l", "m"].map(|key| request(Command::Release, Keys::one(key)));
-        let alone = CallMode { alone: true, ..HASH };
+        let alone = SendMode { unbatched: true, ..HASH };
         assert_eq!(read_all(&group, HASH, &[error("NOPERM no")]), Err(alone));
         let unknown = [error("NOSCRIPT no")];
-        assert_eq!(read_all(&group, HASH, &unknown), Err(CallMode { source: true, ..HASH }));
-        assert_eq!(read_all(&group[..1], alone, &unknown), Err(CallMode { source: true, ..alone }));
+        assert_eq!(read_all(&group, HASH, &unknown), Err(SendMode { send_source: true, ..HASH }));
+        assert_eq!(read_all(&group[..1], alone, &unknown), Err(SendMode { send_source: true, ..alone }));
         // The call is not repeated a third time, whatever the server answers.
-        let last = read_all(&group[..1], CallMode { source: true, ..alone }, &unknown);
+        let last = read_all(&group[..1], SendMode { send_source: true, ..alone }, &unknown);
         assert!(matches!(last.as_deref(), Ok([Reply::Voted { yes: 0, no: 0, fault: Some(_) }])));
     }
 
@@ -245,7 +245,7 @@ mod tests {
             [Request { tokens, ..request(command, Keys::one("k")) }]
         };
         let list = |value: Value| [Value::Array(vec![value])];
-        let alone = CallMode { alone: true, ..HASH };
+        let alone = SendMode { unbatched: true, ..HASH };
         let is_fault = |group: &[Request], mode, values: &[Value]| {
             let replies = read_all(group, mode, values).unwrap();
             matches!(&replies[..], [Reply::Voted { yes: 0, no: 0, fault: Some(fault) }] if fault.code == NodeErrorKind::Protocol)
