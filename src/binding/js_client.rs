@@ -7,17 +7,17 @@ use std::rc::Rc;
 
 use quorlock_core::{AcquireParams, Event, Keys, MAX_PERMITS, RetryPolicy};
 
-use super::settings::{CallConfig, span};
+use super::settings::{CallConfig, duration_from_ms};
 use super::table::{KEEP, NO_WAIT, RENEW, SHARED};
 use quorlock_client::Client;
 
-pub(super) struct JsClient {
+pub(super) struct ScopedClient {
     client: Client,
     prefix: String,
     retry: RetryPolicy,
 }
 
-impl Deref for JsClient {
+impl Deref for ScopedClient {
     type Target = Client;
 
     fn deref(&self) -> &Client {
@@ -25,7 +25,7 @@ impl Deref for JsClient {
     }
 }
 
-impl JsClient {
+impl ScopedClient {
     pub(super) fn new(client: Client, prefix: String, retry: RetryPolicy) -> Rc<Self> {
         Rc::new(Self { client, prefix, retry })
     }
@@ -53,13 +53,13 @@ impl JsClient {
     ) -> u32 {
         let has = |flag: usize| flags & flag as u32 != 0;
         let retry = if has(NO_WAIT) { RetryPolicy::NO_WAIT } else { retry };
-        let mut call = AcquireParams::new(keys, span(ttl), has(RENEW), retry);
+        let mut call = AcquireParams::new(keys, duration_from_ms(ttl), has(RENEW), retry);
         call.keep_until_ttl = has(KEEP);
         call.shared = has(SHARED);
         if let Some(CallConfig { limit, max_hold }) = config {
             call.limit = limit.map_or(1, |limit| limit as usize).clamp(1, MAX_PERMITS);
-            call.max_hold = max_hold.map(span);
+            call.max_hold = max_hold.map(duration_from_ms);
         }
-        self.client.call(|slot| Event::Acquire { slot, call })
+        self.client.submit(|slot| Event::Acquire { slot, call })
     }
 }

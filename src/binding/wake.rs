@@ -18,9 +18,9 @@ unsafe impl Send for Raw {}
 unsafe impl Sync for Raw {}
 
 /// It keeps the event loop alive only between `hold` and `unhold`.
-pub(super) struct Wake(RwLock<Option<Raw>>);
+pub(super) struct EventLoopWaker(RwLock<Option<Raw>>);
 
-impl Wake {
+impl EventLoopWaker {
     /// Tools that look for open handles see `resource`, and ask its method `hasRef`.
     ///
     /// # Safety
@@ -96,6 +96,6 @@ fn check(status: sys::napi_status) -> Result<()> {
 /// The environment ends. Node.js frees the function after this call.
 unsafe extern "C" fn ended(_env: sys::napi_env, own: *mut c_void, _hint: *mut c_void) {
     // SAFETY: `new` has given this pointer, and Node.js calls this once.
-    let own = unsafe { Arc::from_raw(own.cast::<Wake>().cast_const()) };
+    let own = unsafe { Arc::from_raw(own.cast::<EventLoopWaker>().cast_const()) };
     *own.0.write().unwrap_or_else(PoisonError::into_inner) = None;
 }

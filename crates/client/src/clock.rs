@@ -6,17 +6,17 @@ use std::time::{Duration, SystemTime};
 
 use quorlock_core::Instant;
 
-static START: LazyLock<Reading> = LazyLock::new(Reading::now);
+static START: LazyLock<RawInstant> = LazyLock::new(RawInstant::now);
 
 /// Time since the first reading. It includes the time that the computer was suspended, which counts against a lock's
 /// validity. On Linux this is the larger one of `CLOCK_BOOTTIME` and `CLOCK_MONOTONIC`.
 pub(crate) fn now() -> Instant {
-    Instant::from_nanos(Reading::now().since(&START))
+    Instant::from_nanos(RawInstant::now().since(&START))
 }
 
 /// The wall clock in microseconds since 1970. `System::wall` says what depends on it. No lock's validity
 /// does.
-pub(crate) fn wall() -> u64 {
+pub(crate) fn unix_micros() -> u64 {
     micros(unix_epoch_now())
 }
 
@@ -27,14 +27,14 @@ fn micros(span: Duration) -> u64 {
 /// The clock of one engine.
 pub(super) enum Clock {
     System,
-    Hand(ManualClock),
+    Manual(ManualClock),
 }
 
 impl Clock {
     pub(super) fn now(&self) -> Instant {
         match self {
             Self::System => now(),
-            Self::Hand(clock) => clock.now(),
+            Self::Manual(clock) => clock.now(),
         }
     }
 
@@ -42,7 +42,7 @@ impl Clock {
     pub(super) fn unix_time(&self, moment: Instant) -> Duration {
         match self {
             Self::System => unix_epoch_now().saturating_sub(now().saturating_duration_since(moment)),
-            Self::Hand(clock) => clock.epoch + moment.saturating_duration_since(Instant::default()),
+            Self::Manual(clock) => clock.epoch + moment.saturating_duration_since(Instant::default()),
         }
     }
 }
@@ -90,13 +90,13 @@ fn nanos(clock: rustix::time::ClockId) -> u64 {
 }
 
 #[cfg(target_os = "linux")]
-struct Reading {
+struct RawInstant {
     boot: u64,
     monotonic: u64,
 }
 
 #[cfg(target_os = "linux")]
-impl Reading {
+impl RawInstant {
     fn now() -> Self {
         use rustix::time::ClockId;
         Self { boot: nanos(ClockId::Boottime), monotonic: nanos(ClockId::Monotonic) }
@@ -113,7 +113,7 @@ impl Reading {
 struct Reading(u64);
 
 #[cfg(target_vendor = "apple")]
-impl Reading {
+impl RawInstant {
     fn now() -> Self {
         Self(nanos(rustix::time::ClockId::Monotonic))
     }
@@ -128,7 +128,7 @@ impl Reading {
 struct Reading(std::time::Instant);
 
 #[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
-impl Reading {
+impl RawInstant {
     fn now() -> Self {
         Self(std::time::Instant::now())
     }
@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn the_manual_clock_moves_only_by_hand_and_only_forward() {
         let hand = ManualClock::new();
-        let clock = Clock::Hand(hand.clone());
+        let clock = Clock::Manual(hand.clone());
         let born = clock.unix_time(clock.now());
         std::thread::sleep(Duration::from_millis(2));
         assert_eq!(clock.now(), Instant::default());

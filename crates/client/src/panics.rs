@@ -9,24 +9,24 @@ use futures::FutureExt;
 use super::shared_engine::SharedEngine;
 
 /// Runs one of the engine's tasks. A panic in it breaks the engine.
-pub(super) async fn contained_task(engine: Arc<SharedEngine>, task: impl Future<Output = ()>) {
+pub(super) async fn catch_task_panic(engine: Arc<SharedEngine>, task: impl Future<Output = ()>) {
     if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
-        engine.break_down(words_of(&*panic));
+        engine.poison(panic_message(&*panic));
     }
 }
 
 /// Runs `work` for a JavaScript thread. A panic breaks the engine and is caught here, since it would end the process.
-pub(super) fn contained<T>(engine: &SharedEngine, work: impl FnOnce() -> T) -> Option<T> {
+pub(super) fn catch_panic<T>(engine: &SharedEngine, work: impl FnOnce() -> T) -> Option<T> {
     match catch_unwind(AssertUnwindSafe(work)) {
         Ok(result) => Some(result),
         Err(panic) => {
-            engine.break_down(words_of(&*panic));
+            engine.poison(panic_message(&*panic));
             None
         }
     }
 }
 
-fn words_of(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     text.unwrap_or("it has no message").to_owned()
 }

@@ -5,82 +5,82 @@ use quorlock_core::Platform;
 
 use super::clock::{self, ManualClock};
 
-const AHEAD: usize = 512;
+const RANDOM_BUFFER_WORDS: usize = 512;
 
 /// In microseconds. Clocks that are closer together count as equal: the network's delay makes a comparison inaccurate.
-const CLOSE: u64 = 1_000_000;
+const CLOCK_TOLERANCE_US: u64 = 1_000_000;
 
 /// How far the servers' clocks are ahead of this machine's, in microseconds. Ids begin with the time at which the lock was wanted, and
 /// other processes compute its age from that. So all use the servers' time.
 #[derive(Default)]
-pub(super) struct ServerClocks {
+pub(super) struct ClockOffsets {
     /// `None` for a server that has not told its clock.
-    ahead: Vec<Option<i64>>,
+    offsets_us: Vec<Option<i64>>,
     /// What a majority of the servers agree on.
     agreed: Option<i64>,
 }
 
-impl ServerClocks {
+impl ClockOffsets {
     pub(super) fn new(servers: usize) -> Self {
-        Self { ahead: vec![None; servers], agreed: None }
+        Self { offsets_us: vec![None; servers], agreed: None }
     }
 
     pub(super) fn note(&mut self, server: usize, clock: u64, own: u64) {
-        self.ahead[server] = Some(clock.wrapping_sub(own).cast_signed());
-        let mut known: Vec<i64> = self.ahead.iter().flatten().copied().collect();
+        self.offsets_us[server] = Some(clock.wrapping_sub(own).cast_signed());
+        let mut known: Vec<i64> = self.offsets_us.iter().flatten().copied().collect();
         known.sort_unstable();
-        let majority = self.ahead.len() / 2 + 1;
-        let is_close = |window: &&[i64]| window[majority - 1].abs_diff(window[0]) <= CLOSE;
+        let majority = self.offsets_us.len() / 2 + 1;
+        let is_close = |window: &&[i64]| window[majority - 1].abs_diff(window[0]) <= CLOCK_TOLERANCE_US;
         let agreed = known.windows(majority).find(is_close).map(|window| window[majority / 2]);
-        self.agreed = agreed.map(|ahead| if ahead.unsigned_abs() <= CLOSE { 0 } else { ahead });
+        self.agreed = agreed.map(|ahead| if ahead.unsigned_abs() <= CLOCK_TOLERANCE_US { 0 } else { ahead });
     }
 
     /// The servers' time. `None` if it is unknown. Nodes in this process have its own clock.
     fn time(&self, own: u64) -> Option<u64> {
-        if self.ahead.is_empty() { Some(own) } else { self.agreed.map(|ahead| own.saturating_add_signed(ahead)) }
+        if self.offsets_us.is_empty() { Some(own) } else { self.agreed.map(|ahead| own.saturating_add_signed(ahead)) }
     }
 }
 
-pub(super) struct RandomPool {
-    words: [u64; AHEAD],
+pub(super) struct OsPlatform {
+    words: [u64; RANDOM_BUFFER_WORDS],
     left: usize,
     /// The state of the generator, if a seed decides the numbers.
     seed: Option<u64>,
     /// Decides the wall clock, if there is one.
     hand: Option<ManualClock>,
-    pub(super) servers: ServerClocks,
+    pub(super) servers: ClockOffsets,
 }
 
-impl RandomPool {
+impl OsPlatform {
     pub(super) fn new(servers: usize) -> Self {
-        Self { words: [0; AHEAD], left: 0, seed: None, hand: None, servers: ServerClocks::new(servers) }
+        Self { words: [0; RANDOM_BUFFER_WORDS], left: 0, seed: None, hand: None, servers: ClockOffsets::new(servers) }
     }
 
     /// Gives the same numbers for the same seed. The wall clock follows the one that is moved by hand.
     pub(super) fn seeded(seed: u64, hand: ManualClock) -> Self {
-        Self { seed: Some(mixed(seed)), hand: Some(hand), ..Self::new(0) }
+        Self { seed: Some(splitmix64(seed)), hand: Some(hand), ..Self::new(0) }
     }
 
     /// The clock of this machine, in microseconds since 1970.
-    pub(super) fn own_wall(&self) -> u64 {
-        self.hand.as_ref().map_or_else(clock::wall, ManualClock::wall)
+    pub(super) fn local_unix_micros(&self) -> u64 {
+        self.hand.as_ref().map_or_else(clock::unix_micros, ManualClock::wall)
     }
 
     /// The time with which ids begin now. `None` if other processes may use another one.
-    pub(super) fn common_wall(&self) -> Option<u64> {
-        self.servers.time(self.own_wall())
+    pub(super) fn server_unix_micros(&self) -> Option<u64> {
+        self.servers.time(self.local_unix_micros())
     }
 
     fn fill(&mut self) {
-        self.left = AHEAD;
+        self.left = RANDOM_BUFFER_WORDS;
         if let Some(state) = &mut self.seed {
             for word in &mut self.words {
                 *state = state.wrapping_add(GOLDEN);
-                *word = mixed(*state);
+                *word = splitmix64(*state);
             }
             return;
         }
-        let mut bytes = [0; AHEAD * 8];
+        let mut bytes = [0; RANDOM_BUFFER_WORDS * 8];
         // Without random bits two holders could have the same id. So the engine must stop.
         getrandom::fill(&mut bytes).expect("the operating system gives random bytes");
         for (word, chunk) in self.words.iter_mut().zip(bytes.as_chunks().0) {
@@ -92,13 +92,13 @@ impl RandomPool {
 // The constants of SplitMix64.
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
-const fn mixed(state: u64) -> u64 {
+const fn splitmix64(state: u64) -> u64 {
     let word = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     word ^ (word >> 31)
 }
 
-impl Platform for RandomPool {
+impl Platform for OsPlatform {
     fn random_u64(&mut self) -> u64 {
         if self.left == 0 {
             self.fill();
@@ -109,7 +109,7 @@ impl Platform for RandomPool {
     }
 
     fn unix_micros(&mut self) -> u64 {
-        let own = self.own_wall();
+        let own = self.local_unix_micros();
         self.servers.time(own).unwrap_or(own)
     }
 }
@@ -122,9 +122,9 @@ mod tests {
 
     #[test]
     fn never_gives_a_number_twice() {
-        let mut system = RandomPool::new(0);
-        let words: BTreeSet<u64> = (0..AHEAD * 3).map(|_| system.random_u64()).collect();
-        assert_eq!(words.len(), AHEAD * 3);
+        let mut system = OsPlatform::new(0);
+        let words: BTreeSet<u64> = (0..RANDOM_BUFFER_WORDS * 3).map(|_| system.random_u64()).collect();
+        assert_eq!(words.len(), RANDOM_BUFFER_WORDS * 3);
     }
 
     #[test]
@@ -132,7 +132,7 @@ mod tests {
         const OWN: u64 = 1_750_000_000_000_000;
         const MINUTES: i64 = 900_000_000;
         let ahead = |servers, clocks: &[i64]| {
-            let mut all = ServerClocks::new(servers);
+            let mut all = ClockOffsets::new(servers);
             (0..).zip(clocks).for_each(|(server, ahead)| all.note(server, OWN.saturating_add_signed(*ahead), OWN));
             all.time(OWN).map(|time| time.cast_signed() - OWN.cast_signed())
         };
@@ -150,11 +150,11 @@ mod tests {
     #[test]
     fn only_the_same_seed_gives_the_same_numbers() {
         let words = |seed| {
-            let mut system = RandomPool::seeded(seed, ManualClock::new());
-            (0..AHEAD * 2).map(|_| system.random_u64()).collect::<Vec<_>>()
+            let mut system = OsPlatform::seeded(seed, ManualClock::new());
+            (0..RANDOM_BUFFER_WORDS * 2).map(|_| system.random_u64()).collect::<Vec<_>>()
         };
         let (one, other) = (words(0), words(1));
         assert_eq!(one, words(0));
-        assert_eq!(one.iter().chain(&other).collect::<BTreeSet<_>>().len(), AHEAD * 4);
+        assert_eq!(one.iter().chain(&other).collect::<BTreeSet<_>>().len(), RANDOM_BUFFER_WORDS * 4);
     }
 }

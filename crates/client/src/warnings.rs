@@ -7,27 +7,27 @@ use quorlock_core::{MembershipReply, NodeError, NodeErrorKind, Reply, TokenRejec
 use quorlock_redis::ServerInfo;
 
 /// The process is warned if its clock and a server's are further apart. Less only costs fenced locks a second round trip.
-const CLOCKS_APART: Duration = Duration::from_secs(5);
+const CLOCK_SKEW_THRESHOLD: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Warnings {
     /// The node and the topic of each warning that was given.
-    told: Vec<(usize, &'static str)>,
+    emitted: Vec<(usize, &'static str)>,
 }
 
 impl Warnings {
     /// Returns false if this node and topic were warned of before.
     pub(super) fn note(&mut self, node: usize, topic: &'static str) -> bool {
-        let is_news = !self.told.contains(&(node, topic));
+        let is_news = !self.emitted.contains(&(node, topic));
         if is_news {
-            self.told.push((node, topic));
+            self.emitted.push((node, topic));
         }
         is_news
     }
 
     /// The problem is over. If it comes back, it is news.
     pub(super) fn forget(&mut self, node: usize, topic: &'static str) {
-        self.told.retain(|told| *told != (node, topic));
+        self.emitted.retain(|told| *told != (node, topic));
     }
 }
 
@@ -69,7 +69,7 @@ fn from_clock(clock: u64, wall: u64) -> Option<(&'static str, String)> {
     let apart = Duration::from_micros(clock.abs_diff(wall));
     let side = if clock > wall { "ahead of" } else { "behind" };
     let text = || format!("the server's clock is {:.1} s {side} this process's", apart.as_secs_f64());
-    (apart > CLOCKS_APART).then(|| ("clock", text()))
+    (apart > CLOCK_SKEW_THRESHOLD).then(|| ("clock", text()))
 }
 
 #[cfg(test)]
@@ -78,7 +78,7 @@ mod tests {
 
     const WALL: u64 = 1_750_000_000_000_000;
 
-    const APART: u64 = CLOCKS_APART.as_micros() as u64;
+    const APART: u64 = CLOCK_SKEW_THRESHOLD.as_micros() as u64;
 
     fn told(clock: Option<u64>) -> Reply {
         Reply::TokensRejected {
