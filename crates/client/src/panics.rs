@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 
-use super::shared_engine::SharedEngine;
+use crate::shared_engine::SharedEngine;
 
 /// Runs one of the engine's tasks. A panic in it breaks the engine.
 pub(super) async fn catch_task_panic(engine: Arc<SharedEngine>, task: impl Future<Output = ()>) {

@@ -11,8 +11,8 @@ use quorlock_core::{
     Command, Instant, Keys, LockId, NodeError, ReplyEnvelope, Request, RequestId, TokenRange, subscriber_name,
 };
 
-use super::connect::Connected;
-use super::connection::Connection;
+use crate::connect::Connected;
+use crate::connection::Connection;
 
 /// If the checkup is interrupted, its key expires after this many milliseconds.
 const TTL_MS: u64 = 5000;

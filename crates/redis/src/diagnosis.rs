@@ -11,11 +11,11 @@ use quorlock_core::{NodeError, NodeErrorKind};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
-use super::login::CLOSED_IN_HANDSHAKE;
-use super::lookup::{Endpoint, add_discovery_context};
-use super::options::{Address, Options, TlsOptions};
-use super::socket::{answers_without_tls, dial, open};
-use super::tls;
+use crate::options::{Address, Options, TlsOptions};
+use crate::transport::dns::{Endpoint, add_discovery_context};
+use crate::transport::session::CLOSED_IN_HANDSHAKE;
+use crate::transport::tcp::{answers_without_tls, dial, open};
+use crate::transport::tls;
 
 /// How long a test may take.
 const TEST_TIMEOUT: Duration = Duration::from_secs(1);

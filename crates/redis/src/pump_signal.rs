@@ -1,11 +1,11 @@
 //! Lets several threads use one connection. One thread pumps at a time, and no work is left behind.
 //!
-//! The locks and atomics in `sync` come from the standard library and tokio. `crates/interleavings` replaces them: its
+//! The locks and atomics in `sync` come from the standard library and tokio. `crates/shuttle-tests` replaces them: its
 //! scheduler tries every order of the threads' steps.
 
 use std::sync::TryLockError;
 
-use super::sync::{AtomicBool, Mutex, Notify, Ordering};
+use crate::sync::{AtomicBool, Mutex, Notify, Ordering};
 
 /// Wakes the I/O thread's task when a connection has work, unless a thread is pumping already.
 #[derive(Default)]

@@ -7,8 +7,8 @@
 use quorlock_core::{NodeError, NodeErrorKind};
 use redis::{Pipeline, Value};
 
-use super::options::Options;
-use super::server_info::{HELLO_REPLY_INDEX, probe_key};
+use crate::handshake::{HELLO_REPLY_INDEX, probe_key};
+use crate::options::Options;
 
 /// With two servers, the chance that this many keys are all on the same one is 1 in 32,768.
 const PROBES: usize = 16;

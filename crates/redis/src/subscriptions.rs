@@ -11,9 +11,9 @@ use quorlock_core::NodeError;
 use redis::aio::MultiplexedConnection;
 use redis::{Pipeline, Value};
 
-use super::calls::{channel, is_sharded};
-use super::connection::PendingReplies;
-use super::fault;
+use crate::codec::pubsub::{channel, is_sharded};
+use crate::connection::PendingReplies;
+use crate::error;
 
 /// The server does not notify the waiters with this key prefix. Other prefixes on the connection are not affected.
 #[derive(Debug)]
@@ -74,7 +74,7 @@ impl Subscriptions {
             let Some((Some(key_prefix), _)) = self.unconfirmed.pop_front() else { continue };
             // If the connection has ended, the next one subscribes again.
             let fault = answer.unwrap_or_default().iter().find_map(|value| match value {
-                Value::ServerError(error) => Some(fault::from_server(error)),
+                Value::ServerError(error) => Some(error::from_server(error)),
                 _ => None,
             });
 

@@ -5,40 +5,20 @@
 #![forbid(unsafe_code)]
 
 mod admin_client;
-mod allowed;
-mod app;
-mod call;
-mod check;
 mod clock;
-mod connecting;
-mod differ;
-mod draw;
-mod draw_faults;
-mod heal;
-mod history;
-mod inject;
-mod link;
-mod lists;
-mod network;
-mod next;
+mod differential;
+mod event;
+mod invariants;
 mod plan;
-mod process;
-mod progress;
-mod queue;
 #[cfg(test)]
 mod regressions;
 mod rng;
 mod run;
-mod serving;
+mod scenarios;
 mod shrink;
-mod site;
-mod stage;
-mod stage_one_server;
-mod stage_overload;
-mod stage_restarts;
-mod stage_turns;
+mod simulation;
 mod trace;
-mod turns;
+mod world;
 
 use std::process::ExitCode;
 

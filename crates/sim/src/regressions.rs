@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use quorlock_core::Config;
 
-use super::clock::{Clock, MS};
-use super::draw::draw;
-use super::history::run;
-use super::plan::{FaultModel, Latency, Op, Plan};
-use super::rng::Rng;
-use super::stage_turns::share_keys;
+use crate::clock::{Clock, MS};
+use crate::plan::generate::draw;
+use crate::plan::{FaultModel, Latency, Op, Plan};
+use crate::rng::Rng;
+use crate::scenarios::fairness::share_keys;
+use crate::simulation::run;
 
 /// Runs a scenario on three healthy servers with three processes, once for each seed.
 fn check(seeds: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Vec<Op>)) {

@@ -5,9 +5,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
-use super::draw::draw;
-use super::history::{Stats, Violation, run, run_seed};
-use super::shrink::shrink;
+use crate::plan::generate::draw;
+use crate::shrink::shrink;
+use crate::simulation::{Stats, Violation, run, run_seed};
 
 /// Every seed that is a multiple of this runs twice, and must give the same history.
 const TWICE: u64 = 100;
@@ -40,7 +40,7 @@ pub(crate) fn main(words: &[String]) -> ExitCode {
         ["seeds", first, count, threads] => seeds(number(first), number(count), number(threads).max(1)),
         ["seed", seed] => one(number(seed)),
         ["find", first, count, threads] => find(number(first), number(count), number(threads).max(1)),
-        ["differ", socket, clock, count, first] => super::differ::main([socket, clock, count, first]),
+        ["differ", socket, clock, count, first] => crate::differential::main([socket, clock, count, first]),
         _ => {
             eprintln!("usage: seeds <first> <count> <threads>, seed <seed>, find <first> <count> <threads>");
             ExitCode::from(2)

@@ -1,7 +1,7 @@
 //! Looks for the smallest plan that still fails. Leaves out the faults and the calls one after the other.
 
-use super::history::{Outcome, run};
-use super::plan::Plan;
+use crate::plan::Plan;
+use crate::simulation::{Outcome, run};
 
 /// Returns a plan that breaks the same promise, and the outcome of its history.
 pub(crate) fn shrink(plan: &Plan, invariant: &str) -> (Plan, Outcome) {

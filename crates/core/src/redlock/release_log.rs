@@ -12,9 +12,11 @@ use alloc::collections::VecDeque;
 use core::time::Duration;
 
 use crate::context::MEMBERSHIP_SLOT;
-use crate::message::{Command, RequestMeta};
-use crate::redlock::net::{NO_REPLY_SEQ, RedlockContext, RequestBody};
-use crate::types::{Instant, Keys, LockId};
+use crate::id::LockId;
+use crate::keys::Keys;
+use crate::protocol::{Command, RequestMeta};
+use crate::redlock::context::{NO_REPLY_SEQ, RedlockContext, RequestBody};
+use crate::time::Instant;
 
 /// The log holds at most this many keys. A server deletes as many in some tens of milliseconds.
 const MAX_KEYS: usize = 10_000;

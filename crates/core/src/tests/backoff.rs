@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::script::{Fixture, Seeded, call, ms};
-use super::wake::OTHER;
+use super::fixture::{Fixture, Seeded, call, ms};
+use super::handover::OTHER;
 use crate::{AcquireParams, ClientEventKind, Event, RetryPolicy};
 
 /// The times of a call's attempts for a key that stays taken, and the time at which it fails.

@@ -1,6 +1,6 @@
 //! What a connection means for ids: each is made after the connections that it is sent on, and for them alone.
 
-use super::script::{Fixture, call, ms};
+use super::fixture::{Fixture, call, ms};
 use crate::{
     AcquireParams, ClientEventKind, Command, Event, Keys, LockId, NodeError, NodeErrorKind, NodeStatus, Reply,
     ReplyEnvelope, Request, RetryPolicy, ServerIdentity, Slot,
@@ -89,14 +89,14 @@ fn a_single_round_whose_connections_end_is_made_again_with_a_new_id() {
 fn a_single_round_fails_if_the_nodes_cannot_be_reached_again() {
     let (mut script, slot) = cut_in_a_single_round();
     (0..3).for_each(|node| script.down(node));
-    assert_eq!(script.run(slot, ms(0)), super::script::UNAVAILABLE);
+    assert_eq!(script.run(slot, ms(0)), crate::tests::fixture::UNAVAILABLE);
 }
 
 #[test]
 fn a_single_round_waits_only_once_for_connections_that_do_not_come_back() {
     let (mut script, slot) = cut_in_a_single_round();
     let connect_timeout = script.core.context.config.connect_timeout;
-    assert_eq!(script.run(slot, connect_timeout), super::script::UNAVAILABLE);
+    assert_eq!(script.run(slot, connect_timeout), crate::tests::fixture::UNAVAILABLE);
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_single_round_has_one_deadline_however_often_its_connection_breaks() {
         cut(&mut script, 0, &requests);
         connect(&mut script, 0, 7);
     }
-    assert_eq!(script.kinds, [(slot, super::script::UNAVAILABLE)]);
+    assert_eq!(script.kinds, [(slot, crate::tests::fixture::UNAVAILABLE)]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The user extends a lock.
 
-use super::script::{Fixture, call, ms};
+use super::fixture::{Fixture, call, ms};
 use crate::{AcquireParams, ClientEventKind, Command, Event, LossReason, NodeErrorKind};
 
 #[test]

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use super::fixture::{Fixture, UNAVAILABLE, call, config, ms};
 use super::node::TestNode;
-use super::script::{Fixture, UNAVAILABLE, call, config, ms};
 use crate::{
     AcquireParams, ClientEventKind, Command, Config, Event, Keys, LockId, LossReason, NodeErrorKind, NodeStatus,
     ReleaseResult, Request, RequestId, RestartGuard, RetryPolicy, ServerIdentity, Slot,

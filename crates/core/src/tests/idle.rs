@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::script::{Fixture, call, config, ms};
+use super::fixture::{Fixture, call, config, ms};
 use crate::{Command, Config, Event, NodeStatus, ServerIdentity};
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
 //! A lock that is kept: it ends when its ttl has passed since the grant, not with the user's function.
 
-use super::script::{Fixture, call, config, ms};
-use super::wake::patient;
+use super::fixture::{Fixture, call, config, ms};
+use super::handover::patient;
 use crate::{AcquireParams, ClientEventKind, Config, Event, LockId, ReleaseResult, RetryPolicy, Slot};
 
 const KEPT: ClientEventKind = ClientEventKind::Released(ReleaseResult::Kept);

@@ -1,28 +1,28 @@
 //! Tests of the engine, with scripted nodes and a clock that the test moves.
 
+mod accept;
 mod acquire;
 mod backoff;
 mod connections;
-mod contact;
 mod extend;
 mod failover;
 mod fencing;
-mod fill;
-mod hold;
+mod first_connect;
+pub(crate) mod fixture;
+mod handover;
 mod idle;
 mod keep;
-mod let_others_try;
-mod lines;
+mod local_queue;
 mod node;
 mod outdated;
-mod places;
 mod probation;
-mod queue;
 mod refusing;
 mod release;
+mod remote_queue;
+mod renewal;
+mod repair;
 mod restart;
 mod safety;
-pub(crate) mod script;
-mod taking;
+mod semaphore;
 mod votes;
-mod wake;
+mod yielding;

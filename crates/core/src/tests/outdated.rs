@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::script::{Fixture, UNAVAILABLE, call, config, ms};
+use super::fixture::{Fixture, UNAVAILABLE, call, config, ms};
 use crate::{
     AcquireParams, ClientEventKind, Config, Event, LossReason, NodeErrorKind, NodeStatus, RestartGuard, RetryPolicy,
     ServerIdentity, Slot, VoteReport,

@@ -1,6 +1,6 @@
 //! Which young servers a new process trusts.
 
-use super::script::{Fixture, call, ms};
+use super::fixture::{Fixture, call, ms};
 use crate::{
     AcquireParams, ClientEventKind, Command, Config, Event, Keys, LockId, Membership, MembershipRecord, NodeErrorKind,
     NodeStatus, Request, RequestId, RetryPolicy, ServerIdentity,

@@ -1,6 +1,6 @@
 //! A node that answers, and refuses all locks.
 
-use super::script::{Fixture, call, config, ms};
+use super::fixture::{Fixture, call, config, ms};
 use crate::{
     ClientEventKind, Event, MembershipReply, NodeChange, NodeError, NodeErrorKind, Reply, ReplyEnvelope, RequestId,
 };

@@ -1,6 +1,6 @@
 //! Releasing a lock, and the result of that.
 
-use super::script::{Fixture, call, ms};
+use super::fixture::{Fixture, call, ms};
 use crate::{
     AcquireParams, ClientEventKind, Command, Event, Keys, LossReason, NodeError, NodeErrorKind, NodeStatus,
     ReleaseResult, Reply, ReplyEnvelope, Slot,

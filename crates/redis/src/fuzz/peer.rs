@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
-use super::source::Source;
+use super::rng::Source;
 use super::{reference, server};
 
 /// What the client and the peer have sent.

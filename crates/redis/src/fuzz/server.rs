@@ -1,9 +1,9 @@
 //! The right replies of a server whose keys are in any state.
 
-use super::super::script::{
+use super::rng::Source;
+use crate::codec::script::{
     ACQUIRE_FENCED, ENQUEUE, EXTEND, EXTEND_MANY, LuaScript, NOTIFY_NEXT, RECORD_TOKENS, RELEASE, RELEASE_MANY, REPAIR,
 };
-use super::source::Source;
 
 /// The purpose of a script call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

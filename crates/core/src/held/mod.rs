@@ -1,0 +1,275 @@
+//! A held lock and the call that has it: what JavaScript is told, the hand-over inside this process, and the end.
+
+pub(crate) mod release;
+mod renewal;
+
+use core::time::Duration;
+
+use crate::acquire::Acquisition;
+use crate::api::{AcquireParams, ClientEventKind, LossReason, ReleaseResult};
+use crate::context::{CallContext, EngineContext};
+use crate::held::release::{Release, ReleaseCall, raise_fence};
+use crate::held::renewal::Renewal;
+use crate::keys::Keys;
+use crate::nodes::mask::NodeMask;
+use crate::protocol::ReplyEnvelope;
+use crate::queue::local::QueueHandle;
+use crate::redlock::lease::QuorumLease;
+use crate::redlock::replication::Comeback;
+use crate::redlock::tally::Tally;
+use crate::slab::SlotKey;
+use crate::time::Instant;
+
+/// With short round trips, some 100 ms have passed when the pauses have grown to this. So the client that has the key did not lose its round.
+const CONFLICT_BACKOFF: Duration = Duration::from_millis(20);
+
+pub(crate) fn millis(span: Duration) -> u32 {
+    u32::try_from(span.as_millis()).unwrap_or(u32::MAX)
+}
+
+/// A lock that a quorum has granted to this process. A hand-over only changes its holder.
+///
+/// After `granted`, the client has to `accept` it. `answer` and `tick` renew it, until it is lost, or `into_release` ends it.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct LocalLease {
+    pub(crate) hold: QuorumLease,
+    /// The call that has the lock.
+    pub(crate) holder: SlotKey,
+    /// JavaScript has accepted the grant of this holder.
+    pub(crate) is_accepted: bool,
+    /// By when JavaScript has to accept it, and how long it may be silent until then.
+    accept_by: (Instant, Duration),
+    /// The holder is done, and the lock stays taken until its ttl has passed.
+    pub(crate) is_kept: bool,
+    /// While the nodes shorten the keys of a kept lock: when the holder is told that it is kept, even without their answers.
+    report_kept_by: Option<Instant>,
+    /// The keys that the user has given. Those of a place have other names on the nodes.
+    pub(crate) call_keys: Keys,
+    pub(crate) queues: QueueHandle,
+    pub(crate) rounds: u32,
+    pub(crate) renewal: Renewal,
+}
+
+impl LocalLease {
+    pub(crate) fn granted(mut hold: QuorumLease, attempt: &Acquisition, context: &mut CallContext<'_>) -> Self {
+        if attempt.call.keep_until_ttl {
+            hold.set_keep_until(context.now + hold.ttl());
+        }
+        let mut lease = Self {
+            hold,
+            holder: context.call,
+            is_accepted: false,
+            accept_by: (context.now + attempt.time_to_accept(), attempt.time_to_accept()),
+            is_kept: false,
+            report_kept_by: None,
+            call_keys: attempt.call.keys.clone(),
+            queues: attempt.queues.clone(),
+            rounds: attempt.rounds,
+            renewal: Renewal::new(&attempt.call, context),
+        };
+        lease.renewal.schedule(lease.hold.deadline(), context);
+        lease
+    }
+
+    pub(crate) fn is_valid(&self, now: Instant) -> bool {
+        self.hold.is_valid(now)
+    }
+
+    pub(crate) fn is_lost(&self) -> bool {
+        self.hold.lost().is_some()
+    }
+
+    /// Whether the lock is still held, and has to stay taken because its ttl has not passed yet since the grant.
+    pub(crate) fn must_be_kept(&self, now: Instant) -> bool {
+        self.is_valid(now) && now < self.hold.lock().keep_until
+    }
+
+    /// The holder is done. The lock is not renewed any more, and no other call gets it before its ttl has passed.
+    pub(crate) fn keep_until_ttl(&mut self, context: &mut CallContext<'_>) {
+        self.is_kept = true;
+        self.hold.leave_taken(context);
+        self.ask(context);
+        let client = context.client();
+        client.held -= 1;
+        client.counters.released += 1;
+        if self.hold.has_manual_extension() {
+            context.notify(ClientEventKind::ExtendFailed);
+        }
+
+        // A node may have to answer a renewal first.
+        self.report_kept_by = Some(context.now + 2 * context.config.node_timeout);
+        self.report_kept(context);
+    }
+
+    /// Ends the holder's call once the nodes have shortened the keys. Its process may exit right after that.
+    pub(crate) fn report_kept(&mut self, context: &mut EngineContext) {
+        let Some(deadline) = self.report_kept_by else { return };
+        let is_waiting = context.now < deadline && !self.keep_expired(context.now);
+        if !is_waiting || !self.hold.lock().is_shortening(context) {
+            self.report_kept_by = None;
+            context.emit(self.holder, ClientEventKind::Released(ReleaseResult::Kept));
+        }
+    }
+
+    pub(crate) fn remaining(&self, now: Instant) -> Duration {
+        if self.is_valid(now) { self.hold.deadline().saturating_duration_since(now) } else { Duration::ZERO }
+    }
+
+    /// JavaScript accepts the grant, which is still valid.
+    pub(crate) fn accept(&mut self, context: &mut CallContext<'_>) {
+        let client = context.client();
+        client.held += 1;
+        client.counters.acquired += 1;
+        self.is_accepted = true;
+        if self.hold.lock().keep_until != Instant::default() {
+            self.hold.set_keep_until(context.now + self.hold.ttl());
+        }
+    }
+
+    /// A node has answered.
+    pub(crate) fn answer(&mut self, context: &mut CallContext<'_>, node: usize, answer: &ReplyEnvelope) {
+        let was_lost = self.is_lost();
+        let Some(heard) = self.hold.answer(context, node, answer) else { return };
+        if !self.is_kept {
+            if heard.has_refused
+                && heard.pause >= CONFLICT_BACKOFF
+                && context.node_lists.has_conflict()
+                && !self.is_lost()
+            {
+                // The node may be the only one that a process with another list uses, too. That process has the lock.
+                self.hold.mark_lost(LossReason::QuorumLost);
+            }
+            self.check_extension(context);
+            self.note_loss(context, was_lost);
+        }
+        self.report_kept(context);
+        self.ask(context);
+    }
+
+    pub(crate) fn on_node_ready(&mut self, context: &mut EngineContext, node: usize, comeback: Comeback) {
+        self.hold.on_node_ready(context, node, comeback);
+        self.ask(context);
+    }
+
+    /// Sends each node that is due its next request.
+    pub(crate) fn ask(&mut self, context: &mut EngineContext) {
+        self.hold.ask(context);
+    }
+
+    pub(crate) fn tick(&mut self, context: &mut CallContext<'_>) {
+        if !self.is_kept {
+            self.expire(context);
+            self.renew(context);
+        }
+        self.report_kept(context);
+        self.ask(context);
+    }
+
+    pub(crate) fn timer(&self) -> Instant {
+        let accept_by = if self.is_accepted { Instant::NEVER } else { self.accept_by.0 };
+        if self.is_lost() {
+            return accept_by;
+        }
+        let next = if self.is_kept { self.hold.lock().keep_until } else { self.hold.deadline().min(self.renewal.next) };
+        next.min(self.hold.lock().timer()).min(accept_by).min(self.report_kept_by.unwrap_or(Instant::NEVER))
+    }
+
+    /// Whether JavaScript has not accepted the grant in time, and has given no sign of life either.
+    pub(crate) fn accept_timed_out(&mut self, context: &mut EngineContext) -> bool {
+        let (by, silence) = &mut self.accept_by;
+        if self.is_accepted || context.now < *by {
+            return false;
+        }
+        *by = (*by).max(context.client(self.holder).last_heartbeat + *silence);
+        context.now >= *by
+    }
+
+    /// Whether the ttl of a kept lock is over.
+    pub(crate) fn keep_expired(&self, now: Instant) -> bool {
+        self.is_kept && now >= self.hold.lock().keep_until
+    }
+
+    /// Ends the lease if its deadline has passed.
+    pub(crate) fn expire(&mut self, context: &mut CallContext<'_>) {
+        if !self.is_lost() && context.now >= self.hold.deadline() {
+            self.hold.mark_lost(self.renewal.stopped().unwrap_or(LossReason::Expired));
+            self.note_loss(context, false);
+        }
+    }
+
+    /// Tells the holder if it has lost the lock.
+    fn note_loss(&mut self, context: &mut CallContext<'_>, was_lost: bool) {
+        // If JavaScript does not know yet that the lock was granted, it reads the grant later. That is a failed round.
+        let Some(reason) = self.hold.lost().filter(|_| !was_lost && self.is_accepted) else { return };
+        let client = context.client();
+        client.held -= 1;
+        client.counters.lost += 1;
+        if self.hold.has_manual_extension() {
+            context.notify(ClientEventKind::ExtendFailed);
+        }
+        context.notify(ClientEventKind::Lost(reason));
+    }
+
+    /// The user releases the lock, whether it is still valid or not.
+    pub(crate) fn into_release(self, context: &mut CallContext<'_>) -> Release {
+        let is_valid = self.is_valid(context.now);
+        if !self.is_lost() {
+            context.client().held -= 1;
+            if self.hold.has_manual_extension() {
+                context.notify(ClientEventKind::ExtendFailed);
+            }
+        }
+        let lock = self.hold.into_lock(context);
+        let lacking = lock.promises.iter().enumerate().filter(|(_, promise)| promise.lacks());
+        lacking.for_each(|(node, _)| raise_fence(context, &lock, node, false));
+        // Acquire and extend wait only for a share of the ttl, since later votes are worth little. A release is always
+        // useful.
+        let until = context.now + context.config.node_timeout;
+        let told = is_valid.then(|| Tally::new(context.nodes.len(), lock.keys.mask()));
+        let waiter = ReleaseCall {
+            call: self.holder,
+            tally: told,
+            answered: NodeMask::default(),
+            unmarked: NodeMask::default(),
+            until,
+        };
+        Release { lock, waiter: Some(waiter), asked_by: None }
+    }
+}
+
+// Hand-over inside this process.
+//
+// A lease is handed over without a request, if a quorum keeps the keys for long enough, and no node for longer than the next call wants.
+// A renewal under way goes on. Otherwise the lease is released, and the next call asks.
+// With fencing, each holder gets the next token of the lease's block.
+
+impl LocalLease {
+    /// Whether the next call may have the lease. Half of that call's ttl must be left if it renews, and nine tenths if not. More than its
+    /// ttl must not be left: if the process dies, others would wait for that. A call that may keep the lock wants a whole ttl, so it always
+    /// asks the nodes.
+    pub(crate) fn can_hand_over_to(&self, next: &AcquireParams, context: &EngineContext) -> bool {
+        let share = if next.renew { next.ttl / 2 } else { next.ttl / 10 * 9 };
+        let lock = self.hold.lock();
+        let is_long = !next.keep_until_ttl && lock.quorum_valid_until.saturating_duration_since(context.now) >= share;
+        let has_token = lock.extra.tokens.is_none_or(|tokens| tokens.first < tokens.last);
+        is_long && lock.max_expiry <= context.now + next.ttl && has_token
+    }
+
+    /// Gives the lease to the next waiting call.
+    pub(crate) fn hand_over(&mut self, context: &mut CallContext<'_>, next: &mut Acquisition) {
+        let call = context.call;
+        next.on_granted(context, call, self.hold.lock().slot);
+        (next.queues.place, next.keys) = (self.queues.place, self.hold.lock().keys.clone());
+        (self.holder, self.is_accepted) = (context.call, false);
+        self.accept_by = (context.now + next.time_to_accept(), next.time_to_accept());
+        self.rounds = next.rounds.max(1);
+        self.hold.hand_over(context, next.call.ttl);
+        self.renewal = Renewal::new(&next.call, context);
+        self.hold.set_keep_until(Instant::default());
+        if let Some(tokens) = &mut self.hold.extra().tokens {
+            tokens.first += 1;
+        }
+        self.renewal.schedule(self.hold.deadline(), context);
+        context.notify(ClientEventKind::Granted);
+    }
+}

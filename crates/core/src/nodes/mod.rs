@@ -1,0 +1,7 @@
+//! What the engine knows about each node.
+
+pub(crate) mod identity;
+pub(crate) mod mask;
+pub(crate) mod probation;
+pub(crate) mod status;
+pub(crate) mod table;

@@ -1,0 +1,453 @@
+//! The nodes: which of them vote, and since when their promises count.
+
+use alloc::sync::Arc;
+use core::time::Duration;
+
+use crate::api::{NodeChange, NodeStatus};
+use crate::config::Config;
+use crate::error::{NodeError, NodeErrorKind};
+use crate::nodes::identity::ServerIdentity;
+use crate::prelude::*;
+use crate::redlock::timing::{STALE_KEY_WAIT, UPTIME_RESOLUTION};
+use crate::time::Instant;
+
+#[derive(Clone, Debug, Hash)]
+struct NodeState {
+    status: NodeStatus,
+    /// Kept after a disconnect, since the same server may come back.
+    identity: Option<ServerIdentity>,
+    /// When the server last told its uptime.
+    identified_at: Instant,
+    /// When the server was last known to be connected.
+    last_connected_at: Instant,
+    /// The node casts no vote before that.
+    quarantine_end: Instant,
+    /// Since then its promise to keep a key counts, even in quarantine. Until then, another client may still count a vote from before
+    /// the restart.
+    extends_from: Instant,
+    /// After a restart or promotion, holders keep trying to restore their keys until then, even if other ids are in the way.
+    restore_end: Instant,
+    /// Sentinel is promoting a replica of this server. Until then at most, the node is asked for no new locks.
+    failover_end: Instant,
+    /// This process has noticed that the server restarted. Another server that ran beside the earlier one does not count.
+    has_restarted: bool,
+    /// At the first contact, the server may have lost its keys just before. Holders bring them back until then.
+    reclaim_end: Instant,
+    /// The server was young at the first contact, and casts no vote before that, unless the records vouch for it. See [`crate::nodes::probation`].
+    probation_end: Instant,
+    /// Only records that were asked for from then on can show that the server has forgotten nothing.
+    evidence_from: Instant,
+    /// The records are still being read, so clients are not told of the probation yet.
+    is_under_review: bool,
+    /// Until then a later version may lock there, and this one takes no new locks.
+    version_barrier_until: Instant,
+    /// Why the node does not vote; `None` if it does.
+    fault: Option<NodeError>,
+    /// How long it takes to answer. Zero before the first answer.
+    srtt: Duration,
+}
+
+impl NodeState {
+    fn votes_from(&self) -> Instant {
+        self.quarantine_end.max(self.probation_end)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct NodeTable {
+    list: Vec<NodeState>,
+    pub(crate) quorum: usize,
+    /// When the next quarantine ends.
+    next: Instant,
+    /// When a quorum first voted.
+    quorum_since: Instant,
+    /// When each node last answered. A connection may have been dead for long before this process finds that out.
+    heard_at: Vec<Instant>,
+    // What `node_states` tells of the nodes. No vote depends on it.
+    /// Since when no quorum can be reached. [`Moment::NEVER`] if one can.
+    pub(crate) no_quorum_since: Instant,
+    /// Why each server refused the last lock that it was asked for. It is asked all the same, so its next vote ends this.
+    pub(crate) refusals: Vec<Option<NodeError>>,
+    /// The state of each node that the clients were last told. `None` before the first report.
+    pub(crate) last_reported: Vec<Option<&'static str>>,
+}
+
+impl core::hash::Hash for NodeTable {
+    /// Without what is only told, and without `heard_at`, which would make nearly all states differ.
+    fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
+        (&self.list, self.next, self.quorum_since, self.no_quorum_since).hash(state);
+    }
+}
+
+/// The latest round trip counts as one part in this many.
+const SRTT_WEIGHT: u32 = 8;
+/// After an outage, servers start within this time of each other.
+const FULL_RESTART_WINDOW: Duration = Duration::from_secs(10);
+/// Sentinel notices a promotion after about a second. If the replica hangs, it waits for three minutes, while the primary works.
+const FAILOVER_PAUSE: Duration = Duration::from_secs(5);
+/// No server that answers sooner is far away, however near the others are.
+const SLOW_RTT_MIN: Duration = Duration::from_millis(10);
+
+impl NodeTable {
+    pub(crate) fn new(nodes: usize, quorum: usize) -> Self {
+        let node = || NodeState {
+            status: NodeStatus::Connecting,
+            identity: None,
+            identified_at: Instant::default(),
+            last_connected_at: Instant::default(),
+            quarantine_end: Instant::default(),
+            extends_from: Instant::default(),
+            restore_end: Instant::default(),
+            failover_end: Instant::default(),
+            has_restarted: false,
+            reclaim_end: Instant::default(),
+            probation_end: Instant::default(),
+            evidence_from: Instant::default(),
+            is_under_review: false,
+            version_barrier_until: Instant::default(),
+            fault: Some(NodeError::new(NodeErrorKind::Connect, "still connecting")),
+            srtt: Duration::ZERO,
+        };
+        Self {
+            list: (0..nodes).map(|_| node()).collect(),
+            quorum,
+            next: Instant::NEVER,
+            quorum_since: Instant::NEVER,
+            heard_at: vec![Instant::default(); nodes],
+            no_quorum_since: Instant::NEVER,
+            refusals: vec![None; nodes],
+            last_reported: vec![None; nodes],
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.list.len()
+    }
+
+    pub(crate) fn fault(&self, node: usize) -> Option<&NodeError> {
+        self.list[node].fault.as_ref()
+    }
+
+    /// Whether this process is connecting, and calls wait for the result.
+    pub(crate) fn is_connecting(&self, node: usize) -> bool {
+        self.list[node].status == NodeStatus::Connecting
+    }
+
+    pub(crate) fn status(&self, node: usize) -> &NodeStatus {
+        &self.list[node].status
+    }
+
+    /// How many nodes vote.
+    pub(crate) fn voter_count(&self) -> usize {
+        self.list.iter().filter(|node| node.fault.is_none() && node.status != NodeStatus::Connecting).count()
+    }
+
+    /// For how long a quorum has voted for this process. `None` before the first time.
+    pub(crate) fn quorum_age(&self, now: Instant) -> Option<Duration> {
+        (self.quorum_since != Instant::NEVER).then(|| now.saturating_duration_since(self.quorum_since))
+    }
+
+    /// What the server has said about itself, with its present uptime.
+    pub(crate) fn identity(&self, node: usize, now: Instant) -> Option<ServerIdentity> {
+        let NodeState { identity, identified_at: told_at, .. } = &self.list[node];
+        let identity = identity.clone()?;
+        let uptime = identity.uptime.map(|uptime| uptime.saturating_add(now.saturating_duration_since(*told_at)));
+        Some(ServerIdentity { uptime, ..identity })
+    }
+
+    /// See [`ServerIdentity::incarnation`].
+    pub(crate) fn incarnation(&self, node: usize) -> Option<Arc<str>> {
+        self.list[node].identity.as_ref()?.incarnation()
+    }
+
+    /// Takes the new status of one node. `in_use` is for how long processes have been able to lock, as far as nodes have
+    /// said. Returns what changed, also for other nodes that turn out to be the same server.
+    pub(crate) fn update(
+        &mut self,
+        config: &Config,
+        now: Instant,
+        node: usize,
+        status: NodeStatus,
+        in_use: Duration,
+    ) -> Vec<NodeChange> {
+        let in_use = in_use.max(now.saturating_duration_since(self.quorum_since));
+        let had_promised_elsewhere = self.duplicate_of(node).is_some_and(|first| !self.is_connected(first));
+        let record = &mut self.list[node];
+        match &status {
+            NodeStatus::Up(identity) => {
+                let before = record.identity.as_ref().map(|before| (before, record.last_connected_at));
+                let was_away = matches!(record.status, NodeStatus::Down(_));
+                let reclaim_end =
+                    config.reclaim_end_on_first_connect(now, identity, was_away).filter(|_| before.is_none());
+                if let Some(end) = config.quarantined_until(now, identity, before, in_use).max(reclaim_end) {
+                    record.quarantine_end = record.quarantine_end.max(end);
+                    // If the quarantine is over already, so is every round from before the restart.
+                    record.extends_from = if end > now { config.promises_from(now) } else { now };
+                    record.restore_end = now + STALE_KEY_WAIT;
+                    let away = before.map(|_| now.saturating_duration_since(self.heard_at[node]) + UPTIME_RESOLUTION);
+                    record.has_restarted = identity.promoted_replid.is_none()
+                        && identity.uptime.zip(away).is_some_and(|(uptime, away)| uptime <= away);
+                }
+                if before.is_some_and(|(before, _)| identity.is_other_than(before)) {
+                    record.probation_end = Instant::default();
+                } else if let Some(end) = config.probation_end(now, identity).filter(|_| before.is_none()) {
+                    record.probation_end = end;
+                    record.evidence_from = reclaim_end.unwrap_or(now);
+                    record.is_under_review = true;
+                    record.extends_from = config.promises_from(now);
+                }
+                record.reclaim_end = reclaim_end.filter(|at| record.quarantine_end <= *at).unwrap_or_default();
+                // A server with two addresses has restarted. Its promises under the first one still count, so it must not promise the
+                // same once more.
+                if had_promised_elsewhere && before.is_some_and(|(before, _)| identity.is_other_than(before)) {
+                    record.quarantine_end = now + config.quarantine();
+                    record.extends_from = record.quarantine_end;
+                }
+                if identity.run_id.is_some() || record.identity.is_none() {
+                    record.identity = Some(identity.clone());
+                    record.identified_at = now;
+                }
+                record.failover_end = Instant::default();
+                self.heard_at[node] = now;
+            }
+            NodeStatus::Down(_) | NodeStatus::Connecting
+                if matches!(record.status, NodeStatus::Up(_) | NodeStatus::Recovered) =>
+            {
+                record.last_connected_at = now;
+            }
+            // After a silence, the same server votes, or goes on with its quarantine, as before.
+            NodeStatus::Down(_) | NodeStatus::Connecting | NodeStatus::Recovered => {}
+        }
+        record.status = status;
+        if self.have_restarted_together(now) {
+            let end = config.reclaim_end_after_full_restart(now);
+            for node in &mut self.list {
+                node.quarantine_end = node.quarantine_end.min(end.max(node.extends_from));
+            }
+        }
+        self.refresh_all(now)
+    }
+
+    /// Whether all nodes have restarted within some seconds. A node that has run for longer may remember a lock whose holder comes back
+    /// late.
+    fn have_restarted_together(&self, now: Instant) -> bool {
+        let is_in_quarantine = |node: &NodeState| node.has_restarted && now < node.quarantine_end;
+        if !self.list.iter().all(is_in_quarantine) {
+            return false;
+        }
+
+        let uptimes = (0..self.list.len()).filter_map(|node| self.identity(node, now)?.uptime);
+        let (youngest, oldest) = (uptimes.clone().min().unwrap_or_default(), uptimes.max().unwrap_or_default());
+        oldest - youngest < FULL_RESTART_WINDOW
+    }
+
+    pub(crate) fn note_heard(&mut self, node: usize, now: Instant) {
+        self.heard_at[node] = now;
+    }
+
+    /// Other processes have been able to lock for this long. So a node that started later may have forgotten locks.
+    pub(crate) fn check_uptimes(&mut self, config: &Config, now: Instant, in_use: Duration) -> Vec<NodeChange> {
+        for node in 0..self.list.len() {
+            // Without its uptime, the start of a node is unknown. A quarantine after a noticed restart has counted from there.
+            let is_open = self.is_connected(node) && !self.list[node].has_restarted;
+            let known = self.identity(node, now).filter(|identity| is_open && identity.uptime.is_some());
+            let Some(identity) = known else { continue };
+            // A quarantine that is over must not interrupt renewals each time the records are read.
+            if let Some(end) = config.quarantined_until(now, &identity, None, in_use).filter(|end| *end > now) {
+                let record = &mut self.list[node];
+                if record.quarantine_end <= now {
+                    record.extends_from = config.promises_from(now);
+                }
+                record.quarantine_end = record.quarantine_end.max(end);
+            }
+        }
+        self.refresh_all(now)
+    }
+
+    pub(crate) fn is_on_probation(&self, node: usize, now: Instant) -> bool {
+        now < self.list[node].probation_end
+    }
+
+    pub(crate) fn evidence_from(&self, node: usize) -> Instant {
+        self.list[node].evidence_from
+    }
+
+    pub(crate) fn has_probation(&self, now: Instant) -> bool {
+        (0..self.list.len()).any(|node| self.is_on_probation(node, now))
+    }
+
+    /// The records show that the server has not forgotten any lock. The next call refreshes the node.
+    pub(crate) fn pass_probation(&mut self, node: usize, now: Instant) {
+        let record = &mut self.list[node];
+        record.probation_end = Instant::default();
+        if record.quarantine_end <= now {
+            record.extends_from = record.extends_from.min(now);
+        }
+    }
+
+    /// The records that can be read do not vouch for the server, so calls stop waiting for that.
+    pub(crate) fn confirm_probation(&mut self, node: usize) {
+        self.list[node].is_under_review = false;
+    }
+
+    /// A later version may lock on the node for this long. The next call refreshes the node.
+    pub(crate) fn set_version_barrier(&mut self, node: usize, until: Instant) {
+        self.list[node].version_barrier_until = until;
+    }
+
+    /// Sentinel has selected a replica to replace the node's server, or has given that up. The replica stops replicating at once,
+    /// so it would know nothing of the locks that the server grants from now on. Held locks are still renewed and released.
+    pub(crate) fn note_failover(&mut self, node: usize, now: Instant, is_pending: bool) -> Vec<NodeChange> {
+        self.list[node].failover_end = if is_pending { now + FAILOVER_PAUSE } else { Instant::default() };
+        self.refresh_all(now)
+    }
+
+    pub(crate) fn restore_end(&self, node: usize) -> Instant {
+        self.list[node].restore_end
+    }
+
+    /// Updates every node, since time has passed and a quarantine may be over.
+    pub(crate) fn refresh_all(&mut self, now: Instant) -> Vec<NodeChange> {
+        let changes = (0..self.list.len()).filter_map(|index| self.refresh(index, now)).collect();
+        let ends = (0..self.list.len()).filter(|node| self.is_quarantined(*node));
+        let end = |node: usize| {
+            let record = &self.list[node];
+            record.votes_from().max(record.version_barrier_until).max(record.failover_end)
+        };
+        self.next = ends.map(end).min().unwrap_or(Instant::NEVER);
+        if self.voter_count() >= self.quorum {
+            self.quorum_since = self.quorum_since.min(now);
+        }
+        self.update_availability(now);
+        changes
+    }
+
+    /// When the next quarantine ends.
+    pub(crate) fn next_quarantine_end(&self) -> Instant {
+        self.next
+    }
+
+    /// Whether the node is in quarantine. It gives no new locks, and learns and prolongs those that are held.
+    pub(crate) fn is_quarantined(&self, node: usize) -> bool {
+        self.fault(node).is_some_and(|fault| {
+            matches!(fault.code, NodeErrorKind::Quarantined | NodeErrorKind::Outdated | NodeErrorKind::FailingOver)
+        })
+    }
+
+    /// Since when the node's promise to keep a key counts. This changes with each restart that starts a quarantine.
+    pub(crate) fn promises_from(&self, node: usize) -> Instant {
+        self.list[node].extends_from
+    }
+
+    /// Whether the node can prolong a lock, even if it gives no new ones.
+    pub(crate) fn may_extend(&self, node: usize, now: Instant) -> bool {
+        self.is_reachable(node) && now >= self.list[node].extends_from
+    }
+
+    fn is_connected(&self, node: usize) -> bool {
+        matches!(self.list[node].status, NodeStatus::Up(_) | NodeStatus::Recovered)
+    }
+
+    /// Whether the node is the same server as another one. Then only the other one's promises count.
+    pub(crate) fn is_duplicate(&self, node: usize) -> bool {
+        self.fault(node).is_some_and(|fault| fault.code == NodeErrorKind::Duplicate)
+    }
+
+    /// Whether the node can be asked, even if its vote does not count.
+    pub(crate) fn is_reachable(&self, node: usize) -> bool {
+        self.fault(node).is_none() || self.is_quarantined(node)
+    }
+
+    /// Why the node does not vote, as of now.
+    pub(crate) fn fault_at(&self, node: usize, now: Instant) -> Option<NodeError> {
+        let fault = self.fault(node)?;
+        Some(
+            self.quarantine_end(node)
+                .map_or_else(|| fault.clone(), |end| NodeError::quarantined(end.saturating_duration_since(now))),
+        )
+    }
+
+    /// Whether the node is in quarantine only because holders may be bringing their keys there, or because the records that may vouch
+    /// for it are still being read.
+    pub(crate) fn is_reclaiming(&self, node: usize, now: Instant) -> bool {
+        let NodeState { reclaim_end, quarantine_end, is_under_review, .. } = self.list[node];
+        let is_brief = if self.is_on_probation(node, now) { is_under_review } else { now < reclaim_end };
+        self.is_quarantined(node) && is_brief && quarantine_end <= reclaim_end.max(now)
+    }
+
+    pub(crate) fn reclaim_end(&self, node: usize) -> Instant {
+        self.list[node].reclaim_end
+    }
+
+    /// When the node's quarantine ends, if that is known.
+    pub(crate) fn quarantine_end(&self, node: usize) -> Option<Instant> {
+        let is_timed = self.fault(node).is_some_and(|fault| fault.code == NodeErrorKind::Quarantined);
+        is_timed.then(|| self.list[node].votes_from())
+    }
+
+    fn refresh(&mut self, index: usize, now: Instant) -> Option<NodeChange> {
+        let fault = match &self.list[index].status {
+            // It votes again, or does not, once it is connected. Until then only its quarantine may end.
+            NodeStatus::Connecting if !self.is_quarantined(index) => return None,
+            NodeStatus::Down(fault) => Some(fault.clone()),
+            NodeStatus::Up(_) | NodeStatus::Recovered | NodeStatus::Connecting => self
+                .duplicate_of(index)
+                .map(|first| self.duplicate_fault(index, first))
+                .or_else(|| self.quarantine(index, now)),
+        };
+        self.list[index].fault = fault;
+        // The reason may change with each attempt to connect. Clients only hear of the state.
+        self.report(index, now)
+    }
+
+    fn quarantine(&self, index: usize, now: Instant) -> Option<NodeError> {
+        let (end, closed_until) = (self.list[index].votes_from(), self.list[index].version_barrier_until);
+        if now < closed_until {
+            return Some(NodeError::outdated());
+        }
+        if now < end {
+            return Some(NodeError::quarantined(end.saturating_duration_since(now)));
+        }
+        (now < self.list[index].failover_end).then(NodeError::failing_over)
+    }
+
+    fn duplicate_fault(&self, index: usize, first: usize) -> NodeError {
+        let number = first + 1;
+        let message = if self.list[index].identity.as_ref().is_some_and(|identity| identity.is_in_cluster) {
+            format!(
+                "the same Redis Cluster as node {number}, and a cluster counts as one node: list only one of its URLs"
+            )
+        } else {
+            format!("the same server as node {number}")
+        };
+        NodeError::new(NodeErrorKind::Duplicate, message)
+    }
+
+    /// The earlier node in the list that is the same server.
+    fn duplicate_of(&self, index: usize) -> Option<usize> {
+        let run = |node: &NodeState| node.identity.as_ref().and_then(|identity| identity.run_id.clone());
+        let own = run(&self.list[index])?;
+        self.list[..index].iter().position(|earlier| run(earlier).is_some_and(|run| run == own))
+    }
+
+    pub(crate) fn observe_round_trip(&mut self, node: usize, span: Duration) {
+        if cfg!(feature = "every-history") {
+            return; // it only sets the length of pauses, and would make equal states differ
+        }
+        let known = &mut self.list[node].srtt;
+        *known = if known.is_zero() { span } else { (*known * (SRTT_WEIGHT - 1) + span) / SRTT_WEIGHT };
+    }
+
+    /// After this time, a quorum has usually answered.
+    pub(crate) fn quorum_rtt(&self) -> Duration {
+        let mut trips: Vec<Duration> = self.list.iter().map(|node| node.srtt).collect();
+        trips.sort_unstable();
+        trips[self.quorum - 1]
+    }
+
+    /// Whether the node is much further away than a quorum.
+    pub(crate) fn is_slow(&self, node: usize) -> bool {
+        let own = self.list[node].srtt;
+        own > SLOW_RTT_MIN && own > self.quorum_rtt() * 4
+    }
+}

@@ -1,0 +1,387 @@
+//! What goes into the engine and what comes out of it: events, requests and replies, notices.
+
+use alloc::sync::Arc;
+use core::time::Duration;
+
+use crate::error::NodeError;
+use crate::fencing::TokenRange;
+use crate::id::LockId;
+use crate::keys::Keys;
+use crate::nodes::mask::NodeMask;
+use crate::prelude::*;
+
+/// One lock may span at most this many nodes. Each vote takes four of the 64 bits that go to JavaScript.
+pub const MAX_NODES: usize = 15;
+
+/// Names the slot that a reply is for, and the number of the request. Nodes send it back as it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct RequestId {
+    pub slot: u32,
+    pub generation: u32,
+    pub seq: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Command {
+    /// Set each key to the id, if the key is free. With tokens, also record them.
+    Acquire { ttl_ms: u64 },
+    /// Record the tokens of each key that has the id, and extend it.
+    RecordTokens { ttl_ms: u64 },
+    /// Raise the remaining time of each key that has the id to this ttl. Never lowers it.
+    Extend { ttl_ms: u64 },
+    /// Extend each key that has the id. If a key is free, set it to the id, and answer that it did not have it. With tokens,
+    /// also record them, whoever has the key and whatever the node's clock says: a quorum has recorded them before. With a ttl of
+    /// 0, do nothing else.
+    Repair { ttl_ms: u64 },
+    /// Lower the remaining time of each key that has the id to this ttl. Never raises it.
+    Shorten { ttl_ms: u64 },
+    /// Delete each key that has the id.
+    Release,
+    /// Leave the [`GrantMark`] under the key, with this value.
+    Mark(Arc<str>),
+    /// Hold each key together with others.
+    Shared(SharedCommand),
+    /// Read who holds each key, and for how long.
+    GetHolder,
+    /// Enter the queue for these keys, which are all places of one lock, or stay in it. The id is the seat of the call that waits. Calls
+    /// that have waited longer are ahead of it.
+    Enqueue { waited_us: u64, shared: bool },
+    /// The seat with this id leaves the queue. Then call the first one, if the key is free, or if others share it. If the seat `may_be_late`,
+    /// it was called before: it only leaves if it is still the first one, and the key is free.
+    NotifyNext { evict_unresponsive: bool },
+    /// Report the process' list of nodes to the record under each key, and read the record.
+    /// Boxed, since most requests are about locks, and must be small.
+    SyncMembership(Box<MembershipRecord>),
+    /// Only read the record under each key. A process reports no list before a quorum votes for it.
+    ReadRecords,
+}
+
+/// What the holder of a shared lock wants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum SharedCommand {
+    /// Hold the key from now on, if it is free or others share it, and no call waits to have it alone.
+    Acquire {
+        ttl_ms: u64,
+    },
+    /// Go on holding it. The answer says whether the id held it before. Never lowers the remaining time.
+    Extend {
+        ttl_ms: u64,
+    },
+    Release,
+}
+
+/// Evidence on a server that some process has asked it for locks since it last restarted or was promoted.
+///
+/// A holder restores its keys on a server that has lost them, and then relies on the lock as if nothing had happened. That is only
+/// right if the server has not granted the keys to anybody in between, and the time since the restart cannot tell: other processes
+/// begin after a second, but there may be none. So each process leaves this mark before its first request for a lock on a connection,
+/// and a restore checks it atomically.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct GrantMark {
+    /// `<keyPrefix>:quorlock:granting`
+    pub key: Arc<str>,
+    /// See [`ServerIdentity::incarnation`]. A mark from a snapshot, or from the previous primary, has another value.
+    pub incarnation: Arc<str>,
+}
+
+/// The key of the gate. As long as it is there, no call joins the holders of a shared lock.
+pub const INTENT_KEY_SUFFIX: &str = ":quorlock:gate";
+
+impl Command {
+    /// Whether this asks for a lock that the id does not have yet.
+    pub fn is_acquire(&self) -> bool {
+        matches!(self, Self::Acquire { .. } | Self::Shared(SharedCommand::Acquire { .. }))
+    }
+
+    /// The same for a lock that several clients may hold together.
+    fn for_mode(self, shared: bool) -> Self {
+        match self {
+            Self::Acquire { ttl_ms } if shared => Self::Shared(SharedCommand::Acquire { ttl_ms }),
+            // This only leaves a token.
+            Self::Repair { ttl_ms: 0 } => self,
+            Self::Extend { ttl_ms } | Self::Repair { ttl_ms } if shared => {
+                Self::Shared(SharedCommand::Extend { ttl_ms })
+            }
+            Self::Release if shared => Self::Shared(SharedCommand::Release),
+            command => command,
+        }
+    }
+
+    /// Whether this gives back a lock that the id may have.
+    pub fn is_release(&self) -> bool {
+        matches!(self, Self::Release | Self::Shared(SharedCommand::Release))
+    }
+}
+
+/// The list of nodes that a process uses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Membership {
+    pub nodes: u8,
+    pub quorum: u8,
+    pub max_ttl_ms: u32,
+    /// The servers whose votes count for the process: the first eight digits of each `run_id`, in ascending order. The
+    /// rest is 0.
+    pub servers: [u32; MAX_NODES],
+}
+
+impl Membership {
+    /// The number of nodes, and the quorum.
+    pub fn size_and_quorum(&self) -> (u8, u8) {
+        (self.nodes, self.quorum)
+    }
+
+    pub fn servers(&self) -> &[u32] {
+        let end = self.servers.iter().position(|server| *server == 0);
+        &self.servers[..end.unwrap_or(MAX_NODES)]
+    }
+
+    /// The same list with these servers.
+    pub fn with_servers(mut self, servers: impl Iterator<Item = u32>) -> Self {
+        let mut sorted: Vec<u32> = servers.take(MAX_NODES).collect();
+        sorted.sort_unstable();
+        self.servers = [0; MAX_NODES];
+        self.servers[..sorted.len()].copy_from_slice(&sorted);
+        self
+    }
+}
+
+/// What a node's record says of a list. Times are in whole seconds of the node's uptime.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct MembershipRecord {
+    pub list: Membership,
+    /// The first eight digits of the node's `run_id`. After a restart, the entry does not count any more.
+    pub run_id_prefix: u32,
+    /// Since when processes with this list have been able to lock.
+    pub first_seen_s: u32,
+    /// When a process last reported the list.
+    pub last_seen_s: u32,
+}
+
+#[derive(Clone, Debug, Hash)]
+pub struct Request {
+    pub tag: RequestId,
+    pub command: Command,
+    pub keys: Keys,
+    pub id: LockId,
+    /// The tokens that the client proposes with [`Command::RecordTokens`], and with [`Command::Acquire`] if the lock is fenced.
+    pub tokens: Option<TokenRange>,
+    /// With a release: the node also takes this seat out of the queue for each key, and calls the first one there. [`Id::NIL`] if the
+    /// holder has no seat. `None`: the queue is elsewhere, or no lock ends. With a request to share: it is the turn of this call, so the gate
+    /// does not keep it out.
+    pub seat: Option<LockId>,
+    /// With [`Command::Fill`] or [`Share::Stay`]: if the node has this mark, it restores no key, and answers [`KeyAnswer::Superseded`]
+    /// for those that the id lacks.
+    pub unless_marked: Option<Arc<GrantMark>>,
+}
+
+/// What the features beside Redlock send along with a request for a lock.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct RequestMeta {
+    /// Others may hold the keys too, if they say the same.
+    pub(crate) shared: bool,
+    /// The present holder's token, and the tokens that are left for later holders.
+    pub(crate) tokens: Option<TokenRange>,
+    /// The holder's seat in the queue, or [`Id::NIL`].
+    pub(crate) seat: LockId,
+    /// The nodes that call the next process when the lock ends.
+    pub(crate) notify_nodes: NodeMask,
+    /// It is the turn of the call that wants the lock.
+    pub(crate) was_notified: bool,
+}
+
+impl Request {
+    pub(crate) fn new(
+        tag: RequestId,
+        command: Command,
+        keys: Keys,
+        id: LockId,
+        extra: RequestMeta,
+        node: usize,
+    ) -> Self {
+        let tokens = extra
+            .tokens
+            .filter(|_| !matches!(command, Command::Extend { .. } | Command::Shorten { .. } | Command::Release));
+        let calls = command == Command::Release && extra.notify_nodes.contains(node);
+        let passes_gate = extra.was_notified && extra.shared && command.is_acquire();
+        let seat = (calls || passes_gate).then_some(extra.seat);
+        Self { tag, command: command.for_mode(extra.shared), keys, id, tokens, seat, unless_marked: None }
+    }
+}
+
+/// The state of one key, as a [`Command::Probe`] found it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum KeyState {
+    Free,
+    /// `value` is the whole text: for a lock, its id and the process that holds it.
+    Held {
+        value: Box<str>,
+        remaining: Duration,
+    },
+    /// No lock client wrote this value.
+    NotALock(&'static str),
+    Faulted(NodeError),
+}
+
+/// What a key holds that is no lock, in words for people. The text itself may be secret.
+pub const ANOTHER_TYPE: &str = "the key holds another type of value than a lock";
+pub const NEVER_EXPIRES: &str = "the key holds a text that never expires";
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Reply {
+    /// One bit for each key. `yes`: granted, extended or released. `no`: refused or gone. A key in neither has faulted, or
+    /// was released by a request that was sent twice.
+    Voted {
+        yes: u64,
+        no: u64,
+        fault: Option<NodeError>,
+    },
+    /// The same, but the node did not record the proposed tokens of some keys in `yes`.
+    TokensRejected {
+        yes: u64,
+        no: u64,
+        fault: Option<NodeError>,
+        /// The keys in `yes` whose tokens it did record.
+        recorded: u64,
+        told: TokenRejection,
+    },
+    /// The same as [`Reply::Voted`] without a fault, but an operator has taken some keys in `no` from their holder.
+    Revoked {
+        yes: u64,
+        no: u64,
+    },
+    /// The same as [`Reply::Voted`] without a fault, but the node has not restored the keys in `no`, since it has a [`GrantMark`].
+    Superseded {
+        yes: u64,
+        no: u64,
+    },
+    /// The same, but the node has also called somebody in the queue for a key. With the position of each such key, and the seat.
+    Notified {
+        yes: u64,
+        no: u64,
+        seats: Vec<(usize, LockId)>,
+    },
+    Holders(Vec<KeyState>),
+    Enqueued(QueueStatus),
+    Membership(MembershipReply),
+}
+
+/// What a node tells a call in its queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct QueueStatus {
+    /// How many stand before it. A holder that has waited in the queue stands there until it releases the lock.
+    pub ahead: u32,
+    /// Which of the keys is left for the call, if those before it take what is free. `None` if it has to wait.
+    pub free_permit: Option<usize>,
+    /// When the first of the keys expires.
+    pub remaining: Duration,
+}
+
+/// What a node answers to [`Command::Register`] and [`Command::ReadRecords`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct MembershipReply {
+    /// The record of the lists of nodes under each key.
+    pub lists: Vec<(Arc<str>, Vec<MembershipRecord>)>,
+    /// For this long, the node must give this version no new locks, since processes with a later version would not respect them.
+    pub version_barrier_for: Duration,
+    /// The node's clock in microseconds since 1970, if it tells it.
+    pub clock: Option<u64>,
+}
+
+/// What a node tells when it has not recorded tokens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct TokenRejection {
+    /// The fence of the key. If there are several keys, the largest.
+    pub fence: u64,
+    /// The node's clock in microseconds since 1970, if it matters.
+    pub clock: Option<u64>,
+}
+
+/// A node's answer for one key.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum KeyReply {
+    Yes,
+    No,
+    /// The key has the value that an operator gives it to take it from its holder.
+    Revoked,
+    /// The id lacks the key, and the node may have granted it to another client since its restart.
+    Superseded,
+    /// Yes, and this seat in the queue for the key was called.
+    Notified(LockId),
+    TokensRejected(TokenRejection),
+    Faulted(NodeError),
+}
+
+impl Reply {
+    pub fn fault(fault: NodeError) -> Self {
+        Self::Voted { yes: 0, no: 0, fault: Some(fault) }
+    }
+
+    /// The votes for the locks, whether tokens were recorded or not.
+    pub fn votes(&self) -> Option<(u64, u64, &Option<NodeError>)> {
+        match self {
+            Self::Voted { yes, no, fault } | Self::TokensRejected { yes, no, fault, .. } => Some((*yes, *no, fault)),
+            Self::Revoked { yes, no } | Self::Superseded { yes, no } | Self::Notified { yes, no, .. } => {
+                Some((*yes, *no, &None))
+            }
+            Self::Holders(_) | Self::Enqueued(_) | Self::Membership(_) => None,
+        }
+    }
+
+    /// The keys that the node gave with the proposed tokens, or without any if none were proposed.
+    pub fn recorded(&self) -> u64 {
+        match self {
+            Self::Voted { yes, .. }
+            | Self::Revoked { yes, .. }
+            | Self::Superseded { yes, .. }
+            | Self::Notified { yes, .. } => *yes,
+            Self::TokensRejected { recorded, .. } => *recorded,
+            Self::Holders(_) | Self::Enqueued(_) | Self::Membership(_) => 0,
+        }
+    }
+}
+
+impl FromIterator<KeyReply> for Reply {
+    fn from_iter<T: IntoIterator<Item = KeyReply>>(answers: T) -> Self {
+        let (mut yes, mut no, mut fault, mut recorded, mut all_told) = (0, 0, None, 0, None::<TokenRejection>);
+        let (mut is_revoked, mut is_superseded, mut seats) = (false, false, Vec::new());
+        for (index, answer) in answers.into_iter().enumerate() {
+            let key = 1 << index;
+            match answer {
+                KeyReply::Yes => (yes, recorded) = (yes | key, recorded | key),
+                KeyReply::No => no |= key,
+                KeyReply::Revoked => (no, is_revoked) = (no | key, true),
+                KeyReply::Superseded => (no, is_superseded) = (no | key, true),
+                KeyReply::Notified(seat) => {
+                    (yes, recorded) = (yes | key, recorded | key);
+                    seats.push((index, seat));
+                }
+                KeyReply::TokensRejected(told) => {
+                    yes |= key;
+                    let fence = all_told.map_or(0, |told| told.fence).max(told.fence);
+                    all_told = Some(TokenRejection { fence, ..told });
+                }
+                KeyReply::Faulted(of_key) => fault = Some(of_key),
+            }
+        }
+        match all_told {
+            Some(told) => Self::TokensRejected { yes, no, fault, recorded, told },
+            None if is_revoked && fault.is_none() => Self::Revoked { yes, no },
+            None if is_superseded && fault.is_none() => Self::Superseded { yes, no },
+            None if !seats.is_empty() && fault.is_none() => Self::Notified { yes, no, seats },
+            None => Self::Voted { yes, no, fault },
+        }
+    }
+}
+
+#[derive(Clone, Debug, Hash)]
+pub struct ReplyEnvelope {
+    pub tag: RequestId,
+    pub reply: Reply,
+}
+
+/// It is the turn of the call with this seat: the key is free, or others share it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Notification {
+    pub seat: LockId,
+    pub key: Arc<str>,
+}

@@ -1,0 +1,188 @@
+//! The queue between processes. It decides who asks for a key when several want it.
+//!
+//! Each key has a queue on one node, which the hash of the key chooses. A call that was refused enters it, and sleeps. When the lock ends,
+//! that node calls the first one, and only the first one asks. If it does not take the lock soon, the next one is called.
+//!
+//! The votes decide who gets the lock, as if there were no queue. A call that stands in no queue, or in a wrong one, may ask as well. So a
+//! queue that is lost costs time, and nothing else.
+
+use alloc::sync::Arc;
+use core::time::Duration;
+
+use crate::api::ClientId;
+use crate::context::EngineContext;
+use crate::id::{LockId, subscriber_name};
+use crate::keys::Keys;
+use crate::nodes::mask::NodeMask;
+use crate::nodes::table::NodeTable;
+use crate::protocol::{Command, INTENT_KEY_SUFFIX, Reply};
+use crate::queue::local::parse_permit_key;
+use crate::redlock::replication::ReplicatedLock;
+use crate::slab::SlotKey;
+use crate::time::Instant;
+
+/// A process that was called has at least this long to take the lock. A busy machine may need some of it.
+const MIN_NOTIFY_TIMEOUT: Duration = Duration::from_millis(20);
+/// The call and the request for the lock take about one round trip, if both machines are as far from the node.
+const NOTIFY_TIMEOUT_RTTS: u32 = 4;
+
+/// Marks the numbers of requests to enter a queue. The rest is the number of the call's last round.
+pub(crate) const ENQUEUE_SEQ_FLAG: u32 = 1 << 31;
+
+/// The call that has this seat.
+pub(crate) fn call_with(seat: LockId) -> SlotKey {
+    let (_, call) = seat.parts();
+    SlotKey { slot: (call >> 32) as u32, generation: call as u32 }
+}
+
+/// A call that enters the queue for some keys on a node.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct PendingEnqueue {
+    pub(crate) call: SlotKey,
+    pub(crate) client: ClientId,
+    pub(crate) node: usize,
+    /// The places of one lock.
+    pub(crate) keys: Keys,
+    pub(crate) waited: Duration,
+    pub(crate) shared: bool,
+    /// The call's last round.
+    pub(crate) round: u32,
+}
+
+impl PendingEnqueue {
+    pub(crate) fn enter(self, context: &mut EngineContext) {
+        let command = Command::Enqueue { waited_us: self.waited.as_micros() as u64, shared: self.shared };
+        let seat = context.waiter_id(self.node, self.client, self.call);
+        context.send_control(self.node, self.call, ENQUEUE_SEQ_FLAG | self.round, command, &self.keys, seat);
+    }
+}
+
+/// Has a node call the first one in a queue, and sees to it that this one takes the lock.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct NotifyTask {
+    node: usize,
+    /// The lock, or all of its places.
+    keys: Keys,
+    seat: LockId,
+    /// The seat was called. Otherwise its call does not wait any more.
+    may_be_late: bool,
+    since: Instant,
+    at: Instant,
+}
+
+impl NotifyTask {
+    /// The key may be free. The call in the seat `leaving` does not wait any more, unless that is [`Id::NIL`].
+    pub(crate) fn first(now: Instant, node: usize, keys: Keys, leaving: LockId) -> Self {
+        Self { node, keys, seat: leaving, may_be_late: false, since: now, at: now }
+    }
+
+    pub(crate) fn timer(&self) -> Instant {
+        self.at
+    }
+
+    /// Whether nothing is left to do: this process has had the lock again, so the one that was called has had it, too.
+    pub(crate) fn is_over(&self, context: &EngineContext) -> bool {
+        self.may_be_late && self.keys.iter().all(|key| context.lines.acquired_since(key, self.since))
+    }
+
+    pub(crate) fn tick(&mut self, context: &mut EngineContext, own: SlotKey) {
+        if context.now >= self.at {
+            self.at = Instant::NEVER;
+            let command = Command::NotifyNext { evict_unresponsive: self.may_be_late };
+            context.send_control(self.node, own, 0, command, &self.keys, self.seat);
+        }
+    }
+
+    /// Returns false if nothing is left to do: the lock is taken, or nobody waits.
+    pub(crate) fn answer(&mut self, context: &EngineContext, reply: &Reply) -> bool {
+        let called = if let Reply::Notified { seats, .. } = reply { seats.first() } else { None };
+        if let Some((_, seat)) = called {
+            (self.seat, self.may_be_late, self.since, self.at) =
+                (*seat, true, context.now, context.now + context.late_after());
+        }
+        called.is_some()
+    }
+}
+
+const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
+const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
+
+/// The node with the queue for a key, or for one of its places. All clients that list the same nodes in the same order get the same one.
+/// The FNV-1a hash of the key chooses it. Nodes that do not vote are skipped, and so are those far away, if they can be. `None` if no node
+/// votes.
+pub(crate) fn queue_node(nodes: &NodeTable, key: &str) -> Option<usize> {
+    let hash =
+        parse_permit_key(key).0.bytes().fold(FNV_OFFSET, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME));
+    let start = (hash % nodes.len() as u64) as usize;
+    let mut order = (start..nodes.len()).chain(0..start).filter(|node| nodes.fault(*node).is_none());
+    let first = order.clone().next();
+    order.find(|node| !nodes.is_slow(*node)).or(first)
+}
+
+impl EngineContext {
+    /// The seat of a call in the queues of a node.
+    pub(crate) fn waiter_id(&self, node: usize, client: ClientId, SlotKey { slot, generation }: SlotKey) -> LockId {
+        let connection = self.subscriptions[node].flatten().unwrap_or_default();
+        LockId::seat(
+            subscriber_name(connection, self.key_prefix(client)),
+            u64::from(slot) << 32 | u64::from(generation),
+        )
+    }
+
+    /// The node that calls waiting processes when this key is free. `None` if it cannot notify this client.
+    pub(crate) fn subscribed_queue_node(&self, client: ClientId, key: &str) -> Option<usize> {
+        let refusing = self.refused_prefixes.get(self.key_prefix(client)).copied().unwrap_or_default();
+        queue_node(&self.nodes, key)
+            .filter(|node| self.subscriptions[*node].flatten().is_some() && !refusing.contains(*node))
+    }
+
+    /// Whether some node cannot notify this client. Other processes with the same rights then poll for its keys.
+    pub(crate) fn must_poll(&self, client: ClientId) -> bool {
+        self.subscriptions.contains(&Some(None)) || self.refused_prefixes.contains_key(self.key_prefix(client))
+    }
+
+    /// Notes that a node does not let this client use its queues.
+    pub(crate) fn refuse_queues(&mut self, node: usize, client: ClientId) {
+        let key_prefix = self.key_prefix(client).clone();
+        self.refused_prefixes.entry(key_prefix).or_default().insert(node);
+    }
+
+    /// How long a notified waiter has to take the lock.
+    fn late_after(&self) -> Duration {
+        MIN_NOTIFY_TIMEOUT.max(self.nodes.quorum_rtt() * NOTIFY_TIMEOUT_RTTS)
+    }
+
+    /// The waiter in `seat` has known since `since` that the key is free. If it does not take the key in time, the next one is notified.
+    pub(crate) fn skip_if_late(&mut self, node: usize, key: Arc<str>, seat: LockId, since: Instant) {
+        let at = since + self.late_after();
+        self.pending_notifies.push(NotifyTask { node, keys: Keys::One(key), seat, may_be_late: true, since, at });
+    }
+
+    /// A lock of this process ends. The nodes with the queues for its keys call the next process.
+    pub(crate) fn notify_nodes(&self, keys: &Keys) -> NodeMask {
+        keys.iter()
+            .filter(|key| !key.ends_with(INTENT_KEY_SUFFIX))
+            .filter_map(|key| queue_node(&self.nodes, key))
+            .collect()
+    }
+
+    /// A node has released a lock of this process, and may have called others.
+    pub(crate) fn on_release_reply(&mut self, node: usize, lock: &ReplicatedLock, reply: &Reply) {
+        let seats: &[_] = if let Reply::Notified { seats, .. } = reply { seats } else { &[] };
+        for (index, key) in lock.keys.iter_arcs().enumerate() {
+            if queue_node(&self.nodes, &key) != Some(node) {
+                continue;
+            }
+            let called = seats.iter().find(|(of, _)| *of == index);
+            // While others still share the key, the node calls nobody. Then its answer does not tell whether anybody is waiting.
+            if (called.is_some() || !lock.extra.shared)
+                && let Some(turn) = self.lines.turn_of(&key)
+            {
+                turn.on_released(called.is_some());
+            }
+            if let Some((_, seat)) = called {
+                self.skip_if_late(node, key, *seat, self.now);
+            }
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! Turns: how long the calls of this process may have a key one after the other. Then other processes may.
+
+use core::time::Duration;
+
+use crate::time::Instant;
+
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct TimeSlice {
+    /// Until then the calls of this process may have the key.
+    end: Instant,
+    /// This process has waited in the queue for the key, or another one was called when it last released the key. So the next call waits in
+    /// the queue.
+    pub(crate) has_remote_waiters: bool,
+    /// When the nodes last granted the key to a call of this process.
+    pub(crate) granted_at: Instant,
+    /// Without a queue, the key is left to other processes until then.
+    pub(crate) yield_until: Instant,
+}
+
+impl TimeSlice {
+    /// The rules for a call that wants the keys of both.
+    pub(crate) fn merge(self, other: Self) -> Self {
+        Self {
+            end: self.end.min(other.end),
+            has_remote_waiters: self.has_remote_waiters || other.has_remote_waiters,
+            yield_until: self.yield_until.max(other.yield_until),
+            ..self
+        }
+    }
+
+    /// The nodes have granted the key to a call of this process. That call may have stood in the queue, or shared the key at once.
+    pub(crate) fn grant(&mut self, now: Instant, limit: Duration, is_queued: bool, joined: bool) {
+        self.has_remote_waiters = (self.has_remote_waiters || is_queued) && !joined;
+        self.granted_at = now;
+        if self.is_over(now) {
+            self.end = now + limit;
+        }
+    }
+
+    /// This process has released the key. If another one was called, it is that one's turn.
+    pub(crate) fn on_released(&mut self, has_called: bool) {
+        self.has_remote_waiters = has_called;
+        if has_called {
+            self.end = Instant::default();
+        }
+    }
+
+    /// Whether this process has to let others try.
+    pub(crate) fn is_over(&self, now: Instant) -> bool {
+        now >= self.end
+    }
+}

@@ -1,0 +1,4 @@
+//! Finds the server that is currently the primary.
+
+pub(crate) mod cluster;
+pub(crate) mod sentinel;

@@ -1,0 +1,217 @@
+//! The plan of a history: everything that is decided before the history begins. The same plan always gives the same
+//! history.
+
+pub(crate) mod assumptions;
+pub(crate) mod faults;
+pub(crate) mod generate;
+
+use std::time::Duration;
+
+use quorlock_core::{Config, RetryPolicy};
+
+use crate::clock::{Clock, Time};
+
+/// Which promises are checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FaultModel {
+    /// All assumptions hold, so every promise must hold.
+    WithinAssumptions,
+    /// Clocks of servers jump, and keys are deleted. Only promises that need no assumption must hold, and no two
+    /// holders may share a token.
+    BeyondAssumptions,
+    /// As in `Broken`, and fences are lost too.
+    LosesFences,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Plan {
+    pub(crate) seed: u64,
+    pub(crate) regime: FaultModel,
+    pub(crate) config: Config,
+    pub(crate) servers: Vec<Clock>,
+    /// The server that each address leads to. Two addresses may lead to the same one.
+    pub(crate) addresses: Vec<usize>,
+    pub(crate) processes: Vec<Clock>,
+    /// The nodes that each process uses. Empty if all processes use all nodes, and the nodes keep no record of that.
+    pub(crate) lists: Vec<Vec<usize>>,
+    pub(crate) latency: Latency,
+    pub(crate) ops: Vec<Op>,
+    pub(crate) faults: Vec<Fault>,
+    /// The faults were not drawn one by one. They make up a situation that the assumptions allow.
+    pub(crate) is_staged: bool,
+    /// Several calls may hold a key at once.
+    pub(crate) has_limits: bool,
+    /// Some calls share their keys.
+    pub(crate) has_sharers: bool,
+    /// Until then, processes with different lists of nodes may hold the same key.
+    pub(crate) exclusive_from: Time,
+    /// Until then, a later version keeps this one from taking locks.
+    pub(crate) closed_until: Time,
+    /// The processes are copies of one saved process, so they draw the same random numbers.
+    pub(crate) are_copies: bool,
+    /// The servers may call waiting processes. An ACL can forbid it.
+    pub(crate) can_call: bool,
+    /// All processes want keys all the time.
+    pub(crate) is_busy: bool,
+    pub(crate) end: Time,
+    /// The only server that fails. It loses locks again and again, and no process may notice. See `stage_one_server.rs`.
+    pub(crate) forgetful: Option<usize>,
+    /// No holder may lose its lock.
+    pub(crate) keeps_locks: bool,
+    /// Servers that go away when all other faults end.
+    pub(crate) away: Option<MinorityOutage>,
+}
+
+/// A minority of servers. Calls must succeed without them.
+#[derive(Clone, Debug)]
+pub(crate) struct MinorityOutage {
+    pub(crate) servers: Vec<usize>,
+    /// The servers are stopped. Otherwise they are killed.
+    pub(crate) hang: bool,
+}
+
+/// How long messages take, in microseconds.
+#[derive(Clone, Debug)]
+pub(crate) struct Latency {
+    pub(crate) base: u64,
+    pub(crate) jitter: u64,
+    /// How many of a thousand messages are slow, and how much longer these take at most.
+    pub(crate) slow: (u64, u64),
+    /// The longest time until the JavaScript thread takes its notices.
+    pub(crate) thread: u64,
+}
+
+impl Latency {
+    /// The longest round trip without slow messages, rounded up.
+    pub(crate) fn round_trip_ms(&self) -> u64 {
+        (self.base + self.jitter) * 2 / 1000 + 1
+    }
+}
+
+/// One call of a user, and what the user does with the lock.
+#[derive(Clone, Debug)]
+pub(crate) struct Op {
+    pub(crate) at: Time,
+    pub(crate) process: usize,
+    /// One bit for each key.
+    pub(crate) keys: u8,
+    pub(crate) ttl: Duration,
+    pub(crate) renew: bool,
+    pub(crate) retry: RetryPolicy,
+    /// From the grant to the release.
+    pub(crate) hold: Time,
+    pub(crate) extend: Option<(Time, Duration)>,
+    /// When the user cancels the call, if it still waits then.
+    pub(crate) cancel: Option<Cancel>,
+    /// After the work, the holder does not release the lock but leaves it to its ttl.
+    pub(crate) is_kept: bool,
+    /// How many calls may hold the key at once.
+    pub(crate) limit: usize,
+    /// The holder releases the lock as soon as it hears that it has lost it.
+    pub(crate) releases_on_loss: bool,
+    /// The call holds its keys together with others, and writes nothing.
+    pub(crate) shared: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Cancel {
+    After(Time),
+    AtStep(u32),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Fault {
+    pub(crate) when: Trigger,
+    pub(crate) what: FaultKind,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Trigger {
+    At(Time),
+    /// A process has been granted a lock for the nth time.
+    Granted {
+        process: usize,
+        nth: u32,
+    },
+    /// A server has set a key for the nth time.
+    Set {
+        server: usize,
+        nth: u32,
+    },
+    /// A server has been asked to release for the nth time.
+    Asked {
+        server: usize,
+        nth: u32,
+    },
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum FaultKind {
+    /// A process stops for a while.
+    Pause { process: usize, span: PauseLength },
+    /// The JavaScript thread of a process hangs. The lock's core goes on.
+    Stall { process: usize, span: Time },
+    /// A process is killed. Later a new one takes its place.
+    Crash { process: usize, span: Time },
+    /// A server stops for a while. Then it carries out the requests that arrived meanwhile.
+    FreezeServer { server: usize, span: Time },
+    /// A server answers every request, but `delay` later.
+    Lag { server: usize, delay: Time, span: Time },
+    /// A server is killed. It starts again later, and may have lost data.
+    Restart { server: usize, span: Time, forgets: DataLoss },
+    /// A connection breaks. Requests on their way are lost, or arrive later.
+    ResetConnection { process: usize, node: usize, arrives: bool, late: Time },
+    /// No message gets through, in one direction or in both.
+    Partition { process: usize, node: usize, there: bool, back: bool, span: Time },
+    /// The next request arrives a second time, `late` after the first time.
+    Duplicate { process: usize, node: usize, late: Time },
+    /// A server has no memory for new keys.
+    OutOfMemory { server: usize, span: Time },
+    /// The wall clock of a server jumps.
+    ClockJump { server: usize, ms: i64 },
+    /// All locks on a server are deleted, and the fences too if `fences` is set.
+    Flush { server: usize, fences: bool },
+    /// One key on a server is deleted.
+    Delete { server: usize, key: u8 },
+    /// Another program writes to a key, with or without a ttl.
+    ForeignWrite { server: usize, key: u8, ms: Option<u64> },
+    /// A process looks up the name of a node, which leads to another one.
+    DnsChange { process: usize, from: usize, to: usize },
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum DataLoss {
+    Everything,
+    Since(Time),
+    Nothing,
+    /// Everything, without a restart: the server was a replica without data, and was promoted.
+    AsReplica,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum PauseLength {
+    For(Time),
+    /// Until the locks of the process end, plus this many nanoseconds.
+    PastDeadline(i64),
+}
+
+/// If a server's clock jumps by more milliseconds than this, locks may outlive the history, and fences may be too high
+/// for any quorum.
+pub(crate) const LARGE_CLOCK_JUMP_MS: u64 = 4000;
+
+impl Plan {
+    /// Whether all processes use the same servers, and these keep each key until it expires.
+    pub(crate) fn keeps_keys(&self) -> bool {
+        let is_loss = |fault: &Fault| matches!(fault.what, FaultKind::Restart { .. } | FaultKind::DnsChange { .. });
+        self.regime == FaultModel::WithinAssumptions
+            && !self.is_staged
+            && self.lists.is_empty()
+            && !self.faults.iter().any(is_loss)
+    }
+
+    /// Whether a server's clock jumps by more than [`LEAP`]. Tokens must be right even then, but calls may fail.
+    pub(crate) fn has_leaps(&self) -> bool {
+        let is_leap = |fault: &Fault| matches!(fault.what, FaultKind::ClockJump { ms, .. } if ms.unsigned_abs() > LARGE_CLOCK_JUMP_MS);
+        self.faults.iter().any(is_leap)
+    }
+}

@@ -1,0 +1,128 @@
+//! What the servers do: they carry out requests, and call waiting processes.
+
+use quorlock_core::{Command, Event, Notification, Reply, Request, SharedCommand};
+
+use crate::clock::Time;
+use crate::event::SimEvent;
+use crate::plan::{DataLoss, Trigger};
+use crate::simulation::Simulation;
+use crate::trace::told;
+
+/// The name by which a server calls a process. Each connection has another one.
+fn name_of(process: usize, epoch: u32) -> u64 {
+    (process as u64 + 1) << 32 | u64::from(epoch)
+}
+
+impl Simulation {
+    /// Carries out a request. Returns `None` if the server is down, or has restarted since the process connected.
+    pub(crate) fn execute(&mut self, server: usize, run: u32, request: &Request) -> Option<Reply> {
+        let now = self.now;
+        if !self.sites[server].is_up || self.sites[server].run != run {
+            return None;
+        }
+        if request.seat.is_some() || matches!(request.command, Command::NotifyNext { .. }) {
+            self.sites[server].server.listeners = self.listeners(server).map(|(name, ..)| name).collect();
+        }
+        let site = &mut self.sites[server];
+        site.requests += 1;
+        let wall = site.wall(now);
+        let reply = site.server.execute(wall, request);
+        site.remember(now);
+        self.trace.note(now, [5, server as u64, u64::from(request.tag.seq)], || {
+            format!("server {server} does {}: {reply:?}", told(request))
+        });
+        match request.command {
+            Command::Acquire { .. } | Command::Shared(SharedCommand::Acquire { .. })
+                if reply.votes().is_some_and(|(yes, ..)| yes != 0) =>
+            {
+                self.sites[server].granted.extend(request.keys.iter_arcs().map(|key| (key.clone(), now)));
+                self.sites[server].sets += 1;
+                let nth = self.sites[server].sets;
+                self.trigger(|when| matches!(when, Trigger::Set { server: of, nth: n } if of == server && n == nth));
+            }
+            Command::Release => {
+                self.sites[server].asks += 1;
+                let nth = self.sites[server].asks;
+                self.trigger(|when| matches!(when, Trigger::Asked { server: of, nth: n } if of == server && n == nth));
+            }
+            _ => {}
+        }
+        self.publish(server);
+        Some(reply)
+    }
+
+    /// The names of the processes that hear when this server calls them, and how each is connected to it.
+    fn listeners(&self, server: usize) -> impl Iterator<Item = (u64, usize, usize)> {
+        let nodes = self.plan.config.node_count;
+        let links = (0..self.links.len()).map(move |link| (link / nodes, link % nodes));
+        let listens = move |(process, node): &(usize, usize)| {
+            self.plan.can_call
+                && self.processes[*process].is_alive
+                && self.plan.addresses[*node] == server
+                && self.links[process * nodes + node].works()
+        };
+        links
+            .filter(listens)
+            .map(move |(process, node)| (name_of(process, self.links[process * nodes + node].epoch), process, node))
+    }
+
+    /// Passes on the calls.
+    pub(crate) fn publish(&mut self, server: usize) {
+        let latency = self.plan.latency.clone();
+        for (seat, key) in std::mem::take(&mut self.sites[server].server.published) {
+            let callee = self.listeners(server).find(|(name, ..)| *name == seat.parts().0);
+            let Some((_, process, node)) = callee else { continue };
+            let now = self.now;
+            let link = self.link(process, node);
+            let (at, epoch) = (link.reply_arrival(now, &latency), link.epoch);
+            self.push(at, SimEvent::Notification { process, node, epoch, called: Notification { seat, key } });
+        }
+    }
+
+    pub(crate) fn deliver_notification(&mut self, process: usize, node: usize, epoch: u32, called: Notification) {
+        let link = self.link(process, node);
+        if !link.works() || link.epoch != epoch {
+            return;
+        }
+        if link.held_back > 0 {
+            link.stash.push(SimEvent::Notification { process, node, epoch, called });
+        } else {
+            self.trace.note(self.now, [6, process as u64, node as u64], || {
+                format!("process {process} is told by node {node}: {called:?}")
+            });
+            self.step(process, Event::Notified { node, called });
+        }
+    }
+
+    /// The process learns by which name the node calls it, if it does.
+    pub(crate) fn report_name(&mut self, process: usize, node: usize) {
+        let name = name_of(process, self.link(process, node).epoch);
+        self.step(process, Event::Subscribed { node, channel: self.plan.can_call.then_some(name) });
+    }
+
+    /// Kills a server, which ends all its connections.
+    pub(crate) fn kill(&mut self, server: usize, span: Time, forgets: DataLoss) {
+        self.sites[server].is_up = false;
+        self.sites[server].is_stopped = false;
+        self.sites[server].stash.clear();
+        for node in
+            (0..self.plan.config.node_count).filter(|node| self.plan.addresses[*node] == server).collect::<Vec<_>>()
+        {
+            for process in 0..self.processes.len() {
+                self.cut(process, node, None);
+            }
+        }
+        self.push(self.now + span.max(1), SimEvent::Started { server, forgets });
+    }
+
+    pub(crate) fn start(&mut self, server: usize, forgets: DataLoss) {
+        let now = self.now;
+        if !self.sites[server].is_up {
+            self.sites[server].start(now, forgets);
+            if self.is_healed {
+                self.sites[server].evict_squatters();
+            }
+            self.trace.note(now, [7, server as u64, 0], || format!("server {server} starts: {forgets:?}"));
+        }
+    }
+}

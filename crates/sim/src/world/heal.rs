@@ -1,0 +1,104 @@
+//! The end of a history: all faults end, and each process asks for each key once more. A minority of servers may go
+//! away for that time.
+
+use std::time::Duration;
+
+use quorlock_core::RetryPolicy;
+
+use super::call::KEYS;
+use super::link::Link;
+use crate::clock::{MS, SECOND, Time};
+use crate::event::SimEvent;
+use crate::plan::{DataLoss, FaultKind, MinorityOutage, Op};
+use crate::simulation::Simulation;
+
+/// Long enough for every quarantine, and for every lock to expire.
+const PROBE_WAIT: Duration = Duration::from_secs(60);
+/// Longer than [`PROBE_WAIT`], so a call that waits for the servers that are away fails.
+const AWAY: Time = 70 * SECOND;
+
+impl Simulation {
+    /// Ends all faults, and lets each process ask for each key. All these calls must be granted.
+    pub(crate) fn heal(&mut self) {
+        if let Some(later) = self.settles_at() {
+            // The clock of the server that fails jumps once more.
+            self.push(later, SimEvent::Heal);
+            return;
+        }
+        self.is_healed = true;
+        let now = self.now;
+        self.trace.note(now, [22, 0, 0], || "all is well".to_owned());
+        // New messages are not slow any more.
+        self.plan.latency.slow.1 = 0;
+        for server in 0..self.sites.len() {
+            self.sites[server].clock = self.plan.servers[server].clone();
+            self.sites[server].fill(i32::MIN);
+            self.sites[server].lag = 0;
+            self.sites[server].evict_squatters();
+        }
+        for process in 0..self.processes.len() {
+            for node in 0..self.plan.config.node_count {
+                let link: &mut Link = self.link(process, node);
+                (link.held_there, link.held_back, link.duplicate) = (0, 0, None);
+                self.free_link(process, node);
+            }
+        }
+        (0..self.sites.len()).for_each(|server| self.proceed(server));
+        for process in 0..self.processes.len() {
+            self.unblock(process);
+            self.resume(process);
+            self.revive(process);
+        }
+        self.send_away();
+        let used = self.plan.ops.iter().fold(1, |used, op| used | op.keys);
+        for process in 0..self.processes.len() {
+            for key in (0..KEYS.len()).filter(|key| used >> key & 1 == 1) {
+                let op = Op {
+                    at: now + SECOND / 10,
+                    process,
+                    keys: 1 << key,
+                    ttl: self.plan.config.max_ttl,
+                    renew: false,
+                    retry: RetryPolicy::new(PROBE_WAIT, Duration::from_millis(50), Duration::from_secs(1)),
+                    hold: MS,
+                    extend: None,
+                    cancel: None,
+                    is_kept: false,
+                    limit: self.plan.ops.iter().find(|op| op.keys == 1 << key).map_or(1, |op| op.limit),
+                    releases_on_loss: self.plan.ops.first().is_none_or(|op| op.releases_on_loss),
+                    shared: false,
+                };
+                let at = op.at;
+                let call = self.calls.add(op, true);
+                self.push(at, SimEvent::Op(call));
+            }
+        }
+    }
+
+    fn send_away(&mut self) {
+        let Some(MinorityOutage { servers, hang }) = self.plan.away.clone() else { return };
+        if self.plan.config.fencing && self.are_far_apart() && self.plan.config.node_count - servers.len() < 3 {
+            // If two clocks disagree, a third server has to decide.
+            return;
+        }
+        for server in servers {
+            let what = match hang {
+                true => FaultKind::FreezeServer { server, span: AWAY },
+                false => FaultKind::Restart { server, span: AWAY, forgets: DataLoss::Nothing },
+            };
+            self.figures.faults += 1;
+            self.trace.note(self.now, [23, server as u64, 0], || format!("but {what:?}"));
+            if hang {
+                self.sites[server].is_stopped = self.sites[server].is_up;
+            } else if self.sites[server].is_up {
+                self.kill(server, AWAY, DataLoss::Nothing);
+            }
+        }
+        self.push(self.now + AWAY, SimEvent::RestoreServers);
+    }
+
+    pub(crate) fn bring_back(&mut self) {
+        let away = self.plan.away.clone();
+        away.into_iter().flat_map(|away| away.servers).for_each(|server| self.proceed(server));
+    }
+}
