@@ -14,10 +14,10 @@ pub trait Platform {
 // Random times.
 
 /// A random time from `low` to `high`, evenly distributed.
-pub(crate) fn random_between(system: &mut dyn Platform, low: Duration, high: Duration) -> Duration {
+pub(crate) fn random_between(platform: &mut dyn Platform, low: Duration, high: Duration) -> Duration {
     let width = u64::try_from(high.saturating_sub(low).as_nanos()).unwrap_or(u64::MAX);
     // The upper half of the product is almost evenly distributed: the bias is below width / 2^64.
-    let drawn = (u128::from(system.random_u64()) * (u128::from(width) + 1)) >> 64;
+    let drawn = (u128::from(platform.random_u64()) * (u128::from(width) + 1)) >> 64;
     low + Duration::from_nanos(drawn as u64)
 }
 

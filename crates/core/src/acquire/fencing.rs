@@ -84,7 +84,7 @@ impl Acquisition {
             return Some(self.fail_round(context));
         }
         let extra = RequestMeta { shared: self.queues.shared, tokens: Some(next), ..RequestMeta::default() };
-        self.round.resend_with_tokens(context, extra);
+        self.round.resend_with_tokens(&mut context.engine.redlock, extra);
         Some(self.decide(context))
     }
 }

@@ -27,11 +27,11 @@ impl Acquisition {
             return;
         }
         let gate = self.intent_lock.get_or_insert_with(|| {
-            let left = self.deadline.saturating_duration_since(context.now).min(INTENT_TTL);
+            let left = self.deadline.saturating_duration_since(context.now()).min(INTENT_TTL);
             let keys = self.call.keys.iter().map(|key| format!("{key}{INTENT_KEY_SUFFIX}").into()).collect();
             context.new_lock(Keys::many(keys), RequestMeta::default(), left)
         });
-        gate.acquire(context, node);
+        gate.acquire(&mut context.engine.redlock, node);
     }
 
     /// The call has the keys, or waits no longer.

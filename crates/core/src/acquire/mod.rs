@@ -123,9 +123,9 @@ pub(crate) struct Acquisition {
 
 impl Acquisition {
     pub(crate) fn new(call: AcquireParams, client: ClientId, context: &mut EngineContext) -> Self {
-        let spot = context.lines.add_ref(&call);
+        let spot = context.local_queues.add_ref(&call);
         // Such a call does not wait for other holders, but it waits for the connections.
-        let deadline = if call.retry.wait.is_zero() { Instant::NEVER } else { context.now + call.retry.wait };
+        let deadline = if call.retry.wait.is_zero() { Instant::NEVER } else { context.now() + call.retry.wait };
         Self {
             client,
             round: Round::default(),
@@ -135,10 +135,10 @@ impl Acquisition {
             polls: 0,
             retries: 0,
             deadline,
-            connect_deadline: context.now + context.config.connect_timeout,
-            began: context.now,
-            discounted_until: context.now,
-            head_since: context.now,
+            connect_deadline: context.now() + context.config().connect_timeout,
+            began: context.now(),
+            discounted_until: context.now(),
+            head_since: context.now(),
             was_notified: false,
             is_follower: false,
             is_queued_remotely: false,
@@ -220,16 +220,16 @@ impl Acquisition {
 
     /// The call is first in this process. It asks the nodes, or first lets other processes try.
     pub(crate) fn start(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        self.discount_startup(context);
+        self.discount_startup(context.engine);
         if self.missed_grants == 0 && !self.is_follower {
-            self.head_since = context.now;
+            self.head_since = context.now();
         }
         if self.call.limit == 1 && !self.queues.shared && self.is_blocking() {
             // The votes may come from the calls before this one.
-            self.last_failed = context.lines.failed_round(&self.queues, context.now).cloned();
+            self.last_failed = context.engine.local_queues.failed_round(&self.queues, context.now()).cloned();
         }
-        if context.now >= self.effective_deadline() {
-            return self.end(context);
+        if context.now() >= self.effective_deadline() {
+            return self.end(context.engine);
         }
         if let Some(parked) = self.follow_delegate(context) {
             return parked;
@@ -237,19 +237,20 @@ impl Acquisition {
 
         // A delegate that has got the lock has got the turn for its followers, too.
         let call = context.call;
-        let has_turn = core::mem::take(&mut self.is_follower) && !context.lines.is_delegate(call, &self.queues);
+        let has_turn =
+            core::mem::take(&mut self.is_follower) && !context.engine.local_queues.is_delegate(call, &self.queues);
         self.was_notified |= has_turn;
-        let turn = context.lines.turn(&self.queues);
-        let must_queue = self.is_blocking() && turn.has_remote_waiters && context.is_ready_for_rounds();
+        let turn = context.engine.local_queues.turn(&self.queues);
+        let must_queue = self.is_blocking() && turn.has_remote_waiters && context.engine.is_ready_for_rounds();
         if must_queue && !has_turn && self.enqueue_remote(context) {
-            context.lines.offer_delegate(call, &self.queues);
+            context.engine.local_queues.offer_delegate(call, &self.queues);
             return self.sleep(context);
         }
-        if self.is_blocking() && context.now < turn.yield_until && turn.yield_until < self.deadline {
+        if self.is_blocking() && context.now() < turn.yield_until && turn.yield_until < self.deadline {
             self.phase = Phase::Sleeping { poll: Instant::NEVER, expiry: Instant::NEVER, wakeup: turn.yield_until };
             return NextAction::Wait(self.timer());
         }
-        let until = (context.now + context.config.connect_timeout).min(self.connections_deadline());
+        let until = (context.now() + context.config().connect_timeout).min(self.connections_deadline());
         self.phase = Phase::AwaitingConnection { until };
         self.begin_first_round(context)
     }
@@ -282,11 +283,11 @@ impl Acquisition {
     /// The wait has ended while the call was waiting for nodes. If a quorum votes by now, the call makes its last attempt, and waits
     /// for the nodes' records as it would for their votes.
     fn end_contact(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        let until = self.deadline + context.config.round_timeout(self.call.ttl);
-        if context.nodes.voter_count() < context.quorum() || context.now >= until {
-            return self.end(context);
+        let until = self.deadline + context.config().round_timeout(self.call.ttl);
+        if context.nodes().voter_count() < context.quorum() || context.now() >= until {
+            return self.end(context.engine);
         }
-        if !context.node_lists.is_syncing() {
+        if !context.engine.membership.is_syncing() {
             return self.request_admission();
         }
         self.phase = Phase::AwaitingConnection { until };
@@ -300,12 +301,15 @@ impl Acquisition {
 
     /// Begins the first round, once it is known which nodes can be asked.
     pub(crate) fn begin_first_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        self.discount_startup(context);
+        self.discount_startup(context.engine);
         match self.phase {
-            Phase::AwaitingConnection { .. } if context.now >= self.deadline => self.end_contact(context),
-            Phase::AwaitingConnection { until } if !context.is_ready_for_rounds() && context.now < until => {
-                let patience_end =
-                    if context.now < context.straggler_deadline() { context.straggler_deadline() } else { until };
+            Phase::AwaitingConnection { .. } if context.now() >= self.deadline => self.end_contact(context),
+            Phase::AwaitingConnection { until } if !context.engine.is_ready_for_rounds() && context.now() < until => {
+                let patience_end = if context.now() < context.engine.straggler_deadline() {
+                    context.engine.straggler_deadline()
+                } else {
+                    until
+                };
                 NextAction::Wait(until.min(patience_end))
             }
             Phase::AwaitingConnection { .. } => self.request_admission(),
@@ -321,7 +325,7 @@ impl Acquisition {
         number: u32,
         reply: &Reply,
     ) -> NextAction {
-        if !self.round.on_reply(context, node, number, reply) {
+        if !self.round.on_reply(&mut context.engine.redlock, node, number, reply) {
             return NextAction::Wait(self.timer());
         }
         self.note_tokens(node, reply);
@@ -340,7 +344,7 @@ impl Acquisition {
             ballot.record(node, yes, no, fault.clone());
             if no != 0 && !is_asked {
                 let call = context.call;
-                context.probe(node, call, self.rounds, &self.keys);
+                context.engine.redlock.probe(node, call, self.rounds, &self.keys);
             }
         }
     }
@@ -350,8 +354,8 @@ impl Acquisition {
     }
 
     pub(crate) fn tick(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        self.discount_startup(context);
-        if context.now < self.timer() && !self.awaits_contact() {
+        self.discount_startup(context.engine);
+        if context.now() < self.timer() && !self.awaits_contact() {
             return NextAction::Wait(self.timer());
         }
         match self.phase {
@@ -361,22 +365,24 @@ impl Acquisition {
                 self.decide(context)
             }
             // A delegate that has to poll may not have asked since the key became free.
-            Phase::QueuedLocally if self.is_follower && !self.may_be_notified(context) => self.try_a_last_time(context),
+            Phase::QueuedLocally if self.is_follower && !self.may_be_notified(context.engine) => {
+                self.try_a_last_time(context)
+            }
             // The engine looks up which votes to report, since this call has asked no node.
             Phase::QueuedLocally => NextAction::TimedOut,
             Phase::AwaitingAdmission if self.rounds == 0 => NextAction::TimedOut,
-            Phase::AwaitingAdmission => self.end(context),
-            Phase::Sleeping { .. } if context.now >= self.effective_deadline() => self.try_a_last_time(context),
-            Phase::Sleeping { poll, expiry, wakeup } if context.node_lists.is_syncing() => {
+            Phase::AwaitingAdmission => self.end(context.engine),
+            Phase::Sleeping { .. } if context.now() >= self.effective_deadline() => self.try_a_last_time(context),
+            Phase::Sleeping { poll, expiry, wakeup } if context.engine.membership.is_syncing() => {
                 // A node will say in a moment which lists of nodes are in use.
-                let soon = context.now + MIN_RETRY_DELAY;
+                let soon = context.now() + MIN_RETRY_DELAY;
                 self.phase =
                     Phase::Sleeping { poll: poll.max(soon), expiry: expiry.max(soon), wakeup: wakeup.max(soon) };
                 NextAction::Wait(self.timer())
             }
-            Phase::Sleeping { poll, expiry, .. } if context.now < poll => {
+            Phase::Sleeping { poll, expiry, .. } if context.now() < poll => {
                 // Only the first one in a queue asks when the key has expired. The others look whether it does.
-                let others_ask = self.ahead.is_some_and(|ahead| ahead > 0 || context.now < expiry);
+                let others_ask = self.ahead.is_some_and(|ahead| ahead > 0 || context.now() < expiry);
                 if self.is_queued_remotely && !self.was_notified && others_ask {
                     return self.poll_remote_queues(context);
                 }
@@ -394,7 +400,7 @@ impl Acquisition {
                 self.free_place = None;
                 self.retry(context)
             }
-            Phase::ReadingHolders { .. } => self.end(context),
+            Phase::ReadingHolders { .. } => self.end(context.engine),
             Phase::Granted { .. } | Phase::Suspended { .. } => NextAction::Wait(Instant::NEVER),
         }
     }
@@ -425,20 +431,20 @@ impl Acquisition {
             return parked;
         }
         if !self.is_blocking() {
-            self.deadline = context.now + context.config.round_timeout(self.call.ttl);
+            self.deadline = context.now() + context.config().round_timeout(self.call.ttl);
         }
         if self.call.limit > 1 && !self.choose_permit(context) {
             // This process has all places that the call knows of.
-            return if self.may_retry(context) { self.sleep(context) } else { NextAction::TimedOut };
+            return if self.may_retry(context.engine) { self.sleep(context) } else { NextAction::TimedOut };
         }
-        let tokens = context.config.fencing.then(|| TokenRange::starting_at(context.system.unix_micros()));
+        let tokens = context.config().fencing.then(|| TokenRange::starting_at(context.platform.unix_micros()));
         let is_called = core::mem::take(&mut self.was_notified);
         let extra =
             RequestMeta { shared: self.queues.shared, tokens, was_notified: is_called, ..RequestMeta::default() };
-        let key_ttl = self.key_ttl(context);
+        let key_ttl = self.key_ttl(context.engine);
         let lock = context.new_lock(self.keys.clone(), extra, key_ttl);
         context.leave_marks();
-        self.round = Round::begin(context, lock, self.call.ttl);
+        self.round = Round::begin(&mut context.engine.redlock, lock, self.call.ttl);
         (self.token_rejections, self.needs_all_nodes, self.ahead, self.phase) =
             (Vec::new(), false, None, Phase::Voting);
         self.rounds += 1;
@@ -448,30 +454,30 @@ impl Acquisition {
     /// For how long the nodes are to keep the keys.
     fn key_ttl(&self, context: &EngineContext) -> Duration {
         let AcquireParams { ttl, keep_until_ttl: may_be_kept, .. } = self.call;
-        if may_be_kept { context.config.kept_ttl(ttl) + context.config.drift(ttl) } else { ttl }
+        if may_be_kept { context.config().kept_ttl(ttl) + context.config().drift(ttl) } else { ttl }
     }
 
     fn decide(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        let (mut count, mut recorders) = (self.round.result(context), context.quorum());
-        self.needs_all_nodes |= context.node_lists.has_conflict();
+        let (mut count, mut recorders) = (self.round.result(&context.engine.redlock), context.quorum());
+        self.needs_all_nodes |= context.engine.membership.has_conflict();
         if self.needs_all_nodes {
             // Each node may be the only one that processes with another list use too.
-            count = self.round.ballot().unanimous_result(count, |node| context.nodes.fault(node).is_some());
+            count = self.round.ballot().unanimous_result(count, |node| context.nodes().fault(node).is_some());
             recorders = self.round.ballot().fewest_yes();
         }
         if count != VoteResult::Pending {
-            let (now, timeout) = (context.now, context.config.node_timeout);
-            context.admission.on_round_finished(now, self.round.sent_at(), timeout);
+            let (now, timeout) = (context.now(), context.config().node_timeout);
+            context.engine.admission.on_round_finished(now, self.round.sent_at(), timeout);
         }
         match count {
             VoteResult::Pending => NextAction::Wait(self.timer()),
             VoteResult::Rejected => self.fail_round(context),
-            VoteResult::Granted if context.config.fencing && !self.round.ballot().is_recorded(recorders) => {
+            VoteResult::Granted if context.config().fencing && !self.round.ballot().is_recorded(recorders) => {
                 self.propose_again(context, recorders).unwrap_or_else(|| NextAction::Wait(self.timer()))
             }
-            VoteResult::Granted => match self.round.take_lease(context) {
+            VoteResult::Granted => match self.round.take_lease(&mut context.engine.redlock) {
                 Some(hold) => {
-                    context.outage = None;
+                    context.engine.outage = None;
                     NextAction::Granted(hold)
                 }
                 None => self.fail_round(context),
@@ -482,20 +488,20 @@ impl Acquisition {
     /// Releases all that the round was granted. Then the call sleeps, or ends.
     fn fail_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let call = context.call;
-        self.drop_lock(context, call);
+        self.drop_lock(context.engine, call);
         let refused = self.round.ballot().votes().iter().any(|vote| vote.refused != 0);
         self.contended |= refused;
         self.yield_unused_keys(context);
         if self.call.limit > 1 {
             // Another call of this process may ask for the place.
-            context.lines.unreserve_permit(call, &self.queues);
+            context.engine.local_queues.unreserve_permit(call, &self.queues);
         }
-        let return_end = context.reconnect_deadline().min(self.connections_deadline());
-        if context.now < self.deadline.min(return_end) {
+        let return_end = context.engine.reconnect_deadline().min(self.connections_deadline());
+        if context.now() < self.deadline.min(return_end) {
             return self.wait_for_connections(return_end);
         }
-        if refused && self.may_retry(context) {
-            context.lines.offer_delegate(call, &self.queues);
+        if refused && self.may_retry(context.engine) {
+            context.engine.local_queues.offer_delegate(call, &self.queues);
             if let Some(parked) = self.follow_delegate(context) {
                 return parked;
             }
@@ -507,32 +513,32 @@ impl Acquisition {
             // A node that granted one place, or has not answered yet, still knows which other places are free.
             let is_asked = if self.reads_all_permits() { vote.fault.is_none() } else { vote.refused != 0 };
             if is_asked {
-                context.probe(node, call, self.rounds, &keys);
+                context.engine.redlock.probe(node, call, self.rounds, &keys);
             }
         }
         let mut ballot = self.round.ballot().clone();
         if ballot.failure_kind(context.quorum()) == AcquireFailure::Unavailable {
             let before = self.last_failed.as_ref().and_then(|before| before.unavailable_since);
-            ballot.unavailable_since = before.or(Some(self.note_outage(context)));
-            ballot.lacked_votes_at = Some(context.now);
+            ballot.unavailable_since = before.or(Some(self.note_outage(context.engine)));
+            ballot.lacked_votes_at = Some(context.now());
         } else {
-            context.outage = None;
+            context.engine.outage = None;
         }
         self.last_failed = Some(ballot);
-        if self.may_retry(context) {
+        if self.may_retry(context.engine) {
             // If another call of this process has the lock meanwhile, it may still hand it over.
             let step = self.sleep(context);
-            if refused && context.lines.may_ask(context.call, &self.queues) {
+            if refused && context.engine.local_queues.may_ask(context.call, &self.queues) {
                 self.await_notification(context)
             } else {
                 step
             }
         } else if refused {
-            let until = context.now + context.config.round_timeout(self.call.ttl);
+            let until = context.now() + context.config().round_timeout(self.call.ttl);
             self.phase = Phase::ReadingHolders { until };
             NextAction::Wait(until)
         } else {
-            self.end(context)
+            self.end(context.engine)
         }
     }
 
@@ -592,9 +598,9 @@ impl Acquisition {
         let Some(ballot) = &mut self.last_failed else {
             return NextAction::Wait(self.timer());
         };
-        ballot.record_holders(node, context.now, found);
-        if matches!(self.phase, Phase::ReadingHolders { .. }) && self.knows_holders(context) {
-            return self.retry_free_permit(context).unwrap_or_else(|| self.end(context));
+        ballot.record_holders(node, context.now(), found);
+        if matches!(self.phase, Phase::ReadingHolders { .. }) && self.knows_holders(context.engine) {
+            return self.retry_free_permit(context).unwrap_or_else(|| self.end(context.engine));
         }
         if self.is_asleep()
             && let Some(step) = self.retry_free_permit(context)
@@ -621,7 +627,7 @@ impl Acquisition {
         }
         if let Some(free) = self.last_failed.as_ref().and_then(|ballot| ballot.free_at(context.quorum())) {
             let at = free + context.random_between(Duration::ZERO, EXPIRY_JITTER);
-            if self.set_expiry_hint(at.max(context.now + MIN_RETRY_DELAY)) {
+            if self.set_expiry_hint(at.max(context.now() + MIN_RETRY_DELAY)) {
                 self.free_place = Some(self.queues.place);
             }
         }
@@ -629,7 +635,7 @@ impl Acquisition {
 
     fn may_retry(&self, context: &EngineContext) -> bool {
         let has_chance = self.retries_left() > 0 || self.may_be_notified(context);
-        self.is_blocking() && context.now < self.effective_deadline() && has_chance
+        self.is_blocking() && context.now() < self.effective_deadline() && has_chance
     }
 
     fn may_be_notified(&self, context: &EngineContext) -> bool {
@@ -653,7 +659,7 @@ impl Acquisition {
             return self.poll_remote_queues(context);
         }
         if self.retries_left() == 0 {
-            return self.fail_after_reading_holders(context);
+            return self.fail_after_reading_holders(context.engine);
         }
         self.retries += 1;
         self.request_admission()
@@ -661,11 +667,11 @@ impl Acquisition {
 
     /// The wait is over. The call makes one last attempt, which also shows who has the keys, unless its process has slept through that.
     fn try_a_last_time(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        let is_on_time = context.now.saturating_duration_since(self.effective_deadline())
-            <= context.config.round_timeout(self.call.ttl);
+        let is_on_time = context.now().saturating_duration_since(self.effective_deadline())
+            <= context.config().round_timeout(self.call.ttl);
         let may_retry = self.rounds == 0 || self.was_notified || self.retries_left() > 0;
-        if !is_on_time || !may_retry || context.node_lists.is_syncing() {
-            return self.fail_after_reading_holders(context);
+        if !is_on_time || !may_retry || context.engine.membership.is_syncing() {
+            return self.fail_after_reading_holders(context.engine);
         }
 
         self.retries += u32::from(self.rounds > 0 && !self.was_notified);
@@ -691,7 +697,7 @@ impl Acquisition {
         let only_listens = self.expects_notification() || self.is_queued_remotely && self.retries_left() <= 1;
         let delay =
             if only_listens { (retry.delay_max * 2).min(QUEUE_REFRESH_INTERVAL) } else { retry.backoff(self.polls) };
-        let mut poll = context.now + context.random_between(delay / 2, delay).max(MIN_RETRY_DELAY);
+        let mut poll = context.now() + context.random_between(delay / 2, delay).max(MIN_RETRY_DELAY);
 
         // The last of a limited number of retries makes up for the time that jitter has taken off the others.
         if let Some(max) = retry.max_retries.filter(|_| !self.is_queued_remotely && self.retries_left() == 1) {
@@ -713,8 +719,8 @@ impl Acquisition {
 
     /// Ends the call, since its wait is over. If nodes are still to say who holds the keys, the call waits for their answers first.
     fn fail_after_reading_holders(&mut self, context: &EngineContext) -> NextAction {
-        let until = self.round.sent_at() + context.config.round_timeout(self.call.ttl);
-        if context.now >= until || self.knows_holders(context) {
+        let until = self.round.sent_at() + context.config().round_timeout(self.call.ttl);
+        if context.now() >= until || self.knows_holders(context) {
             return self.end(context);
         }
         self.phase = Phase::ReadingHolders { until };
@@ -783,9 +789,9 @@ impl Acquisition {
 
     pub(crate) fn failure(&self, context: &EngineContext) -> FailureReport {
         let ballot = self.outcome(context);
-        let (quorum, now) = (context.quorum(), context.now);
+        let (quorum, now) = (context.quorum(), context.now());
         let is_unavailable = ballot.failure_kind(quorum) == AcquireFailure::Unavailable;
-        let retry_at = context.nodes.quorum_expected_at(quorum).filter(|_| is_unavailable);
+        let retry_at = context.nodes().quorum_expected_at(quorum).filter(|_| is_unavailable);
         FailureReport {
             rounds: self.rounds,
             retry_after: retry_at.map(|at| at.saturating_duration_since(now)),

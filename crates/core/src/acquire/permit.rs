@@ -10,8 +10,8 @@ use crate::protocol::KeyState;
 impl Acquisition {
     /// Chooses the place for the next round. Returns false if this process uses all places that the call knows of.
     pub(super) fn choose_permit(&mut self, context: &mut CallContext<'_>) -> bool {
-        let (call, named, bits) = (context.call, self.free_place.take(), context.system.random_u64());
-        let chosen = context.lines.reserve_permit((call, &self.queues, self.call.limit), named, bits);
+        let (call, named, bits) = (context.call, self.free_place.take(), context.platform.random_u64());
+        let chosen = context.engine.local_queues.reserve_permit((call, &self.queues, self.call.limit), named, bits);
         let is_chosen = chosen.is_some();
         if let Some((place, keys)) = chosen {
             (self.queues.place, self.keys) = (place, keys);
@@ -25,7 +25,7 @@ impl Acquisition {
         let has_queue = || {
             let was_refused_by_queue = self.rounds > 1 && !self.is_queued_remotely;
             !was_refused_by_queue
-                && self.call.keys.iter().all(|key| context.subscribed_queue_node(self.client, key).is_some())
+                && self.call.keys.iter().all(|key| context.engine.subscribed_queue_node(self.client, key).is_some())
         };
         self.probes_all_places = self.call.limit > 1 && !(self.is_blocking() && has_queue());
         self.free_on.clear();
@@ -36,7 +36,11 @@ impl Acquisition {
     }
 
     pub(super) fn permits_to_read(&self, context: &CallContext<'_>) -> Keys {
-        if self.reads_all_permits() { context.lines.keys(&self.queues, self.call.limit) } else { self.keys.clone() }
+        if self.reads_all_permits() {
+            context.engine.local_queues.keys(&self.queues, self.call.limit)
+        } else {
+            self.keys.clone()
+        }
     }
 
     /// Notes which places are free. Returns what the node has said about the place that the call asked for.
@@ -55,15 +59,16 @@ impl Acquisition {
     /// two polls. It picks at random, so that processes that look at the same time do not all ask for the same place.
     pub(super) fn retry_free_permit(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
         let is_free = |place: &usize| {
-            self.free_on[*place].len() >= context.quorum() && !context.lines.is_place_used(&self.queues, *place)
+            self.free_on[*place].len() >= context.quorum()
+                && !context.engine.local_queues.is_place_used(&self.queues, *place)
         };
         let free: Vec<usize> = (0..self.free_on.len()).filter(is_free).collect();
-        if free.is_empty() || self.has_asked_twice || context.now >= self.effective_deadline() && self.is_blocking() {
+        if free.is_empty() || self.has_asked_twice || context.now() >= self.effective_deadline() && self.is_blocking() {
             return None;
         }
 
         self.has_asked_twice = true;
-        self.free_place = Some(free[(context.system.random_u64() % free.len() as u64) as usize]);
+        self.free_place = Some(free[(context.platform.random_u64() % free.len() as u64) as usize]);
         Some(self.request_admission())
     }
 }

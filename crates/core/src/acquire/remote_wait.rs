@@ -32,8 +32,9 @@ impl Acquisition {
     /// The queues for the keys of this call, each with the node that has it and the keys of all places.
     fn queues(&self, context: &EngineContext) -> Vec<(Option<usize>, Keys)> {
         let keys = self.call.keys.iter_arcs();
-        let places =
-            |key| if self.call.limit > 1 { context.lines.keys(&self.queues, self.call.limit) } else { Keys::One(key) };
+        let places = |key| {
+            if self.call.limit > 1 { context.local_queues.keys(&self.queues, self.call.limit) } else { Keys::One(key) }
+        };
         keys.map(|key| (context.subscribed_queue_node(self.client, &key), places(key))).collect()
     }
 
@@ -52,7 +53,7 @@ impl Acquisition {
 
     /// The call enters the queue for each key that was refused, or stays in it. Returns false if it cannot be called.
     pub(super) fn enqueue_remote(&mut self, context: &mut CallContext<'_>) -> bool {
-        let mut queues = self.queues(context);
+        let mut queues = self.queues(context.engine);
         let refused = self.round.ballot().votes().iter().fold(0, |refused, vote| refused | vote.refused);
         if queues.len() > 1 && refused != 0 {
             let mut keys = 0..;
@@ -63,11 +64,11 @@ impl Acquisition {
             return false;
         }
         let (waited, shared, round) =
-            (context.now.saturating_duration_since(self.head_since), self.queues.shared, self.rounds);
+            (context.now().saturating_duration_since(self.head_since), self.queues.shared, self.rounds);
         for (node, keys) in queues {
             let (call, node) = (context.call, node.unwrap_or_default());
             self.queued_on.insert(node);
-            context.pending_enqueues.push(PendingEnqueue {
+            context.engine.pending_enqueues.push(PendingEnqueue {
                 call,
                 client: self.client,
                 node,
@@ -91,10 +92,10 @@ impl Acquisition {
         // A queue moves while its node is down.
         for node in core::mem::take(&mut self.queued_on).iter() {
             for (_, keys) in self.queues(context) {
-                let present = keys.iter().next().and_then(|key| queue_node(&context.nodes, key));
+                let present = keys.iter().next().and_then(|key| queue_node(&context.nodes(), key));
                 if present != Some(node) && self.call.keys.single().is_some() {
                     context.pending_notifies.push(NotifyTask::first(
-                        context.now,
+                        context.now(),
                         node,
                         keys,
                         context.waiter_id(node, self.client, call),
@@ -117,9 +118,9 @@ impl Acquisition {
 
         let unused = granted & !refused;
         for (_, key) in self.keys.iter_arcs().enumerate().filter(|(index, _)| unused >> index & 1 == 1) {
-            if let Some(node) = context.subscribed_queue_node(self.client, &key) {
-                let seat = context.waiter_id(node, self.client, context.call);
-                context.skip_if_late(node, key, seat, self.round.sent_at());
+            if let Some(node) = context.engine.subscribed_queue_node(self.client, &key) {
+                let seat = context.engine.waiter_id(node, self.client, context.call);
+                context.engine.skip_if_late(node, key, seat, self.round.sent_at());
             }
         }
     }
@@ -128,10 +129,10 @@ impl Acquisition {
     fn notify_next(&self, context: &mut EngineContext, leaving: Option<SlotKey>) {
         for (_, keys) in self.queues(context) {
             // This process may not be called there yet. Others may.
-            let node = keys.iter().next().and_then(|key| queue_node(&context.nodes, key));
+            let node = keys.iter().next().and_then(|key| queue_node(&context.nodes(), key));
             if let Some(node) = node {
                 let seat = leaving.map_or(LockId::NIL, |call| context.waiter_id(node, self.client, call));
-                context.pending_notifies.push(NotifyTask::first(context.now, node, keys, seat));
+                context.pending_notifies.push(NotifyTask::first(context.now(), node, keys, seat));
             }
         }
     }
@@ -155,7 +156,7 @@ impl Acquisition {
     /// enters the queue after a pause.
     pub(crate) fn delay_enqueue(&mut self, context: &mut CallContext<'_>) -> NextAction {
         if let Phase::Sleeping { wakeup, .. } = &mut self.phase {
-            *wakeup = (*wakeup).min(context.now + REENQUEUE_DELAY);
+            *wakeup = (*wakeup).min(context.now() + REENQUEUE_DELAY);
             self.ahead = Some(1); // it looks at the queue when it wakes
         }
         NextAction::Wait(self.timer())
@@ -176,7 +177,7 @@ impl Acquisition {
             let code = reply.votes().and_then(|(_, _, fault)| Some(fault.as_ref()?.code));
             self.is_queued_remotely &= code == Some(NodeErrorKind::Connect); // then it enters again as soon as the connection is back
             if code == Some(NodeErrorKind::NoPerm) {
-                context.refuse_queues(node, self.client);
+                context.engine.refuse_queues(node, self.client);
                 return NextAction::Wait(self.timer());
             }
             return self.schedule_retry(context, *HEAD_POLL_INTERVAL.end());
@@ -189,7 +190,7 @@ impl Acquisition {
             // Between two holders, the key has no expiry yet. The next one probably has the same ttl as this call.
             let is_free = remaining == Duration::MAX;
             let remaining = if is_free { self.call.ttl.max(*HEAD_POLL_INTERVAL.end()) } else { remaining };
-            self.set_expiry_hint(context.now + remaining + self.stagger_delay(context));
+            self.set_expiry_hint(context.now() + remaining + self.stagger_delay(context));
             if ahead == 0 && self.rounds == 0 {
                 // The node may keep the key of a process that has died, while a quorum has it free.
                 return self.schedule_retry(context, Duration::ZERO);
@@ -197,23 +198,23 @@ impl Acquisition {
             // The first seat may belong to the holder, so the second waiter looks, too. Those further back only poll, which keeps the
             // traffic low.
             if let Phase::Sleeping { wakeup, .. } = &mut self.phase {
-                let since_round = context.now.saturating_duration_since(self.round.sent_at());
+                let since_round = context.now().saturating_duration_since(self.round.sent_at());
                 match ahead {
                     0 => {
                         *wakeup =
-                            context.now + since_round.clamp(*HEAD_POLL_INTERVAL.start(), *HEAD_POLL_INTERVAL.end())
+                            context.now() + since_round.clamp(*HEAD_POLL_INTERVAL.start(), *HEAD_POLL_INTERVAL.end())
                     }
-                    1 => *wakeup = (*wakeup).min(context.now + *HEAD_POLL_INTERVAL.end()),
+                    1 => *wakeup = (*wakeup).min(context.now() + *HEAD_POLL_INTERVAL.end()),
                     _ => {}
                 }
             }
             // Unless this process has just passed the key on, the first seat may belong to a holder whose lock has expired.
             let is_stuck = is_free
-                && context.now.saturating_duration_since(context.lines.turn(&self.queues).granted_at)
+                && context.now().saturating_duration_since(context.engine.local_queues.turn(&self.queues).granted_at)
                     > *HEAD_POLL_INTERVAL.end();
             // A call for several keys may be the first one for some of them. It would call itself all the time.
             if (had_it || is_stuck) && self.call.keys.single().is_some() {
-                self.notify_next(context, None);
+                self.notify_next(context.engine, None);
             }
             return NextAction::Wait(self.timer());
         };
@@ -269,7 +270,7 @@ impl Acquisition {
     /// hears that it is free.
     pub(super) fn poll_remote_queues(&mut self, context: &mut CallContext<'_>) -> NextAction {
         if self.ahead.take() != Some(0) {
-            self.notify_next(context, None);
+            self.notify_next(context.engine, None);
         }
         if let Phase::Sleeping { expiry, wakeup, .. } = &mut self.phase {
             (*expiry, *wakeup) = (Instant::NEVER, Instant::NEVER);
@@ -281,8 +282,8 @@ impl Acquisition {
     /// Parks a shared waiter if another one already waits for the key on behalf of this process.
     pub(super) fn follow_delegate(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
         let call = context.call;
-        let can_wait = self.is_blocking() && context.now < self.deadline;
-        if !self.queues.shared || !can_wait || !context.lines.follow_delegate(call, &self.queues) {
+        let can_wait = self.is_blocking() && context.now() < self.deadline;
+        if !self.queues.shared || !can_wait || !context.engine.local_queues.follow_delegate(call, &self.queues) {
             return None;
         }
 
@@ -304,16 +305,16 @@ impl Acquisition {
 
     /// A node may now grant what it did not grant in the last round.
     pub(crate) fn on_node_ready(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        let can_win = context.nodes.voter_count() >= context.quorum();
+        let can_win = context.nodes().voter_count() >= context.quorum();
         if can_win { self.schedule_retry(context, Duration::ZERO) } else { NextAction::Wait(self.timer()) }
     }
 
     fn schedule_retry(&mut self, context: &mut CallContext<'_>, delay: Duration) -> NextAction {
         let Phase::Sleeping { wakeup, .. } = &mut self.phase else { return NextAction::Wait(self.timer()) };
-        if delay.is_zero() && !context.node_lists.is_syncing() {
+        if delay.is_zero() && !context.engine.membership.is_syncing() {
             return self.request_admission();
         }
-        *wakeup = (*wakeup).min(context.now + delay.max(MIN_RETRY_DELAY));
+        *wakeup = (*wakeup).min(context.now() + delay.max(MIN_RETRY_DELAY));
         NextAction::Wait(self.timer())
     }
 

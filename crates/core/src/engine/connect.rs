@@ -22,10 +22,10 @@ pub(crate) struct ConnectCall {
 impl ConnectCall {
     /// Returns what the slot has once the call has ended.
     fn end(&self, context: &mut EngineContext, slot_key: SlotKey) -> Option<SlotState> {
-        if context.nodes.voter_count() >= context.quorum() && !context.node_lists.is_syncing() {
+        if context.nodes().voter_count() >= context.quorum() && !context.membership.is_syncing() {
             context.emit(slot_key, ClientEventKind::Connected);
             Some(SlotState::Finished)
-        } else if context.now >= self.until {
+        } else if context.now() >= self.until {
             context.emit(slot_key, ClientEventKind::ConnectFailed);
             Some(SlotState::Failed(Box::new(Self::failure(context))))
         } else {
@@ -34,10 +34,11 @@ impl ConnectCall {
     }
 
     fn failure(context: &EngineContext) -> FailureReport {
-        let vote = |node| context.nodes.fault_at(node, context.now).map_or(VoteReport::Pending, VoteReport::Faulted);
-        let votes = (0..context.nodes.len()).map(vote).collect();
+        let vote =
+            |node| context.nodes().fault_at(node, context.now()).map_or(VoteReport::Pending, VoteReport::Faulted);
+        let votes = (0..context.nodes().len()).map(vote).collect();
         let retry_after =
-            context.nodes.quorum_expected_at(context.quorum()).map(|at| at.saturating_duration_since(context.now));
+            context.nodes().quorum_expected_at(context.quorum()).map(|at| at.saturating_duration_since(context.now()));
         FailureReport { retry_after, votes, ..FailureReport::default() }
     }
 }
@@ -55,24 +56,24 @@ pub(crate) struct Inspection {
 
 impl Inspection {
     pub(crate) fn new(context: &EngineContext, keys: Keys) -> Self {
-        let until = context.now + context.config.connect_timeout;
-        Self { keys, until, asked: false, found: vec![None; context.nodes.len()] }
+        let until = context.now() + context.config().connect_timeout;
+        Self { keys, until, asked: false, found: vec![None; context.nodes().len()] }
     }
 
     /// Asks the nodes, once each of them has been reached or has failed.
     fn ask_once(&mut self, context: &mut EngineContext, slot_key: SlotKey) {
-        if self.asked || !context.nodes.all_attempted() && context.now < self.until {
+        if self.asked || !context.nodes().all_attempted() && context.now() < self.until {
             return;
         }
         self.asked = true;
-        self.until = context.now + context.config.node_timeout;
+        self.until = context.now() + context.config().node_timeout;
         for (node, found) in self.found.iter_mut().enumerate() {
             // A node that can be reached answers, even if it does not vote.
-            if context.nodes.is_reachable(node) {
-                context.probe(node, slot_key, 0, &self.keys);
+            if context.nodes().is_reachable(node) {
+                context.redlock.probe(node, slot_key, 0, &self.keys);
                 *found = None;
             } else {
-                *found = context.nodes.fault_at(node, context.now).map(KeyState::Faulted);
+                *found = context.nodes().fault_at(node, context.now()).map(KeyState::Faulted);
             }
         }
     }
@@ -91,7 +92,7 @@ impl Inspection {
 
     /// Returns when the inspection times out. Once it has ended, tells the client and returns `None`.
     fn finish_or_wait(&mut self, context: &mut EngineContext, slot_key: SlotKey) -> Option<Instant> {
-        if context.now < self.until && self.found.iter().any(Option::is_none) {
+        if context.now() < self.until && self.found.iter().any(Option::is_none) {
             return Some(self.until);
         }
         context.emit(slot_key, ClientEventKind::Inspected);
@@ -107,11 +108,11 @@ impl Inspection {
 
 impl Engine {
     /// The call waits until the nodes have been reached. Lets it begin if they have, or if its time for that is over.
-    pub(super) fn start_if_connected(&mut self, system: &mut dyn Platform, slot_key: SlotKey) {
+    pub(super) fn start_if_connected(&mut self, platform: &mut dyn Platform, slot_key: SlotKey) {
         match self.slots.get_mut(slot_key) {
             Some(SlotState::Attempt(attempt)) if attempt.awaits_contact() => {
-                let step = attempt.begin_first_round(&mut self.context.for_call(slot_key, system));
-                self.apply_step(system, slot_key, step);
+                let step = attempt.begin_first_round(&mut self.context.for_call(slot_key, platform));
+                self.apply_step(platform, slot_key, step);
             }
             Some(SlotState::Connecting(connecting)) => {
                 let until = connecting.until;

@@ -82,65 +82,65 @@ impl Engine {
 
     /// Reserves a slot for a call that the client is about to make.
     pub fn reserve(&mut self, client: ClientId) -> Slot {
-        let call = self.context.slots.allocate(Some(client));
+        let call = self.context.redlock.slots.allocate(Some(client));
         self.slots.insert(call, SlotState::Reserved);
         call.slot
     }
 
-    pub fn step(&mut self, now: Instant, system: &mut dyn Platform, event: Event) {
+    pub fn step(&mut self, now: Instant, platform: &mut dyn Platform, event: Event) {
         self.context.begin(now);
         let alive = match &event {
             Event::Heartbeat { client } => Some(*client),
-            event => event.slot().and_then(|slot| self.context.slots.client(self.slots.key(slot))),
+            event => event.slot().and_then(|slot| self.context.redlock.slots.client(self.slots.key(slot))),
         };
         if let Some(client) = alive.and_then(|client| self.context.clients.get_mut(usize::from(client))) {
-            client.on_heartbeat(self.context.net.now);
+            client.on_heartbeat(self.context.redlock.now);
             let aside = core::mem::take(&mut client.suspended);
-            self.resume_suspended(system, aside);
+            self.resume_suspended(platform, aside);
         }
         match event {
-            Event::Acquire { slot, call } => self.acquire(system, self.slots.key(slot), call),
-            Event::Cancel { slot } => self.cancel(system, self.slots.key(slot)),
-            Event::Extend { slot, ttl } => self.extend(system, self.slots.key(slot), ttl),
-            Event::Release { slot } => self.release(system, self.slots.key(slot)),
-            Event::Finish { slot } => self.finish(system, self.slots.key(slot)),
+            Event::Acquire { slot, call } => self.acquire(platform, self.slots.key(slot), call),
+            Event::Cancel { slot } => self.cancel(platform, self.slots.key(slot)),
+            Event::Extend { slot, ttl } => self.extend(platform, self.slots.key(slot), ttl),
+            Event::Release { slot } => self.release(platform, self.slots.key(slot)),
+            Event::Finish { slot } => self.finish(platform, self.slots.key(slot)),
             Event::Connect { slot, timeout } => {
-                let (call, until) = (self.slots.key(slot), self.context.now + timeout);
+                let (call, until) = (self.slots.key(slot), self.context.now() + timeout);
                 self.slots.insert(call, SlotState::Connecting(ConnectCall { until }));
-                self.start_if_connected(system, call);
+                self.start_if_connected(platform, call);
             }
             Event::Inspect { slot, keys } => {
                 let call = self.slots.key(slot);
                 self.slots.insert(call, SlotState::Inspection(Inspection::new(&self.context, keys)));
-                self.start_if_connected(system, call);
+                self.start_if_connected(platform, call);
             }
-            Event::Reply { node, answer } => self.on_reply(system, node, answer),
-            Event::NodeStatusChanged { node, status } => self.on_node_status(system, node, status),
-            Event::Failover { node, is_pending } => self.on_failover(system, node, is_pending),
-            Event::Notified { node, called: Notification { seat, key } } => self.on_notified(system, node, seat, key),
-            Event::Subscribed { node, channel: name } => self.on_subscribed(system, node, name),
-            Event::SubscriptionRefused { node, key_prefix } => self.on_subscription_refused(system, node, key_prefix),
+            Event::Reply { node, answer } => self.on_reply(platform, node, answer),
+            Event::NodeStatusChanged { node, status } => self.on_node_status(platform, node, status),
+            Event::Failover { node, is_pending } => self.on_failover(platform, node, is_pending),
+            Event::Notified { node, called: Notification { seat, key } } => self.on_notified(platform, node, seat, key),
+            Event::Subscribed { node, channel: name } => self.on_subscribed(platform, node, name),
+            Event::SubscriptionRefused { node, key_prefix } => self.on_subscription_refused(platform, node, key_prefix),
             Event::Heartbeat { .. } => {}
-            Event::Tick => self.tick(system),
+            Event::Tick => self.tick(platform),
         }
-        self.run_pending(system);
+        self.run_pending(platform);
     }
 
-    fn extend(&mut self, system: &mut dyn Platform, call: SlotKey, ttl: core::time::Duration) {
+    fn extend(&mut self, platform: &mut dyn Platform, call: SlotKey, ttl: core::time::Duration) {
         match self.slots.get(call) {
             Some(SlotState::Holding(lock)) => {
-                self.step_lease(system, *lock, |lease, context| lease.extend(context, ttl))
+                self.step_lease(platform, *lock, |lease, context| lease.extend(context, ttl))
             }
             _ => self.context.emit(call, ClientEventKind::ExtendFailed),
         }
     }
 
-    fn on_reply(&mut self, system: &mut dyn Platform, node: usize, answer: ReplyEnvelope) {
+    fn on_reply(&mut self, platform: &mut dyn Platform, node: usize, answer: ReplyEnvelope) {
         let RequestId { slot, generation, seq: number } = answer.tag;
         let to = SlotKey { slot, generation };
         // A fault may come from this process's end of the connection.
         if !matches!(answer.reply, Reply::Voted { fault: Some(_), .. }) {
-            self.context.net.nodes.note_heard(node, self.context.net.now);
+            self.context.redlock.nodes.note_heard(node, self.context.redlock.now);
         }
         if to == MEMBERSHIP_SLOT && number == NO_REPLY_SEQ {
             return;
@@ -149,23 +149,23 @@ impl Engine {
             return self.on_marked(node, number ^ MARKING, &answer.reply);
         }
         if to == MEMBERSHIP_SLOT {
-            return self.on_membership_reply(system, node, answer.reply, number != READING);
+            return self.on_membership_reply(platform, node, answer.reply, number != READING);
         }
-        self.note_vote(system, node, &answer);
+        self.note_vote(platform, node, &answer);
         match self.slots.get_mut(to) {
             Some(SlotState::Voting(call)) => {
                 let call = *call;
-                self.step_attempt(system, call, |attempt, context| {
+                self.step_attempt(platform, call, |attempt, context| {
                     attempt.answer(context, node, number, &answer.reply)
                 });
             }
             Some(SlotState::Lease(_)) => {
-                self.step_lease(system, to, |lease, context| lease.answer(context, node, &answer))
+                self.step_lease(platform, to, |lease, context| lease.answer(context, node, &answer))
             }
             Some(SlotState::Release(release)) => match release.asked_by {
                 Some((call, round)) if !ReplicatedLock::is_release_seq(number) => {
                     if let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(call) {
-                        attempt.answer_late(&mut self.context.for_call(call, system), node, round, &answer.reply);
+                        attempt.answer_late(&mut self.context.for_call(call, platform), node, round, &answer.reply);
                     }
                 }
                 _ => self.step_release(to, |release, context| release.answer(context, node, &answer)),
@@ -173,19 +173,19 @@ impl Engine {
             // The call has asked who holds its keys.
             Some(SlotState::Attempt(attempt)) => match answer.reply {
                 Reply::Holders(found) => {
-                    let step = attempt.on_holders(&mut self.context.for_call(to, system), node, number, found);
-                    self.apply_step(system, to, step);
+                    let step = attempt.on_holders(&mut self.context.for_call(to, platform), node, number, found);
+                    self.apply_step(platform, to, step);
                 }
                 reply if number & ENQUEUE_SEQ_FLAG != 0 => {
                     let step = attempt.on_enqueued(
-                        &mut self.context.for_call(to, system),
+                        &mut self.context.for_call(to, platform),
                         node,
                         number ^ ENQUEUE_SEQ_FLAG,
                         &reply,
                     );
-                    self.apply_step(system, to, step);
+                    self.apply_step(platform, to, step);
                 }
-                reply => attempt.answer_late(&mut self.context.for_call(to, system), node, number, &reply),
+                reply => attempt.answer_late(&mut self.context.for_call(to, platform), node, number, &reply),
             },
             Some(SlotState::Notifying(calling)) => {
                 if calling.answer(&self.context, &answer.reply) {
@@ -205,34 +205,34 @@ impl Engine {
     /// Lets an attempt react, and acts on the result.
     pub(crate) fn step_attempt(
         &mut self,
-        system: &mut dyn Platform,
+        platform: &mut dyn Platform,
         call: SlotKey,
         react: impl FnOnce(&mut Acquisition, &mut CallContext<'_>) -> NextAction,
     ) {
         if let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(call) {
-            let step = react(attempt, &mut self.context.for_call(call, system));
-            self.apply_step(system, call, step);
+            let step = react(attempt, &mut self.context.for_call(call, platform));
+            self.apply_step(platform, call, step);
         }
     }
 
     /// Lets a lease react. If the holder has lost the lock, there is room for the next call.
     pub(crate) fn step_lease(
         &mut self,
-        system: &mut dyn Platform,
+        platform: &mut dyn Platform,
         lock: SlotKey,
         react: impl FnOnce(&mut LocalLease, &mut CallContext<'_>),
     ) {
         let Some(SlotState::Lease(lease)) = self.slots.get_mut(lock) else { return };
         let was_lost = lease.is_lost();
-        react(lease, &mut self.context.for_call(lease.holder, system));
+        react(lease, &mut self.context.for_call(lease.holder, platform));
         self.timers.set(lock.slot, lease.timer());
         if lease.is_lost() && lease.is_accepted && !was_lost {
-            self.context.lines.on_released(lease.holder, &lease.queues, None, &mut self.runnable);
+            self.context.local_queues.on_released(lease.holder, &lease.queues, None, &mut self.runnable);
         }
     }
 
     /// The answer may show that the node refuses all locks, or that it grants some again.
-    fn note_vote(&mut self, system: &mut dyn Platform, node: usize, answer: &ReplyEnvelope) {
+    fn note_vote(&mut self, platform: &mut dyn Platform, node: usize, answer: &ReplyEnvelope) {
         let Some((_, _, fault)) = answer.reply.votes() else { return };
         let RequestId { slot, generation, seq: number } = answer.tag;
         let is_vote = match self.slots.get(SlotKey { slot, generation }) {
@@ -244,9 +244,9 @@ impl Engine {
             }
             _ => false,
         };
-        let now = self.context.now;
-        if is_vote && let Some(change) = self.context.nodes.note_vote(node, fault.as_ref(), now) {
-            self.report_changes(system, &[change]);
+        let now = self.context.now();
+        if is_vote && let Some(change) = self.context.redlock.nodes.note_vote(node, fault.as_ref(), now) {
+            self.report_changes(platform, &[change]);
         }
     }
 
@@ -261,22 +261,22 @@ impl Engine {
     }
 
     /// A node has answered which lists of nodes are in use. If it had to write for that, the answer says as much as a vote.
-    fn on_membership_reply(&mut self, system: &mut dyn Platform, node: usize, reply: Reply, has_written: bool) {
+    fn on_membership_reply(&mut self, platform: &mut dyn Platform, node: usize, reply: Reply, has_written: bool) {
         // An ACL may deny the record and allow locks, or the other way round.
         let is_denied = |fault: &NodeError| fault.code == NodeErrorKind::NoPerm;
         let (is_vote, refusal) = match &reply {
             Reply::Voted { fault: Some(fault), .. } => (!is_denied(fault), Some(fault)),
-            Reply::Membership(_) => (!self.context.nodes.refusal(node).is_some_and(is_denied), None),
+            Reply::Membership(_) => (!self.context.nodes().refusal(node).is_some_and(is_denied), None),
             _ => (false, None),
         };
-        let now = self.context.now;
+        let now = self.context.now();
         if is_vote
             && has_written
-            && let Some(change) = self.context.nodes.note_vote(node, refusal, now)
+            && let Some(change) = self.context.redlock.nodes.note_vote(node, refusal, now)
         {
-            self.report_changes(system, &[change]);
+            self.report_changes(platform, &[change]);
         }
-        let EngineContext { net: RedlockContext { nodes, config, now, .. }, node_lists, .. } = &mut self.context;
+        let EngineContext { redlock: RedlockContext { nodes, config, now, .. }, membership, .. } = &mut self.context;
         let records = match reply {
             Reply::Membership(MembershipReply { lists, version_barrier_for: closed_for, .. }) => {
                 nodes.set_version_barrier(node, *now + closed_for);
@@ -286,28 +286,28 @@ impl Engine {
             Reply::Voted { fault: Some(fault), .. } if fault.is_permanent() => Some(Vec::new()),
             _ => None,
         };
-        let asked_at = node_lists.answered(node);
+        let asked_at = membership.answered(node);
         let Some(run_and_uptime) = nodes.run_and_uptime(node, *now) else { return };
-        node_lists.on_reply(*now, node, run_and_uptime, asked_at, records);
-        let mut changes = nodes.check_uptimes(config, *now, node_lists.in_use_for(*now));
+        membership.on_reply(*now, node, run_and_uptime, asked_at, records);
+        let mut changes = nodes.check_uptimes(config, *now, membership.in_use_for(*now));
         changes.extend(self.context.review_probation());
-        self.report_changes(system, &changes);
+        self.report_changes(platform, &changes);
     }
 
-    fn tick(&mut self, system: &mut dyn Platform) {
+    fn tick(&mut self, platform: &mut dyn Platform) {
         let is_idle =
             || !self.slots.iter().any(|(_, entry)| matches!(entry, SlotState::Attempt(_) | SlotState::Lease(_)));
-        self.context.node_lists.tick(self.context.now, is_idle);
+        self.context.membership.tick(self.context.now(), is_idle);
         self.context.sync_membership();
-        if self.context.nodes.next_quarantine_end() <= self.context.now {
-            self.end_quarantines(system);
-            self.run_pending(system);
+        if self.context.nodes().next_quarantine_end() <= self.context.now() {
+            self.end_quarantines(platform);
+            self.run_pending(platform);
         }
-        while let Some(slot) = self.timers.pop_due(self.context.now) {
+        while let Some(slot) = self.timers.pop_due(self.context.now()) {
             let slot_key = self.slots.key(slot);
             match self.slots.get_mut(slot_key) {
-                Some(SlotState::Attempt(_)) => self.step_attempt(system, slot_key, Acquisition::tick),
-                Some(SlotState::Lease(lease)) if lease.keep_expired(self.context.now) => {
+                Some(SlotState::Attempt(_)) => self.step_attempt(platform, slot_key, Acquisition::tick),
+                Some(SlotState::Lease(lease)) if lease.keep_expired(self.context.now()) => {
                     lease.report_kept(&mut self.context);
                     self.drop_lease(slot_key);
                 }
@@ -315,7 +315,7 @@ impl Engine {
                     if lease.accept_timed_out(&mut self.context) {
                         self.release_unaccepted(slot_key);
                     } else {
-                        self.step_lease(system, slot_key, LocalLease::tick);
+                        self.step_lease(platform, slot_key, LocalLease::tick);
                     }
                 }
                 Some(SlotState::Release(_)) => self.step_release(slot_key, Release::tick),
@@ -323,10 +323,12 @@ impl Engine {
                     self.free(slot_key);
                 }
                 Some(SlotState::Notifying(calling)) => calling.tick(&mut self.context, slot_key),
-                Some(SlotState::Connecting(_) | SlotState::Inspection(_)) => self.start_if_connected(system, slot_key),
+                Some(SlotState::Connecting(_) | SlotState::Inspection(_)) => {
+                    self.start_if_connected(platform, slot_key)
+                }
                 _ => {}
             }
-            self.run_pending(system);
+            self.run_pending(platform);
         }
     }
 
@@ -343,7 +345,7 @@ impl Engine {
     pub(crate) fn free(&mut self, slot_key: SlotKey) -> Option<SlotState> {
         let entry = self.slots.remove(slot_key)?;
         self.timers.set(slot_key.slot, Instant::NEVER);
-        self.context.slots.free(slot_key);
+        self.context.redlock.slots.free(slot_key);
         Some(entry)
     }
 
@@ -365,7 +367,7 @@ impl Engine {
         if let Some(lease) = self.take_lease(lock) {
             self.context
                 .pending_releases
-                .push(OrphanedLock { lock: lease.hold.into_lock(&self.context), asked_by: None });
+                .push(OrphanedLock { lock: lease.hold.into_lock(&self.context.redlock), asked_by: None });
         }
     }
 }
@@ -373,31 +375,31 @@ impl Engine {
 // Acquire calls: from the request to the lease, the failure or the cancellation.
 
 impl Engine {
-    fn acquire(&mut self, system: &mut dyn Platform, slot_key: SlotKey, mut call: AcquireParams) {
-        let RedlockContext { nodes, now, .. } = &mut self.context.net;
+    fn acquire(&mut self, platform: &mut dyn Platform, slot_key: SlotKey, mut call: AcquireParams) {
+        let RedlockContext { nodes, now, .. } = &mut self.context.redlock;
         if nodes.all_attempted() && nodes.outage_duration(*now) > call.retry.outage_wait {
             // The servers have been away for longer than the call would wait. They will probably not be back in time.
             call.retry = RetryPolicy::NO_WAIT;
         }
-        self.context.node_lists.on_activity(self.context.now);
+        self.context.membership.on_activity(self.context.now());
         self.context.sync_membership();
         self.context.client(slot_key).waiting += 1;
-        let client = self.context.slots.client(slot_key).expect("a call that is not over has a client");
+        let client = self.context.redlock.slots.client(slot_key).expect("a call that is not over has a client");
         let mut attempt = Box::new(Acquisition::new(call, client, &mut self.context));
-        let leads =
-            !attempt.is_blocking() || self.context.lines.push_back(slot_key, &attempt.queues, attempt.call.limit);
+        let leads = !attempt.is_blocking()
+            || self.context.local_queues.push_back(slot_key, &attempt.queues, attempt.call.limit);
         attempt.contended = !leads;
         let step = if leads {
-            attempt.start(&mut self.context.for_call(slot_key, system))
+            attempt.start(&mut self.context.for_call(slot_key, platform))
         } else {
             NextAction::Wait(attempt.timer())
         };
         self.slots.insert(slot_key, SlotState::Attempt(attempt));
-        self.apply_step(system, slot_key, step);
+        self.apply_step(platform, slot_key, step);
     }
 
     /// Acts on the result of an attempt's step.
-    fn apply_step(&mut self, system: &mut dyn Platform, call: SlotKey, step: NextAction) {
+    fn apply_step(&mut self, platform: &mut dyn Platform, call: SlotKey, step: NextAction) {
         let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(call) else { return };
         match step {
             NextAction::Wait(at) => {
@@ -409,10 +411,10 @@ impl Engine {
                 }
             }
             NextAction::StartRound => {
-                let (round, wait_end) = (attempt.rounds + 1, attempt.admission_deadline(self.context.now));
+                let (round, wait_end) = (attempt.rounds + 1, attempt.admission_deadline(self.context.now()));
                 self.timers.set(call.slot, attempt.timer());
                 if self.admit(call, round, wait_end) {
-                    self.step_attempt(system, call, Acquisition::begin_round);
+                    self.step_attempt(platform, call, Acquisition::begin_round);
                 }
             }
             NextAction::Granted(mut hold) => {
@@ -420,10 +422,11 @@ impl Engine {
                 self.context.client(call).waiting -= 1;
                 let (is_queued, joined) = (attempt.is_queued(), attempt.queues.shared && !attempt.contended);
                 hold.extra().seat = attempt.transfer_waiter_id(&self.context, call);
-                let EngineContext { lines, net: RedlockContext { config, now, .. }, .. } = &mut self.context;
+                let EngineContext { local_queues: lines, redlock: RedlockContext { config, now, .. }, .. } =
+                    &mut self.context;
                 let change = |turn: &mut TimeSlice| turn.grant(*now, config.time_slice, is_queued, joined);
                 lines.on_acquired(call, &attempt.queues, &mut self.runnable, change);
-                let lease = LocalLease::granted(hold, attempt, &mut self.context.for_call(call, system));
+                let lease = LocalLease::granted(hold, attempt, &mut self.context.for_call(call, platform));
                 attempt.on_granted(&mut self.context, call, slot);
                 self.timers.set(call.slot, Instant::NEVER);
                 self.timers.set(slot.slot, lease.timer());
@@ -444,7 +447,7 @@ impl Engine {
             NextAction::TimedOut => {
                 let Some(SlotState::Attempt(attempt)) = self.slots.get(call) else { return };
                 let known = self.last_known_tally(call, attempt);
-                self.step_attempt(system, call, |attempt, context| attempt.end_with(context, known));
+                self.step_attempt(platform, call, |attempt, context| attempt.end_with(context.engine, known));
             }
         }
     }
@@ -462,12 +465,12 @@ impl Engine {
 
     /// The call has ended without a lock, so it waits no longer.
     fn dequeue_local(&mut self, call: SlotKey, attempt: &Acquisition) {
-        let EngineContext { lines, .. } = &mut self.context;
+        let EngineContext { local_queues: lines, .. } = &mut self.context;
         lines.unreserve_permit(call, &attempt.queues);
         lines.remove(call, &attempt.queues, attempt.failed_round(), &mut self.runnable);
     }
 
-    fn cancel(&mut self, system: &mut dyn Platform, call: SlotKey) {
+    fn cancel(&mut self, platform: &mut dyn Platform, call: SlotKey) {
         if let Some(mut attempt) = self.end_attempt(call, SlotState::Finished) {
             attempt.drop_lock(&mut self.context, call);
             let counters = &mut self.context.client(call).counters;
@@ -475,7 +478,7 @@ impl Engine {
             counters.contended += u64::from(attempt.contended);
             match attempt.granted_lock() {
                 // A quorum has granted the lock. JavaScript will not find it when it reads the grant.
-                Some(lock) => self.hand_over_cancelled(system, call, lock),
+                Some(lock) => self.hand_over_cancelled(platform, call, lock),
                 None => self.dequeue_local(call, &attempt),
             }
         } else if let Some(entry @ SlotState::Connecting(_)) = self.slots.get_mut(call) {
@@ -493,8 +496,8 @@ impl Engine {
     pub fn add_client(&mut self, now: Instant, key_prefix: &str) -> Option<ClientId> {
         let context = &mut self.context;
         let id = context.free_clients.pop().or_else(|| ClientId::try_from(context.clients.len()).ok())?;
-        let record_key = context.node_lists.add_prefix(key_prefix);
-        let client = ClientState::new(&context.nodes, now, key_prefix, record_key);
+        let record_key = context.membership.add_prefix(key_prefix);
+        let client = ClientState::new(&context.nodes(), now, key_prefix, record_key);
 
         match context.clients.get_mut(usize::from(id)) {
             Some(place) => *place = client,
@@ -505,16 +508,17 @@ impl Engine {
     }
 
     /// The client closes. Its held locks are handed over or released, and its waiting calls are cancelled.
-    pub fn release_all(&mut self, now: Instant, system: &mut dyn Platform, client: ClientId) {
-        self.context.now = now.max(self.context.now);
-        let is_own = |(slot_key, _): &(SlotKey, &SlotState)| self.context.slots.client(*slot_key) == Some(client);
+    pub fn release_all(&mut self, now: Instant, platform: &mut dyn Platform, client: ClientId) {
+        self.context.redlock.now = now.max(self.context.now());
+        let is_own =
+            |(slot_key, _): &(SlotKey, &SlotState)| self.context.redlock.slots.client(*slot_key) == Some(client);
         let calls: Vec<SlotKey> = self.slots.iter().filter(is_own).map(|(call, _)| call).collect();
         for call in calls {
-            self.cancel(system, call);
-            self.finish(system, call);
+            self.cancel(platform, call);
+            self.finish(platform, call);
             self.free(call);
         }
-        self.run_pending(system);
+        self.run_pending(platform);
     }
 
     /// Frees the place of a client that has closed.
@@ -522,7 +526,7 @@ impl Engine {
         let left = ClientState { is_closed: true, ..ClientState::default() };
         self.context.free_clients.push(client);
         let client = core::mem::replace(&mut self.context.clients[usize::from(client)], left);
-        self.context.node_lists.remove_key(&client.record_key);
+        self.context.membership.remove_key(&client.record_key);
 
         // A later client with this prefix subscribes anew.
         let EngineContext { refused_prefixes, clients, .. } = &mut self.context;

@@ -13,27 +13,27 @@ use crate::slab::SlotKey;
 
 impl Engine {
     /// A node calls this process by a new name. It cannot reach seats with the old one, and may have removed them.
-    pub(super) fn on_subscribed(&mut self, system: &mut dyn Platform, node: usize, name: Option<u64>) {
+    pub(super) fn on_subscribed(&mut self, platform: &mut dyn Platform, node: usize, name: Option<u64>) {
         let queued = self.leave_all_queues(|_| true);
         self.context.subscriptions[node] = Some(name);
         self.context.refused_prefixes.retain(|_, nodes| {
             nodes.remove(node);
             !nodes.is_empty()
         });
-        self.resume_waiting(system, queued);
+        self.resume_waiting(platform, queued);
     }
 
     /// A node will not notify the waiters with this prefix, so those that have entered its queues already go back to polling.
-    pub(super) fn on_subscription_refused(&mut self, system: &mut dyn Platform, node: usize, key_prefix: Arc<str>) {
+    pub(super) fn on_subscription_refused(&mut self, platform: &mut dyn Platform, node: usize, key_prefix: Arc<str>) {
         let queued = self.leave_all_queues(|prefix| *prefix == *key_prefix);
         self.context.refused_prefixes.entry(key_prefix).or_default().insert(node);
-        self.resume_waiting(system, queued);
+        self.resume_waiting(platform, queued);
     }
 
     /// The calls enter their queues again where they can, and poll otherwise.
-    fn resume_waiting(&mut self, system: &mut dyn Platform, queued: Vec<SlotKey>) {
+    fn resume_waiting(&mut self, platform: &mut dyn Platform, queued: Vec<SlotKey>) {
         for call in queued {
-            self.step_attempt(system, call, Acquisition::await_notification);
+            self.step_attempt(platform, call, Acquisition::await_notification);
         }
     }
 
@@ -52,15 +52,15 @@ impl Engine {
     }
 
     /// It is the turn of a call. If it cannot use this place, or does not wait any more, the next one is called.
-    pub(super) fn on_notified(&mut self, system: &mut dyn Platform, node: usize, seat: LockId, key: Arc<str>) {
+    pub(super) fn on_notified(&mut self, platform: &mut dyn Platform, node: usize, seat: LockId, key: Arc<str>) {
         let call = call_with(seat);
         if let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(call)
-            && let Some(step) = attempt.on_notified(&mut self.context.for_call(call, system), &key)
+            && let Some(step) = attempt.on_notified(&mut self.context.for_call(call, platform), &key)
         {
-            return self.apply_step(system, call, step);
+            return self.apply_step(platform, call, step);
         }
-        self.context.pending_notifies.push(NotifyTask::first(self.context.now, node, Keys::One(key), seat));
+        self.context.pending_notifies.push(NotifyTask::first(self.context.now(), node, Keys::One(key), seat));
         // The call may still wait, for another place.
-        self.step_attempt(system, call, Acquisition::delay_enqueue);
+        self.step_attempt(platform, call, Acquisition::delay_enqueue);
     }
 }

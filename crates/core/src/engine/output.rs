@@ -27,22 +27,22 @@ impl Engine {
     pub fn next_timer(&self) -> Instant {
         self.timers
             .next_deadline()
-            .min(self.context.nodes.next_quarantine_end())
-            .min(self.context.node_lists.next_sync_at())
+            .min(self.context.nodes().next_quarantine_end())
+            .min(self.context.membership.next_sync_at())
     }
 
     /// Takes the requests for a node, and leaves the empty `buffer` in their place.
     pub fn take_requests(&mut self, node: usize, buffer: &mut Vec<Request>) {
-        self.context.take_requests(node, buffer);
+        self.context.redlock.take_requests(node, buffer);
     }
 
     pub fn has_requests(&self, node: usize) -> bool {
-        self.context.has_requests(node)
+        self.context.redlock.has_requests(node)
     }
 
     /// Whether no quorum can be reached.
     pub fn is_unavailable(&self) -> bool {
-        self.context.nodes.is_away()
+        self.context.nodes().is_away()
     }
 
     pub fn has_events(&self, client: ClientId) -> bool {
@@ -77,14 +77,14 @@ impl Engine {
 
     /// Takes a grant for JavaScript. Returns `None` if the grant was cancelled or has expired. An expired grant counts
     /// as a failed round.
-    pub fn accept(&mut self, now: Instant, system: &mut dyn Platform, notice: ClientEvent) -> Option<Grant> {
-        self.context.now = now.max(self.context.now);
+    pub fn accept(&mut self, now: Instant, platform: &mut dyn Platform, notice: ClientEvent) -> Option<Grant> {
+        self.context.redlock.now = now.max(self.context.now());
         let call = SlotKey { slot: notice.slot, generation: notice.generation };
         let Some(SlotState::Attempt(attempt)) = self.slots.get(call) else { return None };
         let (lock, contended) = (attempt.granted_lock()?, attempt.contended);
         let Some(SlotState::Lease(lease)) = self.slots.get_mut(lock) else { return None };
-        if lease.is_valid(self.context.now) {
-            lease.accept(&mut self.context.for_call(call, system));
+        if lease.is_valid(self.context.now()) {
+            lease.accept(&mut self.context.for_call(call, platform));
             self.context.client(call).counters.contended += u64::from(contended);
             let grant = Grant {
                 rounds: lease.rounds,
@@ -100,8 +100,8 @@ impl Engine {
         self.drop_lease(lock);
         self.context.client(call).waiting += 1;
         self.requeue_front(call);
-        self.step_attempt(system, call, |attempt, context| attempt.on_grant_expired(context, votes));
-        self.run_pending(system);
+        self.step_attempt(platform, call, |attempt, context| attempt.on_grant_expired(context, votes));
+        self.run_pending(platform);
         None
     }
 

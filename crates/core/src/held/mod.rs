@@ -53,19 +53,19 @@ pub(crate) struct LocalLease {
 impl LocalLease {
     pub(crate) fn granted(mut hold: QuorumLease, attempt: &Acquisition, context: &mut CallContext<'_>) -> Self {
         if attempt.call.keep_until_ttl {
-            hold.set_keep_until(context.now + hold.ttl());
+            hold.set_keep_until(context.now() + hold.ttl());
         }
         let mut lease = Self {
             hold,
             holder: context.call,
             is_accepted: false,
-            accept_by: (context.now + attempt.time_to_accept(), attempt.time_to_accept()),
+            accept_by: (context.now() + attempt.time_to_accept(), attempt.time_to_accept()),
             is_kept: false,
             report_kept_by: None,
             call_keys: attempt.call.keys.clone(),
             queues: attempt.queues.clone(),
             rounds: attempt.rounds,
-            renewal: Renewal::new(&attempt.call, context),
+            renewal: Renewal::new(&attempt.call, context.engine),
         };
         lease.renewal.schedule(lease.hold.deadline(), context);
         lease
@@ -87,8 +87,8 @@ impl LocalLease {
     /// The holder is done. The lock is not renewed any more, and no other call gets it before its ttl has passed.
     pub(crate) fn keep_until_ttl(&mut self, context: &mut CallContext<'_>) {
         self.is_kept = true;
-        self.hold.leave_taken(context);
-        self.ask(context);
+        self.hold.leave_taken(&context.engine.redlock);
+        self.ask(context.engine);
         let client = context.client();
         client.held -= 1;
         client.counters.released += 1;
@@ -97,15 +97,15 @@ impl LocalLease {
         }
 
         // A node may have to answer a renewal first.
-        self.report_kept_by = Some(context.now + 2 * context.config.node_timeout);
-        self.report_kept(context);
+        self.report_kept_by = Some(context.now() + 2 * context.config().node_timeout);
+        self.report_kept(context.engine);
     }
 
     /// Ends the holder's call once the nodes have shortened the keys. Its process may exit right after that.
     pub(crate) fn report_kept(&mut self, context: &mut EngineContext) {
         let Some(deadline) = self.report_kept_by else { return };
-        let is_waiting = context.now < deadline && !self.keep_expired(context.now);
-        if !is_waiting || !self.hold.lock().is_shortening(context) {
+        let is_waiting = context.now() < deadline && !self.keep_expired(context.now());
+        if !is_waiting || !self.hold.lock().is_shortening(&context.redlock) {
             self.report_kept_by = None;
             context.emit(self.holder, ClientEventKind::Released(ReleaseResult::Kept));
         }
@@ -122,18 +122,18 @@ impl LocalLease {
         client.counters.acquired += 1;
         self.is_accepted = true;
         if self.hold.lock().keep_until != Instant::default() {
-            self.hold.set_keep_until(context.now + self.hold.ttl());
+            self.hold.set_keep_until(context.now() + self.hold.ttl());
         }
     }
 
     /// A node has answered.
     pub(crate) fn answer(&mut self, context: &mut CallContext<'_>, node: usize, answer: &ReplyEnvelope) {
         let was_lost = self.is_lost();
-        let Some(heard) = self.hold.answer(context, node, answer) else { return };
+        let Some(heard) = self.hold.answer(&mut context.engine.redlock, node, answer) else { return };
         if !self.is_kept {
             if heard.has_refused
                 && heard.pause >= CONFLICT_BACKOFF
-                && context.node_lists.has_conflict()
+                && context.engine.membership.has_conflict()
                 && !self.is_lost()
             {
                 // The node may be the only one that a process with another list uses, too. That process has the lock.
@@ -142,18 +142,18 @@ impl LocalLease {
             self.check_extension(context);
             self.note_loss(context, was_lost);
         }
-        self.report_kept(context);
-        self.ask(context);
+        self.report_kept(context.engine);
+        self.ask(context.engine);
     }
 
     pub(crate) fn on_node_ready(&mut self, context: &mut EngineContext, node: usize, comeback: Comeback) {
-        self.hold.on_node_ready(context, node, comeback);
+        self.hold.on_node_ready(&context.redlock, node, comeback);
         self.ask(context);
     }
 
     /// Sends each node that is due its next request.
     pub(crate) fn ask(&mut self, context: &mut EngineContext) {
-        self.hold.ask(context);
+        self.hold.ask(&mut context.redlock);
     }
 
     pub(crate) fn tick(&mut self, context: &mut CallContext<'_>) {
@@ -161,8 +161,8 @@ impl LocalLease {
             self.expire(context);
             self.renew(context);
         }
-        self.report_kept(context);
-        self.ask(context);
+        self.report_kept(context.engine);
+        self.ask(context.engine);
     }
 
     pub(crate) fn timer(&self) -> Instant {
@@ -177,11 +177,11 @@ impl LocalLease {
     /// Whether JavaScript has not accepted the grant in time, and has given no sign of life either.
     pub(crate) fn accept_timed_out(&mut self, context: &mut EngineContext) -> bool {
         let (by, silence) = &mut self.accept_by;
-        if self.is_accepted || context.now < *by {
+        if self.is_accepted || context.now() < *by {
             return false;
         }
         *by = (*by).max(context.client(self.holder).last_heartbeat + *silence);
-        context.now >= *by
+        context.now() >= *by
     }
 
     /// Whether the ttl of a kept lock is over.
@@ -191,7 +191,7 @@ impl LocalLease {
 
     /// Ends the lease if its deadline has passed.
     pub(crate) fn expire(&mut self, context: &mut CallContext<'_>) {
-        if !self.is_lost() && context.now >= self.hold.deadline() {
+        if !self.is_lost() && context.now() >= self.hold.deadline() {
             self.hold.mark_lost(self.renewal.stopped().unwrap_or(LossReason::Expired));
             self.note_loss(context, false);
         }
@@ -212,20 +212,20 @@ impl LocalLease {
 
     /// The user releases the lock, whether it is still valid or not.
     pub(crate) fn into_release(self, context: &mut CallContext<'_>) -> Release {
-        let is_valid = self.is_valid(context.now);
+        let is_valid = self.is_valid(context.now());
         if !self.is_lost() {
             context.client().held -= 1;
             if self.hold.has_manual_extension() {
                 context.notify(ClientEventKind::ExtendFailed);
             }
         }
-        let lock = self.hold.into_lock(context);
+        let lock = self.hold.into_lock(&context.engine.redlock);
         let lacking = lock.promises.iter().enumerate().filter(|(_, promise)| promise.lacks());
-        lacking.for_each(|(node, _)| raise_fence(context, &lock, node, false));
+        lacking.for_each(|(node, _)| raise_fence(context.engine, &lock, node, false));
         // Acquire and extend wait only for a share of the ttl, since later votes are worth little. A release is always
         // useful.
-        let until = context.now + context.config.node_timeout;
-        let told = is_valid.then(|| Tally::new(context.nodes.len(), lock.keys.mask()));
+        let until = context.now() + context.config().node_timeout;
+        let told = is_valid.then(|| Tally::new(context.nodes().len(), lock.keys.mask()));
         let waiter = ReleaseCall {
             call: self.holder,
             tally: told,
@@ -250,21 +250,21 @@ impl LocalLease {
     pub(crate) fn can_hand_over_to(&self, next: &AcquireParams, context: &EngineContext) -> bool {
         let share = if next.renew { next.ttl / 2 } else { next.ttl / 10 * 9 };
         let lock = self.hold.lock();
-        let is_long = !next.keep_until_ttl && lock.quorum_valid_until.saturating_duration_since(context.now) >= share;
+        let is_long = !next.keep_until_ttl && lock.quorum_valid_until.saturating_duration_since(context.now()) >= share;
         let has_token = lock.extra.tokens.is_none_or(|tokens| tokens.first < tokens.last);
-        is_long && lock.max_expiry <= context.now + next.ttl && has_token
+        is_long && lock.max_expiry <= context.now() + next.ttl && has_token
     }
 
     /// Gives the lease to the next waiting call.
     pub(crate) fn hand_over(&mut self, context: &mut CallContext<'_>, next: &mut Acquisition) {
         let call = context.call;
-        next.on_granted(context, call, self.hold.lock().slot);
+        next.on_granted(context.engine, call, self.hold.lock().slot);
         (next.queues.place, next.keys) = (self.queues.place, self.hold.lock().keys.clone());
         (self.holder, self.is_accepted) = (context.call, false);
-        self.accept_by = (context.now + next.time_to_accept(), next.time_to_accept());
+        self.accept_by = (context.now() + next.time_to_accept(), next.time_to_accept());
         self.rounds = next.rounds.max(1);
-        self.hold.hand_over(context, next.call.ttl);
-        self.renewal = Renewal::new(&next.call, context);
+        self.hold.hand_over(&context.engine.redlock, next.call.ttl);
+        self.renewal = Renewal::new(&next.call, context.engine);
         self.hold.set_keep_until(Instant::default());
         if let Some(tokens) = &mut self.hold.extra().tokens {
             tokens.first += 1;

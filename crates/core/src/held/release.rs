@@ -45,10 +45,10 @@ impl Release {
         }
         if self.waiter.is_some() {
             // The answer arrives just before that to the release, and shows whether the node has a grant mark.
-            self.lock.restore_now(context);
+            self.lock.restore_now(&mut context.redlock);
         }
-        self.lock.release(context);
-        let unasked = NodeMask::all(context.nodes.len()) - self.lock.nodes_in_flight();
+        self.lock.release(&mut context.redlock);
+        let unasked = NodeMask::all(context.nodes().len()) - self.lock.nodes_in_flight();
         unasked.iter().for_each(|node| self.record_error(node));
         self.decide(context);
     }
@@ -62,7 +62,8 @@ impl Release {
                 raise_fence(context, &self.lock, node, matches!(vote, Some((_, _, None))));
             }
             let has_no_mark = matches!(vote, Some((_, _, None))) && !matches!(answer.reply, Reply::Superseded { .. });
-            if let Some(waiter) = self.waiter.as_mut().filter(|_| has_no_mark && self.lock.is_restoring(context, node))
+            if let Some(waiter) =
+                self.waiter.as_mut().filter(|_| has_no_mark && self.lock.is_restoring(&context.redlock, node))
             {
                 waiter.unmarked.insert(node);
             }
@@ -78,7 +79,7 @@ impl Release {
             Some((yes, no, None)) => self.record_reply(context, node, (yes, no)),
             _ => self.record_error(node),
         }
-        self.lock.on_reply(context, node, answer);
+        self.lock.on_reply(&mut context.redlock, node, answer);
         self.decide(context);
     }
 
@@ -86,8 +87,9 @@ impl Release {
     /// were still being restored.
     fn record_reply(&mut self, context: &EngineContext, node: usize, (yes, no): (u64, u64)) {
         let Some(waiter) = &mut self.waiter else { return };
-        let is_proof =
-            !self.lock.is_retry(node) && context.now < self.lock.quorum_valid_until && !waiter.unmarked.contains(node);
+        let is_proof = !self.lock.is_retry(node)
+            && context.now() < self.lock.quorum_valid_until
+            && !waiter.unmarked.contains(node);
         waiter.answered.insert(node);
         let Some(told) = &mut waiter.tally else { return };
         // A node that answers a release again names no key that it lacked.
@@ -112,12 +114,12 @@ impl Release {
 
     pub(crate) fn on_node_ready(&mut self, context: &mut EngineContext, node: usize) {
         self.lock.extra.notify_nodes.insert(node); // for other processes, the queue may have stayed there
-        self.lock.on_node_ready(context, node, Comeback::Resumed);
-        self.lock.send_due(context);
+        self.lock.on_node_ready(&context.redlock, node, Comeback::Resumed);
+        self.lock.send_due(&mut context.redlock);
     }
 
     pub(crate) fn tick(&mut self, context: &mut EngineContext) {
-        self.lock.send_due(context);
+        self.lock.send_due(&mut context.redlock);
         self.decide(context);
     }
 
@@ -126,7 +128,7 @@ impl Release {
         let (call, quorum) = (*call, context.quorum());
         let waiting = self.lock.nodes_in_flight();
         let is_answered = answered.len() >= quorum;
-        let is_late = context.now >= *until;
+        let is_late = context.now() >= *until;
         let outcome = match told.as_ref().map(|told| told.result(quorum)) {
             None if is_answered => ReleaseResult::Expired,
             Some(VoteResult::Granted) => ReleaseResult::Valid,
@@ -162,7 +164,7 @@ impl Release {
 /// Records the last holder's token on a node that may lack it, whoever has the keys there. If another node loses the token, the
 /// next holder still gets a larger one. `has_answered`: it can be reached, even if it was silent before.
 pub(crate) fn raise_fence(context: &mut EngineContext, lock: &ReplicatedLock, node: usize, has_answered: bool) {
-    if lock.extra.tokens.is_some() && (has_answered || context.nodes.is_reachable(node)) {
-        lock.raise_fence(context, node);
+    if lock.extra.tokens.is_some() && (has_answered || context.nodes().is_reachable(node)) {
+        lock.raise_fence(&mut context.redlock, node);
     }
 }

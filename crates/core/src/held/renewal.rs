@@ -25,7 +25,7 @@ impl Renewal {
             next: Instant::NEVER,
             on: call.renew,
             stopped: None,
-            hold_until: context.now + call.max_hold.unwrap_or(context.config.max_hold),
+            hold_until: context.now() + call.max_hold.unwrap_or(context.config().max_hold),
         }
     }
 
@@ -38,8 +38,8 @@ impl Renewal {
     pub(crate) fn schedule(&mut self, deadline: Instant, context: &mut CallContext<'_>) {
         self.next = Instant::NEVER;
         if self.on && self.stopped.is_none() {
-            let third = deadline.saturating_duration_since(context.now) / 3;
-            self.next = context.now + context.random_between(third * 7 / 8, third);
+            let third = deadline.saturating_duration_since(context.now()) / 3;
+            self.next = context.now() + context.random_between(third * 7 / 8, third);
         }
     }
 }
@@ -47,16 +47,16 @@ impl Renewal {
 impl LocalLease {
     /// The user asks for an extension. A second one fails while the first is open.
     pub(crate) fn extend(&mut self, context: &mut CallContext<'_>, ttl: Duration) {
-        if !self.is_valid(context.now) || self.hold.has_manual_extension() {
+        if !self.is_valid(context.now()) || self.hold.has_manual_extension() {
             return context.notify(ClientEventKind::ExtendFailed);
         }
-        self.hold.extend(context, ttl, true);
-        self.ask(context);
+        self.hold.extend(&context.engine.redlock, ttl, true);
+        self.ask(context.engine);
     }
 
     /// Renews the lock if that is due. Stops for good once the lock lasts until `max_hold`, or if the holder stands still.
     pub(crate) fn renew(&mut self, context: &mut CallContext<'_>) {
-        if self.is_lost() || context.now < self.renewal.next {
+        if self.is_lost() || context.now() < self.renewal.next {
             return;
         }
         self.renewal.next = Instant::NEVER;
@@ -67,8 +67,8 @@ impl LocalLease {
         } else {
             // The last renewal is just long enough for the lock to be valid until `max_hold`. Its drift is that of a ttl which is
             // somewhat longer than the time left, but less than twice as long.
-            let left = self.renewal.hold_until.saturating_duration_since(context.now);
-            self.extend_by(context, self.hold.ttl().min(left + context.config.drift(left * 2)));
+            let left = self.renewal.hold_until.saturating_duration_since(context.now());
+            self.extend_by(context, self.hold.ttl().min(left + context.config().drift(left * 2)));
         }
     }
 
@@ -79,14 +79,14 @@ impl LocalLease {
 
     fn extend_by(&mut self, context: &mut CallContext<'_>, ttl: Duration) {
         if !self.hold.is_extending() {
-            self.hold.extend(context, ttl, false);
-            self.ask(context);
+            self.hold.extend(&context.engine.redlock, ttl, false);
+            self.ask(context.engine);
         }
     }
 
     /// Ends an extension that a quorum has confirmed.
     pub(super) fn check_extension(&mut self, context: &mut CallContext<'_>) {
-        let Some(Extended { asked_for, is_late }) = self.hold.check_extension(context) else { return };
+        let Some(Extended { asked_for, is_late }) = self.hold.check_extension(&context.engine.redlock) else { return };
         let counters = &mut context.client().counters;
         counters.extended += 1;
         counters.renewed_late += u64::from(is_late);
@@ -106,8 +106,8 @@ const HEARTBEAT: Duration = Duration::from_secs(1);
 /// Whether the JavaScript thread was silent for the whole stall limit, although it was asked for a sign of life. An
 /// idle thread is silent, too, so it is asked first.
 fn is_stalled(context: &mut CallContext<'_>) -> bool {
-    let limit = context.config.stall_limit;
-    let now = context.now;
+    let limit = context.config().stall_limit;
+    let now = context.now();
     let client = context.client();
     let unseen = now.saturating_duration_since(client.last_heartbeat);
     let heartbeat = HEARTBEAT.min(limit / 3);
@@ -117,7 +117,7 @@ fn is_stalled(context: &mut CallContext<'_>) -> bool {
             client.heartbeat_requested_at = Some(now);
             client.wants_heartbeat = true;
             let call = context.call;
-            context.announce_to(call);
+            context.engine.announce_to(call);
             false
         }
         None => false,

@@ -27,46 +27,46 @@ const COLD_START: Duration = Duration::from_secs(2);
 impl EngineContext {
     /// Ends the probation of each node that the records vouch for. It must be called whenever a node or a record has changed.
     pub(crate) fn review_probation(&mut self) -> Vec<NodeChange> {
-        let now = self.now;
-        if !self.nodes.has_probation(now) {
+        let now = self.now();
+        if !self.nodes().has_probation(now) {
             return Vec::new();
         }
 
-        for node in 0..self.nodes.len() {
-            if !self.nodes.is_on_probation(node, now) {
+        for node in 0..self.nodes().len() {
+            if !self.nodes().is_on_probation(node, now) {
                 continue;
             }
             if self.is_vouched_for(node) {
-                self.nodes.pass_probation(node, now);
+                self.redlock.nodes.pass_probation(node, now);
             } else if !self.awaits_evidence(node) {
-                self.nodes.confirm_probation(node);
+                self.redlock.nodes.confirm_probation(node);
             }
         }
-        self.nodes.refresh_all(now)
+        self.redlock.nodes.refresh_all(now)
     }
 
     fn awaits_evidence(&self, node: usize) -> bool {
-        let is_reading = |other: usize| self.is_unread(other, node) && self.node_lists.will_read(other);
-        !self.nodes.all_attempted() || (0..self.nodes.len()).any(is_reading)
+        let is_reading = |other: usize| self.is_unread(other, node) && self.membership.will_read(other);
+        !self.nodes().all_attempted() || (0..self.nodes().len()).any(is_reading)
     }
 
     /// Whether a node can be reached, but has not told yet what its records say about the server on probation.
     fn is_unread(&self, node: usize, on_probation: usize) -> bool {
-        self.nodes.is_reachable(node) && !self.has_read(node, on_probation)
+        self.nodes().is_reachable(node) && !self.has_read(node, on_probation)
     }
 
     fn is_vouched_for(&self, node: usize) -> bool {
-        let Some((run, uptime)) = self.nodes.run_and_uptime(node, self.now) else { return false };
-        if self.node_lists.lists_as_voter(run, self.now) {
+        let Some((run, uptime)) = self.nodes().run_and_uptime(node, self.now()) else { return false };
+        if self.membership.lists_as_voter(run, self.now()) {
             return true;
         }
 
-        let nodes = 0..self.nodes.len();
+        let nodes = 0..self.nodes().len();
         if nodes.clone().any(|other| self.is_unread(other, node)) {
             return false;
         }
         let is_peer = |other: &usize| {
-            let theirs = self.nodes.run_and_uptime(*other, self.now).filter(|_| self.nodes.is_reachable(*other));
+            let theirs = self.nodes().run_and_uptime(*other, self.now()).filter(|_| self.nodes().is_reachable(*other));
             theirs.is_some_and(|(_, theirs)| theirs.abs_diff(uptime) <= COLD_START)
         };
         let peers = nodes.clone().filter(is_peer).count();
@@ -78,21 +78,21 @@ impl EngineContext {
 
     /// Whether this process knows all that the node's present server can tell about the server on probation.
     fn has_read(&self, node: usize, on_probation: usize) -> bool {
-        let since = self.nodes.evidence_from(on_probation);
-        match self.nodes.run_and_uptime(node, self.now) {
-            Some((run, _)) => self.nodes.is_duplicate(node) || self.node_lists.has_read(node, run, since),
+        let since = self.nodes().evidence_from(on_probation);
+        match self.nodes().run_and_uptime(node, self.now()) {
+            Some((run, _)) => self.nodes().is_duplicate(node) || self.membership.has_read(node, run, since),
             // A server that hides its `run_id` or its uptime keeps no record.
-            None => self.nodes.is_reachable(node),
+            None => self.nodes().is_reachable(node),
         }
     }
 
     /// Whether a record lists more unknown servers than there are nodes that could be them.
     fn has_lost_a_voter(&self) -> bool {
-        let runs = (0..self.nodes.len()).filter_map(|node| self.nodes.run_and_uptime(node, self.now));
+        let runs = (0..self.nodes().len()).filter_map(|node| self.nodes().run_and_uptime(node, self.now()));
         let known: Vec<u32> = runs.map(|(run, _)| run).collect();
-        let unknown_nodes = self.nodes.len() - known.len();
+        let unknown_nodes = self.nodes().len() - known.len();
 
-        let mut lists = self.node_lists.live_lists(self.now);
+        let mut lists = self.membership.live_lists(self.now());
         lists.any(|list| list.servers().iter().filter(|server| !known.contains(server)).count() > unknown_nodes)
     }
 }

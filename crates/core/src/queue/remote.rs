@@ -53,7 +53,7 @@ impl PendingEnqueue {
     pub(crate) fn enter(self, context: &mut EngineContext) {
         let command = Command::Enqueue { waited_us: self.waited.as_micros() as u64, shared: self.shared };
         let seat = context.waiter_id(self.node, self.client, self.call);
-        context.send_control(self.node, self.call, ENQUEUE_SEQ_FLAG | self.round, command, &self.keys, seat);
+        context.redlock.send_control(self.node, self.call, ENQUEUE_SEQ_FLAG | self.round, command, &self.keys, seat);
     }
 }
 
@@ -82,14 +82,14 @@ impl NotifyTask {
 
     /// Whether nothing is left to do: this process has had the lock again, so the one that was called has had it, too.
     pub(crate) fn is_over(&self, context: &EngineContext) -> bool {
-        self.may_be_late && self.keys.iter().all(|key| context.lines.acquired_since(key, self.since))
+        self.may_be_late && self.keys.iter().all(|key| context.local_queues.acquired_since(key, self.since))
     }
 
     pub(crate) fn tick(&mut self, context: &mut EngineContext, own: SlotKey) {
-        if context.now >= self.at {
+        if context.now() >= self.at {
             self.at = Instant::NEVER;
             let command = Command::NotifyNext { evict_unresponsive: self.may_be_late };
-            context.send_control(self.node, own, 0, command, &self.keys, self.seat);
+            context.redlock.send_control(self.node, own, 0, command, &self.keys, self.seat);
         }
     }
 
@@ -98,7 +98,7 @@ impl NotifyTask {
         let called = if let Reply::Notified { seats, .. } = reply { seats.first() } else { None };
         if let Some((_, seat)) = called {
             (self.seat, self.may_be_late, self.since, self.at) =
-                (*seat, true, context.now, context.now + context.late_after());
+                (*seat, true, context.now(), context.now() + context.late_after());
         }
         called.is_some()
     }
@@ -132,7 +132,7 @@ impl EngineContext {
     /// The node that calls waiting processes when this key is free. `None` if it cannot notify this client.
     pub(crate) fn subscribed_queue_node(&self, client: ClientId, key: &str) -> Option<usize> {
         let refusing = self.refused_prefixes.get(self.key_prefix(client)).copied().unwrap_or_default();
-        queue_node(&self.nodes, key)
+        queue_node(&self.nodes(), key)
             .filter(|node| self.subscriptions[*node].flatten().is_some() && !refusing.contains(*node))
     }
 
@@ -149,7 +149,7 @@ impl EngineContext {
 
     /// How long a notified waiter has to take the lock.
     fn late_after(&self) -> Duration {
-        MIN_NOTIFY_TIMEOUT.max(self.nodes.quorum_rtt() * NOTIFY_TIMEOUT_RTTS)
+        MIN_NOTIFY_TIMEOUT.max(self.nodes().quorum_rtt() * NOTIFY_TIMEOUT_RTTS)
     }
 
     /// The waiter in `seat` has known since `since` that the key is free. If it does not take the key in time, the next one is notified.
@@ -162,7 +162,7 @@ impl EngineContext {
     pub(crate) fn notify_nodes(&self, keys: &Keys) -> NodeMask {
         keys.iter()
             .filter(|key| !key.ends_with(INTENT_KEY_SUFFIX))
-            .filter_map(|key| queue_node(&self.nodes, key))
+            .filter_map(|key| queue_node(&self.nodes(), key))
             .collect()
     }
 
@@ -170,18 +170,18 @@ impl EngineContext {
     pub(crate) fn on_release_reply(&mut self, node: usize, lock: &ReplicatedLock, reply: &Reply) {
         let seats: &[_] = if let Reply::Notified { seats, .. } = reply { seats } else { &[] };
         for (index, key) in lock.keys.iter_arcs().enumerate() {
-            if queue_node(&self.nodes, &key) != Some(node) {
+            if queue_node(&self.nodes(), &key) != Some(node) {
                 continue;
             }
             let called = seats.iter().find(|(of, _)| *of == index);
             // While others still share the key, the node calls nobody. Then its answer does not tell whether anybody is waiting.
             if (called.is_some() || !lock.extra.shared)
-                && let Some(turn) = self.lines.turn_of(&key)
+                && let Some(turn) = self.local_queues.turn_of(&key)
             {
                 turn.on_released(called.is_some());
             }
             if let Some((_, seat)) = called {
-                self.skip_if_late(node, key, *seat, self.now);
+                self.skip_if_late(node, key, *seat, self.now());
             }
         }
     }

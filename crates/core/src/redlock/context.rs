@@ -174,8 +174,11 @@ impl RedlockContext {
     }
 
     /// An id for a round.
-    pub(super) fn new_id(&self, system: &mut dyn Platform) -> LockId {
+    pub(super) fn new_id(&self, platform: &mut dyn Platform) -> LockId {
         let own = self.id_entropy ^ self.now.as_nanos();
-        LockId::from_bits((system.unix_micros() / 1000) << 16 | system.random_u64() >> 48, system.random_u64() ^ own)
+        LockId::from_bits(
+            (platform.unix_micros() / 1000) << 16 | platform.random_u64() >> 48,
+            platform.random_u64() ^ own,
+        )
     }
 }

@@ -73,12 +73,12 @@ impl QuorumLease {
     }
 
     /// Sends each node that is due its next request.
-    pub(crate) fn ask(&mut self, net: &mut RedlockContext) {
-        self.lock.send_due(net);
+    pub(crate) fn ask(&mut self, context: &mut RedlockContext) {
+        self.lock.send_due(context);
     }
 
-    pub(crate) fn on_node_ready(&mut self, net: &RedlockContext, node: usize, comeback: Comeback) {
-        self.lock.on_node_ready(net, node, comeback);
+    pub(crate) fn on_node_ready(&mut self, context: &RedlockContext, node: usize, comeback: Comeback) {
+        self.lock.on_node_ready(context, node, comeback);
     }
 
     /// Nobody else is to get the keys before that, even if the holder is done earlier.
@@ -91,15 +91,15 @@ impl QuorumLease {
     }
 
     /// The holder is done, but the keys stay taken. Nobody may rely on the lock any more.
-    pub(crate) fn leave_taken(&mut self, net: &RedlockContext) {
+    pub(crate) fn leave_taken(&mut self, context: &RedlockContext) {
         self.is_kept = true;
-        self.lock.keep_until_ttl(net, self.ttl);
+        self.lock.keep_until_ttl(context, self.ttl);
     }
 
     /// The holder is done. Only now can the nodes be asked to delete the keys. All that can be reached are asked, since the result of a
     /// release needs the answers of a quorum.
-    pub(crate) fn into_lock(mut self, net: &RedlockContext) -> ReplicatedLock {
-        self.lock.maybe_held_on |= (0..net.nodes.len()).filter(|node| net.nodes.is_reachable(*node)).collect();
+    pub(crate) fn into_lock(mut self, context: &RedlockContext) -> ReplicatedLock {
+        self.lock.maybe_held_on |= (0..context.nodes.len()).filter(|node| context.nodes.is_reachable(*node)).collect();
         self.lock
     }
 
@@ -113,17 +113,17 @@ impl QuorumLease {
     /// A node has answered. If it has lost keys, too few nodes may have them now.
     pub(crate) fn answer(
         &mut self,
-        net: &mut RedlockContext,
+        context: &mut RedlockContext,
         node: usize,
         answer: &ReplyEnvelope,
     ) -> Option<ReplyEffect> {
-        let heard = self.lock.on_reply(net, node, answer)?;
+        let heard = self.lock.on_reply(context, node, answer)?;
         if heard.has_lost_keys && self.lost.is_none() && !self.is_kept {
-            if self.lock.quorum_expiry(net, heard.number) <= net.now {
+            if self.lock.quorum_expiry(context, heard.number) <= context.now {
                 let is_revoked = matches!(answer.reply, Reply::Revoked { .. });
                 self.mark_lost(if is_revoked { LossReason::Revoked } else { LossReason::QuorumLost });
             } else {
-                self.lock.quorum_valid_until = self.lock.quorum_expiry(net, u32::MAX);
+                self.lock.quorum_valid_until = self.lock.quorum_expiry(context, u32::MAX);
                 self.deadline = self.deadline.min(self.lock.quorum_valid_until);
             }
         }
@@ -139,40 +139,40 @@ impl QuorumLease {
         self.extension.as_ref().is_some_and(|extension| extension.is_manual)
     }
 
-    pub(crate) fn extend(&mut self, net: &RedlockContext, ttl: Duration, asked_for: bool) {
-        let number = self.lock.extend(net, ttl);
-        self.extension = Some(Extension { number, ttl, sent_at: net.now, is_manual: asked_for });
+    pub(crate) fn extend(&mut self, context: &RedlockContext, ttl: Duration, asked_for: bool) {
+        let number = self.lock.extend(context, ttl);
+        self.extension = Some(Extension { number, ttl, sent_at: context.now, is_manual: asked_for });
     }
 
     /// Ends an extension that a quorum has confirmed. After the deadline, that is too late.
-    pub(crate) fn check_extension(&mut self, net: &RedlockContext) -> Option<Extended> {
-        let is_confirmed = |extension: &Extension| self.lock.is_extended(net, extension.number);
+    pub(crate) fn check_extension(&mut self, context: &RedlockContext) -> Option<Extended> {
+        let is_confirmed = |extension: &Extension| self.lock.is_extended(context, extension.number);
         if self.lost.is_some() || !self.extension.as_ref().is_some_and(is_confirmed) {
             return None;
         }
-        if net.now >= self.deadline {
+        if context.now >= self.deadline {
             self.mark_lost(LossReason::Expired);
             return None;
         }
         let extension = self.extension.take()?;
-        self.lock.readmit_nodes(net, extension.number);
-        self.lock.quorum_valid_until = self.lock.quorum_expiry(net, u32::MAX);
+        self.lock.readmit_nodes(context, extension.number);
+        self.lock.quorum_valid_until = self.lock.quorum_expiry(context, u32::MAX);
         if extension.is_manual {
             self.ttl = extension.ttl;
         }
         let is_renewal = !extension.is_manual && extension.sent_at >= self.granted_at;
-        let is_late = is_renewal && self.deadline.saturating_duration_since(net.now) < self.ttl / 3;
+        let is_late = is_renewal && self.deadline.saturating_duration_since(context.now) < self.ttl / 3;
         // The nodes may have been asked for an earlier holder. Then this one's validity counts from its own grant.
         let since = extension.sent_at.max(self.granted_at);
-        self.deadline = self.lock.quorum_valid_until.min(since + net.config.validity(self.ttl));
+        self.deadline = self.lock.quorum_valid_until.min(since + context.config.validity(self.ttl));
         Some(Extended { asked_for: extension.is_manual, is_late })
     }
 
     /// Another call of this process has the lock now. An extension under way goes on, but no call waits for its result.
-    pub(crate) fn hand_over(&mut self, net: &RedlockContext, ttl: Duration) {
-        (self.ttl, self.granted_at) = (ttl, net.now);
+    pub(crate) fn hand_over(&mut self, context: &RedlockContext, ttl: Duration) {
+        (self.ttl, self.granted_at) = (ttl, context.now);
         self.lock.hand_over(ttl);
-        self.deadline = self.lock.quorum_valid_until.min(net.now + net.config.validity(ttl));
+        self.deadline = self.lock.quorum_valid_until.min(context.now + context.config.validity(ttl));
         if let Some(extension) = &mut self.extension {
             extension.is_manual = false;
         }

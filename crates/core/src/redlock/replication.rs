@@ -149,11 +149,11 @@ impl Progress {
         self.in_flight.map(|asked| asked.at)
     }
 
-    fn schedule_retry(&mut self, net: &RedlockContext, Backoff { first, longest, factor: quarters }: Backoff) {
+    fn schedule_retry(&mut self, context: &RedlockContext, Backoff { first, longest, factor: quarters }: Backoff) {
         let is_first = self.backoff.is_zero();
-        let pause = if is_first { first.max(net.nodes.quorum_rtt()) } else { self.backoff * (4 + quarters) / 4 };
+        let pause = if is_first { first.max(context.nodes.quorum_rtt()) } else { self.backoff * (4 + quarters) / 4 };
         self.backoff = pause.min(longest);
-        self.next_send_at = net.now + self.backoff;
+        self.next_send_at = context.now + self.backoff;
     }
 }
 
@@ -198,16 +198,16 @@ pub(crate) struct ReplicatedLock {
 impl ReplicatedLock {
     /// No node has the lock yet.
     pub(crate) fn new(
-        net: &mut RedlockContext,
-        system: &mut dyn Platform,
+        context: &mut RedlockContext,
+        platform: &mut dyn Platform,
         keys: Keys,
         mark_key: Arc<str>,
         extra: RequestMeta,
         ttl: Duration,
     ) -> Self {
         Self {
-            id: net.new_id(system),
-            slot: net.slots.allocate(None),
+            id: context.new_id(platform),
+            slot: context.slots.allocate(None),
             keys,
             mark_key,
             extra,
@@ -227,8 +227,8 @@ impl ReplicatedLock {
     }
 
     /// Asks a node for the lock. Returns why it does not vote, if it does not.
-    pub(crate) fn acquire(&mut self, net: &mut RedlockContext, node: usize) -> Option<NodeError> {
-        let ttl_ms = net.config.server_ttl_ms(self.ttl);
+    pub(crate) fn acquire(&mut self, context: &mut RedlockContext, node: usize) -> Option<NodeError> {
+        let ttl_ms = context.config.server_ttl_ms(self.ttl);
         let command = if !self.maybe_held_on.contains(node) {
             Command::Acquire { ttl_ms }
         } else if self.seq > ACQUIRE_SEQ {
@@ -238,16 +238,21 @@ impl ReplicatedLock {
             // It is asked for the same once more: it keeps the keys for longer, or gets them again.
             Command::Repair { ttl_ms }
         };
-        let fault = net.try_send(node, self.slot, self.seq, command, self.body());
+        let fault = context.try_send(node, self.slot, self.seq, command, self.body());
         if fault.is_none() {
             self.maybe_held_on.insert(node);
         }
-        self.max_expiry = net.now + self.ttl;
+        self.max_expiry = context.now + self.ttl;
         fault
     }
 
     /// A quorum has granted the lock, after a request that was sent at that moment.
-    pub(super) fn granted(&mut self, net: &mut RedlockContext, ballot: Tally, (asked_at, until): (Instant, Instant)) {
+    pub(super) fn granted(
+        &mut self,
+        context: &mut RedlockContext,
+        ballot: Tally,
+        (asked_at, until): (Instant, Instant),
+    ) {
         (self.quorum_valid_until, self.last_extension) = (until, self.seq);
         let (lacking, number) = (ballot.nodes_to_repair(), self.seq);
         for (node, vote) in ballot.votes().iter().enumerate() {
@@ -266,7 +271,7 @@ impl ReplicatedLock {
                 ..self.empty_progress()
             };
             if promise.needs_repair {
-                promise.schedule_retry(net, REPAIR_BACKOFF);
+                promise.schedule_retry(context, REPAIR_BACKOFF);
             }
             self.promises.push(promise);
         }
@@ -301,18 +306,20 @@ impl ReplicatedLock {
 
 impl ReplicatedLock {
     /// No call of this process wants the lock any more. The requests to delete it follow those that they undo.
-    pub(crate) fn release(&mut self, net: &mut RedlockContext) {
+    pub(crate) fn release(&mut self, context: &mut RedlockContext) {
         self.wish = Target::Released {
-            until: net.now
-                + net.config.max_key_lifetime(self.ttl.max(self.quorum_valid_until.saturating_duration_since(net.now))),
+            until: context.now
+                + context
+                    .config
+                    .max_key_lifetime(self.ttl.max(self.quorum_valid_until.saturating_duration_since(context.now))),
         };
         self.seq = RELEASE_SEQ;
-        self.promises.resize(net.nodes.len(), self.empty_progress());
+        self.promises.resize(context.nodes.len(), self.empty_progress());
         for node in self.maybe_held_on.iter() {
             let promise = &mut self.promises[node];
-            (promise.in_flight, promise.next_send_at, promise.backoff) = (None, net.now, Duration::ZERO);
+            (promise.in_flight, promise.next_send_at, promise.backoff) = (None, context.now, Duration::ZERO);
         }
-        self.send_due(net);
+        self.send_due(context);
     }
 
     /// When the next node is due that has answered its last request, or the keys to delete have expired.
@@ -326,9 +333,9 @@ impl ReplicatedLock {
     }
 
     /// Whether a node that can be reached may still lack the lock, or has not answered yet.
-    pub(crate) fn has_pending_work(&self, net: &RedlockContext) -> bool {
+    pub(crate) fn has_pending_work(&self, context: &RedlockContext) -> bool {
         let is_open = |(node, promise): (usize, &Progress)| {
-            (promise.in_flight.is_some() || promise.next_send_at != Instant::NEVER) && net.nodes.is_reachable(node)
+            (promise.in_flight.is_some() || promise.next_send_at != Instant::NEVER) && context.nodes.is_reachable(node)
         };
         self.promises.iter().enumerate().any(is_open)
     }
@@ -341,7 +348,7 @@ impl ReplicatedLock {
     /// The node is available again, so it gets at once whatever it has missed.
     ///
     /// A node that was only slow is not asked to verify its keys. With thousands of locks, those requests would make it slow again.
-    pub(crate) fn on_node_ready(&mut self, net: &RedlockContext, node: usize, comeback: Comeback) {
+    pub(crate) fn on_node_ready(&mut self, context: &RedlockContext, node: usize, comeback: Comeback) {
         let has_all_keys = self.ballot.votes().get(node).is_some_and(|vote| vote.granted == self.keys.mask());
         let promise = &mut self.promises[node];
         if comeback == Comeback::Restarted && promise.continuity == Continuity::Intact {
@@ -351,15 +358,15 @@ impl ReplicatedLock {
 
         let is_behind = promise.needs_repair || promise.must_shorten || promise.acked_seq < self.last_extension;
         if is_behind || self.wish != Target::Held {
-            promise.next_send_at = net.now;
+            promise.next_send_at = context.now;
         }
     }
 
     /// The nodes are to keep the keys for this ttl from now on. Returns the number of the extension.
-    pub(crate) fn extend(&mut self, net: &RedlockContext, ttl: Duration) -> u32 {
+    pub(crate) fn extend(&mut self, context: &RedlockContext, ttl: Duration) -> u32 {
         (self.last_extension, self.ttl) = (self.seq + 1, ttl);
         self.was_extended = true;
-        self.promises.iter_mut().for_each(|promise| promise.next_send_at = net.now);
+        self.promises.iter_mut().for_each(|promise| promise.next_send_at = context.now);
         self.last_extension
     }
 
@@ -370,12 +377,12 @@ impl ReplicatedLock {
 
     /// The lock is extended no more. The nodes are to keep the keys until `taken_until`, and no longer: this process may exit before it
     /// can delete them. Each node has one request at a time, so it shortens the keys only after it has answered a pending renewal.
-    pub(crate) fn keep_until_ttl(&mut self, net: &RedlockContext, ttl: Duration) {
+    pub(crate) fn keep_until_ttl(&mut self, context: &RedlockContext, ttl: Duration) {
         self.last_extension = 0;
-        let promised = self.quorum_valid_until + net.config.drift(ttl) + net.config.round_timeout(ttl);
+        let promised = self.quorum_valid_until + context.config.drift(ttl) + context.config.round_timeout(ttl);
         if self.keep_until > promised {
             for promise in &mut self.promises {
-                (promise.needs_repair, promise.next_send_at) = (true, net.now);
+                (promise.needs_repair, promise.next_send_at) = (true, context.now);
             }
         }
 
@@ -388,14 +395,14 @@ impl ReplicatedLock {
                     asked.until = asked.until.min(Some(self.keep_until));
                 }
                 promise.must_shorten = !matches!(promise.continuity, Continuity::Excluded { .. });
-                promise.next_send_at = net.now;
+                promise.next_send_at = context.now;
             }
         }
     }
 
     /// Whether a node that can be reached has yet to shorten the keys.
-    pub(crate) fn is_shortening(&self, net: &RedlockContext) -> bool {
-        let is_pending = |(node, promise): (usize, &Progress)| promise.must_shorten && net.nodes.is_reachable(node);
+    pub(crate) fn is_shortening(&self, context: &RedlockContext) -> bool {
+        let is_pending = |(node, promise): (usize, &Progress)| promise.must_shorten && context.nodes.is_reachable(node);
         self.promises.iter().enumerate().any(is_pending)
     }
 
@@ -405,12 +412,12 @@ impl ReplicatedLock {
     }
 
     /// Asks each node that is due for what is wanted of it.
-    pub(crate) fn send_due(&mut self, net: &mut RedlockContext) {
+    pub(crate) fn send_due(&mut self, context: &mut RedlockContext) {
         let end = if self.last_extension == 0 { self.keep_until } else { self.quorum_valid_until.max(self.keep_until) };
-        let left = end.saturating_duration_since(net.now);
+        let left = end.saturating_duration_since(context.now);
         match self.wish {
             Target::Held if !left.is_zero() => self.seq += 1,
-            Target::Released { until } if net.now < until => {}
+            Target::Released { until } if context.now < until => {}
             Target::Released { .. } => {
                 // The keys have expired on all nodes.
                 let nothing = self.empty_progress();
@@ -420,63 +427,68 @@ impl ReplicatedLock {
             Target::Held | Target::Abandoned => return,
         }
         for node in 0..self.promises.len() {
-            if self.promises[node].next_send_at > net.now || self.promises[node].in_flight.is_some() {
+            if self.promises[node].next_send_at > context.now || self.promises[node].in_flight.is_some() {
                 continue;
             }
             self.promises[node].next_send_at = Instant::NEVER;
-            let Some((command, until)) = self.next_request(net, node, left) else { continue };
-            let until = until.filter(|_| net.nodes.may_extend(node, net.now));
+            let Some((command, until)) = self.next_request(context, node, left) else { continue };
+            let until = until.filter(|_| context.nodes.may_extend(node, context.now));
             let is_shortening = matches!(command, Command::Shorten { .. });
             let may_set_keys = matches!(command, Command::Repair { .. });
             let is_extension = matches!(command, Command::Extend { .. }) || may_set_keys && self.awaits_extension(node);
             if is_extension {
-                self.max_expiry = self.max_expiry.max(net.now + self.ttl);
+                self.max_expiry = self.max_expiry.max(context.now + self.ttl);
             }
             self.promises[node].in_flight =
-                Some(InFlight { number: self.seq, at: net.now, until, is_extension, is_shortening, may_set_keys });
+                Some(InFlight { number: self.seq, at: context.now, until, is_extension, is_shortening, may_set_keys });
             self.maybe_held_on.insert(node);
-            let mark = if may_set_keys { self.mark_to_check(net, node) } else { None };
-            net.send_unless_marked(node, (self.slot, self.seq), command, self.body(), mark);
+            let mark = if may_set_keys { self.mark_to_check(context, node) } else { None };
+            context.send_unless_marked(node, (self.slot, self.seq), command, self.body(), mark);
         }
     }
 
-    fn mark_to_check(&self, net: &RedlockContext, node: usize) -> Option<GrantMark> {
+    fn mark_to_check(&self, context: &RedlockContext, node: usize) -> Option<GrantMark> {
         if self.promises[node].continuity != (Continuity::Restoring { checks_mark: true }) {
             return None;
         }
-        Some(GrantMark { key: self.mark_key.clone(), incarnation: net.nodes.incarnation(node)? })
+        Some(GrantMark { key: self.mark_key.clone(), incarnation: context.nodes.incarnation(node)? })
     }
 
     /// Whether the lock is being restored on the node, at a time when the key of an earlier holder may still be in its way.
-    pub(crate) fn is_restoring(&self, net: &RedlockContext, node: usize) -> bool {
+    pub(crate) fn is_restoring(&self, context: &RedlockContext, node: usize) -> bool {
         let is_checked = |promise: &Progress| promise.continuity == (Continuity::Restoring { checks_mark: true });
-        self.promises.get(node).is_some_and(is_checked) && net.now < net.nodes.restore_end(node)
+        self.promises.get(node).is_some_and(is_checked) && context.now < context.nodes.restore_end(node)
     }
 
     /// Makes the next attempt to restore the keys now, on each node where one is only waiting for its pause to end.
-    pub(crate) fn restore_now(&mut self, net: &mut RedlockContext) {
-        let restoring: NodeMask = (0..self.promises.len()).filter(|node| self.is_restoring(net, *node)).collect();
+    pub(crate) fn restore_now(&mut self, context: &mut RedlockContext) {
+        let restoring: NodeMask = (0..self.promises.len()).filter(|node| self.is_restoring(context, *node)).collect();
         if !restoring.is_empty() {
-            restoring.iter().for_each(|node| self.promises[node].next_send_at = net.now);
-            self.send_due(net);
+            restoring.iter().for_each(|node| self.promises[node].next_send_at = context.now);
+            self.send_due(context);
         }
     }
 
     /// A quorum has confirmed the extension with this number, without the excluded nodes. So no other client has had the lock, and these
     /// nodes may get the keys like any node that lacks them.
-    pub(crate) fn readmit_nodes(&mut self, net: &RedlockContext, extension: u32) {
+    pub(crate) fn readmit_nodes(&mut self, context: &RedlockContext, extension: u32) {
         for promise in &mut self.promises {
             if matches!(promise.continuity, Continuity::Excluded { after } if after < extension) {
                 promise.continuity = Continuity::Intact;
                 promise.needs_repair = true;
-                promise.next_send_at = net.now;
+                promise.next_send_at = context.now;
             }
         }
     }
 
     /// What the node is asked for, and until when a "yes" promises the keys. `left`: how long the lock lasts.
-    fn next_request(&self, net: &RedlockContext, node: usize, left: Duration) -> Option<(Command, Option<Instant>)> {
-        let (config, promise, is_reachable) = (&net.config, &self.promises[node], net.nodes.is_reachable(node));
+    fn next_request(
+        &self,
+        context: &RedlockContext,
+        node: usize,
+        left: Duration,
+    ) -> Option<(Command, Option<Instant>)> {
+        let (config, promise, is_reachable) = (&context.config, &self.promises[node], context.nodes.is_reachable(node));
         match self.wish {
             // The first request goes to a node that is down, too, since it may have the key. Then a fault comes back.
             Target::Released { .. }
@@ -488,26 +500,26 @@ impl ReplicatedLock {
             Target::Held if is_reachable && promise.must_shorten && promise.continuity == Continuity::Intact => {
                 Some((Command::Shorten { ttl_ms: config.outlasting_ms(left) }, Some(self.quorum_valid_until)))
             }
-            Target::Held if is_reachable && promise.needs_repair => Some(self.repair(net, node, left)),
+            Target::Held if is_reachable && promise.needs_repair => Some(self.repair(context, node, left)),
             Target::Held if is_reachable && self.last_extension != 0 => {
                 let ttl_ms = config.server_ttl_ms(self.ttl);
-                Some((Command::Extend { ttl_ms }, Some(net.now + config.validity(self.ttl))))
+                Some((Command::Extend { ttl_ms }, Some(context.now + config.validity(self.ttl))))
             }
             _ => None,
         }
     }
 
     /// The request that sets free keys again, and extends the others. The node still answers "no" for a key that it has just set.
-    fn repair(&self, net: &RedlockContext, node: usize, left: Duration) -> (Command, Option<Instant>) {
-        let config = &net.config;
+    fn repair(&self, context: &RedlockContext, node: usize, left: Duration) -> (Command, Option<Instant>) {
+        let config = &context.config;
         // The keys must outlast the lock by any clock, and also an extension that this node has confirmed but no quorum yet.
-        let left = left.max(self.promises[node].valid_until.saturating_duration_since(net.now));
+        let left = left.max(self.promises[node].valid_until.saturating_duration_since(context.now));
         let mut ttl_ms = config.outlasting_ms(left);
         let mut until = self.quorum_valid_until;
 
         if self.awaits_extension(node) {
             ttl_ms = ttl_ms.max(config.server_ttl_ms(self.ttl));
-            until = until.max(net.now + config.validity(self.ttl));
+            until = until.max(context.now + config.validity(self.ttl));
         }
         (Command::Repair { ttl_ms }, Some(until))
     }
@@ -520,7 +532,7 @@ impl ReplicatedLock {
     /// A node has answered. Returns what has changed, if the lock is still wanted.
     pub(crate) fn on_reply(
         &mut self,
-        net: &mut RedlockContext,
+        context: &mut RedlockContext,
         node: usize,
         answer: &ReplyEnvelope,
     ) -> Option<ReplyEffect> {
@@ -531,7 +543,7 @@ impl ReplicatedLock {
             Target::Held => {}
             Target::Abandoned => return None,
             Target::Released { .. } => {
-                self.answer_deletion(net, node, fault.is_none());
+                self.answer_deletion(context, node, fault.is_none());
                 return None;
             }
         }
@@ -547,7 +559,7 @@ impl ReplicatedLock {
             // has missed. That holder soon repeats its release, and until then the mark shows that nobody else has been granted the
             // keys. After `restore_end`, or without a mark, the next "no" means that another process has them.
             (Continuity::Restoring { checks_mark }, None) => {
-                let may_be_stale = checks_mark && yes != all && asked.at < net.nodes.restore_end(node);
+                let may_be_stale = checks_mark && yes != all && asked.at < context.nodes.restore_end(node);
                 if !may_be_stale {
                     promise.continuity = Continuity::Intact;
                     // The deciding request must not wait, since the server will soon grant locks again.
@@ -581,47 +593,48 @@ impl ReplicatedLock {
             promise.acked_seq = if asked.is_extension { asked.number } else { promise.acked_seq };
         }
         if yes != all || asked.until.is_none() {
-            promise.schedule_retry(net, REPAIR_BACKOFF);
-            let restore_end = net.nodes.restore_end(node);
+            promise.schedule_retry(context, REPAIR_BACKOFF);
+            let restore_end = context.nodes.restore_end(node);
             if matches!(promise.continuity, Continuity::Restoring { .. }) && asked.at < restore_end {
-                promise.next_send_at = promise.next_send_at.min(restore_end.max(net.now));
+                promise.next_send_at = promise.next_send_at.min(restore_end.max(context.now));
             }
         } else {
             promise.backoff = Duration::ZERO;
             if promise.needs_repair || promise.must_shorten || promise.acked_seq < self.last_extension {
-                promise.next_send_at = net.now;
+                promise.next_send_at = context.now;
             }
         }
         let is_broken = had & !has != 0;
         promise.lost_key |= is_broken;
-        net.note_round_trip(node, asked.at);
-        let has_lost_keys = is_broken && net.now < promise.valid_until; // later, they may simply have expired
+        context.note_round_trip(node, asked.at);
+        let has_lost_keys = is_broken && context.now < promise.valid_until; // later, they may simply have expired
         Some(ReplyEffect { number: asked.number, has_refused: no != 0, pause: promise.backoff, has_lost_keys })
     }
 
     /// Until when a quorum keeps each key. Only nodes count that have had them since before this request.
-    pub(crate) fn quorum_expiry(&self, net: &RedlockContext, before: u32) -> Instant {
+    pub(crate) fn quorum_expiry(&self, context: &RedlockContext, before: u32) -> Instant {
         let until = |key: usize| {
             let mut ends = [Instant::default(); MAX_NODES];
             for (node, (promise, vote)) in self.promises.iter().zip(self.ballot.votes()).enumerate() {
-                if vote.granted >> key & 1 == 1 && promise.held_since_seq < before && !net.nodes.is_duplicate(node) {
+                if vote.granted >> key & 1 == 1 && promise.held_since_seq < before && !context.nodes.is_duplicate(node)
+                {
                     ends[node] = promise.valid_until;
                 }
             }
             ends.sort_unstable();
-            ends[MAX_NODES - net.quorum()]
+            ends[MAX_NODES - context.quorum()]
         };
         (0..self.keys.len()).map(until).min().unwrap_or_default()
     }
 
     /// Whether, for each key, a quorum has confirmed the extension with this number.
-    pub(crate) fn is_extended(&self, net: &RedlockContext, number: u32) -> bool {
+    pub(crate) fn is_extended(&self, context: &RedlockContext, number: u32) -> bool {
         let has_quorum = |key: usize| {
             let has_confirmed = |node: &usize| {
                 let has_key = self.ballot.votes()[*node].granted >> key & 1 == 1;
-                has_key && self.promises[*node].acked_seq >= number && !net.nodes.is_duplicate(*node)
+                has_key && self.promises[*node].acked_seq >= number && !context.nodes.is_duplicate(*node)
             };
-            (0..self.promises.len()).filter(has_confirmed).count() >= net.quorum()
+            (0..self.promises.len()).filter(has_confirmed).count() >= context.quorum()
         };
         (0..self.keys.len()).all(has_quorum)
     }
@@ -636,18 +649,18 @@ impl ReplicatedLock {
     }
 
     /// If the node is down, it is asked again when it comes back.
-    fn answer_deletion(&mut self, net: &mut RedlockContext, node: usize, is_done: bool) {
-        self.promises[node].schedule_retry(net, RELEASE_BACKOFF);
+    fn answer_deletion(&mut self, context: &mut RedlockContext, node: usize, is_done: bool) {
+        self.promises[node].schedule_retry(context, RELEASE_BACKOFF);
         if is_done {
             self.maybe_held_on.remove(node);
-            self.log_release(net);
+            self.log_release(context);
         }
-        if is_done || !net.nodes.is_reachable(node) {
+        if is_done || !context.nodes.is_reachable(node) {
             self.promises[node].next_send_at = Instant::NEVER;
         }
     }
 
-    fn log_release(&mut self, net: &mut RedlockContext) {
+    fn log_release(&mut self, context: &mut RedlockContext) {
         // The servers of the model checker restart empty, so repeats would only multiply its states.
         if cfg!(feature = "every-history") || self.is_logged {
             return;
@@ -655,13 +668,13 @@ impl ReplicatedLock {
         if let Target::Released { until } = self.wish {
             self.is_logged = true;
             let released = Released { keys: self.keys.clone(), id: self.id, shared: self.extra.shared, expiry: until };
-            net.release_log.push(net.now, released);
+            context.release_log.push(context.now, released);
         }
     }
 
     /// Asks a node to record the tokens, even if another lock has the keys there.
-    pub(crate) fn raise_fence(&self, net: &mut RedlockContext, node: usize) {
-        net.send(node, self.slot, NO_REPLY_SEQ, Command::Repair { ttl_ms: 0 }, self.body());
+    pub(crate) fn raise_fence(&self, context: &mut RedlockContext, node: usize) {
+        context.send(node, self.slot, NO_REPLY_SEQ, Command::Repair { ttl_ms: 0 }, self.body());
     }
 
     /// The nodes that were asked, and have not answered yet.

@@ -95,7 +95,7 @@ fn a_single_round_fails_if_the_nodes_cannot_be_reached_again() {
 #[test]
 fn a_single_round_waits_only_once_for_connections_that_do_not_come_back() {
     let (mut script, slot) = cut_in_a_single_round();
-    let connect_timeout = script.core.context.config.connect_timeout;
+    let connect_timeout = script.core.context.config().connect_timeout;
     assert_eq!(script.run(slot, connect_timeout), crate::tests::fixture::UNAVAILABLE);
 }
 
@@ -104,7 +104,7 @@ fn a_single_round_has_one_deadline_however_often_its_connection_breaks() {
     let mut script = Fixture::new(1);
     let (slot, began) = (script.acquire(once("k")), script.now);
     while script.drain().is_empty() {
-        assert!(script.now.saturating_duration_since(began) <= script.core.context.config.connect_timeout + ms(100));
+        assert!(script.now.saturating_duration_since(began) <= script.core.context.config().connect_timeout + ms(100));
         let requests = script.take(0);
         script.advance(ms(100));
         cut(&mut script, 0, &requests);

@@ -36,7 +36,7 @@ fn calls_end_with_their_wait_although_two_of_three_nodes_were_never_reached() {
 fn a_call_that_tries_once_waits_for_the_first_connections() {
     let mut script = Fixture::unconnected(config(3));
     let slot = script.acquire(once());
-    script.advance(script.core.context.config.connect_timeout - ms(1));
+    script.advance(script.core.context.config().connect_timeout - ms(1));
     (0..2).for_each(|node| script.up(node));
     assert_eq!(script.run(slot, ms(0)), ClientEventKind::Granted);
 }
@@ -45,7 +45,7 @@ fn a_call_that_tries_once_waits_for_the_first_connections() {
 fn nodes_that_stay_silent_for_the_connect_timeout_are_an_outage() {
     let mut script = Fixture::unconnected(config(3));
     let slot = script.acquire(once());
-    assert_eq!(script.run(slot, script.core.context.config.connect_timeout), UNAVAILABLE);
+    assert_eq!(script.run(slot, script.core.context.config().connect_timeout), UNAVAILABLE);
     assert!(!script.failure(slot).is_connecting);
 }
 

@@ -59,10 +59,10 @@ fn a_new_process_asks_new_nodes_for_no_lock_before_it_has_read_their_records() {
     let mut script = with_uptime(Duration::ZERO);
     let slot = script.acquire(call("k", ms(5000)));
     script.advance(ms(1000));
-    while script.core.context.node_lists.needs_initial_sync {
+    while script.core.context.membership.needs_initial_sync {
         for node in 0..3 {
             for request in script.take(node) {
-                assert!(!request.command.is_acquire() || !script.core.context.node_lists.needs_initial_sync);
+                assert!(!request.command.is_acquire() || !script.core.context.membership.needs_initial_sync);
                 script.execute(node, &request);
             }
         }

@@ -170,7 +170,7 @@ fn without_a_quorum_the_result_is_unknown_and_the_release_goes_on() {
     script.up(1);
     script.settle();
     assert_eq!(script.holders("k"), 0);
-    assert_eq!(script.core.context.slots.len(), 0);
+    assert_eq!(script.core.context.redlock.slots.len(), 0);
 }
 
 #[test]
@@ -201,9 +201,9 @@ fn the_result_is_unknown_if_the_nodes_stay_silent_for_the_node_timeout() {
     assert_eq!(script.drain(), []);
     script.advance(ms(1));
     assert_eq!(script.drain(), [(slot, ClientEventKind::Released(ReleaseResult::Unknown))]);
-    assert_eq!(script.core.context.slots.len(), 1, "answers may still come");
+    assert_eq!(script.core.context.redlock.slots.len(), 1, "answers may still come");
     script.advance(ms(1012));
-    assert_eq!(script.core.context.slots.len(), 0, "by now the keys have expired");
+    assert_eq!(script.core.context.redlock.slots.len(), 0, "by now the keys have expired");
 }
 
 #[test]

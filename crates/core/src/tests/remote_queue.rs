@@ -641,7 +641,7 @@ fn with_a_holder(count: u64) -> (Processes, (usize, Slot), usize) {
     let mut all = Processes::new(count);
     let holder = (0, all.acquire(0, AcquireParams { ttl: ms(10_000), ..patient("k") }));
     assert_eq!(all.granted(), [holder]);
-    let first = queue_node(&all.all[1].core.context.nodes, "k").unwrap();
+    let first = queue_node(&all.all[1].core.context.nodes(), "k").unwrap();
     (all, holder, first)
 }
 
