@@ -3,13 +3,13 @@
 // exclude each other.
 
 /** With a `limit`, permit 0 is stored under the key itself, and permit n under the key, this infix and n. */
-export const PERMIT_INFIX = ':quorlock:place:'
+export const PERMIT_INFIX = ':quorlock:permit:'
 
 /** The sorted set of a key's shared holders, scored by the expiry of their locks on the server's clock. */
 export const SHARED_SUFFIX = ':quorlock:shared'
 
 /** The intent lock, by which an exclusive waiter keeps new shared holders out. */
-export const INTENT_SUFFIX = ':quorlock:gate'
+export const INTENT_SUFFIX = ':quorlock:intent'
 
 /** `@OncePerTick` records each scheduled run under the job's key, this infix and the time of the next run. */
 export const TICK_INFIX = ':quorlock:tick:'

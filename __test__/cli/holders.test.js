@@ -303,7 +303,7 @@ describe('quorlock list, inspect, unlock', () => {
     const lock = await redlock.acquire(key, 30_000, { shared: true })
     const heldBy = `stock@\\S+:${stock.child.pid}`
     restock.child.send(['forget', key, 30_000, { wait: 60_000 }]) // and closes the gate
-    await until(async () => (await cluster.all('EXISTS', `${key}:quorlock:gate`)).includes(1))
+    await until(async () => (await cluster.all('EXISTS', `${key}:quorlock:intent`)).includes(1))
 
     const found = await until(async () => {
       const { locks } = await asked(cluster.urls, 'list', `${key}*`)

@@ -16,7 +16,7 @@ guardRestarts()
 bePatient()
 
 /** A notification that is not empty, on its way to a client. */
-const NOTIFICATION = /message\r\n\$\d+\r\n.*:quorlock:call:\w+\r\n\$[1-9]/
+const NOTIFICATION = /message\r\n\$\d+\r\n.*:quorlock:notify:\w+\r\n\$[1-9]/
 
 /** Starts a server with a user who has only these rights to keys and channels. `server.notifications` counts what `url` delivers. */
 async function startWithUser(t, ...rights) {

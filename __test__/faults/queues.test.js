@@ -31,7 +31,7 @@ const releases = {
     return Array.isArray(answer) ? answer[0] : answer
   },
   'the end of a shared lock': async (client, key) => {
-    await client.command('EVAL', share, 3, key, `${key}:quorlock:shared`, `${key}:quorlock:gate`, 60_000, 'id shared')
+    await client.command('EVAL', share, 3, key, `${key}:quorlock:shared`, `${key}:quorlock:intent`, 60_000, 'id shared')
     const keys = [key, `${key}:quorlock:shared`, queueOf(key)]
     return (await client.command('EVAL', share, 3, ...keys, 0, 'id shared', seat(9)))[0]
   },
@@ -51,7 +51,7 @@ describe('a release', () => {
     const all = await Promise.all([1, 2].map(() => RespClient.connect({ port: server.port })))
     for (const client of all) t.after(() => client.close())
     await all[0].command('AUTH', user, 'secret')
-    await all[1].command('SUBSCRIBE', `:quorlock:call:${seat(1).slice(0, 16)}`)
+    await all[1].command('SUBSCRIBE', `:quorlock:notify:${seat(1).slice(0, 16)}`)
     return all[0]
   }
 

@@ -21,7 +21,7 @@ const one = (t, options) => allUp(t, cluster.urls, { ...PATIENT, fencing: false,
 const both = (t) => Promise.all([one(t), one(t, elsewhere)])
 
 /** A call waits to have the key alone, and lets nobody else share it. */
-const gateIsClosed = (key) => until(async () => !(await cluster.all('EXISTS', `${key}:quorlock:gate`)).includes(0))
+const gateIsClosed = (key) => until(async () => !(await cluster.all('EXISTS', `${key}:quorlock:intent`)).includes(0))
 
 test('a process dies that shares a key: its lock ends, although another one extends its own', async (t) => {
   const redlock = await one(t)

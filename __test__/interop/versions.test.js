@@ -38,7 +38,7 @@ describe('a process of another version', { concurrency: true }, () => {
   test('has both permits of a key: a call waits for one of them', async (t) => {
     const redlock = await allUp(t, cluster.urls)
     const key = uniqueKey()
-    const permits = [key, `${key}:quorlock:place:1`]
+    const permits = [key, `${key}:quorlock:permit:1`]
     for (const permit of permits) await cluster.all('SET', permit, OTHER, 'NX', 'PX', 60_000)
     assert.equal(await redlock.tryAcquire(key, 5000, { limit: 2 }), null)
     await cluster.all('EVAL', RELEASE, 1, permits[1], OTHER)
@@ -76,7 +76,7 @@ describe('a process of another version', { concurrency: true }, () => {
       await redlock.acquire(key, 60_000, { limit: 2 }),
     ]
     const [server] = cluster.servers
-    const permits = [key, `${key}:quorlock:place:1`]
+    const permits = [key, `${key}:quorlock:permit:1`]
     await until(async () => (await server.command('EXISTS', ...permits)) === 2)
     for (const { id, fencingToken: token, permit } of [first, second]) {
       assert.match(await server.command('GET', permits[permit]), new RegExp(`^${id} stock@\\S+:${process.pid}$`))

@@ -46,7 +46,7 @@ const SHOWN = 5
 /** Process warnings about the clock that jumps. */
 const EXPECTED = /the server's clock (is|was)/
 
-const LOCKS = [...new Set(CALLS.flatMap(({ key, how }) => (how.limit ? [key, `${key}:quorlock:place:1`] : key)))]
+const LOCKS = [...new Set(CALLS.flatMap(({ key, how }) => (how.limit ? [key, `${key}:quorlock:permit:1`] : key)))]
 
 const micros = () => Number(process.hrtime.bigint() / 1000n)
 

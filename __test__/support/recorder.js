@@ -43,7 +43,7 @@ class Recorder {
     const { holder } = this
     const { id, fencingToken: token, signal } = lock
     // Each permit of a key with a limit has one holder at a time.
-    const key = lock.permit > 0 ? `${lock.key}:quorlock:place:${lock.permit}` : lock.key
+    const key = lock.permit > 0 ? `${lock.key}:quorlock:permit:${lock.permit}` : lock.key
     const reason = signal?.aborted ? signal.reason.reason : undefined
     const line = { at, what, holder, hold, key, id, token, until, reason, shared }
     fs.writeSync(this.#file, `${JSON.stringify(line)}\n`)

@@ -85,7 +85,7 @@ pub struct GrantMark {
 }
 
 /// The key of the gate. As long as it is there, no call joins the holders of a shared lock.
-pub const INTENT_KEY_SUFFIX: &str = ":quorlock:gate";
+pub const INTENT_KEY_SUFFIX: &str = ":quorlock:intent";
 
 impl Command {
     /// Whether this asks for a lock that the id does not have yet.

@@ -348,7 +348,7 @@ fn empty() -> MemoryServer {
 }
 
 fn place_key(key: &str, place: u64) -> String {
-    if place == 0 { key.to_owned() } else { format!("{key}:quorlock:place:{place}") }
+    if place == 0 { key.to_owned() } else { format!("{key}:quorlock:permit:{place}") }
 }
 
 fn draw_mark(rng: &mut Rng) -> GrantMark {

@@ -21,7 +21,7 @@ use crate::time::Instant;
 
 /// At most this many calls can hold a key at once.
 pub const MAX_PERMITS: usize = 128;
-const PERMIT_KEY_INFIX: &str = ":quorlock:place";
+const PERMIT_KEY_INFIX: &str = ":quorlock:permit";
 /// How many keys are remembered that no call wants or holds. The next call for such a key continues this process's turn.
 const IDLE_QUEUE_CACHE_LEN: usize = if cfg!(feature = "every-history") { 0 } else { 64 };
 

@@ -15,7 +15,7 @@ fn at_once(limit: usize) -> AcquireParams {
 impl Fixture {
     /// How many places of the key have the same holder on a quorum of nodes.
     fn places_held(&self, limit: usize) -> usize {
-        let key = |place: usize| if place == 0 { "k".to_owned() } else { format!("k:quorlock:place:{place}") };
+        let key = |place: usize| if place == 0 { "k".to_owned() } else { format!("k:quorlock:permit:{place}") };
         let is_held = |place: &usize| {
             let ids: Vec<_> = self.nodes.iter().filter_map(|node| node.holder(self.now, &key(*place))).collect();
             ids.iter().any(|id| ids.iter().filter(|other| *other == id).count() > self.nodes.len() / 2)
@@ -85,7 +85,7 @@ fn as_many_calls_get_the_key_as_the_limit_allows() {
 fn a_call_that_never_waits_finds_the_last_free_place() {
     for taken in 0..4 {
         let mut script = Fixture::new(3);
-        let keys = ["k", "k:quorlock:place:1", "k:quorlock:place:2", "k:quorlock:place:3"];
+        let keys = ["k", "k:quorlock:permit:1", "k:quorlock:permit:2", "k:quorlock:permit:3"];
         for key in keys.iter().enumerate().filter(|(place, _)| *place != taken).map(|(_, key)| key) {
             (0..3).for_each(|node| script.nodes[node].set(key, crate::tests::handover::OTHER, Instant::NEVER));
         }
@@ -105,7 +105,7 @@ fn a_call_that_never_waits_finds_the_last_free_place_while_a_node_is_down() {
     for taken in 0..4 {
         let mut script = Fixture::new(3);
         script.down(0);
-        let key = ["k", "k:quorlock:place:1", "k:quorlock:place:2", "k:quorlock:place:3"][taken];
+        let key = ["k", "k:quorlock:permit:1", "k:quorlock:permit:2", "k:quorlock:permit:3"][taken];
         (0..3).for_each(|node| script.nodes[node].set(key, crate::tests::handover::OTHER, Instant::NEVER));
         for _ in 0..3 {
             let slot = script.acquire(at_once(4));
@@ -128,7 +128,7 @@ fn a_call_that_never_waits_gets_the_place_that_its_process_has_just_released() {
 #[test]
 fn a_waiting_call_gets_the_place_of_a_dead_holder_when_it_expires() {
     let mut script = Fixture::new(3);
-    for (key, left) in [("k", 50_000), ("k:quorlock:place:1", 700)] {
+    for (key, left) in [("k", 50_000), ("k:quorlock:permit:1", 700)] {
         let expiry = script.now + ms(left);
         (0..3).for_each(|node| script.nodes[node].set(key, crate::tests::handover::OTHER, expiry));
     }
@@ -142,7 +142,7 @@ fn a_waiting_call_gets_the_place_of_a_dead_holder_when_it_expires() {
 #[test]
 fn a_waiting_call_gets_a_place_that_was_kept_at_its_end() {
     let mut script = Fixture::new(3);
-    let other = "k:quorlock:place:1";
+    let other = "k:quorlock:permit:1";
     (0..3).for_each(|node| script.nodes[node].set(other, crate::tests::handover::OTHER, Instant::NEVER));
     let slot = script.grant(AcquireParams { keep_until_ttl: true, ..at_once(2) });
     let next = script.acquire(limited(2));
@@ -190,7 +190,7 @@ fn cancelled_calls_leave_nothing() {
 fn a_call_that_polls_finds_the_only_free_place_with_its_next_poll() {
     for free in [0, 37, 99] {
         let mut script = Fixture::new(3);
-        let key = |place: usize| if place == 0 { "k".to_owned() } else { format!("k:quorlock:place:{place}") };
+        let key = |place: usize| if place == 0 { "k".to_owned() } else { format!("k:quorlock:permit:{place}") };
         for node in &mut script.nodes {
             (0..100).for_each(|place| node.set(&key(place), crate::tests::handover::OTHER, script.now + ms(60_000)));
         }

@@ -244,7 +244,7 @@ pub(super) mod tests {
         assert_eq!([&requests[..2], &requests[4..5]].map(|group| value_count(group, HASH)), [1, 2]);
         let words = words(&requests[..2], HASH);
         let id = format!("{} shared", "0".repeat(32));
-        let keys = ["k", "k:quorlock:shared", "k:quorlock:gate"];
+        let keys = ["k", "k:quorlock:shared", "k:quorlock:intent"];
         assert_eq!(words[2..], ["3", keys[0], keys[1], keys[2], "5000", &id, &id, ""]);
     }
 
@@ -261,7 +261,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_release_names_the_queue_and_the_seat_of_its_holder() {
-        let (id, place) = ("0".repeat(32), "a:quorlock:place:1");
+        let (id, place) = ("0".repeat(32), "a:quorlock:permit:1");
         let release = |seat, key| Request { seat, ..request(Command::Release, Keys::one(key)) };
         let group = [release(Some(LockId::NIL), place), release(None, "b"), release(Some(LockId::seat(1, 2)), "c")];
         let seat = "00000000000000010000000000000002";

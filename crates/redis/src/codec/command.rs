@@ -15,7 +15,7 @@ use super::script::{ENQUEUE, EXTEND, NOTIFY_NEXT, RELEASE, SHARED_LOCK, SHORTEN,
 use crate::error;
 
 /// Stands in place of the gate for a call whose turn it is. There never is such a key.
-const NO_INTENT_KEY_SUFFIX: &str = ":quorlock:open";
+const NO_INTENT_KEY_SUFFIX: &str = ":quorlock:no-intent";
 /// The key of the set that has all holders of a shared lock.
 const HOLDERS_KEY_SUFFIX: &str = ":quorlock:shared";
 

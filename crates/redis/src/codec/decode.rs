@@ -200,7 +200,7 @@ mod tests {
 
     #[test]
     fn a_node_tells_who_stands_before_a_call_and_which_place_is_free() {
-        let places = Keys::many(vec!["k".into(), "k:quorlock:place:1".into()]);
+        let places = Keys::many(vec!["k".into(), "k:quorlock:permit:1".into()]);
         let group = [request(Command::Enqueue { waited_us: 0, shared: false }, places)];
         let read = |numbers: &[i64]| {
             let values = [Value::Array(numbers.iter().copied().map(Value::Int).collect())];

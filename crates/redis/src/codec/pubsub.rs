@@ -10,7 +10,7 @@ use crate::options::Options;
 
 /// The longest key that a call can wait for, in bytes. Half of it may be the prefix. `lib/` refuses longer ones. The rest is
 /// for the number of a place.
-const KEY_LENGTH: usize = 1024 + ":quorlock:place:127".len();
+const KEY_LENGTH: usize = 1024 + ":quorlock:permit:127".len();
 
 /// A connection's name is this many random bits, and [`SHARDED`].
 const RANDOM_BITS: u32 = 48;
@@ -32,7 +32,7 @@ pub(crate) fn is_sharded(name: u64) -> bool {
 /// The channel on which a connection is notified about the keys with this prefix. Since it begins with the prefix, an ACL for the
 /// prefix covers it, and in a cluster it is in the same slot as the locks.
 pub(crate) fn channel(name: u64, key_prefix: &str) -> String {
-    format!("{key_prefix}:quorlock:call:{:016x}", subscriber_name(name, key_prefix))
+    format!("{key_prefix}:quorlock:notify:{:016x}", subscriber_name(name, key_prefix))
 }
 
 /// Asks a server of a cluster whether it has sharded pub/sub (Redis 7.0). A plain `PUBLISH` is broadcast to every other server.
@@ -75,8 +75,8 @@ mod tests {
 
     #[test]
     fn a_channel_begins_with_the_prefix_and_its_name_says_how_to_publish() {
-        assert_eq!(channel(0xab, "app:"), "app::quorlock:call:00400000000000ab");
-        assert_eq!(channel(0xab | SHARDED, "{é}"), "{é}:quorlock:call:00410000000000ab");
+        assert_eq!(channel(0xab, "app:"), "app::quorlock:notify:00400000000000ab");
+        assert_eq!(channel(0xab | SHARDED, "{é}"), "{é}:quorlock:notify:00410000000000ab");
         assert_eq!([false, true].map(|sharded| new_channel_id(None, sharded) >> RANDOM_BITS), [0, 1]);
     }
 

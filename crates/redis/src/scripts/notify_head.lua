@@ -6,7 +6,7 @@
 local function notify(seat, lock)
   local prefix = string.sub(lock, 1, tonumber(string.sub(seat, 1, 3), 16) or 0)
   local publish = string.sub(seat, 4, 4) == '1' and 'SPUBLISH' or 'PUBLISH'
-  return redis.pcall(publish, prefix .. ':quorlock:call:' .. string.sub(seat, 1, 16), seat .. ' ' .. lock)
+  return redis.pcall(publish, prefix .. ':quorlock:notify:' .. string.sub(seat, 1, 16), seat .. ' ' .. lock)
 end
 
 -- Calls the first one in the queue, and leaves out processes that have ended. Returns the seat that it has called. If the server refuses

@@ -66,7 +66,7 @@ impl Simulation {
             let Some(limit) = self.waiting(mask).map(|call| call.op.limit).min() else { continue };
             let names = || (0..KEYS.len()).filter(|key| mask >> key & 1 == 1);
             let is_closed =
-                |key: usize| self.plan.has_sharers && self.is_taken(&format!("{}:quorlock:gate", KEYS[key]));
+                |key: usize| self.plan.has_sharers && self.is_taken(&format!("{}:quorlock:intent", KEYS[key]));
             // Places are handed over all the time, so one of several may always be free.
             let is_taken = |key| is_closed(key) || (0..limit).any(|place| self.is_taken(&place_key(key, place)));
             let is_free = !names().any(is_taken);

@@ -68,7 +68,7 @@ pub(crate) fn keys(mask: u8) -> Keys {
 /// The name of the key of a place, as documented.
 pub(crate) fn place_key(key: usize, place: usize) -> String {
     let base = KEYS[key];
-    if place == 0 { base.to_owned() } else { format!("{base}:quorlock:place:{place}") }
+    if place == 0 { base.to_owned() } else { format!("{base}:quorlock:permit:{place}") }
 }
 
 /// A number for each place of each key.
