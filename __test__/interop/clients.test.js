@@ -62,8 +62,8 @@ test('a client behind Sentinels says how to reach them, and the server', () => {
 })
 
 test('a client of a cluster says where its servers are, and how to log in', () => {
-  const [{ host, port }, ...others] = hosts
-  const expected = { host, port, others, db: 0, natMap, ...login, tls: secure }
+  const [{ host, port }, ...seeds] = hosts
+  const expected = { host, port, seeds, db: 0, natMap, ...login, tls: secure }
   const dnsLookup = (name, done) => done(null, name)
   for (const client of [
     new Redis.Cluster(hosts, { ...idle, natMap, dnsLookup, redisOptions: { ...login, tls: { ca } } }),
@@ -78,7 +78,7 @@ test('a client of a cluster says where its servers are, and how to log in', () =
       nodeAddressMap: natMap,
     }),
   ]) {
-    const { askedOf, ...native } = parseNodes([client]).nodeConfigs[0]
+    const { providerId, ...native } = parseNodes([client]).nodeConfigs[0]
     assert.deepEqual(native, expected)
   }
 })
@@ -95,7 +95,7 @@ test('the URL overrides the options beside it but `tls`, as in ioredis', () => {
   const beside = { ...idle, host: 'b', port: 7001, username: 'eve', password: 'other', db: 4, tls: { ca } }
   for (const url of ['redis://ann:s3cret@a:7000/3', 'rediss://ann:s3cret@a:7000/3', 'redis://a']) {
     const [ours, client] = [{ url, ...beside }, new Redis(url, beside)].map((one) => parseNodes([one]).nodeConfigs[0])
-    assert.deepEqual({ ...ours, askedOf: '' }, { ...client, askedOf: '' })
+    assert.deepEqual({ ...ours, providerId: '' }, { ...client, providerId: '' })
   }
 })
 

@@ -1,7 +1,7 @@
 // Admin connections to the nodes, for commands that are not part of the locking protocol. The command line and
 // `listLocks()` use them to read what the nodes store, without disturbing the connections that carry locks.
 
-import type { Admin, Checkup, NodeConfig } from '../../src/binding/binding'
+import type { Checkup, NativeAdmin, NodeConfig } from '../../src/binding/binding'
 import { loadNative } from '../load-native'
 
 /** The name under which these connections appear in CLIENT LIST. */
@@ -13,7 +13,7 @@ const CLOCK_TOLERANCE_MS = 1000
 /** A connection that may have failed. `send` updates it when it does. */
 export interface AdminConnection {
   /** Undefined if the node could not be reached, or has failed since. */
-  admin?: Admin | undefined
+  admin?: NativeAdmin | undefined
   /** Why there is no `admin`. */
   error?: string | undefined
 }
@@ -25,7 +25,7 @@ export interface AdminNode extends AdminConnection {
   readonly hasHashTag: boolean
   readonly hasSentinels: boolean
   /** Opens another connection to the node. */
-  connect(): Promise<Admin>
+  connect(): Promise<NativeAdmin>
   /** Tries out a lock under the key prefix, as a client would. */
   check(keyPrefix: string): Promise<Checkup>
 }

@@ -137,7 +137,7 @@ export class Client implements RevokingLockBackend {
 
   /** The addon. The hot path calls its free functions with `id`, and everything else goes through `nativeClient`. */
   declare readonly native: typeof binding
-  declare readonly nativeClient: binding.Client
+  declare readonly nativeClient: binding.NativeClient
   declare readonly id: number
   declare readonly completionQueue: CompletionQueue
   declare readonly route: Route
@@ -292,7 +292,7 @@ export class Client implements RevokingLockBackend {
   }
 
   poll(): void {
-    this.native.expire(this.id)
+    this.native.tick(this.id)
     this.completionQueue.collectNow()
   }
 
@@ -311,7 +311,7 @@ export class Client implements RevokingLockBackend {
 
   /** The engine keeps the lock only if its call had `holdForTtl: true`, and releases it otherwise. */
   keep(lock: Lock, slot: number): Promise<ReleaseOutcome> {
-    return internals.nativeRelease(lock) ?? this.#sendRelease(lock, slot, this.native.keep)
+    return internals.nativeRelease(lock) ?? this.#sendRelease(lock, slot, this.native.finish)
   }
 
   /** A lock with `holdForTtl: true` stays taken for its TTL, even though its holder has to stop. */
@@ -416,7 +416,7 @@ export class Client implements RevokingLockBackend {
   }
 
   /** Handles the final completion of a call that ends without a lock. */
-  #finishCall(slot: number, kind: FailureKind | QueryResultKind, detail: binding.Detail): void {
+  #finishCall(slot: number, kind: FailureKind | QueryResultKind, detail: binding.CallDetail): void {
     const call = this.calls[slot]
     this.calls[slot] = undefined
     if (call === undefined) return
@@ -429,7 +429,7 @@ export class Client implements RevokingLockBackend {
     this.#settleCall(call, kind, detail)
   }
 
-  #settleCall(call: Call, kind: FailureKind | QueryResultKind, detail: binding.Detail): void {
+  #settleCall(call: Call, kind: FailureKind | QueryResultKind, detail: binding.CallDetail): void {
     if (kind === Completion.CONTENDED) markForeignData(detail, this.settings.native)
 
     if (kind === Completion.CONTENDED && call.kind === 'try' && !detail.foreign) {
@@ -444,7 +444,7 @@ export class Client implements RevokingLockBackend {
   }
 
   /** Creates the error of a failed call and, if the call was for a lock, passes it to the instance's log. */
-  #reportFailure(call: Call, kind: FailureKind, detail: binding.Detail): Error {
+  #reportFailure(call: Call, kind: FailureKind, detail: binding.CallDetail): Error {
     const error = decodeFailure(this, call, kind, detail)
     if (!isQuery(call)) emitAcquireFailed(this.emitter, call.callOptions, error)
     return error
@@ -563,7 +563,7 @@ function sendAcquire(
   if (retry === null) return client.native.acquire(client.id, key, ttl, flags)
 
   const { wait, retryDelay, retryDelayMax } = retry
-  return client.native.acquireWaiting(client.id, key, ttl, flags, wait, retryDelay, retryDelayMax)
+  return client.native.acquireWithRetry(client.id, key, ttl, flags, wait, retryDelay, retryDelayMax)
 }
 
 /**
@@ -575,11 +575,11 @@ function openNativeClient(
   native: typeof binding,
   { native: config, names, fakeCluster }: Settings,
   completionQueue: CompletionQueue,
-): binding.Client {
+): binding.NativeClient {
   if (fakeCluster !== null) return fakeCluster.startEngine(config, completionQueue)
 
   try {
-    return new native.Client(config, completionQueue.number)
+    return new native.NativeClient(config, completionQueue.number)
   } catch (error) {
     // napi-rs puts its status into `code`.
     const { code, message } = error as Error & { code?: string }

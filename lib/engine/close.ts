@@ -114,7 +114,7 @@ function waitFor(client: Client, isDone: () => boolean, timeoutMs: number): Prom
 }
 
 /** A release completes as soon as a quorum has replied. This waits for the other nodes before we disconnect them. */
-async function waitForReplies(nativeClient: binding.Client, timeoutMs: number): Promise<void> {
+async function waitForReplies(nativeClient: binding.NativeClient, timeoutMs: number): Promise<void> {
   const deadline = now() + timeoutMs
   while (!nativeClient.isQuiet() && now() < deadline) await sleep(REPLY_POLL_INTERVAL_MS)
 }

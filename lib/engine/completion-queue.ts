@@ -96,7 +96,7 @@ export class CompletionQueue {
 
   constructor(native: typeof binding) {
     this.#native = native
-    this.number = native.open(() => this.#wake(), this)
+    this.number = native.openMailbox(() => this.#wake(), this)
   }
 
   /** When Jest looks for open handles, it calls this to find out whether the queue keeps the event loop alive. */
@@ -214,7 +214,7 @@ export class CompletionQueue {
 
     if (!this.#holdsEventLoop && route.keepsAlive) {
       this.#holdsEventLoop = true
-      this.#native.hold(this.number)
+      this.#native.refEventLoop(this.number)
     }
   }
 
@@ -257,7 +257,7 @@ export class CompletionQueue {
 
     if (this.#holdsEventLoop && !needsEventLoop) {
       this.#holdsEventLoop = false
-      this.#native.unhold(this.number)
+      this.#native.unrefEventLoop(this.number)
     }
   }
 }

@@ -13,7 +13,7 @@ import type { Call, Client } from './client'
 import { Completion, type FailureKind } from './completion'
 
 /** Stands in for the details of a completion that has none, or whose details cannot be read. */
-export const NO_DETAIL: binding.Detail = {
+export const NO_DETAIL: binding.CallDetail = {
   attempts: 0,
   foreign: false,
   connecting: false,
@@ -28,7 +28,7 @@ export const NO_DETAIL: binding.Detail = {
  *
  * It never throws, so that the call still fails with its own error if the details cannot be read.
  */
-export function takeDetail(nativeClient: binding.Client, slot: number): binding.Detail {
+export function takeDetail(nativeClient: binding.NativeClient, slot: number): binding.CallDetail {
   try {
     return nativeClient.takeDetail(slot) ?? NO_DETAIL
   } catch (error) {
@@ -38,7 +38,7 @@ export function takeDetail(nativeClient: binding.Client, slot: number): binding.
 }
 
 /** Creates the error with which a failed call rejects. */
-export function decodeFailure(client: Client, call: Call, kind: FailureKind, detail: binding.Detail): Error {
+export function decodeFailure(client: Client, call: Call, kind: FailureKind, detail: binding.CallDetail): Error {
   if (kind === Completion.CANCELLED) return closedError('lock', call.key)
 
   const { names, native } = client.settings
@@ -82,7 +82,7 @@ const DATA_CHARACTERS = /["{}[\]<>\p{Cc}\uFFFD]/u
  * The engine takes every string with an expiry for some client's lock. We overrule it only if the value looks like data
  * and also lives far longer than any lock may, because either sign alone could be a lock of another library.
  */
-export function markForeignData(detail: binding.Detail, { maxTtl, quorum }: binding.ClientConfig): void {
+export function markForeignData(detail: binding.CallDetail, { maxTtl, quorum }: binding.ClientConfig): void {
   const dataVotes = detail.votes.filter((vote) => holdsData(vote, maxTtl))
 
   for (const vote of dataVotes) {

@@ -158,8 +158,8 @@ async function supplyCredentials(
   const { credentials, failure } = await requestCredentials(providers, name)
 
   try {
-    if (failure === undefined) nativeClient.giveCredentials(node, ...credentials)
-    else nativeClient.lackCredentials(node, failure.isTls, failure.reason)
+    if (failure === undefined) nativeClient.provideCredentials(node, ...credentials)
+    else nativeClient.failCredentials(node, failure.isTls, failure.reason)
   } catch (error) {
     warnInternal('credentials could not be passed on', error)
   }

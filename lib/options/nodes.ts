@@ -149,7 +149,7 @@ export function tagNodes(nodeConfigs: NodeConfig[], keyPrefix: string): NodeConf
   const hashTag = /^[^{]*\{([^}]+)\}/.exec(keyPrefix)?.[1]
   if (hashTag !== undefined) return nodeConfigs.map((config) => ({ ...config, hashTag }))
 
-  const hasCluster = nodeConfigs.some(({ others }) => others !== undefined)
+  const hasCluster = nodeConfigs.some(({ seeds }) => seeds !== undefined)
   if (hasCluster) {
     const tag = /^[^{}]+$/.test(keyPrefix) ? keyPrefix.replace(/:$/, '') : 'locks'
     const expected = `have a hash tag, since a cluster must have all locks on one server: write keyPrefix: '{${tag}}:'`
@@ -287,7 +287,7 @@ function buildNodeConfig(label: string, fields: NodeFields, input: NodeInput = {
   }
 
   const { credentialProviders, providerIds } = collectCredentialProviders(fields, input.tls)
-  if (Object.keys(credentialProviders).length > 0) config.askedOf = providerIds.join()
+  if (Object.keys(credentialProviders).length > 0) config.providerId = providerIds.join()
 
   return {
     config,
@@ -330,8 +330,8 @@ function parseServers(label: string, fields: NodeFields, input: NodeInput): Endp
     return { config: { sentinels }, location: sentinels.group }
   }
 
-  const [first, ...others] = parseHostList(`${label}.cluster`, fields.cluster, DEFAULT_PORT)
-  return { config: { ...first, others }, location: formatAddress(first) }
+  const [first, ...seeds] = parseHostList(`${label}.cluster`, fields.cluster, DEFAULT_PORT)
+  return { config: { ...first, seeds }, location: formatAddress(first) }
 }
 
 function parseSocketEndpoint(label: string, path: string, family: unknown): Endpoint {

@@ -1,7 +1,7 @@
 // The in-memory nodes and the manual clock behind `TestRedlock`. The nodes and the clock themselves live in the native
 // addon. This file adds the timers of the JavaScript side, and makes each step of a test wait for its effects.
 
-import type { ClientConfig, Lab, Client as NativeClient } from '../../src/binding/binding'
+import type { ClientConfig, NativeClient, NativeTestHarness } from '../../src/binding/binding'
 import { type Clock, setImmediate } from '../clock'
 import type { Client } from '../engine/client'
 import { revokeAll } from '../engine/close'
@@ -38,7 +38,7 @@ export class FakeCluster implements Clock {
   /** Takes the place of the result of `parseNodes()`. */
   readonly nodes: ParsedNodes
 
-  readonly #native: Lab
+  readonly #native: NativeTestHarness
   readonly #completionQueue: CompletionQueue
   readonly #nodeCount: number
   readonly #parent: FakeCluster | undefined
@@ -51,7 +51,7 @@ export class FakeCluster implements Clock {
   /** @param parent for the cluster of a `'local'` fallback, that of its primary, which runs the timers of both */
   constructor(nodeCount: number, parent?: FakeCluster) {
     const { native, completionQueue } = openCompletionQueue()
-    this.#native = new native.Lab(nodeCount)
+    this.#native = new native.NativeTestHarness(nodeCount)
     this.#completionQueue = completionQueue
     this.#nodeCount = nodeCount
     this.#parent = parent

@@ -19,7 +19,7 @@ pub fn acquire(client: u32, #[napi(ts_arg_type = "string")] key: KeyText, ttl: f
 
 /// As `acquire`, with the retry settings of this call, in milliseconds.
 #[napi]
-pub fn acquire_waiting(
+pub fn acquire_with_retry(
     client: u32,
     #[napi(ts_arg_type = "string")] key: KeyText,
     ttl: f64,
@@ -41,7 +41,7 @@ pub fn release(client: u32, slot: u32) -> Result<()> {
 
 /// As `release`. But if the call asked for that, no other call gets the lock before its ttl has passed since the grant.
 #[napi]
-pub fn keep(client: u32, slot: u32) -> Result<()> {
+pub fn finish(client: u32, slot: u32) -> Result<()> {
     client_of(client)?.send_event(Event::Finish { slot });
     Ok(())
 }
@@ -54,7 +54,7 @@ pub fn remaining(client: u32, slot: u32) -> Result<f64> {
 
 /// Ends the locks whose time is over. The I/O thread does so, too, but perhaps later.
 #[napi]
-pub fn expire(client: u32) -> Result<()> {
+pub fn tick(client: u32) -> Result<()> {
     client_of(client)?.expire();
     Ok(())
 }

@@ -7,18 +7,18 @@ use napi::Result;
 use napi_derive::napi;
 use quorlock_core::Instant;
 
-use super::client::{Client, check_count};
+use super::client::{NativeClient, check_count};
 use super::detail::ms;
 use super::settings::{ClientConfig, duration_from_ms};
 use quorlock_client as client;
 
 #[napi]
-pub struct Lab {
+pub struct NativeTestHarness {
     lab: Arc<client::TestHarness>,
 }
 
 #[napi]
-impl Lab {
+impl NativeTestHarness {
     #[napi(constructor)]
     pub fn new(nodes: u32) -> Result<Self> {
         check_count(nodes as usize)?;
@@ -27,8 +27,8 @@ impl Lab {
 
     /// Starts a client on the nodes and the clock of this lab.
     #[napi]
-    pub fn client(&self, config: ClientConfig, mailbox: u32) -> Result<Client> {
-        Client::start_in(&self.lab, &config, mailbox)
+    pub fn client(&self, config: ClientConfig, mailbox: u32) -> Result<NativeClient> {
+        NativeClient::start_in(&self.lab, &config, mailbox)
     }
 
     /// Milliseconds since the lab was made, by its own clock.

@@ -15,7 +15,7 @@ const ENDED: PollFlags = PollFlags::HUP;
 
 /// Whether the other side has closed the connection, even if Node.js has not read that yet.
 #[napi]
-pub fn has_ended(descriptor: i32) -> bool {
+pub fn is_peer_closed(descriptor: i32) -> bool {
     if descriptor < 0 {
         return false;
     }

@@ -17,7 +17,7 @@ unsafe impl Send for Raw {}
 // SAFETY: as above.
 unsafe impl Sync for Raw {}
 
-/// It keeps the event loop alive only between `hold` and `unhold`.
+/// It keeps the event loop alive only between `ref_event_loop` and `unref_event_loop`.
 pub(super) struct EventLoopWaker(RwLock<Option<Raw>>);
 
 impl EventLoopWaker {
@@ -67,14 +67,14 @@ impl EventLoopWaker {
 
     /// # Safety
     /// Must be called on the thread of `env`, for which this was made.
-    pub(super) unsafe fn hold(&self, env: sys::napi_env) {
+    pub(super) unsafe fn ref_event_loop(&self, env: sys::napi_env) {
         // SAFETY: as promised by the caller.
         self.with(|raw| unsafe { sys::napi_ref_threadsafe_function(env, raw) });
     }
 
     /// # Safety
-    /// As `hold`.
-    pub(super) unsafe fn unhold(&self, env: sys::napi_env) {
+    /// As `ref_event_loop`.
+    pub(super) unsafe fn unref_event_loop(&self, env: sys::napi_env) {
         // SAFETY: as promised by the caller.
         self.with(|raw| unsafe { sys::napi_unref_threadsafe_function(env, raw) });
     }
