@@ -51,7 +51,7 @@ pub(super) fn from_reply(reply: &Reply, wall: impl FnOnce() -> u64) -> Option<(&
 /// The warnings that the server's information at connect gives reason for.
 pub(super) fn from_server_info(info: &ServerInfo, wall: u64) -> impl Iterator<Item = (&'static str, String)> {
     let of_server = info.warning.clone().map(|message| ("server", message));
-    let of_clock = info.clock.and_then(|clock| from_clock(clock, wall));
+    let of_clock = info.clock_us.and_then(|clock| from_clock(clock, wall));
     of_server.into_iter().chain(of_clock)
 }
 

@@ -21,15 +21,15 @@ const TTL_MS: u64 = 5000;
 #[derive(Debug)]
 pub struct Checkup {
     /// Why a lock could not be acquired, extended or released.
-    pub refusal: Option<NodeError>,
+    pub lock_error: Option<NodeError>,
     /// Why waiters would have to poll instead of being notified.
-    pub polling: Option<NodeError>,
+    pub notification_error: Option<NodeError>,
     /// Why only locks without fencing tokens could be acquired.
-    pub fencing: Option<NodeError>,
+    pub fencing_error: Option<NodeError>,
 }
 
 /// Fails if the server ends the connection. The caller limits the time.
-pub async fn check_up(connected: Connected, key_prefix: &str) -> Result<Checkup, NodeError> {
+pub async fn run_checkup(connected: Connected, key_prefix: &str) -> Result<Checkup, NodeError> {
     let Connected { mut connection, channel: name, .. } = connected;
     let random = RandomState::new().hash_one(key_prefix);
     let key = format!("{key_prefix}:quorlock:probe:{random:016x}");
@@ -64,7 +64,7 @@ pub async fn check_up(connected: Connected, key_prefix: &str) -> Result<Checkup,
             polling = polling.or(fault);
         }
     }
-    Ok(Checkup { refusal, polling, fencing })
+    Ok(Checkup { lock_error: refusal, notification_error: polling, fencing_error: fencing })
 }
 
 fn request(command: Command, key: &str, id: LockId) -> Request {

@@ -24,13 +24,13 @@ const TLS_TEST_DELAY: Duration = Duration::from_millis(500);
 
 /// How far an attempt to connect has got. The caller keeps it, since it outlives an attempt that times out.
 #[derive(Default)]
-pub struct Progress {
+pub struct ConnectProgress {
     is_accepted: AtomicBool,
     is_in_cluster: AtomicBool,
     speaks_tls: AtomicBool,
 }
 
-impl Progress {
+impl ConnectProgress {
     /// Whether waiting longer may help: the server has accepted the connection, and the locks cannot move elsewhere meanwhile.
     pub fn is_worth_waiting(&self) -> bool {
         self.is_accepted.load(Ordering::Relaxed) && !self.is_in_cluster.load(Ordering::Relaxed)
@@ -70,7 +70,12 @@ impl Progress {
 }
 
 /// The fault of a server that has not let the client in within this time. `places` are those that were tried.
-pub fn silence(options: &Options, places: &[Endpoint], progress: &Progress, time: &str) -> NodeError {
+pub fn connect_timeout_error(
+    options: &Options,
+    places: &[Endpoint],
+    progress: &ConnectProgress,
+    time: &str,
+) -> NodeError {
     let is_accepted = progress.is_accepted.load(Ordering::Relaxed);
     if is_accepted && progress.speaks_tls.load(Ordering::Relaxed) {
         return NodeError::new(
@@ -188,7 +193,7 @@ mod tests {
             (&tcp(), slice::from_ref(&place), "connect to 10.0.0.1:6379: no answer in time"),
             (&Options { hash_tag: Some("a".into()), ..tcp() }, slice::from_ref(&place), "connect: no answer in time"),
         ] {
-            assert_eq!(&*silence(options, places, &Progress::default(), "in time").message, text);
+            assert_eq!(&*connect_timeout_error(options, places, &ConnectProgress::default(), "in time").message, text);
         }
     }
 }

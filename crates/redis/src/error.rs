@@ -52,13 +52,13 @@ fn is_about_key(details: &str) -> bool {
 }
 
 /// Whether the server has refused a command only because of its keys: an ACL denies them, or a cluster does not have them here.
-pub(super) fn concerns_keys(error: &ServerError) -> bool {
+pub(super) fn is_about_keys(error: &ServerError) -> bool {
     let is_about_slots = matches!(error.code(), "MOVED" | "ASK" | "TRYAGAIN" | "CROSSSLOT" | "CLUSTERDOWN");
     is_about_slots || from_server(error).code == NodeErrorKind::KeyDenied
 }
 
 /// Whether the ACL denies a channel, as opposed to the command.
-pub(super) fn concerns_channel(error: &ServerError) -> bool {
+pub(super) fn is_about_channel(error: &ServerError) -> bool {
     error.code() == "NOPERM" && error.details().is_some_and(|details| details.contains("channel"))
 }
 
@@ -110,7 +110,7 @@ pub(super) fn from_cluster(value: &Value) -> Option<NodeError> {
 }
 
 /// A cluster has ended a sharded subscription.
-pub(super) fn slot_moved() -> NodeError {
+pub(super) fn hash_slot_moved() -> NodeError {
     NodeError::new(NodeErrorKind::NotMaster, "the slot of the locks has moved to another server")
 }
 

@@ -52,7 +52,7 @@ pub(super) fn info_fallback_commands(answers: &[Value]) -> Option<Pipeline> {
     let has_run_id = run_id(&text(answers.first()?)).is_some();
     let runs_scripts = match answers.get(EVAL_REPLY_INDEX)? {
         Value::Int(_) => true,
-        Value::ServerError(error) => error::concerns_keys(error),
+        Value::ServerError(error) => error::is_about_keys(error),
         _ => false,
     };
     if has_run_id || !runs_scripts {
@@ -93,7 +93,7 @@ pub struct ServerInfo {
     /// Problems that do not keep the server from voting, in words.
     pub warning: Option<String>,
     /// The server's wall clock in microseconds since 1970, if the server tells it.
-    pub clock: Option<u64>,
+    pub clock_us: Option<u64>,
 }
 
 /// Reads the answers to [`questions`]. Fails if the server must not vote.
@@ -148,7 +148,7 @@ pub(super) fn read_server_info(answers: &[Value]) -> Result<ServerInfo, NodeErro
         connection_id: connection(run, answers.last()),
         is_in_cluster: is_cluster_mode(answers),
     };
-    Ok(ServerInfo { identity, warning, clock: clock(&info) })
+    Ok(ServerInfo { identity, warning, clock_us: clock(&info) })
 }
 
 /// Fails unless the server has only refused the keys of the probe, and may still run the scripts for locks. An ACL may deny this
@@ -272,7 +272,7 @@ mod tests {
             uptime: Some(Duration::from_secs(7)),
             ..ServerIdentity::default()
         };
-        assert_eq!(read_server_info(&answers), Ok(ServerInfo { identity, warning: None, clock: None }));
+        assert_eq!(read_server_info(&answers), Ok(ServerInfo { identity, warning: None, clock_us: None }));
     }
 
     #[test]
@@ -292,7 +292,7 @@ mod tests {
 
     #[test]
     fn reads_the_clock_if_the_server_tells_it() {
-        let clock = |info: &str| read_server_info(&[bulk(info)]).unwrap().clock;
+        let clock = |info: &str| read_server_info(&[bulk(info)]).unwrap().clock_us;
         assert_eq!(clock("server_time_usec:1795912463858736\r\n"), Some(1_795_912_463_858_736));
         assert_eq!(clock("server_time_usec:soon\r\n"), None);
         assert_eq!(clock("server_time_usec:-1\r\n"), None);
@@ -394,7 +394,7 @@ mod tests {
             Err(error) => panic!("{error}"),
         };
         let info = read_server_info(&[refused(), refused()]).unwrap();
-        assert_eq!((info.identity, info.clock), (ServerIdentity::default(), None));
+        assert_eq!((info.identity, info.clock_us), (ServerIdentity::default(), None));
         let warning = info.warning.unwrap();
         assert!(warning.contains("INFO") && warning.contains("SCRIPT LOAD"), "{warning}");
     }

@@ -71,7 +71,7 @@ pub struct Options {
     /// Names the connections and the library in `CLIENT LIST`. It says which process uses them.
     pub client_name: String,
     /// How the values of locks name the process that holds them, in at most 95 visible ASCII characters. May be empty.
-    pub process: String,
+    pub process_name: String,
     pub tls: Option<TlsOptions>,
     /// The prefix of the keys that the handshake names. If several clients share the connection, it is that of the first one.
     pub key_prefix: String,
@@ -95,7 +95,7 @@ impl Options {
             username: None,
             db: 0,
             client_name: String::new(),
-            process: String::new(),
+            process_name: String::new(),
             tls: None,
             key_prefix: String::new(),
             hash_tag: None,
@@ -111,7 +111,7 @@ impl Options {
     }
 
     /// A connection with these options has worked, so later failures need no diagnosis.
-    pub fn note_success(&mut self) {
+    pub fn mark_connected(&mut self) {
         self.has_connected = true;
         if let Address::Sentinels { sentinels, .. } = &mut self.address {
             sentinels.options.has_connected = true;

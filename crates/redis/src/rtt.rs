@@ -6,12 +6,12 @@ use std::time::Duration;
 const WINDOW: usize = 512;
 
 #[derive(Default)]
-pub(crate) struct RoundTrips {
+pub(crate) struct RttSamples {
     micros: Vec<u32>,
     next: usize,
 }
 
-impl RoundTrips {
+impl RttSamples {
     pub(crate) fn record(&mut self, span: Duration) {
         let micros = u32::try_from(span.as_micros()).unwrap_or(u32::MAX);
         if self.micros.len() < WINDOW {
@@ -40,12 +40,12 @@ mod tests {
 
     #[test]
     fn percentiles_are_zero_before_the_first_round_trip() {
-        assert_eq!(RoundTrips::default().percentiles(), (Duration::ZERO, Duration::ZERO));
+        assert_eq!(RttSamples::default().percentiles(), (Duration::ZERO, Duration::ZERO));
     }
 
     #[test]
     fn only_the_latest_round_trips_count() {
-        let mut trips = RoundTrips::default();
+        let mut trips = RttSamples::default();
         for _ in 0..WINDOW {
             trips.record(Duration::from_secs(1));
         }

@@ -46,7 +46,7 @@ pub(crate) fn sharded_probe(options: &Options) -> Pipeline {
 pub(crate) fn has_sharded_pub_sub(answers: &[Value]) -> bool {
     match answers {
         [Value::Int(_)] => true,
-        [Value::ServerError(error)] => error::concerns_keys(error) || error::concerns_channel(error),
+        [Value::ServerError(error)] => error::is_about_keys(error) || error::is_about_channel(error),
         _ => false,
     }
 }

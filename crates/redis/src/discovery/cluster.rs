@@ -6,7 +6,7 @@ use quorlock_core::{NodeError, NodeErrorKind};
 use redis::{Pipeline, Value};
 
 use super::sentinel::text;
-use crate::diagnosis::Progress;
+use crate::diagnosis::ConnectProgress;
 use crate::error;
 use crate::options::{Address, Host, Options};
 use crate::transport::dns::{
@@ -29,7 +29,7 @@ pub(crate) async fn locate(
     options: &Options,
     password: Option<&str>,
     named: &[Endpoint],
-    progress: &Progress,
+    progress: &ConnectProgress,
 ) -> Result<Option<Vec<Endpoint>>, NodeError> {
     let (Some(tag), Address::Tcp { hosts }) = (&options.hash_tag, &options.address) else { return Ok(None) };
     progress.note_cluster(true);
@@ -54,7 +54,7 @@ async fn query_slots(
     password: Option<&str>,
     server: Candidate<'_>,
     slot: i64,
-    progress: &Progress,
+    progress: &ConnectProgress,
 ) -> Result<Option<Vec<Host>>, NodeError> {
     let places = match &server {
         Candidate::Seed(place) => vec![(*place).clone()],

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::codec::pubsub::check_resp3;
 use crate::diagnosis;
-use crate::diagnosis::Progress;
+use crate::diagnosis::ConnectProgress;
 use crate::error;
 use crate::options::{Address, Host, Options, Sentinels};
 use crate::transport::dns::{discovered_peers, map_nat, resolve_host, set_discovered_peers};
@@ -52,7 +52,7 @@ pub(crate) async fn find_primary(
     group: &str,
     SentinelPool(known): &mut SentinelPool,
 ) -> Result<Host, NodeError> {
-    let progress = Progress::default();
+    let progress = ConnectProgress::default();
     let Address::Tcp { hosts: named } = &sentinels.options.address else {
         return Err(silence(sentinels, &[], &progress));
     };
@@ -185,10 +185,14 @@ async fn listen_to(
     Some(())
 }
 
-fn silence(sentinels: &Sentinels, hosts: &[Host], progress: &Progress) -> NodeError {
+fn silence(sentinels: &Sentinels, hosts: &[Host], progress: &ConnectProgress) -> NodeError {
     let names: Vec<_> = hosts.iter().map(|(host, port)| format!("{host}:{port}")).collect();
-    let fault =
-        diagnosis::silence(&sentinels.options, &[], progress, &format!("within {} ms", SENTINEL_TIMEOUT.as_millis()));
+    let fault = diagnosis::connect_timeout_error(
+        &sentinels.options,
+        &[],
+        progress,
+        &format!("within {} ms", SENTINEL_TIMEOUT.as_millis()),
+    );
     error::with_address(&format!("Sentinel {}", names.join(", ")), fault)
 }
 
@@ -206,7 +210,7 @@ async fn query_sentinel(
     host: &Host,
     group: &str,
     earlier: Option<Session>,
-    progress: &Progress,
+    progress: &ConnectProgress,
 ) -> Result<SentinelReply, NodeError> {
     let Sentinels { options, password } = sentinels;
     let questions = |mut pipeline: Pipeline| {
