@@ -12,8 +12,8 @@ use redis::aio::MultiplexedConnection;
 use redis::{Pipeline, Value};
 
 use crate::codec::pubsub::{channel, is_sharded};
-use crate::connection::PendingReplies;
 use crate::error;
+use crate::pending_replies::PendingReplies;
 
 /// The server does not notify the waiters with this key prefix. Other prefixes on the connection are not affected.
 #[derive(Debug)]

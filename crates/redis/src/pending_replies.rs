@@ -1,0 +1,36 @@
+//! Sends a pipeline through redis-rs without a task that awaits it. Requests and subscriptions are both sent this way.
+
+use std::task::{Context, Poll};
+
+use futures::future::BoxFuture;
+use futures::task::noop_waker_ref;
+use redis::aio::MultiplexedConnection;
+use redis::{Pipeline, RedisResult, Value};
+use tokio::task::coop::unconstrained;
+
+/// The future replies to a pipeline that has been handed to the connection's driver.
+pub(super) struct PendingReplies(BoxFuture<'static, RedisResult<Vec<Value>>>);
+
+impl PendingReplies {
+    /// Queues the pipeline behind all earlier pipelines. The server replies to it with `count` values.
+    pub(super) fn send(connection: &MultiplexedConnection, pipeline: Pipeline, count: usize) -> Self {
+        let mut connection = connection.clone();
+        let mut pending =
+            Self(Box::pin(unconstrained(async move { connection.send_packed_commands(&pipeline, 0, count).await })));
+
+        // The first poll encodes the commands and hands them to the driver.
+        match pending.poll() {
+            Some(result) => Self(Box::pin(futures::future::ready(result))),
+            None => pending,
+        }
+    }
+
+    /// Returns the replies once all have arrived. No waker is needed, because the connection calls this method after
+    /// every poll of the driver.
+    pub(super) fn poll(&mut self) -> Option<RedisResult<Vec<Value>>> {
+        match self.0.as_mut().poll(&mut Context::from_waker(noop_waker_ref())) {
+            Poll::Ready(result) => Some(result),
+            Poll::Pending => None,
+        }
+    }
+}
