@@ -27,23 +27,45 @@ pub enum NodeErrorKind {
     KeyDenied,
     /// Sentinel is replacing the server. Users see this as a quarantine, since it means the same for them: wait.
     FailingOver,
+    /// A special case of `Connect`: the server has reached `maxclients`.
+    TooManyClients,
+    /// A special case of `Connect`: the server closed the connection during the handshake, without giving a reason.
+    ClosedInHandshake,
+    /// A special case of `Tls`: the client uses TLS, but the server does not.
+    ServerWithoutTls,
+    /// A special case of `ReadOnly`: the server replied `READONLY` to a command, so it has become a replica.
+    Demoted,
+    /// A special case of `Protocol`: the server replied to a command with the generic error code `ERR`.
+    CommandFailed,
 }
 
 impl NodeErrorKind {
+    /// Maps the special cases of `Connect`, `Tls`, `ReadOnly` and `Protocol` to those kinds, and any other kind to
+    /// itself.
+    pub const fn general(self) -> Self {
+        match self {
+            Self::TooManyClients | Self::ClosedInHandshake => Self::Connect,
+            Self::ServerWithoutTls => Self::Tls,
+            Self::Demoted => Self::ReadOnly,
+            Self::CommandFailed => Self::Protocol,
+            kind => kind,
+        }
+    }
+
     pub const fn name(self) -> &'static str {
         match self {
             Self::Timeout => "TIMEOUT",
-            Self::Connect => "CONNECT",
-            Self::Tls => "TLS",
+            Self::Connect | Self::TooManyClients | Self::ClosedInHandshake => "CONNECT",
+            Self::Tls | Self::ServerWithoutTls => "TLS",
             Self::Auth => "AUTH",
             Self::NoPerm | Self::KeyDenied => "NOPERM",
             Self::Oom => "OOM",
-            Self::ReadOnly => "READONLY",
+            Self::ReadOnly | Self::Demoted => "READONLY",
             Self::Loading => "LOADING",
             Self::Duplicate => "DUPLICATE",
             Self::NotMaster => "NOT_MASTER",
             Self::Quarantined | Self::FailingOver => "QUARANTINED",
-            Self::Protocol => "PROTOCOL",
+            Self::Protocol | Self::CommandFailed => "PROTOCOL",
             Self::Outdated => "OUTDATED",
         }
     }
@@ -94,20 +116,17 @@ impl NodeError {
 
     /// Whether the server refuses all locks, and not only this one.
     pub(crate) fn rejects_all_writes(&self) -> bool {
-        match self.code {
-            NodeErrorKind::NoPerm | NodeErrorKind::Oom | NodeErrorKind::Loading => true,
-            // After this error the client connects again, and so learns more about the server.
-            NodeErrorKind::ReadOnly => !self.message.starts_with("READONLY "),
-            // An error of the server. After a strange answer, the client ends the connection.
-            NodeErrorKind::Protocol => self.message.starts_with("ERR "),
-            _ => false,
-        }
+        use NodeErrorKind::{CommandFailed, Loading, NoPerm, Oom, ReadOnly};
+
+        // `Demoted` is left out because the client then reconnects, and the handshake reveals the server's new role.
+        // `Protocol` is left out because it stands for a malformed reply, not for a refusal.
+        matches!(self.code, NoPerm | Oom | Loading | ReadOnly | CommandFailed)
     }
 
     /// Whether the next try to connect will fail too, unless the settings change, here or on the server.
     pub fn is_permanent(&self) -> bool {
         use NodeErrorKind::{Auth, KeyDenied, NoPerm, Protocol, Tls};
-        matches!(self.code, Auth | KeyDenied | NoPerm | Protocol | Tls)
+        matches!(self.code.general(), Auth | KeyDenied | NoPerm | Protocol | Tls)
     }
 
     /// Hides a text that contains the password, since servers may quote it. Cutting out the password alone would not be
@@ -115,7 +134,7 @@ impl NodeError {
     pub fn redact(self, password: Option<&str>) -> Self {
         match password {
             Some(password) if !password.is_empty() && self.message.contains(password) => {
-                Self::new(self.code, "what was answered is not shown")
+                Self::new(self.code.general(), "what was answered is not shown")
             }
             _ => self,
         }

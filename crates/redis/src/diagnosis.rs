@@ -13,7 +13,6 @@ use tokio::time::{sleep, timeout};
 
 use crate::options::{Address, Options, TlsOptions};
 use crate::transport::dns::{Endpoint, add_discovery_context};
-use crate::transport::session::CLOSED_IN_HANDSHAKE;
 use crate::transport::tcp::{answers_without_tls, dial, open};
 use crate::transport::tls;
 
@@ -99,12 +98,12 @@ pub(super) async fn diagnose_tls_mismatch(options: &Options, places: &[Endpoint]
     }
 
     // It may be no Redis, either.
-    if fault.message.ends_with(tls::NO_TLS_MESSAGE)
+    if fault.code == NodeErrorKind::ServerWithoutTls
         && timeout(TEST_TIMEOUT, answers_without_tls(places)).await == Ok(true)
     {
         return NodeError::new(NodeErrorKind::Tls, format!("{}: {}", fault.message, tls_advice(options)));
     }
-    if !fault.message.contains(CLOSED_IN_HANDSHAKE) {
+    if fault.code != NodeErrorKind::ClosedInHandshake {
         return fault;
     }
     if let Ok(Some(command)) = timeout(TEST_TIMEOUT, fatal_command(options, places)).await {

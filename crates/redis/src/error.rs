@@ -9,7 +9,7 @@ use redis::{ErrorKind, RedisError, ServerError, Value};
 fn code_of(code: &str, details: &str) -> NodeErrorKind {
     match code {
         // The server closes the connection after this error.
-        "ERR" if details.starts_with("max number of clients") => NodeErrorKind::Connect,
+        "ERR" if details.starts_with("max number of clients") => NodeErrorKind::TooManyClients,
         // Proxies, and some managed services.
         "ERR" if details.starts_with("invalid password") || details.starts_with("Client sent AUTH") => {
             NodeErrorKind::Auth
@@ -90,7 +90,11 @@ pub(super) fn from_server(error: &ServerError) -> NodeError {
     } else if is_denied {
         NodeErrorKind::NoPerm
     } else {
-        code_of(code, details)
+        match (code, code_of(code, details)) {
+            ("ERR", NodeErrorKind::Protocol) => NodeErrorKind::CommandFailed,
+            ("READONLY", _) => NodeErrorKind::Demoted,
+            (_, kind) => kind,
+        }
     };
     NodeError::new(code, text.trim_end())
 }
@@ -143,6 +147,8 @@ pub(super) fn from_io(error: &io::Error, doing: &str) -> NodeError {
 
 /// Names the address where it happened.
 pub(super) fn with_address(address: &impl Display, NodeError { code, message }: NodeError) -> NodeError {
+    let code =
+        if matches!(code, NodeErrorKind::CommandFailed | NodeErrorKind::Demoted) { code.general() } else { code };
     NodeError::new(code, format!("{address}: {message}"))
 }
 
@@ -165,7 +171,7 @@ mod tests {
         for line in denied {
             assert_eq!(code(line), NodeErrorKind::NoPerm, "{line}");
         }
-        assert_eq!(code("ERR unknown command 'TIME'"), NodeErrorKind::Protocol);
+        assert_eq!(code("ERR unknown command 'TIME'"), NodeErrorKind::CommandFailed);
         let full = "ERR Error running script (call to f_1): @user_script:1: @user_script: 1: -OOM command not allowed";
         assert_eq!(code(full), NodeErrorKind::Oom);
         for line in [
@@ -195,10 +201,10 @@ mod tests {
             ("DENIED by a proxy", NodeErrorKind::Auth, ""),
             (
                 "ERR max number of clients reached",
-                NodeErrorKind::Connect,
+                NodeErrorKind::TooManyClients,
                 ": end some connections, then raise maxclients",
             ),
-            ("ERR max number of databases reached", NodeErrorKind::Protocol, ""),
+            ("ERR max number of databases reached", NodeErrorKind::CommandFailed, ""),
             ("ERR invalid password", NodeErrorKind::Auth, ""),
             ("ERR Client sent AUTH, but no password is set", NodeErrorKind::Auth, ""),
             ("NOREPLICAS Not enough good replicas to write.", NodeErrorKind::ReadOnly, ""),

@@ -159,7 +159,7 @@ fn check_script_error(error: &ServerError) -> Result<(), NodeError> {
         _ if fault.code == NodeErrorKind::KeyDenied => Ok(()),
         "ASK" | "TRYAGAIN" => Ok(()),
         "MOVED" | "CLUSTERDOWN" => Err(fault),
-        _ => Err(NodeError::new(fault.code, format!("the server refuses EVAL, which locks need: {}", fault.message))),
+        _ => Err(error::with_address(&"the server refuses EVAL, which locks need", fault)),
     }
 }
 

@@ -147,7 +147,7 @@ async fn listen_to(
             pipeline
         };
         let asked = session::open_session(options, password.as_deref(), stream, &ping).await?;
-        let closed = || NodeError::new(NodeErrorKind::Connect, session::CLOSED_IN_HANDSHAKE);
+        let closed = || NodeError::new(NodeErrorKind::ClosedInHandshake, session::CLOSED_IN_HANDSHAKE);
         let asked = asked.query(Pipeline::new().cmd("HELLO").arg(3)).await.ok_or_else(closed)?;
         check_resp3(asked.answers.first())?;
         asked.query(&subscribe).await.ok_or_else(closed)

@@ -69,10 +69,14 @@ where
     let login = login(options, password);
     let logins = login.len();
     let questions = questions(options, login);
-    let mut login_answers =
-        send(&mut connection, &mut driver, &questions, NodeError::new(NodeErrorKind::Connect, CLOSED_IN_HANDSHAKE))
-            .await
-            .map_err(say)?;
+    let mut login_answers = send(
+        &mut connection,
+        &mut driver,
+        &questions,
+        NodeError::new(NodeErrorKind::ClosedInHandshake, CLOSED_IN_HANDSHAKE),
+    )
+    .await
+    .map_err(say)?;
     let answers = login_answers.split_off(logins);
     if answers.iter().any(is_sentinel) {
         return Err(NodeError::new(NodeErrorKind::Protocol, IS_SENTINEL_MESSAGE));

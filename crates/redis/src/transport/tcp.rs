@@ -134,7 +134,7 @@ pub(crate) async fn wrap_tls(
     tokio::select! {
         secured = tls::wrap(settings, &place.host, &other_names, stream) => Ok(Box::new(secured?)),
         true = async { sleep(delay).await; answers_without_tls(slice::from_ref(place)).await }, if !options.has_connected => {
-            Err(NodeError::new(NodeErrorKind::Tls, tls::NO_TLS_MESSAGE))
+            Err(NodeError::new(NodeErrorKind::ServerWithoutTls, tls::NO_TLS_MESSAGE))
         }
     }
 }

@@ -95,6 +95,9 @@ pub(crate) fn handshake_error(error: &io::Error) -> NodeError {
     }
     let text = error.to_string();
     let reason = ERROR_HINTS.iter().find(|(words, _)| text.contains(words)).map(|(_, reason)| *reason);
+    if reason == Some(NO_TLS_MESSAGE) {
+        return NodeError::new(NodeErrorKind::ServerWithoutTls, format!("handshake: {NO_TLS_MESSAGE}"));
+    }
     // After a brace come bytes of the certificate, as numbers.
     fault(format!("handshake: {}", reason.unwrap_or_else(|| text.split(" { ").next().unwrap_or_default())))
 }
