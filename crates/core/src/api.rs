@@ -6,7 +6,7 @@ use core::time::Duration;
 use crate::config::RetryPolicy;
 use crate::error::NodeError;
 use crate::keys::Keys;
-use crate::nodes::identity::ServerIdentity;
+use crate::nodes::status::NodeStatus;
 use crate::prelude::*;
 use crate::protocol::{KeyState, Notification, ReplyEnvelope};
 
@@ -124,18 +124,6 @@ impl Event {
     }
 }
 
-/// The state of the connection to a node.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum NodeStatus {
-    /// This process connects for the first time, or at once again after the connection has ended. Calls wait for the next status, which is
-    /// `Up` or `Down`.
-    Connecting,
-    Up(ServerIdentity),
-    /// The same server answers again after a silence.
-    Recovered,
-    Down(NodeError),
-}
-
 /// Tells JavaScript what has happened to a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ClientEvent {
@@ -201,16 +189,6 @@ pub enum LossReason {
     Stalled,
     /// An operator has taken the lock away.
     Revoked,
-}
-
-/// A change of one node's state.
-#[derive(Clone, Debug, Hash)]
-pub struct NodeChange {
-    pub node: usize,
-    /// The new state, as [`Engine::node_state`](crate::Engine::node_state) has it.
-    pub state: &'static str,
-    /// `None` if the node votes again.
-    pub fault: Option<NodeError>,
 }
 
 /// One node's vote, as errors report it.

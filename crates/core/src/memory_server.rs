@@ -9,10 +9,11 @@ use crate::error::{NodeError, NodeErrorKind};
 use crate::fencing::{MAX_TOKEN_SKEW_US, TokenRange};
 use crate::id::{LOCK_ID_HEX_LEN, LockId, SHARED_VALUE_SUFFIX};
 use crate::keys::Keys;
+use crate::membership::record::MembershipRecord;
 use crate::prelude::*;
 use crate::protocol::{
-    ANOTHER_TYPE, Command, INTENT_KEY_SUFFIX, KeyReply, KeyState, MembershipRecord, MembershipReply, NEVER_EXPIRES,
-    QueueStatus, Reply, Request, SharedCommand, TokenRejection,
+    ANOTHER_TYPE, Command, INTENT_KEY_SUFFIX, KeyReply, KeyState, MembershipReply, NEVER_EXPIRES, QueueStatus, Reply,
+    Request, SharedCommand, TokenRejection,
 };
 use crate::queue::local::parse_permit_key;
 

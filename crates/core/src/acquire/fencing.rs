@@ -7,10 +7,8 @@
 use super::{Acquisition, NextAction};
 use crate::context::CallContext;
 use crate::fencing::{MAX_TOKEN_SKEW_US, TokenRange};
-use crate::nodes::mask::NodeMask;
 use crate::prelude::*;
 use crate::protocol::{Reply, RequestMeta, TokenRejection};
-use crate::redlock::tally::{Tally, Vote};
 
 /// Clocks that are not wrong differ by less, and so do tokens that follow them.
 const MAX_CLOCK_SPREAD_US: u64 = 2 * MAX_TOKEN_SKEW_US;
@@ -86,38 +84,5 @@ impl Acquisition {
         let extra = RequestMeta { shared: self.queues.shared, tokens: Some(next), ..RequestMeta::default() };
         self.round.resend_with_tokens(&mut context.engine.redlock, extra);
         Some(self.decide(context))
-    }
-}
-
-impl Tally {
-    /// The nodes that recorded the tokens of a key.
-    pub(crate) fn nodes_with_tokens(&self) -> NodeMask {
-        self.nodes(|vote| vote.tokens_recorded != 0)
-    }
-
-    /// Whether a node has not answered yet.
-    pub(crate) fn has_pending(&self) -> bool {
-        self.votes.iter().any(|vote| !vote.replied)
-    }
-
-    /// Whether a quorum recorded the tokens of each key.
-    pub(crate) fn is_recorded(&self, quorum: usize) -> bool {
-        self.fewest(|vote| vote.tokens_recorded) >= quorum
-    }
-
-    /// The number of nodes that say yes to the key with the fewest such nodes.
-    pub(crate) fn fewest_yes(&self) -> usize {
-        self.fewest(|vote| vote.granted)
-    }
-
-    fn fewest(&self, keys_of: impl Fn(&Vote) -> u64) -> usize {
-        let mut keys = self.all_keys;
-        let mut fewest = self.votes.len();
-        while keys != 0 {
-            let key = keys & keys.wrapping_neg();
-            keys ^= key;
-            fewest = fewest.min(self.votes.iter().filter(|vote| keys_of(vote) & key != 0).count());
-        }
-        fewest
     }
 }

@@ -798,7 +798,7 @@ impl Acquisition {
             is_connecting: is_unavailable && context.is_first_contact_pending(),
             is_unanswered: false,
             is_foreign: ballot.is_foreign(quorum, self.needs_all_nodes),
-            votes: ballot.to_reports(now),
+            votes: failure::report_votes(&ballot, now),
         }
     }
 }

@@ -3,16 +3,20 @@
 
 mod connect;
 mod handover;
+mod inspect;
 mod node_changes;
 mod notifications;
 mod output;
 mod queries;
+mod schedule;
 
 use crate::acquire::{Acquisition, NextAction};
 use crate::api::{AcquireParams, ClientEventKind, ClientId, Event, FailureReport, InspectedNode, Slot};
+use crate::client_state::ClientState;
 use crate::config::{Config, RetryPolicy};
-use crate::context::{CallContext, ClientState, EngineContext, MARKING, MEMBERSHIP_SLOT, OrphanedLock, READING};
-use crate::engine::connect::{ConnectCall, Inspection};
+use crate::context::{CallContext, EngineContext, MARKING, MEMBERSHIP_SLOT, OrphanedLock, READING};
+use crate::engine::connect::ConnectCall;
+use crate::engine::inspect::Inspection;
 pub use crate::engine::output::Grant;
 pub use crate::engine::queries::LockInfo;
 use crate::error::{NodeError, NodeErrorKind};

@@ -3,6 +3,9 @@
 use core::iter::FusedIterator;
 use core::ops::{BitOr, BitOrAssign, Sub, SubAssign};
 
+/// One lock may span at most this many nodes. They must fit the 16 bits of a [`NodeMask`].
+pub const MAX_NODES: usize = 15;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct NodeMask(u16);
 

@@ -17,8 +17,8 @@
 
 use core::time::Duration;
 
-use crate::api::NodeChange;
 use crate::context::EngineContext;
+use crate::nodes::status::NodeChange;
 use crate::prelude::*;
 
 /// Servers whose uptimes differ by no more than this have started together.

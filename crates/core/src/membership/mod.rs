@@ -6,19 +6,20 @@
 //! providers bill for each command. Then its next lock is like its first one. Servers are compared by their `run_id`: a name may lead to
 //! two servers, and a server may have two names.
 
+pub(crate) mod record;
+
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use core::cmp::Reverse;
 use core::time::Duration;
 
 use crate::config::{Config, RestartGuard};
-use crate::error::NodeErrorKind;
 use crate::keys::Keys;
+use crate::membership::record::{Membership, MembershipRecord};
 use crate::nodes::mask::NodeMask;
+use crate::nodes::quarantine::UPTIME_RESOLUTION;
+use crate::nodes::table::Voter;
 use crate::prelude::*;
-use crate::protocol::{Membership, MembershipRecord};
-use crate::redlock::tally::{Tally, Vote, VoteResult};
-use crate::redlock::timing::UPTIME_RESOLUTION;
 use crate::time::Instant;
 
 const SYNC_INTERVAL: Duration = Duration::from_secs(20);
@@ -37,14 +38,6 @@ const CONFLICT_WARNING_DELAY: Duration = Duration::from_secs(1800);
 const MAX_LISTS: usize = 100;
 /// How many seconds the uptimes of two servers, in whole seconds, can be wrong together.
 const UPTIME_SLACK_S: u64 = 3;
-
-/// A server whose vote counts for this process.
-#[derive(Clone, Copy, Debug, Hash)]
-pub(crate) struct Voter {
-    /// The first eight digits of its `run_id`.
-    pub(crate) run: u32,
-    pub(crate) uptime: Duration,
-}
 
 /// What the records of one node said during one run of its server.
 #[derive(Clone, Debug, Default, Hash)]
@@ -452,24 +445,6 @@ impl MembershipTracker {
 fn is_live(entry: &MembershipRecord, uptime: Duration) -> bool {
     let longest = u64::from(entry.list.max_ttl_ms).div_ceil(1000);
     uptime.as_secs().saturating_sub(entry.last_seen_s.into()) <= ACTIVE_RECORD_MAX_AGE_S + longest
-}
-
-impl Tally {
-    /// What the count means while processes with another list of nodes hold locks: one refusal decides, and every node that
-    /// is up must have answered.
-    pub(crate) fn unanimous_result(&self, count: VoteResult, is_down: impl Fn(usize) -> bool) -> VoteResult {
-        let is_silent = |(node, vote): &(usize, &Vote)| match &vote.fault {
-            Some(fault) => fault.code == NodeErrorKind::Timeout && !is_down(*node),
-            None => !vote.replied && !is_down(*node),
-        };
-        let mut silent = self.votes.iter().enumerate().filter(is_silent);
-        match (count, silent.next()) {
-            _ if self.votes.iter().any(|vote| vote.refused != 0) => VoteResult::Rejected,
-            (VoteResult::Granted, Some((_, vote))) if vote.replied => VoteResult::Rejected,
-            (VoteResult::Granted, Some(_)) => VoteResult::Pending,
-            (count, _) => count,
-        }
-    }
 }
 
 #[cfg(test)]
