@@ -1,29 +1,36 @@
-// What must hold in each history of the simulator. It prints the name of the rule that a history breaks.
+// The invariants that the simulator checks in each history. When a history violates one, the simulator prints its name.
 //
-// In 3 of 10 histories, clocks of nodes jump and keys are deleted. Then there may be two holders, so I1, I2, I3 and I16 are not
-// checked. In a third of these, fences are lost, too. Then I4 is not checked either.
+// In 3 of 10 histories, the faults go beyond Redlock's assumptions: the clocks of servers jump, and keys are deleted. A key may
+// then have two holders, so `quorum_holds_key`, `mutual_exclusion`, `tokens_increase` and `keep_honoured` are not checked. In a
+// third of those histories, servers also lose their fences, so `tokens_unique` is not checked either.
 
 export const rules = {
-  I1: 'Until a valid lock ends, a quorum of servers has its key.',
-  I2: 'A key has at most one valid lock, or one for each place.',
-  I3: 'Tokens grow.',
-  I4: 'No two holders have the same token.',
-  I7: 'Each call ends in time.',
-  I8: 'No slot, queue, timer or key is left at the end.',
-  I9: 'A cancelled call acquires no lock.',
-  I10: 'Calls of one process acquire the lock in order, and hand it over to each other for `handoverLimit` at most.',
-  I13: 'A call that fails says for each node why.',
-  I15: 'When too few nodes still have the key for a quorum, the holder knows that the lock is lost.',
-  I16: 'A kept lock cannot be acquired until its ttl has passed since the grant.',
-  I19: 'No lock is lost because the only node restarts, or because nodes answer later than `nodeTimeout`.',
-  I21: 'If a process dies, its lock ends within its ttl, even if another call of the process had it before.',
-  I20: 'While servers are closed to a version, it acquires no lock on them.',
-  I22: 'While no server loses keys, no holder hears that its keys are gone.',
+  quorum_holds_key: 'A quorum of servers holds the key of a valid lock until its validity ends.',
+  mutual_exclusion:
+    'A key, or a permit of a semaphore, has at most one valid holder, unless all of its holders are shared.',
+  tokens_increase: 'Each holder of a key gets a larger fencing token than all earlier holders.',
+  tokens_unique: 'No two holders of a key get the same fencing token.',
+  bounded_wait: 'Each call acquires its lock or fails within its wait time, plus a few round timeouts.',
+  no_leaks: 'Each history ends, and leaves no call, slot, local queue, timer or lock key behind.',
+  cancel_is_final: 'A cancelled call never acquires the lock.',
+  local_fairness:
+    'The waiters of one process acquire a lock in order, and hand it over to each other for at most one time slice (`handoverLimit`).',
+  errors_explained: 'A failed call reports the vote of each node, and its error agrees with those votes.',
+  loss_detected:
+    'Once the replies show that too few nodes hold the key for a quorum, the holder knows that the lock is lost.',
+  keep_honoured: 'Nobody acquires a kept lock (`holdForTtl`) until its ttl has passed since the grant.',
+  reclaim_keeps_locks:
+    'No lock is lost because the only node restarts, because nodes reply later than `nodeTimeout`, or because an exclusive waiter sets an intent lock.',
+  expires_after_crash:
+    "If a process dies, its lock expires within the holder's own ttl, even if the lock was handed over by a call with a longer ttl.",
+  version_barrier_honoured: 'No lock is acquired while a newer protocol version has set the version barrier.',
+  no_false_loss: 'As long as no server loses keys, no holder is told that its lock has lost the quorum.',
   order:
-    'While nothing is wrong, a process lets each other one have a busy key once before it, and the first holder 16 times more.',
-  starvation: 'Whatever goes wrong, a process lets the others have a busy key 14 times each at most.',
+    'Without faults, each other process acquires a contended key at most once before a waiting process does. The first holder may acquire it 16 more times.',
+  starvation:
+    'Even with faults, a waiting process is overtaken for a contended key at most 14 times per other process.',
   succession:
-    'A busy key is free for 25 ms or 4 round trips at most, and as long again for each process that stops or dies. It waits 350 ms for a blocked event loop.',
-  progress: 'While a call waits for a key or a place, it does not stay free for long.',
-  liveness: 'When a quorum works again, each process acquires each key.',
+    'A contended key stays free for at most 25 ms or 4 round trips, and as long again for each process that pauses or dies. A blocked event loop may delay the next holder by 350 ms.',
+  progress: 'A key or a permit does not stay free for long while a call waits for it.',
+  liveness: 'Once the faults have ended and a quorum works, each process can acquire each key.',
 }

@@ -157,7 +157,7 @@ impl Simulation {
             self.now = at;
             self.figures.events += 1;
             if self.figures.events > EVENTS_MAX {
-                self.violate("I8", "it never comes to its end".to_owned());
+                self.violate("no_leaks", "it never comes to its end".to_owned());
                 return;
             }
             self.dispatch(next);

@@ -29,7 +29,7 @@ impl Simulation {
         self.plan.regime == FaultModel::WithinAssumptions && self.now >= self.plan.exclusive_from
     }
 
-    /// Checks I1 and I2.
+    /// Checks `quorum_holds_key` and `mutual_exclusion`.
     fn check_holders(&mut self) {
         let held: Vec<usize> = self.calls.held().map(|(index, ..)| index).collect();
         if held.is_empty() || !self.is_exclusive() {
@@ -45,7 +45,7 @@ impl Simulation {
                 let other = valid.insert(permit_index(key, place), index);
                 let is_alone = |other: &usize| !(self.calls.list[*other].op.shared && self.calls.list[index].op.shared);
                 if let Some(other) = other.filter(is_alone) {
-                    self.violate("I2", format!("calls {other} and {index} are valid at once"));
+                    self.violate("mutual_exclusion", format!("calls {other} and {index} are valid at once"));
                     return;
                 }
                 self.check_quorum(index, &place_key(key, place));
@@ -53,7 +53,7 @@ impl Simulation {
         }
     }
 
-    /// I1: a quorum of servers must keep the id of a valid handle until the handle ends. A server also passes if no
+    /// `quorum_holds_key`: a quorum of servers must keep the id of a valid handle until the handle ends. A server also passes if no
     /// process counts its votes.
     fn check_quorum(&mut self, index: usize, key: &str) {
         let call = &self.calls.list[index];
@@ -80,7 +80,7 @@ impl Simulation {
         let standing = servers.iter().filter(|server| is_standing(self, **server)).count();
         if standing < self.plan.config_of(process).quorum.min(servers.len()) {
             let text = format!("call {index} is valid until {} ms, on {standing} servers", end as f64 / MS as f64);
-            self.violate("I1", text);
+            self.violate("quorum_holds_key", text);
         }
     }
 
@@ -106,7 +106,7 @@ impl Simulation {
         })
     }
 
-    /// Checks I3 and I4.
+    /// Checks `tokens_increase` and `tokens_unique`.
     pub(crate) fn check_token(&mut self, index: usize, token: u64) {
         if !self.plan.config_of(self.calls.process(index)).fencing {
             return;
@@ -118,14 +118,17 @@ impl Simulation {
             let is_larger = tokens.last().is_none_or(|last| token > *last);
             let is_new = tokens.insert(token);
             if !is_larger && self.plan.regime == FaultModel::WithinAssumptions {
-                self.violate("I3", format!("call {index} has token {token}, and an earlier holder a larger one"));
+                self.violate(
+                    "tokens_increase",
+                    format!("call {index} has token {token}, and an earlier holder a larger one"),
+                );
             } else if !is_new && self.plan.regime != FaultModel::LosesFences {
-                self.violate("I4", format!("call {index} has token {token}, and another has had it"));
+                self.violate("tokens_unique", format!("call {index} has token {token}, and another has had it"));
             }
         }
     }
 
-    /// I10: no earlier call of the same process may still wait for the same key.
+    /// `local_fairness`: no earlier call of the same process may still wait for the same key.
     pub(crate) fn check_order(&mut self, index: usize) {
         let call = &self.calls.list[index];
         let queued = |op: &crate::plan::Op| !op.retry.wait.is_zero() && op.keys.count_ones() == 1;
@@ -146,11 +149,11 @@ impl Simulation {
                 && queued(&other.op)
         });
         if let Some(earlier) = earlier {
-            self.violate("I10", format!("call {index} is before call {earlier}, which came earlier"));
+            self.violate("local_fairness", format!("call {index} is before call {earlier}, which came earlier"));
         }
     }
 
-    /// I7: a call must end in time, whether it is granted or fails.
+    /// `bounded_wait`: a call must end in time, whether it is granted or fails.
     pub(crate) fn end_wait(&mut self, index: usize) {
         let call = &self.calls.list[index];
         let (began, since, process) = (call.began, call.since, call.op.process);
@@ -172,18 +175,18 @@ impl Simulation {
         }
         let took = place.read_clock(self.now).saturating_duration_since(since);
         if took > most {
-            self.violate("I7", format!("call {index} took {took:?}, and was to end within {most:?}"));
+            self.violate("bounded_wait", format!("call {index} took {took:?}, and was to end within {most:?}"));
         }
     }
 
-    /// I13: a call that fails must say for each node why.
+    /// `errors_explained`: a call that fails must say for each node why.
     pub(crate) fn check_failure(&mut self, index: usize, verdict: AcquireFailure, failure: Option<&FailureReport>) {
         let votes = failure.map_or(&[][..], |failure| &failure.votes);
         let faulted = votes.iter().filter(|vote| matches!(vote, VoteReport::Faulted(_))).count();
         let Config { node_count: nodes, quorum, .. } = self.plan.config_of(self.calls.process(index));
         let is_told = votes.len() == nodes && (faulted > nodes - quorum) == (verdict == AcquireFailure::Unavailable);
         if !is_told {
-            self.violate("I13", format!("call {index} is told {verdict:?}, and of the nodes {votes:?}"));
+            self.violate("errors_explained", format!("call {index} is told {verdict:?}, and of the nodes {votes:?}"));
         }
         // If nothing goes wrong and every ttl is long enough, no connected node can be at fault. The ttl of every call
         // matters, because a call in a queue reports the rounds of the calls before it.
@@ -193,11 +196,14 @@ impl Simulation {
             |vote: &&VoteReport| matches!(vote, VoteReport::Faulted(fault) if fault.code != NodeErrorKind::Connect);
         let at_fault = votes.iter().filter(is_at_fault).count();
         if is_well && at_fault > nodes - quorum {
-            self.violate("I13", format!("call {index} is told that the nodes failed, and none has: {votes:?}"));
+            self.violate(
+                "errors_explained",
+                format!("call {index} is told that the nodes failed, and none has: {votes:?}"),
+            );
         }
     }
 
-    /// I21: if the process dies, others do not wait for longer than the ttl of this call.
+    /// `expires_after_crash`: if the process dies, others do not wait for longer than the ttl of this call.
     pub(crate) fn check_life(&mut self, index: usize) {
         let Op { process, keys, ttl, is_kept, shared, .. } = self.calls.list[index].op;
         let Some((id, place)) = self.calls.list[index].hold.as_ref().map(|hold| (hold.id, hold.place)) else { return };
@@ -213,7 +219,10 @@ impl Simulation {
                 self.sites.iter().filter(|site| site.server.holder(&name).is_some_and(|(holder, _)| holder == id));
             let left = own.filter_map(|site| site.server.remaining(site.wall(self.now), &name)).max();
             if let Some(left) = left.filter(|left| *left > most) {
-                return self.violate("I21", format!("call {index} wants {}, which lasts for {left:?}", KEYS[key]));
+                return self.violate(
+                    "expires_after_crash",
+                    format!("call {index} wants {}, which lasts for {left:?}", KEYS[key]),
+                );
             }
         }
     }
@@ -236,7 +245,7 @@ impl Simulation {
         }
     }
 
-    /// I16: nobody may get a kept lock before its ttl has passed since the grant.
+    /// `keep_honoured`: nobody may get a kept lock before its ttl has passed since the grant.
     pub(crate) fn check_kept(&mut self, index: usize) {
         let call = &self.calls.list[index];
         let place = call.hold.as_ref().map_or(0, |hold| hold.place);
@@ -244,12 +253,12 @@ impl Simulation {
             if self.plan.regime == FaultModel::WithinAssumptions
                 && self.kept.get(&permit_index(key, place)).is_some_and(|end| self.now < *end)
             {
-                return self.violate("I16", format!("call {index} has got a lock that was kept"));
+                return self.violate("keep_honoured", format!("call {index} has got a lock that was kept"));
             }
         }
     }
 
-    /// I15: when too few nodes still have the key for a quorum, the holder must know at once that the lock is lost.
+    /// `loss_detected`: when too few nodes still have the key for a quorum, the holder must know at once that the lock is lost.
     pub(crate) fn check_gone(&mut self, process: usize, node: usize, sent: &Sent, reply: &Reply) {
         let Reply::Voted { no: 1, .. } = reply else { return };
         let Config { node_count: nodes, quorum, .. } = self.plan.config_of(process);
@@ -264,7 +273,10 @@ impl Simulation {
         let call = &self.calls.list[index];
         let is_its = call.op.process == process && call.op.keys.count_ones() == 1;
         if gone > spare && is_its && self.is_valid(index) {
-            self.violate("I15", format!("call {index} is valid, though {gone} nodes say that they do not hold it"));
+            self.violate(
+                "loss_detected",
+                format!("call {index} is valid, though {gone} nodes say that they do not hold it"),
+            );
         }
     }
 
@@ -277,18 +289,18 @@ impl Simulation {
             self.sites[server].expire(now);
             if let Some(key) = self.sites[server].server.locks().keys().next() {
                 let text = format!("server {server} holds {key} in the end");
-                self.violate("I8", text);
+                self.violate("no_leaks", text);
                 return;
             }
         }
     }
 
-    /// I8: nothing may be left at the end.
+    /// `no_leaks`: nothing may be left at the end.
     pub(crate) fn check_end(&mut self) {
         self.now += self.plan.config.max_ttl.as_nanos() as u64 * 2 + 10 * SECOND;
         if let Some(open) = self.calls.open.first() {
             let text = format!("call {open} was forgotten: {:?}", self.calls.list[*open].stage);
-            self.violate("I8", text);
+            self.violate("no_leaks", text);
         }
         for process in 0..self.processes.len() {
             let place = &self.processes[process];
@@ -298,7 +310,10 @@ impl Simulation {
                 || counts != (0, 0)
                 || (self.plan.lists.is_empty() && place.core.next_timer() != Instant::NEVER)
             {
-                self.violate("I8", format!("process {process} keeps {left:?} slots and queues, counts {counts:?}"));
+                self.violate(
+                    "no_leaks",
+                    format!("process {process} keeps {left:?} slots and queues, counts {counts:?}"),
+                );
             }
         }
         self.check_no_keys();

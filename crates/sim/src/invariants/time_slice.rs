@@ -1,4 +1,4 @@
-//! The rule I10: how long a process may keep keys among its own calls.
+//! The rule `local_fairness`: how long a process may keep keys among its own calls.
 
 use quorlock_core::LockId;
 
@@ -30,7 +30,7 @@ impl Simulation {
         // The clocks of processes run at different speeds, so 1 % more is fine.
         let most = self.plan.config.time_slice.as_nanos() as u64 / 100 * 101;
         if turn.freed - turn.since > most {
-            self.violate("I10", format!("call {index} is handed what its process has had for too long"));
+            self.violate("local_fairness", format!("call {index} is handed what its process has had for too long"));
         }
     }
 

@@ -90,7 +90,7 @@ impl Simulation {
 
     fn take(&mut self, process: usize, notice: ClientEvent) {
         let Some(index) = self.processes[process].calls.get(&notice.slot).copied() else {
-            self.violate("I8", format!("a notice for nobody: {notice:?}"));
+            self.violate("no_leaks", format!("a notice for nobody: {notice:?}"));
             return;
         };
         let stage = self.calls.list[index].stage;
@@ -105,11 +105,14 @@ impl Simulation {
                 match grant {
                     // Clocks may run at speeds that differ by 1 %.
                     Some(_) if self.now < self.plan.closed_until / 20 * 19 => {
-                        self.violate("I20", format!("call {index} is granted beside a later version"));
+                        self.violate(
+                            "version_barrier_honoured",
+                            format!("call {index} is granted beside a later version"),
+                        );
                     }
                     // Nobody would release this lock.
                     Some(_) if stage != CallState::Waiting => {
-                        self.violate("I9", format!("call {index} was given up, and is granted"));
+                        self.violate("cancel_is_final", format!("call {index} was given up, and is granted"));
                     }
                     Some(grant) => self.hold(index, grant.id, grant.token, grant.permit),
                     None => self.note_unused_grant(index),
@@ -129,12 +132,12 @@ impl Simulation {
             ClientEventKind::Released(_) => self.calls.close(index),
             ClientEventKind::Lost(reason) => {
                 if self.plan.keeps_locks {
-                    self.violate("I19", format!("call {index} has lost its lock: {reason:?}"));
+                    self.violate("reclaim_keeps_locks", format!("call {index} has lost its lock: {reason:?}"));
                 }
                 if reason == quorlock_core::LossReason::QuorumLost && stage == CallState::Held && self.plan.keeps_keys()
                 {
                     self.violate(
-                        "I22",
+                        "no_false_loss",
                         format!("call {index} hears that its keys are gone, though no server has lost any"),
                     );
                 }
