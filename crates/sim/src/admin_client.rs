@@ -13,7 +13,7 @@ impl AdminClient {
 
     /// The value of a key and its time to live as `PTTL` reports it. For other types than strings, the type instead of
     /// the value.
-    pub(crate) fn entry(&mut self, key: &str) -> Result<Option<(String, i64)>, String> {
+    pub(crate) fn read_key(&mut self, key: &str) -> Result<Option<(String, i64)>, String> {
         self.read(key).map_err(told)
     }
 
@@ -51,7 +51,7 @@ impl AdminClient {
     }
 
     /// Makes the server run out of memory, or gives it as much as there is.
-    pub(crate) fn set_full(&mut self, is_full: bool) -> Result<(), String> {
+    pub(crate) fn set_out_of_memory(&mut self, is_full: bool) -> Result<(), String> {
         let bytes = if is_full { "1" } else { "0" };
         self.run(redis::cmd("CONFIG").arg("SET").arg("maxmemory").arg(bytes))
     }

@@ -31,7 +31,7 @@ impl Clock {
     }
 
     /// The time on the monotonic clock of a process.
-    pub(crate) fn moment(&self, time: Time) -> Instant {
+    pub(crate) fn monotonic(&self, time: Time) -> Instant {
         Instant::from_nanos(BOOT + self.elapsed(time))
     }
 
@@ -73,9 +73,9 @@ mod tests {
         for ppm in [-4500, -89, 0, 1, 4500] {
             let clock = Clock { ppm, wall: 1_763_000_000_000_123, is_frozen: false };
             for time in [0, 1, 999, 123_456_789, 5 * SECOND + 7, 3700 * SECOND] {
-                let found = clock.time_of(clock.moment(time));
-                assert!(found <= time && clock.moment(found) == clock.moment(time), "{ppm} {time} {found}");
-                assert!(found == 0 || clock.moment(found - 1) < clock.moment(time), "{ppm} {time} {found}");
+                let found = clock.time_of(clock.monotonic(time));
+                assert!(found <= time && clock.monotonic(found) == clock.monotonic(time), "{ppm} {time} {found}");
+                assert!(found == 0 || clock.monotonic(found - 1) < clock.monotonic(time), "{ppm} {time} {found}");
                 let ms = clock.wall(time) / 1000 + 1;
                 let at = clock.time_of_wall_ms(ms);
                 assert!(clock.wall(at) / 1000 == ms && clock.wall(at - 1) / 1000 == ms - 1, "{ppm} {time}");

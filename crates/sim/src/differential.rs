@@ -112,7 +112,7 @@ impl Pair {
 
     async fn history(&mut self, seed: u64) -> Result<(), String> {
         let rng = &mut Rng::new(seed, 7);
-        self.eye.set_full(false)?;
+        self.eye.set_out_of_memory(false)?;
         self.eye.flush()?;
         self.model = empty();
         // Every other history begins just before the time gets one more digit.
@@ -186,7 +186,7 @@ impl Pair {
         match kind {
             // A server that is out of memory refuses the writes of other programs, too.
             0..3 if self.model.is_oom => {
-                self.eye.set_full(false)?;
+                self.eye.set_out_of_memory(false)?;
                 self.model.is_oom = false;
             }
             0 => {
@@ -212,7 +212,7 @@ impl Pair {
             }
             _ => {
                 let is_full = !self.model.is_oom;
-                self.eye.set_full(is_full)?;
+                self.eye.set_out_of_memory(is_full)?;
                 self.model.is_oom = is_full;
             }
         }
@@ -315,18 +315,18 @@ impl Pair {
     fn compare(&mut self) -> Result<(), String> {
         let now = self.clock.now / 1000;
         for key in KEYS {
-            let found = self.eye.entry(key)?;
+            let found = self.eye.read_key(key)?;
             let expected = self.model.locks().get(key).map(told);
             let expected = expected.map(|(value, expiry)| (value, expiry.map_or(-1, |expiry| (expiry - now) as i64)));
             if found != expected {
                 return Err(format!("{key} is {found:?}, and simulated {expected:?}"));
             }
-            let found = self.eye.entry(&format!("{key}:quorlock:queue"))?.map(|(_, left)| left);
+            let found = self.eye.read_key(&format!("{key}:quorlock:queue"))?.map(|(_, left)| left);
             let expected = self.model.queue_expiry(key).map(|expiry| (expiry - now) as i64);
             if found != expected {
                 return Err(format!("the queue for {key} expires in {found:?}, and simulated {expected:?}"));
             }
-            let found = self.eye.entry(&format!("{key}:quorlock:token"))?;
+            let found = self.eye.read_key(&format!("{key}:quorlock:token"))?;
             let expected =
                 self.model.fence_expiry(key).map(|expiry| (self.model.fence(key).to_string(), (expiry - now) as i64));
             if found != expected {

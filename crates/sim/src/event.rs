@@ -8,23 +8,23 @@ use crate::plan::DataLoss;
 #[derive(Clone, Debug)]
 pub(crate) enum SimEvent {
     /// A user calls.
-    Op(usize),
+    StartCall(usize),
     /// The timer of a process' core, which was set to `at`.
     Timer {
         process: usize,
-        life: u32,
+        incarnation: u32,
         at: Time,
     },
     /// The JavaScript thread of a process takes its notices.
-    Collect {
+    DrainEvents {
         process: usize,
-        life: u32,
+        incarnation: u32,
     },
     /// The holder of a lock has done its work.
-    Finish(usize),
-    Extend(usize),
-    Cancel(usize),
-    Fault(usize),
+    FinishCall(usize),
+    ExtendCall(usize),
+    CancelCall(usize),
+    StartFault(usize),
     /// A fault ends.
     EndFault(usize),
     Request {
@@ -41,14 +41,14 @@ pub(crate) enum SimEvent {
         run: u32,
         request: Request,
     },
-    Answer {
+    Reply {
         process: usize,
         node: usize,
         epoch: u32,
         answer: ReplyEnvelope,
     },
     /// A process notices that its connection is broken.
-    Broken {
+    Disconnected {
         process: usize,
         node: usize,
         epoch: u32,
@@ -56,13 +56,13 @@ pub(crate) enum SimEvent {
     Connect {
         process: usize,
         node: usize,
-        life: u32,
+        incarnation: u32,
     },
     Connected {
         process: usize,
         node: usize,
         epoch: u32,
-        life: u32,
+        incarnation: u32,
         identity: ServerIdentity,
     },
     /// A process checks whether a node has stopped answering.
@@ -77,9 +77,9 @@ pub(crate) enum SimEvent {
         epoch: u32,
         called: Notification,
     },
-    Started {
+    StartServer {
         server: usize,
-        forgets: DataLoss,
+        data_loss: DataLoss,
     },
     /// All faults end, but some servers may go away.
     Heal,
@@ -89,12 +89,12 @@ pub(crate) enum SimEvent {
 
 impl SimEvent {
     /// The process that gets the event, and whether its JavaScript thread must run for that.
-    pub(crate) fn process(&self) -> Option<(usize, bool)> {
+    pub(crate) fn recipient(&self) -> Option<(usize, bool)> {
         match self {
-            Self::Collect { process, .. } => Some((*process, true)),
+            Self::DrainEvents { process, .. } => Some((*process, true)),
             Self::Timer { process, .. }
-            | Self::Answer { process, .. }
-            | Self::Broken { process, .. }
+            | Self::Reply { process, .. }
+            | Self::Disconnected { process, .. }
             | Self::Connect { process, .. }
             | Self::Connected { process, .. }
             | Self::CheckTimeout { process, .. }

@@ -17,14 +17,14 @@ fn check(seeds: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Vec<Op>)) {
     for seed in 0..seeds {
         let clock = Clock { ppm: 0, wall: 1_763_000_000_000_000, is_frozen: false };
         let mut plan = Plan {
-            regime: FaultModel::WithinAssumptions,
+            fault_model: FaultModel::WithinAssumptions,
             config: Config { max_ttl: Duration::from_secs(2), ..Config::new(3) },
             servers: vec![clock.clone(); 3],
             addresses: vec![0, 1, 2],
             processes: vec![clock; 3],
-            latency: Latency { base: 500, jitter: 1000, slow: (0, 0), thread: 50 },
-            is_staged: true,
-            can_call: true,
+            latency: Latency { base_us: 500, jitter_us: 1000, slow_per_mille: 0, slow_max_us: 0, event_loop_us: 50 },
+            is_scenario: true,
+            can_notify: true,
             ..draw(seed).without_scenario()
         };
         let mut ops = Vec::new();
@@ -39,17 +39,17 @@ fn check(seeds: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Vec<Op>)) {
 impl Plan {
     fn without_scenario(self) -> Self {
         Self {
-            lists: Vec::new(),
+            memberships: Vec::new(),
             faults: Vec::new(),
-            are_copies: false,
-            is_busy: false,
-            has_limits: false,
-            has_sharers: false,
+            has_cloned_processes: false,
+            is_contended: false,
+            has_semaphores: false,
+            has_shared_locks: false,
             exclusive_from: 0,
-            closed_until: 0,
-            forgetful: None,
-            keeps_locks: false,
-            away: None,
+            version_barrier_until: 0,
+            flaky_server: None,
+            forbids_lock_loss: false,
+            minority_outage: None,
             ..self
         }
     }
@@ -62,6 +62,6 @@ fn the_final_probes_do_not_count_as_overtaken() {
     check(2, |rng, plan, ops| {
         share_keys(rng, plan, ops);
         ops.iter_mut().for_each(|op| op.keys = 0b111);
-        plan.end = ops[0].at + 10 * MS;
+        plan.heal_at = ops[0].at + 10 * MS;
     });
 }

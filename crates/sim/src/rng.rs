@@ -8,11 +8,11 @@ impl Rng {
     /// One of many independent streams of a seed.
     pub(crate) fn new(seed: u64, stream: u64) -> Self {
         let mut rng = Self(seed ^ stream.wrapping_mul(0xD6E8_FEB8_6659_FD93));
-        rng.bits();
-        Self(rng.bits())
+        rng.next_u64();
+        Self(rng.next_u64())
     }
 
-    pub(crate) fn bits(&mut self) -> u64 {
+    pub(crate) fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut bits = self.0;
         bits = (bits ^ (bits >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -22,7 +22,7 @@ impl Rng {
 
     /// Uniform, from 0 up to but without `limit`.
     pub(crate) fn below(&mut self, limit: u64) -> u64 {
-        if limit == 0 { 0 } else { self.bits() % limit }
+        if limit == 0 { 0 } else { self.next_u64() % limit }
     }
 
     pub(crate) fn index(&mut self, length: usize) -> usize {

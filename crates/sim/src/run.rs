@@ -14,7 +14,7 @@ const TWICE: u64 = 100;
 
 #[derive(Default)]
 struct Sum {
-    figures: Stats,
+    stats: Stats,
     histories: u64,
     hash: u64,
     failure: Option<(u64, Violation)>,
@@ -22,7 +22,7 @@ struct Sum {
 
 impl Sum {
     fn add(&mut self, other: &Self) {
-        let (one, more) = (&mut self.figures, &other.figures);
+        let (one, more) = (&mut self.stats, &other.stats);
         one.events += more.events;
         one.grants += more.grants;
         one.calls += more.calls;
@@ -86,7 +86,7 @@ fn search(first: u64, count: u64, threads: u64) -> Sum {
                     }
                     own.hash ^= outcome.hash.rotate_left((seed % 64) as u32);
                     own.histories += 1;
-                    let part = Sum { figures: outcome.figures, ..Sum::default() };
+                    let part = Sum { stats: outcome.stats, ..Sum::default() };
                     own.add(&part);
                     if let Some(violation) = outcome.violation {
                         own.failure.get_or_insert((seed, violation));
@@ -114,12 +114,12 @@ fn search(first: u64, count: u64, threads: u64) -> Sum {
 fn seeds(first: u64, count: u64, threads: u64) -> ExitCode {
     #[expect(clippy::disallowed_methods, reason = "only people are told how long it took")]
     let start = Instant::now();
-    let Sum { figures, histories, hash, failure } = search(first, count, threads);
+    let Sum { stats, histories, hash, failure } = search(first, count, threads);
     let seconds = start.elapsed().as_secs_f64();
     println!("{histories} histories in {seconds:.1} s, {:.0}/s; all traces {hash:016x}", histories as f64 / seconds);
     println!(
         "{} events, {} faults, {} calls, {} grants, {} requests",
-        figures.events, figures.faults, figures.calls, figures.grants, figures.requests
+        stats.events, stats.faults, stats.calls, stats.grants, stats.requests
     );
     match failure {
         None => ExitCode::SUCCESS,

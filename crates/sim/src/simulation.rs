@@ -41,23 +41,23 @@ pub(crate) struct Simulation {
     /// The coming events by their times. The seed decides the order of events at the same time.
     pub(crate) events: BTreeMap<(Time, u64), SimEvent>,
     pub(crate) rng: Rng,
-    pub(crate) sites: Vec<SimServer>,
+    pub(crate) servers: Vec<SimServer>,
     pub(crate) processes: Vec<Process>,
     pub(crate) links: Vec<Link>,
     pub(crate) calls: Calls,
     /// Until when nobody may get a kept lock.
-    pub(crate) kept: BTreeMap<usize, Time>,
+    pub(crate) kept_until: BTreeMap<usize, Time>,
     /// The tokens of all holders, for each place of each key.
     pub(crate) tokens: BTreeMap<usize, BTreeSet<u64>>,
     pub(crate) trace: Trace,
-    pub(crate) figures: Stats,
+    pub(crate) stats: Stats,
     pub(crate) violation: Option<Violation>,
     /// Which faults have begun.
-    pub(crate) begun: Vec<bool>,
+    pub(crate) has_fault_started: Vec<bool>,
     /// All faults have ended.
     pub(crate) is_healed: bool,
     /// Since when each key has been free while a call waited for it.
-    pub(crate) idle: [Option<Time>; 3],
+    pub(crate) idle_since: [Option<Time>; 3],
     /// When a server last kept one of these keys.
     pub(crate) free_since: [Time; 8],
     /// Since when nobody has held a key, while calls wait.
@@ -66,7 +66,7 @@ pub(crate) struct Simulation {
 
 pub(crate) struct Outcome {
     pub(crate) hash: u64,
-    pub(crate) figures: Stats,
+    pub(crate) stats: Stats,
     pub(crate) violation: Option<Violation>,
     pub(crate) lines: Vec<String>,
 }
@@ -76,8 +76,8 @@ pub(crate) fn run(plan: Plan, is_read: bool) -> Outcome {
     let mut history = Simulation::new(plan, is_read);
     history.begin();
     history.run();
-    let Simulation { trace, figures, violation, .. } = history;
-    Outcome { hash: trace.hash(), figures, violation, lines: trace.into_lines() }
+    let Simulation { trace, stats, violation, .. } = history;
+    Outcome { hash: trace.hash(), stats, violation, lines: trace.into_lines() }
 }
 
 pub(crate) fn run_seed(seed: u64) -> Outcome {
@@ -88,18 +88,18 @@ impl Simulation {
     fn new(plan: Plan, is_read: bool) -> Self {
         let seed = plan.seed;
         let remembers = |server: usize| {
-            let is_lost = |what: &FaultKind| match what {
-                FaultKind::Restart { server: of, forgets: DataLoss::Since(_), .. } => *of == server,
+            let is_lost = |kind: &FaultKind| match kind {
+                FaultKind::Restart { server: of, data_loss: DataLoss::Since(_), .. } => *of == server,
                 _ => false,
             };
-            plan.faults.iter().any(|fault| is_lost(&fault.what))
+            plan.faults.iter().any(|fault| is_lost(&fault.kind))
         };
-        let site = |server: usize| SimServer::new(&plan.servers[server], remembers(server), plan.closed_until);
-        let sites = (0..plan.servers.len()).map(site).collect();
+        let site = |server: usize| SimServer::new(&plan.servers[server], remembers(server), plan.version_barrier_until);
+        let servers = (0..plan.servers.len()).map(site).collect();
         let processes = (0..plan.processes.len())
             .map(|number| {
-                let stream = if plan.are_copies { 0 } else { number as u64 };
-                Process::new(&plan.config_of(number), &plan.processes[number], 0, seed, stream, 0)
+                let stream = if plan.has_cloned_processes { 0 } else { number as u64 };
+                Process::new(&plan.process_config(number), &plan.processes[number], 0, seed, stream, 0)
             })
             .collect();
         let links =
@@ -108,18 +108,18 @@ impl Simulation {
             now: 0,
             events: BTreeMap::new(),
             rng: Rng::new(seed, 1),
-            sites,
+            servers,
             processes,
             links,
             calls: Calls::new(&plan.ops),
-            kept: BTreeMap::new(),
+            kept_until: BTreeMap::new(),
             tokens: BTreeMap::new(),
             trace: Trace::new(is_read),
-            figures: Stats::default(),
+            stats: Stats::default(),
             violation: None,
-            begun: vec![false; plan.faults.len()],
+            has_fault_started: vec![false; plan.faults.len()],
             is_healed: false,
-            idle: [None; 3],
+            idle_since: [None; 3],
             free_since: [0; 8],
             unheld_since: Time::MAX,
             plan,
@@ -129,44 +129,44 @@ impl Simulation {
     /// Connects all processes to all nodes, and schedules the calls and the faults.
     fn begin(&mut self) {
         for process in 0..self.processes.len() {
-            for node in self.plan.nodes_of(process) {
+            for node in self.plan.nodes_used_by(process) {
                 let server = self.plan.addresses[node];
-                let identity = self.sites[server].greet(0, server);
+                let identity = self.servers[server].greet(0, server);
                 self.link(process, node).is_up = true;
                 self.step(process, Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
                 self.report_name(process, node);
             }
         }
         for (index, op) in self.plan.ops.iter().enumerate() {
-            self.events.insert((op.at, self.rng.bits()), SimEvent::Op(index));
+            self.events.insert((op.at, self.rng.next_u64()), SimEvent::StartCall(index));
         }
         for index in 0..self.plan.faults.len() {
-            if let crate::plan::Trigger::At(at) = self.plan.faults[index].when {
-                self.push(at, SimEvent::Fault(index));
+            if let crate::plan::Trigger::At(at) = self.plan.faults[index].trigger {
+                self.schedule(at, SimEvent::StartFault(index));
             }
         }
-        self.push(self.plan.end, SimEvent::Heal);
+        self.schedule(self.plan.heal_at, SimEvent::Heal);
     }
 
     fn run(&mut self) {
         while self.violation.is_none() {
-            let Some(((at, _), next)) = self.events.pop_first().filter(|_| !self.is_over()) else {
+            let Some(((at, _), next)) = self.events.pop_first().filter(|_| !self.is_finished()) else {
                 self.check_end();
                 return;
             };
             self.now = at;
-            self.figures.events += 1;
-            if self.figures.events > EVENTS_MAX {
+            self.stats.events += 1;
+            if self.stats.events > EVENTS_MAX {
                 self.violate("no_leaks", "it never comes to its end".to_owned());
                 return;
             }
             self.dispatch(next);
-            self.check();
+            self.check_invariants();
         }
     }
 
-    pub(crate) fn push(&mut self, at: Time, next: SimEvent) {
-        self.events.insert((at, self.rng.bits()), next);
+    pub(crate) fn schedule(&mut self, at: Time, next: SimEvent) {
+        self.events.insert((at, self.rng.next_u64()), next);
     }
 
     pub(crate) fn link(&mut self, process: usize, node: usize) -> &mut Link {
@@ -181,10 +181,11 @@ impl Simulation {
 
     pub(crate) fn dispatch(&mut self, next: SimEvent) {
         let owner = match &next {
-            SimEvent::Op(call) | SimEvent::Finish(call) | SimEvent::Extend(call) | SimEvent::Cancel(call) => {
-                Some((self.calls.process(*call), true))
-            }
-            next => next.process(),
+            SimEvent::StartCall(call)
+            | SimEvent::FinishCall(call)
+            | SimEvent::ExtendCall(call)
+            | SimEvent::CancelCall(call) => Some((self.calls.process(*call), true)),
+            next => next.recipient(),
         };
         if let Some((process, by_thread)) = owner {
             let process = &mut self.processes[process];
@@ -198,13 +199,13 @@ impl Simulation {
             }
         }
         match next {
-            SimEvent::Op(call) => self.begin_call(call),
-            SimEvent::Finish(call) => self.finish_call(call),
-            SimEvent::Extend(call) => self.extend_call(call),
-            SimEvent::Cancel(call) => self.cancel_call(call),
-            SimEvent::Timer { process, life, at } => self.fire_timer(process, life, at),
-            SimEvent::Collect { process, life } => self.collect(process, life),
-            SimEvent::Fault(index) => self.inject(index),
+            SimEvent::StartCall(call) => self.begin_call(call),
+            SimEvent::FinishCall(call) => self.finish_call(call),
+            SimEvent::ExtendCall(call) => self.extend_call(call),
+            SimEvent::CancelCall(call) => self.cancel_call(call),
+            SimEvent::Timer { process, incarnation, at } => self.fire_timer(process, incarnation, at),
+            SimEvent::DrainEvents { process, incarnation } => self.collect(process, incarnation),
+            SimEvent::StartFault(index) => self.inject(index),
             SimEvent::EndFault(index) => self.mend(index),
             SimEvent::Heal => self.heal(),
             SimEvent::RestoreServers => self.bring_back(),
@@ -212,17 +213,17 @@ impl Simulation {
                 self.deliver_request(process, node, epoch, (run, sent), request);
             }
             SimEvent::OrphanRequest { node, run, request } => self.deliver_orphan(node, run, &request),
-            SimEvent::Answer { process, node, epoch, answer } => self.deliver_reply(process, node, epoch, answer),
-            SimEvent::Broken { process, node, epoch } => self.lose_link(process, node, epoch),
-            SimEvent::Connect { process, node, life } => self.connect(process, node, life),
-            SimEvent::Connected { process, node, epoch, life, identity } => {
-                self.greet(process, node, (epoch, life), identity);
+            SimEvent::Reply { process, node, epoch, answer } => self.deliver_reply(process, node, epoch, answer),
+            SimEvent::Disconnected { process, node, epoch } => self.lose_link(process, node, epoch),
+            SimEvent::Connect { process, node, incarnation } => self.connect(process, node, incarnation),
+            SimEvent::Connected { process, node, epoch, incarnation, identity } => {
+                self.greet(process, node, (epoch, incarnation), identity);
             }
             SimEvent::CheckTimeout { process, node, epoch } => self.look_for_silence(process, node, epoch),
             SimEvent::Notification { process, node, epoch, called } => {
                 self.deliver_notification(process, node, epoch, called)
             }
-            SimEvent::Started { server, forgets } => self.start(server, forgets),
+            SimEvent::StartServer { server, data_loss } => self.start(server, data_loss),
         }
     }
 }

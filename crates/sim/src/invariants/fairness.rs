@@ -21,20 +21,21 @@ const SPLITS: Time = 10;
 impl Simulation {
     /// The nodes have granted a lock for these keys. Checks how often others have let the process go first.
     pub(crate) fn check_queue(&mut self, process: usize, keys: u8) {
-        if self.plan.has_limits {
+        if self.plan.has_semaphores {
             // Places are handed over all the time, so one of several may always be free.
-            self.idle = [None; 3];
+            self.idle_since = [None; 3];
         }
-        if !self.plan.is_busy || !self.plan.can_call {
+        if !self.plan.is_contended || !self.plan.can_notify {
             return;
         }
         self.processes[process].passed[usize::from(keys)] = 0;
         let others = self.processes.len() as u32 - 1;
         // A process that stands still may hold one of the keys. And a server without memory has no queue.
         let is_excused = self.processes.iter().any(|process| process.is_paused || process.is_stalled);
-        let is_excused = is_excused || self.sites.iter().any(|site| site.server.is_oom);
+        let is_excused = is_excused || self.servers.iter().any(|site| site.server.is_oom);
         let is_excused = is_excused || self.failure().is_some_and(|at| self.now < at + self.until_noticed());
-        let is_simple = !self.plan.has_limits && !self.plan.has_sharers && !self.begun.contains(&true);
+        let is_simple =
+            !self.plan.has_semaphores && !self.plan.has_shared_locks && !self.has_fault_started.contains(&true);
         let is_simple = is_simple && self.plan.ops.iter().all(|op| op.keys == keys);
         let (rule, most) = if is_simple { ("order", others + FIRST) } else { ("starvation", others * MANY) };
         for other in (0..self.processes.len()).filter(|other| *other != process) {
@@ -58,7 +59,7 @@ impl Simulation {
 
     /// Checks how long each key has been free while a call waited for it.
     pub(crate) fn check_succession(&mut self) {
-        if !self.plan.is_busy || !self.plan.can_call || self.is_healed {
+        if !self.plan.is_contended || !self.plan.can_notify || self.is_healed {
             return;
         }
         self.check_untaken();
@@ -66,7 +67,7 @@ impl Simulation {
             let Some(limit) = self.waiting(mask).map(|call| call.op.limit).min() else { continue };
             let names = || (0..KEYS.len()).filter(|key| mask >> key & 1 == 1);
             let is_closed =
-                |key: usize| self.plan.has_sharers && self.is_taken(&format!("{}:quorlock:intent", KEYS[key]));
+                |key: usize| self.plan.has_shared_locks && self.is_taken(&format!("{}:quorlock:intent", KEYS[key]));
             // Places are handed over all the time, so one of several may always be free.
             let is_taken = |key| is_closed(key) || (0..limit).any(|place| self.is_taken(&place_key(key, place)));
             let is_free = !names().any(is_taken);
@@ -90,7 +91,7 @@ impl Simulation {
 
     /// Checks for how long the calls of working processes wait while nobody holds a key, because other event loops are blocked.
     fn check_untaken(&mut self) {
-        let is_stall = |fault: &crate::plan::Fault| matches!(fault.what, FaultKind::Stall { .. });
+        let is_stall = |fault: &crate::plan::Fault| matches!(fault.kind, FaultKind::Stall { .. });
         let works = |call: &Call| !self.processes[call.op.process].is_stalled;
         let waits = (1..8).any(|keys| self.waiting(keys).any(works));
         let is_held = self.calls.held().next().is_some();
@@ -117,7 +118,7 @@ impl Simulation {
                 || process.is_alive && is_deaf(*number)
         };
         let frozen = self.processes.iter().enumerate().filter(is_frozen).count();
-        let tries = if self.plan.has_limits || self.plan.has_sharers { SPLITS } else { 1 };
+        let tries = if self.plan.has_semaphores || self.plan.has_shared_locks { SPLITS } else { 1 };
         // After a pause, a process releases what it was granted, and calls nobody. The others then wait until their next poll.
         let goes_on = |process: &crate::world::process::Process| {
             !process.is_paused && process.disturbed > 0 && since < process.disturbed + self.polls()
@@ -133,9 +134,10 @@ impl Simulation {
 
     /// When a server failed that may have had the queue.
     fn failure(&self) -> Option<Time> {
-        let begun = self.plan.faults.iter().zip(&self.begun).filter(|(_, begun)| **begun);
-        begun
-            .filter_map(|(fault, _)| match (fault.what, fault.when) {
+        let has_fault_started =
+            self.plan.faults.iter().zip(&self.has_fault_started).filter(|(_, has_fault_started)| **has_fault_started);
+        has_fault_started
+            .filter_map(|(fault, _)| match (fault.kind, fault.trigger) {
                 (
                     FaultKind::FreezeServer { .. } | FaultKind::Restart { .. } | FaultKind::OutOfMemory { .. },
                     Trigger::At(at),
@@ -167,6 +169,8 @@ impl Simulation {
     /// Whether any server keeps the key. A process that was killed may have left it there.
     fn is_taken(&self, key: &str) -> bool {
         let is_kept = |expiry: Time, wall: u64| expiry >= wall / 1000;
-        self.sites.iter().any(|site| site.server.holder(key).is_some_and(|(_, end)| is_kept(end, site.wall(self.now))))
+        self.servers
+            .iter()
+            .any(|site| site.server.holder(key).is_some_and(|(_, end)| is_kept(end, site.wall(self.now))))
     }
 }

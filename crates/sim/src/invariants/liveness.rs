@@ -11,9 +11,9 @@ use crate::world::link::Sent;
 
 impl Simulation {
     /// A slow message can make a round fail although the key is free. Then the wait for progress starts again.
-    pub(crate) fn excuse_late(&mut self, took: Duration, sent: &Sent) {
+    pub(crate) fn excuse_late_reply(&mut self, took: Duration, sent: &Sent) {
         if self.is_late(took, sent) {
-            self.idle = [None; 3];
+            self.idle_since = [None; 3];
         }
     }
 
@@ -32,13 +32,13 @@ impl Simulation {
     }
 
     pub(crate) fn check_progress(&mut self) {
-        if self.calls.have_many() || self.now < self.plan.closed_until + SECOND {
+        if self.calls.have_many() || self.now < self.plan.version_barrier_until + SECOND {
             return;
         }
         let latency = &self.plan.latency;
-        let slowest = (latency.base + latency.jitter + latency.slow.1 + latency.thread) * 1000;
-        let is_undisturbed = self.plan.faults.is_empty() && latency.slow.0 == 0;
-        let is_steady = is_undisturbed || (self.is_healed && self.now > self.plan.end + 2 * SECOND);
+        let slowest = (latency.base_us + latency.jitter_us + latency.slow_max_us + latency.event_loop_us) * 1000;
+        let is_undisturbed = self.plan.faults.is_empty() && latency.slow_per_mille == 0;
+        let is_steady = is_undisturbed || (self.is_healed && self.now > self.plan.heal_at + 2 * SECOND);
         if !is_steady {
             return;
         }
@@ -46,36 +46,37 @@ impl Simulation {
         if !is_undisturbed && self.has_restarted() {
             most += self.longest_quarantine();
         }
-        if self.is_healed && self.plan.away.is_some() {
+        if self.is_healed && self.plan.minority_outage.is_some() {
             // Until the client notices that servers are away, an undecided round waits for them.
             most += 2 * self.plan.longest_timeout().as_nanos() as u64;
         }
         let now = self.now;
-        self.sites.iter_mut().for_each(|site| site.expire(now));
+        self.servers.iter_mut().for_each(|site| site.expire(now));
         for (key, name) in KEYS.iter().enumerate() {
             let waits = self.calls.open.iter().map(|index| &self.calls.list[*index]);
             let waits = waits.filter(|call| call.stage == CallState::Waiting && call.op.keys == 1 << key);
             let limit = waits.map(|call| call.op.limit).min().unwrap_or(1);
             let is_free = (0..limit)
                 .map(|place| place_key(key, place))
-                .any(|place| self.sites.iter().all(|site| !site.server.locks().contains_key(&*place)));
+                .any(|place| self.servers.iter().all(|site| !site.server.locks().contains_key(&*place)));
             if !is_free || !self.is_wanted(1 << key) {
-                self.idle[key] = None;
+                self.idle_since[key] = None;
                 continue;
             }
             // A call whose ttl is too short for the network may never be granted the lock.
             let shortest = self.latency_ttl();
             let fits = |call: &&crate::world::call::Call| call.stage != CallState::Waiting || call.op.ttl >= shortest;
             if !self.calls.open.iter().map(|index| &self.calls.list[*index]).all(|call| fits(&call)) {
-                self.idle[key] = None;
+                self.idle_since[key] = None;
                 continue;
             }
-            let since = *self.idle[key].get_or_insert(now);
+            let since = *self.idle_since[key].get_or_insert(now);
             let waits = self.calls.open.iter().map(|index| &self.calls.list[*index]);
             let waits = waits.filter(|call| call.stage == CallState::Waiting && call.op.keys == 1 << key);
             let poll = waits.map(|call| 2 * call.op.retry.delay_max.as_nanos() as u64).max().unwrap_or(0);
-            let most = most + if is_undisturbed && self.plan.can_call && !self.are_far_apart() { 0 } else { poll };
-            if now - since > most && !self.waits_for_late() && !self.plan.has_leaps() {
+            let most = most
+                + if is_undisturbed && self.plan.can_notify && !self.are_server_clocks_far_apart() { 0 } else { poll };
+            if now - since > most && !self.waits_for_late() && !self.plan.has_large_clock_jump() {
                 let text = format!("{name} is free since {} ms, and a call waits for it", since as f64 / 1e6);
                 self.violate("progress", text);
             }
@@ -89,7 +90,7 @@ impl Simulation {
 
     /// Whether the servers' clocks are more than 5 s apart. Then a process with a wrong clock may need an extra round
     /// to learn the time.
-    pub(crate) fn are_far_apart(&self) -> bool {
+    pub(crate) fn are_server_clocks_far_apart(&self) -> bool {
         let walls = self.plan.servers.iter().map(|clock| clock.wall);
         let (least, most) = (walls.clone().min().unwrap_or(0), walls.max().unwrap_or(0));
         most - least > 5_000_000
@@ -101,6 +102,6 @@ impl Simulation {
     }
 
     fn has_restarted(&self) -> bool {
-        self.sites.iter().any(|site| site.run > 0) || self.processes.iter().any(|process| process.incarnation > 0)
+        self.servers.iter().any(|site| site.run > 0) || self.processes.iter().any(|process| process.incarnation > 0)
     }
 }

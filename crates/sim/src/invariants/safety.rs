@@ -16,7 +16,7 @@ use crate::world::call::{CallState, KEYS, permit_index, place_key};
 use crate::world::link::Sent;
 
 impl Simulation {
-    pub(crate) fn check(&mut self) {
+    pub(crate) fn check_invariants(&mut self) {
         if self.violation.is_none() {
             self.check_holders();
             self.check_progress();
@@ -26,7 +26,7 @@ impl Simulation {
 
     /// Whether a key may have only one holder now.
     pub(crate) fn is_exclusive(&self) -> bool {
-        self.plan.regime == FaultModel::WithinAssumptions && self.now >= self.plan.exclusive_from
+        self.plan.fault_model == FaultModel::WithinAssumptions && self.now >= self.plan.exclusive_from
     }
 
     /// Checks `quorum_holds_key` and `mutual_exclusion`.
@@ -70,15 +70,15 @@ impl Simulation {
         let end: Instant = moment + place.core.remaining(moment, slot);
         let end = place.clock.time_of(end);
         let mut servers: Vec<usize> =
-            self.plan.nodes_of(process).iter().map(|node| self.plan.addresses[*node]).collect();
+            self.plan.nodes_used_by(process).iter().map(|node| self.plan.addresses[*node]).collect();
         servers.sort_unstable();
         servers.dedup();
-        let is_standing = |history: &mut Self, server: usize| match history.plan.forgetful {
-            Some(forgetful) if forgetful == server => is_new,
+        let is_standing = |history: &mut Self, server: usize| match history.plan.flaky_server {
+            Some(flaky_server) if flaky_server == server => is_new,
             _ => history.is_covered(server, key, id, end),
         };
         let standing = servers.iter().filter(|server| is_standing(self, **server)).count();
-        if standing < self.plan.config_of(process).quorum.min(servers.len()) {
+        if standing < self.plan.process_config(process).quorum.min(servers.len()) {
             let text = format!("call {index} is valid until {} ms, on {standing} servers", end as f64 / MS as f64);
             self.violate("quorum_holds_key", text);
         }
@@ -87,10 +87,10 @@ impl Simulation {
     fn is_covered(&mut self, server: usize, key: &str, id: LockId, end: Time) -> bool {
         let addresses: Vec<usize> =
             (0..self.plan.config.node_count).filter(|node| self.plan.addresses[*node] == server).collect();
-        if self.sites[server].keeps(key, id, end) {
+        if self.servers[server].keeps(key, id, end) {
             return true;
         }
-        if self.plan.config.restart_guard == RestartGuard::Off || self.sites[server].run == 0 {
+        if self.plan.config.restart_guard == RestartGuard::Off || self.servers[server].run == 0 {
             return false;
         }
         (0..self.processes.len()).all(|process| {
@@ -98,8 +98,8 @@ impl Simulation {
             let moment = place.read_clock(self.now);
             addresses.iter().all(|node| {
                 let link = &self.links[process * self.plan.config.node_count + node];
-                let is_counted = self.sites[server].is_up && link.is_up && link.run == self.sites[server].run;
-                let index = self.core_node(process, *node);
+                let is_counted = self.servers[server].is_up && link.is_up && link.run == self.servers[server].run;
+                let index = self.engine_node_index(process, *node);
                 let core = &self.processes[process].core;
                 !is_counted || core.awaits_membership() || index.is_none_or(|index| core.fault(moment, index).is_some())
             })
@@ -108,7 +108,7 @@ impl Simulation {
 
     /// Checks `tokens_increase` and `tokens_unique`.
     pub(crate) fn check_token(&mut self, index: usize, token: u64) {
-        if !self.plan.config_of(self.calls.process(index)).fencing {
+        if !self.plan.process_config(self.calls.process(index)).fencing {
             return;
         }
         let mask = self.calls.list[index].op.keys;
@@ -117,27 +117,27 @@ impl Simulation {
             let tokens = self.tokens.entry(permit_index(key, place)).or_default();
             let is_larger = tokens.last().is_none_or(|last| token > *last);
             let is_new = tokens.insert(token);
-            if !is_larger && self.plan.regime == FaultModel::WithinAssumptions {
+            if !is_larger && self.plan.fault_model == FaultModel::WithinAssumptions {
                 self.violate(
                     "tokens_increase",
                     format!("call {index} has token {token}, and an earlier holder a larger one"),
                 );
-            } else if !is_new && self.plan.regime != FaultModel::LosesFences {
+            } else if !is_new && self.plan.fault_model != FaultModel::LosesFences {
                 self.violate("tokens_unique", format!("call {index} has token {token}, and another has had it"));
             }
         }
     }
 
     /// `local_fairness`: no earlier call of the same process may still wait for the same key.
-    pub(crate) fn check_order(&mut self, index: usize) {
+    pub(crate) fn check_local_order(&mut self, index: usize) {
         let call = &self.calls.list[index];
         let queued = |op: &crate::plan::Op| !op.retry.wait.is_zero() && op.keys.count_ones() == 1;
-        if !queued(&call.op) || self.calls.have_many() || self.plan.has_limits || self.plan.has_sharers {
+        if !queued(&call.op) || self.calls.have_many() || self.plan.has_semaphores || self.plan.has_shared_locks {
             return;
         }
         // While the event loop is blocked or paused, locks pass by the calls that come first. A later call may just be asking when it works again.
-        let blocks = |what: &FaultKind| matches!(what, FaultKind::Stall { process, .. } | FaultKind::Pause { process, .. } if *process == call.op.process);
-        if self.plan.faults.iter().any(|fault| blocks(&fault.what)) {
+        let blocks = |kind: &FaultKind| matches!(kind, FaultKind::Stall { process, .. } | FaultKind::Pause { process, .. } if *process == call.op.process);
+        if self.plan.faults.iter().any(|fault| blocks(&fault.kind)) {
             return;
         }
         let earlier = self.calls.open.iter().find(|other| {
@@ -154,12 +154,12 @@ impl Simulation {
     }
 
     /// `bounded_wait`: a call must end in time, whether it is granted or fails.
-    pub(crate) fn end_wait(&mut self, index: usize) {
+    pub(crate) fn check_bounded_wait(&mut self, index: usize) {
         let call = &self.calls.list[index];
         let (began, since, process) = (call.began, call.since, call.op.process);
-        let (op, config) = (&call.op, self.plan.config_of(process));
+        let (op, config) = (&call.op, self.plan.process_config(process));
         let patience = config.round_timeout(op.ttl);
-        let thread = Duration::from_micros(self.plan.latency.thread);
+        let thread = Duration::from_micros(self.plan.latency.event_loop_us);
         // The wait has a fixed end. But the call makes at least one round, perhaps after an earlier round, and then asks who holds the key.
         // Only a call that tries once may wait for its connections beside that. The second in which new servers grant nothing is free.
         let connecting = if op.retry.wait.is_zero() { config.connect_timeout } else { Duration::ZERO };
@@ -180,10 +180,15 @@ impl Simulation {
     }
 
     /// `errors_explained`: a call that fails must say for each node why.
-    pub(crate) fn check_failure(&mut self, index: usize, verdict: AcquireFailure, failure: Option<&FailureReport>) {
+    pub(crate) fn check_errors_explained(
+        &mut self,
+        index: usize,
+        verdict: AcquireFailure,
+        failure: Option<&FailureReport>,
+    ) {
         let votes = failure.map_or(&[][..], |failure| &failure.votes);
         let faulted = votes.iter().filter(|vote| matches!(vote, VoteReport::Faulted(_))).count();
-        let Config { node_count: nodes, quorum, .. } = self.plan.config_of(self.calls.process(index));
+        let Config { node_count: nodes, quorum, .. } = self.plan.process_config(self.calls.process(index));
         let is_told = votes.len() == nodes && (faulted > nodes - quorum) == (verdict == AcquireFailure::Unavailable);
         if !is_told {
             self.violate("errors_explained", format!("call {index} is told {verdict:?}, and of the nodes {votes:?}"));
@@ -191,7 +196,7 @@ impl Simulation {
         // If nothing goes wrong and every ttl is long enough, no connected node can be at fault. The ttl of every call
         // matters, because a call in a queue reports the rounds of the calls before it.
         let has_time = self.plan.ops.iter().all(|op| op.ttl >= self.latency_ttl());
-        let is_well = self.plan.faults.is_empty() && self.plan.latency.slow.0 == 0 && has_time;
+        let is_well = self.plan.faults.is_empty() && self.plan.latency.slow_per_mille == 0 && has_time;
         let is_at_fault =
             |vote: &&VoteReport| matches!(vote, VoteReport::Faulted(fault) if fault.code != NodeErrorKind::Connect);
         let at_fault = votes.iter().filter(is_at_fault).count();
@@ -204,19 +209,19 @@ impl Simulation {
     }
 
     /// `expires_after_crash`: if the process dies, others do not wait for longer than the ttl of this call.
-    pub(crate) fn check_life(&mut self, index: usize) {
+    pub(crate) fn check_expires_after_crash(&mut self, index: usize) {
         let Op { process, keys, ttl, is_kept, shared, .. } = self.calls.list[index].op;
         let Some((id, place)) = self.calls.list[index].hold.as_ref().map(|hold| (hold.id, hold.place)) else { return };
-        if !self.plan.faults.is_empty() || self.plan.latency.slow.0 > 0 || is_kept || shared {
+        if !self.plan.faults.is_empty() || self.plan.latency.slow_per_mille > 0 || is_kept || shared {
             return;
         }
         // The request for the lock may have been under way for long.
         let late = self.plan.latency.round_trip_ms();
-        let most = Duration::from_millis(self.plan.config_of(process).server_ttl_ms(ttl) + late);
+        let most = Duration::from_millis(self.plan.process_config(process).server_ttl_ms(ttl) + late);
         for key in (0..KEYS.len()).filter(|key| keys >> key & 1 == 1) {
             let name = place_key(key, place);
             let own =
-                self.sites.iter().filter(|site| site.server.holder(&name).is_some_and(|(holder, _)| holder == id));
+                self.servers.iter().filter(|site| site.server.holder(&name).is_some_and(|(holder, _)| holder == id));
             let left = own.filter_map(|site| site.server.remaining(site.wall(self.now), &name)).max();
             if let Some(left) = left.filter(|left| *left > most) {
                 return self.violate(
@@ -240,18 +245,18 @@ impl Simulation {
             // An earlier holder of the same lease may have been promised a later end. So the end is at most one ttl
             // after the grant to this holder.
             let clock = &self.processes[op.process].clock;
-            let own = clock.time_of(clock.moment(since) + op.ttl);
-            self.kept.insert(permit_index(key, seat), end.min(own));
+            let own = clock.time_of(clock.monotonic(since) + op.ttl);
+            self.kept_until.insert(permit_index(key, seat), end.min(own));
         }
     }
 
     /// `keep_honoured`: nobody may get a kept lock before its ttl has passed since the grant.
-    pub(crate) fn check_kept(&mut self, index: usize) {
+    pub(crate) fn check_keep_honoured(&mut self, index: usize) {
         let call = &self.calls.list[index];
         let place = call.hold.as_ref().map_or(0, |hold| hold.place);
         for key in (0..KEYS.len()).filter(|key| call.op.keys >> key & 1 == 1) {
-            if self.plan.regime == FaultModel::WithinAssumptions
-                && self.kept.get(&permit_index(key, place)).is_some_and(|end| self.now < *end)
+            if self.plan.fault_model == FaultModel::WithinAssumptions
+                && self.kept_until.get(&permit_index(key, place)).is_some_and(|end| self.now < *end)
             {
                 return self.violate("keep_honoured", format!("call {index} has got a lock that was kept"));
             }
@@ -259,9 +264,9 @@ impl Simulation {
     }
 
     /// `loss_detected`: when too few nodes still have the key for a quorum, the holder must know at once that the lock is lost.
-    pub(crate) fn check_gone(&mut self, process: usize, node: usize, sent: &Sent, reply: &Reply) {
+    pub(crate) fn check_loss_detected(&mut self, process: usize, node: usize, sent: &Sent, reply: &Reply) {
         let Reply::Voted { no: 1, .. } = reply else { return };
-        let Config { node_count: nodes, quorum, .. } = self.plan.config_of(process);
+        let Config { node_count: nodes, quorum, .. } = self.plan.process_config(process);
         let spare = nodes - quorum;
         let (Command::Extend { .. } | Command::RecordTokens { .. }) = sent.command else { return };
         let Some((index, hold)) = self.calls.holder(sent.id) else { return };
@@ -282,12 +287,12 @@ impl Simulation {
 
     fn check_no_keys(&mut self) {
         let now = self.now;
-        if self.plan.has_leaps() {
+        if self.plan.has_large_clock_jump() {
             return;
         }
-        for server in 0..self.sites.len() {
-            self.sites[server].expire(now);
-            if let Some(key) = self.sites[server].server.locks().keys().next() {
+        for server in 0..self.servers.len() {
+            self.servers[server].expire(now);
+            if let Some(key) = self.servers[server].server.locks().keys().next() {
                 let text = format!("server {server} holds {key} in the end");
                 self.violate("no_leaks", text);
                 return;
@@ -308,7 +313,7 @@ impl Simulation {
             let counts = (place.core.held(place.client), place.core.waiting(place.client));
             if left != (0, 0)
                 || counts != (0, 0)
-                || (self.plan.lists.is_empty() && place.core.next_timer() != Instant::NEVER)
+                || (self.plan.memberships.is_empty() && place.core.next_timer() != Instant::NEVER)
             {
                 self.violate(
                     "no_leaks",

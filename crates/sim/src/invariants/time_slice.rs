@@ -7,7 +7,7 @@ use crate::simulation::Simulation;
 
 /// A lock that the nodes have granted to a process, and that its calls may have handed over since.
 #[derive(Clone, Debug)]
-pub(crate) struct Turn {
+pub(crate) struct TimeSlice {
     id: LockId,
     since: Time,
     /// When the latest holder released it.
@@ -16,15 +16,15 @@ pub(crate) struct Turn {
 
 impl Simulation {
     /// A call got the lock, from the nodes or from the call before it.
-    pub(crate) fn check_turn(&mut self, index: usize, id: LockId) {
+    pub(crate) fn check_time_slice(&mut self, index: usize, id: LockId) {
         let (now, op) = (self.now, self.calls.list[index].op.clone());
-        let turns = &mut self.processes[op.process].turns;
-        let Some(turn) = turns.get(&op.keys).filter(|turn| turn.id == id) else {
+        let time_slices = &mut self.processes[op.process].time_slices;
+        let Some(turn) = time_slices.get(&op.keys).filter(|turn| turn.id == id) else {
             // All permits of a semaphore share one turn, so a grant for several keys restarts it, as one for that key alone does.
-            for (_, turn) in turns.iter_mut().filter(|(keys, _)| *keys & op.keys != 0) {
+            for (_, turn) in time_slices.iter_mut().filter(|(keys, _)| *keys & op.keys != 0) {
                 (turn.since, turn.freed) = (now, now);
             }
-            turns.insert(op.keys, Turn { id, since: now, freed: now });
+            time_slices.insert(op.keys, TimeSlice { id, since: now, freed: now });
             return self.check_queue(op.process, op.keys);
         };
         // The clocks of processes run at different speeds, so 1 % more is fine.
@@ -38,15 +38,15 @@ impl Simulation {
     pub(crate) fn note_unused_grant(&mut self, index: usize) {
         let op = &self.calls.list[index].op;
         if op.limit > 1 {
-            self.processes[op.process].turns.remove(&op.keys);
+            self.processes[op.process].time_slices.remove(&op.keys);
         }
     }
 
     /// A holder releases its lock.
-    pub(crate) fn end_turn(&mut self, index: usize) {
+    pub(crate) fn note_release(&mut self, index: usize) {
         let call = &self.calls.list[index];
         let Some(id) = call.hold.as_ref().map(|hold| hold.id) else { return };
-        let turn = self.processes[call.op.process].turns.get_mut(&call.op.keys);
+        let turn = self.processes[call.op.process].time_slices.get_mut(&call.op.keys);
         if let Some(turn) = turn.filter(|turn| turn.id == id) {
             turn.freed = self.now;
         }

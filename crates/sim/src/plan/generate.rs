@@ -21,7 +21,7 @@ fn ms(ms: u64) -> Duration {
 
 pub(crate) fn draw(seed: u64) -> Plan {
     let rng = &mut Rng::new(seed, 0);
-    let regime = match rng.below(10) {
+    let fault_model = match rng.below(10) {
         0..7 => FaultModel::WithinAssumptions,
         7..9 => FaultModel::BeyondAssumptions,
         _ => FaultModel::LosesFences,
@@ -31,7 +31,7 @@ pub(crate) fn draw(seed: u64) -> Plan {
     let latency = draw_latency(rng);
     // A round must be able to succeed within a quarter of the ttl.
     let longest = rng.pick(&[60, 200, 600, 2000]).max(latency.round_trip_ms() * 8);
-    let mut config = draw_config(rng, nodes, longest, regime);
+    let mut config = draw_config(rng, nodes, longest, fault_model);
     config.node_timeout = config.node_timeout.max(ms(latency.round_trip_ms() * 2));
     let processes_count = rng.pick(&[1, 2, 2, 2, 3, 3, 4]);
     let wall = WALLS[usize::from(rng.percent(10))];
@@ -53,27 +53,27 @@ pub(crate) fn draw(seed: u64) -> Plan {
     }
     let mut plan = Plan {
         seed,
-        regime,
+        fault_model,
         config,
         servers,
         addresses,
         processes,
-        lists: Vec::new(),
+        memberships: Vec::new(),
         latency,
         ops: Vec::new(),
         faults: Vec::new(),
-        is_staged: false,
-        are_copies: false,
-        can_call: !seed.is_multiple_of(8),
-        is_busy: false,
-        has_limits: false,
-        has_sharers: false,
+        is_scenario: false,
+        has_cloned_processes: false,
+        can_notify: !seed.is_multiple_of(8),
+        is_contended: false,
+        has_semaphores: false,
+        has_shared_locks: false,
         exclusive_from: 0,
-        closed_until: 0,
-        end,
-        forgetful: None,
-        keeps_locks: false,
-        away: None,
+        version_barrier_until: 0,
+        heal_at: end,
+        flaky_server: None,
+        forbids_lock_loss: false,
+        minority_outage: None,
     };
     plan.faults = draw_faults(rng, &plan);
     pick_scenario(rng, &mut plan, &mut ops);
@@ -82,20 +82,20 @@ pub(crate) fn draw(seed: u64) -> Plan {
         let pause = rng.between(3590, 3620) * SECOND;
         let half = ops.len() / 2;
         ops[half..].iter_mut().for_each(|op| op.at += pause);
-        plan.end += pause;
+        plan.heal_at += pause;
     }
-    if !plan.is_staged && rng.percent(20) {
+    if !plan.is_scenario && rng.percent(20) {
         set_limits(rng, &mut ops);
-        plan.has_limits = true;
+        plan.has_semaphores = true;
     }
-    if !plan.is_staged && !plan.has_limits && !plan.config.fencing && rng.percent(25) {
-        plan.has_sharers = true;
+    if !plan.is_scenario && !plan.has_semaphores && !plan.config.fencing && rng.percent(25) {
+        plan.has_shared_locks = true;
         let share = rng.pick(&[50, 90]);
         ops.iter_mut().for_each(|op| op.shared = rng.percent(share));
     }
     plan.ops = ops;
-    if !is_misled && !is_doubled && plan.forgetful.is_none() {
-        plan.away = draw_away(rng, &plan.config);
+    if !is_misled && !is_doubled && plan.flaky_server.is_none() {
+        plan.minority_outage = draw_away(rng, &plan.config);
     }
     plan
 }
@@ -113,12 +113,12 @@ fn set_limits(rng: &mut Rng, ops: &mut [Op]) {
 fn draw_away(rng: &mut Rng, config: &Config) -> Option<MinorityOutage> {
     let servers: Vec<usize> = (config.quorum..config.node_count).collect();
     let is_away = rng.percent(25) && !servers.is_empty();
-    is_away.then(|| MinorityOutage { servers, hang: rng.percent(50) })
+    is_away.then(|| MinorityOutage { servers, are_frozen: rng.percent(50) })
 }
 
-fn draw_config(rng: &mut Rng, nodes: usize, longest: u64, regime: FaultModel) -> Config {
+fn draw_config(rng: &mut Rng, nodes: usize, longest: u64, fault_model: FaultModel) -> Config {
     let majority = nodes / 2 + 1;
-    let guard = match regime {
+    let guard = match fault_model {
         FaultModel::WithinAssumptions => rng.pick(&[RestartGuard::Observed, RestartGuard::Strict, RestartGuard::Off]),
         _ => rng.pick(&[RestartGuard::Observed, RestartGuard::Off]),
     };
@@ -175,9 +175,15 @@ fn mislead(rng: &mut Rng, config: &Config, servers: &mut [Clock]) {
 }
 
 fn draw_latency(rng: &mut Rng) -> Latency {
-    let base = rng.pick(&[20, 100, 500, 3000]);
-    let slow = rng.pick(&[(0, 0), (10, 20_000), (50, 80_000), (30, 500_000)]);
-    Latency { base, jitter: rng.pick(&[0, base / 4, base * 2]), slow, thread: rng.pick(&[0, 50, 2000]) }
+    let base_us = rng.pick(&[20, 100, 500, 3000]);
+    let (slow_per_mille, slow_max_us) = rng.pick(&[(0, 0), (10, 20_000), (50, 80_000), (30, 500_000)]);
+    Latency {
+        base_us,
+        jitter_us: rng.pick(&[0, base_us / 4, base_us * 2]),
+        slow_per_mille,
+        slow_max_us,
+        event_loop_us: rng.pick(&[0, 50, 2000]),
+    }
 }
 
 fn draw_ops(rng: &mut Rng, config: &Config, processes: usize, longest: u64, end: Time) -> Vec<Op> {
@@ -223,7 +229,7 @@ fn draw_op(rng: &mut Rng, config: &Config, processes: usize, longest: u64, keys:
         ttl: ms(ttl),
         renew: rng.percent(60),
         retry: if rng.percent(8) { RetryPolicy::NO_WAIT } else { retry },
-        hold: hold * MS + rng.below(MS),
+        hold_for: hold * MS + rng.below(MS),
         extend,
         cancel,
         releases_on_loss: false,

@@ -14,8 +14,8 @@ use crate::rng::Rng;
 /// nodes would refuse a process more often if its clock were seconds behind.
 pub(crate) fn share_keys(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.faults.clear();
-    plan.latency.slow = (0, 0);
-    plan.is_busy = true;
+    plan.latency.disable_slow_messages();
+    plan.is_contended = true;
     let wall = plan.servers[0].wall;
     plan.processes.iter_mut().for_each(|clock| clock.wall = wall);
     let round_trip = plan.latency.round_trip_ms();
@@ -31,15 +31,15 @@ pub(crate) fn share_keys(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         })
         .collect();
     ops.sort_by_key(|op| op.at);
-    plan.end = begin + 20 * SECOND;
+    plan.heal_at = begin + 20 * SECOND;
 }
 
 /// Many processes want the same keys all the time. Something may happen to those that wait, or to a server, which may be the one with the
 /// queue.
 pub(crate) fn queue_up(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [server, ..]: [usize; 3]) {
     plan.faults.clear();
-    plan.latency.slow = (0, 0);
-    plan.is_busy = true;
+    plan.latency.disable_slow_messages();
+    plan.is_contended = true;
     plan.config.max_ttl = Duration::from_secs(2);
     // Each process has the keys for one section at a time.
     plan.config.time_slice = Duration::from_millis(1);
@@ -60,12 +60,12 @@ pub(crate) fn queue_up(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [serve
     match kind {
         0 => ops.iter_mut().for_each(|op| op.keys = [1, 2, 3][op.process % 3]),
         1 => {
-            (plan.has_limits, plan.config.fencing) = (true, false);
+            (plan.has_semaphores, plan.config.fencing) = (true, false);
             let limit = rng.between(2, 3) as usize;
             ops.iter_mut().for_each(|op| op.limit = limit);
         }
         2 => {
-            (plan.has_sharers, plan.config.fencing) = (true, false);
+            (plan.has_shared_locks, plan.config.fencing) = (true, false);
             ops.iter_mut().for_each(|op| op.shared = rng.percent(50));
         }
         _ => {}
@@ -75,35 +75,44 @@ pub(crate) fn queue_up(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [serve
     let mut at = || Trigger::At(begin + rng.below(200 * MS));
     plan.faults = match trouble {
         0 => (0..hit)
-            .map(|process| Fault { when: at(), what: FaultKind::Pause { process, span: PauseLength::For(SECOND / 2) } })
+            .map(|process| Fault {
+                trigger: at(),
+                kind: FaultKind::Pause { process, duration: PauseLength::For(SECOND / 2) },
+            })
             .collect(),
-        1 => {
-            (0..hit).map(|process| Fault { when: at(), what: FaultKind::Crash { process, span: SECOND / 2 } }).collect()
-        }
+        1 => (0..hit)
+            .map(|process| Fault { trigger: at(), kind: FaultKind::Crash { process, duration: SECOND / 2 } })
+            .collect(),
         2 => (0..3 * hit)
             .map(|number| {
                 let (process, node) = (number % count, number % 3);
-                Fault { when: at(), what: FaultKind::ResetConnection { process, node, arrives: true, late: 0 } }
+                Fault {
+                    trigger: at(),
+                    kind: FaultKind::ResetConnection { process, node, delivers_in_flight: true, delay: 0 },
+                }
             })
             .collect(),
         3 => {
-            let when = at();
-            let forgets =
+            let trigger = at();
+            let data_loss =
                 if plan.config.restart_guard == RestartGuard::Off { DataLoss::Nothing } else { DataLoss::Everything };
-            let span = rng.below(SECOND);
-            let what = rng.pick(&[
-                FaultKind::Restart { server, span, forgets },
-                FaultKind::FreezeServer { server, span },
-                FaultKind::OutOfMemory { server, span },
+            let duration = rng.below(SECOND);
+            let kind = rng.pick(&[
+                FaultKind::Restart { server, duration, data_loss },
+                FaultKind::FreezeServer { server, duration },
+                FaultKind::OutOfMemory { server, duration },
             ]);
-            vec![Fault { when, what }]
+            vec![Fault { trigger, kind }]
         }
         4 => {
             ops.iter_mut().step_by(2).for_each(|op| op.cancel = Some(Cancel::AtStep(rng.between(1, 40) as u32)));
             Vec::new()
         }
         5 => {
-            let stall = |process, at, span| Fault { when: Trigger::At(at), what: FaultKind::Stall { process, span } };
+            let stall = |process, at, duration| Fault {
+                trigger: Trigger::At(at),
+                kind: FaultKind::Stall { process, duration },
+            };
             let blocked =
                 (0..hit.min(2)).map(|process| stall(process, begin + rng.below(200 * MS), rng.between(1, 3) * SECOND));
             blocked.chain(slow_down(count - 1, begin)).collect()
@@ -111,18 +120,18 @@ pub(crate) fn queue_up(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [serve
         _ => Vec::new(),
     };
     ops.sort_by_key(|op| op.at);
-    plan.end = begin + 4 * SECOND;
+    plan.heal_at = begin + 4 * SECOND;
 }
 
 /// Calls share a key without a pause, and one of them holds it for longer than its ttl. Another process wants the key alone. It must
 /// get it soon after the longest holder has ended, and that one must not lose it.
 pub(crate) fn close_gate(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.faults.clear();
-    plan.latency.slow = (0, 0);
+    plan.latency.disable_slow_messages();
     plan.config.fencing = false;
     plan.config.max_ttl = Duration::from_secs(2);
     (plan.config.max_hold, plan.config.stall_limit) = (Duration::from_secs(600), Duration::from_secs(60));
-    (plan.has_sharers, plan.keeps_locks) = (true, true);
+    (plan.has_shared_locks, plan.forbids_lock_loss) = (true, true);
     let (begin, long, after) = (rng.below(SECOND) + MS, 5 * SECOND, 3 * SECOND);
     let step = (20 + 4 * plan.latency.round_trip_ms()) * MS;
     let shared = |at, hold| Op { shared: true, renew: true, ..op(plan, 0, at, hold) };
@@ -133,5 +142,5 @@ pub(crate) fn close_gate(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let retry = RetryPolicy::new(wait, Duration::from_millis(50), Duration::from_millis(200));
     all.push(Op { retry, ..op(plan, 1, at, MS) });
     all.sort_by_key(|op| op.at);
-    (*ops, plan.end) = (all, begin + long + 2 * after);
+    (*ops, plan.heal_at) = (all, begin + long + 2 * after);
 }

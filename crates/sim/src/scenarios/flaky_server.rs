@@ -18,8 +18,8 @@ const ROUND_TRIPS: u64 = 20;
 const SETTLING: Time = 20 * MS;
 
 pub(crate) fn forget_again(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [lost, ..]: [usize; 3]) {
-    plan.forgetful = Some(lost);
-    plan.latency.slow = (0, 0);
+    plan.flaky_server = Some(lost);
+    plan.latency.disable_slow_messages();
     plan.config.max_ttl = Duration::from_secs(2);
     let wall = plan.servers[0].wall;
     plan.servers.iter_mut().for_each(|clock| clock.wall = wall);
@@ -27,7 +27,7 @@ pub(crate) fn forget_again(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [l
     let keys = rng.pick(&[1, 1, 2, 3]);
     let has_pairs = keys > 1 && rng.percent(30);
     let limit = if has_pairs { 1 } else { rng.pick(&[1, 1, 1, 2]) };
-    plan.has_limits = limit > 1;
+    plan.has_semaphores = limit > 1;
     *ops = (0..rng.between(4, 30))
         .map(|_| {
             let (process, at) = (rng.index(plan.processes.len()), begin + rng.below(long));
@@ -38,7 +38,7 @@ pub(crate) fn forget_again(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [l
         })
         .collect();
     ops.sort_by_key(|op| op.at);
-    plan.end = begin + long;
+    plan.heal_at = begin + long;
     // Each second jump takes the clock back. So the faults must happen in the order in which they are drawn.
     let mut moments: Vec<Time> = (0..rng.between(2, 20)).map(|_| begin + rng.below(long)).collect();
     moments.sort_unstable();
@@ -46,7 +46,7 @@ pub(crate) fn forget_again(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [l
     plan.faults = moments
         .into_iter()
         .map(|at| {
-            let what = match rng.below(3) {
+            let kind = match rng.below(3) {
                 0 => FaultKind::Delete { server: lost, key: rng.index(KEYS.len()) as u8 },
                 1 => FaultKind::Flush { server: lost, fences: rng.percent(50) },
                 _ => {
@@ -55,7 +55,7 @@ pub(crate) fn forget_again(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [l
                     FaultKind::ClockJump { server: lost, ms }
                 }
             };
-            Fault { when: Trigger::At(at), what }
+            Fault { trigger: Trigger::At(at), kind }
         })
         .collect();
 }
@@ -65,7 +65,7 @@ pub(crate) fn forget_again(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [l
 pub(crate) fn outlive_fences(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [wrong, ..]: [usize; 3]) {
     plan.config.fencing = true;
     plan.config.max_ttl = Duration::from_secs(2);
-    plan.latency.slow = (0, 0);
+    plan.latency.disable_slow_messages();
     plan.servers.iter_mut().chain(&mut plan.processes).for_each(|clock| clock.ppm = 0);
     let wall = plan.servers[0].wall;
     plan.servers.iter_mut().for_each(|clock| clock.wall = wall);
@@ -84,15 +84,15 @@ pub(crate) fn outlive_fences(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, 
         })
         .collect();
     ops.sort_by_key(|op| op.at);
-    plan.end = begin + pause + SECOND;
+    plan.heal_at = begin + pause + SECOND;
     plan.faults.clear();
 }
 
 /// The holder's clock is ahead, and one server refuses it. Soon after the holder has left, another server loses the token. A process
 /// whose clock is right asks these two.
 pub(crate) fn lose_token(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [lost, own, busy]: [usize; 3]) {
-    plan.forgetful = Some(lost);
-    plan.latency.slow = (0, 0);
+    plan.flaky_server = Some(lost);
+    plan.latency.disable_slow_messages();
     plan.config.fencing = true;
     plan.config.max_ttl = Duration::from_secs(2);
     let wall = plan.servers[0].wall;
@@ -100,18 +100,21 @@ pub(crate) fn lose_token(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [los
     plan.processes[0].wall += 900_000;
     let begin = rng.below(SECOND) + MS;
     *ops = vec![op(plan, 0, begin, 0), op(plan, 1, begin + 600 * MS, MS)];
-    plan.end = begin + SECOND;
+    plan.heal_at = begin + SECOND;
     plan.faults = vec![
-        Fault { when: Trigger::At(begin - MS), what: FaultKind::ForeignWrite { server: busy, key: 0, ms: Some(100) } },
-        Fault { when: Trigger::At(begin + 100 * MS), what: FaultKind::Flush { server: lost, fences: true } },
-        Fault { when: Trigger::At(begin + 500 * MS), what: partition(1, own, SECOND) },
+        Fault {
+            trigger: Trigger::At(begin - MS),
+            kind: FaultKind::ForeignWrite { server: busy, key: 0, ms: Some(100) },
+        },
+        Fault { trigger: Trigger::At(begin + 100 * MS), kind: FaultKind::Flush { server: lost, fences: true } },
+        Fault { trigger: Trigger::At(begin + 500 * MS), kind: partition(1, own, SECOND) },
     ];
 }
 
 /// How long a new lock may be on a bare majority. A process that has died may have left a key on the third server, until that expires. And
 /// servers keep a lock that may be kept for one round longer than its ttl, unless its holder has brought it there later.
 pub(crate) fn settling(plan: &Plan) -> Time {
-    let has_crash = plan.faults.iter().any(|fault| matches!(fault.what, FaultKind::Crash { .. }));
+    let has_crash = plan.faults.iter().any(|fault| matches!(fault.kind, FaultKind::Crash { .. }));
     let has_left = has_crash || plan.ops.iter().any(|op| op.is_kept);
     let left = if has_left {
         plan.config.max_key_lifetime(plan.config.kept_ttl(plan.config.max_ttl)).as_nanos() as u64
@@ -123,8 +126,8 @@ pub(crate) fn settling(plan: &Plan) -> Time {
 
 impl Simulation {
     /// When the server that fails may do so: not while it has a new lock. `None` if that is now.
-    pub(crate) fn settles_at(&self) -> Option<Time> {
-        let site = &self.sites[self.plan.forgetful?];
+    pub(crate) fn faults_deferred_until(&self) -> Option<Time> {
+        let site = &self.servers[self.plan.flaky_server?];
         // A token counts even after its lock.
         let counts = |key: &str| self.plan.config.fencing || site.server.locks().contains_key(key);
         let held = site.granted.iter().filter(|(key, _)| counts(key));

@@ -30,7 +30,7 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let servers = draw_servers(rng);
     let are_many = plan.processes.len() > 1;
     let is_guarded = are_many && plan.config.restart_guard != RestartGuard::Off;
-    plan.is_staged = true;
+    plan.is_scenario = true;
     match kind {
         15..17 if is_guarded => rewind(rng, plan, ops, servers),
         19 | 20 => answer_late(rng, plan, ops, servers),
@@ -50,13 +50,13 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         40 | 41 if are_many => lose_all(rng, plan, ops),
         42 => meet_later_version(rng, plan, ops),
         43..48 => queue_up(rng, plan, ops, servers),
-        _ => plan.is_staged = false,
+        _ => plan.is_scenario = false,
     }
 }
 
 fn is_plain(plan: &Plan) -> bool {
     let has_three = plan.config.node_count == 3 && plan.config.quorum == 2 && plan.addresses[1] != 0;
-    has_three && plan.regime == FaultModel::WithinAssumptions
+    has_three && plan.fault_model == FaultModel::WithinAssumptions
 }
 
 fn draw_servers(rng: &mut Rng) -> [usize; 3] {
@@ -73,7 +73,7 @@ pub(super) fn op(plan: &Plan, process: usize, at: Time, hold: Time) -> Op {
         ttl: plan.config.max_ttl,
         renew: false,
         retry: RetryPolicy::new(Duration::from_secs(30), Duration::from_millis(50), Duration::from_millis(200)),
-        hold,
+        hold_for: hold,
         extend: None,
         cancel: None,
         releases_on_loss: false,
@@ -83,13 +83,13 @@ pub(super) fn op(plan: &Plan, process: usize, at: Time, hold: Time) -> Op {
     }
 }
 
-pub(super) fn partition(process: usize, node: usize, span: Time) -> FaultKind {
-    FaultKind::Partition { process, node, there: true, back: true, span }
+pub(super) fn partition(process: usize, node: usize, duration: Time) -> FaultKind {
+    FaultKind::Partition { process, node, blocks_requests: true, blocks_replies: true, duration }
 }
 
 /// One process was saved, and restored several times. The copies have the same clock, and call at the same moment.
 fn copy(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
-    plan.are_copies = true;
+    plan.has_cloned_processes = true;
     let clock = Clock { ppm: 0, ..plan.processes[0].clone() };
     plan.processes.fill(clock);
     let begin = rng.below(SECOND) + MS;

@@ -32,17 +32,17 @@ pub(crate) fn rewind(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [lost, l
     let long = ttl + 5 * SECOND;
     let second = ttl + ttl / 50 + SECOND + rng.below(SECOND / 2);
     *ops = vec![op(plan, 0, begin, long), op(plan, 1, begin + second, MS)];
-    plan.end = begin + long;
+    plan.heal_at = begin + long;
     let granted = Trigger::Granted { process: 0, nth: 1 };
-    let restart = FaultKind::Restart { server: lost, span: rng.below(20 * MS), forgets: DataLoss::Everything };
+    let restart = FaultKind::Restart { server: lost, duration: rng.below(20 * MS), data_loss: DataLoss::Everything };
     plan.faults = vec![
         Fault {
-            when: Trigger::At(begin - MS / 2),
-            what: FaultKind::ResetConnection { process: 0, node: late, arrives: false, late: 0 },
+            trigger: Trigger::At(begin - MS / 2),
+            kind: FaultKind::ResetConnection { process: 0, node: late, delivers_in_flight: false, delay: 0 },
         },
-        Fault { when: granted, what: restart },
-        Fault { when: granted, what: FaultKind::Pause { process: 0, span: PauseLength::For(long) } },
-        Fault { when: granted, what: partition(1, own, long) },
+        Fault { trigger: granted, kind: restart },
+        Fault { trigger: granted, kind: FaultKind::Pause { process: 0, duration: PauseLength::For(long) } },
+        Fault { trigger: granted, kind: partition(1, own, long) },
     ];
 }
 
@@ -53,29 +53,31 @@ pub(crate) fn reclaim(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     (plan.config.node_count, plan.config.quorum) = (1, 1);
     plan.addresses.truncate(1);
     plan.servers.truncate(1);
-    plan.latency.slow = (0, 0);
+    plan.latency.disable_slow_messages();
     plan.config.fencing = false;
     plan.config.max_ttl = Duration::from_secs(5);
     (plan.config.max_hold, plan.config.stall_limit) = (Duration::from_secs(600), Duration::from_secs(60));
     let (begin, restarts) = (rng.below(SECOND) + MS, rng.between(1, 4));
-    plan.end = begin + 4 * SECOND * (restarts + 1);
+    plan.heal_at = begin + 4 * SECOND * (restarts + 1);
     *ops = (0..rng.between(3, 12))
         .map(|_| {
-            let (process, at) = (rng.index(plan.processes.len()), begin + rng.below(plan.end));
+            let (process, at) = (rng.index(plan.processes.len()), begin + rng.below(plan.heal_at));
             Op { renew: true, ..op(plan, process, at, rng.pick(&[20, 500, 6000]) * MS) }
         })
         .collect();
-    plan.keeps_locks = true;
+    plan.forbids_lock_loss = true;
     plan.faults.clear();
     for number in 1..=restarts {
-        let (at, span) = (begin + 4 * SECOND * number, rng.below(SECOND));
-        let forgets = rng.pick(&[DataLoss::Everything, DataLoss::AsReplica]);
-        plan.faults.push(Fault { when: Trigger::At(at), what: FaultKind::Restart { server: 0, span, forgets } });
+        let (at, duration) = (begin + 4 * SECOND * number, rng.below(SECOND));
+        let data_loss = rng.pick(&[DataLoss::Everything, DataLoss::AsReplica]);
+        plan.faults
+            .push(Fault { trigger: Trigger::At(at), kind: FaultKind::Restart { server: 0, duration, data_loss } });
         if rng.percent(50) {
             let process = rng.index(plan.processes.len());
-            let any = rng.below(span + 1);
-            let start = rng.pick(&[any, span + any / 10]);
-            plan.faults.push(Fault { when: Trigger::At(at + 1), what: FaultKind::Crash { process, span: start } });
+            let any = rng.below(duration + 1);
+            let start = rng.pick(&[any, duration + any / 10]);
+            plan.faults
+                .push(Fault { trigger: Trigger::At(at + 1), kind: FaultKind::Crash { process, duration: start } });
             // It wants a lock at once.
             ops.push(op(plan, process, at + start + rng.between(1, 50) * MS, MS));
         }
@@ -87,23 +89,23 @@ pub(crate) fn reclaim(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
 /// there were locks. The holder must bring its keys back, and nobody else may get them.
 pub(crate) fn lose_all(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.config.restart_guard = RestartGuard::Observed;
-    plan.latency.slow = (0, 0);
+    plan.latency.disable_slow_messages();
     plan.config.fencing = false;
     // Afterwards, the holder wants locks sooner than after such a time.
     plan.config.max_ttl = Duration::from_secs(100);
     (plan.config.max_hold, plan.config.stall_limit) = (Duration::from_secs(600), Duration::from_secs(60));
     let begin = rng.below(SECOND) + MS;
     let (at, long) = (begin + SECOND / 2, 5 * SECOND);
-    plan.end = begin + long;
+    plan.heal_at = begin + long;
     plan.faults.clear();
     for server in 0..plan.servers.len() {
-        let restart = FaultKind::Restart { server, span: rng.below(SECOND / 4), forgets: DataLoss::Everything };
-        plan.faults.push(Fault { when: Trigger::At(at), what: restart });
+        let restart = FaultKind::Restart { server, duration: rng.below(SECOND / 4), data_loss: DataLoss::Everything };
+        plan.faults.push(Fault { trigger: Trigger::At(at), kind: restart });
     }
     *ops = vec![Op { renew: true, ttl: Duration::from_secs(5), ..op(plan, 0, begin, long) }];
     for process in 1..plan.processes.len() {
         let start = rng.below(SECOND);
-        plan.faults.push(Fault { when: Trigger::At(at), what: FaultKind::Crash { process, span: start } });
+        plan.faults.push(Fault { trigger: Trigger::At(at), kind: FaultKind::Crash { process, duration: start } });
         ops.push(op(plan, process, at + start + rng.between(1, 500) * MS, MS));
     }
 }

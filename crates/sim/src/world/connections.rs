@@ -20,7 +20,7 @@ impl Simulation {
         let epoch = link.epoch;
         link.close(now, late);
         let at = now + link.span(&latency);
-        self.push(at, SimEvent::Broken { process, node, epoch });
+        self.schedule(at, SimEvent::Disconnected { process, node, epoch });
     }
 
     pub(crate) fn lose_link(&mut self, process: usize, node: usize, epoch: u32) {
@@ -46,25 +46,25 @@ impl Simulation {
 
     /// Tries to connect again later.
     pub(crate) fn reconnect(&mut self, process: usize, node: usize) {
-        let life = self.processes[process].incarnation;
+        let incarnation = self.processes[process].incarnation;
         let link = self.link(process, node);
         let delay = link.delay;
         link.delay = (delay * 2).min(RECONNECT_MAX);
         let at = self.now + delay / 2 + self.rng.below(delay / 2 + 1);
-        self.push(at, SimEvent::Connect { process, node, life });
+        self.schedule(at, SimEvent::Connect { process, node, incarnation });
     }
 
-    pub(crate) fn connect(&mut self, process: usize, node: usize, life: u32) {
+    pub(crate) fn connect(&mut self, process: usize, node: usize, incarnation: u32) {
         let server = self.plan.addresses[node];
         let place = &self.processes[process];
-        if place.incarnation != life || !place.is_alive {
+        if place.incarnation != incarnation || !place.is_alive {
             return;
         }
-        let is_open = self.sites[server].is_up && !self.sites[server].is_stopped;
+        let is_open = self.servers[server].is_up && !self.servers[server].is_stopped;
         let (now, latency) = (self.now, self.plan.latency.clone());
         let timeout = self.plan.config.connect_timeout.as_nanos() as u64;
-        let identity = self.sites[server].greet(now, server);
-        let run = self.sites[server].run;
+        let identity = self.servers[server].greet(now, server);
+        let run = self.servers[server].run;
         let link = self.link(process, node);
         if link.is_up {
             return;
@@ -74,20 +74,26 @@ impl Simulation {
             let link = self.link(process, node);
             let (epoch, at) = (link.epoch, link.request_arrival(now, &latency) + link.span(&latency));
             link.run = run;
-            self.push(at, SimEvent::Connected { process, node, epoch, life, identity });
+            self.schedule(at, SimEvent::Connected { process, node, epoch, incarnation, identity });
         } else {
             self.step(process, Event::NodeStatusChanged { node, status: NodeStatus::Down(refused()) });
-            if self.sites[server].is_up {
-                self.push(now + timeout.min(SECOND), SimEvent::Connect { process, node, life });
+            if self.servers[server].is_up {
+                self.schedule(now + timeout.min(SECOND), SimEvent::Connect { process, node, incarnation });
             } else {
                 self.reconnect(process, node);
             }
         }
     }
 
-    pub(crate) fn greet(&mut self, process: usize, node: usize, (epoch, life): (u32, u32), identity: ServerIdentity) {
+    pub(crate) fn greet(
+        &mut self,
+        process: usize,
+        node: usize,
+        (epoch, incarnation): (u32, u32),
+        identity: ServerIdentity,
+    ) {
         let place = &self.processes[process];
-        if place.incarnation != life || !place.is_alive {
+        if place.incarnation != incarnation || !place.is_alive {
             return;
         }
         let link = self.link(process, node);

@@ -17,13 +17,13 @@ impl Simulation {
     /// Carries out a request. Returns `None` if the server is down, or has restarted since the process connected.
     pub(crate) fn execute(&mut self, server: usize, run: u32, request: &Request) -> Option<Reply> {
         let now = self.now;
-        if !self.sites[server].is_up || self.sites[server].run != run {
+        if !self.servers[server].is_up || self.servers[server].run != run {
             return None;
         }
         if request.seat.is_some() || matches!(request.command, Command::NotifyNext { .. }) {
-            self.sites[server].server.listeners = self.listeners(server).map(|(name, ..)| name).collect();
+            self.servers[server].server.listeners = self.listeners(server).map(|(name, ..)| name).collect();
         }
-        let site = &mut self.sites[server];
+        let site = &mut self.servers[server];
         site.requests += 1;
         let wall = site.wall(now);
         let reply = site.server.execute(wall, request);
@@ -35,15 +35,17 @@ impl Simulation {
             Command::Acquire { .. } | Command::Shared(SharedCommand::Acquire { .. })
                 if reply.votes().is_some_and(|(yes, ..)| yes != 0) =>
             {
-                self.sites[server].granted.extend(request.keys.iter_arcs().map(|key| (key.clone(), now)));
-                self.sites[server].sets += 1;
-                let nth = self.sites[server].sets;
-                self.trigger(|when| matches!(when, Trigger::Set { server: of, nth: n } if of == server && n == nth));
+                self.servers[server].granted.extend(request.keys.iter_arcs().map(|key| (key.clone(), now)));
+                self.servers[server].sets += 1;
+                let nth = self.servers[server].sets;
+                self.trigger(
+                    |trigger| matches!(trigger, Trigger::KeySet { server: of, nth: n } if of == server && n == nth),
+                );
             }
             Command::Release => {
-                self.sites[server].asks += 1;
-                let nth = self.sites[server].asks;
-                self.trigger(|when| matches!(when, Trigger::Asked { server: of, nth: n } if of == server && n == nth));
+                self.servers[server].asks += 1;
+                let nth = self.servers[server].asks;
+                self.trigger(|trigger| matches!(trigger, Trigger::ReleaseRequested { server: of, nth: n } if of == server && n == nth));
             }
             _ => {}
         }
@@ -56,7 +58,7 @@ impl Simulation {
         let nodes = self.plan.config.node_count;
         let links = (0..self.links.len()).map(move |link| (link / nodes, link % nodes));
         let listens = move |(process, node): &(usize, usize)| {
-            self.plan.can_call
+            self.plan.can_notify
                 && self.processes[*process].is_alive
                 && self.plan.addresses[*node] == server
                 && self.links[process * nodes + node].works()
@@ -69,13 +71,13 @@ impl Simulation {
     /// Passes on the calls.
     pub(crate) fn publish(&mut self, server: usize) {
         let latency = self.plan.latency.clone();
-        for (seat, key) in std::mem::take(&mut self.sites[server].server.published) {
+        for (seat, key) in std::mem::take(&mut self.servers[server].server.published) {
             let callee = self.listeners(server).find(|(name, ..)| *name == seat.parts().0);
             let Some((_, process, node)) = callee else { continue };
             let now = self.now;
             let link = self.link(process, node);
             let (at, epoch) = (link.reply_arrival(now, &latency), link.epoch);
-            self.push(at, SimEvent::Notification { process, node, epoch, called: Notification { seat, key } });
+            self.schedule(at, SimEvent::Notification { process, node, epoch, called: Notification { seat, key } });
         }
     }
 
@@ -97,14 +99,14 @@ impl Simulation {
     /// The process learns by which name the node calls it, if it does.
     pub(crate) fn report_name(&mut self, process: usize, node: usize) {
         let name = name_of(process, self.link(process, node).epoch);
-        self.step(process, Event::Subscribed { node, channel: self.plan.can_call.then_some(name) });
+        self.step(process, Event::Subscribed { node, channel: self.plan.can_notify.then_some(name) });
     }
 
     /// Kills a server, which ends all its connections.
-    pub(crate) fn kill(&mut self, server: usize, span: Time, forgets: DataLoss) {
-        self.sites[server].is_up = false;
-        self.sites[server].is_stopped = false;
-        self.sites[server].stash.clear();
+    pub(crate) fn kill(&mut self, server: usize, duration: Time, data_loss: DataLoss) {
+        self.servers[server].is_up = false;
+        self.servers[server].is_stopped = false;
+        self.servers[server].stash.clear();
         for node in
             (0..self.plan.config.node_count).filter(|node| self.plan.addresses[*node] == server).collect::<Vec<_>>()
         {
@@ -112,17 +114,17 @@ impl Simulation {
                 self.cut(process, node, None);
             }
         }
-        self.push(self.now + span.max(1), SimEvent::Started { server, forgets });
+        self.schedule(self.now + duration.max(1), SimEvent::StartServer { server, data_loss });
     }
 
-    pub(crate) fn start(&mut self, server: usize, forgets: DataLoss) {
+    pub(crate) fn start(&mut self, server: usize, data_loss: DataLoss) {
         let now = self.now;
-        if !self.sites[server].is_up {
-            self.sites[server].start(now, forgets);
+        if !self.servers[server].is_up {
+            self.servers[server].start(now, data_loss);
             if self.is_healed {
-                self.sites[server].evict_squatters();
+                self.servers[server].evict_squatters();
             }
-            self.trace.note(now, [7, server as u64, 0], || format!("server {server} starts: {forgets:?}"));
+            self.trace.note(now, [7, server as u64, 0], || format!("server {server} starts: {data_loss:?}"));
         }
     }
 }

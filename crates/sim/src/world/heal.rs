@@ -20,21 +20,21 @@ const AWAY: Time = 70 * SECOND;
 impl Simulation {
     /// Ends all faults, and lets each process ask for each key. All these calls must be granted.
     pub(crate) fn heal(&mut self) {
-        if let Some(later) = self.settles_at() {
+        if let Some(later) = self.faults_deferred_until() {
             // The clock of the server that fails jumps once more.
-            self.push(later, SimEvent::Heal);
+            self.schedule(later, SimEvent::Heal);
             return;
         }
         self.is_healed = true;
         let now = self.now;
         self.trace.note(now, [22, 0, 0], || "all is well".to_owned());
         // New messages are not slow any more.
-        self.plan.latency.slow.1 = 0;
-        for server in 0..self.sites.len() {
-            self.sites[server].clock = self.plan.servers[server].clone();
-            self.sites[server].fill(i32::MIN);
-            self.sites[server].lag = 0;
-            self.sites[server].evict_squatters();
+        self.plan.latency.slow_max_us = 0;
+        for server in 0..self.servers.len() {
+            self.servers[server].clock = self.plan.servers[server].clone();
+            self.servers[server].fill(i32::MIN);
+            self.servers[server].lag = 0;
+            self.servers[server].evict_squatters();
         }
         for process in 0..self.processes.len() {
             for node in 0..self.plan.config.node_count {
@@ -43,7 +43,7 @@ impl Simulation {
                 self.free_link(process, node);
             }
         }
-        (0..self.sites.len()).for_each(|server| self.proceed(server));
+        (0..self.servers.len()).for_each(|server| self.proceed(server));
         for process in 0..self.processes.len() {
             self.unblock(process);
             self.resume(process);
@@ -60,7 +60,7 @@ impl Simulation {
                     ttl: self.plan.config.max_ttl,
                     renew: false,
                     retry: RetryPolicy::new(PROBE_WAIT, Duration::from_millis(50), Duration::from_secs(1)),
-                    hold: MS,
+                    hold_for: MS,
                     extend: None,
                     cancel: None,
                     is_kept: false,
@@ -70,35 +70,38 @@ impl Simulation {
                 };
                 let at = op.at;
                 let call = self.calls.add(op, true);
-                self.push(at, SimEvent::Op(call));
+                self.schedule(at, SimEvent::StartCall(call));
             }
         }
     }
 
     fn send_away(&mut self) {
-        let Some(MinorityOutage { servers, hang }) = self.plan.away.clone() else { return };
-        if self.plan.config.fencing && self.are_far_apart() && self.plan.config.node_count - servers.len() < 3 {
+        let Some(MinorityOutage { servers, are_frozen }) = self.plan.minority_outage.clone() else { return };
+        if self.plan.config.fencing
+            && self.are_server_clocks_far_apart()
+            && self.plan.config.node_count - servers.len() < 3
+        {
             // If two clocks disagree, a third server has to decide.
             return;
         }
         for server in servers {
-            let what = match hang {
-                true => FaultKind::FreezeServer { server, span: AWAY },
-                false => FaultKind::Restart { server, span: AWAY, forgets: DataLoss::Nothing },
+            let kind = match are_frozen {
+                true => FaultKind::FreezeServer { server, duration: AWAY },
+                false => FaultKind::Restart { server, duration: AWAY, data_loss: DataLoss::Nothing },
             };
-            self.figures.faults += 1;
-            self.trace.note(self.now, [23, server as u64, 0], || format!("but {what:?}"));
-            if hang {
-                self.sites[server].is_stopped = self.sites[server].is_up;
-            } else if self.sites[server].is_up {
+            self.stats.faults += 1;
+            self.trace.note(self.now, [23, server as u64, 0], || format!("but {kind:?}"));
+            if are_frozen {
+                self.servers[server].is_stopped = self.servers[server].is_up;
+            } else if self.servers[server].is_up {
                 self.kill(server, AWAY, DataLoss::Nothing);
             }
         }
-        self.push(self.now + AWAY, SimEvent::RestoreServers);
+        self.schedule(self.now + AWAY, SimEvent::RestoreServers);
     }
 
     pub(crate) fn bring_back(&mut self) {
-        let away = self.plan.away.clone();
+        let away = self.plan.minority_outage.clone();
         away.into_iter().flat_map(|away| away.servers).for_each(|server| self.proceed(server));
     }
 }

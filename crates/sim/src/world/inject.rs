@@ -12,84 +12,84 @@ use crate::simulation::Simulation;
 
 impl Simulation {
     pub(crate) fn trigger(&mut self, is_now: impl Fn(Trigger) -> bool) {
-        for index in 0..self.begun.len() {
-            if !self.begun[index] && is_now(self.plan.faults[index].when) {
-                self.push(self.now, SimEvent::Fault(index));
+        for index in 0..self.has_fault_started.len() {
+            if !self.has_fault_started[index] && is_now(self.plan.faults[index].trigger) {
+                self.schedule(self.now, SimEvent::StartFault(index));
             }
         }
     }
 
     pub(crate) fn inject(&mut self, index: usize) {
-        let what = self.plan.faults[index].what;
-        if self.is_healed || !self.is_allowed(what) {
+        let kind = self.plan.faults[index].kind;
+        if self.is_healed || !self.is_fault_allowed(kind) {
             return;
         }
-        if let Some(later) = self.settles_at() {
+        if let Some(later) = self.faults_deferred_until() {
             // The server has a new lock, which may be on a bare majority.
-            self.push(later, SimEvent::Fault(index));
+            self.schedule(later, SimEvent::StartFault(index));
             return;
         }
-        if std::mem::replace(&mut self.begun[index], true) {
+        if std::mem::replace(&mut self.has_fault_started[index], true) {
             return;
         }
-        self.figures.faults += 1;
-        self.trace.note(self.now, [20, index as u64, 0], || format!("fault: {what:?}"));
+        self.stats.faults += 1;
+        self.trace.note(self.now, [20, index as u64, 0], || format!("fault: {kind:?}"));
         let now = self.now;
-        let over = |span: Time| (now + span.max(1), SimEvent::EndFault(index));
-        let mend = match what {
-            FaultKind::Pause { process, span } => {
-                let span = self.pause_span(process, span);
+        let over = |duration: Time| (now + duration.max(1), SimEvent::EndFault(index));
+        let mend = match kind {
+            FaultKind::Pause { process, duration } => {
+                let duration = self.pause_span(process, duration);
                 let place = &mut self.processes[process];
                 (place.is_paused, place.disturbed) = (true, now);
-                Some(over(span))
+                Some(over(duration))
             }
-            FaultKind::Stall { process, span } => {
+            FaultKind::Stall { process, duration } => {
                 let place = &mut self.processes[process];
                 (place.is_stalled, place.disturbed) = (true, now);
-                Some(over(span))
+                Some(over(duration))
             }
-            FaultKind::Crash { process, span } => {
+            FaultKind::Crash { process, duration } => {
                 self.crash(process);
-                Some(over(span))
+                Some(over(duration))
             }
-            FaultKind::FreezeServer { server, span } => {
-                self.sites[server].is_stopped = self.sites[server].is_up;
-                Some(over(span))
+            FaultKind::FreezeServer { server, duration } => {
+                self.servers[server].is_stopped = self.servers[server].is_up;
+                Some(over(duration))
             }
-            FaultKind::Lag { server, delay, span } => {
-                self.sites[server].lag = delay;
-                Some(over(span))
+            FaultKind::Lag { server, delay, duration } => {
+                self.servers[server].lag = delay;
+                Some(over(duration))
             }
-            FaultKind::Restart { server, span, forgets } => {
-                if self.sites[server].is_up {
-                    self.kill(server, span, forgets);
+            FaultKind::Restart { server, duration, data_loss } => {
+                if self.servers[server].is_up {
+                    self.kill(server, duration, data_loss);
                 }
                 None
             }
-            FaultKind::ResetConnection { process, node, arrives, late } => {
-                self.cut(process, node, arrives.then_some(late));
+            FaultKind::ResetConnection { process, node, delivers_in_flight, delay } => {
+                self.cut(process, node, delivers_in_flight.then_some(delay));
                 None
             }
-            FaultKind::Partition { process, node, there, back, span } => {
+            FaultKind::Partition { process, node, blocks_requests, blocks_replies, duration } => {
                 let link = self.link(process, node);
-                link.held_there += u32::from(there);
-                link.held_back += u32::from(back);
-                Some(over(span))
+                link.held_there += u32::from(blocks_requests);
+                link.held_back += u32::from(blocks_replies);
+                Some(over(duration))
             }
-            FaultKind::Duplicate { process, node, late } => {
-                self.link(process, node).duplicate = Some(late);
+            FaultKind::Duplicate { process, node, delay } => {
+                self.link(process, node).duplicate = Some(delay);
                 None
             }
-            FaultKind::OutOfMemory { server, span } => {
-                self.sites[server].fill(1);
-                Some(over(span))
+            FaultKind::OutOfMemory { server, duration } => {
+                self.servers[server].fill(1);
+                Some(over(duration))
             }
             FaultKind::ClockJump { server, ms } => {
-                self.sites[server].clock.wall += ms * 1000;
+                self.servers[server].clock.wall += ms * 1000;
                 None
             }
             FaultKind::Flush { server, fences } => {
-                let flushed = &mut self.sites[server].server;
+                let flushed = &mut self.servers[server].server;
                 if fences {
                     flushed.delete_all()
                 } else {
@@ -99,13 +99,13 @@ impl Simulation {
                 None
             }
             FaultKind::Delete { server, key } => {
-                self.sites[server].server.delete(KEYS[usize::from(key)]);
+                self.servers[server].server.delete(KEYS[usize::from(key)]);
                 self.publish(server);
                 None
             }
             FaultKind::ForeignWrite { server, key, ms } => {
                 let key = KEYS[usize::from(key)].into();
-                let site = &mut self.sites[server];
+                let site = &mut self.servers[server];
                 site.expire(now);
                 let expiry = ms.map(|ms| site.wall(now) / 1000 + ms);
                 if !site.server.locks().contains_key(&key) {
@@ -115,20 +115,20 @@ impl Simulation {
                 None
             }
             FaultKind::DnsChange { process, from, to } => {
-                self.follow_name(process, from, to);
+                self.apply_dns_change(process, from, to);
                 self.processes[process].moved = self.now;
                 None
             }
         };
         if let Some((at, next)) = mend {
-            self.push(at, next);
+            self.schedule(at, next);
         }
     }
 
     /// How long a pause lasts. It may end about when the locks of the process end.
-    fn pause_span(&mut self, process: usize, span: PauseLength) -> Time {
-        let past = match span {
-            PauseLength::For(span) => return span,
+    fn pause_span(&mut self, process: usize, duration: PauseLength) -> Time {
+        let past = match duration {
+            PauseLength::For(duration) => return duration,
             PauseLength::PastDeadline(past) => past,
         };
         let place = &mut self.processes[process];
@@ -140,25 +140,25 @@ impl Simulation {
     }
 
     pub(crate) fn mend(&mut self, index: usize) {
-        if !self.begun[index] {
+        if !self.has_fault_started[index] {
             return;
         }
-        let what = self.plan.faults[index].what;
-        self.trace.note(self.now, [21, index as u64, 0], || format!("over: {what:?}"));
-        match what {
+        let kind = self.plan.faults[index].kind;
+        self.trace.note(self.now, [21, index as u64, 0], || format!("over: {kind:?}"));
+        match kind {
             FaultKind::Pause { process, .. } => self.resume(process),
             FaultKind::Stall { process, .. } => self.unblock(process),
             FaultKind::Crash { process, .. } => self.revive(process),
             FaultKind::FreezeServer { server, .. } => self.proceed(server),
-            FaultKind::Lag { server, .. } => self.sites[server].lag = 0,
-            FaultKind::Partition { process, node, there, back, .. } => {
+            FaultKind::Lag { server, .. } => self.servers[server].lag = 0,
+            FaultKind::Partition { process, node, blocks_requests, blocks_replies, .. } => {
                 let link = self.link(process, node);
-                link.held_there = link.held_there.saturating_sub(u32::from(there));
-                link.held_back = link.held_back.saturating_sub(u32::from(back));
+                link.held_there = link.held_there.saturating_sub(u32::from(blocks_requests));
+                link.held_back = link.held_back.saturating_sub(u32::from(blocks_replies));
                 self.free_link(process, node);
             }
             FaultKind::OutOfMemory { server, .. } => {
-                self.sites[server].fill(-1);
+                self.servers[server].fill(-1);
             }
             _ => {}
         }
@@ -173,7 +173,7 @@ impl Simulation {
         }
         place.disturbed = now;
         let stash = std::mem::take(&mut place.stash);
-        let is_thread = |next: &SimEvent| !matches!(next.process(), Some((_, false)));
+        let is_thread = |next: &SimEvent| !matches!(next.recipient(), Some((_, false)));
         let (mut thread, mut network): (Vec<_>, Vec<_>) = stash.into_iter().partition(is_thread);
         thread.reverse();
         network.reverse();
@@ -182,7 +182,7 @@ impl Simulation {
             let of_thread = network.is_empty() || (!thread.is_empty() && self.rng.percent(share));
             let Some(next) = (if of_thread { thread.pop() } else { network.pop() }) else { return };
             self.dispatch(next);
-            self.check();
+            self.check_invariants();
         }
     }
 
@@ -193,13 +193,13 @@ impl Simulation {
         place.disturbed = now;
         for next in std::mem::take(&mut place.thread_stash) {
             self.dispatch(next);
-            self.check();
+            self.check_invariants();
         }
     }
 
     pub(crate) fn proceed(&mut self, server: usize) {
-        self.sites[server].is_stopped = false;
-        for next in std::mem::take(&mut self.sites[server].stash) {
+        self.servers[server].is_stopped = false;
+        for next in std::mem::take(&mut self.servers[server].stash) {
             self.dispatch(next);
         }
     }
@@ -222,9 +222,9 @@ impl Simulation {
         let lost: Vec<usize> =
             self.calls.open.iter().copied().filter(|call| self.calls.process(*call) == process).collect();
         lost.into_iter().for_each(|call| self.calls.close(call));
-        let arrives = self.rng.percent(70).then_some(0);
+        let delivers_in_flight = self.rng.percent(70).then_some(0);
         for node in 0..self.plan.config.node_count {
-            self.cut(process, node, arrives);
+            self.cut(process, node, delivers_in_flight);
             let link = self.link(process, node);
             link.is_up = false;
             link.outstanding.clear();
@@ -238,17 +238,23 @@ impl Simulation {
         if place.is_alive {
             return;
         }
-        let life = place.incarnation + 1;
+        let incarnation = place.incarnation + 1;
         let clock = place.clock.clone();
-        if let Some(new) = self.plan.lists.last().cloned() {
+        if let Some(new) = self.plan.memberships.last().cloned() {
             // In a rolling deployment, a process that starts again has the new list of nodes.
-            self.plan.lists[process] = new;
+            self.plan.memberships[process] = new;
         }
-        self.processes[process] =
-            Process::new(&self.plan.config_of(process), &clock, life, self.plan.seed, process as u64, self.now);
+        self.processes[process] = Process::new(
+            &self.plan.process_config(process),
+            &clock,
+            incarnation,
+            self.plan.seed,
+            process as u64,
+            self.now,
+        );
         self.processes[process].disturbed = self.now;
-        for node in self.plan.nodes_of(process) {
-            self.push(self.now, SimEvent::Connect { process, node, life });
+        for node in self.plan.nodes_used_by(process) {
+            self.schedule(self.now, SimEvent::Connect { process, node, incarnation });
         }
     }
 

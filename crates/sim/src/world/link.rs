@@ -77,9 +77,8 @@ impl Link {
     }
 
     pub(crate) fn span(&mut self, latency: &Latency) -> Time {
-        let (share, most) = latency.slow;
-        let slow = if self.rng.below(1000) < share { self.rng.below(most) } else { 0 };
-        (latency.base + self.rng.below(latency.jitter + 1) + slow) * 1000 + self.rng.below(1000)
+        let slow = if self.rng.below(1000) < latency.slow_per_mille { self.rng.below(latency.slow_max_us) } else { 0 };
+        (latency.base_us + self.rng.below(latency.jitter_us + 1) + slow) * 1000 + self.rng.below(1000)
     }
 
     /// When a request that is sent now arrives. Requests arrive in the order in which they were sent.

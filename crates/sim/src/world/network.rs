@@ -16,7 +16,7 @@ fn silent() -> NodeError {
 impl Simulation {
     /// Gives an event to a process' core, and sends what the core wants to send.
     pub(crate) fn step(&mut self, process: usize, event: Event) {
-        let Some(event) = self.for_core(process, event) else { return };
+        let Some(event) = self.translate_for_engine(process, event) else { return };
         let place = &mut self.processes[process];
         let moment = place.read_clock(self.now);
         place.core.step(moment, &mut place.draws, event);
@@ -27,7 +27,7 @@ impl Simulation {
     /// Sends the requests of a process' core.
     pub(crate) fn flush_requests(&mut self, process: usize) {
         for node in 0..self.plan.config.node_count {
-            let Some(index) = self.core_node(process, node) else { continue };
+            let Some(index) = self.engine_node_index(process, node) else { continue };
             if self.processes[process].core.has_requests(index) {
                 let mut requests = Vec::new();
                 self.processes[process].core.take_requests(index, &mut requests);
@@ -42,34 +42,34 @@ impl Simulation {
     /// Sets the timer of a process' core, and wakes the JavaScript thread if there are notices for it.
     fn arm(&mut self, process: usize) {
         let place = &mut self.processes[process];
-        let life = place.incarnation;
+        let incarnation = place.incarnation;
         let at = place.clock.time_of(place.core.next_timer()).max(self.now);
         if at < place.timer {
             place.timer = at;
             // Timers may be late, but are never early.
             let late = if self.rng.percent(20) { self.rng.below(MS) } else { 0 };
-            self.push(at + late, SimEvent::Timer { process, life, at });
+            self.schedule(at + late, SimEvent::Timer { process, incarnation, at });
         }
         let place = &mut self.processes[process];
         if place.core.has_events(place.client) && !place.is_called {
             place.is_called = true;
-            let late = self.rng.below(self.plan.latency.thread * 1000 + 1);
-            self.push(self.now + late, SimEvent::Collect { process, life });
+            let late = self.rng.below(self.plan.latency.event_loop_us * 1000 + 1);
+            self.schedule(self.now + late, SimEvent::DrainEvents { process, incarnation });
         }
         self.cancel_at_step(process);
     }
 
-    pub(crate) fn fire_timer(&mut self, process: usize, life: u32, at: Time) {
+    pub(crate) fn fire_timer(&mut self, process: usize, incarnation: u32, at: Time) {
         let place = &mut self.processes[process];
         // Otherwise the timer has been set to an earlier time meanwhile.
-        if place.incarnation == life && place.is_alive && place.timer == at {
+        if place.incarnation == incarnation && place.is_alive && place.timer == at {
             place.timer = Time::MAX;
             self.step(process, Event::Tick);
         }
     }
 
     fn send(&mut self, process: usize, node: usize, request: Request) {
-        self.figures.requests += 1;
+        self.stats.requests += 1;
         self.trace.note(self.now, [1, process as u64, node as u64], || {
             format!("process {process} -> node {node}: {}", told(&request))
         });
@@ -94,11 +94,11 @@ impl Simulation {
         let duplicate = link.duplicate.take();
         let is_first = !std::mem::replace(&mut link.is_supervised, true);
         if let Some(late) = duplicate {
-            self.push(at + late + 1, SimEvent::OrphanRequest { node, run, request: request.clone() });
+            self.schedule(at + late + 1, SimEvent::OrphanRequest { node, run, request: request.clone() });
         }
-        self.push(at, SimEvent::Request { process, node, epoch, run, sent: now, request });
+        self.schedule(at, SimEvent::Request { process, node, epoch, run, sent: now, request });
         if is_first {
-            let at = self.processes[process].clock.time_of(moment + self.plan.config_of(process).node_timeout);
+            let at = self.processes[process].clock.time_of(moment + self.plan.process_config(process).node_timeout);
             self.check_silence_at(at, process, node, epoch);
         }
     }
@@ -106,7 +106,7 @@ impl Simulation {
     /// Schedules the next check for a silent node, in place of any earlier one.
     fn check_silence_at(&mut self, at: Time, process: usize, node: usize, epoch: u32) {
         self.link(process, node).next_check = at;
-        self.push(at, SimEvent::CheckTimeout { process, node, epoch });
+        self.schedule(at, SimEvent::CheckTimeout { process, node, epoch });
     }
 
     pub(crate) fn deliver_request(
@@ -122,7 +122,7 @@ impl Simulation {
         let link = self.link(process, node);
         if epoch != link.epoch {
             if let Some(late) = link.delivery_after_close(epoch, sent) {
-                self.push(now + late, SimEvent::OrphanRequest { node, run, request });
+                self.schedule(now + late, SimEvent::OrphanRequest { node, run, request });
             }
             return;
         }
@@ -134,26 +134,26 @@ impl Simulation {
             link.stash.insert(place, next);
             return;
         }
-        if self.sites[server].is_stopped {
-            self.sites[server].stash.push(next);
+        if self.servers[server].is_stopped {
+            self.servers[server].stash.push(next);
             return;
         }
         let SimEvent::Request { request, .. } = next else { return };
         if let Some(reply) = self.execute(server, run, &request) {
             let latency = self.plan.latency.clone();
-            let sent = now + self.sites[server].lag;
+            let sent = now + self.servers[server].lag;
             let at = self.link(process, node).reply_arrival(sent, &latency);
             let answer = ReplyEnvelope { tag: request.tag, reply };
-            self.push(at, SimEvent::Answer { process, node, epoch, answer });
+            self.schedule(at, SimEvent::Reply { process, node, epoch, answer });
         }
     }
 
     /// The server carries out a request, but nobody gets the reply.
     pub(crate) fn deliver_orphan(&mut self, node: usize, run: u32, request: &Request) {
         let server = self.plan.addresses[node];
-        if self.sites[server].is_stopped {
+        if self.servers[server].is_stopped {
             let next = SimEvent::OrphanRequest { node, run, request: request.clone() };
-            self.sites[server].stash.push(next);
+            self.servers[server].stash.push(next);
         } else {
             self.execute(server, run, request);
         }
@@ -167,7 +167,7 @@ impl Simulation {
             return;
         }
         if link.held_back > 0 {
-            link.stash.push(SimEvent::Answer { process, node, epoch, answer });
+            link.stash.push(SimEvent::Reply { process, node, epoch, answer });
             return;
         }
         let sent = link.outstanding.pop_front();
@@ -178,10 +178,10 @@ impl Simulation {
         let reply = answer.reply.clone();
         self.step(process, Event::Reply { node, answer });
         if let Some(sent) = sent {
-            self.excuse_late(moment.saturating_duration_since(sent.at), &sent);
-            self.check_gone(process, node, &sent, &reply);
+            self.excuse_late_reply(moment.saturating_duration_since(sent.at), &sent);
+            self.check_loss_detected(process, node, &sent, &reply);
         }
-        let timeout = self.plan.config_of(process).node_timeout;
+        let timeout = self.plan.process_config(process).node_timeout;
         let link = self.link(process, node);
         // A server that answers is not given up, however late it is.
         link.silent = link.silent.map(|_| moment);
@@ -196,7 +196,7 @@ impl Simulation {
     pub(crate) fn look_for_silence(&mut self, process: usize, node: usize, epoch: u32) {
         let now = self.now;
         let moment = self.processes[process].read_clock(now);
-        let Config { node_timeout, connect_timeout, .. } = self.plan.config_of(process);
+        let Config { node_timeout, connect_timeout, .. } = self.plan.process_config(process);
         let link = self.link(process, node);
         if epoch != link.own_epoch || !link.is_up || now < link.next_check {
             return;

@@ -6,7 +6,7 @@ use quorlock_core::{ClientId, Config, Engine, Instant, Platform, Slot};
 
 use crate::clock::{Clock, Time};
 use crate::event::SimEvent;
-use crate::invariants::time_slice::Turn;
+use crate::invariants::time_slice::TimeSlice;
 use crate::rng::Rng;
 
 /// The random numbers and the wall clock for the core.
@@ -17,7 +17,7 @@ pub(crate) struct SimPlatform {
 
 impl Platform for SimPlatform {
     fn random_u64(&mut self) -> u64 {
-        self.rng.bits()
+        self.rng.next_u64()
     }
 
     fn unix_micros(&mut self) -> u64 {
@@ -43,7 +43,7 @@ pub(crate) struct Process {
     /// The call of each slot.
     pub(crate) calls: BTreeMap<Slot, usize>,
     /// The last lock that the nodes granted for each set of keys.
-    pub(crate) turns: BTreeMap<u8, Turn>,
+    pub(crate) time_slices: BTreeMap<u8, TimeSlice>,
     pub(crate) timer: Time,
     pub(crate) is_called: bool,
     pub(crate) grants: u32,
@@ -59,22 +59,25 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn new(config: &Config, clock: &Clock, life: u32, seed: u64, number: u64, now: Time) -> Self {
+    pub(crate) fn new(config: &Config, clock: &Clock, incarnation: u32, seed: u64, number: u64, now: Time) -> Self {
         let mut core = Engine::new(config.clone());
-        let client = core.add_client(clock.moment(now), "").expect("a new engine has room for a client");
+        let client = core.add_client(clock.monotonic(now), "").expect("a new engine has room for a client");
         Self {
             core,
-            draws: SimPlatform { rng: Rng::new(seed, 1000 + number * 100 + u64::from(life)), wall: clock.wall(now) },
+            draws: SimPlatform {
+                rng: Rng::new(seed, 1000 + number * 100 + u64::from(incarnation)),
+                wall: clock.wall(now),
+            },
             clock: clock.clone(),
             client,
-            incarnation: life,
+            incarnation,
             is_alive: true,
             is_paused: false,
             is_stalled: false,
             stash: Vec::new(),
             thread_stash: Vec::new(),
             calls: BTreeMap::new(),
-            turns: BTreeMap::new(),
+            time_slices: BTreeMap::new(),
             timer: Time::MAX,
             is_called: false,
             grants: 0,
@@ -89,6 +92,6 @@ impl Process {
     /// Returns the time on the monotonic clock of the process, and sets the wall clock for the core.
     pub(crate) fn read_clock(&mut self, now: Time) -> Instant {
         self.draws.wall = self.clock.wall(now);
-        self.clock.moment(now)
+        self.clock.monotonic(now)
     }
 }

@@ -97,12 +97,12 @@ impl SimServer {
     }
 
     /// Starts the killed server.
-    pub(crate) fn start(&mut self, now: Time, forgets: DataLoss) {
+    pub(crate) fn start(&mut self, now: Time, data_loss: DataLoss) {
         let empty = MemoryServer::default;
-        let since = match forgets {
+        let since = match data_loss {
             DataLoss::Nothing => None,
             DataLoss::Everything | DataLoss::AsReplica => Some(0),
-            DataLoss::Since(span) => Some(now.saturating_sub(span)),
+            DataLoss::Since(duration) => Some(now.saturating_sub(duration)),
         };
         if let Some(since) = since {
             let past = self.past.as_mut().and_then(|past| {
@@ -114,7 +114,7 @@ impl SimServer {
         // The restored data may come from a time without memory. Only the present faults count.
         self.fill(0);
         self.run += 1;
-        if matches!(forgets, DataLoss::AsReplica) {
+        if matches!(data_loss, DataLoss::AsReplica) {
             self.promotions += 1;
         } else {
             self.starts += 1;

@@ -16,7 +16,7 @@ impl Simulation {
         if !self.processes[process].is_alive {
             return;
         }
-        self.figures.calls += 1;
+        self.stats.calls += 1;
         let place = &mut self.processes[process];
         let moment = place.read_clock(self.now);
         let slot = place.core.reserve(place.client);
@@ -37,8 +37,8 @@ impl Simulation {
             format!("process {process} calls ({index}) for {:?}, {:?}, {:?}", asked.keys, op.ttl, op.retry.wait)
         });
         self.step(process, Event::Acquire { slot, call: asked });
-        if let Some(Cancel::After(span)) = op.cancel {
-            self.push(self.now + span, SimEvent::Cancel(index));
+        if let Some(Cancel::After(duration)) = op.cancel {
+            self.schedule(self.now + duration, SimEvent::CancelCall(index));
         }
     }
 
@@ -66,15 +66,15 @@ impl Simulation {
                 && steps >= call.first_step + step
             {
                 call.op.cancel = None;
-                self.push(self.now, SimEvent::Cancel(index));
+                self.schedule(self.now, SimEvent::CancelCall(index));
             }
         }
     }
 
     /// The JavaScript thread takes its notices.
-    pub(crate) fn collect(&mut self, process: usize, life: u32) {
+    pub(crate) fn collect(&mut self, process: usize, incarnation: u32) {
         let place = &mut self.processes[process];
-        if place.incarnation != life || !place.is_alive {
+        if place.incarnation != incarnation || !place.is_alive {
             return;
         }
         place.is_called = false;
@@ -104,7 +104,7 @@ impl Simulation {
                 let grant = place.core.accept(moment, &mut place.draws, notice);
                 match grant {
                     // Clocks may run at speeds that differ by 1 %.
-                    Some(_) if self.now < self.plan.closed_until / 20 * 19 => {
+                    Some(_) if self.now < self.plan.version_barrier_until / 20 * 19 => {
                         self.violate(
                             "version_barrier_honoured",
                             format!("call {index} is granted beside a later version"),
@@ -120,10 +120,11 @@ impl Simulation {
             }
             ClientEventKind::Failed(verdict) => {
                 let failure = self.processes[process].core.take_failure(notice.slot);
-                self.check_failure(index, verdict, failure.as_ref());
-                self.end_wait(index);
-                let must_succeed = self.calls.list[index].is_probe || self.plan.has_sharers && self.plan.keeps_locks;
-                if must_succeed && !self.plan.has_leaps() {
+                self.check_errors_explained(index, verdict, failure.as_ref());
+                self.check_bounded_wait(index);
+                let must_succeed =
+                    self.calls.list[index].is_probe || self.plan.has_shared_locks && self.plan.forbids_lock_loss;
+                if must_succeed && !self.plan.has_large_clock_jump() {
                     self.violate("liveness", format!("call {index} is not granted, though nothing is wrong any more"));
                 }
                 self.calls.close(index);
@@ -131,10 +132,12 @@ impl Simulation {
             ClientEventKind::Cancelled => self.calls.close(index),
             ClientEventKind::Released(_) => self.calls.close(index),
             ClientEventKind::Lost(reason) => {
-                if self.plan.keeps_locks {
+                if self.plan.forbids_lock_loss {
                     self.violate("reclaim_keeps_locks", format!("call {index} has lost its lock: {reason:?}"));
                 }
-                if reason == quorlock_core::LossReason::QuorumLost && stage == CallState::Held && self.plan.keeps_keys()
+                if reason == quorlock_core::LossReason::QuorumLost
+                    && stage == CallState::Held
+                    && self.plan.preserves_keys()
                 {
                     self.violate(
                         "no_false_loss",
@@ -153,8 +156,8 @@ impl Simulation {
     }
 
     fn hold(&mut self, index: usize, id: quorlock_core::LockId, token: u64, place: usize) {
-        self.end_wait(index);
-        self.figures.grants += 1;
+        self.check_bounded_wait(index);
+        self.stats.grants += 1;
         let call = &mut self.calls.list[index];
         call.stage = CallState::Held;
         let (process, op) = (call.op.process, call.op.clone());
@@ -163,18 +166,20 @@ impl Simulation {
         self.trace.note(self.now, [13, index as u64, token], || {
             format!("call {index} holds by {}, token {token}", short(id))
         });
-        self.check_order(index);
-        self.check_kept(index);
-        self.check_life(index);
-        self.check_turn(index, id);
+        self.check_local_order(index);
+        self.check_keep_honoured(index);
+        self.check_expires_after_crash(index);
+        self.check_time_slice(index, id);
         self.check_token(index, token);
-        self.push(self.now + op.hold, SimEvent::Finish(index));
+        self.schedule(self.now + op.hold_for, SimEvent::FinishCall(index));
         if let Some((after, _)) = op.extend {
-            self.push(self.now + after, SimEvent::Extend(index));
+            self.schedule(self.now + after, SimEvent::ExtendCall(index));
         }
         self.processes[process].grants += 1;
         let nth = self.processes[process].grants;
-        self.trigger(|when| matches!(when, Trigger::Granted { process: of, nth: n } if of == process && n == nth));
+        self.trigger(
+            |trigger| matches!(trigger, Trigger::Granted { process: of, nth: n } if of == process && n == nth),
+        );
     }
 
     pub(crate) fn is_valid(&mut self, index: usize) -> bool {
@@ -215,7 +220,7 @@ impl Simulation {
         let call = &mut self.calls.list[index];
         call.stage = CallState::Releasing;
         let (process, slot) = (call.op.process, call.slot);
-        self.end_turn(index);
+        self.note_release(index);
         self.calls.forget(index);
         self.trace.note(self.now, [16, process as u64, index as u64], || format!("call {index} releases"));
         self.step(process, if is_kept { Event::Finish { slot } } else { Event::Release { slot } });
