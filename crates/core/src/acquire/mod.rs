@@ -1,7 +1,6 @@
 //! One acquire call, until JavaScript has the lock or the failure: its rounds, and the sleeps between them. Each round asks for a
 //! lock of its own. JavaScript's `attempts` are this call's rounds.
 
-pub(crate) mod admission;
 pub(crate) mod failure;
 mod fencing;
 mod intent;

@@ -14,7 +14,7 @@ use crate::acquire::{Acquisition, NextAction};
 use crate::api::{AcquireParams, ClientEventKind, ClientId, Event, FailureReport, InspectedNode, Slot};
 use crate::client_state::ClientState;
 use crate::config::{Config, RetryPolicy};
-use crate::context::{CallContext, EngineContext, MARKING, MEMBERSHIP_SLOT, OrphanedLock, READING};
+use crate::context::{CallContext, EngineContext, MARKING, OrphanedLock, READING};
 use crate::engine::connect::ConnectCall;
 use crate::engine::inspect::Inspection;
 pub use crate::engine::output::Grant;
@@ -27,7 +27,7 @@ use crate::prelude::*;
 use crate::protocol::{MembershipReply, Notification, Reply, ReplyEnvelope, RequestId};
 use crate::queue::remote::{ENQUEUE_SEQ_FLAG, NotifyTask};
 use crate::queue::time_slice::TimeSlice;
-use crate::redlock::context::{NO_REPLY_SEQ, RedlockContext};
+use crate::redlock::context::{MEMBERSHIP_SLOT, NO_REPLY_SEQ, RedlockContext};
 use crate::redlock::replication::{ACQUIRE_SEQ, ReplicatedLock};
 use crate::slab::{Slab, SlotKey};
 use crate::time::Instant;
@@ -192,7 +192,7 @@ impl Engine {
                 reply => attempt.answer_late(&mut self.context.for_call(to, platform), node, number, &reply),
             },
             Some(SlotState::Notifying(calling)) => {
-                if calling.answer(&self.context, &answer.reply) {
+                if calling.answer(&self.context.redlock, &answer.reply) {
                     self.timers.set(slot, calling.timer());
                 } else {
                     self.free(to);
@@ -323,10 +323,10 @@ impl Engine {
                     }
                 }
                 Some(SlotState::Release(_)) => self.step_release(slot_key, Release::tick),
-                Some(SlotState::Notifying(calling)) if calling.is_over(&self.context) => {
+                Some(SlotState::Notifying(calling)) if calling.is_over(&self.context.local_queues) => {
                     self.free(slot_key);
                 }
-                Some(SlotState::Notifying(calling)) => calling.tick(&mut self.context, slot_key),
+                Some(SlotState::Notifying(calling)) => calling.tick(&mut self.context.redlock, slot_key),
                 Some(SlotState::Connecting(_) | SlotState::Inspection(_)) => {
                     self.start_if_connected(platform, slot_key)
                 }

@@ -4,10 +4,10 @@
 //! then sends those requests, and starts the waiters as far as their local queues and the admission window allow.
 
 use crate::acquire::Acquisition;
-use crate::acquire::admission::RoundId;
 use crate::engine::{Engine, SlotState};
 use crate::platform::Platform;
 use crate::prelude::*;
+use crate::queue::admission::RoundId;
 use crate::slab::{Slab, SlotKey};
 use crate::time::Instant;
 
@@ -60,13 +60,14 @@ impl Engine {
     fn flush_queue_commands(&mut self) {
         while let Some(mut calling) = self.context.pending_notifies.pop() {
             let slot = self.context.redlock.slots.allocate(None);
-            calling.tick(&mut self.context, slot);
+            calling.tick(&mut self.context.redlock, slot);
             self.timers.set(slot.slot, calling.timer());
             self.slots.insert(slot, SlotState::Notifying(calling));
         }
         // A call may have left its queues because it enters them by another name.
         for entering in core::mem::take(&mut self.context.pending_enqueues) {
-            entering.enter(&mut self.context);
+            let waiter = self.context.waiter_id(entering.node, entering.client, entering.call);
+            entering.enter(&mut self.context.redlock, waiter);
         }
     }
 

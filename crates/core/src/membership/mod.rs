@@ -6,6 +6,7 @@
 //! providers bill for each command. Then its next lock is like its first one. Servers are compared by their `run_id`: a name may lead to
 //! two servers, and a server may have two names.
 
+pub(crate) mod probation;
 pub(crate) mod record;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -23,7 +24,7 @@ use crate::prelude::*;
 use crate::time::Instant;
 
 const SYNC_INTERVAL: Duration = Duration::from_secs(20);
-/// While no quorum votes, because servers are on [probation](crate::nodes::probation).
+/// While no quorum votes, because servers are on [probation](crate::membership::probation).
 const READ_EVERY: Duration = Duration::from_secs(1);
 /// While no call of this process wants or holds a lock.
 const IDLE_SYNC_INTERVAL: Duration = Duration::from_secs(600);
@@ -111,7 +112,7 @@ pub(crate) struct MembershipTracker {
     /// The nodes that have not reported their lists to a new client yet. No round begins while there are any.
     awaited: NodeMask,
     next: Instant,
-    /// When all records must be read again for a server on [probation](crate::nodes::probation).
+    /// When all records must be read again for a server on [probation](crate::membership::probation).
     rereads: BTreeSet<Instant>,
     /// A call has wanted a lock since the last report.
     is_used: bool,

@@ -2,7 +2,6 @@
 
 pub(crate) mod identity;
 pub(crate) mod mask;
-pub(crate) mod probation;
 pub(crate) mod quarantine;
 pub(crate) mod status;
 pub(crate) mod table;

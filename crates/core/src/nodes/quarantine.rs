@@ -4,10 +4,10 @@
 
 use core::time::Duration;
 
+use crate::config::timing::MAX_ROUND_DURATION;
 use crate::config::{Config, RestartGuard};
 use crate::fencing::MAX_TOKEN_SKEW_US;
 use crate::nodes::identity::ServerIdentity;
-use crate::redlock::timing::MAX_ROUND_DURATION;
 use crate::time::Instant;
 
 /// Uptimes are in whole seconds.
@@ -63,7 +63,7 @@ impl Config {
         may_lack_keys.then(|| now + RECLAIM_PERIOD)
     }
 
-    /// Until when a server that has just been reached for the first time is on [probation](crate::nodes::probation), if it is young enough.
+    /// Until when a server that has just been reached for the first time is on [probation](crate::membership::probation), if it is young enough.
     pub(crate) fn probation_end(&self, now: Instant, identity: &ServerIdentity) -> Option<Instant> {
         let has_records = self.tracks_membership && identity.run_id.is_some();
         let uptime = identity.uptime.filter(|_| has_records && self.restart_guard == RestartGuard::Observed)?;

@@ -34,7 +34,7 @@ struct NodeEntry {
     has_restarted: bool,
     /// At the first contact, the server may have lost its keys just before. Holders bring them back until then.
     reclaim_end: Instant,
-    /// The server was young at the first contact, and casts no vote before that, unless the records vouch for it. See [`crate::nodes::probation`].
+    /// The server was young at the first contact, and casts no vote before that, unless the records vouch for it. See [`crate::membership::probation`].
     probation_end: Instant,
     /// Only records that were asked for from then on can show that the server has forgotten nothing.
     evidence_from: Instant,

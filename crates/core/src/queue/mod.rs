@@ -17,6 +17,7 @@
 //! When a call releases its lock, the next one in line gets it without a request, until the turn of this process is over. A call with
 //! `wait: 0` skips 1, 2 and 6: it does not wait for other holders.
 
+pub(crate) mod admission;
 pub(crate) mod local;
 pub(crate) mod remote;
 pub(crate) mod time_slice;

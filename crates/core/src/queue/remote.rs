@@ -10,14 +10,12 @@ use alloc::sync::Arc;
 use core::time::Duration;
 
 use crate::api::ClientId;
-use crate::context::EngineContext;
-use crate::id::{LockId, subscriber_name};
+use crate::id::LockId;
 use crate::keys::Keys;
-use crate::nodes::mask::NodeMask;
 use crate::nodes::table::NodeTable;
-use crate::protocol::{Command, INTENT_KEY_SUFFIX, Reply};
-use crate::queue::local::parse_permit_key;
-use crate::redlock::replication::ReplicatedLock;
+use crate::protocol::{Command, Reply};
+use crate::queue::local::{LocalQueues, parse_permit_key};
+use crate::redlock::context::RedlockContext;
 use crate::slab::SlotKey;
 use crate::time::Instant;
 
@@ -50,10 +48,9 @@ pub(crate) struct PendingEnqueue {
 }
 
 impl PendingEnqueue {
-    pub(crate) fn enter(self, context: &mut EngineContext) {
+    pub(crate) fn enter(self, context: &mut RedlockContext, seat: LockId) {
         let command = Command::Enqueue { waited_us: self.waited.as_micros() as u64, shared: self.shared };
-        let seat = context.waiter_id(self.node, self.client, self.call);
-        context.redlock.send_control(self.node, self.call, ENQUEUE_SEQ_FLAG | self.round, command, &self.keys, seat);
+        context.send_control(self.node, self.call, ENQUEUE_SEQ_FLAG | self.round, command, &self.keys, seat);
     }
 }
 
@@ -76,29 +73,35 @@ impl NotifyTask {
         Self { node, keys, seat: leaving, may_be_late: false, since: now, at: now }
     }
 
+    /// The waiter in `seat` was notified at `since`. The task skips that waiter if it does not acquire in time.
+    pub(crate) fn watch(nodes: &NodeTable, node: usize, key: Arc<str>, seat: LockId, since: Instant) -> Self {
+        let at = since + notify_timeout(nodes);
+        Self { node, keys: Keys::One(key), seat, may_be_late: true, since, at }
+    }
+
     pub(crate) fn timer(&self) -> Instant {
         self.at
     }
 
     /// Whether nothing is left to do: this process has had the lock again, so the one that was called has had it, too.
-    pub(crate) fn is_over(&self, context: &EngineContext) -> bool {
-        self.may_be_late && self.keys.iter().all(|key| context.local_queues.acquired_since(key, self.since))
+    pub(crate) fn is_over(&self, local_queues: &LocalQueues) -> bool {
+        self.may_be_late && self.keys.iter().all(|key| local_queues.acquired_since(key, self.since))
     }
 
-    pub(crate) fn tick(&mut self, context: &mut EngineContext, own: SlotKey) {
-        if context.now() >= self.at {
+    pub(crate) fn tick(&mut self, context: &mut RedlockContext, own: SlotKey) {
+        if context.now >= self.at {
             self.at = Instant::NEVER;
             let command = Command::NotifyNext { evict_unresponsive: self.may_be_late };
-            context.redlock.send_control(self.node, own, 0, command, &self.keys, self.seat);
+            context.send_control(self.node, own, 0, command, &self.keys, self.seat);
         }
     }
 
     /// Returns false if nothing is left to do: the lock is taken, or nobody waits.
-    pub(crate) fn answer(&mut self, context: &EngineContext, reply: &Reply) -> bool {
+    pub(crate) fn answer(&mut self, context: &RedlockContext, reply: &Reply) -> bool {
         let called = if let Reply::Notified { seats, .. } = reply { seats.first() } else { None };
         if let Some((_, seat)) = called {
             (self.seat, self.may_be_late, self.since, self.at) =
-                (*seat, true, context.now(), context.now() + context.late_after());
+                (*seat, true, context.now, context.now + notify_timeout(&context.nodes));
         }
         called.is_some()
     }
@@ -119,70 +122,7 @@ pub(crate) fn queue_node(nodes: &NodeTable, key: &str) -> Option<usize> {
     order.find(|node| !nodes.is_slow(*node)).or(first)
 }
 
-impl EngineContext {
-    /// The seat of a call in the queues of a node.
-    pub(crate) fn waiter_id(&self, node: usize, client: ClientId, SlotKey { slot, generation }: SlotKey) -> LockId {
-        let connection = self.subscriptions[node].flatten().unwrap_or_default();
-        LockId::seat(
-            subscriber_name(connection, self.key_prefix(client)),
-            u64::from(slot) << 32 | u64::from(generation),
-        )
-    }
-
-    /// The node that calls waiting processes when this key is free. `None` if it cannot notify this client.
-    pub(crate) fn subscribed_queue_node(&self, client: ClientId, key: &str) -> Option<usize> {
-        let refusing = self.refused_prefixes.get(self.key_prefix(client)).copied().unwrap_or_default();
-        queue_node(&self.nodes(), key)
-            .filter(|node| self.subscriptions[*node].flatten().is_some() && !refusing.contains(*node))
-    }
-
-    /// Whether some node cannot notify this client. Other processes with the same rights then poll for its keys.
-    pub(crate) fn must_poll(&self, client: ClientId) -> bool {
-        self.subscriptions.contains(&Some(None)) || self.refused_prefixes.contains_key(self.key_prefix(client))
-    }
-
-    /// Notes that a node does not let this client use its queues.
-    pub(crate) fn refuse_queues(&mut self, node: usize, client: ClientId) {
-        let key_prefix = self.key_prefix(client).clone();
-        self.refused_prefixes.entry(key_prefix).or_default().insert(node);
-    }
-
-    /// How long a notified waiter has to take the lock.
-    fn late_after(&self) -> Duration {
-        MIN_NOTIFY_TIMEOUT.max(self.nodes().quorum_rtt() * NOTIFY_TIMEOUT_RTTS)
-    }
-
-    /// The waiter in `seat` has known since `since` that the key is free. If it does not take the key in time, the next one is notified.
-    pub(crate) fn skip_if_late(&mut self, node: usize, key: Arc<str>, seat: LockId, since: Instant) {
-        let at = since + self.late_after();
-        self.pending_notifies.push(NotifyTask { node, keys: Keys::One(key), seat, may_be_late: true, since, at });
-    }
-
-    /// A lock of this process ends. The nodes with the queues for its keys call the next process.
-    pub(crate) fn notify_nodes(&self, keys: &Keys) -> NodeMask {
-        keys.iter()
-            .filter(|key| !key.ends_with(INTENT_KEY_SUFFIX))
-            .filter_map(|key| queue_node(&self.nodes(), key))
-            .collect()
-    }
-
-    /// A node has released a lock of this process, and may have called others.
-    pub(crate) fn on_release_reply(&mut self, node: usize, lock: &ReplicatedLock, reply: &Reply) {
-        let seats: &[_] = if let Reply::Notified { seats, .. } = reply { seats } else { &[] };
-        for (index, key) in lock.keys.iter_arcs().enumerate() {
-            if queue_node(&self.nodes(), &key) != Some(node) {
-                continue;
-            }
-            let called = seats.iter().find(|(of, _)| *of == index);
-            // While others still share the key, the node calls nobody. Then its answer does not tell whether anybody is waiting.
-            if (called.is_some() || !lock.extra.shared)
-                && let Some(turn) = self.local_queues.turn_of(&key)
-            {
-                turn.on_released(called.is_some());
-            }
-            if let Some((_, seat)) = called {
-                self.skip_if_late(node, key, *seat, self.now());
-            }
-        }
-    }
+/// How long a notified waiter has to take the lock.
+fn notify_timeout(nodes: &NodeTable) -> Duration {
+    MIN_NOTIFY_TIMEOUT.max(nodes.quorum_rtt() * NOTIFY_TIMEOUT_RTTS)
 }

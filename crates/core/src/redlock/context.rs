@@ -2,6 +2,7 @@
 
 use alloc::sync::Arc;
 
+use crate::api::Slot;
 use crate::config::Config;
 use crate::error::NodeError;
 use crate::id::LockId;
@@ -10,9 +11,12 @@ use crate::nodes::table::NodeTable;
 use crate::platform::Platform;
 use crate::prelude::*;
 use crate::protocol::{Command, GrantMark, Request, RequestId, RequestMeta};
-use crate::redlock::release_log::ReleaseLog;
+use crate::redlock::release_log::{ReleaseLog, Released};
 use crate::slab::{SlotAllocator, SlotKey};
 use crate::time::Instant;
+
+/// For requests that belong to no call.
+pub(crate) const MEMBERSHIP_SLOT: SlotKey = SlotKey { slot: Slot::MAX, generation: 0 };
 
 /// Requests whose answers do not matter have this number.
 pub(crate) const NO_REPLY_SEQ: u32 = u32::MAX;
@@ -135,6 +139,19 @@ impl RedlockContext {
             self.send(node, slot_key, number, command, body);
         }
         fault
+    }
+
+    /// Sends the recent releases to a node whose server may have missed them. The newest come first, since their keys would
+    /// block others for longest.
+    pub(crate) fn repeat_releases(&mut self, node: usize) {
+        let log = core::mem::take(&mut self.release_log);
+        let now = self.now;
+
+        for Released { keys, id, shared, .. } in log.iter_unexpired(now) {
+            let extra = RequestMeta { shared: *shared, ..RequestMeta::default() };
+            self.send(node, MEMBERSHIP_SLOT, NO_REPLY_SEQ, Command::Release, RequestBody { keys, id: *id, extra });
+        }
+        self.release_log = log;
     }
 
     /// Takes the requests for a node, and leaves the empty `buffer` in their place.

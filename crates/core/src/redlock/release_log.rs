@@ -11,11 +11,8 @@
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use crate::context::MEMBERSHIP_SLOT;
 use crate::id::LockId;
 use crate::keys::Keys;
-use crate::protocol::{Command, RequestMeta};
-use crate::redlock::context::{NO_REPLY_SEQ, RedlockContext, RequestBody};
 use crate::time::Instant;
 
 /// The log holds at most this many keys. A server deletes as many in some tens of milliseconds.
@@ -59,19 +56,9 @@ impl ReleaseLog {
             self.entries.pop_front();
         }
     }
-}
 
-impl RedlockContext {
-    /// Sends the recent releases to a node whose server may have missed them. The newest come first, since their keys would
-    /// block others for longest.
-    pub(crate) fn repeat_releases(&mut self, node: usize) {
-        let log = core::mem::take(&mut self.release_log);
-        let now = self.now;
-
-        for Released { keys, id, shared, .. } in log.entries.iter().rev().filter(|entry| now < entry.expiry) {
-            let extra = RequestMeta { shared: *shared, ..RequestMeta::default() };
-            self.send(node, MEMBERSHIP_SLOT, NO_REPLY_SEQ, Command::Release, RequestBody { keys, id: *id, extra });
-        }
-        self.release_log = log;
+    /// The releases whose keys may still exist on some server, newest first.
+    pub(super) fn iter_unexpired(&self, now: Instant) -> impl Iterator<Item = &Released> {
+        self.entries.iter().rev().filter(move |entry| now < entry.expiry)
     }
 }

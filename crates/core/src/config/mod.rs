@@ -1,5 +1,7 @@
 //! The settings of an engine.
 
+pub(crate) mod timing;
+
 use alloc::sync::Arc;
 use core::time::Duration;
 
