@@ -3,6 +3,7 @@
 use alloc::sync::Arc;
 use core::time::Duration;
 
+use crate::api::ClientId;
 use crate::error::NodeError;
 use crate::fencing::TokenRange;
 use crate::id::LockId;
@@ -11,12 +12,55 @@ use crate::membership::record::MembershipRecord;
 use crate::nodes::mask::NodeMask;
 use crate::prelude::*;
 
-/// Names the slot that a reply is for, and the number of the request. Nodes send it back as it is.
+/// Routes a reply back to the part of the engine that sent the request.
+///
+/// The id never reaches Redis. The connection keeps it while the request is in flight, and returns it unchanged in the
+/// [`ReplyEnvelope`]. It is not unique: a request that goes to several nodes, or is repeated, may have the same id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RequestId {
+    /// The slot of the lock, call or task that sent the request.
     pub slot: u32,
+    /// The slot's generation at that time, so that a late reply cannot reach a later occupant of the slot.
     pub generation: u32,
-    pub seq: u32,
+    pub kind: RequestKind,
+}
+
+// Each request and each reply carries an id.
+const _: () = assert!(size_of::<RequestId>() <= 16);
+
+/// What the reply to a request is for. The engine dispatches replies by matching on it.
+///
+/// The [`Reply`] alone cannot tell, because an error looks the same for every command. Nor can the [`Command`]: for
+/// example, the reply to [`Command::Release`] matters to a lock that is being released, but not when the release log
+/// repeats the command. Where a reply can become stale, the kind carries the counter by which the receiver notices.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum RequestKind {
+    /// Acquires, extends, repairs or shortens the lock in the slot, or records its tokens. `seq` is the request's
+    /// sequence number within that lock, and starts at 1.
+    Lock { seq: u32 },
+    /// Releases the lock in the slot. Retries need no sequence number, because any successful reply confirms the release.
+    Release,
+    /// Records the tokens of the lock in the slot on a node that missed them. Nothing waits for the reply.
+    RaiseFence,
+    /// Reads who holds the keys of the acquisition in the slot, after its round with this number has failed.
+    GetHolder { round: u32 },
+    /// Adds the acquisition in the slot to a remote queue, or polls its position there. `round` is the number of rounds
+    /// that the acquisition had begun by then.
+    Enqueue { round: u32 },
+    /// Notifies the head of a remote queue, on behalf of the task in the slot.
+    NotifyNext,
+    /// Reads who holds a key, for the `inspect()` call in the slot.
+    Inspect,
+    /// Leaves the [`GrantMark`] of this client. The request belongs to no slot.
+    Mark { client: ClientId },
+    /// Reports this process's membership and reads the membership records. The request belongs to no slot.
+    SyncMembership,
+    /// Only reads the membership records, so the reply does not show whether the node accepts writes. The request
+    /// belongs to no slot.
+    ReadRecords,
+    /// No slot takes the reply. The release log repeats releases in this way. Code that sends requests without an
+    /// engine uses this kind as well.
+    Untracked,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -113,7 +157,7 @@ impl Command {
 
 #[derive(Clone, Debug, Hash)]
 pub struct Request {
-    pub tag: RequestId,
+    pub request_id: RequestId,
     pub command: Command,
     pub keys: Keys,
     pub id: LockId,
@@ -145,7 +189,7 @@ pub(crate) struct RequestMeta {
 
 impl Request {
     pub(crate) fn new(
-        tag: RequestId,
+        request_id: RequestId,
         command: Command,
         keys: Keys,
         id: LockId,
@@ -158,7 +202,7 @@ impl Request {
         let calls = command == Command::Release && extra.notify_nodes.contains(node);
         let passes_gate = extra.was_notified && extra.shared && command.is_acquire();
         let seat = (calls || passes_gate).then_some(extra.seat);
-        Self { tag, command: command.for_mode(extra.shared), keys, id, tokens, seat, unless_marked: None }
+        Self { request_id, command: command.for_mode(extra.shared), keys, id, tokens, seat, unless_marked: None }
     }
 }
 
@@ -329,7 +373,7 @@ impl FromIterator<KeyReply> for Reply {
 
 #[derive(Clone, Debug, Hash)]
 pub struct ReplyEnvelope {
-    pub tag: RequestId,
+    pub request_id: RequestId,
     pub reply: Reply,
 }
 

@@ -8,7 +8,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::task::Poll;
 
 use quorlock_core::{
-    Command, Instant, Keys, LockId, NodeError, ReplyEnvelope, Request, RequestId, TokenRange, subscriber_name,
+    Command, Instant, Keys, LockId, NodeError, ReplyEnvelope, Request, RequestId, RequestKind, TokenRange,
+    subscriber_name,
 };
 
 use crate::connect::Connected;
@@ -68,8 +69,8 @@ pub async fn run_checkup(connected: Connected, key_prefix: &str) -> Result<Check
 }
 
 fn request(command: Command, key: &str, id: LockId) -> Request {
-    let tag = RequestId { slot: 0, generation: 0, seq: 0 };
-    Request { tag, command, keys: Keys::one(key), id, tokens: None, seat: None, unless_marked: None }
+    let request_id = RequestId { slot: 0, generation: 0, kind: RequestKind::Untracked };
+    Request { request_id, command, keys: Keys::one(key), id, tokens: None, seat: None, unless_marked: None }
 }
 
 /// Sends a request, and returns the fault in its reply.

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use quorlock_core::{
     Command, GrantMark, INTENT_KEY_SUFFIX, Instant, Keys, LockId, MAX_TOKEN_SKEW_US, Membership, MembershipRecord,
-    MemoryServer, Reply, ReplyEnvelope, Request, RequestId, SHARED_VALUE_SUFFIX, SharedCommand, StoredKey, StoredValue,
-    TokenRange,
+    MemoryServer, Reply, ReplyEnvelope, Request, RequestId, RequestKind, SHARED_VALUE_SUFFIX, SharedCommand, StoredKey,
+    StoredValue, TokenRange,
 };
 use quorlock_redis::{Address, Options, RedisNode, connect};
 
@@ -159,7 +159,7 @@ impl Pair {
                 self.real.woken().await;
             }
         }
-        answers.sort_by_key(|answer| answer.tag.slot);
+        answers.sort_by_key(|answer| answer.request_id.slot);
         answers.into_iter().map(|answer| answer.reply).collect()
     }
 
@@ -229,9 +229,10 @@ impl Pair {
                 first_seen_s: rng.below(9) as u32,
                 last_seen_s: rng.below(9) as u32,
             };
-            let (tag, keys) = (RequestId { slot, generation: 0, seq: 0 }, Keys::one(":quorlock:nodes"));
+            let (request_id, keys) =
+                (RequestId { slot, generation: 0, kind: RequestKind::Untracked }, Keys::one(":quorlock:nodes"));
             return Request {
-                tag,
+                request_id,
                 command: if rng.percent(30) { Command::ReadRecords } else { Command::SyncMembership(Box::new(entry)) },
                 keys,
                 id,
@@ -242,8 +243,9 @@ impl Pair {
         }
         if rng.percent(5) {
             let command = Command::Mark(draw_mark(rng).incarnation);
-            let (tag, keys) = (RequestId { slot, generation: 0, seq: 0 }, Keys::one(MARK_KEY));
-            return Request { tag, command, keys, id, tokens: None, seat: None, unless_marked: None };
+            let (request_id, keys) =
+                (RequestId { slot, generation: 0, kind: RequestKind::Untracked }, Keys::one(MARK_KEY));
+            return Request { request_id, command, keys, id, tokens: None, seat: None, unless_marked: None };
         }
         let ttl_ms = rng.between(1, 3000);
         let command = match rng.below(22) {
@@ -294,7 +296,15 @@ impl Pair {
         let may_restore =
             matches!(command, Command::Repair { ttl_ms: 1.. } | Command::Shared(SharedCommand::Extend { .. }));
         let unless_marked = (may_restore && rng.percent(50)).then(|| Arc::new(draw_mark(rng)));
-        Request { tag: RequestId { slot, generation: 0, seq: 0 }, command, keys, id, tokens, seat: None, unless_marked }
+        Request {
+            request_id: RequestId { slot, generation: 0, kind: RequestKind::Untracked },
+            command,
+            keys,
+            id,
+            tokens,
+            seat: None,
+            unless_marked,
+        }
     }
 
     /// Draws tokens near each limit: near the fence, and near what the server's clock allows.

@@ -16,7 +16,7 @@ use crate::fencing::TokenRange;
 use crate::keys::Keys;
 use crate::nodes::mask::NodeMask;
 use crate::prelude::*;
-use crate::protocol::{KeyState, Reply, RequestMeta, TokenRejection};
+use crate::protocol::{KeyState, Reply, RequestKind, RequestMeta, TokenRejection};
 use crate::queue::local::QueueHandle;
 use crate::redlock::lease::QuorumLease;
 use crate::redlock::replication::ReplicatedLock;
@@ -321,10 +321,10 @@ impl Acquisition {
         &mut self,
         context: &mut CallContext<'_>,
         node: usize,
-        number: u32,
+        kind: RequestKind,
         reply: &Reply,
     ) -> NextAction {
-        if !self.round.on_reply(&mut context.engine.redlock, node, number, reply) {
+        if !self.round.on_reply(&mut context.engine.redlock, node, kind, reply) {
             return NextAction::Wait(self.timer());
         }
         self.note_tokens(node, reply);
@@ -343,7 +343,7 @@ impl Acquisition {
             ballot.record(node, yes, no, fault.clone());
             if no != 0 && !is_asked {
                 let call = context.call;
-                context.engine.redlock.probe(node, call, self.rounds, &self.keys);
+                context.engine.redlock.probe(node, call, RequestKind::GetHolder { round: self.rounds }, &self.keys);
             }
         }
     }
@@ -512,7 +512,7 @@ impl Acquisition {
             // A node that granted one place, or has not answered yet, still knows which other places are free.
             let is_asked = if self.reads_all_permits() { vote.fault.is_none() } else { vote.refused != 0 };
             if is_asked {
-                context.engine.redlock.probe(node, call, self.rounds, &keys);
+                context.engine.redlock.probe(node, call, RequestKind::GetHolder { round: self.rounds }, &keys);
             }
         }
         let mut ballot = self.round.ballot().clone();

@@ -6,7 +6,7 @@ use crate::engine::{Engine, SlotState};
 use crate::error::NodeError;
 use crate::keys::Keys;
 use crate::prelude::*;
-use crate::protocol::{KeyState, Reply};
+use crate::protocol::{KeyState, Reply, RequestKind};
 use crate::slab::SlotKey;
 use crate::time::Instant;
 
@@ -35,7 +35,7 @@ impl Inspection {
         for (node, found) in self.found.iter_mut().enumerate() {
             // A node that can be reached answers, even if it does not vote.
             if context.nodes().is_reachable(node) {
-                context.redlock.probe(node, slot_key, 0, &self.keys);
+                context.redlock.probe(node, slot_key, RequestKind::Inspect, &self.keys);
                 *found = None;
             } else {
                 *found = context.nodes().fault_at(node, context.now()).map(KeyState::Faulted);

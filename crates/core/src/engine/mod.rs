@@ -14,7 +14,7 @@ use crate::acquire::{Acquisition, NextAction};
 use crate::api::{AcquireParams, ClientEventKind, ClientId, Event, FailureReport, InspectedNode, Slot};
 use crate::client_state::ClientState;
 use crate::config::{Config, RetryPolicy};
-use crate::context::{CallContext, EngineContext, MARKING, OrphanedLock, READING};
+use crate::context::{CallContext, EngineContext, OrphanedLock};
 use crate::engine::connect::ConnectCall;
 use crate::engine::inspect::Inspection;
 pub use crate::engine::output::Grant;
@@ -24,11 +24,11 @@ use crate::held::LocalLease;
 use crate::held::release::Release;
 use crate::platform::Platform;
 use crate::prelude::*;
-use crate::protocol::{MembershipReply, Notification, Reply, ReplyEnvelope, RequestId};
-use crate::queue::remote::{ENQUEUE_SEQ_FLAG, NotifyTask};
+use crate::protocol::{MembershipReply, Notification, Reply, ReplyEnvelope, RequestId, RequestKind};
+use crate::queue::remote::NotifyTask;
 use crate::queue::time_slice::TimeSlice;
-use crate::redlock::context::{MEMBERSHIP_SLOT, NO_REPLY_SEQ, RedlockContext};
-use crate::redlock::replication::{ACQUIRE_SEQ, ReplicatedLock};
+use crate::redlock::context::RedlockContext;
+use crate::redlock::replication::ACQUIRE_SEQ;
 use crate::slab::{Slab, SlotKey};
 use crate::time::Instant;
 use crate::timers::Timers;
@@ -139,70 +139,86 @@ impl Engine {
         }
     }
 
+    /// Passes a reply to the part of the engine that sent the request. The reply is dropped if that slot has moved on.
     fn on_reply(&mut self, platform: &mut dyn Platform, node: usize, answer: ReplyEnvelope) {
-        let RequestId { slot, generation, seq: number } = answer.tag;
-        let to = SlotKey { slot, generation };
-        // A fault may come from this process's end of the connection.
+        let RequestId { slot, generation, kind } = answer.request_id;
+        let sender = SlotKey { slot, generation };
+
+        // An error may come from this process's end of the connection, so it does not show that the node is alive.
         if !matches!(answer.reply, Reply::Voted { fault: Some(_), .. }) {
             self.context.redlock.nodes.note_heard(node, self.context.redlock.now);
         }
-        if to == MEMBERSHIP_SLOT && number == NO_REPLY_SEQ {
-            return;
+
+        match kind {
+            RequestKind::Lock { .. } | RequestKind::Release | RequestKind::RaiseFence => {
+                self.on_lock_reply(platform, node, sender, &answer);
+            }
+            RequestKind::GetHolder { round } => match answer.reply {
+                Reply::Holders(holders) => self.step_attempt(platform, sender, |attempt, context| {
+                    attempt.on_holders(context, node, round, holders)
+                }),
+                // The read has failed, and its error replaces the node's vote in that round.
+                reply => self.on_late_vote(platform, node, sender, round, &reply),
+            },
+            RequestKind::Enqueue { round } => self.step_attempt(platform, sender, |attempt, context| {
+                attempt.on_enqueued(context, node, round, &answer.reply)
+            }),
+            RequestKind::NotifyNext => self.on_notify_reply(sender, &answer.reply),
+            RequestKind::Inspect => {
+                if let Some(SlotState::Inspection(inspection)) = self.slots.get_mut(sender) {
+                    inspection.answer(node, answer.reply);
+                    self.update_inspection(sender);
+                }
+            }
+            RequestKind::Mark { client } => self.on_marked(node, client, &answer.reply),
+            RequestKind::SyncMembership | RequestKind::ReadRecords => {
+                let has_written = kind == RequestKind::SyncMembership;
+                self.on_membership_reply(platform, node, answer.reply, has_written);
+            }
+            RequestKind::Untracked => {}
         }
-        if to == MEMBERSHIP_SLOT && number & MARKING != 0 {
-            return self.on_marked(node, number ^ MARKING, &answer.reply);
-        }
-        if to == MEMBERSHIP_SLOT {
-            return self.on_membership_reply(platform, node, answer.reply, number != READING);
-        }
-        self.note_vote(platform, node, &answer);
-        match self.slots.get_mut(to) {
-            Some(SlotState::Voting(call)) => {
-                let call = *call;
+    }
+
+    /// Passes a reply to the lock's present owner: a round, a lease or a release. A lock keeps its slot for life, so the
+    /// owner may have changed since the request was sent.
+    fn on_lock_reply(&mut self, platform: &mut dyn Platform, node: usize, lock: SlotKey, answer: &ReplyEnvelope) {
+        let kind = answer.request_id.kind;
+        self.note_vote(platform, node, answer);
+
+        match self.slots.get(lock) {
+            Some(&SlotState::Voting(call)) => {
                 self.step_attempt(platform, call, |attempt, context| {
-                    attempt.answer(context, node, number, &answer.reply)
+                    attempt.answer(context, node, kind, &answer.reply)
                 });
             }
             Some(SlotState::Lease(_)) => {
-                self.step_lease(platform, to, |lease, context| lease.answer(context, node, &answer))
+                self.step_lease(platform, lock, |lease, context| lease.answer(context, node, answer));
             }
             Some(SlotState::Release(release)) => match release.asked_by {
-                Some((call, round)) if !ReplicatedLock::is_release_seq(number) => {
-                    if let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(call) {
-                        attempt.answer_late(&mut self.context.for_call(call, platform), node, round, &answer.reply);
-                    }
+                Some((call, round)) if kind != RequestKind::Release => {
+                    self.on_late_vote(platform, node, call, round, &answer.reply);
                 }
-                _ => self.step_release(to, |release, context| release.answer(context, node, &answer)),
+                _ => self.step_release(lock, |release, context| release.answer(context, node, answer)),
             },
-            // The call has asked who holds its keys.
-            Some(SlotState::Attempt(attempt)) => match answer.reply {
-                Reply::Holders(found) => {
-                    let step = attempt.on_holders(&mut self.context.for_call(to, platform), node, number, found);
-                    self.apply_step(platform, to, step);
-                }
-                reply if number & ENQUEUE_SEQ_FLAG != 0 => {
-                    let step = attempt.on_enqueued(
-                        &mut self.context.for_call(to, platform),
-                        node,
-                        number ^ ENQUEUE_SEQ_FLAG,
-                        &reply,
-                    );
-                    self.apply_step(platform, to, step);
-                }
-                reply => attempt.answer_late(&mut self.context.for_call(to, platform), node, number, &reply),
-            },
-            Some(SlotState::Notifying(calling)) => {
-                if calling.answer(&self.context.redlock, &answer.reply) {
-                    self.timers.set(slot, calling.timer());
-                } else {
-                    self.free(to);
-                }
-            }
-            Some(SlotState::Inspection(inspection)) => {
-                inspection.answer(node, answer.reply);
-                self.update_inspection(to);
-            }
             _ => {}
+        }
+    }
+
+    /// Tells an acquisition what a node has replied after the round had already failed.
+    fn on_late_vote(&mut self, platform: &mut dyn Platform, node: usize, call: SlotKey, round: u32, reply: &Reply) {
+        if let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(call) {
+            attempt.answer_late(&mut self.context.for_call(call, platform), node, round, reply);
+        }
+    }
+
+    /// Sets the timer of a task that has notified a waiter, or ends the task if no waiter was notified.
+    fn on_notify_reply(&mut self, slot_key: SlotKey, reply: &Reply) {
+        let Some(SlotState::Notifying(task)) = self.slots.get_mut(slot_key) else { return };
+
+        if task.answer(&self.context.redlock, reply) {
+            self.timers.set(slot_key.slot, task.timer());
+        } else {
+            self.free(slot_key);
         }
     }
 
@@ -238,13 +254,14 @@ impl Engine {
     /// The answer may show that the node refuses all locks, or that it grants some again.
     fn note_vote(&mut self, platform: &mut dyn Platform, node: usize, answer: &ReplyEnvelope) {
         let Some((_, _, fault)) = answer.reply.votes() else { return };
-        let RequestId { slot, generation, seq: number } = answer.tag;
+        let RequestId { slot, generation, kind } = answer.request_id;
         let is_vote = match self.slots.get(SlotKey { slot, generation }) {
             Some(SlotState::Voting(_)) => true,
-            Some(SlotState::Lease(lease)) => lease.hold.lock().is_asked_to_grant(node, number),
+            Some(SlotState::Lease(lease)) => lease.hold.lock().is_asked_to_grant(node, kind),
             // A node far away may answer only once its votes are no longer needed.
             Some(SlotState::Release(release)) => {
-                number == ACQUIRE_SEQ || release.asked_by.is_some() && !ReplicatedLock::is_release_seq(number)
+                kind == RequestKind::Lock { seq: ACQUIRE_SEQ }
+                    || release.asked_by.is_some() && kind != RequestKind::Release
             }
             _ => false,
         };
@@ -255,10 +272,10 @@ impl Engine {
     }
 
     /// If a client's mark has not reached the node, it is sent again before the next round, unless an ACL denies it.
-    fn on_marked(&mut self, node: usize, client: u32, reply: &Reply) {
+    fn on_marked(&mut self, node: usize, client: ClientId, reply: &Reply) {
         if let Reply::Voted { fault: Some(fault), .. } = reply
             && !fault.is_permanent()
-            && let Some(client) = self.context.clients.get_mut(client as usize)
+            && let Some(client) = self.context.clients.get_mut(usize::from(client))
         {
             client.marked.remove(node);
         }

@@ -6,8 +6,7 @@
 use crate::api::{ClientEventKind, LossReason, ReleaseResult};
 use crate::context::{EngineContext, OrphanedLock};
 use crate::nodes::mask::NodeMask;
-use crate::protocol::{Reply, ReplyEnvelope};
-use crate::redlock::context::NO_REPLY_SEQ;
+use crate::protocol::{Reply, ReplyEnvelope, RequestKind};
 use crate::redlock::replication::{Comeback, ReplicatedLock};
 use crate::redlock::tally::{Tally, VoteResult};
 use crate::slab::SlotKey;
@@ -54,10 +53,10 @@ impl Release {
     }
 
     pub(crate) fn answer(&mut self, context: &mut EngineContext, node: usize, answer: &ReplyEnvelope) {
-        let number = answer.tag.seq;
-        if !ReplicatedLock::is_release_seq(number) {
+        let kind = answer.request_id.kind;
+        if kind != RequestKind::Release {
             // The node answers a request from before the release.
-            let vote = answer.reply.votes().filter(|_| number != NO_REPLY_SEQ);
+            let vote = if kind == RequestKind::RaiseFence { None } else { answer.reply.votes() };
             if vote.is_some() && answer.reply.recorded() != self.lock.keys.mask() {
                 raise_fence(context, &self.lock, node, matches!(vote, Some((_, _, None))));
             }

@@ -13,7 +13,7 @@ use crate::api::ClientId;
 use crate::id::LockId;
 use crate::keys::Keys;
 use crate::nodes::table::NodeTable;
-use crate::protocol::{Command, Reply};
+use crate::protocol::{Command, Reply, RequestKind};
 use crate::queue::local::{LocalQueues, parse_permit_key};
 use crate::redlock::context::RedlockContext;
 use crate::slab::SlotKey;
@@ -23,9 +23,6 @@ use crate::time::Instant;
 const MIN_NOTIFY_TIMEOUT: Duration = Duration::from_millis(20);
 /// The call and the request for the lock take about one round trip, if both machines are as far from the node.
 const NOTIFY_TIMEOUT_RTTS: u32 = 4;
-
-/// Marks the numbers of requests to enter a queue. The rest is the number of the call's last round.
-pub(crate) const ENQUEUE_SEQ_FLAG: u32 = 1 << 31;
 
 /// The call that has this seat.
 pub(crate) fn call_with(seat: LockId) -> SlotKey {
@@ -50,7 +47,8 @@ pub(crate) struct PendingEnqueue {
 impl PendingEnqueue {
     pub(crate) fn enter(self, context: &mut RedlockContext, seat: LockId) {
         let command = Command::Enqueue { waited_us: self.waited.as_micros() as u64, shared: self.shared };
-        context.send_control(self.node, self.call, ENQUEUE_SEQ_FLAG | self.round, command, &self.keys, seat);
+        let kind = RequestKind::Enqueue { round: self.round };
+        context.send_control(self.node, self.call, kind, command, &self.keys, seat);
     }
 }
 
@@ -92,7 +90,7 @@ impl NotifyTask {
         if context.now >= self.at {
             self.at = Instant::NEVER;
             let command = Command::NotifyNext { evict_unresponsive: self.may_be_late };
-            context.send_control(self.node, own, 0, command, &self.keys, self.seat);
+            context.send_control(self.node, own, RequestKind::NotifyNext, command, &self.keys, self.seat);
         }
     }
 

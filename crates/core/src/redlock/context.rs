@@ -10,16 +10,13 @@ use crate::keys::Keys;
 use crate::nodes::table::NodeTable;
 use crate::platform::Platform;
 use crate::prelude::*;
-use crate::protocol::{Command, GrantMark, Request, RequestId, RequestMeta};
+use crate::protocol::{Command, GrantMark, Request, RequestId, RequestKind, RequestMeta};
 use crate::redlock::release_log::{ReleaseLog, Released};
 use crate::slab::{SlotAllocator, SlotKey};
 use crate::time::Instant;
 
 /// For requests that belong to no call.
 pub(crate) const MEMBERSHIP_SLOT: SlotKey = SlotKey { slot: Slot::MAX, generation: 0 };
-
-/// Requests whose answers do not matter have this number.
-pub(crate) const NO_REPLY_SEQ: u32 = u32::MAX;
 
 #[derive(Clone, Debug)]
 pub(crate) struct RedlockContext {
@@ -79,31 +76,32 @@ impl RedlockContext {
         &mut self,
         node: usize,
         slot_key: SlotKey,
-        number: u32,
+        kind: RequestKind,
         command: Command,
         body: RequestBody<'_>,
     ) {
-        let tag = RequestId { slot: slot_key.slot, generation: slot_key.generation, seq: number };
-        self.requests[node].push(Request::new(tag, command, body.keys.clone(), body.id, body.extra, node));
+        let request_id = RequestId { slot: slot_key.slot, generation: slot_key.generation, kind };
+        self.requests[node].push(Request::new(request_id, command, body.keys.clone(), body.id, body.extra, node));
     }
 
     /// Sends a request that restores keys, unless the node has this mark.
     pub(super) fn send_unless_marked(
         &mut self,
         node: usize,
-        (slot_key, number): (SlotKey, u32),
+        slot_key: SlotKey,
+        kind: RequestKind,
         command: Command,
         body: RequestBody<'_>,
         mark: Option<GrantMark>,
     ) {
-        let tag = RequestId { slot: slot_key.slot, generation: slot_key.generation, seq: number };
-        let request = Request::new(tag, command, body.keys.clone(), body.id, body.extra, node);
+        let request_id = RequestId { slot: slot_key.slot, generation: slot_key.generation, kind };
+        let request = Request::new(request_id, command, body.keys.clone(), body.id, body.extra, node);
         self.requests[node].push(Request { unless_marked: mark.map(Arc::new), ..request });
     }
 
     /// Asks a node who holds the keys.
-    pub(crate) fn probe(&mut self, node: usize, slot_key: SlotKey, number: u32, keys: &Keys) {
-        self.send(node, slot_key, number, Command::GetHolder, RequestBody::for_keys(keys));
+    pub(crate) fn probe(&mut self, node: usize, slot_key: SlotKey, kind: RequestKind, keys: &Keys) {
+        self.send(node, slot_key, kind, Command::GetHolder, RequestBody::for_keys(keys));
     }
 
     /// Sends a request that changes no lock.
@@ -111,12 +109,12 @@ impl RedlockContext {
         &mut self,
         node: usize,
         slot_key: SlotKey,
-        number: u32,
+        kind: RequestKind,
         command: Command,
         keys: &Keys,
         id: LockId,
     ) {
-        self.send(node, slot_key, number, command, RequestBody { id, ..RequestBody::for_keys(keys) });
+        self.send(node, slot_key, kind, command, RequestBody { id, ..RequestBody::for_keys(keys) });
     }
 
     /// Sends a request, if the node can be reached. A node in quarantine is not asked for a new lock: a holder may be bringing its
@@ -125,7 +123,7 @@ impl RedlockContext {
         &mut self,
         node: usize,
         slot_key: SlotKey,
-        number: u32,
+        kind: RequestKind,
         command: Command,
         body: RequestBody<'_>,
     ) -> Option<NodeError> {
@@ -136,7 +134,7 @@ impl RedlockContext {
         }
         let is_refused = command.is_acquire() && self.nodes.is_quarantined(node);
         if self.nodes.is_reachable(node) && !is_refused {
-            self.send(node, slot_key, number, command, body);
+            self.send(node, slot_key, kind, command, body);
         }
         fault
     }
@@ -149,7 +147,13 @@ impl RedlockContext {
 
         for Released { keys, id, shared, .. } in log.iter_unexpired(now) {
             let extra = RequestMeta { shared: *shared, ..RequestMeta::default() };
-            self.send(node, MEMBERSHIP_SLOT, NO_REPLY_SEQ, Command::Release, RequestBody { keys, id: *id, extra });
+            self.send(
+                node,
+                MEMBERSHIP_SLOT,
+                RequestKind::Untracked,
+                Command::Release,
+                RequestBody { keys, id: *id, extra },
+            );
         }
         self.release_log = log;
     }
@@ -163,10 +167,10 @@ impl RedlockContext {
         !self.requests[node].is_empty()
     }
 
-    /// The node's connection has ended. Returns the tags of the requests to acquire that were not sent on it.
+    /// The node's connection has ended. Returns the ids of the requests to acquire that were not sent on it.
     pub(crate) fn take_unsent(&mut self, node: usize) -> Vec<RequestId> {
         let is_acquire = |request: &mut Request| request.command.is_acquire();
-        self.requests[node].extract_if(.., is_acquire).map(|request| request.tag).collect()
+        self.requests[node].extract_if(.., is_acquire).map(|request| request.request_id).collect()
     }
 
     /// A node has answered a request that was sent at this moment. If it was silent for longer, that says nothing of the network.

@@ -14,7 +14,7 @@ use crate::time::Instant;
 #[derive(Clone, Debug, Hash)]
 struct Extension {
     /// The number of its first requests.
-    number: u32,
+    seq: u32,
     ttl: Duration,
     sent_at: Instant,
     /// The user waits for it.
@@ -119,7 +119,7 @@ impl QuorumLease {
     ) -> Option<ReplyEffect> {
         let heard = self.lock.on_reply(context, node, answer)?;
         if heard.has_lost_keys && self.lost.is_none() && !self.is_kept {
-            if self.lock.quorum_expiry(context, heard.number) <= context.now {
+            if self.lock.quorum_expiry(context, heard.seq) <= context.now {
                 let is_revoked = matches!(answer.reply, Reply::Revoked { .. });
                 self.mark_lost(if is_revoked { LossReason::Revoked } else { LossReason::QuorumLost });
             } else {
@@ -140,13 +140,13 @@ impl QuorumLease {
     }
 
     pub(crate) fn extend(&mut self, context: &RedlockContext, ttl: Duration, asked_for: bool) {
-        let number = self.lock.extend(context, ttl);
-        self.extension = Some(Extension { number, ttl, sent_at: context.now, is_manual: asked_for });
+        let seq = self.lock.extend(context, ttl);
+        self.extension = Some(Extension { seq, ttl, sent_at: context.now, is_manual: asked_for });
     }
 
     /// Ends an extension that a quorum has confirmed. After the deadline, that is too late.
     pub(crate) fn check_extension(&mut self, context: &RedlockContext) -> Option<Extended> {
-        let is_confirmed = |extension: &Extension| self.lock.is_extended(context, extension.number);
+        let is_confirmed = |extension: &Extension| self.lock.is_extended(context, extension.seq);
         if self.lost.is_some() || !self.extension.as_ref().is_some_and(is_confirmed) {
             return None;
         }
@@ -155,7 +155,7 @@ impl QuorumLease {
             return None;
         }
         let extension = self.extension.take()?;
-        self.lock.readmit_nodes(context, extension.number);
+        self.lock.readmit_nodes(context, extension.seq);
         self.lock.quorum_valid_until = self.lock.quorum_expiry(context, u32::MAX);
         if extension.is_manual {
             self.ttl = extension.ttl;

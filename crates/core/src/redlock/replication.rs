@@ -27,8 +27,8 @@ use crate::nodes::mask::MAX_NODES;
 use crate::nodes::mask::NodeMask;
 use crate::platform::Platform;
 use crate::prelude::*;
-use crate::protocol::{Command, GrantMark, Reply, ReplyEnvelope, RequestMeta};
-use crate::redlock::context::{NO_REPLY_SEQ, RedlockContext, RequestBody};
+use crate::protocol::{Command, GrantMark, Reply, ReplyEnvelope, RequestKind, RequestMeta};
+use crate::redlock::context::{RedlockContext, RequestBody};
 use crate::redlock::release_log::Released;
 use crate::redlock::tally::Tally;
 use crate::slab::SlotKey;
@@ -51,8 +51,6 @@ const RELEASE_BACKOFF: Backoff =
 
 /// The number of the first request to each node, which is for the lock.
 pub(crate) const ACQUIRE_SEQ: u32 = 1;
-/// Every request to delete the keys has this number.
-const RELEASE_SEQ: u32 = u32::MAX - 1;
 
 /// What is wanted of the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -108,7 +106,7 @@ enum Continuity {
 
 #[derive(Clone, Copy, Debug, Hash)]
 struct InFlight {
-    number: u32,
+    kind: RequestKind,
     at: Instant,
     /// Until when a "yes" promises the keys. `None` if the node cannot promise anything yet, since it has just restarted.
     until: Option<Instant>,
@@ -132,7 +130,7 @@ pub(crate) enum Comeback {
 /// What a node has said about a lock that is wanted.
 pub(crate) struct ReplyEffect {
     /// The number of the request that it has answered.
-    pub(crate) number: u32,
+    pub(crate) seq: u32,
     pub(crate) has_refused: bool,
     /// How long the pause is before it is asked again. Zero if it has promised all that it was asked for.
     pub(crate) pause: Duration,
@@ -239,7 +237,7 @@ impl ReplicatedLock {
             // It is asked for the same once more: it keeps the keys for longer, or gets them again.
             Command::Repair { ttl_ms }
         };
-        let fault = context.try_send(node, self.slot, self.seq, command, self.body());
+        let fault = context.try_send(node, self.slot, self.request_kind(), command, self.body());
         if fault.is_none() {
             self.maybe_held_on.insert(node);
         }
@@ -255,10 +253,10 @@ impl ReplicatedLock {
         (asked_at, until): (Instant, Instant),
     ) {
         (self.quorum_valid_until, self.last_extension) = (until, self.seq);
-        let (lacking, number) = (ballot.nodes_to_repair(), self.seq);
+        let lacking = ballot.nodes_to_repair();
         for (node, vote) in ballot.votes().iter().enumerate() {
             let asked = InFlight {
-                number,
+                kind: self.request_kind(),
                 at: asked_at,
                 until: Some(until),
                 is_extension: false,
@@ -298,6 +296,14 @@ impl ReplicatedLock {
         self.id
     }
 
+    /// The kind of the requests that the lock sends now.
+    fn request_kind(&self) -> RequestKind {
+        match self.wish {
+            Target::Held | Target::Abandoned => RequestKind::Lock { seq: self.seq },
+            Target::Released { .. } => RequestKind::Release,
+        }
+    }
+
     fn body(&self) -> RequestBody<'_> {
         RequestBody { keys: &self.keys, id: self.id, extra: self.extra }
     }
@@ -314,7 +320,8 @@ impl ReplicatedLock {
                     .config
                     .max_key_lifetime(self.ttl.max(self.quorum_valid_until.saturating_duration_since(context.now))),
         };
-        self.seq = RELEASE_SEQ;
+        // Releases have no sequence number. Resetting it lets the model checker merge states that differ only in it.
+        self.seq = 0;
         self.promises.resize(context.nodes.len(), self.empty_progress());
         for node in self.maybe_held_on.iter() {
             let promise = &mut self.promises[node];
@@ -342,8 +349,8 @@ impl ReplicatedLock {
     }
 
     /// Whether the node was asked for the lock by this request. Otherwise it was asked to extend it.
-    pub(crate) fn is_asked_to_grant(&self, node: usize, number: u32) -> bool {
-        self.promises[node].in_flight.is_some_and(|asked| asked.number == number && asked.may_set_keys)
+    pub(crate) fn is_asked_to_grant(&self, node: usize, kind: RequestKind) -> bool {
+        self.promises[node].in_flight.is_some_and(|asked| asked.kind == kind && asked.may_set_keys)
     }
 
     /// The node is available again, so it gets at once whatever it has missed.
@@ -440,11 +447,12 @@ impl ReplicatedLock {
             if is_extension {
                 self.max_expiry = self.max_expiry.max(context.now + self.ttl);
             }
+            let kind = self.request_kind();
             self.promises[node].in_flight =
-                Some(InFlight { number: self.seq, at: context.now, until, is_extension, is_shortening, may_set_keys });
+                Some(InFlight { kind, at: context.now, until, is_extension, is_shortening, may_set_keys });
             self.maybe_held_on.insert(node);
             let mark = if may_set_keys { self.mark_to_check(context, node) } else { None };
-            context.send_unless_marked(node, (self.slot, self.seq), command, self.body(), mark);
+            context.send_unless_marked(node, self.slot, kind, command, self.body(), mark);
         }
     }
 
@@ -538,16 +546,17 @@ impl ReplicatedLock {
         answer: &ReplyEnvelope,
     ) -> Option<ReplyEffect> {
         let promise = &mut self.promises[node];
-        let asked = promise.in_flight.take_if(|asked| asked.number == answer.tag.seq)?;
+        let asked = promise.in_flight.take_if(|asked| asked.kind == answer.request_id.kind)?;
         let (yes, no, fault) = answer.reply.votes()?;
-        match self.wish {
-            Target::Held => {}
-            Target::Abandoned => return None,
-            Target::Released { .. } => {
+        let seq = match (self.wish, asked.kind) {
+            (Target::Held, RequestKind::Lock { seq }) => seq,
+            (Target::Released { .. }, _) => {
                 self.answer_deletion(context, node, fault.is_none());
                 return None;
             }
-        }
+            (Target::Held | Target::Abandoned, _) => return None,
+        };
+
         let all = self.keys.mask();
         let had = self.ballot.votes()[node].granted;
         let has = match (promise.continuity, fault) {
@@ -579,7 +588,7 @@ impl ReplicatedLock {
         };
         self.ballot.record(node, has, all & !has, fault.clone());
         if has & !had != 0 {
-            promise.held_since_seq = asked.number;
+            promise.held_since_seq = seq;
         }
         if fault.is_none() && asked.is_shortening {
             promise.must_shorten = false;
@@ -591,7 +600,7 @@ impl ReplicatedLock {
         if let Some(until) = asked.until.filter(|_| yes != 0 && yes == has) {
             // A later request never shortens a key's life while the lock is held.
             promise.valid_until = promise.valid_until.max(until);
-            promise.acked_seq = if asked.is_extension { asked.number } else { promise.acked_seq };
+            promise.acked_seq = if asked.is_extension { seq } else { promise.acked_seq };
         }
         if yes != all || asked.until.is_none() {
             promise.schedule_retry(context, REPAIR_BACKOFF);
@@ -609,7 +618,7 @@ impl ReplicatedLock {
         promise.lost_key |= is_broken;
         context.note_round_trip(node, asked.at);
         let has_lost_keys = is_broken && context.now < promise.valid_until; // later, they may simply have expired
-        Some(ReplyEffect { number: asked.number, has_refused: no != 0, pause: promise.backoff, has_lost_keys })
+        Some(ReplyEffect { seq, has_refused: no != 0, pause: promise.backoff, has_lost_keys })
     }
 
     /// Until when a quorum keeps each key. Only nodes count that have had them since before this request.
@@ -629,11 +638,11 @@ impl ReplicatedLock {
     }
 
     /// Whether, for each key, a quorum has confirmed the extension with this number.
-    pub(crate) fn is_extended(&self, context: &RedlockContext, number: u32) -> bool {
+    pub(crate) fn is_extended(&self, context: &RedlockContext, seq: u32) -> bool {
         let has_quorum = |key: usize| {
             let has_confirmed = |node: &usize| {
                 let has_key = self.ballot.votes()[*node].granted >> key & 1 == 1;
-                has_key && self.promises[*node].acked_seq >= number && !context.nodes.is_duplicate(*node)
+                has_key && self.promises[*node].acked_seq >= seq && !context.nodes.is_duplicate(*node)
             };
             (0..self.promises.len()).filter(has_confirmed).count() >= context.quorum()
         };
@@ -644,11 +653,6 @@ impl ReplicatedLock {
 // The lock was given up.
 
 impl ReplicatedLock {
-    /// Whether this is the number of a request to delete the keys.
-    pub(crate) fn is_release_seq(number: u32) -> bool {
-        number == RELEASE_SEQ
-    }
-
     /// If the node is down, it is asked again when it comes back.
     fn answer_deletion(&mut self, context: &mut RedlockContext, node: usize, is_done: bool) {
         self.promises[node].schedule_retry(context, RELEASE_BACKOFF);
@@ -675,7 +679,7 @@ impl ReplicatedLock {
 
     /// Asks a node to record the tokens, even if another lock has the keys there.
     pub(crate) fn raise_fence(&self, context: &mut RedlockContext, node: usize) {
-        context.send(node, self.slot, NO_REPLY_SEQ, Command::Repair { ttl_ms: 0 }, self.body());
+        context.send(node, self.slot, RequestKind::RaiseFence, Command::Repair { ttl_ms: 0 }, self.body());
     }
 
     /// The nodes that were asked, and have not answered yet.

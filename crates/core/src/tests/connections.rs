@@ -20,7 +20,7 @@ fn cut(script: &mut Fixture, node: usize, requests: &[Request]) {
     script.step(Event::NodeStatusChanged { node, status: NodeStatus::Connecting });
     for request in requests {
         let reply = Reply::fault(NodeError::new(NodeErrorKind::Connect, "the connection was closed"));
-        script.step(Event::Reply { node, answer: ReplyEnvelope { tag: request.tag, reply } });
+        script.step(Event::Reply { node, answer: ReplyEnvelope { request_id: request.request_id, reply } });
     }
 }
 

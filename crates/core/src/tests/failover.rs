@@ -6,7 +6,7 @@ use super::fixture::{Fixture, UNAVAILABLE, call, config, ms};
 use super::node::TestNode;
 use crate::{
     AcquireParams, ClientEventKind, Command, Config, Event, Keys, LockId, LossReason, NodeErrorKind, NodeStatus,
-    ReleaseResult, Request, RequestId, RestartGuard, RetryPolicy, ServerIdentity, Slot,
+    ReleaseResult, Request, RequestId, RequestKind, RestartGuard, RetryPolicy, ServerIdentity, Slot,
 };
 
 const TTL: Duration = ms(10_000);
@@ -45,7 +45,7 @@ impl Fixture {
     /// Another process is about to ask the promoted replica for a lock.
     fn leaves_mark(&mut self) {
         let mark = Request {
-            tag: RequestId { slot: 0, generation: 0, seq: 0 },
+            request_id: RequestId { slot: 0, generation: 0, kind: RequestKind::Untracked },
             command: Command::Mark("replica".into()),
             keys: Keys::one(":quorlock:granting"),
             id: LockId::NIL,

@@ -129,7 +129,7 @@ impl Fixture {
     pub(super) fn fail(&mut self, node: usize, code: NodeErrorKind) {
         for request in self.take(node) {
             let reply = Reply::fault(NodeError::new(code, "scripted"));
-            self.step(Event::Reply { node, answer: crate::ReplyEnvelope { tag: request.tag, reply } });
+            self.step(Event::Reply { node, answer: crate::ReplyEnvelope { request_id: request.request_id, reply } });
         }
     }
 

@@ -3,7 +3,7 @@
 use super::fixture::{Fixture, call, ms};
 use crate::{
     AcquireParams, ClientEventKind, Command, Config, Event, Keys, LockId, Membership, MembershipRecord, NodeErrorKind,
-    NodeStatus, Request, RequestId, RetryPolicy, ServerIdentity,
+    NodeStatus, Request, RequestId, RequestKind, RetryPolicy, ServerIdentity,
 };
 
 const OLD: Option<u64> = Some(1000);
@@ -39,7 +39,7 @@ impl Fixture {
             last_seen_s: since,
         };
         let request = Request {
-            tag: RequestId { slot: 0, generation: 0, seq: 0 },
+            request_id: RequestId { slot: 0, generation: 0, kind: RequestKind::Untracked },
             command: Command::SyncMembership(Box::new(entry)),
             keys: Keys::one(":quorlock:nodes"),
             id: LockId::NIL,

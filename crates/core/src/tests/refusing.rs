@@ -3,6 +3,7 @@
 use super::fixture::{Fixture, call, config, ms};
 use crate::{
     ClientEventKind, Event, MembershipReply, NodeChange, NodeError, NodeErrorKind, Reply, ReplyEnvelope, RequestId,
+    RequestKind,
 };
 
 impl Fixture {
@@ -74,8 +75,8 @@ fn only_a_refusal_of_all_locks_changes_the_state() {
 fn the_answer_to_the_list_of_nodes_counts_as_a_vote() {
     let mut script = Fixture::heard();
     let mut answer = |reply: Reply| {
-        let tag = RequestId { slot: u32::MAX, generation: 0, seq: 0 };
-        script.step(Event::Reply { node: 1, answer: ReplyEnvelope { tag, reply } });
+        let request_id = RequestId { slot: u32::MAX, generation: 0, kind: RequestKind::SyncMembership };
+        script.step(Event::Reply { node: 1, answer: ReplyEnvelope { request_id, reply } });
         script.change()
     };
     let refused = |code| Reply::fault(NodeError::new(code, "no"));
@@ -91,8 +92,8 @@ fn a_server_that_takes_the_list_of_nodes_may_still_deny_locks() {
     script.refused_by_one(NodeErrorKind::NoPerm);
     let change = script.change();
     let Some((node, "refusing")) = change else { panic!("{change:?}") };
-    let tag = RequestId { slot: u32::MAX, generation: 0, seq: 0 };
-    let answer = ReplyEnvelope { tag, reply: Reply::Membership(MembershipReply::default()) };
+    let request_id = RequestId { slot: u32::MAX, generation: 0, kind: RequestKind::SyncMembership };
+    let answer = ReplyEnvelope { request_id, reply: Reply::Membership(MembershipReply::default()) };
     script.step(Event::Reply { node, answer });
     assert_eq!(script.change(), None);
 }

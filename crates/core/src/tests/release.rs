@@ -131,7 +131,7 @@ fn a_repeated_release_that_finds_no_key_proves_no_loss() {
     let request = script.take(0).remove(0);
     script.nodes[0].run(script.now, &request);
     let reply = Reply::fault(NodeError::new(NodeErrorKind::Connect, "closed"));
-    script.step(Event::Reply { node: 0, answer: ReplyEnvelope { tag: request.tag, reply } });
+    script.step(Event::Reply { node: 0, answer: ReplyEnvelope { request_id: request.request_id, reply } });
     let others = [script.take(1), script.take(2)];
     script.advance(ms(100));
     script.deliver(0);

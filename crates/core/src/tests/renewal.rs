@@ -280,8 +280,8 @@ fn a_renewal_finds_that_an_operator_has_taken_the_lock_away() {
     for node in 0..2 {
         assert_eq!(lost(&mut script, slot), None);
         let reply = Reply::Revoked { yes: 0, no: 1 };
-        let tag = script.take(node)[0].tag;
-        script.step(Event::Reply { node, answer: ReplyEnvelope { tag, reply } });
+        let request_id = script.take(node)[0].request_id;
+        script.step(Event::Reply { node, answer: ReplyEnvelope { request_id, reply } });
     }
     assert_eq!(lost(&mut script, slot), Some(LossReason::Revoked));
 }
@@ -315,7 +315,7 @@ fn a_node_that_gets_the_key_during_a_renewal_does_not_confirm_it() {
     for _ in 0..2 {
         script.execute(0, &fill[0]);
         let granted = Reply::Voted { yes: 1, no: 0, fault: None };
-        let answer = ReplyEnvelope { tag: fill[0].tag, reply: granted };
+        let answer = ReplyEnvelope { request_id: fill[0].request_id, reply: granted };
         script.step(Event::Reply { node: 0, answer });
     }
     assert_eq!(script.remaining(slot), before, "only one node of three has confirmed the extension");

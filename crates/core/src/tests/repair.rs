@@ -6,7 +6,7 @@ use super::fixture::{CONTENDED, Fixture, call, config, ms};
 use super::handover::OTHER;
 use crate::{
     AcquireParams, ClientEventKind, Command, Config, Event, INTENT_KEY_SUFFIX, Keys, LockId, LossReason, MAX_NODES,
-    Membership, MembershipRecord, NodeStatus, Request, RequestId, RetryPolicy, ServerIdentity, Slot,
+    Membership, MembershipRecord, NodeStatus, Request, RequestId, RequestKind, RetryPolicy, ServerIdentity, Slot,
 };
 
 fn other() -> LockId {
@@ -184,10 +184,10 @@ fn an_expired_lock_stays_on_the_nodes_for_50_ms_more() {
 fn report_other_list(script: &mut Fixture, (nodes, quorum): (u8, u8), runs: &[u32]) {
     let list = Membership { nodes, quorum, max_ttl_ms: 60_000, servers: servers(runs) };
     let entry = MembershipRecord { list, run_id_prefix: 3, first_seen_s: 2, last_seen_s: 100 };
-    let tag = RequestId { slot: 0, generation: 0, seq: 0 };
+    let request_id = RequestId { slot: 0, generation: 0, kind: RequestKind::Untracked };
     let command = Command::SyncMembership(Box::new(entry));
     let request = Request {
-        tag,
+        request_id,
         command,
         keys: Keys::one(":quorlock:nodes"),
         id: LockId::NIL,

@@ -162,11 +162,11 @@ fn pack_many(group: &[Request], mode: SendMode, process: &str) -> Cmd {
 pub(super) mod tests {
     use super::super::script::RELEASE;
     use super::*;
-    use quorlock_core::{Keys, LockId, RequestId};
+    use quorlock_core::{Keys, LockId, RequestId, RequestKind};
 
     pub(crate) fn request(command: Command, keys: Keys) -> Request {
         Request {
-            tag: RequestId { slot: 0, generation: 0, seq: 0 },
+            request_id: RequestId { slot: 0, generation: 0, kind: RequestKind::Untracked },
             command,
             keys,
             id: LockId::NIL,

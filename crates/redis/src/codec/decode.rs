@@ -18,7 +18,7 @@ pub(crate) fn read(
     if let [request] = group
         && membership::is_about_records(request)
     {
-        answers.push(ReplyEnvelope { tag: request.tag, reply: membership::read(request, values) });
+        answers.push(ReplyEnvelope { request_id: request.request_id, reply: membership::read(request, values) });
         return None;
     }
     let errors = || values.iter().filter_map(server_error);
@@ -66,7 +66,7 @@ pub(crate) fn read(
         {
             *no = 0;
         }
-        answers.push(ReplyEnvelope { tag: request.tag, reply });
+        answers.push(ReplyEnvelope { request_id: request.request_id, reply });
     }
     None
 }

@@ -75,7 +75,7 @@ fn number(value: &Value) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorlock_core::{Keys, LockId, RequestId, TokenRange};
+    use quorlock_core::{Keys, LockId, RequestId, RequestKind, TokenRange};
 
     const TOKENS: TokenRange = TokenRange { first: 1_750_000_000_000_000, last: 1_750_000_000_000_063 };
     const ACQUIRE: Command = Command::Acquire { ttl_ms: 70 };
@@ -86,9 +86,9 @@ mod tests {
         let (id, last) = ("0".repeat(32), TOKENS.last.to_string());
         for (command, script) in [(ACQUIRE, &ACQUIRE_FENCED), (NUMBER, &RECORD_TOKENS)] {
             let keys = Keys::many(vec!["a".into(), "b".into()]);
-            let tag = RequestId { slot: 0, generation: 0, seq: 0 };
+            let request_id = RequestId { slot: 0, generation: 0, kind: RequestKind::Untracked };
             let group = [Request {
-                tag,
+                request_id,
                 command,
                 keys,
                 id: LockId::NIL,

@@ -147,7 +147,7 @@ fn parse(name: &str) -> Option<(Membership, u32)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorlock_core::{Keys, LockId, RequestId};
+    use quorlock_core::{Keys, LockId, RequestId, RequestKind};
 
     const FIELD: &str = "3/2/60000/9f3c01aa,b41d77e0/b41d77e0";
 
@@ -158,9 +158,9 @@ mod tests {
     }
 
     fn request() -> Request {
-        let tag = RequestId { slot: 0, generation: 0, seq: 0 };
+        let request_id = RequestId { slot: 0, generation: 0, kind: RequestKind::Untracked };
         Request {
-            tag,
+            request_id,
             command: Command::SyncMembership(Box::new(entry())),
             keys: Keys::one("a:quorlock:nodes"),
             id: LockId::NIL,

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorlock_core::{
-    AcquireFailure, Command, Config, FailureReport, Instant, LockId, NodeErrorKind, Reply, RestartGuard, VoteReport,
+    AcquireFailure, Command, Config, FailureReport, Instant, LockId, NodeErrorKind, Reply, RequestKind, RestartGuard,
+    VoteReport,
 };
 
 use crate::clock::{MS, SECOND, Time};
@@ -270,7 +271,7 @@ impl Simulation {
         let spare = nodes - quorum;
         let (Command::Extend { .. } | Command::RecordTokens { .. }) = sent.command else { return };
         let Some((index, hold)) = self.calls.holder(sent.id) else { return };
-        if hold.round != sent.tag.seq {
+        if sent.request_id.kind != (RequestKind::Lock { seq: hold.round }) {
             return;
         }
         hold.gone |= 1 << node;

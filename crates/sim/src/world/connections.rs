@@ -38,7 +38,7 @@ impl Simulation {
         let status = if is_down { NodeStatus::Down(refused()) } else { NodeStatus::Connecting };
         self.step(process, Event::NodeStatusChanged { node, status });
         for sent in outstanding {
-            let answer = ReplyEnvelope { tag: sent.tag, reply: Reply::fault(refused()) };
+            let answer = ReplyEnvelope { request_id: sent.request_id, reply: Reply::fault(refused()) };
             self.step(process, Event::Reply { node, answer });
         }
         self.reconnect(process, node);

@@ -6,7 +6,7 @@ use crate::clock::Time;
 use crate::event::SimEvent;
 use crate::plan::{DataLoss, Trigger};
 use crate::simulation::Simulation;
-use crate::trace::told;
+use crate::trace::{encode_request_kind, told};
 
 /// The name by which a server calls a process. Each connection has another one.
 fn name_of(process: usize, epoch: u32) -> u64 {
@@ -28,7 +28,7 @@ impl Simulation {
         let wall = site.wall(now);
         let reply = site.server.execute(wall, request);
         site.remember(now);
-        self.trace.note(now, [5, server as u64, u64::from(request.tag.seq)], || {
+        self.trace.note(now, [5, server as u64, encode_request_kind(request.request_id.kind)], || {
             format!("server {server} does {}: {reply:?}", told(request))
         });
         match request.command {

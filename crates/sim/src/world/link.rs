@@ -13,7 +13,7 @@ use crate::rng::Rng;
 #[derive(Clone, Debug)]
 pub(crate) struct Sent {
     pub(crate) at: Instant,
-    pub(crate) tag: RequestId,
+    pub(crate) request_id: RequestId,
     pub(crate) command: Command,
     pub(crate) id: LockId,
 }

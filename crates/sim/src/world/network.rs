@@ -1,6 +1,8 @@
 //! The messages between processes and servers.
 
-use quorlock_core::{Command, Config, Event, NodeError, NodeErrorKind, NodeStatus, Reply, ReplyEnvelope, Request};
+use quorlock_core::{
+    Command, Config, Event, NodeError, NodeErrorKind, NodeStatus, Reply, ReplyEnvelope, Request, RequestKind,
+};
 
 use super::connections::refused;
 use super::link::Sent;
@@ -73,20 +75,22 @@ impl Simulation {
         self.trace.note(self.now, [1, process as u64, node as u64], || {
             format!("process {process} -> node {node}: {}", told(&request))
         });
-        if let Command::Extend { .. } | Command::RecordTokens { .. } = request.command {
-            self.calls.note_extension(self.now, request.id, request.tag.seq);
+        if let Command::Extend { .. } | Command::RecordTokens { .. } = request.command
+            && let RequestKind::Lock { seq } = request.request_id.kind
+        {
+            self.calls.note_extension(self.now, request.id, seq);
         }
         let (now, latency) = (self.now, self.plan.latency.clone());
         let moment = self.processes[process].read_clock(now);
         let link = self.link(process, node);
         if !link.is_up {
-            let answer = ReplyEnvelope { tag: request.tag, reply: Reply::fault(refused()) };
+            let answer = ReplyEnvelope { request_id: request.request_id, reply: Reply::fault(refused()) };
             self.step(process, Event::Reply { node, answer });
             return;
         }
         link.outstanding.push_back(Sent {
             at: moment,
-            tag: request.tag,
+            request_id: request.request_id,
             command: request.command.clone(),
             id: request.id,
         });
@@ -143,7 +147,7 @@ impl Simulation {
             let latency = self.plan.latency.clone();
             let sent = now + self.servers[server].lag;
             let at = self.link(process, node).reply_arrival(sent, &latency);
-            let answer = ReplyEnvelope { tag: request.tag, reply };
+            let answer = ReplyEnvelope { request_id: request.request_id, reply };
             self.schedule(at, SimEvent::Reply { process, node, epoch, answer });
         }
     }
