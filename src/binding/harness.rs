@@ -34,13 +34,13 @@ impl NativeTestHarness {
     /// Milliseconds since the lab was made, by its own clock.
     #[napi]
     pub fn now(&self) -> f64 {
-        ms(self.lab.now().saturating_duration_since(Instant::default()))
+        ms(self.lab.now().saturating_duration_since(Instant::ZERO))
     }
 
     /// Moves the clock to the next timer, at most to `until`. Returns true if a timer was due: more may follow.
     #[napi]
     pub fn step(&self, until: f64) -> bool {
-        self.lab.step(Instant::default() + duration_from_ms(until))
+        self.lab.step(Instant::ZERO + duration_from_ms(until))
     }
 
     /// Sets the first `nodes` nodes down, and all others up.

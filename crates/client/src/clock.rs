@@ -42,7 +42,7 @@ impl Clock {
     pub(super) fn unix_time(&self, moment: Instant) -> Duration {
         match self {
             Self::System => unix_epoch_now().saturating_sub(now().saturating_duration_since(moment)),
-            Self::Manual(clock) => clock.epoch + moment.saturating_duration_since(Instant::default()),
+            Self::Manual(clock) => clock.epoch + moment.saturating_duration_since(Instant::ZERO),
         }
     }
 }
@@ -75,7 +75,7 @@ impl ManualClock {
 
     /// The wall clock in microseconds since 1970. It moves with this clock.
     pub(super) fn wall(&self) -> u64 {
-        micros(self.epoch + self.now().saturating_duration_since(Instant::default()))
+        micros(self.epoch + self.now().saturating_duration_since(Instant::ZERO))
     }
 
     pub(super) fn move_to(&self, moment: Instant) {
@@ -158,7 +158,7 @@ mod tests {
         let clock = Clock::Manual(hand.clone());
         let born = clock.unix_time(clock.now());
         std::thread::sleep(Duration::from_millis(2));
-        assert_eq!(clock.now(), Instant::default());
+        assert_eq!(clock.now(), Instant::ZERO);
         hand.move_to(Instant::from_nanos(5_000_000));
         hand.move_to(Instant::from_nanos(4_000_000));
         assert_eq!(clock.now(), Instant::from_nanos(5_000_000));

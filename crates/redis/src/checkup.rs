@@ -75,11 +75,11 @@ fn request(command: Command, key: &str, id: LockId) -> Request {
 
 /// Sends a request, and returns the fault in its reply.
 async fn exchange(connection: &mut Connection, request: Request) -> Result<Option<NodeError>, NodeError> {
-    connection.send(Instant::default(), vec![request]);
+    connection.send(Instant::ZERO, vec![request]);
 
     let mut replies = Vec::new();
     poll_fn(|context| {
-        connection.drive(Instant::default(), context, &mut replies, |_| ());
+        connection.drive(Instant::ZERO, context, &mut replies, |_| ());
         match (replies.pop(), connection.error()) {
             (_, Some(death)) => Poll::Ready(Err(death.clone())),
             (Some(ReplyEnvelope { reply, .. }), None) => {

@@ -54,7 +54,7 @@ impl Clock {
 
     /// The first true time at which the monotonic clock shows `moment`.
     pub(crate) fn time_of(&self, moment: Instant) -> Time {
-        if moment == Instant::NEVER { Time::MAX } else { self.time_of_elapsed(moment.as_nanos().saturating_sub(BOOT)) }
+        self.time_of_elapsed(moment.as_nanos().saturating_sub(BOOT))
     }
 
     /// The first true time at which the wall clock shows this number of whole milliseconds.

@@ -99,7 +99,7 @@ impl Pair {
             connect(&options, None, &[], &Default::default()).await.map_err(|fault| fault.message.to_string())?;
         let real = RedisNode::new(&options);
         real.add_prefix(&"".into());
-        real.install(connected.connection, Instant::default());
+        real.install(connected.connection, Instant::ZERO);
         ENGINE.get_or_init(|| connected.channel.unwrap_or(1));
         Ok(Self {
             real,
@@ -168,7 +168,7 @@ impl Pair {
         let expected: Vec<_> = self.model.published.drain(..).collect();
         let mut found = Vec::new();
         while found.len() < expected.len() {
-            self.real.pump(&Instant::default, &mut |_| (), &mut Vec::new());
+            self.real.pump(&|| Instant::ZERO, &mut |_| (), &mut Vec::new());
             let calls = self.real.take_inbox().calls;
             if calls.is_empty() && timeout(PATIENCE, self.real.woken()).await.is_err() {
                 return Err(format!("calls {found:?}, and simulated {expected:?}"));

@@ -43,7 +43,7 @@ struct ServerRun {
 
 impl TestHarness {
     pub fn new(nodes: usize) -> Arc<Self> {
-        let runs = vec![ServerRun { number: 0, since: Instant::default() }; nodes];
+        let runs = vec![ServerRun { number: 0, since: Instant::ZERO }; nodes];
         let clock = ManualClock::new();
         Arc::new(Self {
             nodes: (0..nodes).map(|_| MemoryNode::anonymous(clock.wall())).collect(),
@@ -126,12 +126,13 @@ impl TestHarness {
     pub fn step(&self, until: Instant) -> bool {
         let mut state = self.state();
         client::run_pending(&mut state.clients);
-        let next = state.clients.iter().map(|client| client.engine.next_timer()).min().unwrap_or(Instant::NEVER);
-        self.clock.move_to(next.min(until));
+        let next = state.clients.iter().filter_map(|client| client.engine.next_timer()).min();
+        let due = next.filter(|next| *next <= until);
+        self.clock.move_to(due.unwrap_or(until));
         state.clients.iter().for_each(HarnessClient::tick);
         client::run_pending(&mut state.clients);
         Self::mark_ready(&state);
-        next <= until
+        due.is_some()
     }
 
     /// Sets the first `nodes` nodes down, and all others up.

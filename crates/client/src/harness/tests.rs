@@ -83,7 +83,7 @@ fn a_waiting_call_gets_the_lock_when_another_client_releases_it() {
     one.send_event(Event::Release { slot });
     assert!(one.flush());
     assert_eq!(news(&other), [(waiting, None)]);
-    assert_eq!(lab.now(), Instant::default());
+    assert_eq!(lab.now(), Instant::ZERO);
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn the_same_calls_give_the_same_history_in_each_lab() {
         acquire(&one, 0, false);
         acquire(&other, 5000, false);
         let mut moments = Vec::new();
-        while lab.step(Instant::default() + ms(5000)) {
+        while lab.step(Instant::ZERO + ms(5000)) {
             moments.push(lab.now());
         }
         moments
@@ -128,7 +128,7 @@ fn calls_fail_without_a_quorum_and_succeed_when_the_nodes_are_back() {
     assert_eq!(news(&client), []);
     lab.set_nodes_down(0);
     assert_eq!(news(&client), [(waiting, None)]);
-    assert_eq!(lab.now(), Instant::default());
+    assert_eq!(lab.now(), Instant::ZERO);
 }
 
 #[test]

@@ -245,8 +245,12 @@ impl Acquisition {
             context.engine.local_queues.offer_delegate(call, &self.queues);
             return self.sleep(context);
         }
-        if self.is_blocking() && context.now() < turn.yield_until && turn.yield_until < self.deadline {
-            self.phase = Phase::Sleeping { poll: Instant::NEVER, expiry: Instant::NEVER, wakeup: turn.yield_until };
+        if self.is_blocking()
+            && let Some(yield_until) = turn.yield_until
+            && context.now() < yield_until
+            && yield_until < self.deadline
+        {
+            self.phase = Phase::Sleeping { poll: Instant::NEVER, expiry: Instant::NEVER, wakeup: yield_until };
             return NextAction::Wait(self.timer());
         }
         let until = (context.now() + context.config().connect_timeout).min(self.connections_deadline());
@@ -304,11 +308,8 @@ impl Acquisition {
         match self.phase {
             Phase::AwaitingConnection { .. } if context.now() >= self.deadline => self.end_contact(context),
             Phase::AwaitingConnection { until } if !context.engine.is_ready_for_rounds() && context.now() < until => {
-                let patience_end = if context.now() < context.engine.straggler_deadline() {
-                    context.engine.straggler_deadline()
-                } else {
-                    until
-                };
+                let patience_end =
+                    context.engine.straggler_deadline().filter(|at| context.now() < *at).unwrap_or(until);
                 NextAction::Wait(until.min(patience_end))
             }
             Phase::AwaitingConnection { .. } => self.request_admission(),
@@ -495,8 +496,10 @@ impl Acquisition {
             // Another call of this process may ask for the place.
             context.engine.local_queues.unreserve_permit(call, &self.queues);
         }
-        let return_end = context.engine.reconnect_deadline().min(self.connections_deadline());
-        if context.now() < self.deadline.min(return_end) {
+        let return_end = context.engine.reconnect_deadline().map(|at| at.min(self.connections_deadline()));
+        if let Some(return_end) = return_end
+            && context.now() < self.deadline.min(return_end)
+        {
             return self.wait_for_connections(return_end);
         }
         if refused && self.may_retry(context.engine) {

@@ -210,8 +210,9 @@ impl Acquisition {
             }
             // Unless this process has just passed the key on, the first seat may belong to a holder whose lock has expired.
             let is_stuck = is_free
-                && context.now().saturating_duration_since(context.engine.local_queues.turn(&self.queues).granted_at)
-                    > *HEAD_POLL_INTERVAL.end();
+                && context.now().saturating_duration_since(
+                    context.engine.local_queues.turn(&self.queues).granted_at.unwrap_or(Instant::ZERO),
+                ) > *HEAD_POLL_INTERVAL.end();
             // A call for several keys may be the first one for some of them. It would call itself all the time.
             if (had_it || is_stuck) && self.call.keys.single().is_some() {
                 self.notify_next(context.engine, None);

@@ -51,9 +51,9 @@ impl Engine {
                 let until = connecting.until;
                 if let Some(end) = connecting.end(&mut self.context, slot_key) {
                     self.slots.insert(slot_key, end);
-                    self.timers.set(slot_key.slot, Instant::NEVER);
+                    self.timers.cancel(slot_key.slot);
                 } else {
-                    self.timers.set(slot_key.slot, until);
+                    self.timers.set(slot_key.slot, Some(until));
                 }
             }
             Some(SlotState::Inspection(inspection)) => {

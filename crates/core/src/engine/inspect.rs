@@ -77,8 +77,8 @@ impl Engine {
         let Some(at) = inspection.finish_or_wait(&mut self.context, call) else {
             let found = inspection.take_found();
             self.slots.insert(call, SlotState::Inspected(found));
-            return self.timers.set(call.slot, Instant::NEVER);
+            return self.timers.cancel(call.slot);
         };
-        self.timers.set(call.slot, at);
+        self.timers.set(call.slot, Some(at));
     }
 }

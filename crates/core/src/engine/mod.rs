@@ -30,7 +30,7 @@ use crate::queue::time_slice::TimeSlice;
 use crate::redlock::context::RedlockContext;
 use crate::redlock::replication::ACQUIRE_SEQ;
 use crate::slab::{Slab, SlotKey};
-use crate::time::Instant;
+use crate::time::{Instant, is_due};
 use crate::timers::Timers;
 
 /// What a slot has: a call of the user, a lock, or a task of the engine.
@@ -320,7 +320,7 @@ impl Engine {
             || !self.slots.iter().any(|(_, entry)| matches!(entry, SlotState::Attempt(_) | SlotState::Lease(_)));
         self.context.membership.tick(self.context.now(), is_idle);
         self.context.sync_membership();
-        if self.context.nodes().next_quarantine_end() <= self.context.now() {
+        if is_due(self.context.nodes().next_quarantine_end(), self.context.now()) {
             self.end_quarantines(platform);
             self.run_pending(platform);
         }
@@ -365,7 +365,7 @@ impl Engine {
 
     pub(crate) fn free(&mut self, slot_key: SlotKey) -> Option<SlotState> {
         let entry = self.slots.remove(slot_key)?;
-        self.timers.set(slot_key.slot, Instant::NEVER);
+        self.timers.cancel(slot_key.slot);
         self.context.redlock.slots.free(slot_key);
         Some(entry)
     }
@@ -424,7 +424,7 @@ impl Engine {
         let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(call) else { return };
         match step {
             NextAction::Wait(at) => {
-                self.timers.set(call.slot, at);
+                self.timers.set(call.slot, Some(at));
                 if let Some(lock) = attempt.wanted_lock()
                     && self.slots.get(lock).is_none()
                 {
@@ -433,7 +433,7 @@ impl Engine {
             }
             NextAction::StartRound => {
                 let (round, wait_end) = (attempt.rounds + 1, attempt.admission_deadline(self.context.now()));
-                self.timers.set(call.slot, attempt.timer());
+                self.timers.set(call.slot, Some(attempt.timer()));
                 if self.admit(call, round, wait_end) {
                     self.step_attempt(platform, call, Acquisition::begin_round);
                 }
@@ -449,7 +449,7 @@ impl Engine {
                 lines.on_acquired(call, &attempt.queues, &mut self.runnable, change);
                 let lease = LocalLease::granted(hold, attempt, &mut self.context.for_call(call, platform));
                 attempt.on_granted(&mut self.context, call, slot);
-                self.timers.set(call.slot, Instant::NEVER);
+                self.timers.cancel(call.slot);
                 self.timers.set(slot.slot, lease.timer());
                 self.slots.insert(slot, SlotState::Lease(Box::new(lease)));
                 self.context.emit(call, ClientEventKind::Granted);
@@ -480,7 +480,7 @@ impl Engine {
         attempt.release_intent(&mut self.context);
         attempt.dequeue_remote(&mut self.context, call);
         self.context.client(call).waiting -= usize::from(attempt.granted_lock().is_none());
-        self.timers.set(call.slot, Instant::NEVER);
+        self.timers.cancel(call.slot);
         Some(attempt)
     }
 
@@ -504,7 +504,7 @@ impl Engine {
             }
         } else if let Some(entry @ SlotState::Connecting(_)) = self.slots.get_mut(call) {
             *entry = SlotState::Finished;
-            self.timers.set(call.slot, Instant::NEVER);
+            self.timers.cancel(call.slot);
         } else {
             return;
         }

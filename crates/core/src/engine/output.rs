@@ -11,7 +11,7 @@ use crate::platform::Platform;
 use crate::prelude::*;
 use crate::protocol::Request;
 use crate::slab::SlotKey;
-use crate::time::Instant;
+use crate::time::{Instant, earliest};
 
 /// What JavaScript reads of a grant.
 pub struct Grant {
@@ -25,11 +25,13 @@ pub struct Grant {
 }
 
 impl Engine {
-    pub fn next_timer(&self) -> Instant {
-        self.timers
-            .next_deadline()
-            .min(self.context.nodes().next_quarantine_end())
-            .min(self.context.membership.next_sync_at())
+    /// When the engine needs its next tick. `None` if it has no timer.
+    pub fn next_timer(&self) -> Option<Instant> {
+        earliest([
+            self.timers.next_deadline(),
+            self.context.nodes().next_quarantine_end(),
+            self.context.membership.next_sync_at(),
+        ])
     }
 
     /// Takes the requests for a node, and leaves the empty `buffer` in their place.

@@ -18,7 +18,7 @@ impl Engine {
         calls.retain(|call| {
             let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(*call) else { return false };
             let deadline = attempt.resume(now);
-            deadline.into_iter().for_each(|at| self.timers.set(call.slot, at));
+            deadline.into_iter().for_each(|at| self.timers.set(call.slot, Some(at)));
             deadline.is_some()
         });
         calls.iter().rev().for_each(|call| self.requeue_front(*call));

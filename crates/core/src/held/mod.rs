@@ -18,7 +18,7 @@ use crate::redlock::lease::QuorumLease;
 use crate::redlock::replication::Comeback;
 use crate::redlock::tally::Tally;
 use crate::slab::SlotKey;
-use crate::time::Instant;
+use crate::time::{Instant, earliest, is_due};
 
 /// With short round trips, some 100 ms have passed when the pauses have grown to this. So the client that has the key did not lose its round.
 const CONFLICT_BACKOFF: Duration = Duration::from_millis(20);
@@ -53,7 +53,7 @@ pub(crate) struct LocalLease {
 impl LocalLease {
     pub(crate) fn granted(mut hold: QuorumLease, attempt: &Acquisition, context: &mut CallContext<'_>) -> Self {
         if attempt.call.keep_until_ttl {
-            hold.set_keep_until(context.now() + hold.ttl());
+            hold.set_keep_until(Some(context.now() + hold.ttl()));
         }
         let mut lease = Self {
             hold,
@@ -81,7 +81,7 @@ impl LocalLease {
 
     /// Whether the lock is still held, and has to stay taken because its ttl has not passed yet since the grant.
     pub(crate) fn must_be_kept(&self, now: Instant) -> bool {
-        self.is_valid(now) && now < self.hold.lock().keep_until
+        self.is_valid(now) && self.hold.lock().keep_until.is_some_and(|until| now < until)
     }
 
     /// The holder is done. The lock is not renewed any more, and no other call gets it before its ttl has passed.
@@ -121,8 +121,8 @@ impl LocalLease {
         client.held += 1;
         client.counters.acquired += 1;
         self.is_accepted = true;
-        if self.hold.lock().keep_until != Instant::default() {
-            self.hold.set_keep_until(context.now() + self.hold.ttl());
+        if self.hold.lock().keep_until.is_some() {
+            self.hold.set_keep_until(Some(context.now() + self.hold.ttl()));
         }
     }
 
@@ -165,13 +165,17 @@ impl LocalLease {
         self.ask(context.engine);
     }
 
-    pub(crate) fn timer(&self) -> Instant {
-        let accept_by = if self.is_accepted { Instant::NEVER } else { self.accept_by.0 };
+    pub(crate) fn timer(&self) -> Option<Instant> {
+        let accept_by = if self.is_accepted { None } else { Some(self.accept_by.0) };
         if self.is_lost() {
             return accept_by;
         }
-        let next = if self.is_kept { self.hold.lock().keep_until } else { self.hold.deadline().min(self.renewal.next) };
-        next.min(self.hold.lock().timer()).min(accept_by).min(self.report_kept_by.unwrap_or(Instant::NEVER))
+        let next = if self.is_kept {
+            self.hold.lock().keep_until
+        } else {
+            earliest([Some(self.hold.deadline()), self.renewal.next])
+        };
+        earliest([next, self.hold.lock().timer(), accept_by, self.report_kept_by])
     }
 
     /// Whether JavaScript has not accepted the grant in time, and has given no sign of life either.
@@ -186,7 +190,7 @@ impl LocalLease {
 
     /// Whether the ttl of a kept lock is over.
     pub(crate) fn keep_expired(&self, now: Instant) -> bool {
-        self.is_kept && now >= self.hold.lock().keep_until
+        self.is_kept && is_due(self.hold.lock().keep_until, now)
     }
 
     /// Ends the lease if its deadline has passed.
@@ -265,7 +269,7 @@ impl LocalLease {
         self.rounds = next.rounds.max(1);
         self.hold.hand_over(&context.engine.redlock, next.call.ttl);
         self.renewal = Renewal::new(&next.call, context.engine);
-        self.hold.set_keep_until(Instant::default());
+        self.hold.set_keep_until(None);
         if let Some(tokens) = &mut self.hold.extra().tokens {
             tokens.first += 1;
         }

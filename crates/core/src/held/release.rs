@@ -10,7 +10,7 @@ use crate::protocol::{Reply, ReplyEnvelope, RequestKind};
 use crate::redlock::replication::{Comeback, ReplicatedLock};
 use crate::redlock::tally::{Tally, VoteResult};
 use crate::slab::SlotKey;
-use crate::time::Instant;
+use crate::time::{Instant, earliest};
 
 /// A call that waits for the result.
 #[derive(Clone, Debug, Hash)]
@@ -150,8 +150,8 @@ impl Release {
         context.emit(call, ClientEventKind::Released(outcome));
     }
 
-    pub(crate) fn timer(&self) -> Instant {
-        self.lock.timer().min(self.waiter.as_ref().map_or(Instant::NEVER, |waiter| waiter.until))
+    pub(crate) fn timer(&self) -> Option<Instant> {
+        earliest([self.lock.timer(), self.waiter.as_ref().map(|waiter| waiter.until)])
     }
 
     /// Whether nothing is left to do.

@@ -7,12 +7,12 @@ use crate::api::{AcquireParams, ClientEventKind, LossReason};
 use crate::context::{CallContext, EngineContext};
 use crate::held::{LocalLease, millis};
 use crate::redlock::lease::Extended;
-use crate::time::Instant;
+use crate::time::{Instant, is_due};
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Renewal {
     /// When the next renewal begins.
-    pub(super) next: Instant,
+    pub(super) next: Option<Instant>,
     on: bool,
     /// Why the lease is not renewed any more.
     stopped: Option<LossReason>,
@@ -22,7 +22,7 @@ pub(crate) struct Renewal {
 impl Renewal {
     pub(crate) fn new(call: &AcquireParams, context: &EngineContext) -> Self {
         Self {
-            next: Instant::NEVER,
+            next: None,
             on: call.renew,
             stopped: None,
             hold_until: context.now() + call.max_hold.unwrap_or(context.config().max_hold),
@@ -36,10 +36,10 @@ impl Renewal {
     /// Schedules the next renewal after a third of the validity, or a little earlier at random. So leases that were
     /// granted together are renewed at different times.
     pub(crate) fn schedule(&mut self, deadline: Instant, context: &mut CallContext<'_>) {
-        self.next = Instant::NEVER;
+        self.next = None;
         if self.on && self.stopped.is_none() {
             let third = deadline.saturating_duration_since(context.now()) / 3;
-            self.next = context.now() + context.random_between(third * 7 / 8, third);
+            self.next = Some(context.now() + context.random_between(third * 7 / 8, third));
         }
     }
 }
@@ -56,10 +56,10 @@ impl LocalLease {
 
     /// Renews the lock if that is due. Stops for good once the lock lasts until `max_hold`, or if the holder stands still.
     pub(crate) fn renew(&mut self, context: &mut CallContext<'_>) {
-        if self.is_lost() || context.now() < self.renewal.next {
+        if self.is_lost() || !is_due(self.renewal.next, context.now()) {
             return;
         }
-        self.renewal.next = Instant::NEVER;
+        self.renewal.next = None;
         if self.hold.deadline() >= self.renewal.hold_until {
             self.renewal.stopped = Some(LossReason::MaxHold);
         } else if is_stalled(context) {

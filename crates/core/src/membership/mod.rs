@@ -21,7 +21,7 @@ use crate::nodes::mask::NodeMask;
 use crate::nodes::quarantine::UPTIME_RESOLUTION;
 use crate::nodes::table::Voter;
 use crate::prelude::*;
-use crate::time::Instant;
+use crate::time::{Instant, earliest, is_due};
 
 const SYNC_INTERVAL: Duration = Duration::from_secs(20);
 /// While no quorum votes, because servers are on [probation](crate::membership::probation).
@@ -41,14 +41,14 @@ const MAX_LISTS: usize = 100;
 const UPTIME_SLACK_S: u64 = 3;
 
 /// What the records of one node said during one run of its server.
-#[derive(Clone, Debug, Default, Hash)]
+#[derive(Clone, Debug, Hash)]
 struct RecordSnapshot {
     run: u32,
     /// The node's uptime when a record was last read.
     uptime: Duration,
     read_at: Instant,
     /// When the last request for all records was sent that the node has answered.
-    asked_at: Instant,
+    asked_at: Option<Instant>,
     records: BTreeMap<Arc<str>, Vec<MembershipRecord>>,
     /// The distinct entries, and in how many records each occurs. With a key prefix for each tenant, most records say the same, so this
     /// is what gets searched.
@@ -56,6 +56,10 @@ struct RecordSnapshot {
 }
 
 impl RecordSnapshot {
+    fn new(run: u32, uptime: Duration, read_at: Instant) -> Self {
+        Self { run, uptime, read_at, asked_at: None, records: BTreeMap::new(), entries: BTreeMap::new() }
+    }
+
     fn uptime_at(&self, now: Instant) -> Duration {
         self.uptime.saturating_add(now.saturating_duration_since(self.read_at))
     }
@@ -96,7 +100,7 @@ pub(crate) struct MembershipTracker {
     /// The list of this process, as it was last reported. `None` if no record is kept.
     own: Option<Membership>,
     /// When that was.
-    reported_at: Instant,
+    reported_at: Option<Instant>,
     /// The key of the record for each key prefix in use, and how many clients have that prefix.
     keys: BTreeMap<Arc<str>, u32>,
     exchanges: Vec<Exchange>,
@@ -111,7 +115,7 @@ pub(crate) struct MembershipTracker {
     pub(crate) needs_initial_sync: bool,
     /// The nodes that have not reported their lists to a new client yet. No round begins while there are any.
     awaited: NodeMask,
-    next: Instant,
+    next: Option<Instant>,
     /// When all records must be read again for a server on [probation](crate::membership::probation).
     rereads: BTreeSet<Instant>,
     /// A call has wanted a lock since the last report.
@@ -120,8 +124,8 @@ pub(crate) struct MembershipTracker {
     /// must not make this process take their lists for its own.
     foreign: BTreeSet<u32>,
     gives_way: bool,
-    /// Since when, without a break. [`Moment::NEVER`] if it does not.
-    gives_way_since: Instant,
+    /// Since when, without a break. `None` if it does not.
+    gives_way_since: Option<Instant>,
 }
 
 impl MembershipTracker {
@@ -134,7 +138,7 @@ impl MembershipTracker {
         });
         Self {
             own,
-            reported_at: Instant::default(),
+            reported_at: None,
             keys: BTreeMap::new(),
             exchanges: vec![Exchange::default(); config.node_count],
             unread: NodeMask::default(),
@@ -143,12 +147,12 @@ impl MembershipTracker {
             due: NodeMask::default(),
             needs_initial_sync: false,
             awaited: NodeMask::default(),
-            next: Instant::NEVER,
+            next: None,
             rereads: BTreeSet::new(),
             is_used: false,
             foreign: BTreeSet::new(),
             gives_way: false,
-            gives_way_since: Instant::NEVER,
+            gives_way_since: None,
         }
     }
 
@@ -191,8 +195,8 @@ impl MembershipTracker {
     }
 
     /// When the records must be written again.
-    pub(crate) fn next_sync_at(&self) -> Instant {
-        self.rereads.first().map_or(self.next, |reread| self.next.min(*reread))
+    pub(crate) fn next_sync_at(&self) -> Option<Instant> {
+        earliest([self.next, self.rereads.first().copied()])
     }
 
     /// Has all records read again at this moment.
@@ -210,25 +214,28 @@ impl MembershipTracker {
 
     pub(crate) fn tick(&mut self, now: Instant, is_idle: impl FnOnce() -> bool) {
         self.begin_rereads(now);
-        if now < self.next {
+        if !is_due(self.next, now) {
             return;
         }
-        let next_idle = self.reported_at + IDLE_SYNC_INTERVAL;
-        if self.reported_at != Instant::default() && now < next_idle && !self.is_used && is_idle() {
+
+        let next_idle = self.reported_at.map(|at| at + IDLE_SYNC_INTERVAL);
+        if next_idle.is_some_and(|at| now < at) && !self.is_used && is_idle() {
             self.next = next_idle;
         } else {
-            (self.due, self.unread, self.next) = (self.all(), self.all(), Instant::NEVER);
+            self.due = self.all();
+            self.unread = self.all();
+            self.next = None;
         }
     }
 
     /// A call wants a lock. If others have not heard of this process for long, it waits for their records, as the first one.
     pub(crate) fn on_activity(&mut self, now: Instant) {
-        if !core::mem::replace(&mut self.is_used, true) && self.next != Instant::NEVER {
-            self.next = self.next.min(self.reported_at + SYNC_INTERVAL);
-        }
-        if self.reported_at != Instant::default()
-            && now.saturating_duration_since(self.reported_at) > SYNC_INTERVAL * 5 / 4
+        if !core::mem::replace(&mut self.is_used, true)
+            && let Some(next) = self.next
         {
+            self.next = Some(next.min(self.reported_at.unwrap_or(Instant::ZERO) + SYNC_INTERVAL));
+        }
+        if self.reported_at.is_some_and(|at| now.saturating_duration_since(at) > SYNC_INTERVAL * 5 / 4) {
             (self.due, self.needs_initial_sync) = (self.all(), true);
         }
     }
@@ -261,12 +268,12 @@ impl MembershipTracker {
 
         let is_whole = self.due.remove(node);
         let keys: Vec<Box<str>> = if is_whole {
-            if self.reported_at == Instant::default() {
+            if self.reported_at.is_none() {
                 // A quorum votes now, so the reading that was planned during probation would only write every record again.
-                self.next = Instant::NEVER;
+                self.next = None;
             }
             *own = own.with_servers(servers);
-            self.reported_at = now;
+            self.reported_at = Some(now);
             self.is_used = false;
             self.unread.remove(node);
             self.keys.keys().map(|key| Box::from(&**key)).collect()
@@ -282,7 +289,7 @@ impl MembershipTracker {
             exchange.awaited = exchange.in_flight.len();
             self.awaited.insert(node);
         }
-        self.next = self.next.min(now + SYNC_INTERVAL);
+        self.next = earliest([self.next, Some(now + SYNC_INTERVAL)]);
         Some((*own, Keys::many(keys)))
     }
 
@@ -293,13 +300,15 @@ impl MembershipTracker {
             return None;
         }
         self.exchanges[node].in_flight.push_back(Some(now));
-        self.next = self.next.min(now + READ_EVERY);
+        self.next = earliest([self.next, Some(now + READ_EVERY)]);
         Some(Keys::many(self.keys.keys().map(|key| Box::from(&**key)).collect()))
     }
 
     /// Whether this run of the node's server has told what its records said at `since` or later.
     pub(crate) fn has_read(&self, node: usize, run: u32, since: Instant) -> bool {
-        self.readings[node].as_ref().is_some_and(|reading| reading.run == run && reading.asked_at >= since)
+        self.readings[node]
+            .as_ref()
+            .is_some_and(|reading| reading.run == run && reading.asked_at.is_some_and(|at| at >= since))
     }
 
     /// Whether a request for the node's records is in flight, or about to be sent.
@@ -357,11 +366,10 @@ impl MembershipTracker {
         self.readings[node].take_if(|reading| reading.run != run);
         let Some(records) = records else { return };
 
-        let reading = self.readings[node].get_or_insert_default();
-        reading.run = run;
+        let reading = self.readings[node].get_or_insert_with(|| RecordSnapshot::new(run, uptime, now));
         reading.uptime = uptime;
         reading.read_at = now;
-        reading.asked_at = asked_at.unwrap_or(reading.asked_at);
+        reading.asked_at = asked_at.or(reading.asked_at);
         for (key, entries) in records.into_iter().filter(|(key, _)| self.keys.contains_key(key)) {
             reading.insert(key, entries);
         }
@@ -407,9 +415,9 @@ impl MembershipTracker {
             }
         }
         if self.gives_way {
-            self.gives_way_since = self.gives_way_since.min(now);
+            self.gives_way_since.get_or_insert(now);
         } else if voters.len() == config.node_count {
-            self.gives_way_since = Instant::NEVER;
+            self.gives_way_since = None;
         }
     }
 
@@ -420,7 +428,7 @@ impl MembershipTracker {
 
     /// Whether that has lasted for longer than any change of the nodes.
     pub(crate) fn gives_way_for_long(&self, now: Instant) -> bool {
-        now.saturating_duration_since(self.gives_way_since) > CONFLICT_WARNING_DELAY
+        self.gives_way_since.is_some_and(|since| now.saturating_duration_since(since) > CONFLICT_WARNING_DELAY)
     }
 
     /// For how long processes with as many nodes and the same quorum have been able to lock. Processes that have ended
@@ -604,9 +612,9 @@ mod tests {
         let (_, mut lists) = lists();
         lists.connected(0);
         assert!(lists.take_unread(at(5), 0).is_some());
-        assert_eq!(lists.next_sync_at(), at(6));
+        assert_eq!(lists.next_sync_at(), Some(at(6)));
         assert!(lists.take_due(at(5), 0, 1..4).is_some());
-        assert_eq!(lists.next_sync_at(), at(25));
+        assert_eq!(lists.next_sync_at(), Some(at(25)));
     }
 
     #[test]
@@ -641,7 +649,7 @@ mod tests {
         read(&mut lists, 0, &[]);
         assert!(!lists.is_syncing());
 
-        assert_eq!(lists.next_sync_at(), at(20));
+        assert_eq!(lists.next_sync_at(), Some(at(20)));
         lists.tick(at(20), || false);
         assert_eq!(take(&mut lists, 0).map(|(_, keys)| keys.len()), Some(2));
     }

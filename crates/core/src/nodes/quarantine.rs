@@ -36,12 +36,9 @@ impl Config {
 
     /// When the servers vote again if the last one of them has just restarted. None remembers more than holders have brought back, and
     /// new processes do not wait for longer either. By then, all rounds from before have ended, too.
-    pub(crate) fn reclaim_end_after_full_restart(&self, now: Instant) -> Instant {
-        if self.restart_guard == RestartGuard::Strict {
-            Instant::NEVER
-        } else {
-            self.promises_from(now) + RECLAIM_PERIOD
-        }
+    /// `None` if the guard is strict, because it never shortens a quarantine.
+    pub(crate) fn reclaim_end_after_full_restart(&self, now: Instant) -> Option<Instant> {
+        if self.restart_guard == RestartGuard::Strict { None } else { Some(self.promises_from(now) + RECLAIM_PERIOD) }
     }
 
     /// Until when a server that has just been reached for the first time casts no vote, whatever else is known. It may have lost its
@@ -125,17 +122,18 @@ mod tests {
     }
 
     fn left(config: &Config, identity: &ServerIdentity, before: Option<(&ServerIdentity, Instant)>) -> Option<u128> {
-        left_beside(config, identity, before, Instant::NEVER)
+        left_beside(config, identity, before, None)
     }
 
     fn left_beside(
         config: &Config,
         identity: &ServerIdentity,
         before: Option<(&ServerIdentity, Instant)>,
-        quorum_since: Instant,
+        quorum_since: Option<Instant>,
     ) -> Option<u128> {
+        let in_use = quorum_since.map_or(Duration::ZERO, |since| NOW.saturating_duration_since(since));
         config
-            .quarantined_until(NOW, identity, before, NOW.saturating_duration_since(quorum_since))
+            .quarantined_until(NOW, identity, before, in_use)
             .map(|until| until.saturating_duration_since(NOW).as_millis())
     }
 
@@ -192,7 +190,7 @@ mod tests {
     #[test]
     fn a_server_that_started_while_the_others_voted_is_quarantined_at_first_contact() {
         let config = guarded(RestartGuard::Observed);
-        let since = Instant::from_nanos(NOW.as_nanos() - 9_000_000_000);
+        let since = Some(Instant::from_nanos(NOW.as_nanos() - 9_000_000_000));
         assert_eq!(left_beside(&config, &server("a", 4000), None, since), Some(58_662));
         assert_eq!(left_beside(&config, &server("a", 8000), None, since), Some(54_662));
         assert_eq!(
@@ -200,7 +198,7 @@ mod tests {
             None,
             "the server may have started together with the others"
         );
-        assert_eq!(left_beside(&config, &server("a", 0), None, Instant::NEVER), None, "no quorum has voted yet");
+        assert_eq!(left_beside(&config, &server("a", 0), None, None), None, "no quorum has voted yet");
         assert_eq!(
             left_beside(&config, &ServerIdentity::default(), None, since),
             None,

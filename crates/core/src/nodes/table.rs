@@ -10,7 +10,7 @@ use crate::nodes::identity::ServerIdentity;
 use crate::nodes::quarantine::{STALE_KEY_WAIT, UPTIME_RESOLUTION};
 use crate::nodes::status::{NodeChange, NodeStatus};
 use crate::prelude::*;
-use crate::time::Instant;
+use crate::time::{Instant, earliest};
 
 #[derive(Clone, Debug, Hash)]
 struct NodeEntry {
@@ -18,30 +18,30 @@ struct NodeEntry {
     /// Kept after a disconnect, since the same server may come back.
     identity: Option<ServerIdentity>,
     /// When the server last told its uptime.
-    identified_at: Instant,
+    identified_at: Option<Instant>,
     /// When the server was last known to be connected.
-    last_connected_at: Instant,
+    last_connected_at: Option<Instant>,
     /// The node casts no vote before that.
-    quarantine_end: Instant,
+    quarantine_end: Option<Instant>,
     /// Since then its promise to keep a key counts, even in quarantine. Until then, another client may still count a vote from before
     /// the restart.
     extends_from: Instant,
     /// After a restart or promotion, holders keep trying to restore their keys until then, even if other ids are in the way.
-    restore_end: Instant,
+    restore_end: Option<Instant>,
     /// Sentinel is promoting a replica of this server. Until then at most, the node is asked for no new locks.
-    failover_end: Instant,
+    failover_end: Option<Instant>,
     /// This process has noticed that the server restarted. Another server that ran beside the earlier one does not count.
     has_restarted: bool,
     /// At the first contact, the server may have lost its keys just before. Holders bring them back until then.
-    reclaim_end: Instant,
+    reclaim_end: Option<Instant>,
     /// The server was young at the first contact, and casts no vote before that, unless the records vouch for it. See [`crate::membership::probation`].
-    probation_end: Instant,
+    probation_end: Option<Instant>,
     /// Only records that were asked for from then on can show that the server has forgotten nothing.
     evidence_from: Instant,
     /// The records are still being read, so clients are not told of the probation yet.
     is_under_review: bool,
     /// Until then a later version may lock there, and this one takes no new locks.
-    version_barrier_until: Instant,
+    version_barrier_until: Option<Instant>,
     /// Why the node does not vote; `None` if it does.
     fault: Option<NodeError>,
     /// How long it takes to answer. Zero before the first answer.
@@ -49,9 +49,14 @@ struct NodeEntry {
 }
 
 impl NodeEntry {
-    fn votes_from(&self) -> Instant {
+    fn votes_from(&self) -> Option<Instant> {
         self.quarantine_end.max(self.probation_end)
     }
+}
+
+/// Whether a period with this end is still running. `None` stands for a period that never began, or was cut short.
+fn is_running(end: Option<Instant>, now: Instant) -> bool {
+    end.is_some_and(|end| now < end)
 }
 
 #[derive(Clone, Debug)]
@@ -59,14 +64,14 @@ pub(crate) struct NodeTable {
     list: Vec<NodeEntry>,
     pub(crate) quorum: usize,
     /// When the next quarantine ends.
-    next: Instant,
+    next: Option<Instant>,
     /// When a quorum first voted.
-    quorum_since: Instant,
+    quorum_since: Option<Instant>,
     /// When each node last answered. A connection may have been dead for long before this process finds that out.
-    heard_at: Vec<Instant>,
+    heard_at: Vec<Option<Instant>>,
     // The remaining fields serve reports only. No vote depends on them.
-    /// Since when no quorum can be reached. [`Moment::NEVER`] if one can.
-    no_quorum_since: Instant,
+    /// Since when no quorum can be reached. `None` if one can.
+    no_quorum_since: Option<Instant>,
     /// Why each server refused the last lock that it was asked for. It is asked all the same, so its next vote ends this.
     refusals: Vec<Option<NodeError>>,
     /// The state of each node that the clients were last told. `None` before the first report.
@@ -102,28 +107,28 @@ impl NodeTable {
         let node = || NodeEntry {
             status: NodeStatus::Connecting,
             identity: None,
-            identified_at: Instant::default(),
-            last_connected_at: Instant::default(),
-            quarantine_end: Instant::default(),
-            extends_from: Instant::default(),
-            restore_end: Instant::default(),
-            failover_end: Instant::default(),
+            identified_at: None,
+            last_connected_at: None,
+            quarantine_end: None,
+            extends_from: Instant::ZERO,
+            restore_end: None,
+            failover_end: None,
             has_restarted: false,
-            reclaim_end: Instant::default(),
-            probation_end: Instant::default(),
-            evidence_from: Instant::default(),
+            reclaim_end: None,
+            probation_end: None,
+            evidence_from: Instant::ZERO,
             is_under_review: false,
-            version_barrier_until: Instant::default(),
+            version_barrier_until: None,
             fault: Some(NodeError::new(NodeErrorKind::Connect, "still connecting")),
             srtt: Duration::ZERO,
         };
         Self {
             list: (0..nodes).map(|_| node()).collect(),
             quorum,
-            next: Instant::NEVER,
-            quorum_since: Instant::NEVER,
-            heard_at: vec![Instant::default(); nodes],
-            no_quorum_since: Instant::NEVER,
+            next: None,
+            quorum_since: None,
+            heard_at: vec![None; nodes],
+            no_quorum_since: None,
             refusals: vec![None; nodes],
             last_reported: vec![None; nodes],
         }
@@ -153,14 +158,15 @@ impl NodeTable {
 
     /// For how long a quorum has voted for this process. `None` before the first time.
     pub(crate) fn quorum_age(&self, now: Instant) -> Option<Duration> {
-        (self.quorum_since != Instant::NEVER).then(|| now.saturating_duration_since(self.quorum_since))
+        self.quorum_since.map(|since| now.saturating_duration_since(since))
     }
 
     /// What the server has said about itself, with its present uptime.
     pub(crate) fn identity(&self, node: usize, now: Instant) -> Option<ServerIdentity> {
-        let NodeEntry { identity, identified_at: told_at, .. } = &self.list[node];
+        let NodeEntry { identity, identified_at, .. } = &self.list[node];
         let identity = identity.clone()?;
-        let uptime = identity.uptime.map(|uptime| uptime.saturating_add(now.saturating_duration_since(*told_at)));
+        let elapsed = now.saturating_duration_since((*identified_at)?);
+        let uptime = identity.uptime.map(|uptime| uptime.saturating_add(elapsed));
         Some(ServerIdentity { uptime, ..identity })
     }
 
@@ -179,59 +185,63 @@ impl NodeTable {
         status: NodeStatus,
         in_use: Duration,
     ) -> Vec<NodeChange> {
-        let in_use = in_use.max(now.saturating_duration_since(self.quorum_since));
+        let in_use = in_use.max(self.quorum_age(now).unwrap_or_default());
         let had_promised_elsewhere = self.duplicate_of(node).is_some_and(|first| !self.is_connected(first));
         let record = &mut self.list[node];
         match &status {
             NodeStatus::Up(identity) => {
-                let before = record.identity.as_ref().map(|before| (before, record.last_connected_at));
+                let last_connected_at = record.last_connected_at.unwrap_or(Instant::ZERO);
+                let before = record.identity.as_ref().map(|before| (before, last_connected_at));
                 let was_away = matches!(record.status, NodeStatus::Down(_));
                 let reclaim_end =
                     config.reclaim_end_on_first_connect(now, identity, was_away).filter(|_| before.is_none());
                 if let Some(end) = config.quarantined_until(now, identity, before, in_use).max(reclaim_end) {
-                    record.quarantine_end = record.quarantine_end.max(end);
+                    record.quarantine_end = record.quarantine_end.max(Some(end));
                     // If the quarantine is over already, so is every round from before the restart.
                     record.extends_from = if end > now { config.promises_from(now) } else { now };
-                    record.restore_end = now + STALE_KEY_WAIT;
-                    let away = before.map(|_| now.saturating_duration_since(self.heard_at[node]) + UPTIME_RESOLUTION);
+                    record.restore_end = Some(now + STALE_KEY_WAIT);
+                    let away =
+                        before.and(self.heard_at[node]).map(|at| now.saturating_duration_since(at) + UPTIME_RESOLUTION);
                     record.has_restarted = identity.promoted_replid.is_none()
                         && identity.uptime.zip(away).is_some_and(|(uptime, away)| uptime <= away);
                 }
                 if before.is_some_and(|(before, _)| identity.is_other_than(before)) {
-                    record.probation_end = Instant::default();
+                    record.probation_end = None;
                 } else if let Some(end) = config.probation_end(now, identity).filter(|_| before.is_none()) {
-                    record.probation_end = end;
+                    record.probation_end = Some(end);
                     record.evidence_from = reclaim_end.unwrap_or(now);
                     record.is_under_review = true;
                     record.extends_from = config.promises_from(now);
                 }
-                record.reclaim_end = reclaim_end.filter(|at| record.quarantine_end <= *at).unwrap_or_default();
+                record.reclaim_end = reclaim_end.filter(|at| !is_running(record.quarantine_end, *at));
                 // A server with two addresses has restarted. Its promises under the first one still count, so it must not promise the
                 // same once more.
                 if had_promised_elsewhere && before.is_some_and(|(before, _)| identity.is_other_than(before)) {
-                    record.quarantine_end = now + config.quarantine();
-                    record.extends_from = record.quarantine_end;
+                    let end = now + config.quarantine();
+                    record.quarantine_end = Some(end);
+                    record.extends_from = end;
                 }
                 if identity.run_id.is_some() || record.identity.is_none() {
                     record.identity = Some(identity.clone());
-                    record.identified_at = now;
+                    record.identified_at = Some(now);
                 }
-                record.failover_end = Instant::default();
-                self.heard_at[node] = now;
+                record.failover_end = None;
+                self.heard_at[node] = Some(now);
             }
             NodeStatus::Down(_) | NodeStatus::Connecting
                 if matches!(record.status, NodeStatus::Up(_) | NodeStatus::Recovered) =>
             {
-                record.last_connected_at = now;
+                record.last_connected_at = Some(now);
             }
             // After a silence, the same server votes, or goes on with its quarantine, as before.
             NodeStatus::Down(_) | NodeStatus::Connecting | NodeStatus::Recovered => {}
         }
         record.status = status;
-        if self.have_restarted_together(now) {
-            let end = config.reclaim_end_after_full_restart(now);
+        if self.have_restarted_together(now)
+            && let Some(end) = config.reclaim_end_after_full_restart(now)
+        {
             for node in &mut self.list {
-                node.quarantine_end = node.quarantine_end.min(end.max(node.extends_from));
+                node.quarantine_end = node.quarantine_end.map(|own| own.min(end.max(node.extends_from)));
             }
         }
         self.refresh_all(now)
@@ -240,7 +250,7 @@ impl NodeTable {
     /// Whether all nodes have restarted within some seconds. A node that has run for longer may remember a lock whose holder comes back
     /// late.
     fn have_restarted_together(&self, now: Instant) -> bool {
-        let is_in_quarantine = |node: &NodeEntry| node.has_restarted && now < node.quarantine_end;
+        let is_in_quarantine = |node: &NodeEntry| node.has_restarted && is_running(node.quarantine_end, now);
         if !self.list.iter().all(is_in_quarantine) {
             return false;
         }
@@ -251,7 +261,7 @@ impl NodeTable {
     }
 
     pub(crate) fn note_heard(&mut self, node: usize, now: Instant) {
-        self.heard_at[node] = now;
+        self.heard_at[node] = Some(now);
     }
 
     /// Other processes have been able to lock for this long. So a node that started later may have forgotten locks.
@@ -264,17 +274,17 @@ impl NodeTable {
             // A quarantine that is over must not interrupt renewals each time the records are read.
             if let Some(end) = config.quarantined_until(now, &identity, None, in_use).filter(|end| *end > now) {
                 let record = &mut self.list[node];
-                if record.quarantine_end <= now {
+                if !is_running(record.quarantine_end, now) {
                     record.extends_from = config.promises_from(now);
                 }
-                record.quarantine_end = record.quarantine_end.max(end);
+                record.quarantine_end = record.quarantine_end.max(Some(end));
             }
         }
         self.refresh_all(now)
     }
 
     pub(crate) fn is_on_probation(&self, node: usize, now: Instant) -> bool {
-        now < self.list[node].probation_end
+        is_running(self.list[node].probation_end, now)
     }
 
     pub(crate) fn evidence_from(&self, node: usize) -> Instant {
@@ -288,8 +298,8 @@ impl NodeTable {
     /// The records show that the server has not forgotten any lock. The next call refreshes the node.
     pub(crate) fn pass_probation(&mut self, node: usize, now: Instant) {
         let record = &mut self.list[node];
-        record.probation_end = Instant::default();
-        if record.quarantine_end <= now {
+        record.probation_end = None;
+        if !is_running(record.quarantine_end, now) {
             record.extends_from = record.extends_from.min(now);
         }
     }
@@ -301,17 +311,17 @@ impl NodeTable {
 
     /// A later version may lock on the node for this long. The next call refreshes the node.
     pub(crate) fn set_version_barrier(&mut self, node: usize, until: Instant) {
-        self.list[node].version_barrier_until = until;
+        self.list[node].version_barrier_until = Some(until);
     }
 
     /// Sentinel has selected a replica to replace the node's server, or has given that up. The replica stops replicating at once,
     /// so it would know nothing of the locks that the server grants from now on. Held locks are still renewed and released.
     pub(crate) fn note_failover(&mut self, node: usize, now: Instant, is_pending: bool) -> Vec<NodeChange> {
-        self.list[node].failover_end = if is_pending { now + FAILOVER_PAUSE } else { Instant::default() };
+        self.list[node].failover_end = is_pending.then(|| now + FAILOVER_PAUSE);
         self.refresh_all(now)
     }
 
-    pub(crate) fn restore_end(&self, node: usize) -> Instant {
+    pub(crate) fn restore_end(&self, node: usize) -> Option<Instant> {
         self.list[node].restore_end
     }
 
@@ -323,16 +333,16 @@ impl NodeTable {
             let record = &self.list[node];
             record.votes_from().max(record.version_barrier_until).max(record.failover_end)
         };
-        self.next = ends.map(end).min().unwrap_or(Instant::NEVER);
+        self.next = earliest(ends.map(end)).and_then(Instant::finite);
         if self.voter_count() >= self.quorum {
-            self.quorum_since = self.quorum_since.min(now);
+            self.quorum_since.get_or_insert(now);
         }
         self.update_availability(now);
         changes
     }
 
     /// When the next quarantine ends.
-    pub(crate) fn next_quarantine_end(&self) -> Instant {
+    pub(crate) fn next_quarantine_end(&self) -> Option<Instant> {
         self.next
     }
 
@@ -380,18 +390,18 @@ impl NodeTable {
     /// for it are still being read.
     pub(crate) fn is_reclaiming(&self, node: usize, now: Instant) -> bool {
         let NodeEntry { reclaim_end, quarantine_end, is_under_review, .. } = self.list[node];
-        let is_brief = if self.is_on_probation(node, now) { is_under_review } else { now < reclaim_end };
-        self.is_quarantined(node) && is_brief && quarantine_end <= reclaim_end.max(now)
+        let is_brief = if self.is_on_probation(node, now) { is_under_review } else { is_running(reclaim_end, now) };
+        self.is_quarantined(node) && is_brief && quarantine_end <= reclaim_end.max(Some(now))
     }
 
-    pub(crate) fn reclaim_end(&self, node: usize) -> Instant {
+    pub(crate) fn reclaim_end(&self, node: usize) -> Option<Instant> {
         self.list[node].reclaim_end
     }
 
     /// When the node's quarantine ends, if that is known.
     pub(crate) fn quarantine_end(&self, node: usize) -> Option<Instant> {
         let is_timed = self.fault(node).is_some_and(|fault| fault.code == NodeErrorKind::Quarantined);
-        is_timed.then(|| self.list[node].votes_from())
+        if is_timed { self.list[node].votes_from() } else { None }
     }
 
     fn refresh(&mut self, index: usize, now: Instant) -> Option<NodeChange> {
@@ -410,14 +420,16 @@ impl NodeTable {
     }
 
     fn quarantine(&self, index: usize, now: Instant) -> Option<NodeError> {
-        let (end, closed_until) = (self.list[index].votes_from(), self.list[index].version_barrier_until);
-        if now < closed_until {
+        let node = &self.list[index];
+        if is_running(node.version_barrier_until, now) {
             return Some(NodeError::outdated());
         }
-        if now < end {
+        if let Some(end) = node.votes_from()
+            && now < end
+        {
             return Some(NodeError::quarantined(end.saturating_duration_since(now)));
         }
-        (now < self.list[index].failover_end).then(NodeError::failing_over)
+        is_running(node.failover_end, now).then(NodeError::failing_over)
     }
 
     fn duplicate_fault(&self, index: usize, first: usize) -> NodeError {
@@ -512,38 +524,39 @@ impl NodeTable {
             return None;
         }
         let starting = (0..self.len()).filter(|node| self.is_reclaiming(*node, now));
-        let mut ends: Vec<Instant> = starting.map(|node| self.reclaim_end(node)).collect();
+        let mut ends: Vec<Option<Instant>> = starting.map(|node| self.reclaim_end(node)).collect();
         ends.sort_unstable();
-        Some(ends[self.quorum - self.voter_count() - 1]).filter(|end| *end > now)
+        ends[self.quorum - self.voter_count() - 1].filter(|end| *end > now)
     }
 
     /// Notes whether a quorum can be reached.
     fn update_availability(&mut self, now: Instant) {
         if (0..self.len()).filter(|node| self.is_reachable(*node)).count() >= self.quorum {
-            self.no_quorum_since = Instant::NEVER;
+            self.no_quorum_since = None;
         } else if self.all_attempted() {
-            self.no_quorum_since = self.no_quorum_since.min(now);
+            self.no_quorum_since.get_or_insert(now);
         }
     }
 
     /// For how long no quorum could be reached. Zero if one can, even if it gives no locks yet.
     pub(crate) fn outage_duration(&self, now: Instant) -> Duration {
-        now.saturating_duration_since(self.no_quorum_since)
+        self.no_quorum_since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
     }
 
     pub(crate) fn is_away(&self) -> bool {
-        self.no_quorum_since != Instant::NEVER
+        self.no_quorum_since.is_some()
     }
 
     /// When a quorum will vote, if it only waits for quarantines to end.
     pub(crate) fn quorum_expected_at(&self, quorum: usize) -> Option<Instant> {
-        let end = |node: usize| match self.fault(node) {
-            None => Instant::default(),
-            Some(_) => self.quarantine_end(node).unwrap_or(Instant::NEVER),
-        };
-        let mut ends: Vec<Instant> = (0..self.len()).map(end).collect();
+        let voting = (0..self.len()).filter(|node| self.fault(*node).is_none()).count();
+        if voting >= quorum {
+            return None;
+        }
+
+        let mut ends: Vec<Instant> = (0..self.len()).filter_map(|node| self.quarantine_end(node)).collect();
         ends.sort_unstable();
-        Some(ends[quorum - 1]).filter(|at| *at != Instant::default() && *at != Instant::NEVER)
+        ends.get(quorum - voting - 1)?.finite()
     }
 
     /// Why the server refused the last lock that it was asked for.

@@ -37,7 +37,7 @@ pub(crate) struct Admission {
 impl Default for Admission {
     fn default() -> Self {
         let (inside, waiting) = (VecDeque::new(), BTreeSet::new());
-        let (halved_at, shortest) = (Instant::default(), Duration::MAX);
+        let (halved_at, shortest) = (Instant::ZERO, Duration::MAX);
         Self {
             in_flight: inside,
             waiting,
@@ -122,7 +122,7 @@ mod tests {
     }
 
     fn at(ms: u64) -> Instant {
-        Instant::default() + Duration::from_millis(ms)
+        Instant::ZERO + Duration::from_millis(ms)
     }
 
     #[test]

@@ -484,7 +484,7 @@ impl LocalQueues {
 
     /// The nodes call no other process, so this one leaves the keys alone until then.
     pub(crate) fn let_others_try(&mut self, spot: &QueueHandle, until: Instant) {
-        spot.lines().for_each(|line| self.list[line].turn.yield_until = until);
+        spot.lines().for_each(|line| self.list[line].turn.yield_until = Some(until));
     }
 
     /// The turn of this process for the key of a place, if it is remembered.
@@ -495,7 +495,7 @@ impl LocalQueues {
     /// Whether a call of this process has got the only place of this key since then.
     pub(crate) fn acquired_since(&self, key: &str, since: Instant) -> bool {
         let line = self.by_key.get(key).map(|line| &self.list[*line]);
-        line.is_some_and(|line| line.places.len() == 1 && line.turn.granted_at > since)
+        line.is_some_and(|line| line.places.len() == 1 && line.turn.granted_at.is_some_and(|at| at > since))
     }
 
     /// The last complete round for one of the keys that failed, unless it tells of an outage that may be over by now.

@@ -17,7 +17,7 @@ use crate::protocol::{Command, Reply, RequestKind};
 use crate::queue::local::{LocalQueues, parse_permit_key};
 use crate::redlock::context::RedlockContext;
 use crate::slab::SlotKey;
-use crate::time::Instant;
+use crate::time::{Instant, is_due};
 
 /// A process that was called has at least this long to take the lock. A busy machine may need some of it.
 const MIN_NOTIFY_TIMEOUT: Duration = Duration::from_millis(20);
@@ -62,22 +62,22 @@ pub(crate) struct NotifyTask {
     /// The seat was called. Otherwise its call does not wait any more.
     may_be_late: bool,
     since: Instant,
-    at: Instant,
+    at: Option<Instant>,
 }
 
 impl NotifyTask {
     /// The key may be free. The call in the seat `leaving` does not wait any more, unless that is [`Id::NIL`].
     pub(crate) fn first(now: Instant, node: usize, keys: Keys, leaving: LockId) -> Self {
-        Self { node, keys, seat: leaving, may_be_late: false, since: now, at: now }
+        Self { node, keys, seat: leaving, may_be_late: false, since: now, at: Some(now) }
     }
 
     /// The waiter in `seat` was notified at `since`. The task skips that waiter if it does not acquire in time.
     pub(crate) fn watch(nodes: &NodeTable, node: usize, key: Arc<str>, seat: LockId, since: Instant) -> Self {
-        let at = since + notify_timeout(nodes);
+        let at = Some(since + notify_timeout(nodes));
         Self { node, keys: Keys::One(key), seat, may_be_late: true, since, at }
     }
 
-    pub(crate) fn timer(&self) -> Instant {
+    pub(crate) fn timer(&self) -> Option<Instant> {
         self.at
     }
 
@@ -87,8 +87,8 @@ impl NotifyTask {
     }
 
     pub(crate) fn tick(&mut self, context: &mut RedlockContext, own: SlotKey) {
-        if context.now >= self.at {
-            self.at = Instant::NEVER;
+        if is_due(self.at, context.now) {
+            self.at = None;
             let command = Command::NotifyNext { evict_unresponsive: self.may_be_late };
             context.send_control(self.node, own, RequestKind::NotifyNext, command, &self.keys, self.seat);
         }
@@ -98,8 +98,10 @@ impl NotifyTask {
     pub(crate) fn answer(&mut self, context: &RedlockContext, reply: &Reply) -> bool {
         let called = if let Reply::Notified { seats, .. } = reply { seats.first() } else { None };
         if let Some((_, seat)) = called {
-            (self.seat, self.may_be_late, self.since, self.at) =
-                (*seat, true, context.now, context.now + notify_timeout(&context.nodes));
+            self.seat = *seat;
+            self.may_be_late = true;
+            self.since = context.now;
+            self.at = Some(context.now + notify_timeout(&context.nodes));
         }
         called.is_some()
     }

@@ -62,7 +62,7 @@ impl RedlockContext {
             requests: vec![Vec::new(); nodes],
             release_log: ReleaseLog::default(),
             config,
-            now: Instant::default(),
+            now: Instant::ZERO,
             id_entropy: 0,
         }
     }

@@ -82,7 +82,7 @@ impl QuorumLease {
     }
 
     /// Nobody else is to get the keys before that, even if the holder is done earlier.
-    pub(crate) fn set_keep_until(&mut self, until: Instant) {
+    pub(crate) fn set_keep_until(&mut self, until: Option<Instant>) {
         self.lock.keep_until = until;
     }
 

@@ -34,7 +34,7 @@ pub(super) struct ReleaseLog {
     /// Oldest first.
     entries: VecDeque<Released>,
     key_count: usize,
-    next_sweep: Instant,
+    next_sweep: Option<Instant>,
 }
 
 impl ReleaseLog {
@@ -43,10 +43,10 @@ impl ReleaseLog {
         self.entries.push_back(released);
 
         // With different ttls, expired entries may be behind one that is still needed.
-        if self.key_count > MAX_KEYS && self.next_sweep <= now {
+        if self.key_count > MAX_KEYS && self.next_sweep.is_none_or(|at| at <= now) {
             self.entries.retain(|entry| now < entry.expiry);
             self.key_count = self.entries.iter().map(|entry| entry.keys.len()).sum();
-            self.next_sweep = now + SWEEP_INTERVAL;
+            self.next_sweep = Some(now + SWEEP_INTERVAL);
         }
 
         while let Some(oldest) = self.entries.front()

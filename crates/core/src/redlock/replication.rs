@@ -32,7 +32,7 @@ use crate::redlock::context::{RedlockContext, RequestBody};
 use crate::redlock::release_log::Released;
 use crate::redlock::tally::Tally;
 use crate::slab::SlotKey;
-use crate::time::Instant;
+use crate::time::{Instant, earliest, is_due};
 
 /// How long this process pauses before it asks a node again that has refused or failed.
 struct Backoff {
@@ -66,16 +66,16 @@ enum Target {
 /// What one node has promised. `Lock::ballot` says which keys it has.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Progress {
-    /// The node keeps the keys until then.
-    valid_until: Instant,
+    /// The node keeps the keys until then. `None` if it has promised nothing.
+    valid_until: Option<Instant>,
     /// The number of the request since which it has had them without a gap.
     held_since_seq: u32,
     /// The number of the last extension that it has confirmed.
     acked_seq: u32,
     /// The request that it has not answered yet.
     in_flight: Option<InFlight>,
-    /// When it is asked next. Never, if there is nothing to ask for or the node is away.
-    next_send_at: Instant,
+    /// When it is asked next. `None` if there is nothing to ask for or the node is away.
+    next_send_at: Option<Instant>,
     /// The last pause before a request. Zero once the node has confirmed what it was asked.
     backoff: Duration,
     /// The node may lack keys or tokens. It is sent all of them, and not only asked to extend the keys.
@@ -152,7 +152,7 @@ impl Progress {
         let is_first = self.backoff.is_zero();
         let pause = if is_first { first.max(context.nodes.quorum_rtt()) } else { self.backoff * (4 + quarters) / 4 };
         self.backoff = pause.min(longest);
-        self.next_send_at = context.now + self.backoff;
+        self.next_send_at = Some(context.now + self.backoff);
     }
 }
 
@@ -178,7 +178,7 @@ pub(crate) struct ReplicatedLock {
     /// A quorum keeps the keys at least until then, whichever call of this process holds them.
     pub(crate) quorum_valid_until: Instant,
     /// The lock must stay taken until then, even if its holder is done earlier.
-    pub(crate) keep_until: Instant,
+    pub(crate) keep_until: Option<Instant>,
     /// The number of the last request. The nodes name it in their answers.
     pub(crate) seq: u32,
     /// The number of the last extension, or 0 once the holder is done. A node that has not confirmed it is asked again.
@@ -215,13 +215,13 @@ impl ReplicatedLock {
             is_logged: false,
             ballot: Tally::new(0, 0),
             promises: Vec::new(),
-            quorum_valid_until: Instant::default(),
-            keep_until: Instant::default(),
+            quorum_valid_until: Instant::ZERO,
+            keep_until: None,
             seq: ACQUIRE_SEQ,
             last_extension: ACQUIRE_SEQ,
             was_extended: false,
             ttl,
-            max_expiry: Instant::default(),
+            max_expiry: Instant::ZERO,
         }
     }
 
@@ -264,7 +264,7 @@ impl ReplicatedLock {
                 may_set_keys: true,
             };
             let mut promise = Progress {
-                valid_until: if vote.granted == 0 { Instant::default() } else { until },
+                valid_until: (vote.granted != 0).then_some(until),
                 in_flight: Some(asked).filter(|_| !vote.replied && self.maybe_held_on.contains(node)),
                 needs_repair: lacking.contains(node),
                 ..self.empty_progress()
@@ -279,11 +279,11 @@ impl ReplicatedLock {
 
     fn empty_progress(&self) -> Progress {
         Progress {
-            valid_until: Instant::default(),
+            valid_until: None,
             held_since_seq: self.seq,
             acked_seq: self.seq,
             in_flight: None,
-            next_send_at: Instant::NEVER,
+            next_send_at: None,
             backoff: Duration::ZERO,
             needs_repair: false,
             must_shorten: false,
@@ -325,17 +325,19 @@ impl ReplicatedLock {
         self.promises.resize(context.nodes.len(), self.empty_progress());
         for node in self.maybe_held_on.iter() {
             let promise = &mut self.promises[node];
-            (promise.in_flight, promise.next_send_at, promise.backoff) = (None, context.now, Duration::ZERO);
+            promise.in_flight = None;
+            promise.next_send_at = Some(context.now);
+            promise.backoff = Duration::ZERO;
         }
         self.send_due(context);
     }
 
     /// When the next node is due that has answered its last request, or the keys to delete have expired.
-    pub(crate) fn timer(&self) -> Instant {
+    pub(crate) fn timer(&self) -> Option<Instant> {
         let ready = self.promises.iter().filter(|promise| promise.in_flight.is_none());
-        let due = ready.map(|promise| promise.next_send_at).min().unwrap_or(Instant::NEVER);
+        let due = earliest(ready.map(|promise| promise.next_send_at));
         match self.wish {
-            Target::Released { until } if !self.maybe_held_on.is_empty() => due.min(until),
+            Target::Released { until } if !self.maybe_held_on.is_empty() => earliest([due, Some(until)]),
             _ => due,
         }
     }
@@ -343,7 +345,7 @@ impl ReplicatedLock {
     /// Whether a node that can be reached may still lack the lock, or has not answered yet.
     pub(crate) fn has_pending_work(&self, context: &RedlockContext) -> bool {
         let is_open = |(node, promise): (usize, &Progress)| {
-            (promise.in_flight.is_some() || promise.next_send_at != Instant::NEVER) && context.nodes.is_reachable(node)
+            (promise.in_flight.is_some() || promise.next_send_at.is_some()) && context.nodes.is_reachable(node)
         };
         self.promises.iter().enumerate().any(is_open)
     }
@@ -366,7 +368,7 @@ impl ReplicatedLock {
 
         let is_behind = promise.needs_repair || promise.must_shorten || promise.acked_seq < self.last_extension;
         if is_behind || self.wish != Target::Held {
-            promise.next_send_at = context.now;
+            promise.next_send_at = Some(context.now);
         }
     }
 
@@ -374,7 +376,7 @@ impl ReplicatedLock {
     pub(crate) fn extend(&mut self, context: &RedlockContext, ttl: Duration) -> u32 {
         (self.last_extension, self.ttl) = (self.seq + 1, ttl);
         self.was_extended = true;
-        self.promises.iter_mut().for_each(|promise| promise.next_send_at = context.now);
+        self.promises.iter_mut().for_each(|promise| promise.next_send_at = Some(context.now));
         self.last_extension
     }
 
@@ -386,24 +388,28 @@ impl ReplicatedLock {
     /// The lock is extended no more. The nodes are to keep the keys until `taken_until`, and no longer: this process may exit before it
     /// can delete them. Each node has one request at a time, so it shortens the keys only after it has answered a pending renewal.
     pub(crate) fn keep_until_ttl(&mut self, context: &RedlockContext, ttl: Duration) {
+        debug_assert!(self.keep_until.is_some(), "only a lock with `keep_until` can be kept");
+        let Some(keep_until) = self.keep_until else { return };
+
         self.last_extension = 0;
         let promised = self.quorum_valid_until + context.config.drift(ttl) + context.config.round_timeout(ttl);
-        if self.keep_until > promised {
+        if keep_until > promised {
             for promise in &mut self.promises {
-                (promise.needs_repair, promise.next_send_at) = (true, context.now);
+                promise.needs_repair = true;
+                promise.next_send_at = Some(context.now);
             }
         }
 
         // Nobody relies on the lock any more, so this is the only place where promises get shorter.
         if self.was_extended {
-            self.quorum_valid_until = self.quorum_valid_until.min(self.keep_until);
+            self.quorum_valid_until = self.quorum_valid_until.min(keep_until);
             for promise in &mut self.promises {
-                promise.valid_until = promise.valid_until.min(self.keep_until);
+                promise.valid_until = promise.valid_until.map(|until| until.min(keep_until));
                 if let Some(asked) = &mut promise.in_flight {
-                    asked.until = asked.until.min(Some(self.keep_until));
+                    asked.until = asked.until.map(|until| until.min(keep_until));
                 }
                 promise.must_shorten = !matches!(promise.continuity, Continuity::Excluded { .. });
-                promise.next_send_at = context.now;
+                promise.next_send_at = Some(context.now);
             }
         }
     }
@@ -421,8 +427,9 @@ impl ReplicatedLock {
 
     /// Asks each node that is due for what is wanted of it.
     pub(crate) fn send_due(&mut self, context: &mut RedlockContext) {
-        let end = if self.last_extension == 0 { self.keep_until } else { self.quorum_valid_until.max(self.keep_until) };
-        let left = end.saturating_duration_since(context.now);
+        let end =
+            if self.last_extension == 0 { self.keep_until } else { self.keep_until.max(Some(self.quorum_valid_until)) };
+        let left = end.map_or(Duration::ZERO, |end| end.saturating_duration_since(context.now));
         match self.wish {
             Target::Held if !left.is_zero() => self.seq += 1,
             Target::Released { until } if context.now < until => {}
@@ -435,10 +442,10 @@ impl ReplicatedLock {
             Target::Held | Target::Abandoned => return,
         }
         for node in 0..self.promises.len() {
-            if self.promises[node].next_send_at > context.now || self.promises[node].in_flight.is_some() {
+            if !is_due(self.promises[node].next_send_at, context.now) || self.promises[node].in_flight.is_some() {
                 continue;
             }
-            self.promises[node].next_send_at = Instant::NEVER;
+            self.promises[node].next_send_at = None;
             let Some((command, until)) = self.next_request(context, node, left) else { continue };
             let until = until.filter(|_| context.nodes.may_extend(node, context.now));
             let is_shortening = matches!(command, Command::Shorten { .. });
@@ -466,14 +473,15 @@ impl ReplicatedLock {
     /// Whether the lock is being restored on the node, at a time when the key of an earlier holder may still be in its way.
     pub(crate) fn is_restoring(&self, context: &RedlockContext, node: usize) -> bool {
         let is_checked = |promise: &Progress| promise.continuity == (Continuity::Restoring { checks_mark: true });
-        self.promises.get(node).is_some_and(is_checked) && context.now < context.nodes.restore_end(node)
+        self.promises.get(node).is_some_and(is_checked)
+            && context.nodes.restore_end(node).is_some_and(|end| context.now < end)
     }
 
     /// Makes the next attempt to restore the keys now, on each node where one is only waiting for its pause to end.
     pub(crate) fn restore_now(&mut self, context: &mut RedlockContext) {
         let restoring: NodeMask = (0..self.promises.len()).filter(|node| self.is_restoring(context, *node)).collect();
         if !restoring.is_empty() {
-            restoring.iter().for_each(|node| self.promises[node].next_send_at = context.now);
+            restoring.iter().for_each(|node| self.promises[node].next_send_at = Some(context.now));
             self.send_due(context);
         }
     }
@@ -485,7 +493,7 @@ impl ReplicatedLock {
             if matches!(promise.continuity, Continuity::Excluded { after } if after < extension) {
                 promise.continuity = Continuity::Intact;
                 promise.needs_repair = true;
-                promise.next_send_at = context.now;
+                promise.next_send_at = Some(context.now);
             }
         }
     }
@@ -522,7 +530,8 @@ impl ReplicatedLock {
     fn repair(&self, context: &RedlockContext, node: usize, left: Duration) -> (Command, Option<Instant>) {
         let config = &context.config;
         // The keys must outlast the lock by any clock, and also an extension that this node has confirmed but no quorum yet.
-        let left = left.max(self.promises[node].valid_until.saturating_duration_since(context.now));
+        let promised = self.promises[node].valid_until;
+        let left = promised.map_or(left, |until| left.max(until.saturating_duration_since(context.now)));
         let mut ttl_ms = config.outlasting_ms(left);
         let mut until = self.quorum_valid_until;
 
@@ -569,7 +578,8 @@ impl ReplicatedLock {
             // has missed. That holder soon repeats its release, and until then the mark shows that nobody else has been granted the
             // keys. After `restore_end`, or without a mark, the next "no" means that another process has them.
             (Continuity::Restoring { checks_mark }, None) => {
-                let may_be_stale = checks_mark && yes != all && asked.at < context.nodes.restore_end(node);
+                let may_be_stale =
+                    checks_mark && yes != all && context.nodes.restore_end(node).is_some_and(|end| asked.at < end);
                 if !may_be_stale {
                     promise.continuity = Continuity::Intact;
                     // The deciding request must not wait, since the server will soon grant locks again.
@@ -599,32 +609,37 @@ impl ReplicatedLock {
         // A promise covers the keys that the node has, which may be only some if other clients have left theirs there.
         if let Some(until) = asked.until.filter(|_| yes != 0 && yes == has) {
             // A later request never shortens a key's life while the lock is held.
-            promise.valid_until = promise.valid_until.max(until);
+            promise.valid_until = promise.valid_until.max(Some(until));
             promise.acked_seq = if asked.is_extension { seq } else { promise.acked_seq };
         }
         if yes != all || asked.until.is_none() {
             promise.schedule_retry(context, REPAIR_BACKOFF);
-            let restore_end = context.nodes.restore_end(node);
-            if matches!(promise.continuity, Continuity::Restoring { .. }) && asked.at < restore_end {
-                promise.next_send_at = promise.next_send_at.min(restore_end.max(context.now));
+            if matches!(promise.continuity, Continuity::Restoring { .. })
+                && let Some(restore_end) = context.nodes.restore_end(node)
+                && asked.at < restore_end
+            {
+                promise.next_send_at = earliest([promise.next_send_at, Some(restore_end.max(context.now))]);
             }
         } else {
             promise.backoff = Duration::ZERO;
             if promise.needs_repair || promise.must_shorten || promise.acked_seq < self.last_extension {
-                promise.next_send_at = context.now;
+                promise.next_send_at = Some(context.now);
             }
         }
         let is_broken = had & !has != 0;
         promise.lost_key |= is_broken;
         context.note_round_trip(node, asked.at);
-        let has_lost_keys = is_broken && context.now < promise.valid_until; // later, they may simply have expired
+        // After the end of the promise, the keys may simply have expired.
+        let has_lost_keys = is_broken && promise.valid_until.is_some_and(|until| context.now < until);
         Some(ReplyEffect { seq, has_refused: no != 0, pause: promise.backoff, has_lost_keys })
     }
 
     /// Until when a quorum keeps each key. Only nodes count that have had them since before this request.
+    ///
+    /// The result is a lower bound, so it is the origin of the clock if some key has no quorum at all.
     pub(crate) fn quorum_expiry(&self, context: &RedlockContext, before: u32) -> Instant {
         let until = |key: usize| {
-            let mut ends = [Instant::default(); MAX_NODES];
+            let mut ends = [None; MAX_NODES];
             for (node, (promise, vote)) in self.promises.iter().zip(self.ballot.votes()).enumerate() {
                 if vote.granted >> key & 1 == 1 && promise.held_since_seq < before && !context.nodes.is_duplicate(node)
                 {
@@ -634,7 +649,7 @@ impl ReplicatedLock {
             ends.sort_unstable();
             ends[MAX_NODES - context.quorum()]
         };
-        (0..self.keys.len()).map(until).min().unwrap_or_default()
+        (0..self.keys.len()).map(until).min().flatten().unwrap_or(Instant::ZERO)
     }
 
     /// Whether, for each key, a quorum has confirmed the extension with this number.
@@ -661,7 +676,7 @@ impl ReplicatedLock {
             self.log_release(context);
         }
         if is_done || !context.nodes.is_reachable(node) {
-            self.promises[node].next_send_at = Instant::NEVER;
+            self.promises[node].next_send_at = None;
         }
     }
 

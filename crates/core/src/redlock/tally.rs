@@ -24,21 +24,27 @@ pub(crate) struct Vote {
 }
 
 impl Vote {
-    /// When all keys are free on this node. [`Moment::NEVER`] if that is unknown.
-    fn free_at(&self) -> Instant {
+    /// When all keys are free on this node: the origin of the clock if they are free already, and `None` if that is
+    /// unknown.
+    fn free_at(&self) -> Option<Instant> {
         if self.fault.is_some() {
-            return Instant::NEVER;
+            return None;
         }
-        let Some((read, found)) = self.holders.as_deref() else {
-            let free = self.replied && self.refused == 0;
-            return if free { Instant::default() } else { Instant::NEVER };
+        let Some((read_at, states)) = self.holders.as_deref() else {
+            let is_free = self.replied && self.refused == 0;
+            return is_free.then_some(Instant::ZERO);
         };
-        let expiry = |holding: &KeyState| match holding {
-            KeyState::Free => Instant::default(),
-            KeyState::Held { remaining, .. } => *read + *remaining,
-            KeyState::NotALock(_) | KeyState::Faulted(_) => Instant::NEVER,
-        };
-        found.iter().map(expiry).max().unwrap_or(Instant::NEVER)
+
+        let mut latest = None;
+        for state in states {
+            let expiry = match state {
+                KeyState::Free => Instant::ZERO,
+                KeyState::Held { remaining, .. } => (*read_at + *remaining).finite()?,
+                KeyState::NotALock(_) | KeyState::Faulted(_) => return None,
+            };
+            latest = latest.max(Some(expiry));
+        }
+        latest
     }
 
     /// Whether the key at this index holds something else than a lock.
@@ -240,10 +246,9 @@ impl Tally {
     /// When the keys will have expired on a quorum: the quorum-th smallest expiry. `None` if that is unknown, never or
     /// already so.
     pub(crate) fn free_at(&self, quorum: usize) -> Option<Instant> {
-        let mut expiries: Vec<Instant> = self.votes.iter().map(Vote::free_at).collect();
+        let mut expiries: Vec<Instant> = self.votes.iter().filter_map(Vote::free_at).collect();
         expiries.sort_unstable();
-        let at = expiries[quorum - 1];
-        (at != Instant::NEVER && at != Instant::default()).then_some(at)
+        expiries.get(quorum - 1).copied().filter(|at| *at > Instant::ZERO)
     }
 }
 
@@ -323,7 +328,7 @@ mod tests {
             for (node, word) in nodes.chars().enumerate() {
                 ballot.record(node, 0, if word == 'x' { 0 } else { 0b11 }, fault().filter(|_| word == 'x'));
                 if word == 'f' {
-                    ballot.record_holders(node, Instant::default(), vec![KeyState::Free, foreign()]);
+                    ballot.record_holders(node, Instant::ZERO, vec![KeyState::Free, foreign()]);
                 }
             }
             assert_eq!(ballot.is_foreign(2, gives_way), expected, "{nodes}");
@@ -332,7 +337,7 @@ mod tests {
         for (node, found) in [vec![KeyState::Free, foreign()], vec![foreign(), KeyState::Free]].into_iter().enumerate()
         {
             ballot.record(node, 0, 0b11, None);
-            ballot.record_holders(node, Instant::default(), found);
+            ballot.record_holders(node, Instant::ZERO, found);
         }
         assert!(!ballot.is_foreign(2, false), "each key has two nodes left");
     }

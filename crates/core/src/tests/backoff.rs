@@ -24,7 +24,7 @@ fn attempts(seed: u64, retry: RetryPolicy) -> (Vec<Duration>, Duration) {
         if let [(_, ClientEventKind::Failed(_))] = script.drain()[..] {
             return (times, script.now.saturating_duration_since(began));
         }
-        script.now = script.core.next_timer();
+        script.now = script.core.next_timer().unwrap();
         script.step(Event::Tick);
     }
 }

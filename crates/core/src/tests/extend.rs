@@ -26,7 +26,7 @@ fn an_extension_that_no_quorum_confirms_fails_when_the_lock_is_lost() {
     }
     let mut kinds = Vec::new();
     while !kinds.contains(&ClientEventKind::Lost(LossReason::Expired)) {
-        script.now = script.core.next_timer();
+        script.now = script.core.next_timer().unwrap();
         script.step(Event::Tick);
         for node in 0..3 {
             script.fail(node, NodeErrorKind::NoPerm);

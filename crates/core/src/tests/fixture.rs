@@ -169,7 +169,7 @@ impl Fixture {
             if let Some((_, kind)) = self.drain().into_iter().find(|(of, _)| *of == slot) {
                 return kind;
             }
-            let next = self.core.next_timer();
+            let next = self.core.next_timer().expect("the call has a timer");
             assert!(next <= end, "nothing happened to the call");
             self.now = self.now.max(next);
             self.step(Event::Tick);

@@ -20,7 +20,7 @@ impl Fixture {
     fn pass(&mut self, span: u64) {
         let end = self.now + ms(span);
         while self.now < end {
-            self.now = self.core.next_timer().min(end).max(self.now);
+            self.now = self.core.next_timer().unwrap_or(end).min(end).max(self.now);
             self.step(Event::Tick);
             self.settle();
         }

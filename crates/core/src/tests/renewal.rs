@@ -2,8 +2,8 @@
 
 use super::fixture::{Fixture, call, config, ms};
 use crate::{
-    AcquireFailure, AcquireParams, ClientEventKind, Command, Config, Event, Instant, LockId, LossReason, Reply,
-    ReplyEnvelope, RetryPolicy, Slot,
+    AcquireFailure, AcquireParams, ClientEventKind, Command, Config, Event, LockId, LossReason, Reply, ReplyEnvelope,
+    RetryPolicy, Slot,
 };
 
 fn renewed(ttl: u64) -> AcquireParams {
@@ -101,7 +101,7 @@ fn renewals_make_no_hot_loop_while_the_nodes_are_down() {
     (0..3).for_each(|node| script.down(node));
     let mut wakes = 0;
     while lost(&mut script, slot).is_none() {
-        script.now = script.core.next_timer();
+        script.now = script.core.next_timer().unwrap();
         script.step(Event::Tick);
         wakes += 1;
     }
@@ -264,7 +264,7 @@ fn an_idle_javascript_thread_that_answers_keeps_its_lock() {
 fn a_key_that_another_client_holds_is_not_extended() {
     let mut script = Fixture::new(1);
     let slot = script.grant(call("k", ms(1000)));
-    script.nodes[0].set("k", LockId::from_bits(9, 9), Instant::NEVER);
+    script.nodes[0].set_forever("k", LockId::from_bits(9, 9));
     script.step(Event::Extend { slot, ttl: ms(1000) });
     script.settle();
     let kinds: Vec<_> = script.drain().into_iter().map(|(_, kind)| kind).collect();

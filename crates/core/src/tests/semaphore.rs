@@ -2,7 +2,7 @@
 
 use super::fixture::{CONTENDED, Fixture, call, config, ms};
 use super::handover::patient;
-use crate::{AcquireParams, ClientEventKind, Config, Event, Instant, Notification, RetryPolicy, Slot};
+use crate::{AcquireParams, ClientEventKind, Config, Event, Notification, RetryPolicy, Slot};
 
 fn limited(limit: usize) -> AcquireParams {
     AcquireParams { limit, ..patient("k") }
@@ -87,7 +87,7 @@ fn a_call_that_never_waits_finds_the_last_free_place() {
         let mut script = Fixture::new(3);
         let keys = ["k", "k:quorlock:permit:1", "k:quorlock:permit:2", "k:quorlock:permit:3"];
         for key in keys.iter().enumerate().filter(|(place, _)| *place != taken).map(|(_, key)| key) {
-            (0..3).for_each(|node| script.nodes[node].set(key, crate::tests::handover::OTHER, Instant::NEVER));
+            (0..3).for_each(|node| script.nodes[node].set_forever(key, crate::tests::handover::OTHER));
         }
         let slot = script.acquire(at_once(4));
         assert_eq!(script.run(slot, ms(1000)), ClientEventKind::Granted, "place {taken}");
@@ -106,7 +106,7 @@ fn a_call_that_never_waits_finds_the_last_free_place_while_a_node_is_down() {
         let mut script = Fixture::new(3);
         script.down(0);
         let key = ["k", "k:quorlock:permit:1", "k:quorlock:permit:2", "k:quorlock:permit:3"][taken];
-        (0..3).for_each(|node| script.nodes[node].set(key, crate::tests::handover::OTHER, Instant::NEVER));
+        (0..3).for_each(|node| script.nodes[node].set_forever(key, crate::tests::handover::OTHER));
         for _ in 0..3 {
             let slot = script.acquire(at_once(4));
             assert_eq!(script.run(slot, ms(1000)), ClientEventKind::Granted, "place {taken}");
@@ -143,7 +143,7 @@ fn a_waiting_call_gets_the_place_of_a_dead_holder_when_it_expires() {
 fn a_waiting_call_gets_a_place_that_was_kept_at_its_end() {
     let mut script = Fixture::new(3);
     let other = "k:quorlock:permit:1";
-    (0..3).for_each(|node| script.nodes[node].set(other, crate::tests::handover::OTHER, Instant::NEVER));
+    (0..3).for_each(|node| script.nodes[node].set_forever(other, crate::tests::handover::OTHER));
     let slot = script.grant(AcquireParams { keep_until_ttl: true, ..at_once(2) });
     let next = script.acquire(limited(2));
     assert_eq!(script.granted(), []);

@@ -314,7 +314,7 @@ impl Simulation {
             let counts = (place.core.held(place.client), place.core.waiting(place.client));
             if left != (0, 0)
                 || counts != (0, 0)
-                || (self.plan.memberships.is_empty() && place.core.next_timer() != Instant::NEVER)
+                || (self.plan.memberships.is_empty() && place.core.next_timer().is_some())
             {
                 self.violate(
                     "no_leaks",

@@ -92,7 +92,7 @@ impl Calls {
             op,
             stage: CallState::Idle,
             slot: 0,
-            since: Instant::default(),
+            since: Instant::ZERO,
             began: 0,
             order: 0,
             first_step: 0,

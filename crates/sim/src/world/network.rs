@@ -45,8 +45,10 @@ impl Simulation {
     fn arm(&mut self, process: usize) {
         let place = &mut self.processes[process];
         let incarnation = place.incarnation;
-        let at = place.clock.time_of(place.core.next_timer()).max(self.now);
-        if at < place.timer {
+        let next = place.core.next_timer().map(|at| place.clock.time_of(at).max(self.now));
+        if let Some(at) = next
+            && at < place.timer
+        {
             place.timer = at;
             // Timers may be late, but are never early.
             let late = if self.rng.percent(20) { self.rng.below(MS) } else { 0 };
