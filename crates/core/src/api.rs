@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use crate::config::RetryPolicy;
 use crate::error::NodeError;
+use crate::id::ChannelId;
 use crate::keys::Keys;
 use crate::nodes::status::NodeStatus;
 use crate::prelude::*;
@@ -93,7 +94,7 @@ pub enum Event {
     /// From now on, the node calls this process by this name, which no other connection has. `None` if it does not call.
     Subscribed {
         node: usize,
-        channel: Option<u64>,
+        channel: Option<ChannelId>,
     },
     /// The node has refused the subscription for this key prefix. Its waiters poll until the next [`Event::Listening`].
     SubscriptionRefused {

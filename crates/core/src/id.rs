@@ -1,4 +1,7 @@
-//! See the items below.
+//! The identifiers that are sent to the nodes: those of locks, of waiters, and of the channels on which waiters are
+//! notified.
+
+use core::fmt;
 
 use uuid::{Builder, Uuid, Variant, Version};
 
@@ -25,26 +28,6 @@ impl LockId {
         Self(builder.with_version(Version::SortRand).with_variant(Variant::RFC4122).into_uuid())
     }
 
-    /// The seat of a call in a queue. The node calls its process by this name, which is not 0.
-    pub fn seat(name: u64, call: u64) -> Self {
-        Self(Uuid::from_u64_pair(name, call))
-    }
-
-    /// The name of the connection that a seat belongs to, without the length of its key prefix. See [`subscriber_name`].
-    pub fn listener(self) -> u64 {
-        self.parts().0 & ((1 << PREFIX_LENGTH_SHIFT) - 1)
-    }
-
-    /// The two numbers of a seat.
-    pub fn parts(self) -> (u64, u64) {
-        self.0.as_u64_pair()
-    }
-
-    /// A seat as a node names it: 32 hex characters.
-    pub fn of_seat(text: &str) -> Option<Self> {
-        Uuid::try_parse(text).ok().map(Self)
-    }
-
     pub fn hex(self, buffer: &mut [u8; LOCK_ID_HEX_LEN]) -> &str {
         self.0.simple().encode_lower(buffer)
     }
@@ -62,13 +45,93 @@ impl LockId {
     }
 }
 
-/// The name of a connection has at most this many bits.
-const PREFIX_LENGTH_SHIFT: u32 = 52;
+/// A [`ChannelId`] has at most this many bits, which leaves three hex digits for the length of a key prefix.
+const CHANNEL_ID_BITS: u32 = 52;
 
-/// The name under which a connection is notified about keys with this prefix. Its first three hex digits are the length of the
-/// prefix in bytes. Each seat begins with this name, so a script that has only a seat and a key can derive the waiter's channel.
-pub fn subscriber_name(connection: u64, key_prefix: &str) -> u64 {
-    connection | (key_prefix.len() as u64) << PREFIX_LENGTH_SHIFT
+/// Identifies the pub/sub subscriber to which a node sends the notifications for this engine's waiters.
+///
+/// Every connection has its own id, so the id changes when a node reconnects. The connection subscribes to one channel
+/// for each key prefix in use, and the name of that channel ends with [`Self::with_prefix_len`] in hex.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ChannelId(u64);
+
+impl ChannelId {
+    /// An id that no connection has, so nobody subscribes to its channels.
+    pub const UNUSED: Self = Self(0);
+
+    /// The `bits` of a connection's id must not be 0, and must be less than 2^52.
+    pub const fn new(bits: u64) -> Self {
+        Self(bits)
+    }
+
+    pub const fn bits(self) -> u64 {
+        self.0
+    }
+
+    /// The id with the length of `key_prefix`, in bytes, as the first three of its 16 hex digits.
+    ///
+    /// A [`WaiterId`] begins with the same number. A script that has only a waiter and a key can therefore cut the
+    /// prefix from the key, and derive the name of the waiter's channel.
+    pub const fn with_prefix_len(self, key_prefix: &str) -> u64 {
+        self.0 | (key_prefix.len() as u64) << CHANNEL_ID_BITS
+    }
+}
+
+/// Identifies a waiter in a node's remote queue, and serves as the return address for its notification.
+///
+/// The id is written as 32 hex digits. The first 16 tell the node where to publish, and the last 16 tell the engine
+/// which call is meant:
+///
+/// ```text
+/// 004            00000000000ab   00000007   00000002
+/// prefix length  ChannelId       slot       generation
+/// ```
+///
+/// The generation keeps a late notification from reaching another call that has since reused the slot. Because the
+/// channel belongs to a connection, a call has a different id on each node, and a new one after a reconnect. Unlike a
+/// [`LockId`], the id stays the same from one round to the next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct WaiterId(Uuid);
+
+impl WaiterId {
+    pub const fn new(channel: ChannelId, key_prefix: &str, slot: u32, generation: u32) -> Self {
+        let call = (slot as u64) << 32 | generation as u64;
+        Self(Uuid::from_u64_pair(channel.with_prefix_len(key_prefix), call))
+    }
+
+    /// Parses an id that a node has sent in a reply or a notification.
+    pub fn parse(text: &str) -> Option<Self> {
+        Uuid::try_parse(text).ok().map(Self)
+    }
+
+    /// The subscriber that receives this waiter's notifications.
+    pub fn channel(self) -> ChannelId {
+        let (address, _) = self.0.as_u64_pair();
+        ChannelId(address & ((1 << CHANNEL_ID_BITS) - 1))
+    }
+
+    /// The slot of the waiting call in its engine.
+    pub fn slot(self) -> u32 {
+        let (_, call) = self.0.as_u64_pair();
+        (call >> 32) as u32
+    }
+
+    /// The generation that the slot had when the call began.
+    pub fn generation(self) -> u32 {
+        let (_, call) = self.0.as_u64_pair();
+        call as u32
+    }
+
+    /// Writes the id as the nodes store it, without allocating. It is as long as a lock id.
+    pub fn hex(self, buffer: &mut [u8; LOCK_ID_HEX_LEN]) -> &str {
+        self.0.simple().encode_lower(buffer)
+    }
+}
+
+impl fmt::Display for WaiterId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.hex(&mut [0; LOCK_ID_HEX_LEN]))
+    }
 }
 
 #[cfg(test)]
@@ -80,5 +143,15 @@ mod tests {
         let mut buffer = [0; LOCK_ID_HEX_LEN];
         let text = LockId::from_bits(u64::MAX, 0).hex(&mut buffer).to_owned();
         assert_eq!(text, "ffffffffffff7fff8000000000000000");
+    }
+
+    #[test]
+    fn a_waiter_id_contains_the_prefix_length_the_channel_and_the_slot() {
+        let channel = ChannelId::new(0xab);
+        let waiter = WaiterId::new(channel, "app:", 7, 2);
+
+        assert_eq!(waiter.to_string(), "00400000000000ab0000000700000002");
+        assert_eq!(WaiterId::parse(&waiter.to_string()), Some(waiter));
+        assert_eq!((waiter.channel(), waiter.slot(), waiter.generation()), (channel, 7, 2));
     }
 }

@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use crate::error::{NodeError, NodeErrorKind};
 use crate::fencing::{MAX_TOKEN_SKEW_US, TokenRange};
-use crate::id::{LOCK_ID_HEX_LEN, LockId, SHARED_VALUE_SUFFIX};
+use crate::id::{ChannelId, LOCK_ID_HEX_LEN, LockId, SHARED_VALUE_SUFFIX, WaiterId};
 use crate::keys::Keys;
 use crate::membership::record::MembershipRecord;
 use crate::prelude::*;
@@ -87,7 +87,7 @@ impl SharedHolders {
 #[derive(Clone, Debug, Default, Hash)]
 struct RemoteQueue {
     /// Each with the time since when it has waited, in microseconds.
-    seats: BTreeSet<(u64, LockId)>,
+    waiters: BTreeSet<(u64, WaiterId)>,
     expiry: u64,
 }
 
@@ -108,9 +108,9 @@ pub struct MemoryServer {
     pub closed_until: u64,
     fence_life_ms: u64,
     /// The names of the engines that hear when the server calls them.
-    pub listeners: BTreeSet<u64>,
+    pub listeners: BTreeSet<ChannelId>,
     /// The seats that were called since this list was last taken, each with the key that is free.
-    pub published: Vec<(LockId, Arc<str>)>,
+    pub published: Vec<(WaiterId, Arc<str>)>,
     /// The server has no memory for new values.
     pub is_oom: bool,
 }
@@ -152,11 +152,11 @@ impl MemoryServer {
         if request.command == Command::ReadRecords {
             return self.read_records(wall, &request.keys);
         }
-        if let Command::Enqueue { waited_us, shared } = request.command {
-            return self.enqueue(wall, request, waited_us, shared);
+        if let Command::Enqueue { waiter, waited_us, shared } = request.command {
+            return self.enqueue(wall, request, waiter, waited_us, shared);
         }
-        if let Command::NotifyNext { evict_unresponsive: may_be_late } = request.command {
-            return core::iter::once(self.notify_next(&request.keys, request.id, may_be_late)).collect();
+        if let Command::NotifyNext { waiter, evict_unresponsive: may_be_late } = request.command {
+            return core::iter::once(self.notify_next(&request.keys, waiter, may_be_late)).collect();
         }
         let answer = |key: Arc<str>| {
             let answer = self.answer_for(wall, &key, request);
@@ -197,7 +197,7 @@ impl MemoryServer {
             }
             Command::RecordTokens { ttl_ms } => self.record_tokens(wall, key, is_own, ttl_ms, request.tokens),
             Command::Repair { ttl_ms } => self.repair(wall, key, id, ttl_ms, request.tokens),
-            Command::Shared(share) => self.share(wall / 1000, key, id, share, request.seat.is_some()),
+            Command::Shared(share) => self.share(wall / 1000, key, id, share, request.waiter.is_some()),
             Command::Release
             | Command::GetHolder
             | Command::SyncMembership(_)
@@ -338,21 +338,21 @@ impl MemoryServer {
         }
     }
 
-    fn enqueue(&mut self, wall: u64, request: &Request, waited_us: u64, shared: bool) -> Reply {
+    fn enqueue(&mut self, wall: u64, request: &Request, waiter: WaiterId, waited_us: u64, shared: bool) -> Reply {
         if self.is_oom {
             return Reply::fault(NodeError::new(NodeErrorKind::Oom, "out of memory"));
         }
         // A call has at least one key.
         let key: Arc<str> = parse_permit_key(request.keys.iter().next().unwrap_or_default()).0.into();
         let expiry = wall / 1000 + QUEUE_TTL_MS;
-        let RemoteQueue { seats, expiry: earlier } = self.queues.entry(key.clone()).or_default();
+        let RemoteQueue { waiters, expiry: earlier } = self.queues.entry(key.clone()).or_default();
         let since = wall.saturating_sub(waited_us);
-        let present = seats.iter().find(|(_, seat)| *seat == request.id).copied();
+        let present = waiters.iter().find(|(_, other)| *other == waiter).copied();
         if present.is_none_or(|(before, _)| since < before) {
-            present.iter().for_each(|seat| _ = seats.remove(seat));
-            seats.insert((since, request.id));
+            present.iter().for_each(|entry| _ = waiters.remove(entry));
+            waiters.insert((since, waiter));
         }
-        let ahead = seats.iter().take_while(|(_, seat)| *seat != request.id).count();
+        let ahead = waiters.iter().take_while(|(_, other)| *other != waiter).count();
         self.expiries.remove(&(core::mem::replace(earlier, expiry), KeyKind::Queue, key.clone()));
         let gate =
             self.locks.get(&*format!("{key}{INTENT_KEY_SUFFIX}")).filter(|_| shared).and_then(|gate| gate.expiry);
@@ -370,52 +370,57 @@ impl MemoryServer {
         Reply::Enqueued(QueueStatus { ahead: u32::try_from(ahead).unwrap_or(u32::MAX), free_permit: free, remaining })
     }
 
-    fn leave_queue(&mut self, key: &str, seat: LockId) {
+    fn leave_queue(&mut self, key: &str, waiter: WaiterId) {
         let Some(queue) = self.queues.get_mut(key) else { return };
-        queue.seats.retain(|(_, other)| *other != seat);
-        if queue.seats.is_empty()
+        queue.waiters.retain(|(_, other)| *other != waiter);
+        if queue.waiters.is_empty()
             && let Some((key, RemoteQueue { expiry, .. })) = self.queues.remove_entry(key)
         {
             self.expiries.remove(&(expiry, KeyKind::Queue, key));
         }
     }
 
-    fn first(&self, key: &str) -> Option<LockId> {
-        self.queues.get(key)?.seats.first().map(|(_, seat)| *seat)
+    fn first(&self, key: &str) -> Option<WaiterId> {
+        self.queues.get(key)?.waiters.first().map(|(_, waiter)| *waiter)
     }
 
     /// Calls the first one in the queue, and leaves out engines that do not listen. Returns the seat that it has called.
-    fn notify_head(&mut self, lock: &Arc<str>) -> Option<LockId> {
+    fn notify_head(&mut self, lock: &Arc<str>) -> Option<WaiterId> {
         let key = parse_permit_key(lock).0;
-        while let Some(seat) = self.first(key) {
-            if self.listeners.contains(&seat.listener()) {
-                self.published.push((seat, lock.clone()));
-                return Some(seat);
+        while let Some(waiter) = self.first(key) {
+            if self.listeners.contains(&waiter.channel()) {
+                self.published.push((waiter, lock.clone()));
+                return Some(waiter);
             }
-            self.leave_queue(key, seat);
+            self.leave_queue(key, waiter);
         }
         None
     }
 
     /// Takes the holder out of the queue, and calls the next one if the lock is free.
     fn after_release(&mut self, lock: &Arc<str>, request: &Request, answer: KeyReply) -> KeyReply {
-        let Some(seat) = request.seat else { return answer };
-        self.leave_queue(parse_permit_key(lock).0, seat);
+        let Some(waiter) = request.waiter else { return answer };
+        if let Some(waiter) = waiter {
+            self.leave_queue(parse_permit_key(lock).0, waiter);
+        }
         // Others may still share the lock. Otherwise it has ended on a quorum, even if a process has left its key here.
         let is_over = request.command == Command::Release || !self.locks.contains_key(lock);
         let called = if is_over { self.notify_head(lock) } else { None };
         called.filter(|_| answer == KeyReply::Yes).map_or(answer, KeyReply::Notified)
     }
 
-    fn notify_next(&mut self, places: &Keys, seat: LockId, may_be_late: bool) -> KeyReply {
+    fn notify_next(&mut self, places: &Keys, waiter: Option<WaiterId>, may_be_late: bool) -> KeyReply {
         let is_shared = |entry: &StoredKey| !may_be_late && matches!(entry.value, StoredValue::Shared(_));
         let free = places.iter_arcs().find(|lock| self.locks.get(lock).is_none_or(is_shared));
         // A call has at least one key.
         let key = parse_permit_key(places.iter().next().unwrap_or_default()).0;
-        if !may_be_late || free.is_some() && self.first(key) == Some(seat) {
-            self.leave_queue(key, seat);
-        } else {
+        let is_head = waiter.is_some() && self.first(key) == waiter;
+        if may_be_late && !(is_head && free.is_some()) {
             return KeyReply::No;
+        }
+
+        if let Some(waiter) = waiter {
+            self.leave_queue(key, waiter);
         }
         free.and_then(|lock| self.notify_head(&lock)).map_or(KeyReply::No, KeyReply::Notified)
     }

@@ -6,7 +6,7 @@ use core::time::Duration;
 use crate::api::ClientId;
 use crate::error::NodeError;
 use crate::fencing::TokenRange;
-use crate::id::LockId;
+use crate::id::{LockId, WaiterId};
 use crate::keys::Keys;
 use crate::membership::record::MembershipRecord;
 use crate::nodes::mask::NodeMask;
@@ -85,12 +85,14 @@ pub enum Command {
     Shared(SharedCommand),
     /// Read who holds each key, and for how long.
     GetHolder,
-    /// Enter the queue for these keys, which are all places of one lock, or stay in it. The id is the seat of the call that waits. Calls
-    /// that have waited longer are ahead of it.
-    Enqueue { waited_us: u64, shared: bool },
-    /// The seat with this id leaves the queue. Then call the first one, if the key is free, or if others share it. If the seat `may_be_late`,
-    /// it was called before: it only leaves if it is still the first one, and the key is free.
-    NotifyNext { evict_unresponsive: bool },
+    /// Add `waiter` to the remote queue of the keys, which are the permits of one lock, unless it is there already.
+    /// Waiters that have waited longer are ahead of it.
+    Enqueue { waiter: WaiterId, waited_us: u64, shared: bool },
+    /// Dequeue `waiter`, if there is one, and then notify the head of the queue if a key is free or held in shared mode.
+    ///
+    /// With `evict_unresponsive`, the waiter was notified earlier and may have failed to acquire. The node then acts
+    /// only if that waiter is still the head and a key is free.
+    NotifyNext { waiter: Option<WaiterId>, evict_unresponsive: bool },
     /// Report the process' list of nodes to the record under each key, and read the record.
     /// Boxed, since most requests are about locks, and must be small.
     SyncMembership(Box<MembershipRecord>),
@@ -160,13 +162,14 @@ pub struct Request {
     pub request_id: RequestId,
     pub command: Command,
     pub keys: Keys,
+    /// The lock that the command applies to. Commands that concern no lock of this engine ignore it.
     pub id: LockId,
     /// The tokens that the client proposes with [`Command::RecordTokens`], and with [`Command::Acquire`] if the lock is fenced.
     pub tokens: Option<TokenRange>,
     /// With a release: the node also takes this seat out of the queue for each key, and calls the first one there. [`Id::NIL`] if the
     /// holder has no seat. `None`: the queue is elsewhere, or no lock ends. With a request to share: it is the turn of this call, so the gate
     /// does not keep it out.
-    pub seat: Option<LockId>,
+    pub waiter: Option<Option<WaiterId>>,
     /// With [`Command::Fill`] or [`Share::Stay`]: if the node has this mark, it restores no key, and answers [`KeyAnswer::Superseded`]
     /// for those that the id lacks.
     pub unless_marked: Option<Arc<GrantMark>>,
@@ -179,8 +182,8 @@ pub(crate) struct RequestMeta {
     pub(crate) shared: bool,
     /// The present holder's token, and the tokens that are left for later holders.
     pub(crate) tokens: Option<TokenRange>,
-    /// The holder's seat in the queue, or [`Id::NIL`].
-    pub(crate) seat: LockId,
+    /// The holder's entry in the remote queue, if that stays there until the release.
+    pub(crate) waiter: Option<WaiterId>,
     /// The nodes that call the next process when the lock ends.
     pub(crate) notify_nodes: NodeMask,
     /// It is the turn of the call that wants the lock.
@@ -201,8 +204,8 @@ impl Request {
             .filter(|_| !matches!(command, Command::Extend { .. } | Command::Shorten { .. } | Command::Release));
         let calls = command == Command::Release && extra.notify_nodes.contains(node);
         let passes_gate = extra.was_notified && extra.shared && command.is_acquire();
-        let seat = (calls || passes_gate).then_some(extra.seat);
-        Self { request_id, command: command.for_mode(extra.shared), keys, id, tokens, seat, unless_marked: None }
+        let waiter = (calls || passes_gate).then_some(extra.waiter);
+        Self { request_id, command: command.for_mode(extra.shared), keys, id, tokens, waiter, unless_marked: None }
     }
 }
 
@@ -256,7 +259,7 @@ pub enum Reply {
     Notified {
         yes: u64,
         no: u64,
-        seats: Vec<(usize, LockId)>,
+        waiters: Vec<(usize, WaiterId)>,
     },
     Holders(Vec<KeyState>),
     Enqueued(QueueStatus),
@@ -304,7 +307,7 @@ pub enum KeyReply {
     /// The id lacks the key, and the node may have granted it to another client since its restart.
     Superseded,
     /// Yes, and this seat in the queue for the key was called.
-    Notified(LockId),
+    Notified(WaiterId),
     TokensRejected(TokenRejection),
     Faulted(NodeError),
 }
@@ -341,7 +344,7 @@ impl Reply {
 impl FromIterator<KeyReply> for Reply {
     fn from_iter<T: IntoIterator<Item = KeyReply>>(answers: T) -> Self {
         let (mut yes, mut no, mut fault, mut recorded, mut all_told) = (0, 0, None, 0, None::<TokenRejection>);
-        let (mut is_revoked, mut is_superseded, mut seats) = (false, false, Vec::new());
+        let (mut is_revoked, mut is_superseded, mut waiters) = (false, false, Vec::new());
         for (index, answer) in answers.into_iter().enumerate() {
             let key = 1 << index;
             match answer {
@@ -349,9 +352,9 @@ impl FromIterator<KeyReply> for Reply {
                 KeyReply::No => no |= key,
                 KeyReply::Revoked => (no, is_revoked) = (no | key, true),
                 KeyReply::Superseded => (no, is_superseded) = (no | key, true),
-                KeyReply::Notified(seat) => {
+                KeyReply::Notified(waiter) => {
                     (yes, recorded) = (yes | key, recorded | key);
-                    seats.push((index, seat));
+                    waiters.push((index, waiter));
                 }
                 KeyReply::TokensRejected(told) => {
                     yes |= key;
@@ -365,7 +368,7 @@ impl FromIterator<KeyReply> for Reply {
             Some(told) => Self::TokensRejected { yes, no, fault, recorded, told },
             None if is_revoked && fault.is_none() => Self::Revoked { yes, no },
             None if is_superseded && fault.is_none() => Self::Superseded { yes, no },
-            None if !seats.is_empty() && fault.is_none() => Self::Notified { yes, no, seats },
+            None if !waiters.is_empty() && fault.is_none() => Self::Notified { yes, no, waiters },
             None => Self::Voted { yes, no, fault },
         }
     }
@@ -380,6 +383,6 @@ pub struct ReplyEnvelope {
 /// It is the turn of the call with this seat: the key is free, or others share it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Notification {
-    pub seat: LockId,
+    pub waiter: WaiterId,
     pub key: Arc<str>,
 }

@@ -8,8 +8,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::task::Poll;
 
 use quorlock_core::{
-    Command, Instant, Keys, LockId, NodeError, ReplyEnvelope, Request, RequestId, RequestKind, TokenRange,
-    subscriber_name,
+    Command, Instant, Keys, LockId, NodeError, ReplyEnvelope, Request, RequestId, RequestKind, TokenRange, WaiterId,
 };
 
 use crate::connect::Connected;
@@ -57,11 +56,12 @@ pub async fn run_checkup(connected: Connected, key_prefix: &str) -> Result<Check
     }
 
     if let (Ok(name), None, None) = (name, &polling, &refusal) {
-        let seat = LockId::seat(subscriber_name(name, key_prefix), 0);
-        for command in
-            [Command::Enqueue { waited_us: 0, shared: false }, Command::NotifyNext { evict_unresponsive: false }]
-        {
-            let fault = exchange(&mut connection, request(command, &key, seat)).await?;
+        let waiter = WaiterId::new(name, key_prefix, 0, 0);
+        for command in [
+            Command::Enqueue { waiter, waited_us: 0, shared: false },
+            Command::NotifyNext { waiter: Some(waiter), evict_unresponsive: false },
+        ] {
+            let fault = exchange(&mut connection, request(command, &key, LockId::NIL)).await?;
             polling = polling.or(fault);
         }
     }
@@ -70,7 +70,7 @@ pub async fn run_checkup(connected: Connected, key_prefix: &str) -> Result<Check
 
 fn request(command: Command, key: &str, id: LockId) -> Request {
     let request_id = RequestId { slot: 0, generation: 0, kind: RequestKind::Untracked };
-    Request { request_id, command, keys: Keys::one(key), id, tokens: None, seat: None, unless_marked: None }
+    Request { request_id, command, keys: Keys::one(key), id, tokens: None, waiter: None, unless_marked: None }
 }
 
 /// Sends a request, and returns the fault in its reply.

@@ -7,7 +7,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use quorlock_core::NodeError;
+use quorlock_core::{ChannelId, NodeError};
 use redis::aio::MultiplexedConnection;
 use redis::{Pipeline, Value};
 
@@ -24,7 +24,7 @@ pub struct Refusal {
 
 pub(super) struct Subscriptions {
     /// The name of the connection. `None` if the server cannot send notifications on it.
-    name: Option<u64>,
+    name: Option<ChannelId>,
     /// The commands that the server has not answered yet, oldest first. Those that subscribe have their prefix.
     unconfirmed: VecDeque<(Option<Arc<str>>, PendingReplies)>,
     /// Prefixes whose subscription has failed for a passing reason, such as a script that kept the server busy.
@@ -32,7 +32,7 @@ pub(super) struct Subscriptions {
 }
 
 impl Subscriptions {
-    pub(super) fn new(name: Option<u64>) -> Self {
+    pub(super) fn new(name: Option<ChannelId>) -> Self {
         Self { name, unconfirmed: VecDeque::new(), to_retry: BTreeSet::new() }
     }
 

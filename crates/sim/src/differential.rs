@@ -10,9 +10,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quorlock_core::{
-    Command, GrantMark, INTENT_KEY_SUFFIX, Instant, Keys, LockId, MAX_TOKEN_SKEW_US, Membership, MembershipRecord,
-    MemoryServer, Reply, ReplyEnvelope, Request, RequestId, RequestKind, SHARED_VALUE_SUFFIX, SharedCommand, StoredKey,
-    StoredValue, TokenRange,
+    ChannelId, Command, GrantMark, INTENT_KEY_SUFFIX, Instant, Keys, LockId, MAX_TOKEN_SKEW_US, Membership,
+    MembershipRecord, MemoryServer, Reply, ReplyEnvelope, Request, RequestId, RequestKind, SHARED_VALUE_SUFFIX,
+    SharedCommand, StoredKey, StoredValue, TokenRange, WaiterId,
 };
 use quorlock_redis::{Address, Options, RedisNode, connect};
 
@@ -29,7 +29,7 @@ const STEPS: usize = 30;
 const IDS: u64 = 4;
 const MARK_KEY: &str = ":quorlock:granting";
 /// The engine that the servers can call. The other one has ended.
-static ENGINE: OnceLock<u64> = OnceLock::new();
+static ENGINE: OnceLock<ChannelId> = OnceLock::new();
 /// After this time, no call will come.
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -100,7 +100,7 @@ impl Pair {
         let real = RedisNode::new(&options);
         real.add_prefix(&"".into());
         real.install(connected.connection, Instant::ZERO);
-        ENGINE.get_or_init(|| connected.channel.unwrap_or(1));
+        ENGINE.get_or_init(|| connected.channel.unwrap_or(ChannelId::new(1)));
         Ok(Self {
             real,
             eye: AdminClient::open(socket)?,
@@ -132,7 +132,7 @@ impl Pair {
             let mut batch: Vec<Request> = (0..rng.between(1, most))
                 .map(|slot| self.draw_request(rng, slot as u32, LockId::from_bits((first + slot) % IDS, 7)))
                 .collect();
-            draw_seats(rng, &mut batch);
+            draw_waiters(rng, &mut batch);
             let expected: Vec<Reply> = batch.iter().map(|request| self.model.execute(now, request)).collect();
             let found = self.ask(batch.clone()).await;
             for (index, (expected, found)) in expected.iter().zip(&found).enumerate() {
@@ -173,7 +173,7 @@ impl Pair {
             if calls.is_empty() && timeout(PATIENCE, self.real.woken()).await.is_err() {
                 return Err(format!("calls {found:?}, and simulated {expected:?}"));
             }
-            found.extend(calls.into_iter().map(|called| (called.seat, called.key)));
+            found.extend(calls.into_iter().map(|called| (called.waiter, called.key)));
         }
         if found == expected { Ok(()) } else { Err(format!("calls {found:?}, and simulated {expected:?}")) }
     }
@@ -237,7 +237,7 @@ impl Pair {
                 keys,
                 id,
                 tokens: None,
-                seat: None,
+                waiter: None,
                 unless_marked: None,
             };
         }
@@ -245,7 +245,7 @@ impl Pair {
             let command = Command::Mark(draw_mark(rng).incarnation);
             let (request_id, keys) =
                 (RequestId { slot, generation: 0, kind: RequestKind::Untracked }, Keys::one(MARK_KEY));
-            return Request { request_id, command, keys, id, tokens: None, seat: None, unless_marked: None };
+            return Request { request_id, command, keys, id, tokens: None, waiter: None, unless_marked: None };
         }
         let ttl_ms = rng.between(1, 3000);
         let command = match rng.below(22) {
@@ -259,8 +259,13 @@ impl Pair {
             13 | 14 => Command::Shared(SharedCommand::Acquire { ttl_ms }),
             15 | 16 => Command::Shared(SharedCommand::Extend { ttl_ms }),
             17 => Command::Shared(SharedCommand::Release),
-            18..21 => Command::Enqueue { waited_us: rng.below(3) * 1000, shared: rng.percent(30) },
-            21 => Command::NotifyNext { evict_unresponsive: rng.percent(50) },
+            18..21 => {
+                Command::Enqueue { waiter: draw_waiter(rng), waited_us: rng.below(3) * 1000, shared: rng.percent(30) }
+            }
+            21 => Command::NotifyNext {
+                waiter: rng.percent(50).then(|| draw_waiter(rng)),
+                evict_unresponsive: rng.percent(50),
+            },
             _ => Command::GetHolder,
         };
         // If memory is full, a script for several keys depends on what it has written for the first ones.
@@ -287,11 +292,6 @@ impl Pair {
             Command::Acquire { .. } | Command::Release if rng.percent(20) => Keys::one(&place_key(rng.pick(&KEYS), 1)),
             _ => keys,
         };
-        let id = match command {
-            Command::NotifyNext { .. } if rng.percent(50) => LockId::NIL,
-            Command::Enqueue { .. } | Command::NotifyNext { .. } => draw_seat(rng),
-            _ => id,
-        };
         let tokens = is_fenced.then(|| self.draw_tokens(rng, &keys));
         let may_restore =
             matches!(command, Command::Repair { ttl_ms: 1.. } | Command::Shared(SharedCommand::Extend { .. }));
@@ -302,7 +302,7 @@ impl Pair {
             keys,
             id,
             tokens,
-            seat: None,
+            waiter: None,
             unless_marked,
         }
     }
@@ -347,8 +347,8 @@ impl Pair {
     }
 }
 
-fn engine() -> u64 {
-    ENGINE.get().copied().unwrap_or(1)
+fn engine() -> ChannelId {
+    ENGINE.get().copied().unwrap_or(ChannelId::new(1))
 }
 
 fn empty() -> MemoryServer {
@@ -365,17 +365,18 @@ fn draw_mark(rng: &mut Rng) -> GrantMark {
     GrantMark { key: MARK_KEY.into(), incarnation: rng.pick(&["first", "second"]).into() }
 }
 
-fn draw_seat(rng: &mut Rng) -> LockId {
-    LockId::seat(engine() + u64::from(rng.percent(25)), rng.below(4))
+fn draw_waiter(rng: &mut Rng) -> WaiterId {
+    let channel = ChannelId::new(engine().bits() + u64::from(rng.percent(25)));
+    WaiterId::new(channel, "", 0, rng.below(4) as u32)
 }
 
 /// Has some releases call the next one. Releases of one key that share a script call it once, and one after the other call it each time.
-fn draw_seats(rng: &mut Rng, batch: &mut [Request]) {
+fn draw_waiters(rng: &mut Rng, batch: &mut [Request]) {
     for index in 0..batch.len() {
         let request = &batch[index];
         let is_alone = |key: &str| batch.iter().filter(|other| other.keys.iter().any(|own| own == key)).count() == 1;
         if request.command.is_release() && rng.percent(70) && request.keys.iter().all(is_alone) {
-            batch[index].seat = Some(if rng.percent(50) { LockId::NIL } else { draw_seat(rng) });
+            batch[index].waiter = Some(rng.percent(50).then(|| draw_waiter(rng)));
         }
     }
 }

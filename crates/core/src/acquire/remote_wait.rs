@@ -6,7 +6,7 @@ use core::time::Duration;
 use super::{Acquisition, EXPIRY_JITTER, MIN_RETRY_DELAY, NextAction, Phase};
 use crate::context::{CallContext, EngineContext};
 use crate::error::NodeErrorKind;
-use crate::id::LockId;
+use crate::id::WaiterId;
 use crate::keys::Keys;
 use crate::prelude::*;
 use crate::protocol::{QueueStatus, Reply};
@@ -40,15 +40,14 @@ impl Acquisition {
 
     /// The call has the lock. If it has it alone, its seat stays in the queue until the lock is released. So those that come later see that
     /// somebody is before them. A lock that is kept would leave its seat there, since nothing releases it.
-    pub(crate) fn transfer_waiter_id(&mut self, context: &EngineContext, call: SlotKey) -> LockId {
+    pub(crate) fn transfer_waiter_id(&mut self, context: &EngineContext, call: SlotKey) -> Option<WaiterId> {
         let may_stay =
             self.is_queued_remotely && self.call.limit == 1 && !self.queues.shared && !self.call.keep_until_ttl;
         let only = self.call.keys.single().filter(|_| may_stay);
-        let Some(node) = only.and_then(|key| context.subscribed_queue_node(self.client, key)) else {
-            return LockId::NIL;
-        };
+        let node = only.and_then(|key| context.subscribed_queue_node(self.client, key))?;
+
         self.is_queued_remotely = false;
-        context.waiter_id(node, self.client, call)
+        Some(context.waiter_id(node, self.client, call))
     }
 
     /// The call enters the queue for each key that was refused, or stays in it. Returns false if it cannot be called.
@@ -94,12 +93,8 @@ impl Acquisition {
             for (_, keys) in self.queues(context) {
                 let present = keys.iter().next().and_then(|key| queue_node(&context.nodes(), key));
                 if present != Some(node) && self.call.keys.single().is_some() {
-                    context.pending_notifies.push(NotifyTask::first(
-                        context.now(),
-                        node,
-                        keys,
-                        context.waiter_id(node, self.client, call),
-                    ));
+                    let waiter = context.waiter_id(node, self.client, call);
+                    context.pending_notifies.push(NotifyTask::first(context.now(), node, keys, Some(waiter)));
                 }
             }
         }
@@ -119,8 +114,8 @@ impl Acquisition {
         let unused = granted & !refused;
         for (_, key) in self.keys.iter_arcs().enumerate().filter(|(index, _)| unused >> index & 1 == 1) {
             if let Some(node) = context.engine.subscribed_queue_node(self.client, &key) {
-                let seat = context.engine.waiter_id(node, self.client, context.call);
-                context.engine.skip_if_late(node, key, seat, self.round.sent_at());
+                let waiter = context.engine.waiter_id(node, self.client, context.call);
+                context.engine.skip_if_late(node, key, waiter, self.round.sent_at());
             }
         }
     }
@@ -131,8 +126,8 @@ impl Acquisition {
             // This process may not be called there yet. Others may.
             let node = keys.iter().next().and_then(|key| queue_node(&context.nodes(), key));
             if let Some(node) = node {
-                let seat = leaving.map_or(LockId::NIL, |call| context.waiter_id(node, self.client, call));
-                context.pending_notifies.push(NotifyTask::first(context.now(), node, keys, seat));
+                let waiter = leaving.map(|call| context.waiter_id(node, self.client, call));
+                context.pending_notifies.push(NotifyTask::first(context.now(), node, keys, waiter));
             }
         }
     }

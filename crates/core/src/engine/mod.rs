@@ -121,8 +121,10 @@ impl Engine {
             Event::Reply { node, answer } => self.on_reply(platform, node, answer),
             Event::NodeStatusChanged { node, status } => self.on_node_status(platform, node, status),
             Event::Failover { node, is_pending } => self.on_failover(platform, node, is_pending),
-            Event::Notified { node, called: Notification { seat, key } } => self.on_notified(platform, node, seat, key),
-            Event::Subscribed { node, channel: name } => self.on_subscribed(platform, node, name),
+            Event::Notified { node, called: Notification { waiter, key } } => {
+                self.on_notified(platform, node, waiter, key)
+            }
+            Event::Subscribed { node, channel } => self.on_subscribed(platform, node, channel),
             Event::SubscriptionRefused { node, key_prefix } => self.on_subscription_refused(platform, node, key_prefix),
             Event::Heartbeat { .. } => {}
             Event::Tick => self.tick(platform),
@@ -442,7 +444,7 @@ impl Engine {
                 let slot = hold.lock().slot;
                 self.context.client(call).waiting -= 1;
                 let (is_queued, joined) = (attempt.is_queued(), attempt.queues.shared && !attempt.contended);
-                hold.extra().seat = attempt.transfer_waiter_id(&self.context, call);
+                hold.extra().waiter = attempt.transfer_waiter_id(&self.context, call);
                 let EngineContext { local_queues: lines, redlock: RedlockContext { config, now, .. }, .. } =
                     &mut self.context;
                 let change = |turn: &mut TimeSlice| turn.grant(*now, config.time_slice, is_queued, joined);

@@ -4,18 +4,18 @@ use alloc::sync::Arc;
 
 use crate::acquire::Acquisition;
 use crate::engine::{Engine, SlotState};
-use crate::id::LockId;
+use crate::id::{ChannelId, WaiterId};
 use crate::keys::Keys;
 use crate::platform::Platform;
 use crate::prelude::*;
-use crate::queue::remote::{NotifyTask, call_with};
+use crate::queue::remote::NotifyTask;
 use crate::slab::SlotKey;
 
 impl Engine {
     /// A node calls this process by a new name. It cannot reach seats with the old one, and may have removed them.
-    pub(super) fn on_subscribed(&mut self, platform: &mut dyn Platform, node: usize, name: Option<u64>) {
+    pub(super) fn on_subscribed(&mut self, platform: &mut dyn Platform, node: usize, channel: Option<ChannelId>) {
         let queued = self.leave_all_queues(|_| true);
-        self.context.subscriptions[node] = Some(name);
+        self.context.subscriptions[node] = Some(channel);
         self.context.refused_prefixes.retain(|_, nodes| {
             nodes.remove(node);
             !nodes.is_empty()
@@ -52,14 +52,14 @@ impl Engine {
     }
 
     /// It is the turn of a call. If it cannot use this place, or does not wait any more, the next one is called.
-    pub(super) fn on_notified(&mut self, platform: &mut dyn Platform, node: usize, seat: LockId, key: Arc<str>) {
-        let call = call_with(seat);
+    pub(super) fn on_notified(&mut self, platform: &mut dyn Platform, node: usize, waiter: WaiterId, key: Arc<str>) {
+        let call = SlotKey { slot: waiter.slot(), generation: waiter.generation() };
         if let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(call)
             && let Some(step) = attempt.on_notified(&mut self.context.for_call(call, platform), &key)
         {
             return self.apply_step(platform, call, step);
         }
-        self.context.pending_notifies.push(NotifyTask::first(self.context.now(), node, Keys::One(key), seat));
+        self.context.pending_notifies.push(NotifyTask::first(self.context.now(), node, Keys::One(key), Some(waiter)));
         // The call may still wait, for another place.
         self.step_attempt(platform, call, Acquisition::delay_enqueue);
     }

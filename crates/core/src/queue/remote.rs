@@ -10,7 +10,7 @@ use alloc::sync::Arc;
 use core::time::Duration;
 
 use crate::api::ClientId;
-use crate::id::LockId;
+use crate::id::WaiterId;
 use crate::keys::Keys;
 use crate::nodes::table::NodeTable;
 use crate::protocol::{Command, Reply, RequestKind};
@@ -23,12 +23,6 @@ use crate::time::{Instant, is_due};
 const MIN_NOTIFY_TIMEOUT: Duration = Duration::from_millis(20);
 /// The call and the request for the lock take about one round trip, if both machines are as far from the node.
 const NOTIFY_TIMEOUT_RTTS: u32 = 4;
-
-/// The call that has this seat.
-pub(crate) fn call_with(seat: LockId) -> SlotKey {
-    let (_, call) = seat.parts();
-    SlotKey { slot: (call >> 32) as u32, generation: call as u32 }
-}
 
 /// A call that enters the queue for some keys on a node.
 #[derive(Clone, Debug, Hash)]
@@ -45,10 +39,10 @@ pub(crate) struct PendingEnqueue {
 }
 
 impl PendingEnqueue {
-    pub(crate) fn enter(self, context: &mut RedlockContext, seat: LockId) {
-        let command = Command::Enqueue { waited_us: self.waited.as_micros() as u64, shared: self.shared };
+    pub(crate) fn enter(self, context: &mut RedlockContext, waiter: WaiterId) {
+        let command = Command::Enqueue { waiter, waited_us: self.waited.as_micros() as u64, shared: self.shared };
         let kind = RequestKind::Enqueue { round: self.round };
-        context.send_control(self.node, self.call, kind, command, &self.keys, seat);
+        context.send_control(self.node, self.call, kind, command, &self.keys);
     }
 }
 
@@ -58,23 +52,24 @@ pub(crate) struct NotifyTask {
     node: usize,
     /// The lock, or all of its places.
     keys: Keys,
-    seat: LockId,
-    /// The seat was called. Otherwise its call does not wait any more.
+    /// The waiter to dequeue before the head is notified.
+    waiter: Option<WaiterId>,
+    /// Whether `waiter` was notified and may fail to acquire in time. Otherwise it has stopped waiting.
     may_be_late: bool,
     since: Instant,
     at: Option<Instant>,
 }
 
 impl NotifyTask {
-    /// The key may be free. The call in the seat `leaving` does not wait any more, unless that is [`Id::NIL`].
-    pub(crate) fn first(now: Instant, node: usize, keys: Keys, leaving: LockId) -> Self {
-        Self { node, keys, seat: leaving, may_be_late: false, since: now, at: Some(now) }
+    /// The key may be free. `leaving` is a waiter that has stopped waiting, and is dequeued first.
+    pub(crate) fn first(now: Instant, node: usize, keys: Keys, leaving: Option<WaiterId>) -> Self {
+        Self { node, keys, waiter: leaving, may_be_late: false, since: now, at: Some(now) }
     }
 
-    /// The waiter in `seat` was notified at `since`. The task skips that waiter if it does not acquire in time.
-    pub(crate) fn watch(nodes: &NodeTable, node: usize, key: Arc<str>, seat: LockId, since: Instant) -> Self {
+    /// `waiter` was notified at `since`. The task skips that waiter if it does not acquire in time.
+    pub(crate) fn watch(nodes: &NodeTable, node: usize, key: Arc<str>, waiter: WaiterId, since: Instant) -> Self {
         let at = Some(since + notify_timeout(nodes));
-        Self { node, keys: Keys::One(key), seat, may_be_late: true, since, at }
+        Self { node, keys: Keys::One(key), waiter: Some(waiter), may_be_late: true, since, at }
     }
 
     pub(crate) fn timer(&self) -> Option<Instant> {
@@ -89,16 +84,16 @@ impl NotifyTask {
     pub(crate) fn tick(&mut self, context: &mut RedlockContext, own: SlotKey) {
         if is_due(self.at, context.now) {
             self.at = None;
-            let command = Command::NotifyNext { evict_unresponsive: self.may_be_late };
-            context.send_control(self.node, own, RequestKind::NotifyNext, command, &self.keys, self.seat);
+            let command = Command::NotifyNext { waiter: self.waiter, evict_unresponsive: self.may_be_late };
+            context.send_control(self.node, own, RequestKind::NotifyNext, command, &self.keys);
         }
     }
 
     /// Returns false if nothing is left to do: the lock is taken, or nobody waits.
     pub(crate) fn answer(&mut self, context: &RedlockContext, reply: &Reply) -> bool {
-        let called = if let Reply::Notified { seats, .. } = reply { seats.first() } else { None };
-        if let Some((_, seat)) = called {
-            self.seat = *seat;
+        let called = if let Reply::Notified { waiters, .. } = reply { waiters.first() } else { None };
+        if let Some((_, waiter)) = called {
+            self.waiter = Some(*waiter);
             self.may_be_late = true;
             self.since = context.now;
             self.at = Some(context.now + notify_timeout(&context.nodes));

@@ -112,9 +112,8 @@ impl RedlockContext {
         kind: RequestKind,
         command: Command,
         keys: &Keys,
-        id: LockId,
     ) {
-        self.send(node, slot_key, kind, command, RequestBody { id, ..RequestBody::for_keys(keys) });
+        self.send(node, slot_key, kind, command, RequestBody::for_keys(keys));
     }
 
     /// Sends a request, if the node can be reached. A node in quarantine is not asked for a new lock: a holder may be bringing its

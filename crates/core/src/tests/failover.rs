@@ -50,7 +50,7 @@ impl Fixture {
             keys: Keys::one(":quorlock:granting"),
             id: LockId::NIL,
             tokens: None,
-            seat: None,
+            waiter: None,
             unless_marked: None,
         };
         self.nodes[0].run(self.now, &mark);

@@ -44,7 +44,7 @@ impl Fixture {
             keys: Keys::one(":quorlock:nodes"),
             id: LockId::NIL,
             tokens: None,
-            seat: None,
+            waiter: None,
             unless_marked: None,
         };
         self.nodes[node].run(self.now, &request);

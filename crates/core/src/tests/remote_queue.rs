@@ -7,7 +7,7 @@ use super::handover::patient;
 use super::node::TestNode;
 use crate::queue::remote::queue_node;
 use crate::{
-    AcquireParams, ClientEventKind, Command, Event, INTENT_KEY_SUFFIX, Instant, Keys, LockId, NodeErrorKind,
+    AcquireParams, ChannelId, ClientEventKind, Command, Event, INTENT_KEY_SUFFIX, Instant, Keys, LockId, NodeErrorKind,
     Notification, Request, RetryPolicy, Slot,
 };
 
@@ -36,9 +36,9 @@ impl Processes {
             script.entropy = Seeded::new(name);
             for node in 0..3 {
                 if can_call {
-                    all.nodes[node].listen(name);
+                    all.nodes[node].listen(ChannelId::new(name));
                 }
-                script.step(Event::Subscribed { node, channel: can_call.then_some(name) });
+                script.step(Event::Subscribed { node, channel: can_call.then_some(ChannelId::new(name)) });
             }
             all.all.push(script);
         }
@@ -79,12 +79,12 @@ impl Processes {
                 }
             }
             for node in 0..3 {
-                for (seat, key) in self.nodes[node].take_called() {
-                    let process = seat.parts().0 as usize - 1;
+                for (waiter, key) in self.nodes[node].take_called() {
+                    let process = waiter.channel().bits() as usize - 1;
                     if !self.frozen.contains(&process) {
                         is_quiet = false;
                         self.on(process, |script| {
-                            script.step(Event::Notified { node, called: Notification { seat, key } })
+                            script.step(Event::Notified { node, called: Notification { waiter, key } })
                         });
                     }
                 }
@@ -192,7 +192,7 @@ fn processes_that_have_ended_are_left_out_at_once() {
     let (mut all, holder) = Processes::waiting(6, true);
     for dead in 1..5 {
         all.frozen.push(dead);
-        all.nodes.iter_mut().for_each(|node| node.forget_listener(dead as u64 + 1));
+        all.nodes.iter_mut().for_each(|node| node.forget_listener(ChannelId::new(dead as u64 + 1)));
     }
     all.release(holder);
     assert_eq!(all.only_grant().0, 5);
@@ -321,7 +321,7 @@ fn a_process_that_has_passed_its_turn_on_notices_when_the_next_holder_dies() {
 }
 
 #[test]
-fn the_seat_of_a_holder_whose_lock_has_expired_holds_nobody_up() {
+fn the_waiter_of_a_holder_whose_lock_has_expired_holds_nobody_up() {
     let mut all = Processes::new(2);
     let short = AcquireParams { ttl: ms(300), ..patient("k") };
     all.acquire(0, short.clone());
@@ -622,7 +622,7 @@ fn a_process_that_cannot_be_called_still_gets_the_free_key() {
         all.nodes[node].delete("k");
         all.advance(ms(1));
         all.acquire(2, AcquireParams { keys: keys.clone(), ..call.clone() });
-        all.nodes.iter_mut().for_each(|node| node.forget_listener(3));
+        all.nodes.iter_mut().for_each(|node| node.forget_listener(ChannelId::new(3)));
         all.release(first);
         let mut holders = Vec::new();
         for _ in 0..40 {
@@ -678,7 +678,7 @@ fn a_call_enters_its_queue_as_soon_as_a_broken_connection_is_back() {
             }
         });
         script.fail(first, NodeErrorKind::Connect);
-        script.step(Event::Subscribed { node: first, channel: Some(2) });
+        script.step(Event::Subscribed { node: first, channel: Some(ChannelId::new(2)) });
     });
     all.settle();
     all.release(holder);
@@ -710,7 +710,7 @@ fn calls_that_were_in_no_queue_enter_none_when_a_node_comes_back() {
     (0..3).for_each(|node| script.fail(node, NodeErrorKind::Timeout));
     (0..3).for_each(|node| script.down(node));
     script.up(0);
-    script.step(Event::Subscribed { node: 0, channel: Some(2) });
+    script.step(Event::Subscribed { node: 0, channel: Some(ChannelId::new(2)) });
     let is_entering = |command: &Command| matches!(command, Command::Enqueue { .. });
     assert!((0..3).all(|node| !script.commands(node).iter().any(is_entering)));
 }

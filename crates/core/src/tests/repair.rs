@@ -192,7 +192,7 @@ fn report_other_list(script: &mut Fixture, (nodes, quorum): (u8, u8), runs: &[u3
         keys: Keys::one(":quorlock:nodes"),
         id: LockId::NIL,
         tokens: None,
-        seat: None,
+        waiter: None,
         unless_marked: None,
     };
     script.nodes[2].run(script.now, &request);

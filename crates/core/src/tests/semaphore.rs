@@ -2,7 +2,7 @@
 
 use super::fixture::{CONTENDED, Fixture, call, config, ms};
 use super::handover::patient;
-use crate::{AcquireParams, ClientEventKind, Config, Event, Notification, RetryPolicy, Slot};
+use crate::{AcquireParams, ChannelId, ClientEventKind, Config, Event, Notification, RetryPolicy, Slot};
 
 fn limited(limit: usize) -> AcquireParams {
     AcquireParams { limit, ..patient("k") }
@@ -27,8 +27,8 @@ impl Fixture {
     fn run_all(&mut self) {
         self.settle();
         for node in 0..self.nodes.len() {
-            if self.nodes[node].listen(1) {
-                self.step(Event::Subscribed { node, channel: Some(1) });
+            if self.nodes[node].listen(ChannelId::new(1)) {
+                self.step(Event::Subscribed { node, channel: Some(ChannelId::new(1)) });
             }
         }
         loop {
@@ -39,8 +39,8 @@ impl Fixture {
             if called.is_empty() {
                 return;
             }
-            for (node, (seat, key)) in called {
-                self.step(Event::Notified { node, called: Notification { seat, key } });
+            for (node, (waiter, key)) in called {
+                self.step(Event::Notified { node, called: Notification { waiter, key } });
             }
         }
     }

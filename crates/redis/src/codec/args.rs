@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use quorlock_core::{LOCK_ID_HEX_LEN, LockId, SHARED_VALUE_SUFFIX};
+use quorlock_core::{LOCK_ID_HEX_LEN, LockId, SHARED_VALUE_SUFFIX, WaiterId};
 use redis::{RedisWrite, ToRedisArgs};
 
 /// No value of a lock has more bytes.
@@ -44,8 +44,8 @@ impl ToRedisArgs for SuffixedKey<'_> {
     }
 }
 
-/// The seat of a call in a queue, as an argument.
-pub(crate) struct WaiterIdArg(pub(crate) LockId);
+/// A waiter id as an argument, without a string of its own.
+pub(crate) struct WaiterIdArg(pub(crate) WaiterId);
 
 impl ToRedisArgs for WaiterIdArg {
     fn write_redis_args<W: RedisWrite + ?Sized>(&self, out: &mut W) {

@@ -5,7 +5,7 @@ use redis::{Cmd, Pipeline};
 use super::args::LockValue;
 use super::script::{EXTEND_MANY, RELEASE_MANY, SendMode};
 use super::{command, fencing, membership};
-use quorlock_core::{Command, LOCK_ID_HEX_LEN, LockId, Request, SharedCommand};
+use quorlock_core::{Command, LOCK_ID_HEX_LEN, Request, SharedCommand};
 
 /// For fewer keys than this, separate calls cost a server less than a shared one.
 const MIN_KEYS_TO_COALESCE: usize = 3;
@@ -46,7 +46,10 @@ fn can_coalesce(one: &Request, other: &Request) -> bool {
         (Command::Shared(share), Command::Shared(also)) => {
             let is_same_key = one.keys == other.keys && one.keys.single().is_some();
             // The script that restores a shared lock takes one id.
-            is_same_key && one.unless_marked.is_none() && share == also && one.seat.is_some() == other.seat.is_some()
+            is_same_key
+                && one.unless_marked.is_none()
+                && share == also
+                && one.waiter.is_some() == other.waiter.is_some()
         }
         _ => false,
     }
@@ -97,10 +100,10 @@ pub(crate) fn pack(group: &[Request], mode: SendMode, process: &str, pipeline: &
         && membership::is_about_records(request)
     {
         membership::pack(request, pipeline);
-    } else if let [request @ Request { command: Command::Enqueue { waited_us, shared }, .. }] = group {
-        pipeline.add_command(command::encode_enqueue(request, *waited_us, *shared, mode));
-    } else if let [request @ Request { command: Command::NotifyNext { evict_unresponsive: may_be_late }, .. }] = group {
-        pipeline.add_command(command::encode_notify_next(request, *may_be_late, mode));
+    } else if let [request @ Request { command: Command::Enqueue { waiter, waited_us, shared }, .. }] = group {
+        pipeline.add_command(command::encode_enqueue(request, *waiter, *waited_us, *shared, mode));
+    } else if let [request @ Request { command: Command::NotifyNext { waiter, evict_unresponsive }, .. }] = group {
+        pipeline.add_command(command::encode_notify_next(request, *waiter, *evict_unresponsive, mode));
     } else if let Some(share) = share_of(group) {
         for key in group[0].keys.iter() {
             pipeline.add_command(command::encode_shared(group, key, share, mode, process));
@@ -119,11 +122,12 @@ pub(crate) fn pack(group: &[Request], mode: SendMode, process: &str, pipeline: &
 }
 
 fn pack_many(group: &[Request], mode: SendMode, process: &str) -> Cmd {
-    let parts = || group.iter().flat_map(|request| request.keys.iter().map(move |key| (key, request.seat)));
-    let queued = || (1..).zip(parts()).filter_map(|(lock, (key, seat))| Some((lock, key, seat?)));
+    let parts = || group.iter().flat_map(|request| request.keys.iter().map(move |key| (key, request.waiter)));
+    let queued = || (1..).zip(parts()).filter_map(|(lock, (key, waiter))| Some((lock, key, waiter?)));
     let (locks, queues) = (key_count(group), queued().count());
     let value = LOCK_ID_HEX_LEN + 1 + process.len();
-    let bytes = parts().map(|(key, seat)| key.len() + value + 8 + seat.map_or(0, |_| key.len() + 32)).sum::<usize>();
+    let bytes =
+        parts().map(|(key, waiter)| key.len() + value + 8 + waiter.map_or(0, |_| key.len() + 32)).sum::<usize>();
     let extends = matches!(group, [Request { command: Command::Extend { .. }, .. }, ..]);
     let script = if extends { &EXTEND_MANY } else { &RELEASE_MANY };
     let mut cmd = script.eval(mode, locks + queues, bytes + 64);
@@ -145,11 +149,10 @@ fn pack_many(group: &[Request], mode: SendMode, process: &str) -> Cmd {
             });
         }
     }
-    for (lock, _, seat) in queued() {
-        if seat == LockId::NIL {
-            cmd.arg(lock)
-        } else {
-            cmd.arg(format!("{lock} {}", seat.to_redis_value(None)))
+    for (lock, _, waiter) in queued() {
+        match waiter {
+            Some(waiter) => cmd.arg(format!("{lock} {waiter}")),
+            None => cmd.arg(lock),
         };
     }
     if queues > 0 {
@@ -162,7 +165,7 @@ fn pack_many(group: &[Request], mode: SendMode, process: &str) -> Cmd {
 pub(super) mod tests {
     use super::super::script::RELEASE;
     use super::*;
-    use quorlock_core::{Keys, LockId, RequestId, RequestKind};
+    use quorlock_core::{ChannelId, Keys, LockId, RequestId, RequestKind, WaiterId};
 
     pub(crate) fn request(command: Command, keys: Keys) -> Request {
         Request {
@@ -171,12 +174,13 @@ pub(super) mod tests {
             keys,
             id: LockId::NIL,
             tokens: None,
-            seat: None,
+            waiter: None,
             unless_marked: None,
         }
     }
 
     pub(crate) const HASH: SendMode = SendMode { send_source: false, unbatched: false, is_resend: false };
+    pub(crate) const WAITER: WaiterId = WaiterId::new(ChannelId::new(1), "", 0, 2);
     pub(crate) const ACQUIRE: Command = Command::Acquire { ttl_ms: 5000 };
     pub(crate) const PROLONG: Command = Command::Extend { ttl_ms: 5000 };
 
@@ -260,16 +264,16 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_release_names_the_queue_and_the_seat_of_its_holder() {
+    fn a_release_names_the_queue_and_the_waiter_of_its_holder() {
         let (id, place) = ("0".repeat(32), "a:quorlock:permit:1");
-        let release = |seat, key| Request { seat, ..request(Command::Release, Keys::one(key)) };
-        let group = [release(Some(LockId::NIL), place), release(None, "b"), release(Some(LockId::seat(1, 2)), "c")];
-        let seat = "00000000000000010000000000000002";
+        let release = |waiter, key| Request { waiter, ..request(Command::Release, Keys::one(key)) };
+        let group = [release(Some(None), place), release(None, "b"), release(Some(Some(WAITER)), "c")];
+        let waiter = "00000000000000010000000000000002";
         assert_eq!(words(&group[..1], HASH)[2..], ["2", place, "a:quorlock:queue", &id, ""]);
         assert_eq!(words(&group[1..2], HASH)[2..], ["1", "b", &id, ""]);
-        assert_eq!(words(&group[2..], HASH)[2..], ["2", "c", "c:quorlock:queue", &id, seat, ""]);
+        assert_eq!(words(&group[2..], HASH)[2..], ["2", "c", "c:quorlock:queue", &id, waiter, ""]);
         let keys = ["5", place, "b", "c", "a:quorlock:queue", "c:quorlock:queue"];
-        let arguments = [&id, &id, &id, "1", &format!("3 {seat}"), "3", ""];
+        let arguments = [&id, &id, &id, "1", &format!("3 {waiter}"), "3", ""];
         assert_eq!(words(&group, HASH)[2..], [&keys[..], &arguments].concat());
         let alone = SendMode { unbatched: true, ..HASH };
         assert_eq!(words(&group[2..], alone)[2..], ["1", "c", &id, ""], "the server has refused the queue");

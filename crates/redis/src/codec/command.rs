@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorlock_core::{
-    ANOTHER_TYPE, Command, INTENT_KEY_SUFFIX, KeyReply, KeyState, LockId, MEMBERSHIP_TTL, NEVER_EXPIRES, NodeError,
-    NodeErrorKind, QueueStatus, Reply, Request, SharedCommand, parse_permit_key,
+    ANOTHER_TYPE, ChannelId, Command, INTENT_KEY_SUFFIX, KeyReply, KeyState, MEMBERSHIP_TTL, NEVER_EXPIRES, NodeError,
+    NodeErrorKind, QueueStatus, Reply, Request, SharedCommand, WaiterId, parse_permit_key,
 };
 use redis::{Cmd, Pipeline, Value};
 
@@ -18,6 +18,8 @@ use crate::error;
 const NO_INTENT_KEY_SUFFIX: &str = ":quorlock:no-intent";
 /// The key of the set that has all holders of a shared lock.
 const HOLDERS_KEY_SUFFIX: &str = ":quorlock:shared";
+/// The id of all zeros, which stands for "no waiter" in the arguments of a script.
+const NO_WAITER: WaiterId = WaiterId::new(ChannelId::UNUSED, "", 0, 0);
 
 /// The key of the queue for a lock. All of its places have the same one.
 pub(crate) fn queue_key(key: &str) -> SuffixedKey<'_> {
@@ -26,8 +28,8 @@ pub(crate) fn queue_key(key: &str) -> SuffixedKey<'_> {
 
 /// The seat to take out of the queue when a lock ends, if the server is to call the next one. If the server has refused that once, the
 /// lock ends without it.
-pub(crate) fn waiter_to_dequeue(request: &Request, mode: SendMode) -> Option<LockId> {
-    request.seat.filter(|_| !mode.unbatched)
+pub(crate) fn waiter_to_dequeue(request: &Request, mode: SendMode) -> Option<Option<WaiterId>> {
+    request.waiter.filter(|_| !mode.unbatched)
 }
 
 pub(crate) fn encode(request: &Request, mode: SendMode, process: &str, pipeline: &mut Pipeline) {
@@ -57,15 +59,16 @@ pub(crate) fn encode(request: &Request, mode: SendMode, process: &str, pipeline:
                 pipeline.add_command(cmd);
             }
             Command::Release => {
-                let seat = waiter_to_dequeue(request, mode);
-                let mut cmd = RELEASE.eval(mode, 1 + usize::from(seat.is_some()), 2 * key.len() + process.len() + 192);
+                let waiter = waiter_to_dequeue(request, mode);
+                let mut cmd =
+                    RELEASE.eval(mode, 1 + usize::from(waiter.is_some()), 2 * key.len() + process.len() + 192);
                 cmd.arg(key);
-                if seat.is_some() {
+                if waiter.is_some() {
                     cmd.arg(queue_key(key));
                 }
                 cmd.arg(value);
-                if let Some(seat) = seat.filter(|seat| *seat != LockId::NIL) {
-                    cmd.arg(WaiterIdArg(seat));
+                if let Some(waiter) = waiter.flatten() {
+                    cmd.arg(WaiterIdArg(waiter));
                 }
                 pipeline.add_command(cmd);
             }
@@ -77,7 +80,7 @@ pub(crate) fn encode(request: &Request, mode: SendMode, process: &str, pipeline:
 }
 
 /// One call for the places of a lock.
-pub(crate) fn encode_enqueue(request: &Request, waited_us: u64, shared: bool, mode: SendMode) -> Cmd {
+pub(crate) fn encode_enqueue(request: &Request, waiter: WaiterId, waited_us: u64, shared: bool, mode: SendMode) -> Cmd {
     let bytes = request.keys.iter().map(|key| 3 * key.len()).sum::<usize>() + 192;
     let mut cmd = ENQUEUE.eval(mode, 2 + request.keys.len(), bytes);
     // A call has at least one key.
@@ -86,12 +89,17 @@ pub(crate) fn encode_enqueue(request: &Request, waited_us: u64, shared: bool, mo
     request.keys.iter().for_each(|key| {
         cmd.arg(key);
     });
-    cmd.arg(WaiterIdArg(request.id)).arg(waited_us).arg(u8::from(shared));
+    cmd.arg(WaiterIdArg(waiter)).arg(waited_us).arg(u8::from(shared));
     cmd
 }
 
 /// One call for the places of a lock.
-pub(crate) fn encode_notify_next(request: &Request, may_be_late: bool, mode: SendMode) -> Cmd {
+pub(crate) fn encode_notify_next(
+    request: &Request,
+    waiter: Option<WaiterId>,
+    may_be_late: bool,
+    mode: SendMode,
+) -> Cmd {
     let bytes = request.keys.iter().map(|key| 2 * key.len()).sum::<usize>() + 192;
     let mut cmd = NOTIFY_NEXT.eval(mode, 1 + request.keys.len(), bytes);
     // A call has at least one key.
@@ -99,11 +107,10 @@ pub(crate) fn encode_notify_next(request: &Request, may_be_late: bool, mode: Sen
     request.keys.iter().for_each(|key| {
         cmd.arg(key);
     });
-    if request.id == LockId::NIL {
-        cmd.arg("");
-    } else {
-        cmd.arg(WaiterIdArg(request.id));
-    }
+    match waiter {
+        None | Some(NO_WAITER) => cmd.arg(""),
+        Some(waiter) => cmd.arg(WaiterIdArg(waiter)),
+    };
     cmd.arg(u8::from(may_be_late));
     cmd
 }
@@ -133,7 +140,7 @@ pub(crate) fn encode_shared(group: &[Request], key: &str, share: SharedCommand, 
         cmd.arg(LockValue { id: request.id, process, shared: true });
     }
     for request in group.iter().filter(|_| calls && !joins) {
-        cmd.arg(WaiterIdArg(request.seat.unwrap_or(LockId::NIL)));
+        cmd.arg(WaiterIdArg(request.waiter.flatten().unwrap_or(NO_WAITER)));
     }
     if let Some(mark) = mark {
         cmd.arg(&*mark.incarnation);
@@ -169,10 +176,10 @@ fn decode_key_reply(request: &Request, value: &Value) -> KeyReply {
             Command::Extend { .. } | Command::Shorten { .. } | Command::Release | Command::NotifyNext { .. },
             Value::Int(answer @ 0..=1),
         ) => Some(if *answer == 1 { KeyReply::Yes } else { KeyReply::No }),
-        (command, Value::BulkString(seat))
-            if request.seat.is_some() || matches!(command, Command::NotifyNext { .. }) =>
+        (command, Value::BulkString(waiter))
+            if request.waiter.is_some() || matches!(command, Command::NotifyNext { .. }) =>
         {
-            str::from_utf8(seat).ok().and_then(LockId::of_seat).map(KeyReply::Notified)
+            str::from_utf8(waiter).ok().and_then(WaiterId::parse).map(KeyReply::Notified)
         }
         (Command::Shared(SharedCommand::Release), Value::Int(-1)) => Some(KeyReply::No),
         (Command::Extend { .. } | Command::Shared(_), Value::Int(-1)) => Some(KeyReply::Revoked),
@@ -214,7 +221,16 @@ fn decode_key_state(values: &[Value]) -> KeyState {
 }
 
 fn unexpected(command: &Command) -> NodeError {
-    let message: Arc<str> = format!("the server gave an answer that does not fit the request ({command:?})").into();
+    // Users see this message, and a waiter's id would mean nothing to them.
+    let command = match command {
+        Command::Enqueue { waited_us, shared, .. } => format!("Enqueue {{ waited_us: {waited_us}, shared: {shared} }}"),
+        Command::NotifyNext { evict_unresponsive, .. } => {
+            format!("NotifyNext {{ evict_unresponsive: {evict_unresponsive} }}")
+        }
+        _ => format!("{command:?}"),
+    };
+
+    let message: Arc<str> = format!("the server gave an answer that does not fit the request ({command})").into();
     NodeError { code: NodeErrorKind::Protocol, message }
 }
 

@@ -95,11 +95,11 @@ fn server_error(value: &Value) -> Option<&redis::ServerError> {
 
 #[cfg(test)]
 mod tests {
-    use crate::codec::coalesce::tests::{ACQUIRE, HASH, PROLONG, request};
+    use crate::codec::coalesce::tests::{ACQUIRE, HASH, PROLONG, WAITER, request};
 
     const NUMBER: Command = Command::RecordTokens { ttl_ms: 5000 };
     use super::*;
-    use quorlock_core::{Keys, LockId, NodeErrorKind, QueueStatus};
+    use quorlock_core::{Keys, NodeErrorKind, QueueStatus};
     use std::time::Duration;
 
     fn read_all(group: &[Request], mode: SendMode, values: &[Value]) -> Result<Vec<Reply>, SendMode> {
@@ -169,11 +169,10 @@ mod tests {
 
     #[test]
     fn a_release_says_whether_the_next_one_was_called() {
-        let seat = LockId::seat(7, 8);
-        let [text, called] = [Value::BulkString(seat.to_redis_value(None).into()), Value::Int(1)];
-        let reply = Reply::Notified { yes: 1, no: 0, seats: vec![(0, seat)] };
+        let [text, called] = [Value::BulkString(WAITER.to_string().into()), Value::Int(1)];
+        let reply = Reply::Notified { yes: 1, no: 0, waiters: vec![(0, WAITER)] };
         let group =
-            ["k", "l", "m"].map(|key| Request { seat: Some(LockId::NIL), ..request(Command::Release, Keys::one(key)) });
+            ["k", "l", "m"].map(|key| Request { waiter: Some(None), ..request(Command::Release, Keys::one(key)) });
         assert_eq!(read_all(&group[..1], HASH, std::slice::from_ref(&text)), Ok(vec![reply.clone()]));
         let values = [Value::Array(vec![called, text.clone(), Value::Int(0)])];
         assert_eq!(read_all(&group, HASH, &values), Ok(vec![YES, reply, NO]));
@@ -183,7 +182,7 @@ mod tests {
 
     #[test]
     fn a_release_is_repeated_without_the_queue_if_the_server_refuses_that() {
-        let group = [Request { seat: Some(LockId::NIL), ..request(Command::Release, Keys::one("k")) }];
+        let group = [Request { waiter: Some(None), ..request(Command::Release, Keys::one("k")) }];
         let alone = SendMode { unbatched: true, ..HASH };
         assert_eq!(read_all(&group, HASH, &[error("NOPERM No permissions to access a key")]), Err(alone));
         assert_eq!(read_all(&group, alone, &[Value::Int(1)]), Ok(vec![YES]));
@@ -192,7 +191,7 @@ mod tests {
     #[test]
     fn a_release_that_has_succeeded_for_one_of_its_keys_does_not_report_that_key_as_gone_when_it_is_repeated() {
         let keys = Keys::many(vec!["a".into(), "b".into()]);
-        let group = [Request { seat: Some(LockId::NIL), ..request(Command::Release, keys) }];
+        let group = [Request { waiter: Some(None), ..request(Command::Release, keys) }];
         let repeat = read_all(&group, HASH, &[Value::Int(1), error("NOPERM no")]).unwrap_err();
         let reply = Reply::Voted { yes: 0b10, no: 0, fault: None };
         assert_eq!(read_all(&group, repeat, &[Value::Int(0), Value::Int(1)]), Ok(vec![reply]));
@@ -201,7 +200,7 @@ mod tests {
     #[test]
     fn a_node_tells_who_stands_before_a_call_and_which_place_is_free() {
         let places = Keys::many(vec!["k".into(), "k:quorlock:permit:1".into()]);
-        let group = [request(Command::Enqueue { waited_us: 0, shared: false }, places)];
+        let group = [request(Command::Enqueue { waiter: WAITER, waited_us: 0, shared: false }, places)];
         let read = |numbers: &[i64]| {
             let values = [Value::Array(numbers.iter().copied().map(Value::Int).collect())];
             read_all(&group, HASH, &values).unwrap().remove(0)

@@ -93,7 +93,7 @@ mod tests {
                 keys,
                 id: LockId::NIL,
                 tokens: Some(TOKENS),
-                seat: None,
+                waiter: None,
                 unless_marked: None,
             }];
             let cmd = pack(&parts(&group), SendMode::default(), "").unwrap();

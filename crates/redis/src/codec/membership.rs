@@ -165,7 +165,7 @@ mod tests {
             keys: Keys::one("a:quorlock:nodes"),
             id: LockId::NIL,
             tokens: None,
-            seat: None,
+            waiter: None,
             unless_marked: None,
         }
     }

@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-use quorlock_core::{LockId, NodeError, NodeErrorKind, Notification, subscriber_name};
+use quorlock_core::{ChannelId, NodeError, NodeErrorKind, Notification, WaiterId};
 use redis::{Pipeline, PushInfo, PushKind, Value};
 
 use crate::error;
@@ -19,26 +19,26 @@ const SHARDED: u64 = 1 << RANDOM_BITS;
 
 /// A name that no other connection has. Copies of a saved machine have the same random numbers, but not the same `number`, which is
 /// the server's for this connection.
-pub(crate) fn new_channel_id(number: Option<&Value>, is_sharded: bool) -> u64 {
+pub(crate) fn new_channel_id(number: Option<&Value>, is_sharded: bool) -> ChannelId {
     let number = if let Some(Value::Int(number)) = number { *number } else { 0 };
     let random = RandomState::new().hash_one(number) >> (u64::BITS - RANDOM_BITS) | 1;
-    if is_sharded { random | SHARDED } else { random }
+    ChannelId::new(if is_sharded { random | SHARDED } else { random })
 }
 
-pub(crate) fn is_sharded(name: u64) -> bool {
-    name & SHARDED != 0
+pub(crate) fn is_sharded(id: ChannelId) -> bool {
+    id.bits() & SHARDED != 0
 }
 
 /// The channel on which a connection is notified about the keys with this prefix. Since it begins with the prefix, an ACL for the
 /// prefix covers it, and in a cluster it is in the same slot as the locks.
-pub(crate) fn channel(name: u64, key_prefix: &str) -> String {
-    format!("{key_prefix}:quorlock:notify:{:016x}", subscriber_name(name, key_prefix))
+pub(crate) fn channel(id: ChannelId, key_prefix: &str) -> String {
+    format!("{key_prefix}:quorlock:notify:{:016x}", id.with_prefix_len(key_prefix))
 }
 
 /// Asks a server of a cluster whether it has sharded pub/sub (Redis 7.0). A plain `PUBLISH` is broadcast to every other server.
 pub(crate) fn sharded_probe(options: &Options) -> Pipeline {
     let mut pipeline = Pipeline::new();
-    pipeline.cmd("SPUBLISH").arg(channel(0, &options.key_prefix)).arg("");
+    pipeline.cmd("SPUBLISH").arg(channel(ChannelId::UNUSED, &options.key_prefix)).arg("");
     pipeline
 }
 
@@ -65,8 +65,8 @@ pub(crate) fn decode_notification(push: &PushInfo) -> Option<Notification> {
     let (PushKind::Message | PushKind::SMessage, [_, Value::BulkString(message)]) = (&push.kind, &push.data[..]) else {
         return None;
     };
-    let (seat, key) = str::from_utf8(message).ok()?.split_once(' ')?;
-    (key.len() <= KEY_LENGTH).then_some(Notification { seat: LockId::of_seat(seat)?, key: key.into() })
+    let (waiter, key) = str::from_utf8(message).ok()?.split_once(' ')?;
+    (key.len() <= KEY_LENGTH).then_some(Notification { waiter: WaiterId::parse(waiter)?, key: key.into() })
 }
 
 #[cfg(test)]
@@ -75,9 +75,9 @@ mod tests {
 
     #[test]
     fn a_channel_begins_with_the_prefix_and_its_name_says_how_to_publish() {
-        assert_eq!(channel(0xab, "app:"), "app::quorlock:notify:00400000000000ab");
-        assert_eq!(channel(0xab | SHARDED, "{é}"), "{é}:quorlock:notify:00410000000000ab");
-        assert_eq!([false, true].map(|sharded| new_channel_id(None, sharded) >> RANDOM_BITS), [0, 1]);
+        assert_eq!(channel(ChannelId::new(0xab), "app:"), "app::quorlock:notify:00400000000000ab");
+        assert_eq!(channel(ChannelId::new(0xab | SHARDED), "{é}"), "{é}:quorlock:notify:00410000000000ab");
+        assert_eq!([false, true].map(|sharded| new_channel_id(None, sharded).bits() >> RANDOM_BITS), [0, 1]);
     }
 
     #[test]
@@ -85,7 +85,7 @@ mod tests {
         let read = |data| decode_notification(&PushInfo { kind: PushKind::Message, data });
         let told =
             |message: &str| read(vec![Value::BulkString(b"channel".to_vec()), Value::BulkString(message.into())]);
-        let event = Notification { seat: LockId::seat(1, 2), key: "orders 7".into() };
+        let event = Notification { waiter: WaiterId::new(ChannelId::new(1), "", 0, 2), key: "orders 7".into() };
         assert_eq!(told("00000000000000010000000000000002 orders 7"), Some(event));
         for wrong in ["", "0001 k", "00000000000000010000000000000002"] {
             assert_eq!(told(wrong), None, "{wrong}");

@@ -236,7 +236,7 @@ impl Simulation {
     /// Notes until when nobody else may get a kept lock. Locks that may have been extended are left out.
     pub(crate) fn note_kept(&mut self, index: usize) {
         let call = &self.calls.list[index];
-        let Some((seat, since)) = call.hold.as_ref().map(|hold| (hold.place, hold.since)) else { return };
+        let Some((permit, since)) = call.hold.as_ref().map(|hold| (hold.place, hold.since)) else { return };
         let (op, key) = (call.op.clone(), call.op.keys.trailing_zeros() as usize);
         if !op.renew && op.extend.is_none() && self.is_valid(index) {
             let place = &mut self.processes[op.process];
@@ -247,7 +247,7 @@ impl Simulation {
             // after the grant to this holder.
             let clock = &self.processes[op.process].clock;
             let own = clock.time_of(clock.monotonic(since) + op.ttl);
-            self.kept_until.insert(permit_index(key, seat), end.min(own));
+            self.kept_until.insert(permit_index(key, permit), end.min(own));
         }
     }
 

@@ -1,6 +1,6 @@
 //! What the servers do: they carry out requests, and call waiting processes.
 
-use quorlock_core::{Command, Event, Notification, Reply, Request, SharedCommand};
+use quorlock_core::{ChannelId, Command, Event, Notification, Reply, Request, SharedCommand};
 
 use crate::clock::Time;
 use crate::event::SimEvent;
@@ -9,8 +9,8 @@ use crate::simulation::Simulation;
 use crate::trace::{encode_request_kind, told};
 
 /// The name by which a server calls a process. Each connection has another one.
-fn name_of(process: usize, epoch: u32) -> u64 {
-    (process as u64 + 1) << 32 | u64::from(epoch)
+fn name_of(process: usize, epoch: u32) -> ChannelId {
+    ChannelId::new((process as u64 + 1) << 32 | u64::from(epoch))
 }
 
 impl Simulation {
@@ -20,7 +20,7 @@ impl Simulation {
         if !self.servers[server].is_up || self.servers[server].run != run {
             return None;
         }
-        if request.seat.is_some() || matches!(request.command, Command::NotifyNext { .. }) {
+        if request.waiter.is_some() || matches!(request.command, Command::NotifyNext { .. }) {
             self.servers[server].server.listeners = self.listeners(server).map(|(name, ..)| name).collect();
         }
         let site = &mut self.servers[server];
@@ -54,7 +54,7 @@ impl Simulation {
     }
 
     /// The names of the processes that hear when this server calls them, and how each is connected to it.
-    fn listeners(&self, server: usize) -> impl Iterator<Item = (u64, usize, usize)> {
+    fn listeners(&self, server: usize) -> impl Iterator<Item = (ChannelId, usize, usize)> {
         let nodes = self.plan.config.node_count;
         let links = (0..self.links.len()).map(move |link| (link / nodes, link % nodes));
         let listens = move |(process, node): &(usize, usize)| {
@@ -71,13 +71,13 @@ impl Simulation {
     /// Passes on the calls.
     pub(crate) fn publish(&mut self, server: usize) {
         let latency = self.plan.latency.clone();
-        for (seat, key) in std::mem::take(&mut self.servers[server].server.published) {
-            let callee = self.listeners(server).find(|(name, ..)| *name == seat.parts().0);
+        for (waiter, key) in std::mem::take(&mut self.servers[server].server.published) {
+            let callee = self.listeners(server).find(|(name, ..)| *name == waiter.channel());
             let Some((_, process, node)) = callee else { continue };
             let now = self.now;
             let link = self.link(process, node);
             let (at, epoch) = (link.reply_arrival(now, &latency), link.epoch);
-            self.schedule(at, SimEvent::Notification { process, node, epoch, called: Notification { seat, key } });
+            self.schedule(at, SimEvent::Notification { process, node, epoch, called: Notification { waiter, key } });
         }
     }
 
