@@ -12,8 +12,8 @@ use crate::keys::Keys;
 use crate::membership::record::MembershipRecord;
 use crate::prelude::*;
 use crate::protocol::{
-    ANOTHER_TYPE, Command, INTENT_KEY_SUFFIX, KeyReply, KeyState, MembershipReply, NEVER_EXPIRES, QueueStatus, Reply,
-    Request, SharedCommand, TokenRejection,
+    ANOTHER_TYPE, Command, INTENT_KEY_SUFFIX, KeyReply, KeyState, MembershipReply, NEVER_EXPIRES, QueueAction,
+    QueueStatus, Reply, Request, SharedCommand, TokenRejection,
 };
 use crate::queue::local::parse_permit_key;
 
@@ -197,7 +197,9 @@ impl MemoryServer {
             }
             Command::RecordTokens { ttl_ms } => self.record_tokens(wall, key, is_own, ttl_ms, request.tokens),
             Command::Repair { ttl_ms } => self.repair(wall, key, id, ttl_ms, request.tokens),
-            Command::Shared(share) => self.share(wall / 1000, key, id, share, request.waiter.is_some()),
+            Command::Shared(share) => {
+                self.share(wall / 1000, key, id, share, request.queue_action == QueueAction::BypassIntent)
+            }
             Command::Release
             | Command::GetHolder
             | Command::SyncMembership(_)
@@ -399,8 +401,11 @@ impl MemoryServer {
 
     /// Takes the holder out of the queue, and calls the next one if the lock is free.
     fn after_release(&mut self, lock: &Arc<str>, request: &Request, answer: KeyReply) -> KeyReply {
-        let Some(waiter) = request.waiter else { return answer };
-        if let Some(waiter) = waiter {
+        if !request.queue_action.may_notify() {
+            return answer;
+        }
+
+        if let Some(waiter) = request.queue_action.waiter_to_dequeue() {
             self.leave_queue(parse_permit_key(lock).0, waiter);
         }
         // Others may still share the lock. Otherwise it has ended on a quorum, even if a process has left its key here.

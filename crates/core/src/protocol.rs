@@ -166,13 +166,48 @@ pub struct Request {
     pub id: LockId,
     /// The tokens that the client proposes with [`Command::RecordTokens`], and with [`Command::Acquire`] if the lock is fenced.
     pub tokens: Option<TokenRange>,
-    /// With a release: the node also takes this seat out of the queue for each key, and calls the first one there. [`Id::NIL`] if the
-    /// holder has no seat. `None`: the queue is elsewhere, or no lock ends. With a request to share: it is the turn of this call, so the gate
-    /// does not keep it out.
-    pub waiter: Option<Option<WaiterId>>,
+    /// How a release or a shared acquire affects the waiters for its keys.
+    pub queue_action: QueueAction,
     /// With [`Command::Fill`] or [`Share::Stay`]: if the node has this mark, it restores no key, and answers [`KeyAnswer::Superseded`]
     /// for those that the id lacks.
     pub unless_marked: Option<Arc<GrantMark>>,
+}
+
+/// What a node does about the waiters for a request's keys, in addition to the request's [`Command`].
+///
+/// Queueing rides along with the lock requests, so that passing a lock to another process costs no extra round trip.
+/// It only decides who tries next. Mutual exclusion rests on the votes alone, so a transport may drop the action if a
+/// server refuses it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum QueueAction {
+    /// Nothing. A release has this action if the node has the remote queue of none of its keys.
+    None,
+    /// With a release: notify the head of each key's remote queue, unless other shared holders remain.
+    NotifyNext,
+    /// With a release: remove the holder's own entry from the remote queue, and then do as [`Self::NotifyNext`]. An
+    /// exclusive holder that had to wait may stay enqueued until it releases, so that later waiters see it ahead.
+    DequeueAndNotifyNext(WaiterId),
+    /// With a shared acquire: ignore the intent lock. The waiter was notified as the head of the queue, so it is ahead
+    /// of the exclusive waiter that holds the intent lock.
+    BypassIntent,
+}
+
+impl QueueAction {
+    pub fn is_none(self) -> bool {
+        self == Self::None
+    }
+
+    /// Whether the node may notify a waiter, for which it needs the key of the remote queue.
+    pub fn may_notify(self) -> bool {
+        matches!(self, Self::NotifyNext | Self::DequeueAndNotifyNext(_))
+    }
+
+    pub fn waiter_to_dequeue(self) -> Option<WaiterId> {
+        match self {
+            Self::DequeueAndNotifyNext(waiter) => Some(waiter),
+            Self::None | Self::NotifyNext | Self::BypassIntent => None,
+        }
+    }
 }
 
 /// What the features beside Redlock send along with a request for a lock.
@@ -202,10 +237,24 @@ impl Request {
         let tokens = extra
             .tokens
             .filter(|_| !matches!(command, Command::Extend { .. } | Command::Shorten { .. } | Command::Release));
-        let calls = command == Command::Release && extra.notify_nodes.contains(node);
-        let passes_gate = extra.was_notified && extra.shared && command.is_acquire();
-        let waiter = (calls || passes_gate).then_some(extra.waiter);
-        Self { request_id, command: command.for_mode(extra.shared), keys, id, tokens, waiter, unless_marked: None }
+
+        let queue_action = if command == Command::Release && extra.notify_nodes.contains(node) {
+            extra.waiter.map_or(QueueAction::NotifyNext, QueueAction::DequeueAndNotifyNext)
+        } else if extra.was_notified && extra.shared && command.is_acquire() {
+            QueueAction::BypassIntent
+        } else {
+            QueueAction::None
+        };
+
+        Self {
+            request_id,
+            command: command.for_mode(extra.shared),
+            keys,
+            id,
+            tokens,
+            queue_action,
+            unless_marked: None,
+        }
     }
 }
 

@@ -8,7 +8,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::task::Poll;
 
 use quorlock_core::{
-    Command, Instant, Keys, LockId, NodeError, ReplyEnvelope, Request, RequestId, RequestKind, TokenRange, WaiterId,
+    Command, Instant, Keys, LockId, NodeError, QueueAction, ReplyEnvelope, Request, RequestId, RequestKind, TokenRange,
+    WaiterId,
 };
 
 use crate::connect::Connected;
@@ -70,7 +71,15 @@ pub async fn run_checkup(connected: Connected, key_prefix: &str) -> Result<Check
 
 fn request(command: Command, key: &str, id: LockId) -> Request {
     let request_id = RequestId { slot: 0, generation: 0, kind: RequestKind::Untracked };
-    Request { request_id, command, keys: Keys::one(key), id, tokens: None, waiter: None, unless_marked: None }
+    Request {
+        request_id,
+        command,
+        keys: Keys::one(key),
+        id,
+        tokens: None,
+        queue_action: QueueAction::None,
+        unless_marked: None,
+    }
 }
 
 /// Sends a request, and returns the fault in its reply.

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use quorlock_core::{
     ChannelId, Command, GrantMark, INTENT_KEY_SUFFIX, Instant, Keys, LockId, MAX_TOKEN_SKEW_US, Membership,
-    MembershipRecord, MemoryServer, Reply, ReplyEnvelope, Request, RequestId, RequestKind, SHARED_VALUE_SUFFIX,
-    SharedCommand, StoredKey, StoredValue, TokenRange, WaiterId,
+    MembershipRecord, MemoryServer, QueueAction, Reply, ReplyEnvelope, Request, RequestId, RequestKind,
+    SHARED_VALUE_SUFFIX, SharedCommand, StoredKey, StoredValue, TokenRange, WaiterId,
 };
 use quorlock_redis::{Address, Options, RedisNode, connect};
 
@@ -132,7 +132,7 @@ impl Pair {
             let mut batch: Vec<Request> = (0..rng.between(1, most))
                 .map(|slot| self.draw_request(rng, slot as u32, LockId::from_bits((first + slot) % IDS, 7)))
                 .collect();
-            draw_waiters(rng, &mut batch);
+            draw_queue_actions(rng, &mut batch);
             let expected: Vec<Reply> = batch.iter().map(|request| self.model.execute(now, request)).collect();
             let found = self.ask(batch.clone()).await;
             for (index, (expected, found)) in expected.iter().zip(&found).enumerate() {
@@ -237,7 +237,7 @@ impl Pair {
                 keys,
                 id,
                 tokens: None,
-                waiter: None,
+                queue_action: QueueAction::None,
                 unless_marked: None,
             };
         }
@@ -245,7 +245,15 @@ impl Pair {
             let command = Command::Mark(draw_mark(rng).incarnation);
             let (request_id, keys) =
                 (RequestId { slot, generation: 0, kind: RequestKind::Untracked }, Keys::one(MARK_KEY));
-            return Request { request_id, command, keys, id, tokens: None, waiter: None, unless_marked: None };
+            return Request {
+                request_id,
+                command,
+                keys,
+                id,
+                tokens: None,
+                queue_action: QueueAction::None,
+                unless_marked: None,
+            };
         }
         let ttl_ms = rng.between(1, 3000);
         let command = match rng.below(22) {
@@ -302,7 +310,7 @@ impl Pair {
             keys,
             id,
             tokens,
-            waiter: None,
+            queue_action: QueueAction::None,
             unless_marked,
         }
     }
@@ -371,12 +379,16 @@ fn draw_waiter(rng: &mut Rng) -> WaiterId {
 }
 
 /// Has some releases call the next one. Releases of one key that share a script call it once, and one after the other call it each time.
-fn draw_waiters(rng: &mut Rng, batch: &mut [Request]) {
+fn draw_queue_actions(rng: &mut Rng, batch: &mut [Request]) {
     for index in 0..batch.len() {
         let request = &batch[index];
         let is_alone = |key: &str| batch.iter().filter(|other| other.keys.iter().any(|own| own == key)).count() == 1;
         if request.command.is_release() && rng.percent(70) && request.keys.iter().all(is_alone) {
-            batch[index].waiter = Some(rng.percent(50).then(|| draw_waiter(rng)));
+            batch[index].queue_action = if rng.percent(50) {
+                QueueAction::NotifyNext
+            } else {
+                QueueAction::DequeueAndNotifyNext(draw_waiter(rng))
+            };
         }
     }
 }

@@ -6,7 +6,7 @@ use super::fixture::{Fixture, UNAVAILABLE, call, config, ms};
 use super::node::TestNode;
 use crate::{
     AcquireParams, ClientEventKind, Command, Config, Event, Keys, LockId, LossReason, NodeErrorKind, NodeStatus,
-    ReleaseResult, Request, RequestId, RequestKind, RestartGuard, RetryPolicy, ServerIdentity, Slot,
+    QueueAction, ReleaseResult, Request, RequestId, RequestKind, RestartGuard, RetryPolicy, ServerIdentity, Slot,
 };
 
 const TTL: Duration = ms(10_000);
@@ -50,7 +50,7 @@ impl Fixture {
             keys: Keys::one(":quorlock:granting"),
             id: LockId::NIL,
             tokens: None,
-            waiter: None,
+            queue_action: QueueAction::None,
             unless_marked: None,
         };
         self.nodes[0].run(self.now, &mark);

@@ -3,7 +3,7 @@
 use super::fixture::{Fixture, call, ms};
 use crate::{
     AcquireParams, ClientEventKind, Command, Config, Event, Keys, LockId, Membership, MembershipRecord, NodeErrorKind,
-    NodeStatus, Request, RequestId, RequestKind, RetryPolicy, ServerIdentity,
+    NodeStatus, QueueAction, Request, RequestId, RequestKind, RetryPolicy, ServerIdentity,
 };
 
 const OLD: Option<u64> = Some(1000);
@@ -44,7 +44,7 @@ impl Fixture {
             keys: Keys::one(":quorlock:nodes"),
             id: LockId::NIL,
             tokens: None,
-            waiter: None,
+            queue_action: QueueAction::None,
             unless_marked: None,
         };
         self.nodes[node].run(self.now, &request);

@@ -6,7 +6,8 @@ use super::fixture::{CONTENDED, Fixture, call, config, ms};
 use super::handover::OTHER;
 use crate::{
     AcquireParams, ClientEventKind, Command, Config, Event, INTENT_KEY_SUFFIX, Keys, LockId, LossReason, MAX_NODES,
-    Membership, MembershipRecord, NodeStatus, Request, RequestId, RequestKind, RetryPolicy, ServerIdentity, Slot,
+    Membership, MembershipRecord, NodeStatus, QueueAction, Request, RequestId, RequestKind, RetryPolicy,
+    ServerIdentity, Slot,
 };
 
 fn other() -> LockId {
@@ -192,7 +193,7 @@ fn report_other_list(script: &mut Fixture, (nodes, quorum): (u8, u8), runs: &[u3
         keys: Keys::one(":quorlock:nodes"),
         id: LockId::NIL,
         tokens: None,
-        waiter: None,
+        queue_action: QueueAction::None,
         unless_marked: None,
     };
     script.nodes[2].run(script.now, &request);

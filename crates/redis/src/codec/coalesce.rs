@@ -49,7 +49,7 @@ fn can_coalesce(one: &Request, other: &Request) -> bool {
             is_same_key
                 && one.unless_marked.is_none()
                 && share == also
-                && one.waiter.is_some() == other.waiter.is_some()
+                && one.queue_action.is_none() == other.queue_action.is_none()
         }
         _ => false,
     }
@@ -122,19 +122,20 @@ pub(crate) fn pack(group: &[Request], mode: SendMode, process: &str, pipeline: &
 }
 
 fn pack_many(group: &[Request], mode: SendMode, process: &str) -> Cmd {
-    let parts = || group.iter().flat_map(|request| request.keys.iter().map(move |key| (key, request.waiter)));
-    let queued = || (1..).zip(parts()).filter_map(|(lock, (key, waiter))| Some((lock, key, waiter?)));
+    let parts = || group.iter().flat_map(|request| request.keys.iter().map(move |key| (key, request.queue_action)));
+    let queued = || (1..).zip(parts()).filter(|(_, (_, action))| action.may_notify());
     let (locks, queues) = (key_count(group), queued().count());
     let value = LOCK_ID_HEX_LEN + 1 + process.len();
-    let bytes =
-        parts().map(|(key, waiter)| key.len() + value + 8 + waiter.map_or(0, |_| key.len() + 32)).sum::<usize>();
+    let bytes = parts()
+        .map(|(key, action)| key.len() + value + 8 + if action.may_notify() { key.len() + 32 } else { 0 })
+        .sum::<usize>();
     let extends = matches!(group, [Request { command: Command::Extend { .. }, .. }, ..]);
     let script = if extends { &EXTEND_MANY } else { &RELEASE_MANY };
     let mut cmd = script.eval(mode, locks + queues, bytes + 64);
     parts().for_each(|(key, _)| {
         cmd.arg(key);
     });
-    queued().for_each(|(_, key, _)| {
+    queued().for_each(|(_, (key, _))| {
         cmd.arg(command::queue_key(key));
     });
     for request in group {
@@ -149,8 +150,8 @@ fn pack_many(group: &[Request], mode: SendMode, process: &str) -> Cmd {
             });
         }
     }
-    for (lock, _, waiter) in queued() {
-        match waiter {
+    for (lock, (_, action)) in queued() {
+        match action.waiter_to_dequeue() {
             Some(waiter) => cmd.arg(format!("{lock} {waiter}")),
             None => cmd.arg(lock),
         };
@@ -165,7 +166,7 @@ fn pack_many(group: &[Request], mode: SendMode, process: &str) -> Cmd {
 pub(super) mod tests {
     use super::super::script::RELEASE;
     use super::*;
-    use quorlock_core::{ChannelId, Keys, LockId, RequestId, RequestKind, WaiterId};
+    use quorlock_core::{ChannelId, Keys, LockId, QueueAction, RequestId, RequestKind, WaiterId};
 
     pub(crate) fn request(command: Command, keys: Keys) -> Request {
         Request {
@@ -174,7 +175,7 @@ pub(super) mod tests {
             keys,
             id: LockId::NIL,
             tokens: None,
-            waiter: None,
+            queue_action: QueueAction::None,
             unless_marked: None,
         }
     }
@@ -266,8 +267,12 @@ pub(super) mod tests {
     #[test]
     fn a_release_names_the_queue_and_the_waiter_of_its_holder() {
         let (id, place) = ("0".repeat(32), "a:quorlock:permit:1");
-        let release = |waiter, key| Request { waiter, ..request(Command::Release, Keys::one(key)) };
-        let group = [release(Some(None), place), release(None, "b"), release(Some(Some(WAITER)), "c")];
+        let release = |queue_action, key| Request { queue_action, ..request(Command::Release, Keys::one(key)) };
+        let group = [
+            release(QueueAction::NotifyNext, place),
+            release(QueueAction::None, "b"),
+            release(QueueAction::DequeueAndNotifyNext(WAITER), "c"),
+        ];
         let waiter = "00000000000000010000000000000002";
         assert_eq!(words(&group[..1], HASH)[2..], ["2", place, "a:quorlock:queue", &id, ""]);
         assert_eq!(words(&group[1..2], HASH)[2..], ["1", "b", &id, ""]);

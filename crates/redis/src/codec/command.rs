@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorlock_core::{
     ANOTHER_TYPE, ChannelId, Command, INTENT_KEY_SUFFIX, KeyReply, KeyState, MEMBERSHIP_TTL, NEVER_EXPIRES, NodeError,
-    NodeErrorKind, QueueStatus, Reply, Request, SharedCommand, WaiterId, parse_permit_key,
+    NodeErrorKind, QueueAction, QueueStatus, Reply, Request, SharedCommand, WaiterId, parse_permit_key,
 };
 use redis::{Cmd, Pipeline, Value};
 
@@ -26,10 +26,10 @@ pub(crate) fn queue_key(key: &str) -> SuffixedKey<'_> {
     SuffixedKey(parse_permit_key(key).0, ":quorlock:queue")
 }
 
-/// The seat to take out of the queue when a lock ends, if the server is to call the next one. If the server has refused that once, the
-/// lock ends without it.
-pub(crate) fn waiter_to_dequeue(request: &Request, mode: SendMode) -> Option<Option<WaiterId>> {
-    request.waiter.filter(|_| !mode.unbatched)
+/// The queue action that is sent with a request. A request that is resent unbatched after an error goes without its
+/// action, because the action may be what the server refused.
+pub(crate) fn effective_queue_action(request: &Request, mode: SendMode) -> QueueAction {
+    if mode.unbatched { QueueAction::None } else { request.queue_action }
 }
 
 pub(crate) fn encode(request: &Request, mode: SendMode, process: &str, pipeline: &mut Pipeline) {
@@ -59,15 +59,15 @@ pub(crate) fn encode(request: &Request, mode: SendMode, process: &str, pipeline:
                 pipeline.add_command(cmd);
             }
             Command::Release => {
-                let waiter = waiter_to_dequeue(request, mode);
+                let action = effective_queue_action(request, mode);
                 let mut cmd =
-                    RELEASE.eval(mode, 1 + usize::from(waiter.is_some()), 2 * key.len() + process.len() + 192);
+                    RELEASE.eval(mode, 1 + usize::from(action.may_notify()), 2 * key.len() + process.len() + 192);
                 cmd.arg(key);
-                if waiter.is_some() {
+                if action.may_notify() {
                     cmd.arg(queue_key(key));
                 }
                 cmd.arg(value);
-                if let Some(waiter) = waiter.flatten() {
+                if let Some(waiter) = action.waiter_to_dequeue() {
                     cmd.arg(WaiterIdArg(waiter));
                 }
                 pipeline.add_command(cmd);
@@ -122,7 +122,7 @@ pub(crate) fn encode_shared(group: &[Request], key: &str, share: SharedCommand, 
         SharedCommand::Extend { ttl_ms } => (ttl_ms, false),
         SharedCommand::Release => (0, false),
     };
-    let calls = group.iter().any(|request| waiter_to_dequeue(request, mode).is_some());
+    let calls = group.iter().any(|request| !effective_queue_action(request, mode).is_none());
     let bytes = 3 * key.len() + group.len() * (process.len() + 128) + 128;
     let mark = group.first().and_then(|request| request.unless_marked.as_deref());
     let keys = if mark.is_some() { 4 } else { 2 + usize::from(joins || calls) };
@@ -140,7 +140,7 @@ pub(crate) fn encode_shared(group: &[Request], key: &str, share: SharedCommand, 
         cmd.arg(LockValue { id: request.id, process, shared: true });
     }
     for request in group.iter().filter(|_| calls && !joins) {
-        cmd.arg(WaiterIdArg(request.waiter.flatten().unwrap_or(NO_WAITER)));
+        cmd.arg(WaiterIdArg(request.queue_action.waiter_to_dequeue().unwrap_or(NO_WAITER)));
     }
     if let Some(mark) = mark {
         cmd.arg(&*mark.incarnation);
@@ -177,7 +177,7 @@ fn decode_key_reply(request: &Request, value: &Value) -> KeyReply {
             Value::Int(answer @ 0..=1),
         ) => Some(if *answer == 1 { KeyReply::Yes } else { KeyReply::No }),
         (command, Value::BulkString(waiter))
-            if request.waiter.is_some() || matches!(command, Command::NotifyNext { .. }) =>
+            if !request.queue_action.is_none() || matches!(command, Command::NotifyNext { .. }) =>
         {
             str::from_utf8(waiter).ok().and_then(WaiterId::parse).map(KeyReply::Notified)
         }

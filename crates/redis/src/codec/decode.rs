@@ -32,7 +32,9 @@ pub(crate) fn read(
         return Some(SendMode { send_source: true, ..repeat });
     }
     // A server may refuse the queue. Then the lock ends without it.
-    if group.iter().any(|request| command::waiter_to_dequeue(request, mode).is_some()) && errors().next().is_some() {
+    if group.iter().any(|request| !command::effective_queue_action(request, mode).is_none())
+        && errors().next().is_some()
+    {
         return Some(SendMode { unbatched: true, ..repeat });
     }
     let is_release = matches!(group, [first, ..] if first.command == Command::Release);
@@ -99,7 +101,7 @@ mod tests {
 
     const NUMBER: Command = Command::RecordTokens { ttl_ms: 5000 };
     use super::*;
-    use quorlock_core::{Keys, NodeErrorKind, QueueStatus};
+    use quorlock_core::{Keys, NodeErrorKind, QueueAction, QueueStatus};
     use std::time::Duration;
 
     fn read_all(group: &[Request], mode: SendMode, values: &[Value]) -> Result<Vec<Reply>, SendMode> {
@@ -171,8 +173,8 @@ mod tests {
     fn a_release_says_whether_the_next_one_was_called() {
         let [text, called] = [Value::BulkString(WAITER.to_string().into()), Value::Int(1)];
         let reply = Reply::Notified { yes: 1, no: 0, waiters: vec![(0, WAITER)] };
-        let group =
-            ["k", "l", "m"].map(|key| Request { waiter: Some(None), ..request(Command::Release, Keys::one(key)) });
+        let group = ["k", "l", "m"]
+            .map(|key| Request { queue_action: QueueAction::NotifyNext, ..request(Command::Release, Keys::one(key)) });
         assert_eq!(read_all(&group[..1], HASH, std::slice::from_ref(&text)), Ok(vec![reply.clone()]));
         let values = [Value::Array(vec![called, text.clone(), Value::Int(0)])];
         assert_eq!(read_all(&group, HASH, &values), Ok(vec![YES, reply, NO]));
@@ -182,7 +184,7 @@ mod tests {
 
     #[test]
     fn a_release_is_repeated_without_the_queue_if_the_server_refuses_that() {
-        let group = [Request { waiter: Some(None), ..request(Command::Release, Keys::one("k")) }];
+        let group = [Request { queue_action: QueueAction::NotifyNext, ..request(Command::Release, Keys::one("k")) }];
         let alone = SendMode { unbatched: true, ..HASH };
         assert_eq!(read_all(&group, HASH, &[error("NOPERM No permissions to access a key")]), Err(alone));
         assert_eq!(read_all(&group, alone, &[Value::Int(1)]), Ok(vec![YES]));
@@ -191,7 +193,7 @@ mod tests {
     #[test]
     fn a_release_that_has_succeeded_for_one_of_its_keys_does_not_report_that_key_as_gone_when_it_is_repeated() {
         let keys = Keys::many(vec!["a".into(), "b".into()]);
-        let group = [Request { waiter: Some(None), ..request(Command::Release, keys) }];
+        let group = [Request { queue_action: QueueAction::NotifyNext, ..request(Command::Release, keys) }];
         let repeat = read_all(&group, HASH, &[Value::Int(1), error("NOPERM no")]).unwrap_err();
         let reply = Reply::Voted { yes: 0b10, no: 0, fault: None };
         assert_eq!(read_all(&group, repeat, &[Value::Int(0), Value::Int(1)]), Ok(vec![reply]));

@@ -75,7 +75,7 @@ fn number(value: &Value) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorlock_core::{Keys, LockId, RequestId, RequestKind, TokenRange};
+    use quorlock_core::{Keys, LockId, QueueAction, RequestId, RequestKind, TokenRange};
 
     const TOKENS: TokenRange = TokenRange { first: 1_750_000_000_000_000, last: 1_750_000_000_000_063 };
     const ACQUIRE: Command = Command::Acquire { ttl_ms: 70 };
@@ -93,7 +93,7 @@ mod tests {
                 keys,
                 id: LockId::NIL,
                 tokens: Some(TOKENS),
-                waiter: None,
+                queue_action: QueueAction::None,
                 unless_marked: None,
             }];
             let cmd = pack(&parts(&group), SendMode::default(), "").unwrap();

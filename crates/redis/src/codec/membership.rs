@@ -147,7 +147,7 @@ fn parse(name: &str) -> Option<(Membership, u32)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorlock_core::{Keys, LockId, RequestId, RequestKind};
+    use quorlock_core::{Keys, LockId, QueueAction, RequestId, RequestKind};
 
     const FIELD: &str = "3/2/60000/9f3c01aa,b41d77e0/b41d77e0";
 
@@ -165,7 +165,7 @@ mod tests {
             keys: Keys::one("a:quorlock:nodes"),
             id: LockId::NIL,
             tokens: None,
-            waiter: None,
+            queue_action: QueueAction::None,
             unless_marked: None,
         }
     }

@@ -20,7 +20,7 @@ impl Simulation {
         if !self.servers[server].is_up || self.servers[server].run != run {
             return None;
         }
-        if request.waiter.is_some() || matches!(request.command, Command::NotifyNext { .. }) {
+        if !request.queue_action.is_none() || matches!(request.command, Command::NotifyNext { .. }) {
             self.servers[server].server.listeners = self.listeners(server).map(|(name, ..)| name).collect();
         }
         let site = &mut self.servers[server];
