@@ -1,29 +1,41 @@
 //! One acquire call, until JavaScript has the lock or the failure: its rounds, and the sleeps between them. Each round asks for a
 //! lock of its own. JavaScript's `attempts` are this call's rounds.
 
+mod deadlines;
 pub(crate) mod failure;
 mod fencing;
 mod intent;
 mod permit;
 mod remote_wait;
+mod waiting;
 
 use alloc::borrow::Cow;
 use core::time::Duration;
 
+use self::deadlines::Deadlines;
+use self::fencing::{TokenDecision, TokenNegotiation};
+use self::intent::IntentLock;
+use self::permit::PermitSearch;
+use self::remote_wait::RemoteWait;
 use crate::api::{AcquireFailure, AcquireParams, ClientId, FailureReport};
 use crate::context::{CallContext, EngineContext, OrphanedLock};
 use crate::fencing::TokenRange;
+use crate::id::WaiterId;
 use crate::keys::Keys;
-use crate::nodes::mask::NodeMask;
-use crate::prelude::*;
-use crate::protocol::{KeyState, Reply, RequestKind, RequestMeta, TokenRejection};
+use crate::protocol::{Reply, RequestKind, RequestMeta};
 use crate::queue::local::QueueHandle;
 use crate::redlock::lease::QuorumLease;
-use crate::redlock::replication::ReplicatedLock;
 use crate::redlock::round::Round;
 use crate::redlock::tally::{Tally, VoteResult};
 use crate::slab::SlotKey;
 use crate::time::Instant;
+
+/// The shortest sleep, whatever the caller's settings are. It prevents a hot loop.
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(1);
+/// If JavaScript gives no sign of life for this long after a grant, others get the lock.
+const ACCEPT_TIMEOUT: Duration = Duration::from_millis(300);
+/// The call asks for an expired key after a random delay of at most this length.
+const EXPIRY_JITTER: Duration = Duration::from_millis(1);
 
 /// The result of one step of an attempt.
 #[expect(clippy::large_enum_variant, reason = "there is one at a time, and it is used at once")]
@@ -57,105 +69,77 @@ enum Phase {
     Suspended { since: Instant },
 }
 
-/// A call that wants a lock, and does not have it yet. It belongs to its slot in the engine.
+/// The state machine of one call that wants a lock and does not have it yet. It lives in the call's slot.
 ///
-/// The engine calls `lead` when no other call of this process comes first, and from then on `answer` and `tick`. Each of them
-/// returns what comes next. After `Step::Granted` the lock has a [`Lease`](crate::held::Lease). If that ends before JavaScript
-/// accepts it, the attempt goes on with `take_back`.
+/// The engine calls [`start`](Self::start) once no other call of this process is ahead, and from then on passes in
+/// replies, notifications and ticks. Each of those steps returns the [`NextAction`]. After [`NextAction::Granted`], the
+/// lock belongs to a [`LocalLease`](crate::held::LocalLease). If that lease ends before JavaScript accepts it, the
+/// acquisition continues with [`on_grant_expired`](Self::on_grant_expired).
+///
+/// Only this type changes the [`Phase`]. Each feature beyond plain Redlock keeps its state in a part of its own, which
+/// knows neither the phase nor the other parts: [`RemoteWait`], [`PermitSearch`], [`TokenNegotiation`] and
+/// [`IntentLock`]. The rounds are in this file, and the time between them is in [`waiting`].
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Acquisition {
     pub(crate) call: AcquireParams,
     pub(crate) client: ClientId,
     pub(crate) queues: QueueHandle,
-    /// The keys of its place on the nodes.
+    phase: Phase,
+    deadlines: Deadlines,
+
+    /// The keys that the round requests. For a semaphore, this is the key of the chosen permit.
     pub(crate) keys: Keys,
+    /// The current round, or the last one.
     pub(crate) round: Round,
-    /// What nodes have said in this round instead of recording the tokens.
-    token_rejections: Vec<(usize, TokenRejection)>,
-    /// Processes with another list of nodes may have the lock. A node that fails in this round does not change that: its vote may
-    /// count.
-    needs_all_nodes: bool,
     /// The number of rounds begun.
     pub(crate) rounds: u32,
-    /// How often the call has looked by itself whether the keys are free.
-    polls: u32,
-    /// How many rounds it has begun on its own initiative after the first, which [`Retry::max_retries`](crate::Retry) limits.
-    retries: u32,
-    deadline: Instant,
-    /// A call that only tries once waits for connections until then, however often they break.
-    connect_deadline: Instant,
-    began: Instant,
-    /// The deadlines have been moved by the part of [`Context::startup`] that lies before this moment.
-    discounted_until: Instant,
-    /// Since when this call wants the keys on behalf of this process.
-    head_since: Instant,
-    /// It is the turn of this call, as a node has said since its last round.
-    was_notified: bool,
-    /// The call shares its key, and was parked behind the delegate of its line.
-    is_follower: bool,
-    /// The call stands in the queues of the nodes.
-    is_queued_remotely: bool,
-    /// The nodes on which it may stand in a queue.
-    queued_on: NodeMask,
-    /// How many calls are ahead of it in the queue, if a node has said that since the call last asked or looked.
-    ahead: Option<u32>,
-    /// How many times in a row the call could not use its turn: votes were split, or another of its keys was taken.
-    backoff_exponent: u32,
-    /// A node has said that this place is free.
-    free_place: Option<usize>,
-    phase: Phase,
-    /// The last complete round that failed.
+    /// A membership conflict was seen during this round, so a quorum is not enough. This stays set even if a node fails
+    /// meanwhile, because that node's vote may still count.
+    needs_all_nodes: bool,
+    /// The votes of the last complete round that failed.
     last_failed: Option<Tally>,
-    /// The call found a key taken, by this process or another.
+    /// The call has found a key taken, by this process or another.
     pub(crate) contended: bool,
-    /// How many locks JavaScript did not accept in time.
+
+    /// How often the call has polled, which determines its backoff.
+    polls: u32,
+    /// The rounds after the first that no notification caused. [`max_retries`](crate::RetryPolicy) limits them.
+    retries: u32,
+    /// The call is a shared waiter that was parked behind the delegate of its local queue.
+    is_follower: bool,
+
+    /// How many grants JavaScript did not accept in time.
     missed_grants: u32,
     time_to_accept: Duration,
-    /// After the last round, the nodes were asked about all places of the key.
-    probes_all_places: bool,
-    /// The call has asked for a second place since its last poll.
-    has_asked_twice: bool,
-    /// For each place of the key, the nodes on which it is free.
-    free_on: Vec<NodeMask>,
-    intent_lock: Option<ReplicatedLock>,
+
+    remote: RemoteWait,
+    permits: PermitSearch,
+    tokens: TokenNegotiation,
+    intent_lock: IntentLock,
 }
 
 impl Acquisition {
     pub(crate) fn new(call: AcquireParams, client: ClientId, context: &mut EngineContext) -> Self {
-        let spot = context.local_queues.add_ref(&call);
-        // Such a call does not wait for other holders, but it waits for the connections.
-        let deadline = if call.retry.wait.is_zero() { Instant::NEVER } else { context.now() + call.retry.wait };
         Self {
             client,
-            round: Round::default(),
-            token_rejections: Vec::new(),
-            needs_all_nodes: false,
-            rounds: 0,
-            polls: 0,
-            retries: 0,
-            deadline,
-            connect_deadline: context.now() + context.config().connect_timeout,
-            began: context.now(),
-            discounted_until: context.now(),
-            head_since: context.now(),
-            was_notified: false,
-            is_follower: false,
-            is_queued_remotely: false,
-            queued_on: NodeMask::default(),
-            ahead: None,
-            backoff_exponent: 0,
-            free_place: None,
+            queues: context.local_queues.add_ref(&call),
             phase: Phase::QueuedLocally,
+            deadlines: Deadlines::new(context.now(), call.retry.wait, context.config().connect_timeout),
+            keys: call.keys.clone(),
+            round: Round::default(),
+            rounds: 0,
+            needs_all_nodes: false,
             last_failed: None,
             contended: false,
+            polls: 0,
+            retries: 0,
+            is_follower: false,
             missed_grants: 0,
             time_to_accept: ACCEPT_TIMEOUT,
-            queues: spot,
-            keys: call.keys.clone(),
-            probes_all_places: false,
-            has_asked_twice: false,
-            free_on: Vec::new(),
-            intent_lock: None,
+            remote: RemoteWait::new(client, context.now()),
+            permits: PermitSearch::default(),
+            tokens: TokenNegotiation::default(),
+            intent_lock: IntentLock::default(),
             call,
         }
     }
@@ -177,7 +161,7 @@ impl Acquisition {
 
     /// When the call's wait ends. A call that does not wait goes first.
     pub(crate) fn admission_deadline(&self, now: Instant) -> Instant {
-        if self.is_blocking() { self.deadline } else { now }
+        if self.is_blocking() { self.deadlines.overall() } else { now }
     }
 
     pub(crate) fn is_ready(&self) -> bool {
@@ -194,8 +178,8 @@ impl Acquisition {
     pub(crate) fn waits_for_unanswered(&self, first: &Acquisition, now: Instant) -> bool {
         let is_silent =
             matches!(first.phase, Phase::Voting) && !first.round.ballot().votes().iter().any(|vote| vote.replied);
-        let is_old =
-            now.saturating_duration_since(first.round.sent_at()) > now.saturating_duration_since(self.began) * 9 / 10;
+        let is_old = now.saturating_duration_since(first.round.sent_at())
+            > now.saturating_duration_since(self.deadlines.began()) * 9 / 10;
         self.is_parked() && self.is_blocking() && is_silent && is_old
     }
 
@@ -210,7 +194,7 @@ impl Acquisition {
     }
 
     pub(crate) fn is_queued(&self) -> bool {
-        self.is_queued_remotely
+        self.remote.is_queued()
     }
 
     pub(crate) fn is_asleep(&self) -> bool {
@@ -221,7 +205,7 @@ impl Acquisition {
     pub(crate) fn start(&mut self, context: &mut CallContext<'_>) -> NextAction {
         self.discount_startup(context.engine);
         if self.missed_grants == 0 && !self.is_follower {
-            self.head_since = context.now();
+            self.remote.begin_waiting(context.now());
         }
         if self.call.limit == 1 && !self.queues.shared && self.is_blocking() {
             // The votes may come from the calls before this one.
@@ -238,7 +222,9 @@ impl Acquisition {
         let call = context.call;
         let has_turn =
             core::mem::take(&mut self.is_follower) && !context.engine.local_queues.is_delegate(call, &self.queues);
-        self.was_notified |= has_turn;
+        if has_turn {
+            self.remote.inherit_notification();
+        }
         let turn = context.engine.local_queues.turn(&self.queues);
         let must_queue = self.is_blocking() && turn.has_remote_waiters && context.engine.is_ready_for_rounds();
         if must_queue && !has_turn && self.enqueue_remote(context) {
@@ -248,45 +234,30 @@ impl Acquisition {
         if self.is_blocking()
             && let Some(yield_until) = turn.yield_until
             && context.now() < yield_until
-            && yield_until < self.deadline
+            && yield_until < self.deadlines.overall()
         {
             self.phase = Phase::Sleeping { poll: Instant::NEVER, expiry: Instant::NEVER, wakeup: yield_until };
             return NextAction::Wait(self.timer());
         }
-        let until = (context.now() + context.config().connect_timeout).min(self.connections_deadline());
+        let until = (context.now() + context.config().connect_timeout).min(self.deadlines.for_connections());
         self.phase = Phase::AwaitingConnection { until };
         self.begin_first_round(context)
     }
 
-    /// Until when the call may wait for connections.
-    fn connections_deadline(&self) -> Instant {
-        if self.is_blocking() { self.deadline } else { self.connect_deadline }
-    }
-
     /// Servers that have just started grant no locks for a second. That time does not count against the call's deadlines.
     fn discount_startup(&mut self, context: &EngineContext) {
-        let Some(startup) = context.startup.as_ref().filter(|startup| startup.end > self.discounted_until) else {
-            return;
-        };
-        let span = startup.end.saturating_duration_since(startup.start.max(self.discounted_until));
-        self.discounted_until = startup.end;
-
-        self.postpone(span);
-        if let Phase::AwaitingConnection { until } = &mut self.phase {
+        if let Some(startup) = &context.startup
+            && let Some(span) = self.deadlines.discount_startup(startup)
+            && let Phase::AwaitingConnection { until } = &mut self.phase
+        {
             *until = *until + span;
         }
-    }
-
-    fn postpone(&mut self, span: Duration) {
-        self.began = self.began + span;
-        self.deadline = self.deadline + span;
-        self.connect_deadline = self.connect_deadline + span;
     }
 
     /// The wait has ended while the call was waiting for nodes. If a quorum votes by now, the call makes its last attempt, and waits
     /// for the nodes' records as it would for their votes.
     fn end_contact(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        let until = self.deadline + context.config().round_timeout(self.call.ttl);
+        let until = self.deadlines.overall() + context.config().round_timeout(self.call.ttl);
         if context.nodes().voter_count() < context.quorum() || context.now() >= until {
             return self.end(context.engine);
         }
@@ -306,7 +277,7 @@ impl Acquisition {
     pub(crate) fn begin_first_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         self.discount_startup(context.engine);
         match self.phase {
-            Phase::AwaitingConnection { .. } if context.now() >= self.deadline => self.end_contact(context),
+            Phase::AwaitingConnection { .. } if context.now() >= self.deadlines.overall() => self.end_contact(context),
             Phase::AwaitingConnection { until } if !context.engine.is_ready_for_rounds() && context.now() < until => {
                 let patience_end =
                     context.engine.straggler_deadline().filter(|at| context.now() < *at).unwrap_or(until);
@@ -328,7 +299,7 @@ impl Acquisition {
         if !self.round.on_reply(&mut context.engine.redlock, node, kind, reply) {
             return NextAction::Wait(self.timer());
         }
-        self.note_tokens(node, reply);
+        self.tokens.on_reply(node, reply);
         self.decide(context)
     }
 
@@ -339,7 +310,7 @@ impl Acquisition {
             return;
         };
         self.round.on_late_reply(node, (yes, no, fault.clone()));
-        let is_asked = self.reads_all_permits();
+        let is_asked = self.permits.is_scanning();
         if let Some(ballot) = &mut self.last_failed {
             ballot.record(node, yes, no, fault.clone());
             if no != 0 && !is_asked {
@@ -382,22 +353,21 @@ impl Acquisition {
             }
             Phase::Sleeping { poll, expiry, .. } if context.now() < poll => {
                 // Only the first one in a queue asks when the key has expired. The others look whether it does.
-                let others_ask = self.ahead.is_some_and(|ahead| ahead > 0 || context.now() < expiry);
-                if self.is_queued_remotely && !self.was_notified && others_ask {
+                if self.remote.should_only_check_queue(context.now() >= expiry) {
                     return self.poll_remote_queues(context);
                 }
-                if self.was_notified { self.request_admission() } else { self.retry(context) }
+                if self.remote.was_notified() { self.request_admission() } else { self.retry(context) }
             }
             // A waiter in a queue only checks that it is still there. The one at the head also asks for the lock, because the queue's node
             // may be the only one that still has the key.
-            Phase::Sleeping { .. } if self.expects_notification() && self.rounds > 0 && self.ahead != Some(0) => {
+            Phase::Sleeping { .. } if self.expects_notification() && self.rounds > 0 && !self.remote.is_head() => {
                 self.sleep(context);
                 self.poll_remote_queues(context)
             }
             Phase::Sleeping { .. } => {
                 self.polls = self.polls.saturating_add(1);
                 // Another place may be free before the one that is expected to expire.
-                self.free_place = None;
+                self.permits.clear_hint();
                 self.retry(context)
             }
             Phase::ReadingHolders { .. } => self.end(context.engine),
@@ -407,7 +377,7 @@ impl Acquisition {
 
     pub(crate) fn timer(&self) -> Instant {
         match self.phase {
-            Phase::QueuedLocally => self.deadline,
+            Phase::QueuedLocally => self.deadlines.overall(),
             Phase::AwaitingAdmission => self.effective_deadline(),
             Phase::AwaitingConnection { until } | Phase::ReadingHolders { until } => until,
             Phase::Voting => self.round.timer(),
@@ -430,24 +400,28 @@ impl Acquisition {
         if let Some(parked) = self.follow_delegate(context) {
             return parked;
         }
-        if !self.is_blocking() {
-            self.deadline = context.now() + context.config().round_timeout(self.call.ttl);
+        self.deadlines.on_round_begun(context.now() + context.config().round_timeout(self.call.ttl));
+
+        if self.call.limit > 1 {
+            let Some(key) = self.permits.reserve(context, &mut self.queues, self.call.limit) else {
+                // Other calls of this process use all permits within this call's limit.
+                return if self.may_retry(context.engine) { self.sleep(context) } else { NextAction::TimedOut };
+            };
+            self.keys = key;
         }
-        if self.call.limit > 1 && !self.choose_permit(context) {
-            // This process has all places that the call knows of.
-            return if self.may_retry(context.engine) { self.sleep(context) } else { NextAction::TimedOut };
-        }
+
         let tokens = context.config().fencing.then(|| TokenRange::starting_at(context.platform.unix_micros()));
-        let is_called = core::mem::take(&mut self.was_notified);
-        let extra =
-            RequestMeta { shared: self.queues.shared, tokens, was_notified: is_called, ..RequestMeta::default() };
+        let was_notified = self.remote.on_round_begun();
+        let extra = RequestMeta { shared: self.queues.shared, tokens, was_notified, ..RequestMeta::default() };
         let key_ttl = self.key_ttl(context.engine);
         let lock = context.new_lock(self.keys.clone(), extra, key_ttl);
         context.leave_marks();
+
         self.round = Round::begin(&mut context.engine.redlock, lock, self.call.ttl);
-        (self.token_rejections, self.needs_all_nodes, self.ahead, self.phase) =
-            (Vec::new(), false, None, Phase::Voting);
         self.rounds += 1;
+        self.tokens = TokenNegotiation::default();
+        self.needs_all_nodes = false;
+        self.phase = Phase::Voting;
         self.decide(context)
     }
 
@@ -473,7 +447,7 @@ impl Acquisition {
             VoteResult::Pending => NextAction::Wait(self.timer()),
             VoteResult::Rejected => self.fail_round(context),
             VoteResult::Granted if context.config().fencing && !self.round.ballot().is_recorded(recorders) => {
-                self.propose_again(context, recorders).unwrap_or_else(|| NextAction::Wait(self.timer()))
+                self.negotiate_tokens(context, recorders)
             }
             VoteResult::Granted => match self.round.take_lease(&mut context.engine.redlock) {
                 Some(hold) => {
@@ -485,20 +459,34 @@ impl Acquisition {
         }
     }
 
+    /// A quorum has granted the lock, but fewer than `recorders` nodes have recorded its fencing tokens. Replies to
+    /// different proposals never count together.
+    fn negotiate_tokens(&mut self, context: &mut CallContext<'_>, recorders: usize) -> NextAction {
+        match self.tokens.decide(&self.round, recorders) {
+            TokenDecision::Wait => NextAction::Wait(self.timer()),
+            TokenDecision::FailRound => self.fail_round(context),
+            TokenDecision::Propose(tokens) => {
+                let extra = RequestMeta { shared: self.queues.shared, tokens: Some(tokens), ..RequestMeta::default() };
+                self.round.resend_with_tokens(&mut context.engine.redlock, extra);
+                self.decide(context)
+            }
+        }
+    }
+
     /// Releases all that the round was granted. Then the call sleeps, or ends.
     fn fail_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let call = context.call;
         self.drop_lock(context.engine, call);
         let refused = self.round.ballot().votes().iter().any(|vote| vote.refused != 0);
         self.contended |= refused;
-        self.yield_unused_keys(context);
+        self.remote.yield_unused_keys(context, &self.keys, &self.round);
         if self.call.limit > 1 {
             // Another call of this process may ask for the place.
             context.engine.local_queues.unreserve_permit(call, &self.queues);
         }
-        let return_end = context.engine.reconnect_deadline().map(|at| at.min(self.connections_deadline()));
+        let return_end = context.engine.reconnect_deadline().map(|at| at.min(self.deadlines.for_connections()));
         if let Some(return_end) = return_end
-            && context.now() < self.deadline.min(return_end)
+            && context.now() < self.deadlines.overall().min(return_end)
         {
             return self.wait_for_connections(return_end);
         }
@@ -509,15 +497,8 @@ impl Acquisition {
             }
         }
 
-        self.plan_probe(context);
-        let keys = self.permits_to_read(context);
-        for (node, vote) in self.round.ballot().votes().iter().enumerate() {
-            // A node that granted one place, or has not answered yet, still knows which other places are free.
-            let is_asked = if self.reads_all_permits() { vote.fault.is_none() } else { vote.refused != 0 };
-            if is_asked {
-                context.engine.redlock.probe(node, call, RequestKind::GetHolder { round: self.rounds }, &keys);
-            }
-        }
+        self.read_holders(context);
+
         let mut ballot = self.round.ballot().clone();
         if ballot.failure_kind(context.quorum()) == AcquireFailure::Unavailable {
             let before = self.last_failed.as_ref().and_then(|before| before.unavailable_since);
@@ -544,6 +525,30 @@ impl Acquisition {
         }
     }
 
+    /// After a failed round, reads from the nodes who holds the keys.
+    fn read_holders(&mut self, context: &mut CallContext<'_>) {
+        // A remote queue would name a free permit, so only a call that cannot be in one scans the permits.
+        let was_refused_by_queue = self.rounds > 1 && !self.remote.is_queued();
+        let can_enqueue = || {
+            self.is_blocking() && !was_refused_by_queue && self.remote.is_subscribed(context.engine, &self.call.keys)
+        };
+        let should_scan = self.call.limit > 1 && !can_enqueue();
+        self.permits.on_round_failed(should_scan);
+
+        let keys = if should_scan {
+            context.engine.local_queues.keys(&self.queues, self.call.limit)
+        } else {
+            self.keys.clone()
+        };
+        for (node, vote) in self.round.ballot().votes().iter().enumerate() {
+            // A node that granted one permit, or has not replied yet, still knows which other permits are free.
+            let should_read = if should_scan { vote.fault.is_none() } else { vote.refused != 0 };
+            if should_read {
+                context.engine.redlock.probe(node, context.call, RequestKind::GetHolder { round: self.rounds }, &keys);
+            }
+        }
+    }
+
     /// The last round got too few votes. Returns when that began for any call, since this one may have waited for room to ask.
     fn note_outage(&self, context: &mut EngineContext) -> Instant {
         let sent_at = self.round.sent_at();
@@ -556,156 +561,18 @@ impl Acquisition {
 
     /// When the call gives up. It waits longer for other holders than for nodes that cannot vote.
     fn effective_deadline(&self) -> Instant {
-        let lacks_votes_since = self.last_failed.as_ref().and_then(|ballot| ballot.unavailable_since);
-        lacks_votes_since
-            .map_or(self.deadline, |since| self.deadline.min(since.max(self.began) + self.call.retry.outage_wait))
+        match self.last_failed.as_ref().and_then(|tally| tally.unavailable_since) {
+            Some(since) => self.deadlines.for_outage(since, self.call.retry.outage_wait),
+            None => self.deadlines.overall(),
+        }
     }
 
     /// Connections have ended in this round, and this process connects again. Then the call makes another round, with a new
     /// id, even if it does not wait for other holders.
     fn wait_for_connections(&mut self, return_end: Instant) -> NextAction {
-        if !self.is_blocking() {
-            self.deadline = Instant::NEVER;
-        }
+        self.deadlines.allow_another_round();
         self.phase = Phase::AwaitingConnection { until: return_end };
         NextAction::Wait(return_end)
-    }
-}
-
-// Between two rounds: how long the call sleeps, and what it learns about the holders.
-
-/// The shortest sleep, whatever the caller's settings are. It prevents a hot loop.
-const MIN_RETRY_DELAY: Duration = Duration::from_millis(1);
-/// A call in a queue looks at least this often whether it is still there. A node keeps a queue for a minute.
-const QUEUE_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
-/// If JavaScript gives no sign of life for this long after a grant, others get the lock.
-const ACCEPT_TIMEOUT: Duration = Duration::from_millis(300);
-/// The call asks for an expired key after a random delay of at most this length.
-const EXPIRY_JITTER: Duration = Duration::from_millis(1);
-
-impl Acquisition {
-    /// A node has said who holds the keys, after the given round.
-    pub(crate) fn on_holders(
-        &mut self,
-        context: &mut CallContext<'_>,
-        node: usize,
-        round: u32,
-        found: Vec<KeyState>,
-    ) -> NextAction {
-        if round != self.rounds || !self.is_between_rounds() {
-            return NextAction::Wait(self.timer());
-        }
-        self.acquire_intent(context, node, &found);
-        let found = self.record_free_permits(node, found);
-        let Some(ballot) = &mut self.last_failed else {
-            return NextAction::Wait(self.timer());
-        };
-        ballot.record_holders(node, context.now(), found);
-        if matches!(self.phase, Phase::ReadingHolders { .. }) && self.knows_holders(context.engine) {
-            return self.retry_free_permit(context).unwrap_or_else(|| self.end(context.engine));
-        }
-        if self.is_asleep()
-            && let Some(step) = self.retry_free_permit(context)
-        {
-            return step;
-        }
-        self.update_expiry(context);
-        NextAction::Wait(self.timer())
-    }
-
-    /// Whether enough nodes have said who holds the keys, after the last round.
-    fn knows_holders(&self, context: &EngineContext) -> bool {
-        let is_enough = |ballot: &Tally| {
-            if self.call.limit > 1 { ballot.has_quorum_of_holders(context.quorum()) } else { ballot.has_all_holders() }
-        };
-        self.last_failed.as_ref().is_none_or(is_enough)
-    }
-
-    /// Computes when the holders' keys expire, as far as is known.
-    fn update_expiry(&mut self, context: &mut CallContext<'_>) {
-        // A limited number of retries is spread over the whole wait, and not spent on the expiries of a holder that renews its lock.
-        if self.call.retry.max_retries.is_some() && !self.is_queued_remotely {
-            return;
-        }
-        if let Some(free) = self.last_failed.as_ref().and_then(|ballot| ballot.free_at(context.quorum())) {
-            let at = free + context.random_between(Duration::ZERO, EXPIRY_JITTER);
-            if self.set_expiry_hint(at.max(context.now() + MIN_RETRY_DELAY)) {
-                self.free_place = Some(self.queues.place);
-            }
-        }
-    }
-
-    fn may_retry(&self, context: &EngineContext) -> bool {
-        let has_chance = self.retries_left() > 0 || self.may_be_notified(context);
-        self.is_blocking() && context.now() < self.effective_deadline() && has_chance
-    }
-
-    fn may_be_notified(&self, context: &EngineContext) -> bool {
-        self.contended && self.call.keys.iter().all(|key| context.subscribed_queue_node(self.client, key).is_some())
-    }
-
-    fn retries_left(&self) -> u32 {
-        self.call.retry.max_retries.map_or(u32::MAX, |max| max.saturating_sub(self.retries))
-    }
-
-    /// Begins a round that no notification has asked for, if the call may still retry.
-    fn retry(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        self.has_asked_twice = false;
-        if self.rounds == 0 {
-            return self.request_admission();
-        }
-
-        // A waiter in a queue saves its last retry for the deadline.
-        if self.is_queued_remotely && self.retries_left() <= 1 {
-            self.sleep(context);
-            return self.poll_remote_queues(context);
-        }
-        if self.retries_left() == 0 {
-            return self.fail_after_reading_holders(context.engine);
-        }
-        self.retries += 1;
-        self.request_admission()
-    }
-
-    /// The wait is over. The call makes one last attempt, which also shows who has the keys, unless its process has slept through that.
-    fn try_a_last_time(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        let is_on_time = context.now().saturating_duration_since(self.effective_deadline())
-            <= context.config().round_timeout(self.call.ttl);
-        let may_retry = self.rounds == 0 || self.was_notified || self.retries_left() > 0;
-        if !is_on_time || !may_retry || context.engine.membership.is_syncing() {
-            return self.fail_after_reading_holders(context.engine);
-        }
-
-        self.retries += u32::from(self.rounds > 0 && !self.was_notified);
-        self.request_admission()
-    }
-
-    /// Whether nodes call this one when it is its turn. Then it only polls to keep its seat, and in case that the queue is lost. But only a
-    /// round tells whether others share the key, and closes the gate again.
-    fn expects_notification(&self) -> bool {
-        self.is_queued_remotely && self.intent_lock.is_none()
-    }
-
-    /// The last round has failed. The call sleeps until the next poll.
-    fn sleep(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        let poll = self.next_poll(context);
-        self.phase = Phase::Sleeping { poll, expiry: Instant::NEVER, wakeup: Instant::NEVER };
-        NextAction::Wait(self.timer())
-    }
-
-    /// Exponential backoff with jitter: each delay is drawn from the upper half of its nominal value. No poll is later than the deadline.
-    fn next_poll(&self, context: &mut CallContext<'_>) -> Instant {
-        let retry = &self.call.retry;
-        let only_listens = self.expects_notification() || self.is_queued_remotely && self.retries_left() <= 1;
-        let delay =
-            if only_listens { (retry.delay_max * 2).min(QUEUE_REFRESH_INTERVAL) } else { retry.backoff(self.polls) };
-        let mut poll = context.now() + context.random_between(delay / 2, delay).max(MIN_RETRY_DELAY);
-
-        // The last of a limited number of retries makes up for the time that jitter has taken off the others.
-        if let Some(max) = retry.max_retries.filter(|_| !self.is_queued_remotely && self.retries_left() == 1) {
-            poll = poll.max(self.began + retry.total_delay(max));
-        }
-        poll.min(self.effective_deadline())
     }
 }
 
@@ -747,6 +614,21 @@ impl Acquisition {
         self.dequeue_remote(context, call);
     }
 
+    /// Passes the call's entry in the remote queue on to its lock. See [`RemoteWait::transfer_waiter_id`].
+    pub(crate) fn transfer_waiter_id(&mut self, context: &EngineContext, call: SlotKey) -> Option<WaiterId> {
+        self.remote.transfer_waiter_id(context, call, &self.call)
+    }
+
+    /// Removes the call from the remote queues.
+    pub(crate) fn dequeue_remote(&mut self, context: &mut EngineContext, call: SlotKey) {
+        self.remote.dequeue(context, call, &self.call, &self.queues, &self.round);
+    }
+
+    /// Releases the intent lock, because the call has the keys or waits no longer.
+    pub(crate) fn release_intent(&mut self, context: &mut EngineContext) {
+        self.intent_lock.release(context);
+    }
+
     /// How long JavaScript has to accept the lock. An event loop that has missed one will probably be as slow again, so after a miss
     /// this is twice as long as the loop was blocked.
     pub(crate) fn time_to_accept(&self) -> Duration {
@@ -764,12 +646,10 @@ impl Acquisition {
         let Phase::Suspended { since } = self.phase else { return None };
         self.phase = Phase::QueuedLocally;
         let missed = now.saturating_duration_since(since);
-        self.postpone(missed);
-        if !self.is_blocking() {
-            self.deadline = Instant::NEVER;
-        }
+        self.deadlines.postpone(missed);
+        self.deadlines.allow_another_round();
         self.time_to_accept = 2 * missed.max(self.time_to_accept);
-        Some(self.deadline)
+        Some(self.deadlines.overall())
     }
 
     /// The lock ended before JavaScript accepted it, so this was a failed round.

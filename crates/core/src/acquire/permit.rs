@@ -1,74 +1,104 @@
-//! A call for a key with several places: it chooses a place for each round.
+//! How an acquisition of a semaphore finds a free permit.
 
-use super::{Acquisition, NextAction};
 use crate::context::CallContext;
 use crate::keys::Keys;
 use crate::nodes::mask::NodeMask;
 use crate::prelude::*;
 use crate::protocol::KeyState;
+use crate::queue::local::QueueHandle;
 
-impl Acquisition {
-    /// Chooses the place for the next round. Returns false if this process uses all places that the call knows of.
-    pub(super) fn choose_permit(&mut self, context: &mut CallContext<'_>) -> bool {
-        let (call, named, bits) = (context.call, self.free_place.take(), context.platform.random_u64());
-        let chosen = context.engine.local_queues.reserve_permit((call, &self.queues, self.call.limit), named, bits);
-        let is_chosen = chosen.is_some();
-        if let Some((place, keys)) = chosen {
-            (self.queues.place, self.keys) = (place, keys);
-        }
-        is_chosen
+/// What an acquisition knows about which permits are free.
+///
+/// Each permit of a semaphore is an ordinary lock with a key of its own, and a round requests exactly one of them.
+/// Without a hint, the call picks a random permit that no other call of this process uses.
+///
+/// A waiter in a remote queue gets its hint from the queue's node. A call that cannot be in a remote queue, because it
+/// is non-blocking or has to poll, *scans* instead: after a failed round it reads all permits from the nodes, and
+/// retries at once if one of them is free on a quorum.
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct PermitSearch {
+    /// The permit to request in the next round, because it is free or about to expire.
+    hint: Option<usize>,
+    /// All permits are read after the last round, not only the requested one.
+    is_scanning: bool,
+    /// For each permit, the nodes on which the scan has found it free.
+    free_on: Vec<NodeMask>,
+    /// A scan has already led to an immediate retry since the last poll.
+    has_retried: bool,
+}
+
+impl PermitSearch {
+    pub(super) fn set_hint(&mut self, permit: usize) {
+        self.hint = Some(permit);
     }
 
-    /// Decides whether the call looks at all places after the round that has just failed. A queue would name a free place, so only a
-    /// call that cannot be in one does that: it never waits, or it has to poll.
-    pub(super) fn plan_probe(&mut self, context: &CallContext<'_>) {
-        let has_queue = || {
-            let was_refused_by_queue = self.rounds > 1 && !self.is_queued_remotely;
-            !was_refused_by_queue
-                && self.call.keys.iter().all(|key| context.engine.subscribed_queue_node(self.client, key).is_some())
-        };
-        self.probes_all_places = self.call.limit > 1 && !(self.is_blocking() && has_queue());
+    pub(super) fn clear_hint(&mut self) {
+        self.hint = None;
+    }
+
+    /// Reserves a permit in the local queue for the next round, notes it in `queues`, and returns its key. Returns
+    /// `None` if other calls of this process use all permits below `limit`.
+    pub(super) fn reserve(
+        &mut self,
+        context: &mut CallContext<'_>,
+        queues: &mut QueueHandle,
+        limit: usize,
+    ) -> Option<Keys> {
+        let hint = self.hint.take();
+        let random = context.platform.random_u64();
+        let (permit, key) = context.engine.local_queues.reserve_permit((context.call, queues, limit), hint, random)?;
+
+        queues.place = permit;
+        Some(key)
+    }
+
+    /// Forgets the previous scan, and begins another if `should_scan` is set.
+    pub(super) fn on_round_failed(&mut self, should_scan: bool) {
+        self.is_scanning = should_scan;
         self.free_on.clear();
     }
 
-    pub(super) fn reads_all_permits(&self) -> bool {
-        self.probes_all_places
+    pub(super) fn is_scanning(&self) -> bool {
+        self.is_scanning
     }
 
-    pub(super) fn permits_to_read(&self, context: &CallContext<'_>) -> Keys {
-        if self.reads_all_permits() {
-            context.engine.local_queues.keys(&self.queues, self.call.limit)
-        } else {
-            self.keys.clone()
+    /// During a scan, records which permits are free on `node`, and reduces `states` to that of the `requested` permit.
+    /// Otherwise returns `states` unchanged.
+    pub(super) fn record_scan(&mut self, node: usize, mut states: Vec<KeyState>, requested: usize) -> Vec<KeyState> {
+        if !self.is_scanning {
+            return states;
         }
+
+        self.free_on.resize(states.len(), NodeMask::default());
+        for (nodes, state) in self.free_on.iter_mut().zip(&states) {
+            if *state == KeyState::Free {
+                nodes.insert(node);
+            }
+        }
+
+        if requested < states.len() { vec![states.swap_remove(requested)] } else { states }
     }
 
-    /// Notes which places are free. Returns what the node has said about the place that the call asked for.
-    pub(super) fn record_free_permits(&mut self, node: usize, mut found: Vec<KeyState>) -> Vec<KeyState> {
-        if !self.reads_all_permits() {
-            return found;
-        }
-        self.free_on.resize(found.len(), NodeMask::default());
-        for (nodes, _) in self.free_on.iter_mut().zip(&found).filter(|(_, state)| **state == KeyState::Free) {
-            nodes.insert(node);
-        }
-        if self.queues.place < found.len() { vec![found.swap_remove(self.queues.place)] } else { found }
-    }
-
-    /// The call may have asked for a taken place while others are free. Then it asks for one of those at once, but only once between
-    /// two polls. It picks at random, so that processes that look at the same time do not all ask for the same place.
-    pub(super) fn retry_free_permit(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
-        let is_free = |place: &usize| {
-            self.free_on[*place].len() >= context.quorum()
-                && !context.engine.local_queues.is_place_used(&self.queues, *place)
+    /// Makes a permit that the scan has found free on a quorum the hint, and returns whether the call should retry at
+    /// once. That is allowed only once between two polls. The choice is random, so that processes which scan at the
+    /// same time do not all request the same permit.
+    pub(super) fn pick_free_permit(&mut self, context: &mut CallContext<'_>, queues: &QueueHandle) -> bool {
+        let is_free = |permit: &usize| {
+            self.free_on[*permit].len() >= context.quorum()
+                && !context.engine.local_queues.is_place_used(queues, *permit)
         };
         let free: Vec<usize> = (0..self.free_on.len()).filter(is_free).collect();
-        if free.is_empty() || self.has_asked_twice || context.now() >= self.effective_deadline() && self.is_blocking() {
-            return None;
+        if free.is_empty() || self.has_retried {
+            return false;
         }
 
-        self.has_asked_twice = true;
-        self.free_place = Some(free[(context.platform.random_u64() % free.len() as u64) as usize]);
-        Some(self.request_admission())
+        self.has_retried = true;
+        self.hint = Some(free[(context.platform.random_u64() % free.len() as u64) as usize]);
+        true
+    }
+
+    /// The call polls, so the next scan may lead to an immediate retry again.
+    pub(super) fn on_poll(&mut self) {
+        self.has_retried = false;
     }
 }

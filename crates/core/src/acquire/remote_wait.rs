@@ -1,98 +1,179 @@
-//! How a call waits between its rounds: in the queues of the nodes.
+//! One acquisition's entries in the remote queues, through which the nodes tell it when to try again.
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
 
-use super::{Acquisition, EXPIRY_JITTER, MIN_RETRY_DELAY, NextAction, Phase};
+use super::{EXPIRY_JITTER, MIN_RETRY_DELAY};
+use crate::api::{AcquireParams, ClientId};
 use crate::context::{CallContext, EngineContext};
 use crate::error::NodeErrorKind;
 use crate::id::WaiterId;
 use crate::keys::Keys;
+use crate::nodes::mask::NodeMask;
 use crate::prelude::*;
-use crate::protocol::{QueueStatus, Reply};
-use crate::queue::local::parse_permit_key;
+use crate::protocol::Reply;
+use crate::queue::local::QueueHandle;
 use crate::queue::remote::{NotifyTask, PendingEnqueue, queue_node};
-use crate::redlock::tally::Tally;
+use crate::redlock::round::Round;
 use crate::slab::SlotKey;
 use crate::time::Instant;
 
-/// How often the first call in a queue checks whether the key is free. Some programs release it without calling the next process. The
-/// first checks come sooner, since many locks are short.
-const HEAD_POLL_INTERVAL: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_millis(200);
-/// After split votes, the first call in the queue asks again after a pause, which doubles this many times.
+/// How often the head of a queue checks whether the key is free, because some programs release a key without notifying
+/// anyone. The first checks come sooner, since many locks are short.
+pub(super) const HEAD_POLL_INTERVAL: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_millis(200);
+/// After a split vote, the head of the queue retries with a backoff that doubles at most this many times.
 const MAX_SPLIT_VOTE_BACKOFF_EXP: u32 = 5;
-/// A call that was called for a place beyond its limit enters the queue again after this time.
-const REENQUEUE_DELAY: Duration = Duration::from_millis(20);
-/// A call for several keys pauses when it is called for a free one while another is taken. The pause doubles this many times.
+/// A call for several keys backs off when it is notified of a free key while another is taken. The backoff doubles at
+/// most this many times.
 const MAX_MULTI_KEY_BACKOFF_EXP: u32 = 8;
-/// A call further back in the queue than this waits no longer than one at this place before it looks what the others do.
+/// Waiters stagger their polls by their position in the queue, up to this position.
 const MAX_STAGGER_STEPS: u32 = 50;
 
-impl Acquisition {
-    /// The queues for the keys of this call, each with the node that has it and the keys of all places.
-    fn queues(&self, context: &EngineContext) -> Vec<(Option<usize>, Keys)> {
-        let keys = self.call.keys.iter_arcs();
-        let places = |key| {
-            if self.call.limit > 1 { context.local_queues.keys(&self.queues, self.call.limit) } else { Keys::One(key) }
-        };
-        keys.map(|key| (context.subscribed_queue_node(self.client, &key), places(key))).collect()
-    }
+/// The state of a call as a waiter in the remote queues.
+///
+/// Each key has its queue on one node. A call whose round was refused enqueues itself there and sleeps, and the node
+/// notifies it when it is the head and the key is free. The queues only provide fairness and prompt wake-ups: a
+/// notified waiter still has to win a round, and a call that cannot be notified polls instead.
+///
+/// Enqueueing again keeps a waiter's position, so it also serves to refresh the entry and to read that position.
+///
+/// This type sends the queue requests and remembers what the nodes have reported. When the call sleeps and when it
+/// begins a round is up to [`Acquisition`](super::Acquisition).
+#[derive(Clone, Debug, Hash)]
+pub(super) struct RemoteWait {
+    client: ClientId,
+    /// Since when this call has wanted the keys on behalf of its process. Each enqueue request reports the time since.
+    waiting_since: Instant,
+    /// The call is in the remote queues, or the requests that enqueue it are on their way.
+    is_queued: bool,
+    /// The nodes on which the call may have an entry. A key's queue moves to another node while its own is down.
+    queued_on: NodeMask,
+    /// How many waiters are ahead of the call, if a node has reported that since the last round or poll.
+    ahead: Option<u32>,
+    /// Since the last round, a node has said that this call is next.
+    was_notified: bool,
+    /// How many times in a row the call was next but failed, because votes were split or another of its keys was taken.
+    backoff_exponent: u32,
+}
 
-    /// The call has the lock. If it has it alone, its seat stays in the queue until the lock is released. So those that come later see that
-    /// somebody is before them. A lock that is kept would leave its seat there, since nothing releases it.
-    pub(crate) fn transfer_waiter_id(&mut self, context: &EngineContext, call: SlotKey) -> Option<WaiterId> {
-        let may_stay =
-            self.is_queued_remotely && self.call.limit == 1 && !self.queues.shared && !self.call.keep_until_ttl;
-        let only = self.call.keys.single().filter(|_| may_stay);
-        let node = only.and_then(|key| context.subscribed_queue_node(self.client, key))?;
-
-        self.is_queued_remotely = false;
-        Some(context.waiter_id(node, self.client, call))
-    }
-
-    /// The call enters the queue for each key that was refused, or stays in it. Returns false if it cannot be called.
-    pub(super) fn enqueue_remote(&mut self, context: &mut CallContext<'_>) -> bool {
-        let mut queues = self.queues(context.engine);
-        let refused = self.round.ballot().votes().iter().fold(0, |refused, vote| refused | vote.refused);
-        if queues.len() > 1 && refused != 0 {
-            let mut keys = 0..;
-            queues.retain(|_| keys.next().is_some_and(|key: u32| refused >> key & 1 == 1));
+impl RemoteWait {
+    pub(super) fn new(client: ClientId, now: Instant) -> Self {
+        Self {
+            client,
+            waiting_since: now,
+            is_queued: false,
+            queued_on: NodeMask::default(),
+            ahead: None,
+            was_notified: false,
+            backoff_exponent: 0,
         }
+    }
+
+    pub(super) fn is_queued(&self) -> bool {
+        self.is_queued
+    }
+
+    pub(super) fn was_notified(&self) -> bool {
+        self.was_notified
+    }
+
+    /// Whether a node has reported that no waiter is ahead of this call.
+    pub(super) fn is_head(&self) -> bool {
+        self.ahead == Some(0)
+    }
+
+    /// Whether each of the keys has a queue whose node can notify this call's client.
+    pub(super) fn is_subscribed(&self, context: &EngineContext, keys: &Keys) -> bool {
+        keys.iter().all(|key| context.subscribed_queue_node(self.client, key).is_some())
+    }
+
+    /// Whether a call that wakes before its next poll should only check the queue instead of beginning a round. Only
+    /// the head begins a round, and only once the key should have expired.
+    pub(super) fn should_only_check_queue(&self, has_key_expired: bool) -> bool {
+        self.is_queued && !self.was_notified && self.ahead.is_some_and(|ahead| ahead > 0 || !has_key_expired)
+    }
+
+    /// The call has reached the front of its local queues, and waits on behalf of its process from now on.
+    pub(super) fn begin_waiting(&mut self, now: Instant) {
+        self.waiting_since = now;
+    }
+
+    /// Counts the call as notified, because its delegate has got the lock.
+    pub(super) fn inherit_notification(&mut self) {
+        self.was_notified = true;
+    }
+
+    pub(super) fn forget_notification(&mut self) {
+        self.was_notified = false;
+    }
+
+    /// A round begins, which uses up the notification and outdates the position. Returns whether the call was notified.
+    pub(super) fn on_round_begun(&mut self) -> bool {
+        self.ahead = None;
+        core::mem::take(&mut self.was_notified)
+    }
+
+    /// Enqueues the call for each key that was refused in `round`, which is its `round_number`th, or for all keys if
+    /// none was. Returns false if the call cannot be notified, and so has to poll.
+    pub(super) fn enqueue(
+        &mut self,
+        context: &mut CallContext<'_>,
+        params: &AcquireParams,
+        handle: &QueueHandle,
+        round: &Round,
+        round_number: u32,
+    ) -> bool {
+        let mut queues = self.list_queues(context.engine, params, handle);
+        let refused = round.ballot().votes().iter().fold(0, |refused, vote| refused | vote.refused);
+        if queues.len() > 1 && refused != 0 {
+            let mut indexes = 0..;
+            queues.retain(|_| indexes.next().is_some_and(|index: u32| refused >> index & 1 == 1));
+        }
+
+        // A queue may have moved to a node that sends no notifications.
         if queues.iter().any(|(node, _)| node.is_none()) {
-            self.is_queued_remotely = false; // a queue may have moved to a node that calls nobody
+            self.is_queued = false;
             return false;
         }
-        let (waited, shared, round) =
-            (context.now().saturating_duration_since(self.head_since), self.queues.shared, self.rounds);
+
+        let waited = context.now().saturating_duration_since(self.waiting_since);
         for (node, keys) in queues {
-            let (call, node) = (context.call, node.unwrap_or_default());
+            let node = node.unwrap_or_default();
             self.queued_on.insert(node);
             context.engine.pending_enqueues.push(PendingEnqueue {
-                call,
+                call: context.call,
                 client: self.client,
                 node,
                 keys,
                 waited,
-                shared,
-                round,
+                shared: handle.shared,
+                round: round_number,
             });
         }
-        self.is_queued_remotely = true;
+        self.is_queued = true;
         true
     }
 
-    /// The call does not wait any more, or has the lock together with others.
-    pub(crate) fn dequeue_remote(&mut self, context: &mut EngineContext, call: SlotKey) {
-        // What this call was granted in a round that failed may have kept the one out whose turn it is.
-        let had_votes = self.round.lock().is_some() || self.round.ballot().votes().iter().any(|vote| vote.granted != 0);
-        if core::mem::take(&mut self.is_queued_remotely) || had_votes {
-            self.notify_next(context, Some(call));
+    /// Removes the call from all remote queues, and has the nodes notify the new heads. `round` is its last round.
+    pub(super) fn dequeue(
+        &mut self,
+        context: &mut EngineContext,
+        call: SlotKey,
+        params: &AcquireParams,
+        handle: &QueueHandle,
+        round: &Round,
+    ) {
+        // Partial grants to this call may have blocked the notified waiter, which then needs another notification.
+        let may_have_grants = round.lock().is_some() || round.ballot().votes().iter().any(|vote| vote.granted != 0);
+        if core::mem::take(&mut self.is_queued) || may_have_grants {
+            self.notify_heads(context, params, handle, Some(call));
         }
-        // A queue moves while its node is down.
+
+        // The call may have left entries on nodes from which the queue has moved away.
         for node in core::mem::take(&mut self.queued_on).iter() {
-            for (_, keys) in self.queues(context) {
-                let present = keys.iter().next().and_then(|key| queue_node(&context.nodes(), key));
-                if present != Some(node) && self.call.keys.single().is_some() {
+            for (_, keys) in self.list_queues(context, params, handle) {
+                let current_node = keys.iter().next().and_then(|key| queue_node(context.nodes(), key));
+                if current_node != Some(node) && params.keys.single().is_some() {
                     let waiter = context.waiter_id(node, self.client, call);
                     context.pending_notifies.push(NotifyTask::first(context.now(), node, keys, Some(waiter)));
                 }
@@ -100,31 +181,58 @@ impl Acquisition {
         }
     }
 
-    /// Passes on each key that the last round got but had to give back, because another key of the call was taken. The call may be
-    /// at the head of that key's queue, and nobody else would notify the waiters behind it. It keeps its position for as long as a
-    /// notified waiter does, because it would starve if it could never wait for both keys at once.
-    pub(super) fn yield_unused_keys(&self, context: &mut CallContext<'_>) {
-        let votes = self.round.ballot().votes();
+    /// Passes the call's queue entry on to the lock that it has acquired, and returns the entry's id, or
+    /// `None` if the entry does not stay.
+    ///
+    /// The entry of an exclusive holder of a single key stays until the release, so that later waiters see that
+    /// somebody is ahead of them. A kept lock is never released, so its entry would be left behind.
+    pub(super) fn transfer_waiter_id(
+        &mut self,
+        context: &EngineContext,
+        call: SlotKey,
+        params: &AcquireParams,
+    ) -> Option<WaiterId> {
+        if !self.is_queued || params.limit != 1 || params.shared || params.keep_until_ttl {
+            return None;
+        }
+        let node = params.keys.single().and_then(|key| context.subscribed_queue_node(self.client, key))?;
+
+        self.is_queued = false;
+        Some(context.waiter_id(node, self.client, call))
+    }
+
+    /// Passes on each of the `keys` that `round` got but had to give back, because another key of the call was taken.
+    /// The call may be at the head of that key's queue, and nobody else would notify the waiters behind it. It keeps
+    /// its position for as long as a notified waiter does, because it would starve if it could never wait for both keys
+    /// at once.
+    pub(super) fn yield_unused_keys(&self, context: &mut CallContext<'_>, keys: &Keys, round: &Round) {
+        let votes = round.ballot().votes();
         let granted = votes.iter().fold(0, |granted, vote| granted | vote.granted);
         let refused = votes.iter().fold(0, |refused, vote| refused | vote.refused);
-        if !self.is_queued_remotely || refused == 0 {
+        if !self.is_queued || refused == 0 {
             return;
         }
 
         let unused = granted & !refused;
-        for (_, key) in self.keys.iter_arcs().enumerate().filter(|(index, _)| unused >> index & 1 == 1) {
+        for (_, key) in keys.iter_arcs().enumerate().filter(|(index, _)| unused >> index & 1 == 1) {
             if let Some(node) = context.engine.subscribed_queue_node(self.client, &key) {
                 let waiter = context.engine.waiter_id(node, self.client, context.call);
-                context.engine.skip_if_late(node, key, waiter, self.round.sent_at());
+                context.engine.skip_if_late(node, key, waiter, round.sent_at());
             }
         }
     }
 
-    /// The call leaves the queues, if one is given. Then the nodes call the first one, if a key is free.
-    fn notify_next(&self, context: &mut EngineContext, leaving: Option<SlotKey>) {
-        for (_, keys) in self.queues(context) {
-            // This process may not be called there yet. Others may.
-            let node = keys.iter().next().and_then(|key| queue_node(&context.nodes(), key));
+    /// Has the nodes notify the head of each queue whose key is free, after they have dequeued the `leaving` call.
+    pub(super) fn notify_heads(
+        &self,
+        context: &mut EngineContext,
+        params: &AcquireParams,
+        handle: &QueueHandle,
+        leaving: Option<SlotKey>,
+    ) {
+        for (_, keys) in self.list_queues(context, params, handle) {
+            // Other processes may be subscribed to the queue's node even if this one is not yet.
+            let node = keys.iter().next().and_then(|key| queue_node(context.nodes(), key));
             if let Some(node) = node {
                 let waiter = leaving.map(|call| context.waiter_id(node, self.client, call));
                 context.pending_notifies.push(NotifyTask::first(context.now(), node, keys, waiter));
@@ -132,191 +240,94 @@ impl Acquisition {
         }
     }
 
-    /// The call sleeps, and may ask. It enters its queues, or stays in them. Until it can, it polls.
-    pub(crate) fn await_notification(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        if !self.is_asleep() {
-            return NextAction::Wait(self.timer());
+    /// Begins a poll of the queues, because the key may be free although no notification has come. The caller enqueues
+    /// the call again afterwards. The head learns from that reply that the key is free, and any other waiter has the
+    /// nodes notify the head.
+    pub(super) fn begin_poll(&mut self, context: &mut EngineContext, params: &AcquireParams, handle: &QueueHandle) {
+        if self.ahead.take() != Some(0) {
+            self.notify_heads(context, params, handle, None);
         }
-        if self.enqueue_remote(context) {
-            return self.sleep(context);
-        }
-        let next = self.next_poll(context);
-        if let Phase::Sleeping { poll, .. } = &mut self.phase {
-            *poll = (*poll).min(next);
-        }
-        NextAction::Wait(self.timer())
     }
 
-    /// The call has left the queue, since it was called for a place that it cannot use. At once, it would be called for it again. So it
-    /// enters the queue after a pause.
-    pub(crate) fn delay_enqueue(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        if let Phase::Sleeping { wakeup, .. } = &mut self.phase {
-            *wakeup = (*wakeup).min(context.now() + REENQUEUE_DELAY);
-            self.ahead = Some(1); // it looks at the queue when it wakes
+    /// A node has replied to an enqueue request with an error. Returns whether the call should retry soon.
+    pub(super) fn on_enqueue_failed(&mut self, context: &mut EngineContext, node: usize, reply: &Reply) -> bool {
+        let kind = reply.votes().and_then(|(_, _, error)| Some(error.as_ref()?.code));
+
+        // A call that still counts as queued is enqueued again as soon as the connection is back.
+        self.is_queued &= kind == Some(NodeErrorKind::Connect);
+
+        if kind == Some(NodeErrorKind::NoPerm) {
+            context.refuse_queues(node, self.client);
+            return false;
         }
-        NextAction::Wait(self.timer())
+        true
     }
 
-    /// A node has said where the call stands in its queue, or why it has none.
-    pub(crate) fn on_enqueued(
-        &mut self,
-        context: &mut CallContext<'_>,
-        node: usize,
-        round: u32,
-        reply: &Reply,
-    ) -> NextAction {
-        if round != self.rounds || !self.is_asleep() {
-            return NextAction::Wait(self.timer());
-        }
-        let Reply::Enqueued(QueueStatus { ahead, free_permit: free, remaining }) = *reply else {
-            let code = reply.votes().and_then(|(_, _, fault)| Some(fault.as_ref()?.code));
-            self.is_queued_remotely &= code == Some(NodeErrorKind::Connect); // then it enters again as soon as the connection is back
-            if code == Some(NodeErrorKind::NoPerm) {
-                context.engine.refuse_queues(node, self.client);
-                return NextAction::Wait(self.timer());
-            }
-            return self.schedule_retry(context, *HEAD_POLL_INTERVAL.end());
-        };
-        // Several calls may have split the votes, or the holder's key is still missing here. This call has given the key back, and so may
-        // have kept the one out whose turn it is.
-        let had_it = self.round.ballot().votes().get(node).is_some_and(|vote| vote.granted != 0);
-        let Some(place) = free else {
-            (self.contended, self.ahead) = (true, Some(ahead));
-            // Between two holders, the key has no expiry yet. The next one probably has the same ttl as this call.
-            let is_free = remaining == Duration::MAX;
-            let remaining = if is_free { self.call.ttl.max(*HEAD_POLL_INTERVAL.end()) } else { remaining };
-            self.set_expiry_hint(context.now() + remaining + self.stagger_delay(context));
-            if ahead == 0 && self.rounds == 0 {
-                // The node may keep the key of a process that has died, while a quorum has it free.
-                return self.schedule_retry(context, Duration::ZERO);
-            }
-            // The first seat may belong to the holder, so the second waiter looks, too. Those further back only poll, which keeps the
-            // traffic low.
-            if let Phase::Sleeping { wakeup, .. } = &mut self.phase {
-                let since_round = context.now().saturating_duration_since(self.round.sent_at());
-                match ahead {
-                    0 => {
-                        *wakeup =
-                            context.now() + since_round.clamp(*HEAD_POLL_INTERVAL.start(), *HEAD_POLL_INTERVAL.end())
-                    }
-                    1 => *wakeup = (*wakeup).min(context.now() + *HEAD_POLL_INTERVAL.end()),
-                    _ => {}
-                }
-            }
-            // Unless this process has just passed the key on, the first seat may belong to a holder whose lock has expired.
-            let is_stuck = is_free
-                && context.now().saturating_duration_since(
-                    context.engine.local_queues.turn(&self.queues).granted_at.unwrap_or(Instant::ZERO),
-                ) > *HEAD_POLL_INTERVAL.end();
-            // A call for several keys may be the first one for some of them. It would call itself all the time.
-            if (had_it || is_stuck) && self.call.keys.single().is_some() {
-                self.notify_next(context.engine, None);
-            }
-            return NextAction::Wait(self.timer());
-        };
-        self.backoff_exponent = if had_it { self.backoff_exponent + 1 } else { 0 };
-        (self.free_place, self.was_notified) = (Some(place), true);
-        self.schedule_retry(
-            context,
-            if had_it {
-                MIN_RETRY_DELAY * 2u32.pow(self.backoff_exponent.min(MAX_SPLIT_VOTE_BACKOFF_EXP))
-            } else {
-                Duration::ZERO
-            },
-        )
+    /// A node has enqueued the call behind `ahead` other waiters, and the call cannot have the key yet.
+    pub(super) fn set_position(&mut self, ahead: u32) {
+        self.ahead = Some(ahead);
     }
 
-    /// How much later than the first one this call asks, or looks whether the first one does.
-    fn stagger_delay(&self, context: &mut CallContext<'_>) -> Duration {
+    /// A node has replied to an enqueue request that the call may take the key. Returns the delay before the next round.
+    ///
+    /// If that node `had_granted` the key in the last round, the votes were probably split, so the call backs off.
+    pub(super) fn on_key_free(&mut self, had_granted: bool) -> Duration {
+        self.was_notified = true;
+        if had_granted { self.back_off(MAX_SPLIT_VOTE_BACKOFF_EXP) } else { self.reset_backoff() }
+    }
+
+    /// A node has notified the call. Returns the delay before the next round.
+    ///
+    /// If the call `is_blocked_by_other_key`, each of its rounds gives the notified key back, which causes the next
+    /// notification. The backoff slows that loop down.
+    pub(super) fn on_notified(&mut self, is_blocked_by_other_key: bool) -> Duration {
+        self.was_notified = true;
+        if is_blocked_by_other_key { self.back_off(MAX_MULTI_KEY_BACKOFF_EXP) } else { self.reset_backoff() }
+    }
+
+    /// How long after the key's expiry this call wakes: in the order of the queue if its position is known, and
+    /// otherwise after a random delay.
+    pub(super) fn stagger_delay(&self, context: &mut CallContext<'_>) -> Duration {
         match self.ahead {
-            Some(ahead) if self.is_queued_remotely => MIN_RETRY_DELAY * ahead.min(MAX_STAGGER_STEPS),
+            Some(ahead) if self.is_queued => MIN_RETRY_DELAY * ahead.min(MAX_STAGGER_STEPS),
             _ => context.random_between(Duration::ZERO, EXPIRY_JITTER),
         }
     }
 
-    /// It is the turn of this call: the key is free, or others share it. Returns `None` if the call cannot use it.
-    pub(crate) fn on_notified(&mut self, context: &mut CallContext<'_>, key: &str) -> Option<NextAction> {
-        let place = parse_permit_key(key).1;
-        if place >= self.call.limit {
-            return None;
+    /// When the call wakes to check the queue, given that it has `planned` to wake anyway.
+    ///
+    /// The first entry may belong to the holder, so the second waiter checks, too. Waiters further back rely on their
+    /// regular polls, which keeps the traffic low.
+    pub(super) fn next_check(&self, now: Instant, last_round_at: Instant, planned: Instant) -> Instant {
+        let shortest = *HEAD_POLL_INTERVAL.start();
+        let longest = *HEAD_POLL_INTERVAL.end();
+        match self.ahead {
+            Some(0) => now + now.saturating_duration_since(last_round_at).clamp(shortest, longest),
+            Some(1) => planned.min(now + longest),
+            _ => planned,
         }
-        if !self.is_asleep() {
-            return Some(NextAction::Wait(self.timer()));
-        }
-        (self.free_place, self.was_notified) = (Some(place), true);
-        if self.call.keys.single().is_none() && !self.was_refused(key) {
-            // Another one of its keys is taken. Each round gives this one back, and so the node calls it again.
-            self.backoff_exponent += 1;
-            return Some(self.schedule_retry(
-                context,
-                MIN_RETRY_DELAY * 2u32.pow(self.backoff_exponent.min(MAX_MULTI_KEY_BACKOFF_EXP)),
-            ));
-        }
+    }
+
+    fn back_off(&mut self, max_exponent: u32) -> Duration {
+        self.backoff_exponent += 1;
+        MIN_RETRY_DELAY * 2u32.pow(self.backoff_exponent.min(max_exponent))
+    }
+
+    fn reset_backoff(&mut self) -> Duration {
         self.backoff_exponent = 0;
-        Some(self.request_admission())
+        Duration::ZERO
     }
 
-    /// Whether a node refused this key in the last round.
-    fn was_refused(&self, key: &str) -> bool {
-        let bit = self.keys.iter().position(|asked| asked == key);
-        bit.is_some_and(|bit| self.round.ballot().votes().iter().any(|vote| vote.refused >> bit & 1 == 1))
-    }
-
-    /// The key may be free, although nobody has called this one. If so, the nodes call the first one in the queue. The first one itself
-    /// hears that it is free.
-    pub(super) fn poll_remote_queues(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        if self.ahead.take() != Some(0) {
-            self.notify_next(context.engine, None);
-        }
-        if let Phase::Sleeping { expiry, wakeup, .. } = &mut self.phase {
-            (*expiry, *wakeup) = (Instant::NEVER, Instant::NEVER);
-        }
-        self.enqueue_remote(context);
-        NextAction::Wait(self.timer())
-    }
-
-    /// Parks a shared waiter if another one already waits for the key on behalf of this process.
-    pub(super) fn follow_delegate(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
-        let call = context.call;
-        let can_wait = self.is_blocking() && context.now() < self.deadline;
-        if !self.queues.shared || !can_wait || !context.engine.local_queues.follow_delegate(call, &self.queues) {
-            return None;
-        }
-
-        self.is_follower = true;
-        self.was_notified = false;
-        self.contended = true;
-        self.last_failed = None;
-        self.phase = Phase::QueuedLocally;
-        Some(NextAction::Wait(self.timer()))
-    }
-
-    /// Notes when a lock should have expired. Returns whether no other one is known to expire before.
-    pub(super) fn set_expiry_hint(&mut self, at: Instant) -> bool {
-        let Phase::Sleeping { expiry, .. } = &mut self.phase else { return false };
-        let is_first = at < *expiry;
-        *expiry = (*expiry).min(at);
-        is_first
-    }
-
-    /// A node may now grant what it did not grant in the last round.
-    pub(crate) fn on_node_ready(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        let can_win = context.nodes().voter_count() >= context.quorum();
-        if can_win { self.schedule_retry(context, Duration::ZERO) } else { NextAction::Wait(self.timer()) }
-    }
-
-    fn schedule_retry(&mut self, context: &mut CallContext<'_>, delay: Duration) -> NextAction {
-        let Phase::Sleeping { wakeup, .. } = &mut self.phase else { return NextAction::Wait(self.timer()) };
-        if delay.is_zero() && !context.engine.membership.is_syncing() {
-            return self.request_admission();
-        }
-        *wakeup = (*wakeup).min(context.now() + delay.max(MIN_RETRY_DELAY));
-        NextAction::Wait(self.timer())
-    }
-
-    /// Whether the call sleeps, and this node could not vote in its last round.
-    pub(crate) fn missed_vote_of(&self, node: usize) -> bool {
-        let is_faulted = |ballot: &Tally| ballot.votes()[node].fault.is_some();
-        matches!(self.phase, Phase::Sleeping { .. }) && self.last_failed.as_ref().is_some_and(is_faulted)
+    /// One queue for each key of the call: its node, if that can notify this client, and the keys of all its permits.
+    fn list_queues(
+        &self,
+        context: &EngineContext,
+        params: &AcquireParams,
+        handle: &QueueHandle,
+    ) -> Vec<(Option<usize>, Keys)> {
+        let permit_keys =
+            |key| if params.limit > 1 { context.local_queues.keys(handle, params.limit) } else { Keys::One(key) };
+        let keys = params.keys.iter_arcs();
+        keys.map(|key| (context.subscribed_queue_node(self.client, &key), permit_keys(key))).collect()
     }
 }

@@ -1,0 +1,94 @@
+//! The deadlines of one acquisition.
+
+use core::ops::Range;
+use core::time::Duration;
+
+use crate::time::Instant;
+
+/// When an acquisition gives up.
+///
+/// A blocking call has a single deadline, at the end of its `wait`, whatever it is waiting for. A non-blocking call
+/// does not wait for other holders, but it does wait for connections, and so it has two: the connect timeout limits
+/// the wait for connections, and the round timeout applies once a round has begun.
+///
+/// The deadlines are postponed by time in which the call could not have acquired the lock: while servers that have just
+/// started do not vote yet, and while the call is suspended because its event loop is blocked.
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Deadlines {
+    is_blocking: bool,
+    /// When the call began. This is postponed together with the deadlines.
+    began: Instant,
+    /// For a non-blocking call, this is [`Instant::NEVER`] until a round begins.
+    overall: Instant,
+    /// A non-blocking call waits for connections until then, however often they break.
+    connect: Instant,
+    /// The part of [`EngineContext::startup`](crate::context::EngineContext::startup) before this instant has already
+    /// been discounted.
+    discounted_until: Instant,
+}
+
+impl Deadlines {
+    /// A `wait` of zero makes the call non-blocking.
+    pub(super) fn new(now: Instant, wait: Duration, connect_timeout: Duration) -> Self {
+        let is_blocking = !wait.is_zero();
+        Self {
+            is_blocking,
+            began: now,
+            overall: if is_blocking { now + wait } else { Instant::NEVER },
+            connect: now + connect_timeout,
+            discounted_until: now,
+        }
+    }
+
+    pub(super) fn began(&self) -> Instant {
+        self.began
+    }
+
+    /// When the call gives up at the latest.
+    pub(super) fn overall(&self) -> Instant {
+        self.overall
+    }
+
+    /// Until when the call may wait for connections.
+    pub(super) fn for_connections(&self) -> Instant {
+        if self.is_blocking { self.overall } else { self.connect }
+    }
+
+    /// When the call gives up if too few nodes have been able to vote since `since`.
+    pub(super) fn for_outage(&self, since: Instant, outage_wait: Duration) -> Instant {
+        self.overall.min(since.max(self.began) + outage_wait)
+    }
+
+    /// A round begins, and times out at `round_deadline`. A non-blocking call ends with that round.
+    pub(super) fn on_round_begun(&mut self, round_deadline: Instant) {
+        if !self.is_blocking {
+            self.overall = round_deadline;
+        }
+    }
+
+    /// The last round does not count, so a non-blocking call gets another one.
+    pub(super) fn allow_another_round(&mut self) {
+        if !self.is_blocking {
+            self.overall = Instant::NEVER;
+        }
+    }
+
+    /// Postpones the deadlines by the part of the servers' startup period that has not been discounted yet. Returns the
+    /// length of that part, if there is one.
+    pub(super) fn discount_startup(&mut self, startup: &Range<Instant>) -> Option<Duration> {
+        if startup.end <= self.discounted_until {
+            return None;
+        }
+
+        let span = startup.end.saturating_duration_since(startup.start.max(self.discounted_until));
+        self.discounted_until = startup.end;
+        self.postpone(span);
+        Some(span)
+    }
+
+    pub(super) fn postpone(&mut self, span: Duration) {
+        self.began = self.began + span;
+        self.overall = self.overall + span;
+        self.connect = self.connect + span;
+    }
+}

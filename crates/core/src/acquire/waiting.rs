@@ -1,0 +1,337 @@
+//! The part of [`Acquisition`]'s state machine between two rounds: how long the call sleeps, what it learns about the
+//! holders meanwhile, and what wakes it.
+
+use core::time::Duration;
+
+use super::remote_wait::HEAD_POLL_INTERVAL;
+use super::{Acquisition, EXPIRY_JITTER, MIN_RETRY_DELAY, NextAction, Phase};
+use crate::context::{CallContext, EngineContext};
+use crate::prelude::*;
+use crate::protocol::{KeyState, QueueStatus, Reply};
+use crate::queue::local::parse_permit_key;
+use crate::redlock::tally::Tally;
+use crate::time::Instant;
+
+/// A call in a queue looks at least this often whether it is still there. A node keeps a queue for a minute.
+const QUEUE_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+/// A call that was notified of a permit beyond its limit enqueues itself again after this time.
+const REENQUEUE_DELAY: Duration = Duration::from_millis(20);
+
+impl Acquisition {
+    /// A node has said who holds the keys, after the given round.
+    pub(crate) fn on_holders(
+        &mut self,
+        context: &mut CallContext<'_>,
+        node: usize,
+        round: u32,
+        found: Vec<KeyState>,
+    ) -> NextAction {
+        if round != self.rounds || !self.is_between_rounds() {
+            return NextAction::Wait(self.timer());
+        }
+        if self.is_blocking() && self.call.limit == 1 && !self.queues.shared {
+            self.intent_lock.acquire_if_shared(context, node, &found, &self.call.keys, self.deadlines.overall());
+        }
+        let found = self.permits.record_scan(node, found, self.queues.place);
+        let Some(ballot) = &mut self.last_failed else {
+            return NextAction::Wait(self.timer());
+        };
+        ballot.record_holders(node, context.now(), found);
+        if matches!(self.phase, Phase::ReadingHolders { .. }) && self.knows_holders(context.engine) {
+            return self.retry_free_permit(context).unwrap_or_else(|| self.end(context.engine));
+        }
+        if self.is_asleep()
+            && let Some(step) = self.retry_free_permit(context)
+        {
+            return step;
+        }
+        self.update_expiry(context);
+        NextAction::Wait(self.timer())
+    }
+
+    /// Whether enough nodes have said who holds the keys, after the last round.
+    pub(super) fn knows_holders(&self, context: &EngineContext) -> bool {
+        let is_enough = |ballot: &Tally| {
+            if self.call.limit > 1 { ballot.has_quorum_of_holders(context.quorum()) } else { ballot.has_all_holders() }
+        };
+        self.last_failed.as_ref().is_none_or(is_enough)
+    }
+
+    /// Computes when the holders' keys expire, as far as is known.
+    fn update_expiry(&mut self, context: &mut CallContext<'_>) {
+        // A limited number of retries is spread over the whole wait, and not spent on the expiries of a holder that renews its lock.
+        if self.call.retry.max_retries.is_some() && !self.remote.is_queued() {
+            return;
+        }
+        if let Some(free) = self.last_failed.as_ref().and_then(|ballot| ballot.free_at(context.quorum())) {
+            let at = free + context.random_between(Duration::ZERO, EXPIRY_JITTER);
+            if self.set_expiry_hint(at.max(context.now() + MIN_RETRY_DELAY)) {
+                self.permits.set_hint(self.queues.place);
+            }
+        }
+    }
+
+    pub(super) fn may_retry(&self, context: &EngineContext) -> bool {
+        let has_chance = self.retries_left() > 0 || self.may_be_notified(context);
+        self.is_blocking() && context.now() < self.effective_deadline() && has_chance
+    }
+
+    pub(super) fn may_be_notified(&self, context: &EngineContext) -> bool {
+        self.contended && self.remote.is_subscribed(context, &self.call.keys)
+    }
+
+    fn retries_left(&self) -> u32 {
+        self.call.retry.max_retries.map_or(u32::MAX, |max| max.saturating_sub(self.retries))
+    }
+
+    /// Begins a round that no notification has asked for, if the call may still retry.
+    pub(super) fn retry(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        self.permits.on_poll();
+        if self.rounds == 0 {
+            return self.request_admission();
+        }
+
+        // A waiter in a queue saves its last retry for the deadline.
+        if self.remote.is_queued() && self.retries_left() <= 1 {
+            self.sleep(context);
+            return self.poll_remote_queues(context);
+        }
+        if self.retries_left() == 0 {
+            return self.fail_after_reading_holders(context.engine);
+        }
+        self.retries += 1;
+        self.request_admission()
+    }
+
+    /// The wait is over. The call makes one last attempt, which also shows who has the keys, unless its process has slept through that.
+    pub(super) fn try_a_last_time(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        let is_on_time = context.now().saturating_duration_since(self.effective_deadline())
+            <= context.config().round_timeout(self.call.ttl);
+        let may_retry = self.rounds == 0 || self.remote.was_notified() || self.retries_left() > 0;
+        if !is_on_time || !may_retry || context.engine.membership.is_syncing() {
+            return self.fail_after_reading_holders(context.engine);
+        }
+
+        self.retries += u32::from(self.rounds > 0 && !self.remote.was_notified());
+        self.request_admission()
+    }
+
+    /// Whether nodes call this one when it is its turn. Then it only polls to keep its seat, and in case that the queue is lost. But only a
+    /// round tells whether others share the key, and closes the gate again.
+    pub(super) fn expects_notification(&self) -> bool {
+        self.remote.is_queued() && !self.intent_lock.is_requested()
+    }
+
+    /// The last round has failed. The call sleeps until the next poll.
+    pub(super) fn sleep(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        let poll = self.next_poll(context);
+        self.phase = Phase::Sleeping { poll, expiry: Instant::NEVER, wakeup: Instant::NEVER };
+        NextAction::Wait(self.timer())
+    }
+
+    /// Exponential backoff with jitter: each delay is drawn from the upper half of its nominal value. No poll is later than the deadline.
+    fn next_poll(&self, context: &mut CallContext<'_>) -> Instant {
+        let retry = &self.call.retry;
+        let only_listens = self.expects_notification() || self.remote.is_queued() && self.retries_left() <= 1;
+        let delay =
+            if only_listens { (retry.delay_max * 2).min(QUEUE_REFRESH_INTERVAL) } else { retry.backoff(self.polls) };
+        let mut poll = context.now() + context.random_between(delay / 2, delay).max(MIN_RETRY_DELAY);
+
+        // The last of a limited number of retries makes up for the time that jitter has taken off the others.
+        if let Some(max) = retry.max_retries.filter(|_| !self.remote.is_queued() && self.retries_left() == 1) {
+            poll = poll.max(self.deadlines.began() + retry.total_delay(max));
+        }
+        poll.min(self.effective_deadline())
+    }
+
+    /// Retries at once if the call has requested a taken permit, and its scan has found a free one.
+    fn retry_free_permit(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
+        let is_too_late = self.is_blocking() && context.now() >= self.effective_deadline();
+        if is_too_late || !self.permits.pick_free_permit(context, &self.queues) {
+            return None;
+        }
+        Some(self.request_admission())
+    }
+
+    /// Notes when a holder's lock should have expired. Returns whether that is the earliest known expiry.
+    fn set_expiry_hint(&mut self, at: Instant) -> bool {
+        let Phase::Sleeping { expiry, .. } = &mut self.phase else { return false };
+        let is_earliest = at < *expiry;
+        *expiry = (*expiry).min(at);
+        is_earliest
+    }
+
+    /// Wakes a sleeping call after `delay` at the latest.
+    fn schedule_retry(&mut self, context: &mut CallContext<'_>, delay: Duration) -> NextAction {
+        let Phase::Sleeping { wakeup, .. } = &mut self.phase else { return NextAction::Wait(self.timer()) };
+        if delay.is_zero() && !context.engine.membership.is_syncing() {
+            return self.request_admission();
+        }
+
+        *wakeup = (*wakeup).min(context.now() + delay.max(MIN_RETRY_DELAY));
+        NextAction::Wait(self.timer())
+    }
+
+    /// Whether the call sleeps, and this node could not vote in its last round.
+    pub(crate) fn missed_vote_of(&self, node: usize) -> bool {
+        let has_error = |tally: &Tally| tally.votes()[node].fault.is_some();
+        self.is_asleep() && self.last_failed.as_ref().is_some_and(has_error)
+    }
+
+    /// A node that could not vote in the last round can vote now.
+    pub(crate) fn on_node_ready(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        let can_win = context.nodes().voter_count() >= context.quorum();
+        if can_win { self.schedule_retry(context, Duration::ZERO) } else { NextAction::Wait(self.timer()) }
+    }
+}
+
+// Waiting in the remote queues.
+
+impl Acquisition {
+    /// Returns false if the call cannot be notified.
+    pub(super) fn enqueue_remote(&mut self, context: &mut CallContext<'_>) -> bool {
+        self.remote.enqueue(context, &self.call, &self.queues, &self.round, self.rounds)
+    }
+
+    /// Enqueues a sleeping call that is at the front of its local queues. Until that is possible, the call polls.
+    pub(crate) fn await_notification(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        if !self.is_asleep() {
+            return NextAction::Wait(self.timer());
+        }
+        if self.enqueue_remote(context) {
+            return self.sleep(context);
+        }
+
+        let next = self.next_poll(context);
+        if let Phase::Sleeping { poll, .. } = &mut self.phase {
+            *poll = (*poll).min(next);
+        }
+        NextAction::Wait(self.timer())
+    }
+
+    /// The call has been dequeued, because it was notified of a permit that it cannot use. It enqueues itself again
+    /// only after a delay, since it would otherwise get the same notification at once.
+    pub(crate) fn delay_enqueue(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        if let Phase::Sleeping { wakeup, .. } = &mut self.phase {
+            *wakeup = (*wakeup).min(context.now() + REENQUEUE_DELAY);
+            // A waiter behind the head checks the queue when it wakes.
+            self.remote.set_position(1);
+        }
+        NextAction::Wait(self.timer())
+    }
+
+    /// A node has replied to the enqueue request that followed the given round.
+    pub(crate) fn on_enqueued(
+        &mut self,
+        context: &mut CallContext<'_>,
+        node: usize,
+        round: u32,
+        reply: &Reply,
+    ) -> NextAction {
+        if round != self.rounds || !self.is_asleep() {
+            return NextAction::Wait(self.timer());
+        }
+        let Reply::Enqueued(QueueStatus { ahead, free_permit, remaining }) = *reply else {
+            if self.remote.on_enqueue_failed(context.engine, node, reply) {
+                return self.schedule_retry(context, *HEAD_POLL_INTERVAL.end());
+            }
+            return NextAction::Wait(self.timer());
+        };
+
+        // The queue's node may have granted the key, if the votes were split or the holder's key is missing there.
+        let had_granted = self.round.ballot().votes().get(node).is_some_and(|vote| vote.granted != 0);
+        let Some(permit) = free_permit else { return self.wait_in_queue(context, ahead, remaining, had_granted) };
+
+        self.permits.set_hint(permit);
+        let delay = self.remote.on_key_free(had_granted);
+        self.schedule_retry(context, delay)
+    }
+
+    /// The call is enqueued behind `ahead` waiters, and the key expires after `remaining` on the queue's node.
+    fn wait_in_queue(
+        &mut self,
+        context: &mut CallContext<'_>,
+        ahead: u32,
+        remaining: Duration,
+        had_granted: bool,
+    ) -> NextAction {
+        self.contended = true;
+        self.remote.set_position(ahead);
+
+        // Between two holders, the key has no expiry. The next holder probably has the same TTL as this call.
+        let is_free = remaining == Duration::MAX;
+        let remaining = if is_free { self.call.ttl.max(*HEAD_POLL_INTERVAL.end()) } else { remaining };
+        self.set_expiry_hint(context.now() + remaining + self.remote.stagger_delay(context));
+
+        if ahead == 0 && self.rounds == 0 {
+            // The node may still have the key of a process that has died, while it is free on a quorum.
+            return self.schedule_retry(context, Duration::ZERO);
+        }
+        if let Phase::Sleeping { wakeup, .. } = &mut self.phase {
+            *wakeup = self.remote.next_check(context.now(), self.round.sent_at(), *wakeup);
+        }
+
+        // Unless this process has just passed the key on, the head may be a holder whose lock has expired.
+        let is_stuck = is_free
+            && context.now().saturating_duration_since(
+                context.engine.local_queues.turn(&self.queues).granted_at.unwrap_or(Instant::ZERO),
+            ) > *HEAD_POLL_INTERVAL.end();
+        // A grant to this call may have blocked the head, too. But a call for several keys may itself be the head for
+        // some of them, and would notify itself endlessly.
+        if (had_granted || is_stuck) && self.call.keys.single().is_some() {
+            self.remote.notify_heads(context.engine, &self.call, &self.queues, None);
+        }
+        NextAction::Wait(self.timer())
+    }
+
+    /// A node has notified the call that `key` is free, or has only shared holders. Returns `None` if that is the key of
+    /// a permit beyond the call's limit.
+    pub(crate) fn on_notified(&mut self, context: &mut CallContext<'_>, key: &str) -> Option<NextAction> {
+        let (_, permit) = parse_permit_key(key);
+        if permit >= self.call.limit {
+            return None;
+        }
+        if !self.is_asleep() {
+            return Some(NextAction::Wait(self.timer()));
+        }
+
+        self.permits.set_hint(permit);
+        let is_blocked_by_other_key = self.call.keys.single().is_none() && !self.was_refused(key);
+        let delay = self.remote.on_notified(is_blocked_by_other_key);
+        Some(if delay.is_zero() { self.request_admission() } else { self.schedule_retry(context, delay) })
+    }
+
+    /// Whether a node refused this key in the last round.
+    fn was_refused(&self, key: &str) -> bool {
+        let index = self.keys.iter().position(|requested| requested == key);
+        index.is_some_and(|index| self.round.ballot().votes().iter().any(|vote| vote.refused >> index & 1 == 1))
+    }
+
+    /// Checks the remote queues without beginning a round, and refreshes the call's entries.
+    pub(super) fn poll_remote_queues(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        self.remote.begin_poll(context.engine, &self.call, &self.queues);
+        if let Phase::Sleeping { expiry, wakeup, .. } = &mut self.phase {
+            *expiry = Instant::NEVER;
+            *wakeup = Instant::NEVER;
+        }
+
+        self.enqueue_remote(context);
+        NextAction::Wait(self.timer())
+    }
+
+    /// Parks a shared waiter if another one already waits for the key on behalf of this process.
+    pub(super) fn follow_delegate(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
+        let call = context.call;
+        let can_wait = self.is_blocking() && context.now() < self.deadlines.overall();
+        if !self.queues.shared || !can_wait || !context.engine.local_queues.follow_delegate(call, &self.queues) {
+            return None;
+        }
+
+        self.is_follower = true;
+        self.remote.forget_notification();
+        self.contended = true;
+        self.last_failed = None;
+        self.phase = Phase::QueuedLocally;
+        Some(NextAction::Wait(self.timer()))
+    }
+}
