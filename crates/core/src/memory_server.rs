@@ -197,6 +197,8 @@ impl MemoryServer {
             }
             Command::RecordTokens { ttl_ms } => self.record_tokens(wall, key, is_own, ttl_ms, request.tokens),
             Command::Repair { ttl_ms } => self.repair(wall, key, id, ttl_ms, request.tokens),
+            // On Redis, too, this is the repair script with a ttl of 0.
+            Command::RaiseFence => self.repair(wall, key, id, 0, request.tokens),
             Command::Shared(share) => {
                 self.share(wall / 1000, key, id, share, request.queue_action == QueueAction::BypassIntent)
             }

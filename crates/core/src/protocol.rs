@@ -72,9 +72,13 @@ pub enum Command {
     /// Raise the remaining time of each key that has the id to this ttl. Never lowers it.
     Extend { ttl_ms: u64 },
     /// Extend each key that has the id. If a key is free, set it to the id, and answer that it did not have it. With tokens,
-    /// also record them, whoever has the key and whatever the node's clock says: a quorum has recorded them before. With a ttl of
-    /// 0, do nothing else.
+    /// also record them, whoever has the key and whatever the node's clock says: a quorum has recorded them before.
     Repair { ttl_ms: u64 },
+    /// Raise the fence of each key to the request's last token, without setting or extending the key.
+    ///
+    /// As with [`Self::Repair`], a quorum has recorded the tokens before, so the node accepts them whoever holds the
+    /// key and whatever its clock says. The command is the same for exclusive and shared locks.
+    RaiseFence,
     /// Lower the remaining time of each key that has the id to this ttl. Never raises it.
     Shorten { ttl_ms: u64 },
     /// Delete each key that has the id.
@@ -141,8 +145,6 @@ impl Command {
     fn for_mode(self, shared: bool) -> Self {
         match self {
             Self::Acquire { ttl_ms } if shared => Self::Shared(SharedCommand::Acquire { ttl_ms }),
-            // This only leaves a token.
-            Self::Repair { ttl_ms: 0 } => self,
             Self::Extend { ttl_ms } | Self::Repair { ttl_ms } if shared => {
                 Self::Shared(SharedCommand::Extend { ttl_ms })
             }

@@ -40,6 +40,7 @@ fn told(before: &World<'_>, after: &World<'_>, Action(what, on): Action) -> Opti
                 Command::Acquire { .. } => "for the lock",
                 Command::Extend { .. } => "to extend its lock",
                 Command::Repair { .. } => "to keep its lock, or set it again",
+                Command::RaiseFence => "to raise its fence",
                 Command::RecordTokens { .. } => "to record larger tokens",
                 Command::Release => "to delete its lock",
                 Command::Mark(_) => "to note that it grants locks",

@@ -262,7 +262,8 @@ impl Pair {
             5 | 6 => Command::RecordTokens { ttl_ms },
             7 | 8 => Command::Release,
             9 => Command::Repair { ttl_ms },
-            10 => Command::Repair { ttl_ms: rng.pick(&[0, ttl_ms]) },
+            10 if rng.percent(50) => Command::RaiseFence,
+            10 => Command::Repair { ttl_ms },
             11 => Command::Shorten { ttl_ms },
             13 | 14 => Command::Shared(SharedCommand::Acquire { ttl_ms }),
             15 | 16 => Command::Shared(SharedCommand::Extend { ttl_ms }),
@@ -277,7 +278,8 @@ impl Pair {
             _ => Command::GetHolder,
         };
         // If memory is full, a script for several keys depends on what it has written for the first ones.
-        let is_single = self.model.is_oom && matches!(command, Command::RecordTokens { .. } | Command::Repair { .. });
+        let is_single = self.model.is_oom
+            && matches!(command, Command::RecordTokens { .. } | Command::Repair { .. } | Command::RaiseFence);
         let keys = match rng.below(4) {
             0 if !is_single => {
                 Keys::many(KEYS[..rng.between(2, 3) as usize].iter().map(|key| Box::from(*key)).collect())
@@ -285,7 +287,7 @@ impl Pair {
             _ => Keys::one(rng.pick(&KEYS)),
         };
         let is_fenced = match &command {
-            Command::Acquire { .. } | Command::Repair { .. } => rng.percent(60),
+            Command::Acquire { .. } | Command::Repair { .. } | Command::RaiseFence => rng.percent(60),
             command => matches!(command, Command::RecordTokens { .. }),
         };
         let keys = match command {
@@ -301,8 +303,7 @@ impl Pair {
             _ => keys,
         };
         let tokens = is_fenced.then(|| self.draw_tokens(rng, &keys));
-        let may_restore =
-            matches!(command, Command::Repair { ttl_ms: 1.. } | Command::Shared(SharedCommand::Extend { .. }));
+        let may_restore = matches!(command, Command::Repair { .. } | Command::Shared(SharedCommand::Extend { .. }));
         let unless_marked = (may_restore && rng.percent(50)).then(|| Arc::new(draw_mark(rng)));
         Request {
             request_id: RequestId { slot, generation: 0, kind: RequestKind::Untracked },

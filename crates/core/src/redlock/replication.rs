@@ -694,7 +694,7 @@ impl ReplicatedLock {
 
     /// Asks a node to record the tokens, even if another lock has the keys there.
     pub(crate) fn raise_fence(&self, context: &mut RedlockContext, node: usize) {
-        context.send(node, self.slot, RequestKind::RaiseFence, Command::Repair { ttl_ms: 0 }, self.body());
+        context.send(node, self.slot, RequestKind::RaiseFence, Command::RaiseFence, self.body());
     }
 
     /// The nodes that were asked, and have not answered yet.

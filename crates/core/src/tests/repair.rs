@@ -62,7 +62,7 @@ fn a_node_that_keeps_the_key_for_another_client_is_asked_with_growing_pauses() {
     for _ in 0..20_000 {
         script.advance(ms(1));
         for request in script.take(2) {
-            asked += u32::from(matches!(request.command, Command::Repair { .. }));
+            asked += u32::from(matches!(request.command, Command::Repair { .. } | Command::RaiseFence));
             script.execute(2, &request);
         }
     }

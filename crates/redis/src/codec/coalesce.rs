@@ -40,7 +40,7 @@ fn can_coalesce(one: &Request, other: &Request) -> bool {
     match (&one.command, &other.command) {
         (Command::Acquire { .. }, Command::Acquire { .. }) => one.tokens.is_some() && other.tokens.is_some(),
         (Command::RecordTokens { .. }, Command::RecordTokens { .. })
-        | (Command::Repair { .. }, Command::Repair { .. })
+        | (Command::Repair { .. } | Command::RaiseFence, Command::Repair { .. } | Command::RaiseFence)
         | (Command::Extend { .. }, Command::Extend { .. })
         | (Command::Release, Command::Release) => true,
         (Command::Shared(share), Command::Shared(also)) => {
@@ -70,7 +70,7 @@ pub(super) fn replies_with_array(group: &[Request]) -> bool {
 
 /// Whether the script also gets the fence of each key.
 fn is_fenced(group: &[Request]) -> bool {
-    matches!(group, [first, ..] if first.tokens.is_some() || matches!(first.command, Command::Repair { .. }))
+    matches!(group, [first, ..] if first.tokens.is_some() || matches!(first.command, Command::Repair { .. } | Command::RaiseFence))
 }
 
 pub(super) fn key_count(group: &[Request]) -> usize {

@@ -39,6 +39,7 @@ pub(crate) fn encode(request: &Request, mode: SendMode, process: &str, pipeline:
             // These are packed elsewhere.
             Command::RecordTokens { .. }
             | Command::Repair { .. }
+            | Command::RaiseFence
             | Command::SyncMembership(_)
             | Command::ReadRecords
             | Command::Shared(_)
@@ -167,8 +168,8 @@ fn decode_key_reply(request: &Request, value: &Value) -> KeyReply {
     let answer = match (&request.command, value) {
         (_, Value::ServerError(error)) => Some(KeyReply::Faulted(error::from_server(error))),
         (_, Value::Int(-2)) if request.unless_marked.is_some() => Some(KeyReply::Superseded),
-        (Command::Repair { .. }, Value::Int(1)) => Some(KeyReply::Yes),
-        (Command::Repair { .. }, Value::Int(0)) => Some(KeyReply::No),
+        (Command::Repair { .. } | Command::RaiseFence, Value::Int(1)) => Some(KeyReply::Yes),
+        (Command::Repair { .. } | Command::RaiseFence, Value::Int(0)) => Some(KeyReply::No),
         (command, value) if request.tokens.is_some() => fencing::read(command, value),
         (Command::Acquire { .. } | Command::Mark(_), Value::Okay) => Some(KeyReply::Yes),
         (Command::Acquire { .. }, Value::Nil) => Some(KeyReply::No),

@@ -25,7 +25,7 @@ pub(crate) fn pack(parts: &[Part<'_>], mode: SendMode, process: &str) -> Option<
     let bytes = parts.iter().map(|part| 2 * part.key.len() + FENCE.len() + LOCK_ID_HEX_LEN + process.len() + 64).sum();
     let script = match parts.first()?.request.command {
         Command::RecordTokens { .. } => &RECORD_TOKENS,
-        Command::Repair { .. } => &REPAIR,
+        Command::Repair { .. } | Command::RaiseFence => &REPAIR,
         _ => &ACQUIRE_FENCED,
     };
     let mark = parts.first()?.request.unless_marked.as_deref();
@@ -39,11 +39,13 @@ pub(crate) fn pack(parts: &[Part<'_>], mode: SendMode, process: &str) -> Option<
     cmd.arg(TOKEN_RANGE_LEN - 1);
     for Part { request, .. } in parts {
         let last = request.tokens.map_or(0, |tokens| tokens.last);
-        if let Command::Acquire { ttl_ms } | Command::RecordTokens { ttl_ms } | Command::Repair { ttl_ms } =
-            request.command
-        {
-            cmd.arg(LockValue { id: request.id, process, shared: false }).arg(ttl_ms).arg(last);
-        }
+        let ttl_ms = match request.command {
+            Command::Acquire { ttl_ms } | Command::RecordTokens { ttl_ms } | Command::Repair { ttl_ms } => ttl_ms,
+            // With a ttl of 0, the repair script neither sets nor extends the key.
+            Command::RaiseFence => 0,
+            _ => continue,
+        };
+        cmd.arg(LockValue { id: request.id, process, shared: false }).arg(ttl_ms).arg(last);
     }
     if let Some(mark) = mark {
         cmd.arg(&*mark.incarnation);
