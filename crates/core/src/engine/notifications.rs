@@ -8,14 +8,14 @@ use crate::id::{ChannelId, WaiterId};
 use crate::keys::Keys;
 use crate::platform::Platform;
 use crate::prelude::*;
-use crate::queue::remote::NotifyTask;
+use crate::queue::remote::{NotifyTask, Subscription};
 use crate::slab::SlotKey;
 
 impl Engine {
     /// A node calls this process by a new name. It cannot reach seats with the old one, and may have removed them.
     pub(super) fn on_subscribed(&mut self, platform: &mut dyn Platform, node: usize, channel: Option<ChannelId>) {
         let queued = self.leave_all_queues(|_| true);
-        self.context.subscriptions[node] = Some(channel);
+        self.context.subscriptions[node] = channel.map_or(Subscription::Unsupported, Subscription::Active);
         self.context.refused_prefixes.retain(|_, nodes| {
             nodes.remove(node);
             !nodes.is_empty()

@@ -10,7 +10,7 @@ use alloc::sync::Arc;
 use core::time::Duration;
 
 use crate::api::ClientId;
-use crate::id::WaiterId;
+use crate::id::{ChannelId, WaiterId};
 use crate::keys::Keys;
 use crate::nodes::table::NodeTable;
 use crate::protocol::{Command, Reply, RequestKind};
@@ -23,6 +23,30 @@ use crate::time::{Instant, is_due};
 const MIN_NOTIFY_TIMEOUT: Duration = Duration::from_millis(20);
 /// The call and the request for the lock take about one round trip, if both machines are as far from the node.
 const NOTIFY_TIMEOUT_RTTS: u32 = 4;
+
+/// Whether a node can send pub/sub notifications to this engine.
+///
+/// Every node begins as `Pending`. Each [`Event::Subscribed`](crate::Event::Subscribed) then sets one of the other two
+/// states, which lasts until the next such event, even if the connection ends in between. A node may also refuse single
+/// key prefixes, which `EngineContext::refused_prefixes` records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Subscription {
+    /// No connection to the node has reported yet whether it can subscribe.
+    Pending,
+    /// The node cannot send notifications, for example because it does not speak RESP3, so waiters have to poll.
+    Unsupported,
+    /// The node notifies this engine's waiters through this channel.
+    Active(ChannelId),
+}
+
+impl Subscription {
+    pub(crate) fn channel(self) -> Option<ChannelId> {
+        match self {
+            Self::Active(channel) => Some(channel),
+            Self::Pending | Self::Unsupported => None,
+        }
+    }
+}
 
 /// A call that enters the queue for some keys on a node.
 #[derive(Clone, Debug, Hash)]
