@@ -5,7 +5,7 @@
 use std::ops::Deref;
 use std::rc::Rc;
 
-use quorlock_core::{AcquireParams, Event, Keys, MAX_PERMITS, RetryPolicy};
+use quorlock_core::{AcquireParams, Event, Keys, LockMode, RetryPolicy};
 
 use super::settings::{CallConfig, duration_from_ms};
 use super::table::{KEEP, NO_WAIT, RENEW, SHARED};
@@ -55,10 +55,13 @@ impl ScopedClient {
         let retry = if has(NO_WAIT) { RetryPolicy::NO_WAIT } else { retry };
         let mut call = AcquireParams::new(keys, duration_from_ms(ttl), has(RENEW), retry);
         call.keep_until_ttl = has(KEEP);
-        call.shared = has(SHARED);
         if let Some(CallConfig { limit, max_hold }) = config {
-            call.limit = limit.map_or(1, |limit| limit as usize).clamp(1, MAX_PERMITS);
+            call.mode = LockMode::with_limit(limit.map_or(1, |limit| limit as usize));
             call.max_hold = max_hold.map(duration_from_ms);
+        }
+        // JavaScript rejects a shared call that has a limit.
+        if has(SHARED) {
+            call.mode = LockMode::Shared;
         }
         self.client.submit(|slot| Event::Acquire { slot, call })
     }

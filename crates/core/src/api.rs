@@ -7,6 +7,7 @@ use crate::config::RetryPolicy;
 use crate::error::NodeError;
 use crate::id::ChannelId;
 use crate::keys::Keys;
+use crate::mode::LockMode;
 use crate::nodes::status::NodeStatus;
 use crate::prelude::*;
 use crate::protocol::{KeyState, Notification, ReplyEnvelope};
@@ -32,15 +33,13 @@ pub struct AcquireParams {
     pub max_hold: Option<Duration>,
     /// The lock may be kept for its whole ttl after the user's function has ended.
     pub keep_until_ttl: bool,
-    /// How many calls may hold the key at once. If there are several, `keys` is a single key.
-    pub limit: usize,
-    /// Calls that say so hold the keys together. Any other call excludes them all.
-    pub shared: bool,
+    /// For a semaphore, `keys` is a single key.
+    pub mode: LockMode,
 }
 
 impl AcquireParams {
     pub fn new(keys: Keys, ttl: Duration, renew: bool, retry: RetryPolicy) -> Self {
-        Self { keys, ttl, renew, retry, max_hold: None, keep_until_ttl: false, limit: 1, shared: false }
+        Self { keys, ttl, renew, retry, max_hold: None, keep_until_ttl: false, mode: LockMode::Exclusive }
     }
 }
 

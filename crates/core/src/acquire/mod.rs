@@ -207,7 +207,7 @@ impl Acquisition {
         if self.missed_grants == 0 && !self.is_follower {
             self.remote.begin_waiting(context.now());
         }
-        if self.call.limit == 1 && !self.queues.shared && self.is_blocking() {
+        if self.call.mode.is_exclusive() && self.is_blocking() {
             // The votes may come from the calls before this one.
             self.last_failed = context.engine.local_queues.failed_round(&self.queues, context.now()).cloned();
         }
@@ -402,8 +402,8 @@ impl Acquisition {
         }
         self.deadlines.on_round_begun(context.now() + context.config().round_timeout(self.call.ttl));
 
-        if self.call.limit > 1 {
-            let Some(key) = self.permits.reserve(context, &mut self.queues, self.call.limit) else {
+        if self.call.mode.is_semaphore() {
+            let Some(key) = self.permits.reserve(context, &mut self.queues) else {
                 // Other calls of this process use all permits within this call's limit.
                 return if self.may_retry(context.engine) { self.sleep(context) } else { NextAction::TimedOut };
             };
@@ -412,7 +412,7 @@ impl Acquisition {
 
         let tokens = context.config().fencing.then(|| TokenRange::starting_at(context.platform.unix_micros()));
         let was_notified = self.remote.on_round_begun();
-        let extra = RequestMeta { shared: self.queues.shared, tokens, was_notified, ..RequestMeta::default() };
+        let extra = RequestMeta { shared: self.call.mode.is_shared(), tokens, was_notified, ..RequestMeta::default() };
         let key_ttl = self.key_ttl(context.engine);
         let lock = context.new_lock(self.keys.clone(), extra, key_ttl);
         context.leave_marks();
@@ -466,7 +466,8 @@ impl Acquisition {
             TokenDecision::Wait => NextAction::Wait(self.timer()),
             TokenDecision::FailRound => self.fail_round(context),
             TokenDecision::Propose(tokens) => {
-                let extra = RequestMeta { shared: self.queues.shared, tokens: Some(tokens), ..RequestMeta::default() };
+                let extra =
+                    RequestMeta { shared: self.call.mode.is_shared(), tokens: Some(tokens), ..RequestMeta::default() };
                 self.round.resend_with_tokens(&mut context.engine.redlock, extra);
                 self.decide(context)
             }
@@ -480,7 +481,7 @@ impl Acquisition {
         let refused = self.round.ballot().votes().iter().any(|vote| vote.refused != 0);
         self.contended |= refused;
         self.remote.yield_unused_keys(context, &self.keys, &self.round);
-        if self.call.limit > 1 {
+        if self.call.mode.is_semaphore() {
             // Another call of this process may ask for the place.
             context.engine.local_queues.unreserve_permit(call, &self.queues);
         }
@@ -532,14 +533,10 @@ impl Acquisition {
         let can_enqueue = || {
             self.is_blocking() && !was_refused_by_queue && self.remote.is_subscribed(context.engine, &self.call.keys)
         };
-        let should_scan = self.call.limit > 1 && !can_enqueue();
+        let should_scan = self.call.mode.is_semaphore() && !can_enqueue();
         self.permits.on_round_failed(should_scan);
 
-        let keys = if should_scan {
-            context.engine.local_queues.keys(&self.queues, self.call.limit)
-        } else {
-            self.keys.clone()
-        };
+        let keys = if should_scan { context.engine.local_queues.permit_keys(&self.queues) } else { self.keys.clone() };
         for (node, vote) in self.round.ballot().votes().iter().enumerate() {
             // A node that granted one permit, or has not replied yet, still knows which other permits are free.
             let should_read = if should_scan { vote.fault.is_none() } else { vote.refused != 0 };

@@ -37,18 +37,13 @@ impl PermitSearch {
     }
 
     /// Reserves a permit in the local queue for the next round, notes it in `queues`, and returns its key. Returns
-    /// `None` if other calls of this process use all permits below `limit`.
-    pub(super) fn reserve(
-        &mut self,
-        context: &mut CallContext<'_>,
-        queues: &mut QueueHandle,
-        limit: usize,
-    ) -> Option<Keys> {
+    /// `None` if other calls of this process use all permits within its limit.
+    pub(super) fn reserve(&mut self, context: &mut CallContext<'_>, queues: &mut QueueHandle) -> Option<Keys> {
         let hint = self.hint.take();
         let random = context.platform.random_u64();
-        let (permit, key) = context.engine.local_queues.reserve_permit((context.call, queues, limit), hint, random)?;
+        let (permit, key) = context.engine.local_queues.reserve_permit(context.call, queues, hint, random)?;
 
-        queues.place = permit;
+        queues.permit = permit;
         Some(key)
     }
 
@@ -85,7 +80,7 @@ impl PermitSearch {
     pub(super) fn pick_free_permit(&mut self, context: &mut CallContext<'_>, queues: &QueueHandle) -> bool {
         let is_free = |permit: &usize| {
             self.free_on[*permit].len() >= context.quorum()
-                && !context.engine.local_queues.is_place_used(queues, *permit)
+                && !context.engine.local_queues.is_permit_used(queues, *permit)
         };
         let free: Vec<usize> = (0..self.free_on.len()).filter(is_free).collect();
         if free.is_empty() || self.has_retried {

@@ -146,7 +146,7 @@ impl RemoteWait {
                 node,
                 keys,
                 waited,
-                shared: handle.shared,
+                shared: params.mode.is_shared(),
                 round: round_number,
             });
         }
@@ -192,7 +192,7 @@ impl RemoteWait {
         call: SlotKey,
         params: &AcquireParams,
     ) -> Option<WaiterId> {
-        if !self.is_queued || params.limit != 1 || params.shared || params.keep_until_ttl {
+        if !self.is_queued || !params.mode.is_exclusive() || params.keep_until_ttl {
             return None;
         }
         let node = params.keys.single().and_then(|key| context.subscribed_queue_node(self.client, key))?;
@@ -326,7 +326,7 @@ impl RemoteWait {
         handle: &QueueHandle,
     ) -> Vec<(Option<usize>, Keys)> {
         let permit_keys =
-            |key| if params.limit > 1 { context.local_queues.keys(handle, params.limit) } else { Keys::One(key) };
+            |key| if params.mode.is_semaphore() { context.local_queues.permit_keys(handle) } else { Keys::One(key) };
         let keys = params.keys.iter_arcs();
         keys.map(|key| (context.subscribed_queue_node(self.client, &key), permit_keys(key))).collect()
     }

@@ -29,10 +29,10 @@ impl Acquisition {
         if round != self.rounds || !self.is_between_rounds() {
             return NextAction::Wait(self.timer());
         }
-        if self.is_blocking() && self.call.limit == 1 && !self.queues.shared {
+        if self.is_blocking() && self.call.mode.is_exclusive() {
             self.intent_lock.acquire_if_shared(context, node, &found, &self.call.keys, self.deadlines.overall());
         }
-        let found = self.permits.record_scan(node, found, self.queues.place);
+        let found = self.permits.record_scan(node, found, self.queues.permit);
         let Some(ballot) = &mut self.last_failed else {
             return NextAction::Wait(self.timer());
         };
@@ -52,7 +52,11 @@ impl Acquisition {
     /// Whether enough nodes have said who holds the keys, after the last round.
     pub(super) fn knows_holders(&self, context: &EngineContext) -> bool {
         let is_enough = |ballot: &Tally| {
-            if self.call.limit > 1 { ballot.has_quorum_of_holders(context.quorum()) } else { ballot.has_all_holders() }
+            if self.call.mode.is_semaphore() {
+                ballot.has_quorum_of_holders(context.quorum())
+            } else {
+                ballot.has_all_holders()
+            }
         };
         self.last_failed.as_ref().is_none_or(is_enough)
     }
@@ -66,7 +70,7 @@ impl Acquisition {
         if let Some(free) = self.last_failed.as_ref().and_then(|ballot| ballot.free_at(context.quorum())) {
             let at = free + context.random_between(Duration::ZERO, EXPIRY_JITTER);
             if self.set_expiry_hint(at.max(context.now() + MIN_RETRY_DELAY)) {
-                self.permits.set_hint(self.queues.place);
+                self.permits.set_hint(self.queues.permit);
             }
         }
     }
@@ -288,7 +292,7 @@ impl Acquisition {
     /// a permit beyond the call's limit.
     pub(crate) fn on_notified(&mut self, context: &mut CallContext<'_>, key: &str) -> Option<NextAction> {
         let (_, permit) = parse_permit_key(key);
-        if permit >= self.call.limit {
+        if permit >= self.call.mode.permit_count() {
             return None;
         }
         if !self.is_asleep() {
@@ -323,7 +327,8 @@ impl Acquisition {
     pub(super) fn follow_delegate(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
         let call = context.call;
         let can_wait = self.is_blocking() && context.now() < self.deadlines.overall();
-        if !self.queues.shared || !can_wait || !context.engine.local_queues.follow_delegate(call, &self.queues) {
+        if !self.call.mode.is_shared() || !can_wait || !context.engine.local_queues.follow_delegate(call, &self.queues)
+        {
             return None;
         }
 

@@ -409,8 +409,7 @@ impl Engine {
         self.context.client(slot_key).waiting += 1;
         let client = self.context.redlock.slots.client(slot_key).expect("a call that is not over has a client");
         let mut attempt = Box::new(Acquisition::new(call, client, &mut self.context));
-        let leads = !attempt.is_blocking()
-            || self.context.local_queues.push_back(slot_key, &attempt.queues, attempt.call.limit);
+        let leads = !attempt.is_blocking() || self.context.local_queues.push_back(slot_key, &attempt.queues);
         attempt.contended = !leads;
         let step = if leads {
             attempt.start(&mut self.context.for_call(slot_key, platform))
@@ -443,7 +442,7 @@ impl Engine {
             NextAction::Granted(mut hold) => {
                 let slot = hold.lock().slot;
                 self.context.client(call).waiting -= 1;
-                let (is_queued, joined) = (attempt.is_queued(), attempt.queues.shared && !attempt.contended);
+                let (is_queued, joined) = (attempt.is_queued(), attempt.queues.mode.is_shared() && !attempt.contended);
                 hold.extra().waiter = attempt.transfer_waiter_id(&self.context, call);
                 let EngineContext { local_queues: lines, redlock: RedlockContext { config, now, .. }, .. } =
                     &mut self.context;

@@ -94,7 +94,7 @@ impl Engine {
                 ttl_ms: millis(lease.hold.ttl()),
                 id: lease.hold.lock().id(),
                 token: lease.hold.lock().extra.tokens.map_or(0, |tokens| tokens.first),
-                permit: lease.queues.place,
+                permit: lease.queues.permit,
             };
             self.slots.insert(call, SlotState::Holding(lock));
             return Some(grant);

@@ -105,8 +105,11 @@ impl Engine {
     /// A call has lost its lock before JavaScript accepted it. It waits again, before all others.
     pub(super) fn requeue_front(&mut self, call: SlotKey) {
         let Some(SlotState::Attempt(attempt)) = self.slots.get(call) else { return };
-        let limit = Some(attempt.call.limit).filter(|_| attempt.is_blocking());
-        self.context.local_queues.push_front(call, &attempt.queues, limit, &mut self.runnable);
+        if attempt.is_blocking() {
+            self.context.local_queues.push_front(call, &attempt.queues);
+        } else {
+            self.context.local_queues.forfeit_permit(call, &attempt.queues, &mut self.runnable);
+        }
     }
 }
 

@@ -263,7 +263,9 @@ impl LocalLease {
     pub(crate) fn hand_over(&mut self, context: &mut CallContext<'_>, next: &mut Acquisition) {
         let call = context.call;
         next.on_granted(context.engine, call, self.hold.lock().slot);
-        (next.queues.place, next.keys) = (self.queues.place, self.hold.lock().keys.clone());
+        next.queues.permit = self.queues.permit;
+        next.keys = self.hold.lock().keys.clone();
+        self.queues.mode = next.queues.mode;
         (self.holder, self.is_accepted) = (context.call, false);
         self.accept_by = (context.now() + next.time_to_accept(), next.time_to_accept());
         self.rounds = next.rounds.max(1);

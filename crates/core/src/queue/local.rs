@@ -13,14 +13,13 @@ use core::time::Duration;
 
 use crate::api::AcquireParams;
 use crate::keys::Keys;
+use crate::mode::LockMode;
 use crate::prelude::*;
 use crate::queue::time_slice::TimeSlice;
 use crate::redlock::tally::Tally;
 use crate::slab::SlotKey;
 use crate::time::Instant;
 
-/// At most this many calls can hold a key at once.
-pub const MAX_PERMITS: usize = 128;
 const PERMIT_KEY_INFIX: &str = ":quorlock:permit";
 /// How many keys are remembered that no call wants or holds. The next call for such a key continues this process's turn.
 const IDLE_QUEUE_CACHE_LEN: usize = if cfg!(feature = "every-history") { 0 } else { 64 };
@@ -56,25 +55,47 @@ impl Permit {
     }
 }
 
-/// Where a call stands in its lines. The upper bits are the call's kind, which makes it quick to find the first call of each kind. The
-/// lower bits are a number, which is larger if the call came later.
+/// The sort key of a waiter in its local queues: first its lock mode, and then its order of arrival.
+///
+/// Grouping the waiters by mode makes it cheap to find the first waiter of each mode, however many others wait. Shared
+/// waiters sort first, then exclusive ones, and then semaphores by their limit. Both parts are packed into one integer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct WaiterOrder(u64);
 
 const NUMBER_BITS: u32 = 56;
-/// No process lives long enough to count that far, in either direction.
+/// Arrival numbers count up from here for the back of a queue, and down for its front. No process lives long enough to
+/// exhaust either direction.
 const FIRST_NUMBER: u64 = 1 << (NUMBER_BITS - 1);
 
 impl WaiterOrder {
-    /// `limit` is the number of places that the call knows of. 0 if it shares the key.
-    const fn new(limit: usize, number: u64) -> Self {
-        Self((limit as u64) << NUMBER_BITS | number)
+    const fn new(mode: LockMode, number: u64) -> Self {
+        let group = match mode {
+            LockMode::Shared => 0,
+            LockMode::Exclusive => 1,
+            LockMode::Semaphore(limit) => limit as u64,
+        };
+        Self(group << NUMBER_BITS | number)
     }
 
-    const fn limit(self) -> usize {
-        (self.0 >> NUMBER_BITS) as usize
+    /// The inclusive lower bound of all waiters with this mode.
+    const fn start_of(mode: LockMode) -> Self {
+        Self::new(mode, 0)
     }
 
+    /// The exclusive upper bound of all waiters with this mode.
+    const fn end_of(mode: LockMode) -> Self {
+        Self(Self::start_of(mode).0 + (1 << NUMBER_BITS))
+    }
+
+    const fn mode(self) -> LockMode {
+        match self.0 >> NUMBER_BITS {
+            0 => LockMode::Shared,
+            1 => LockMode::Exclusive,
+            limit => LockMode::Semaphore(limit as usize),
+        }
+    }
+
+    /// The arrival number, which is smaller for waiters that go first.
     const fn number(self) -> u64 {
         self.0 & ((1 << NUMBER_BITS) - 1)
     }
@@ -92,7 +113,7 @@ struct LocalQueue {
     ref_count: usize,
     /// The calls that wait.
     calls: BTreeMap<WaiterOrder, SlotKey>,
-    places: Vec<Permit>,
+    permits: Vec<Permit>,
     turn: TimeSlice,
     /// The calls that hold the first place together.
     sharers: BTreeSet<SlotKey>,
@@ -108,9 +129,9 @@ struct LocalQueue {
 
 impl LocalQueue {
     fn grow(&mut self, limit: usize) {
-        while self.places.len() < limit {
-            let key = permit_key(&self.places[0].key, self.places.len());
-            self.places.push(Permit::new(key));
+        while self.permits.len() < limit {
+            let key = permit_key(&self.permits[0].key, self.permits.len());
+            self.permits.push(Permit::new(key));
         }
     }
 
@@ -124,53 +145,55 @@ impl LocalQueue {
 
     /// The first waiting call of each kind.
     fn heads(&self) -> impl Iterator<Item = (WaiterOrder, SlotKey)> {
-        let last = self.calls.last_key_value().map_or(0, |(rank, _)| rank.limit());
+        let last = self.calls.last_key_value().map(|(rank, _)| rank.mode());
         let next = move |(rank, _): &(WaiterOrder, _)| {
-            let rest = WaiterOrder::new(rank.limit() + 1, 0)..;
-            if rank.limit() == last { None } else { self.range(rest).next() }
+            let rest = WaiterOrder::end_of(rank.mode())..;
+            if Some(rank.mode()) == last { None } else { self.range(rest).next() }
         };
         core::iter::successors(self.range(..).next(), next)
     }
 
     /// The first waiting call that knows of this place.
     fn head(&self, place: usize) -> Option<(WaiterOrder, SlotKey)> {
-        self.heads().filter(|(rank, _)| place < rank.limit().max(1)).min_by_key(|(rank, _)| rank.number())
+        self.heads().filter(|(rank, _)| place < rank.mode().permit_count()).min_by_key(|(rank, _)| rank.number())
     }
 
     /// The waiting calls that share the key, and came after `since` and before all that want it alone.
     fn leading_shared(&self, since: u64) -> impl DoubleEndedIterator<Item = SlotKey> {
-        let alone = self.heads().filter(|(rank, _)| rank.limit() != 0).map(|(rank, _)| rank.number()).min();
-        let end = alone.map_or(WaiterOrder::new(1, 0), |alone| WaiterOrder::new(0, alone.max(since)));
-        self.range(WaiterOrder::new(0, since)..end).map(|(_, call)| call)
+        let alone = self.heads().filter(|(rank, _)| !rank.mode().is_shared()).map(|(rank, _)| rank.number()).min();
+        let end = alone.map_or(WaiterOrder::end_of(LockMode::Shared), |alone| {
+            WaiterOrder::new(LockMode::Shared, alone.max(since))
+        });
+        self.range(WaiterOrder::new(LockMode::Shared, since)..end).map(|(_, call)| call)
     }
 
     /// Those of them that may ask the nodes. They ask together.
     fn eligible_shared(&self, since: u64) -> impl DoubleEndedIterator<Item = SlotKey> {
-        let is_free = !self.places[0].is_held;
+        let is_free = !self.permits[0].is_held;
         is_free.then(|| self.leading_shared(since)).into_iter().flatten()
     }
 
     /// How many of the first places this process does not hold.
     fn available_permits(&self, limit: usize) -> usize {
         let is_free = |(number, place): &(usize, &Permit)| !place.is_held && (*number > 0 || self.sharers.is_empty());
-        self.places.iter().enumerate().take(limit).filter(is_free).count()
+        self.permits.iter().enumerate().take(limit).filter(is_free).count()
     }
 
     /// The other waiting calls that may ask the nodes: one for each place that this process does not hold, and that the call knows
     /// of. A call that knows of no such place keeps no call waiting.
     fn eligible_exclusive(&self) -> Vec<(WaiterOrder, SlotKey)> {
-        let all = if self.calls.is_empty() { 0 } else { self.available_permits(self.places.len()) };
+        let all = if self.calls.is_empty() { 0 } else { self.available_permits(self.permits.len()) };
         if all == 0 {
             return Vec::new();
         }
         let mut asking = self.eligible_shared(0).take(all).count();
-        let kinds = self.heads().filter(|(rank, _)| rank.limit() != 0);
-        let first = kinds.flat_map(|(rank, _)| self.range(rank..WaiterOrder::new(rank.limit() + 1, 0)).take(all));
+        let kinds = self.heads().filter(|(rank, _)| !rank.mode().is_shared());
+        let first = kinds.flat_map(|(rank, _)| self.range(rank..WaiterOrder::end_of(rank.mode())).take(all));
         let mut first: Vec<_> = first.collect();
         first.sort_unstable_by_key(|(rank, _)| rank.number());
         first.retain(|(rank, _)| {
-            let may_ask =
-                asking < if rank.limit() < self.places.len() { self.available_permits(rank.limit()) } else { all };
+            let limit = rank.mode().permit_count();
+            let may_ask = asking < if limit < self.permits.len() { self.available_permits(limit) } else { all };
             asking += usize::from(may_ask);
             may_ask
         });
@@ -179,15 +202,15 @@ impl LocalQueue {
 
     /// Whether the call with this rank may ask. Usually all calls are of one kind, and then none of them has to be looked at.
     fn is_eligible(&self, rank: WaiterOrder) -> bool {
-        if rank.limit() == 0 {
-            let is_free = !self.places[0].is_held && self.calls.contains_key(&rank);
+        if rank.mode().is_shared() {
+            let is_free = !self.permits[0].is_held && self.calls.contains_key(&rank);
             return is_free && self.leading_shared(rank.number()).next().is_some();
         }
-        let room = self.available_permits(rank.limit());
+        let room = self.available_permits(rank.mode().permit_count());
         if room == 0 || !self.calls.contains_key(&rank) {
             return false;
         }
-        let before = self.range(WaiterOrder::new(rank.limit(), 0)..rank).take(room).count();
+        let before = self.range(WaiterOrder::start_of(rank.mode())..rank).take(room).count();
         let is_only_kind = || self.heads().nth(1).is_none();
         before < room && (is_only_kind() || self.eligible_exclusive().iter().any(|(asking, _)| *asking == rank))
     }
@@ -195,7 +218,7 @@ impl LocalQueue {
     /// The call waits no longer. If it wanted the key alone, others that came later may share the key since then. They are added to
     /// `next`.
     fn remove(&mut self, rank: WaiterOrder, next: &mut Vec<SlotKey>) {
-        if self.calls.remove(&rank).is_some() && rank.limit() != 0 {
+        if self.calls.remove(&rank).is_some() && !rank.mode().is_shared() {
             next.extend(self.eligible_shared(rank.number()));
         }
     }
@@ -222,7 +245,7 @@ impl LocalQueue {
 
     /// Adds the calls that may ask since a call has given up this spot to `next`.
     fn collect_successors(&self, left: &QueueHandle, next: &mut Vec<SlotKey>) {
-        if !left.shared && left.place == 0 {
+        if !left.mode.is_shared() && left.permit == 0 {
             next.extend(self.eligible_shared(0));
         }
         next.extend(self.eligible_exclusive().iter().map(|(_, call)| call));
@@ -251,9 +274,8 @@ pub(crate) struct LocalQueues {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct QueueHandle {
     lines: QueueIds,
-    pub(crate) place: usize,
-    /// The call holds the keys together with others.
-    pub(crate) shared: bool,
+    pub(crate) permit: usize,
+    pub(crate) mode: LockMode,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -276,36 +298,37 @@ impl QueueHandle {
 
 impl LocalQueues {
     /// The lines for a call's keys. The call uses them until `leave` or `end`.
-    pub(crate) fn add_ref(&mut self, AcquireParams { keys, limit, shared, .. }: &AcquireParams) -> QueueHandle {
+    pub(crate) fn add_ref(&mut self, AcquireParams { keys, mode, .. }: &AcquireParams) -> QueueHandle {
         let mut open = |key: Arc<str>| {
             let line = *self.by_key.entry(key).or_insert_with_key(|key| {
                 let line = self.free.pop().unwrap_or_else(|| {
                     self.list.push(LocalQueue::default());
                     self.list.len() - 1
                 });
-                self.list[line] = LocalQueue { places: vec![Permit::new(key.clone())], ..LocalQueue::default() };
+                self.list[line] = LocalQueue { permits: vec![Permit::new(key.clone())], ..LocalQueue::default() };
                 line
             });
             self.list[line].ref_count += 1;
-            self.list[line].grow(*limit);
+            self.list[line].grow(mode.permit_count());
             line
         };
         let lines = match keys {
             Keys::One(key) => QueueIds::One([open(key.clone())]),
             Keys::Many(_) => QueueIds::Many(keys.iter_arcs().map(open).collect()),
         };
-        QueueHandle { lines, place: 0, shared: *shared }
+        QueueHandle { lines, permit: 0, mode: *mode }
     }
 
     /// Adds a call to its lines. Returns whether it may ask the nodes now.
-    pub(crate) fn push_back(&mut self, call: SlotKey, spot: &QueueHandle, limit: usize) -> bool {
+    pub(crate) fn push_back(&mut self, call: SlotKey, spot: &QueueHandle) -> bool {
         self.joined.0 += 1;
-        self.insert(call, spot, limit, FIRST_NUMBER + self.joined.0);
+        self.insert(call, spot, FIRST_NUMBER + self.joined.0);
         self.may_ask(call, spot)
     }
 
-    fn insert(&mut self, call: SlotKey, spot: &QueueHandle, limit: usize, number: u64) {
-        let (index, rank) = (call.slot as usize, WaiterOrder::new(if spot.shared { 0 } else { limit }, number));
+    fn insert(&mut self, call: SlotKey, spot: &QueueHandle, number: u64) {
+        let index = call.slot as usize;
+        let rank = WaiterOrder::new(spot.mode, number);
         if index >= self.ranks.len() {
             self.ranks.resize(index + 1, WaiterOrder::default());
         }
@@ -360,8 +383,8 @@ impl LocalQueues {
         let rank = self.rank(call);
         for index in spot.lines() {
             let line = &mut self.list[index];
-            let place = &mut line.places[spot.place];
-            if spot.shared {
+            let place = &mut line.permits[spot.permit];
+            if spot.mode.is_shared() {
                 line.sharers.insert(call);
             } else {
                 // If a program deleted the key on the nodes, another call may hold it, too. Only the later holder counts here.
@@ -377,19 +400,21 @@ impl LocalQueues {
 
     /// Whether this call is the last one that has got the lock, or shares it.
     pub(crate) fn is_held_by(&self, call: SlotKey, spot: &QueueHandle) -> bool {
-        if spot.shared {
+        if spot.mode.is_shared() {
             return spot.lines().all(|line| self.list[line].sharers.contains(&call));
         }
         let is_holder = |place: &Permit| place.is_held && place.user == Some(call);
-        spot.lines().all(|line| is_holder(&self.list[line].places[spot.place]))
+        spot.lines().all(|line| is_holder(&self.list[line].permits[spot.permit]))
     }
 
     /// The first waiting call that may have this lock after its holder. `None` if another call comes first for one of the keys. If
     /// the lock is shared, the first ones ask the nodes already, so it is the last one.
     pub(crate) fn handover_target(&self, spot: &QueueHandle) -> Option<SlotKey> {
-        let alone =
-            |line: &LocalQueue| line.head(spot.place).filter(|(rank, _)| rank.limit() != 0).map(|(_, call)| call);
-        let in_line = |line: &LocalQueue| if spot.shared { line.eligible_shared(0).next_back() } else { alone(line) };
+        let alone = |line: &LocalQueue| {
+            line.head(spot.permit).filter(|(rank, _)| !rank.mode().is_shared()).map(|(_, call)| call)
+        };
+        let in_line =
+            |line: &LocalQueue| if spot.mode.is_shared() { line.eligible_shared(0).next_back() } else { alone(line) };
         let mut next = spot.lines().map(|line| in_line(&self.list[line]));
         let first = next.next()??;
         next.all(|call| call == Some(first)).then_some(first)
@@ -404,7 +429,7 @@ impl LocalQueues {
         next: &mut Vec<SlotKey>,
     ) {
         for index in spot.lines() {
-            self.free_place(holder, index, spot);
+            self.free_permit(holder, index, spot);
             let line = &mut self.list[index];
             line.failed_round = failed_round.cloned().or(line.failed_round.take());
             line.collect_successors(spot, next);
@@ -412,23 +437,22 @@ impl LocalQueues {
         }
     }
 
-    /// The lock has ended before JavaScript accepted it. The call is the first that may ask again. `limit` is `None` if it never waits.
-    pub(crate) fn push_front(
-        &mut self,
-        call: SlotKey,
-        spot: &QueueHandle,
-        limit: Option<usize>,
-        next: &mut Vec<SlotKey>,
-    ) {
+    /// The call's lock has ended before JavaScript accepted it, and the call returns to the front of its queues.
+    pub(crate) fn push_front(&mut self, call: SlotKey, spot: &QueueHandle) {
         for line in spot.lines() {
-            self.free_place(call, line, spot);
-            if limit.is_none() {
-                self.list[line].collect_successors(spot, next);
-            }
+            self.free_permit(call, line, spot);
         }
-        if let Some(limit) = limit {
-            self.joined.1 += 1;
-            self.insert(call, spot, limit, FIRST_NUMBER - self.joined.1);
+
+        self.joined.1 += 1;
+        self.insert(call, spot, FIRST_NUMBER - self.joined.1);
+    }
+
+    /// The call's lock has ended before JavaScript accepted it, and the call does not return to its queues, because it
+    /// is non-blocking or suspended. Adds the waiters that may now begin a round to `next`.
+    pub(crate) fn forfeit_permit(&mut self, call: SlotKey, spot: &QueueHandle, next: &mut Vec<SlotKey>) {
+        for line in spot.lines() {
+            self.free_permit(call, line, spot);
+            self.list[line].collect_successors(spot, next);
         }
     }
 
@@ -440,13 +464,13 @@ impl LocalQueues {
         }
     }
 
-    fn free_place(&mut self, holder: SlotKey, line: usize, spot: &QueueHandle) {
+    fn free_permit(&mut self, holder: SlotKey, line: usize, spot: &QueueHandle) {
         let line = &mut self.list[line];
-        if spot.shared {
+        if spot.mode.is_shared() {
             line.sharers.remove(&holder);
             return;
         }
-        let place = &mut line.places[spot.place];
+        let place = &mut line.permits[spot.permit];
         if place.user == Some(holder) {
             (place.user, place.is_held) = (None, false);
         }
@@ -460,7 +484,7 @@ impl LocalQueues {
             return;
         }
         line.failed_round = None;
-        line.places.truncate(1);
+        line.permits.truncate(1);
         if core::mem::replace(&mut line.is_idle, true) {
             return;
         }
@@ -470,7 +494,7 @@ impl LocalQueues {
         {
             self.list[oldest].is_idle = false;
             if self.list[oldest].ref_count == 0 {
-                self.by_key.remove(&self.list[oldest].places[0].key);
+                self.by_key.remove(&self.list[oldest].permits[0].key);
                 self.free.push(oldest);
             }
         }
@@ -495,7 +519,7 @@ impl LocalQueues {
     /// Whether a call of this process has got the only place of this key since then.
     pub(crate) fn acquired_since(&self, key: &str, since: Instant) -> bool {
         let line = self.by_key.get(key).map(|line| &self.list[*line]);
-        line.is_some_and(|line| line.places.len() == 1 && line.turn.granted_at.is_some_and(|at| at > since))
+        line.is_some_and(|line| line.permits.len() == 1 && line.turn.granted_at.is_some_and(|at| at > since))
     }
 
     /// The last complete round for one of the keys that failed, unless it tells of an outage that may be over by now.
@@ -513,7 +537,7 @@ impl LocalQueues {
     /// The calls that hold the key. `shared` says whether only those that share it are meant, or only the others.
     pub(crate) fn holders(&self, key: &str, shared: Option<bool>) -> impl Iterator<Item = SlotKey> {
         let line = || self.by_key.get(key).map(|line| &self.list[*line]).into_iter();
-        let alone = line().filter(move |_| shared != Some(true)).flat_map(|line| &line.places);
+        let alone = line().filter(move |_| shared != Some(true)).flat_map(|line| &line.permits);
         let together = line().filter(move |_| shared != Some(false)).flat_map(|line| &line.sharers);
         alone.filter(|place| place.is_held).filter_map(|place| place.user).chain(together.copied())
     }
@@ -526,7 +550,7 @@ impl LocalQueues {
 
 impl LocalQueue {
     fn first(&self) -> Option<SlotKey> {
-        let holder = self.places.iter().find(|place| place.is_held).and_then(|place| place.user);
+        let holder = self.permits.iter().find(|place| place.is_held).and_then(|place| place.user);
         holder
             .or_else(|| self.sharers.first().copied())
             .or(self.delegate)
@@ -562,7 +586,7 @@ impl LocalQueues {
 
     fn shared_line(&mut self, spot: &QueueHandle) -> Option<&mut LocalQueue> {
         match spot.lines {
-            QueueIds::One([line]) if spot.shared => Some(&mut self.list[line]),
+            QueueIds::One([line]) if spot.mode.is_shared() => Some(&mut self.list[line]),
             _ => None,
         }
     }
@@ -571,45 +595,47 @@ impl LocalQueues {
 // Keys with several places.
 
 impl LocalQueues {
-    fn places(&self, spot: &QueueHandle) -> &[Permit] {
-        spot.lines().next().map_or(&[], |line| &self.list[line].places)
+    fn permits(&self, spot: &QueueHandle) -> &[Permit] {
+        spot.lines().next().map_or(&[], |line| &self.list[line].permits)
     }
 
     /// Chooses a place to ask for: the one that a node has named, or any that no call of this process uses. `bits` are random, so that
     /// processes choose different ones. Returns its key, too.
     pub(crate) fn reserve_permit(
         &mut self,
-        (call, spot, limit): (SlotKey, &QueueHandle, usize),
+        call: SlotKey,
+        spot: &QueueHandle,
         named: Option<usize>,
         bits: u64,
     ) -> Option<(usize, Keys)> {
         let line = &mut self.list[spot.lines().next()?];
-        let is_open = |place: &usize| line.places[*place].user.is_none();
-        let open: Vec<usize> = (0..limit).filter(is_open).collect();
+        let is_open = |place: &usize| line.permits[*place].user.is_none();
+        let open: Vec<usize> = (0..spot.mode.permit_count()).filter(is_open).collect();
         let any = open.get((bits % open.len().max(1) as u64) as usize).copied();
         let chosen = named.filter(|named| open.contains(named)).or(any)?;
-        line.places[chosen].user = Some(call);
-        Some((chosen, Keys::One(line.places[chosen].key.clone())))
+        line.permits[chosen].user = Some(call);
+        Some((chosen, Keys::One(line.permits[chosen].key.clone())))
     }
 
     /// Whether a call of this process holds the place, or is asking for it.
-    pub(crate) fn is_place_used(&self, spot: &QueueHandle, place: usize) -> bool {
-        self.places(spot)[place].user.is_some()
+    pub(crate) fn is_permit_used(&self, spot: &QueueHandle, place: usize) -> bool {
+        self.permits(spot)[place].user.is_some()
     }
 
     /// The call does not ask for its place any more, and has not got it.
     pub(crate) fn unreserve_permit(&mut self, call: SlotKey, spot: &QueueHandle) {
         for line in spot.lines() {
-            let place = &mut self.list[line].places[spot.place];
+            let place = &mut self.list[line].permits[spot.permit];
             if place.user == Some(call) && !place.is_held {
                 place.user = None;
             }
         }
     }
 
-    /// The keys of the first places.
-    pub(crate) fn keys(&self, spot: &QueueHandle, limit: usize) -> Keys {
-        match self.places(spot) {
+    /// The keys of all permits that the call may choose from.
+    pub(crate) fn permit_keys(&self, spot: &QueueHandle) -> Keys {
+        let limit = spot.mode.permit_count();
+        match self.permits(spot) {
             [only] => Keys::One(only.key.clone()),
             places => Keys::Many(places.iter().take(limit).map(|place| Box::from(&*place.key)).collect()),
         }

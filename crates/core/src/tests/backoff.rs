@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::fixture::{Fixture, Seeded, call, ms};
 use super::handover::OTHER;
-use crate::{AcquireParams, ClientEventKind, Event, RetryPolicy};
+use crate::{AcquireParams, ClientEventKind, Event, LockMode, RetryPolicy};
 
 /// The times of a call's attempts for a key that stays taken, and the time at which it fails.
 fn attempts(seed: u64, retry: RetryPolicy) -> (Vec<Duration>, Duration) {
@@ -59,7 +59,7 @@ fn a_shared_call_behind_a_delegate_that_polls_rarely_makes_its_own_last_attempt(
     let mut script = Fixture::new(3);
     let began = script.now;
     script.nodes.iter_mut().for_each(|node| node.set("k", OTHER, began + ms(100_000)));
-    let shared = |retry| AcquireParams { shared: true, retry, ..call("k", ms(5000)) };
+    let shared = |retry| AcquireParams { mode: LockMode::Shared, retry, ..call("k", ms(5000)) };
     script.acquire(shared(RetryPolicy::new(ms(60_000), ms(20_000), ms(20_000))));
     script.settle();
     let follower = script.acquire(shared(RetryPolicy::new(ms(1500), ms(50), ms(1000))));

@@ -5,8 +5,9 @@ use std::time::Duration;
 use super::fixture::{Fixture, UNAVAILABLE, call, config, ms};
 use super::node::TestNode;
 use crate::{
-    AcquireParams, ClientEventKind, Command, Config, Event, Keys, LockId, LossReason, NodeErrorKind, NodeStatus,
-    QueueAction, ReleaseResult, Request, RequestId, RequestKind, RestartGuard, RetryPolicy, ServerIdentity, Slot,
+    AcquireParams, ClientEventKind, Command, Config, Event, Keys, LockId, LockMode, LossReason, NodeErrorKind,
+    NodeStatus, QueueAction, ReleaseResult, Request, RequestId, RequestKind, RestartGuard, RetryPolicy, ServerIdentity,
+    Slot,
 };
 
 const TTL: Duration = ms(10_000);
@@ -68,9 +69,9 @@ impl Fixture {
 
 #[test]
 fn a_release_that_the_replica_has_missed_is_repeated() {
-    for shared in [false, true] {
+    for mode in [LockMode::Exclusive, LockMode::Shared] {
         let mut script = Fixture::with_primary();
-        let slot = script.grant(AcquireParams { shared, ..call("k", TTL) });
+        let slot = script.grant(AcquireParams { mode, ..call("k", TTL) });
         let replica = script.nodes[0].clone();
         script.releases(slot);
 

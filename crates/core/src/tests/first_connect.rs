@@ -1,7 +1,7 @@
 //! How long the first calls wait for connections.
 
 use super::fixture::{Fixture, UNAVAILABLE, call, config, ms};
-use crate::{AcquireParams, ClientEventKind, Config, Event, Keys, NodeStatus, RetryPolicy, ServerIdentity};
+use crate::{AcquireParams, ClientEventKind, Config, Event, Keys, LockMode, NodeStatus, RetryPolicy, ServerIdentity};
 
 const WAIT: u64 = 300;
 
@@ -18,8 +18,8 @@ fn calls_end_with_their_wait_although_two_of_three_nodes_were_never_reached() {
     let kinds = [
         within(WAIT),
         AcquireParams { keys: Keys::many(vec!["a".into(), "b".into()]), ..within(WAIT) },
-        AcquireParams { shared: true, ..within(WAIT) },
-        AcquireParams { limit: 3, ..within(WAIT) },
+        AcquireParams { mode: LockMode::Shared, ..within(WAIT) },
+        AcquireParams { mode: LockMode::Semaphore(3), ..within(WAIT) },
     ];
     for kind in kinds {
         let mut script = Fixture::unconnected(config(3));

@@ -1,7 +1,7 @@
 //! How a lease is handed over.
 
 use super::fixture::{Fixture, call, ms};
-use crate::{AcquireParams, ClientEventKind, Command, Event, Keys, LockId, ReleaseResult, RetryPolicy, Slot};
+use crate::{AcquireParams, ClientEventKind, Command, Event, Keys, LockId, LockMode, ReleaseResult, RetryPolicy, Slot};
 
 pub(super) const OTHER: LockId = LockId::NIL;
 
@@ -34,7 +34,8 @@ fn a_lease_is_handed_over_without_a_request() {
 #[test]
 fn a_shared_lease_is_handed_over_in_its_turn_if_a_call_waits_for_room_to_ask() {
     let mut script = Fixture::new(3);
-    let slots: Vec<Slot> = (0..3000).map(|_| script.acquire(AcquireParams { shared: true, ..patient("k") })).collect();
+    let slots: Vec<Slot> =
+        (0..3000).map(|_| script.acquire(AcquireParams { mode: LockMode::Shared, ..patient("k") })).collect();
     script.settle();
     assert_eq!(script.drain().len(), 1024);
     script.step(Event::Release { slot: slots[0] });

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::fixture::{Seeded, call, ms};
 use crate::queue::local::{LOOKS, LocalQueues, QueueHandle};
 use crate::slab::SlotKey;
-use crate::{AcquireParams, Platform};
+use crate::{AcquireParams, LockMode, Platform};
 
 #[derive(Debug)]
 struct Caller {
@@ -30,7 +30,7 @@ impl Crowd {
     fn join(&mut self, call: AcquireParams) {
         self.slots += 1;
         let (key, spot) = (SlotKey { slot: self.slots, generation: 0 }, self.lines.add_ref(&call));
-        if self.lines.push_back(key, &spot, call.limit) {
+        if self.lines.push_back(key, &spot) {
             self.told.insert(key);
         }
         self.waiting.push(Caller { key, call, spot });
@@ -46,7 +46,7 @@ impl Crowd {
     /// The nodes grant a call a place that is free.
     fn hold(&mut self, index: usize, place: usize) {
         let mut caller = self.waiting.remove(index);
-        caller.spot.place = place;
+        caller.spot.permit = place;
         let mut next = Vec::new();
         self.lines.on_acquired(caller.key, &caller.spot, &mut next, |_| {});
         self.told.extend(next);
@@ -61,7 +61,8 @@ impl Crowd {
     }
 
     fn is_free(&self, place: usize, call: &AcquireParams) -> bool {
-        let excludes = |holder: &Caller| holder.spot.place == place && !(holder.call.shared && call.shared);
+        let excludes =
+            |holder: &Caller| holder.spot.permit == place && !(holder.call.mode.is_shared() && call.mode.is_shared());
         !self.holding.iter().any(excludes)
     }
 
@@ -69,14 +70,14 @@ impl Crowd {
     /// is free, and that the call knows of.
     fn may_ask(&self, places: usize) -> Vec<SlotKey> {
         let shared = call("k", ms(1));
-        let shared = AcquireParams { shared: true, ..shared };
+        let shared = AcquireParams { mode: LockMode::Shared, ..shared };
         let mut joins = self.is_free(0, &shared);
         let mut asking = Vec::new();
         for Caller { key, call, .. } in &self.waiting {
-            joins &= call.shared;
-            let room = (0..call.limit.min(places))
-                .filter(|place| self.is_free(*place, &AcquireParams { shared: false, ..call.clone() }));
-            if joins || !call.shared && asking.len() < room.count() {
+            joins &= call.mode.is_shared();
+            let room = (0..call.mode.permit_count().min(places))
+                .filter(|place| self.is_free(*place, &AcquireParams { mode: LockMode::Exclusive, ..call.clone() }));
+            if joins || !call.mode.is_shared() && asking.len() < room.count() {
                 asking.push(*key);
             }
         }
@@ -92,10 +93,10 @@ fn the_calls_that_may_ask_are_those_of_the_rule_and_have_been_told() {
         for _ in 0..200 {
             match below(5) {
                 0 | 1 => {
-                    let shared = below(2) == 0;
-                    let limit = if shared { 1 } else { [1, 1, 2, 5][below(4)] };
-                    places = places.max(limit);
-                    crowd.join(AcquireParams { shared, limit, ..call("k", ms(1)) });
+                    let mode =
+                        if below(2) == 0 { LockMode::Shared } else { LockMode::with_limit([1, 1, 2, 5][below(4)]) };
+                    places = places.max(mode.permit_count());
+                    crowd.join(AcquireParams { mode, ..call("k", ms(1)) });
                 }
                 2 if !crowd.waiting.is_empty() => crowd.leave(below(crowd.waiting.len())),
                 3 if !crowd.holding.is_empty() => crowd.end(below(crowd.holding.len())),
@@ -104,7 +105,7 @@ fn the_calls_that_may_ask_are_those_of_the_rule_and_have_been_told() {
                     let Some(key) = asking.get(below(asking.len())) else { continue };
                     let index = crowd.waiting.iter().position(|caller| caller.key == *key).unwrap();
                     let call = crowd.waiting[index].call.clone();
-                    let free = (0..call.limit).find(|place| crowd.is_free(*place, &call));
+                    let free = (0..call.mode.permit_count()).find(|place| crowd.is_free(*place, &call));
                     crowd.hold(index, free.unwrap());
                 }
             }
@@ -136,7 +137,7 @@ fn crowd(count: usize, kind: Kind, gives_up: bool) -> usize {
     for slot in 0..count {
         let (key, call) = (SlotKey { slot: slot as u32, generation: 0 }, kind(slot));
         let spot = lines.add_ref(&call);
-        if lines.push_back(key, &spot, call.limit) {
+        if lines.push_back(key, &spot) {
             told.push(key);
         }
         waiting.push(Some(spot));
@@ -154,19 +155,19 @@ fn crowd(count: usize, kind: Kind, gives_up: bool) -> usize {
         if let Some(key) = told.pop() {
             steps += 1;
             let Some(mut spot) = waiting[key.slot as usize].take_if(|spot| lines.may_ask(key, spot)) else { continue };
-            let limit = kind(key.slot as usize).limit;
-            let place = if spot.shared { 0 } else { *free.range(..limit).next().unwrap() };
-            spot.place = place;
+            let limit = kind(key.slot as usize).mode.permit_count();
+            let place = if spot.mode.is_shared() { 0 } else { *free.range(..limit).next().unwrap() };
+            spot.permit = place;
             lines.on_acquired(key, &spot, &mut told, |_| {});
             free.remove(&place);
-            sharers += usize::from(spot.shared);
+            sharers += usize::from(spot.mode.is_shared());
             holding.push((key, spot));
         } else {
             let (key, spot) = holding.swap_remove(random.random_u64() as usize % holding.len());
             lines.on_released(key, &spot, None, &mut told);
-            sharers -= usize::from(spot.shared);
-            if sharers == 0 || !spot.shared {
-                free.insert(spot.place);
+            sharers -= usize::from(spot.mode.is_shared());
+            if sharers == 0 || !spot.mode.is_shared() {
+                free.insert(spot.permit);
             }
         }
     }
@@ -180,11 +181,14 @@ fn a_crowd_costs_as_much_for_each_call_as_a_few_calls_do() {
     const TIMES: usize = 16;
     let kinds: [(&str, Kind); 5] = [
         ("alone", |_| call("k", ms(1))),
-        ("shared", |_| AcquireParams { shared: true, ..call("k", ms(1)) }),
-        ("mixed", |number| AcquireParams { shared: number % 2 == 0, ..call("k", ms(1)) }),
-        ("limited", |_| AcquireParams { limit: 100, ..call("k", ms(1)) }),
+        ("shared", |_| AcquireParams { mode: LockMode::Shared, ..call("k", ms(1)) }),
+        ("mixed", |number| AcquireParams {
+            mode: if number % 2 == 0 { LockMode::Shared } else { LockMode::Exclusive },
+            ..call("k", ms(1))
+        }),
+        ("limited", |_| AcquireParams { mode: LockMode::Semaphore(100), ..call("k", ms(1)) }),
         ("different limits", |number| AcquireParams {
-            limit: if number % 100 == 0 { 100 } else { 1 },
+            mode: if number % 100 == 0 { LockMode::Semaphore(100) } else { LockMode::Exclusive },
             ..call("k", ms(1))
         }),
     ];

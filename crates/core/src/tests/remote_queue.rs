@@ -7,8 +7,8 @@ use super::handover::patient;
 use super::node::TestNode;
 use crate::queue::remote::queue_node;
 use crate::{
-    AcquireParams, ChannelId, ClientEventKind, Command, Event, INTENT_KEY_SUFFIX, Instant, Keys, LockId, NodeErrorKind,
-    Notification, Request, RetryPolicy, Slot,
+    AcquireParams, ChannelId, ClientEventKind, Command, Event, INTENT_KEY_SUFFIX, Instant, Keys, LockId, LockMode,
+    NodeErrorKind, Notification, Request, RetryPolicy, Slot,
 };
 
 /// Processes that use the same three nodes. Messages take no time.
@@ -388,7 +388,7 @@ fn a_process_that_uses_the_key_alone_asks_at_once() {
 #[test]
 fn all_that_share_a_key_get_it_when_its_holder_is_done() {
     let mut all = Processes::new(5);
-    let shared = AcquireParams { shared: true, ..patient("k") };
+    let shared = AcquireParams { mode: LockMode::Shared, ..patient("k") };
     let writer = (0, all.acquire(0, patient("k")));
     assert_eq!(all.granted(), [writer]);
     for process in 1..4 {
@@ -416,7 +416,7 @@ fn one_of_many_calls_that_share_a_key_waits_in_the_queue_for_all_of_them() {
     let writer = all.only_grant();
     all.asked = 0;
     let slots: Vec<Slot> =
-        (0..SHARERS).map(|_| all.acquire(1, AcquireParams { shared: true, ..patient("k") })).collect();
+        (0..SHARERS).map(|_| all.acquire(1, AcquireParams { mode: LockMode::Shared, ..patient("k") })).collect();
     all.advance(ms(100));
     assert_eq!(all.asked, 1);
 
@@ -433,7 +433,7 @@ fn one_of_many_calls_that_share_a_key_waits_in_the_queue_for_all_of_them() {
 #[test]
 fn each_free_place_goes_to_the_next_process() {
     let mut all = Processes::new(8);
-    let limited = AcquireParams { limit: 3, ..patient("k") };
+    let limited = AcquireParams { mode: LockMode::Semaphore(3), ..patient("k") };
     for process in 0..8 {
         all.acquire(process, limited.clone());
         all.advance(ms(1));
@@ -455,7 +455,7 @@ fn a_call_that_is_called_for_a_place_beyond_its_limit_goes_on_waiting() {
     all.acquire(1, patient("k"));
     all.release(holder);
     let holder = all.only_grant();
-    let other = (2, all.acquire(2, AcquireParams { limit: 2, ..patient("k") }));
+    let other = (2, all.acquire(2, AcquireParams { mode: LockMode::Semaphore(2), ..patient("k") }));
     all.advance(ms(10));
     assert_eq!(all.granted(), [other]);
     let next = (0, all.acquire(0, patient("k")));
@@ -551,7 +551,7 @@ fn calls_without_a_limit_do_not_ask_while_only_another_place_is_free() {
     let mut all = Processes::new(3);
     all.acquire(0, patient("k"));
     let first = all.only_grant();
-    all.acquire(0, AcquireParams { limit: 2, ..patient("k") });
+    all.acquire(0, AcquireParams { mode: LockMode::Semaphore(2), ..patient("k") });
     all.advance(ms(10));
     let second = all.only_grant();
     for process in [1, 2] {
@@ -568,7 +568,7 @@ fn calls_without_a_limit_do_not_ask_while_only_another_place_is_free() {
 
 #[test]
 fn a_process_that_has_waited_to_share_a_key_asks_again_only_when_it_is_called() {
-    let shared = || AcquireParams { shared: true, ..patient("k") };
+    let shared = || AcquireParams { mode: LockMode::Shared, ..patient("k") };
     let mut all = Processes::new(4);
     all.acquire(0, patient("k"));
     let first = all.only_grant();
@@ -594,7 +594,7 @@ fn a_process_that_has_waited_to_share_a_key_asks_again_only_when_it_is_called() 
 #[test]
 fn nobody_else_comes_to_share_a_key_while_a_call_waits_to_have_it_alone() {
     let mut all = Processes::new(2);
-    all.acquire(0, AcquireParams { shared: true, renew: true, ..patient("k") });
+    all.acquire(0, AcquireParams { mode: LockMode::Shared, renew: true, ..patient("k") });
     all.only_grant();
     let retry = RetryPolicy::new(ms(60_000), ms(50), ms(1000));
     all.acquire(1, AcquireParams { retry, ..patient("k") });

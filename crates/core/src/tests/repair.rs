@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::fixture::{CONTENDED, Fixture, call, config, ms};
 use super::handover::OTHER;
 use crate::{
-    AcquireParams, ClientEventKind, Command, Config, Event, INTENT_KEY_SUFFIX, Keys, LockId, LossReason, MAX_NODES,
-    Membership, MembershipRecord, NodeStatus, QueueAction, Request, RequestId, RequestKind, RetryPolicy,
+    AcquireParams, ClientEventKind, Command, Config, Event, INTENT_KEY_SUFFIX, Keys, LockId, LockMode, LossReason,
+    MAX_NODES, Membership, MembershipRecord, NodeStatus, QueueAction, Request, RequestId, RequestKind, RetryPolicy,
     ServerIdentity, Slot,
 };
 
@@ -50,7 +50,7 @@ fn a_lock_on_a_majority_comes_to_the_last_node_when_that_is_free_also_without_re
 fn a_shared_lock_comes_to_a_node_where_a_dead_process_has_closed_the_gate() {
     let mut script = Fixture::new(3);
     script.nodes[2].set(&format!("k{INTENT_KEY_SUFFIX}"), other(), script.now + ms(5000));
-    script.grant(AcquireParams { shared: true, ..call("k", ms(30_000)) });
+    script.grant(AcquireParams { mode: LockMode::Shared, ..call("k", ms(30_000)) });
     live(&mut script, 50);
     assert_eq!(script.holders("k"), 3);
 }

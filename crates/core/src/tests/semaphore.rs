@@ -2,14 +2,14 @@
 
 use super::fixture::{CONTENDED, Fixture, call, config, ms};
 use super::handover::patient;
-use crate::{AcquireParams, ChannelId, ClientEventKind, Config, Event, Notification, RetryPolicy, Slot};
+use crate::{AcquireParams, ChannelId, ClientEventKind, Config, Event, LockMode, Notification, RetryPolicy, Slot};
 
 fn limited(limit: usize) -> AcquireParams {
-    AcquireParams { limit, ..patient("k") }
+    AcquireParams { mode: LockMode::with_limit(limit), ..patient("k") }
 }
 
 fn at_once(limit: usize) -> AcquireParams {
-    AcquireParams { limit, retry: RetryPolicy::NO_WAIT, ..call("k", ms(5000)) }
+    AcquireParams { mode: LockMode::with_limit(limit), retry: RetryPolicy::NO_WAIT, ..call("k", ms(5000)) }
 }
 
 impl Fixture {
@@ -194,7 +194,7 @@ fn a_call_that_polls_finds_the_only_free_place_with_its_next_poll() {
         for node in &mut script.nodes {
             (0..100).for_each(|place| node.set(&key(place), crate::tests::handover::OTHER, script.now + ms(60_000)));
         }
-        let slot = script.acquire(AcquireParams { limit: 100, ..call("k", ms(5000)) });
+        let slot = script.acquire(AcquireParams { mode: LockMode::Semaphore(100), ..call("k", ms(5000)) });
         script.live(ms(2000));
 
         script.nodes.iter_mut().for_each(|node| node.delete(&key(free)));

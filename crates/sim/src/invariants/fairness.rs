@@ -64,7 +64,7 @@ impl Simulation {
         }
         self.check_untaken();
         for mask in 1..8 {
-            let Some(limit) = self.waiting(mask).map(|call| call.op.limit).min() else { continue };
+            let Some(limit) = self.waiting(mask).map(|call| call.op.mode.permit_count()).min() else { continue };
             let names = || (0..KEYS.len()).filter(|key| mask >> key & 1 == 1);
             let is_closed =
                 |key: usize| self.plan.has_shared_locks && self.is_taken(&format!("{}:quorlock:intent", KEYS[key]));

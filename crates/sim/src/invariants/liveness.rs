@@ -55,7 +55,7 @@ impl Simulation {
         for (key, name) in KEYS.iter().enumerate() {
             let waits = self.calls.open.iter().map(|index| &self.calls.list[*index]);
             let waits = waits.filter(|call| call.stage == CallState::Waiting && call.op.keys == 1 << key);
-            let limit = waits.map(|call| call.op.limit).min().unwrap_or(1);
+            let limit = waits.map(|call| call.op.mode.permit_count()).min().unwrap_or(1);
             let is_free = (0..limit)
                 .map(|place| place_key(key, place))
                 .any(|place| self.servers.iter().all(|site| !site.server.locks().contains_key(&*place)));

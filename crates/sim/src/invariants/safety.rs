@@ -40,11 +40,13 @@ impl Simulation {
         for index in held {
             let is_valid = self.is_valid(index);
             let call = &self.calls.list[index];
-            let Some(place) = call.hold.as_ref().filter(|_| is_valid).map(|hold| hold.place) else { continue };
+            let Some(place) = call.hold.as_ref().filter(|_| is_valid).map(|hold| hold.permit) else { continue };
             let mask = call.op.keys;
             for key in (0..KEYS.len()).filter(|key| mask >> key & 1 == 1) {
                 let other = valid.insert(permit_index(key, place), index);
-                let is_alone = |other: &usize| !(self.calls.list[*other].op.shared && self.calls.list[index].op.shared);
+                let is_alone = |other: &usize| {
+                    !(self.calls.list[*other].op.mode.is_shared() && self.calls.list[index].op.mode.is_shared())
+                };
                 if let Some(other) = other.filter(is_alone) {
                     self.violate("mutual_exclusion", format!("calls {other} and {index} are valid at once"));
                     return;
@@ -113,7 +115,7 @@ impl Simulation {
             return;
         }
         let mask = self.calls.list[index].op.keys;
-        let place = self.calls.list[index].hold.as_ref().map_or(0, |hold| hold.place);
+        let place = self.calls.list[index].hold.as_ref().map_or(0, |hold| hold.permit);
         for key in (0..KEYS.len()).filter(|key| mask >> key & 1 == 1) {
             let tokens = self.tokens.entry(permit_index(key, place)).or_default();
             let is_larger = tokens.last().is_none_or(|last| token > *last);
@@ -211,9 +213,9 @@ impl Simulation {
 
     /// `expires_after_crash`: if the process dies, others do not wait for longer than the ttl of this call.
     pub(crate) fn check_expires_after_crash(&mut self, index: usize) {
-        let Op { process, keys, ttl, is_kept, shared, .. } = self.calls.list[index].op;
-        let Some((id, place)) = self.calls.list[index].hold.as_ref().map(|hold| (hold.id, hold.place)) else { return };
-        if !self.plan.faults.is_empty() || self.plan.latency.slow_per_mille > 0 || is_kept || shared {
+        let Op { process, keys, ttl, is_kept, mode, .. } = self.calls.list[index].op;
+        let Some((id, place)) = self.calls.list[index].hold.as_ref().map(|hold| (hold.id, hold.permit)) else { return };
+        if !self.plan.faults.is_empty() || self.plan.latency.slow_per_mille > 0 || is_kept || mode.is_shared() {
             return;
         }
         // The request for the lock may have been under way for long.
@@ -236,7 +238,7 @@ impl Simulation {
     /// Notes until when nobody else may get a kept lock. Locks that may have been extended are left out.
     pub(crate) fn note_kept(&mut self, index: usize) {
         let call = &self.calls.list[index];
-        let Some((permit, since)) = call.hold.as_ref().map(|hold| (hold.place, hold.since)) else { return };
+        let Some((permit, since)) = call.hold.as_ref().map(|hold| (hold.permit, hold.since)) else { return };
         let (op, key) = (call.op.clone(), call.op.keys.trailing_zeros() as usize);
         if !op.renew && op.extend.is_none() && self.is_valid(index) {
             let place = &mut self.processes[op.process];
@@ -254,7 +256,7 @@ impl Simulation {
     /// `keep_honoured`: nobody may get a kept lock before its ttl has passed since the grant.
     pub(crate) fn check_keep_honoured(&mut self, index: usize) {
         let call = &self.calls.list[index];
-        let place = call.hold.as_ref().map_or(0, |hold| hold.place);
+        let place = call.hold.as_ref().map_or(0, |hold| hold.permit);
         for key in (0..KEYS.len()).filter(|key| call.op.keys >> key & 1 == 1) {
             if self.plan.fault_model == FaultModel::WithinAssumptions
                 && self.kept_until.get(&permit_index(key, place)).is_some_and(|end| self.now < *end)

@@ -37,7 +37,7 @@ impl Simulation {
     /// A call was granted a lock that it no longer wants. All permits of a semaphore share one turn, which this grant has restarted.
     pub(crate) fn note_unused_grant(&mut self, index: usize) {
         let op = &self.calls.list[index].op;
-        if op.limit > 1 {
+        if op.mode.is_semaphore() {
             self.processes[op.process].time_slices.remove(&op.keys);
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorlock_core::{Config, RestartGuard, RetryPolicy, TOKEN_RANGE_LEN};
+use quorlock_core::{Config, LockMode, RestartGuard, RetryPolicy, TOKEN_RANGE_LEN};
 
 use super::faults::draw_faults;
 use super::{Cancel, FaultModel, Latency, MinorityOutage, Op, Plan};
@@ -91,7 +91,7 @@ pub(crate) fn draw(seed: u64) -> Plan {
     if !plan.is_scenario && !plan.has_semaphores && !plan.config.fencing && rng.percent(25) {
         plan.has_shared_locks = true;
         let share = rng.pick(&[50, 90]);
-        ops.iter_mut().for_each(|op| op.shared = rng.percent(share));
+        ops.iter_mut().for_each(|op| op.mode = if rng.percent(share) { LockMode::Shared } else { LockMode::Exclusive });
     }
     plan.ops = ops;
     if !is_misled && !is_doubled && plan.flaky_server.is_none() {
@@ -105,7 +105,7 @@ fn set_limits(rng: &mut Rng, ops: &mut [Op]) {
     let limit = rng.between(1, 5) as usize;
     let is_clear = rng.percent(70);
     for op in ops.iter_mut().filter(|op| op.keys.count_ones() == 1) {
-        op.limit = if is_clear { limit } else { rng.between(1, 5) as usize };
+        op.mode = LockMode::with_limit(if is_clear { limit } else { rng.between(1, 5) as usize });
         op.is_kept = rng.percent(30);
     }
 }
@@ -233,8 +233,7 @@ fn draw_op(rng: &mut Rng, config: &Config, processes: usize, longest: u64, keys:
         extend,
         cancel,
         releases_on_loss: false,
-        shared: false,
-        limit: 1,
+        mode: LockMode::Exclusive,
         is_kept: false,
     }
 }

@@ -7,7 +7,7 @@ pub(crate) mod generate;
 
 use std::time::Duration;
 
-use quorlock_core::{Config, RetryPolicy};
+use quorlock_core::{Config, LockMode, RetryPolicy};
 
 use crate::clock::{Clock, Time};
 
@@ -111,12 +111,10 @@ pub(crate) struct Op {
     pub(crate) cancel: Option<Cancel>,
     /// After the work, the holder does not release the lock but leaves it to its ttl.
     pub(crate) is_kept: bool,
-    /// How many calls may hold the key at once.
-    pub(crate) limit: usize,
+    /// A shared holder writes nothing.
+    pub(crate) mode: LockMode,
     /// The holder releases the lock as soon as it hears that it has lost it.
     pub(crate) releases_on_loss: bool,
-    /// The call holds its keys together with others, and writes nothing.
-    pub(crate) shared: bool,
 }
 
 #[derive(Clone, Copy, Debug)]

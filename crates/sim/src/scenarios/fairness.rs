@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorlock_core::{RestartGuard, RetryPolicy};
+use quorlock_core::{LockMode, RestartGuard, RetryPolicy};
 
 use super::op;
 use crate::clock::{Clock, MS, SECOND};
@@ -62,11 +62,12 @@ pub(crate) fn queue_up(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [serve
         1 => {
             (plan.has_semaphores, plan.config.fencing) = (true, false);
             let limit = rng.between(2, 3) as usize;
-            ops.iter_mut().for_each(|op| op.limit = limit);
+            ops.iter_mut().for_each(|op| op.mode = LockMode::Semaphore(limit));
         }
         2 => {
             (plan.has_shared_locks, plan.config.fencing) = (true, false);
-            ops.iter_mut().for_each(|op| op.shared = rng.percent(50));
+            ops.iter_mut()
+                .for_each(|op| op.mode = if rng.percent(50) { LockMode::Shared } else { LockMode::Exclusive });
         }
         _ => {}
     }
@@ -134,7 +135,7 @@ pub(crate) fn close_gate(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     (plan.has_shared_locks, plan.forbids_lock_loss) = (true, true);
     let (begin, long, after) = (rng.below(SECOND) + MS, 5 * SECOND, 3 * SECOND);
     let step = (20 + 4 * plan.latency.round_trip_ms()) * MS;
-    let shared = |at, hold| Op { shared: true, renew: true, ..op(plan, 0, at, hold) };
+    let shared = |at, hold| Op { mode: LockMode::Shared, renew: true, ..op(plan, 0, at, hold) };
     let mut all: Vec<Op> = (0..(long + after) / step).map(|number| shared(begin + number * step, 3 * step)).collect();
     all.push(shared(begin, long));
     let at = begin + SECOND + rng.below(SECOND);

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use quorlock_core::LockMode;
+
 use super::{op, partition};
 use crate::clock::{MS, SECOND, Time};
 use crate::plan::{Fault, FaultKind, Op, Plan, Trigger};
@@ -34,7 +36,13 @@ pub(crate) fn forget_again(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [l
             let hold = rng.pick(&[20, 500, 3000]) * MS;
             let keys = if has_pairs { rng.between(1, (1 << keys) - 1) as u8 } else { 1 << rng.below(keys) };
             let renew = rng.percent(30);
-            Op { keys, limit, renew, is_kept: !has_pairs && rng.percent(10), ..op(plan, process, at, rng.below(hold)) }
+            Op {
+                keys,
+                mode: LockMode::with_limit(limit),
+                renew,
+                is_kept: !has_pairs && rng.percent(10),
+                ..op(plan, process, at, rng.below(hold))
+            }
         })
         .collect();
     ops.sort_by_key(|op| op.at);

@@ -8,7 +8,7 @@ pub(crate) mod restarts;
 
 use std::time::Duration;
 
-use quorlock_core::{RestartGuard, RetryPolicy};
+use quorlock_core::{LockMode, RestartGuard, RetryPolicy};
 
 use crate::clock::{Clock, MS, SECOND, Time};
 use crate::plan::{FaultKind, FaultModel, Op, Plan};
@@ -77,8 +77,7 @@ pub(super) fn op(plan: &Plan, process: usize, at: Time, hold: Time) -> Op {
         extend: None,
         cancel: None,
         releases_on_loss: false,
-        shared: false,
-        limit: 1,
+        mode: LockMode::Exclusive,
         is_kept: false,
     }
 }

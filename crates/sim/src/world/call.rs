@@ -22,7 +22,7 @@ pub(crate) enum CallState {
 #[derive(Clone, Debug)]
 pub(crate) struct Hold {
     pub(crate) id: LockId,
-    pub(crate) place: usize,
+    pub(crate) permit: usize,
     pub(crate) since: Time,
     /// When the client began the latest extension.
     pub(crate) extended_at: Time,

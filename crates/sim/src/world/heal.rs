@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorlock_core::RetryPolicy;
+use quorlock_core::{LockMode, RetryPolicy};
 
 use super::call::KEYS;
 use super::link::Link;
@@ -64,9 +64,10 @@ impl Simulation {
                     extend: None,
                     cancel: None,
                     is_kept: false,
-                    limit: self.plan.ops.iter().find(|op| op.keys == 1 << key).map_or(1, |op| op.limit),
+                    mode: LockMode::with_limit(
+                        self.plan.ops.iter().find(|op| op.keys == 1 << key).map_or(1, |op| op.mode.permit_count()),
+                    ),
                     releases_on_loss: self.plan.ops.first().is_none_or(|op| op.releases_on_loss),
-                    shared: false,
                 };
                 let at = op.at;
                 let call = self.calls.add(op, true);

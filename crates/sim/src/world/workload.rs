@@ -28,9 +28,8 @@ impl Simulation {
         (call.first_step, call.began) = (first_step, self.now);
         let (op, keys) = (call.op.clone(), call.keys.clone());
         let asked = AcquireParams {
-            limit: op.limit,
+            mode: op.mode,
             keep_until_ttl: op.is_kept,
-            shared: op.shared,
             ..AcquireParams::new(keys, op.ttl, op.renew, op.retry)
         };
         self.trace.note(self.now, [10, process as u64, index as u64], || {
@@ -155,13 +154,13 @@ impl Simulation {
         }
     }
 
-    fn hold(&mut self, index: usize, id: quorlock_core::LockId, token: u64, place: usize) {
+    fn hold(&mut self, index: usize, id: quorlock_core::LockId, token: u64, permit: usize) {
         self.check_bounded_wait(index);
         self.stats.grants += 1;
         let call = &mut self.calls.list[index];
         call.stage = CallState::Held;
         let (process, op) = (call.op.process, call.op.clone());
-        let hold = Hold { id, place, since: self.now, extended_at: 0, is_lost: false, round: 0, gone: 0 };
+        let hold = Hold { id, permit, since: self.now, extended_at: 0, is_lost: false, round: 0, gone: 0 };
         self.calls.hold(index, hold);
         self.trace.note(self.now, [13, index as u64, token], || {
             format!("call {index} holds by {}, token {token}", short(id))
