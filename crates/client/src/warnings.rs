@@ -38,7 +38,7 @@ pub(super) const MEMBERSHIP_CONFLICT_WARNING: &str = "for half an hour, other pr
 /// microseconds since 1970.
 pub(super) fn from_reply(reply: &Reply, wall: impl FnOnce() -> u64) -> Option<(&'static str, String)> {
     match reply {
-        Reply::Voted { fault: Some(fault), .. } => from_fault(fault),
+        Reply::Voted { error: Some(fault), .. } => from_fault(fault),
         Reply::TokensRejected { told: TokenRejection { clock: Some(clock), .. }, .. } => from_clock(*clock, wall()),
         Reply::Membership(registry) if !registry.version_barrier_for.is_zero() => {
             Some(("version", NodeError::outdated().message.to_string()))
@@ -75,6 +75,7 @@ fn from_clock(clock: u64, wall: u64) -> Option<(&'static str, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorlock_core::KeyMask;
 
     const WALL: u64 = 1_750_000_000_000_000;
 
@@ -82,10 +83,10 @@ mod tests {
 
     fn told(clock: Option<u64>) -> Reply {
         Reply::TokensRejected {
-            yes: 1,
-            no: 0,
-            fault: None,
-            recorded: 0,
+            granted: KeyMask::FIRST,
+            refused: KeyMask::NONE,
+            error: None,
+            recorded: KeyMask::NONE,
             told: TokenRejection { fence: 2 * WALL, clock },
         }
     }
@@ -99,7 +100,7 @@ mod tests {
         let fault = |code| Reply::fault(NodeError::new(code, "no permission"));
         assert_eq!(topic(&fault(NodeErrorKind::NoPerm)), Some("rights"));
         assert_eq!(topic(&fault(NodeErrorKind::Timeout)), None);
-        assert_eq!(topic(&Reply::Voted { yes: 1, no: 0, fault: None }), None);
+        assert_eq!(topic(&Reply::Voted { granted: KeyMask::FIRST, refused: KeyMask::NONE, error: None }), None);
         assert_eq!(topic(&told(None)), None);
         for clock in [WALL - APART - 1, WALL + APART + 1] {
             assert_eq!(topic(&told(Some(clock))), Some("clock"));

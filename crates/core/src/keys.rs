@@ -1,6 +1,8 @@
 //! See the items below.
 
 use alloc::sync::Arc;
+use core::fmt;
+use core::ops::{BitAnd, BitOr, Sub};
 
 use crate::prelude::*;
 
@@ -62,9 +64,84 @@ impl Keys {
         }
     }
 
-    /// One bit for each key.
-    pub fn mask(&self) -> u64 {
-        u64::MAX >> (MAX_KEYS - self.len().clamp(1, MAX_KEYS))
+    /// The set of all of these keys.
+    pub fn mask(&self) -> KeyMask {
+        KeyMask(u64::MAX >> (MAX_KEYS - self.len().clamp(1, MAX_KEYS)))
+    }
+}
+
+/// A subset of the keys of one request or lock, as a bit set.
+///
+/// A call may lock several keys, and a node votes on each of them separately: it can grant some and refuse the rest.
+/// Replies and tallies therefore hold sets of keys. A key is identified by its index in [`Keys::iter`], which is below
+/// [`MAX_KEYS`], so a mask is only meaningful together with the [`Keys`] that it refers to.
+///
+/// The operators are those of sets: `|` is the union, `&` the intersection and `-` the difference.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct KeyMask(u64);
+
+impl KeyMask {
+    /// The empty set.
+    pub const NONE: Self = Self(0);
+    /// Only the key at index 0. For a lock with a single key, this is the whole lock.
+    pub const FIRST: Self = Self(1);
+
+    /// The set that contains the key at index `i` if bit `i` is set.
+    pub const fn from_bits(bits: u64) -> Self {
+        Self(bits)
+    }
+
+    pub const fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    pub const fn contains(self, index: usize) -> bool {
+        self.0 >> index & 1 == 1
+    }
+
+    pub(crate) const fn insert(&mut self, index: usize) {
+        self.0 |= 1 << index;
+    }
+
+    /// The indexes of the keys in the set, in ascending order.
+    pub(crate) fn iter(self) -> impl Iterator<Item = usize> {
+        let mut rest = self.0;
+        core::iter::from_fn(move || {
+            let index = rest.trailing_zeros() as usize;
+            rest &= rest.wrapping_sub(1); // clears the lowest set bit
+            (index < MAX_KEYS).then_some(index)
+        })
+    }
+}
+
+impl BitOr for KeyMask {
+    type Output = Self;
+
+    fn bitor(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+}
+
+impl BitAnd for KeyMask {
+    type Output = Self;
+
+    fn bitand(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+}
+
+impl Sub for KeyMask {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
+    }
+}
+
+/// Lists the indexes, as in `{0, 2}`.
+impl fmt::Debug for KeyMask {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_set().entries(self.iter()).finish()
     }
 }
 
@@ -76,18 +153,29 @@ mod tests {
     fn keys_are_sorted_by_bytes_and_deduplicated() {
         let keys = Keys::many(["z", "é", "a", "z"].map(Box::from).to_vec());
         assert_eq!(keys.iter().collect::<Vec<_>>(), ["a", "z", "é"]);
-        assert_eq!(keys.mask(), 0b111);
+        assert_eq!(keys.mask(), KeyMask::from_bits(0b111));
     }
 
     #[test]
     fn a_list_of_equal_keys_is_one_key() {
         assert_eq!(Keys::many(vec!["a".into(), "a".into()]), Keys::one("a"));
-        assert_eq!(Keys::one("a").mask(), 1);
+        assert_eq!(Keys::one("a").mask(), KeyMask::FIRST);
     }
 
     #[test]
     fn the_mask_reaches_the_largest_number_of_keys() {
         let keys = (0..MAX_KEYS).map(|n| format!("{n:02}").into()).collect();
-        assert_eq!(Keys::many(keys).mask(), u64::MAX);
+        assert_eq!(Keys::many(keys).mask(), KeyMask::from_bits(u64::MAX));
+    }
+
+    #[test]
+    fn a_mask_behaves_like_a_set_of_indexes() {
+        let mut mask = KeyMask::from_bits(0b101);
+        mask.insert(MAX_KEYS - 1);
+
+        assert_eq!(mask.iter().collect::<Vec<_>>(), [0, 2, MAX_KEYS - 1]);
+        assert!(mask.contains(2) && !mask.contains(1));
+        assert_eq!(mask & KeyMask::from_bits(0b11), KeyMask::FIRST);
+        assert_eq!(KeyMask::from_bits(0b101) - KeyMask::FIRST, KeyMask::from_bits(0b100));
     }
 }

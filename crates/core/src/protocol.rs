@@ -7,7 +7,7 @@ use crate::api::ClientId;
 use crate::error::NodeError;
 use crate::fencing::TokenRange;
 use crate::id::{LockId, WaiterId};
-use crate::keys::Keys;
+use crate::keys::{KeyMask, Keys};
 use crate::membership::record::MembershipRecord;
 use crate::nodes::mask::NodeMask;
 use crate::prelude::*;
@@ -280,36 +280,36 @@ pub const NEVER_EXPIRES: &str = "the key holds a text that never expires";
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {
-    /// One bit for each key. `yes`: granted, extended or released. `no`: refused or gone. A key in neither has faulted, or
-    /// was released by a request that was sent twice.
+    /// The node's vote on each key. `granted` has the keys that it has acquired, extended or released, and `refused` those
+    /// that are taken or gone. A key in neither set has failed with `error`, or was released by a request that was sent twice.
     Voted {
-        yes: u64,
-        no: u64,
-        fault: Option<NodeError>,
+        granted: KeyMask,
+        refused: KeyMask,
+        error: Option<NodeError>,
     },
-    /// The same, but the node did not record the proposed tokens of some keys in `yes`.
+    /// The same, but the node did not record the proposed tokens of some keys in `granted`.
     TokensRejected {
-        yes: u64,
-        no: u64,
-        fault: Option<NodeError>,
-        /// The keys in `yes` whose tokens it did record.
-        recorded: u64,
+        granted: KeyMask,
+        refused: KeyMask,
+        error: Option<NodeError>,
+        /// The keys in `granted` whose tokens it did record.
+        recorded: KeyMask,
         told: TokenRejection,
     },
-    /// The same as [`Reply::Voted`] without a fault, but an operator has taken some keys in `no` from their holder.
+    /// The same as [`Reply::Voted`] without a fault, but an operator has taken some keys in `refused` from their holder.
     Revoked {
-        yes: u64,
-        no: u64,
+        granted: KeyMask,
+        refused: KeyMask,
     },
-    /// The same as [`Reply::Voted`] without a fault, but the node has not restored the keys in `no`, since it has a [`GrantMark`].
+    /// The same as [`Reply::Voted`] without a fault, but the node has not restored the keys in `refused`, since it has a [`GrantMark`].
     Superseded {
-        yes: u64,
-        no: u64,
+        granted: KeyMask,
+        refused: KeyMask,
     },
     /// The same, but the node has also called somebody in the queue for a key. With the position of each such key, and the seat.
     Notified {
-        yes: u64,
-        no: u64,
+        granted: KeyMask,
+        refused: KeyMask,
         waiters: Vec<(usize, WaiterId)>,
     },
     Holders(Vec<KeyState>),
@@ -365,62 +365,81 @@ pub enum KeyReply {
 
 impl Reply {
     pub fn fault(fault: NodeError) -> Self {
-        Self::Voted { yes: 0, no: 0, fault: Some(fault) }
+        Self::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(fault) }
     }
 
     /// The votes for the locks, whether tokens were recorded or not.
-    pub fn votes(&self) -> Option<(u64, u64, &Option<NodeError>)> {
+    pub fn votes(&self) -> Option<(KeyMask, KeyMask, &Option<NodeError>)> {
         match self {
-            Self::Voted { yes, no, fault } | Self::TokensRejected { yes, no, fault, .. } => Some((*yes, *no, fault)),
-            Self::Revoked { yes, no } | Self::Superseded { yes, no } | Self::Notified { yes, no, .. } => {
-                Some((*yes, *no, &None))
+            Self::Voted { granted, refused, error } | Self::TokensRejected { granted, refused, error, .. } => {
+                Some((*granted, *refused, error))
             }
+            Self::Revoked { granted, refused }
+            | Self::Superseded { granted, refused }
+            | Self::Notified { granted, refused, .. } => Some((*granted, *refused, &None)),
             Self::Holders(_) | Self::Enqueued(_) | Self::Membership(_) => None,
         }
     }
 
     /// The keys that the node gave with the proposed tokens, or without any if none were proposed.
-    pub fn recorded(&self) -> u64 {
+    pub fn recorded(&self) -> KeyMask {
         match self {
-            Self::Voted { yes, .. }
-            | Self::Revoked { yes, .. }
-            | Self::Superseded { yes, .. }
-            | Self::Notified { yes, .. } => *yes,
+            Self::Voted { granted, .. }
+            | Self::Revoked { granted, .. }
+            | Self::Superseded { granted, .. }
+            | Self::Notified { granted, .. } => *granted,
             Self::TokensRejected { recorded, .. } => *recorded,
-            Self::Holders(_) | Self::Enqueued(_) | Self::Membership(_) => 0,
+            Self::Holders(_) | Self::Enqueued(_) | Self::Membership(_) => KeyMask::NONE,
         }
     }
 }
 
 impl FromIterator<KeyReply> for Reply {
-    fn from_iter<T: IntoIterator<Item = KeyReply>>(answers: T) -> Self {
-        let (mut yes, mut no, mut fault, mut recorded, mut all_told) = (0, 0, None, 0, None::<TokenRejection>);
-        let (mut is_revoked, mut is_superseded, mut waiters) = (false, false, Vec::new());
-        for (index, answer) in answers.into_iter().enumerate() {
-            let key = 1 << index;
-            match answer {
-                KeyReply::Yes => (yes, recorded) = (yes | key, recorded | key),
-                KeyReply::No => no |= key,
-                KeyReply::Revoked => (no, is_revoked) = (no | key, true),
-                KeyReply::Superseded => (no, is_superseded) = (no | key, true),
+    fn from_iter<T: IntoIterator<Item = KeyReply>>(replies: T) -> Self {
+        let mut granted = KeyMask::NONE;
+        let mut refused = KeyMask::NONE;
+        let mut recorded = KeyMask::NONE;
+        let mut error = None;
+        let mut rejection = None::<TokenRejection>;
+        let mut is_revoked = false;
+        let mut is_superseded = false;
+        let mut waiters = Vec::new();
+
+        for (index, reply) in replies.into_iter().enumerate() {
+            match reply {
+                KeyReply::Yes => {
+                    granted.insert(index);
+                    recorded.insert(index);
+                }
+                KeyReply::No => refused.insert(index),
+                KeyReply::Revoked => {
+                    refused.insert(index);
+                    is_revoked = true;
+                }
+                KeyReply::Superseded => {
+                    refused.insert(index);
+                    is_superseded = true;
+                }
                 KeyReply::Notified(waiter) => {
-                    (yes, recorded) = (yes | key, recorded | key);
+                    granted.insert(index);
+                    recorded.insert(index);
                     waiters.push((index, waiter));
                 }
-                KeyReply::TokensRejected(told) => {
-                    yes |= key;
-                    let fence = all_told.map_or(0, |told| told.fence).max(told.fence);
-                    all_told = Some(TokenRejection { fence, ..told });
+                KeyReply::TokensRejected(latest) => {
+                    granted.insert(index);
+                    let fence = rejection.map_or(0, |earlier| earlier.fence).max(latest.fence);
+                    rejection = Some(TokenRejection { fence, ..latest });
                 }
-                KeyReply::Faulted(of_key) => fault = Some(of_key),
+                KeyReply::Faulted(key_error) => error = Some(key_error),
             }
         }
-        match all_told {
-            Some(told) => Self::TokensRejected { yes, no, fault, recorded, told },
-            None if is_revoked && fault.is_none() => Self::Revoked { yes, no },
-            None if is_superseded && fault.is_none() => Self::Superseded { yes, no },
-            None if !waiters.is_empty() && fault.is_none() => Self::Notified { yes, no, waiters },
-            None => Self::Voted { yes, no, fault },
+
+        match rejection {
+            Some(told) => Self::TokensRejected { granted, refused, error, recorded, told },
+            None if is_revoked && error.is_none() => Self::Revoked { granted, refused },
+            None if is_superseded && error.is_none() => Self::Superseded { granted, refused },
+            None if !waiters.is_empty() && error.is_none() => Self::Notified { granted, refused, waiters },
+            None => Self::Voted { granted, refused, error },
         }
     }
 }

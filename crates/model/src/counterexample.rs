@@ -1,6 +1,6 @@
 //! Tells a history so that a person can follow it: who did what, and when.
 
-use quorlock_core::Command;
+use quorlock_core::{Command, KeyMask};
 
 use crate::clock::MS;
 use crate::scope::Scope;
@@ -32,7 +32,7 @@ fn told(before: &World<'_>, after: &World<'_>, Action(what, on): Action) -> Opti
         ActionKind::Arrive => {
             let reply = match after.links[on].back.back()?.as_ref()?.reply.votes() {
                 Some((_, _, Some(_))) => "it fails",
-                Some((0, _, _)) => "no",
+                Some((KeyMask::NONE, _, _)) => "no",
                 Some(_) => "yes",
                 None => "it tells",
             };

@@ -418,7 +418,7 @@ fn draw_span(rng: &mut Rng) -> u64 {
 /// The same reply without the server's words about a fault, whose code must be the same.
 fn without_words(reply: &Reply) -> Reply {
     let mut reply = reply.clone();
-    if let Reply::Voted { fault: Some(fault), .. } | Reply::TokensRejected { fault: Some(fault), .. } = &mut reply {
+    if let Reply::Voted { error: Some(fault), .. } | Reply::TokensRejected { error: Some(fault), .. } = &mut reply {
         fault.message = "".into();
     }
     reply

@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use crate::api::VoteReport;
+use crate::keys::KeyMask;
 use crate::prelude::*;
 use crate::protocol::KeyState;
 use crate::redlock::tally::{Tally, Vote};
@@ -13,8 +14,8 @@ pub(crate) fn report_votes(tally: &Tally, now: Instant) -> Vec<VoteReport> {
     tally.votes().iter().map(|vote| report_vote(vote, tally.all_keys, now)).collect()
 }
 
-fn report_vote(vote: &Vote, all_keys: u64, now: Instant) -> VoteReport {
-    if let Some(fault) = &vote.fault {
+fn report_vote(vote: &Vote, all_keys: KeyMask, now: Instant) -> VoteReport {
+    if let Some(fault) = &vote.error {
         return VoteReport::Faulted(fault.clone());
     }
     if !vote.replied {

@@ -57,7 +57,7 @@ impl TokenNegotiation {
 
         // A node that has granted the lock to another client may help in the next round, and so may an unreachable
         // node. The tokens also stay the same if a program has written the largest possible token to a fence.
-        if !is_sure && tally.votes().iter().any(|vote| vote.refused != 0) || next == proposed {
+        if !is_sure && tally.votes().iter().any(|vote| !vote.refused.is_empty()) || next == proposed {
             return TokenDecision::FailRound;
         }
         TokenDecision::Propose(next)
@@ -91,8 +91,10 @@ impl TokenNegotiation {
         let fence_of =
             |node| self.rejections.iter().find(|(known, _)| *known == node).map_or(0, |(_, told)| told.fence);
         let votes = tally.votes().iter().enumerate();
-        let mut fences: Vec<u64> =
-            votes.filter(|(_, vote)| !vote.replied || vote.granted != 0).map(|(node, _)| fence_of(node)).collect();
+        let mut fences: Vec<u64> = votes
+            .filter(|(_, vote)| !vote.replied || !vote.granted.is_empty())
+            .map(|(node, _)| fence_of(node))
+            .collect();
         fences.sort_unstable();
         let of_quorum = fences.get(recorders - 1).copied().unwrap_or(0);
         // Any other fence that is not far ahead is followed, too. That saves a round trip.

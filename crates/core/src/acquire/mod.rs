@@ -306,14 +306,16 @@ impl Acquisition {
     /// A node has voted on the lock of a round that has failed already. The vote still tells whether the node keeps the key for
     /// another holder.
     pub(crate) fn answer_late(&mut self, context: &mut CallContext<'_>, node: usize, round: u32, reply: &Reply) {
-        let Some((yes, no, fault)) = reply.votes().filter(|_| round == self.rounds && self.is_between_rounds()) else {
+        let Some((granted, refused, fault)) =
+            reply.votes().filter(|_| round == self.rounds && self.is_between_rounds())
+        else {
             return;
         };
-        self.round.on_late_reply(node, (yes, no, fault.clone()));
+        self.round.on_late_reply(node, (granted, refused, fault.clone()));
         let is_asked = self.permits.is_scanning();
         if let Some(ballot) = &mut self.last_failed {
-            ballot.record(node, yes, no, fault.clone());
-            if no != 0 && !is_asked {
+            ballot.record(node, granted, refused, fault.clone());
+            if !refused.is_empty() && !is_asked {
                 let call = context.call;
                 context.engine.redlock.probe(node, call, RequestKind::GetHolder { round: self.rounds }, &self.keys);
             }
@@ -478,7 +480,7 @@ impl Acquisition {
     fn fail_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let call = context.call;
         self.drop_lock(context.engine, call);
-        let refused = self.round.ballot().votes().iter().any(|vote| vote.refused != 0);
+        let refused = self.round.ballot().votes().iter().any(|vote| !vote.refused.is_empty());
         self.contended |= refused;
         self.remote.yield_unused_keys(context, &self.keys, &self.round);
         if self.call.mode.is_semaphore() {
@@ -539,7 +541,7 @@ impl Acquisition {
         let keys = if should_scan { context.engine.local_queues.permit_keys(&self.queues) } else { self.keys.clone() };
         for (node, vote) in self.round.ballot().votes().iter().enumerate() {
             // A node that granted one permit, or has not replied yet, still knows which other permits are free.
-            let should_read = if should_scan { vote.fault.is_none() } else { vote.refused != 0 };
+            let should_read = if should_scan { vote.error.is_none() } else { !vote.refused.is_empty() };
             if should_read {
                 context.engine.redlock.probe(node, context.call, RequestKind::GetHolder { round: self.rounds }, &keys);
             }

@@ -8,7 +8,7 @@ use crate::api::{AcquireParams, ClientId};
 use crate::context::{CallContext, EngineContext};
 use crate::error::NodeErrorKind;
 use crate::id::WaiterId;
-use crate::keys::Keys;
+use crate::keys::{KeyMask, Keys};
 use crate::nodes::mask::NodeMask;
 use crate::prelude::*;
 use crate::protocol::Reply;
@@ -124,10 +124,10 @@ impl RemoteWait {
         round_number: u32,
     ) -> bool {
         let mut queues = self.list_queues(context.engine, params, handle);
-        let refused = round.ballot().votes().iter().fold(0, |refused, vote| refused | vote.refused);
-        if queues.len() > 1 && refused != 0 {
+        let refused = round.ballot().votes().iter().fold(KeyMask::NONE, |refused, vote| refused | vote.refused);
+        if queues.len() > 1 && !refused.is_empty() {
             let mut indexes = 0..;
-            queues.retain(|_| indexes.next().is_some_and(|index: u32| refused >> index & 1 == 1));
+            queues.retain(|_| indexes.next().is_some_and(|index| refused.contains(index)));
         }
 
         // A queue may have moved to a node that sends no notifications.
@@ -164,7 +164,8 @@ impl RemoteWait {
         round: &Round,
     ) {
         // Partial grants to this call may have blocked the notified waiter, which then needs another notification.
-        let may_have_grants = round.lock().is_some() || round.ballot().votes().iter().any(|vote| vote.granted != 0);
+        let may_have_grants =
+            round.lock().is_some() || round.ballot().votes().iter().any(|vote| !vote.granted.is_empty());
         if core::mem::take(&mut self.is_queued) || may_have_grants {
             self.notify_heads(context, params, handle, Some(call));
         }
@@ -207,14 +208,14 @@ impl RemoteWait {
     /// at once.
     pub(super) fn yield_unused_keys(&self, context: &mut CallContext<'_>, keys: &Keys, round: &Round) {
         let votes = round.ballot().votes();
-        let granted = votes.iter().fold(0, |granted, vote| granted | vote.granted);
-        let refused = votes.iter().fold(0, |refused, vote| refused | vote.refused);
-        if !self.is_queued || refused == 0 {
+        let granted = votes.iter().fold(KeyMask::NONE, |granted, vote| granted | vote.granted);
+        let refused = votes.iter().fold(KeyMask::NONE, |refused, vote| refused | vote.refused);
+        if !self.is_queued || refused.is_empty() {
             return;
         }
 
-        let unused = granted & !refused;
-        for (_, key) in keys.iter_arcs().enumerate().filter(|(index, _)| unused >> index & 1 == 1) {
+        let unused = granted - refused;
+        for (_, key) in keys.iter_arcs().enumerate().filter(|(index, _)| unused.contains(*index)) {
             if let Some(node) = context.engine.subscribed_queue_node(self.client, &key) {
                 let waiter = context.engine.waiter_id(node, self.client, context.call);
                 context.engine.skip_if_late(node, key, waiter, round.sent_at());

@@ -178,7 +178,7 @@ impl Acquisition {
 
     /// Whether the call sleeps, and this node could not vote in its last round.
     pub(crate) fn missed_vote_of(&self, node: usize) -> bool {
-        let has_error = |tally: &Tally| tally.votes()[node].fault.is_some();
+        let has_error = |tally: &Tally| tally.votes()[node].error.is_some();
         self.is_asleep() && self.last_failed.as_ref().is_some_and(has_error)
     }
 
@@ -243,7 +243,7 @@ impl Acquisition {
         };
 
         // The queue's node may have granted the key, if the votes were split or the holder's key is missing there.
-        let had_granted = self.round.ballot().votes().get(node).is_some_and(|vote| vote.granted != 0);
+        let had_granted = self.round.ballot().votes().get(node).is_some_and(|vote| !vote.granted.is_empty());
         let Some(permit) = free_permit else { return self.wait_in_queue(context, ahead, remaining, had_granted) };
 
         self.permits.set_hint(permit);
@@ -308,7 +308,7 @@ impl Acquisition {
     /// Whether a node refused this key in the last round.
     fn was_refused(&self, key: &str) -> bool {
         let index = self.keys.iter().position(|requested| requested == key);
-        index.is_some_and(|index| self.round.ballot().votes().iter().any(|vote| vote.refused >> index & 1 == 1))
+        index.is_some_and(|index| self.round.ballot().votes().iter().any(|vote| vote.refused.contains(index)))
     }
 
     /// Checks the remote queues without beginning a round, and refreshes the call's entries.

@@ -46,7 +46,7 @@ impl Inspection {
     pub(crate) fn answer(&mut self, node: usize, reply: Reply) {
         self.found[node] = match reply {
             Reply::Holders(found) => found.into_iter().next(),
-            Reply::Voted { fault, .. } | Reply::TokensRejected { fault, .. } => fault.map(KeyState::Faulted),
+            Reply::Voted { error, .. } | Reply::TokensRejected { error, .. } => error.map(KeyState::Faulted),
             Reply::Revoked { .. }
             | Reply::Superseded { .. }
             | Reply::Notified { .. }

@@ -147,7 +147,7 @@ impl Engine {
         let sender = SlotKey { slot, generation };
 
         // An error may come from this process's end of the connection, so it does not show that the node is alive.
-        if !matches!(answer.reply, Reply::Voted { fault: Some(_), .. }) {
+        if !matches!(answer.reply, Reply::Voted { error: Some(_), .. }) {
             self.context.redlock.nodes.note_heard(node, self.context.redlock.now);
         }
 
@@ -275,7 +275,7 @@ impl Engine {
 
     /// If a client's mark has not reached the node, it is sent again before the next round, unless an ACL denies it.
     fn on_marked(&mut self, node: usize, client: ClientId, reply: &Reply) {
-        if let Reply::Voted { fault: Some(fault), .. } = reply
+        if let Reply::Voted { error: Some(fault), .. } = reply
             && !fault.is_permanent()
             && let Some(client) = self.context.clients.get_mut(usize::from(client))
         {
@@ -288,7 +288,7 @@ impl Engine {
         // An ACL may deny the record and allow locks, or the other way round.
         let is_denied = |fault: &NodeError| fault.code == NodeErrorKind::NoPerm;
         let (is_vote, refusal) = match &reply {
-            Reply::Voted { fault: Some(fault), .. } => (!is_denied(fault), Some(fault)),
+            Reply::Voted { error: Some(fault), .. } => (!is_denied(fault), Some(fault)),
             Reply::Membership(_) => (!self.context.nodes().refusal(node).is_some_and(is_denied), None),
             _ => (false, None),
         };
@@ -306,7 +306,7 @@ impl Engine {
                 Some(lists)
             }
             // The server will never keep a record for this user, for example because of an ACL.
-            Reply::Voted { fault: Some(fault), .. } if fault.is_permanent() => Some(Vec::new()),
+            Reply::Voted { error: Some(fault), .. } if fault.is_permanent() => Some(Vec::new()),
             _ => None,
         };
         let asked_at = membership.answered(node);

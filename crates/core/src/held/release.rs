@@ -5,6 +5,7 @@
 
 use crate::api::{ClientEventKind, LossReason, ReleaseResult};
 use crate::context::{EngineContext, OrphanedLock};
+use crate::keys::KeyMask;
 use crate::nodes::mask::NodeMask;
 use crate::protocol::{Reply, ReplyEnvelope, RequestKind};
 use crate::redlock::replication::{Comeback, ReplicatedLock};
@@ -75,7 +76,7 @@ impl Release {
             context.on_release_reply(node, &self.lock, &answer.reply);
         }
         match answer.reply.votes() {
-            Some((yes, no, None)) => self.record_reply(context, node, (yes, no)),
+            Some((granted, refused, None)) => self.record_reply(context, node, (granted, refused)),
             _ => self.record_error(node),
         }
         self.lock.on_reply(&mut context.redlock, node, answer);
@@ -84,7 +85,7 @@ impl Release {
 
     /// The node has said which keys it had. That is no proof if it was asked before, if the keys may have expired, or if they
     /// were still being restored.
-    fn record_reply(&mut self, context: &EngineContext, node: usize, (yes, no): (u64, u64)) {
+    fn record_reply(&mut self, context: &EngineContext, node: usize, (granted, refused): (KeyMask, KeyMask)) {
         let Some(waiter) = &mut self.waiter else { return };
         let is_proof = !self.lock.is_retry(node)
             && context.now() < self.lock.quorum_valid_until
@@ -92,22 +93,22 @@ impl Release {
         waiter.answered.insert(node);
         let Some(told) = &mut waiter.tally else { return };
         // A node that answers a release again names no key that it lacked.
-        let believed = if no == 0 {
-            u64::MAX
+        let believed = if refused.is_empty() {
+            self.lock.keys.mask()
         } else if is_proof {
-            0
+            KeyMask::NONE
         } else {
             self.lock.ballot.votes()[node].granted
         };
-        told.record(node, yes | believed, no, None);
+        told.record(node, granted | believed, refused, None);
     }
 
     /// The node has failed. If it never had the keys, nothing else can be expected of it.
     fn record_error(&mut self, node: usize) {
         if let Some(ReleaseCall { tally: Some(told), .. }) = &mut self.waiter
-            && self.lock.ballot.votes()[node].granted == 0
+            && self.lock.ballot.votes()[node].granted.is_empty()
         {
-            told.record(node, 0, 0, None);
+            told.record(node, KeyMask::NONE, KeyMask::NONE, None);
         }
     }
 

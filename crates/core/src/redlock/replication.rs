@@ -22,7 +22,7 @@ use core::time::Duration;
 
 use crate::error::{NodeError, NodeErrorKind};
 use crate::id::LockId;
-use crate::keys::Keys;
+use crate::keys::{KeyMask, Keys};
 use crate::nodes::mask::MAX_NODES;
 use crate::nodes::mask::NodeMask;
 use crate::platform::Platform;
@@ -213,7 +213,7 @@ impl ReplicatedLock {
             wish: Target::Held,
             maybe_held_on: NodeMask::default(),
             is_logged: false,
-            ballot: Tally::new(0, 0),
+            ballot: Tally::new(0, KeyMask::NONE),
             promises: Vec::new(),
             quorum_valid_until: Instant::ZERO,
             keep_until: None,
@@ -264,7 +264,7 @@ impl ReplicatedLock {
                 may_set_keys: true,
             };
             let mut promise = Progress {
-                valid_until: (vote.granted != 0).then_some(until),
+                valid_until: (!vote.granted.is_empty()).then_some(until),
                 in_flight: Some(asked).filter(|_| !vote.replied && self.maybe_held_on.contains(node)),
                 needs_repair: lacking.contains(node),
                 ..self.empty_progress()
@@ -556,7 +556,7 @@ impl ReplicatedLock {
     ) -> Option<ReplyEffect> {
         let promise = &mut self.promises[node];
         let asked = promise.in_flight.take_if(|asked| asked.kind == answer.request_id.kind)?;
-        let (yes, no, fault) = answer.reply.votes()?;
+        let (granted, refused, fault) = answer.reply.votes()?;
         let seq = match (self.wish, asked.kind) {
             (Target::Held, RequestKind::Lock { seq }) => seq,
             (Target::Released { .. }, _) => {
@@ -572,47 +572,47 @@ impl ReplicatedLock {
             _ if matches!(answer.reply, Reply::Superseded { .. }) => {
                 promise.continuity = Continuity::Excluded { after: self.seq };
                 promise.must_shorten = false;
-                0
+                KeyMask::NONE
             }
             // After a restart, a "no" means that the node had lost the keys, or has those of an earlier holder, whose release it
             // has missed. That holder soon repeats its release, and until then the mark shows that nobody else has been granted the
             // keys. After `restore_end`, or without a mark, the next "no" means that another process has them.
             (Continuity::Restoring { checks_mark }, None) => {
                 let may_be_stale =
-                    checks_mark && yes != all && context.nodes.restore_end(node).is_some_and(|end| asked.at < end);
+                    checks_mark && granted != all && context.nodes.restore_end(node).is_some_and(|end| asked.at < end);
                 if !may_be_stale {
                     promise.continuity = Continuity::Intact;
                     // The deciding request must not wait, since the server will soon grant locks again.
                     promise.backoff = Duration::ZERO;
                 }
-                had | yes
+                had | granted
             }
             (
                 Continuity::Restoring { .. },
                 Some(NodeError { code: NodeErrorKind::NoPerm | NodeErrorKind::KeyDenied, .. }),
             ) => {
                 promise.continuity = Continuity::Restoring { checks_mark: false };
-                (had | yes) & !no
+                (had | granted) - refused
             }
-            _ => (had | yes) & !no,
+            _ => (had | granted) - refused,
         };
-        self.ballot.record(node, has, all & !has, fault.clone());
-        if has & !had != 0 {
+        self.ballot.record(node, has, all - has, fault.clone());
+        if !(has - had).is_empty() {
             promise.held_since_seq = seq;
         }
         if fault.is_none() && asked.is_shortening {
             promise.must_shorten = false;
-            promise.needs_repair |= yes != all;
+            promise.needs_repair |= granted != all;
         } else if fault.is_none() {
             promise.needs_repair = answer.reply.recorded() != all || asked.until.is_none();
         }
         // A promise covers the keys that the node has, which may be only some if other clients have left theirs there.
-        if let Some(until) = asked.until.filter(|_| yes != 0 && yes == has) {
+        if let Some(until) = asked.until.filter(|_| !granted.is_empty() && granted == has) {
             // A later request never shortens a key's life while the lock is held.
             promise.valid_until = promise.valid_until.max(Some(until));
             promise.acked_seq = if asked.is_extension { seq } else { promise.acked_seq };
         }
-        if yes != all || asked.until.is_none() {
+        if granted != all || asked.until.is_none() {
             promise.schedule_retry(context, REPAIR_BACKOFF);
             if matches!(promise.continuity, Continuity::Restoring { .. })
                 && let Some(restore_end) = context.nodes.restore_end(node)
@@ -626,12 +626,12 @@ impl ReplicatedLock {
                 promise.next_send_at = Some(context.now);
             }
         }
-        let is_broken = had & !has != 0;
+        let is_broken = !(had - has).is_empty();
         promise.lost_key |= is_broken;
         context.note_round_trip(node, asked.at);
         // After the end of the promise, the keys may simply have expired.
         let has_lost_keys = is_broken && promise.valid_until.is_some_and(|until| context.now < until);
-        Some(ReplyEffect { seq, has_refused: no != 0, pause: promise.backoff, has_lost_keys })
+        Some(ReplyEffect { seq, has_refused: !refused.is_empty(), pause: promise.backoff, has_lost_keys })
     }
 
     /// Until when a quorum keeps each key. Only nodes count that have had them since before this request.
@@ -641,8 +641,7 @@ impl ReplicatedLock {
         let until = |key: usize| {
             let mut ends = [None; MAX_NODES];
             for (node, (promise, vote)) in self.promises.iter().zip(self.ballot.votes()).enumerate() {
-                if vote.granted >> key & 1 == 1 && promise.held_since_seq < before && !context.nodes.is_duplicate(node)
-                {
+                if vote.granted.contains(key) && promise.held_since_seq < before && !context.nodes.is_duplicate(node) {
                     ends[node] = promise.valid_until;
                 }
             }
@@ -656,7 +655,7 @@ impl ReplicatedLock {
     pub(crate) fn is_extended(&self, context: &RedlockContext, seq: u32) -> bool {
         let has_quorum = |key: usize| {
             let has_confirmed = |node: &usize| {
-                let has_key = self.ballot.votes()[*node].granted >> key & 1 == 1;
+                let has_key = self.ballot.votes()[*node].granted.contains(key);
                 has_key && self.promises[*node].acked_seq >= seq && !context.nodes.is_duplicate(*node)
             };
             (0..self.promises.len()).filter(has_confirmed).count() >= context.quorum()

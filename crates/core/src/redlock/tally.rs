@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use crate::api::AcquireFailure;
 use crate::error::{NodeError, NodeErrorKind};
+use crate::keys::KeyMask;
 use crate::nodes::mask::NodeMask;
 use crate::prelude::*;
 use crate::protocol::KeyState;
@@ -11,14 +12,14 @@ use crate::time::Instant;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Vote {
-    /// One bit for each key that the node granted, or still keeps for this lease.
-    pub(crate) granted: u64,
-    /// One bit for each key that the node refused.
-    pub(crate) refused: u64,
-    /// One bit for each key that the node granted, and whose tokens it recorded if there were any.
-    pub(crate) tokens_recorded: u64,
+    /// The keys that the node granted, or still keeps for this lease.
+    pub(crate) granted: KeyMask,
+    /// The keys that the node refused.
+    pub(crate) refused: KeyMask,
+    /// The keys that the node granted, and whose tokens it recorded if there were any.
+    pub(crate) tokens_recorded: KeyMask,
     pub(crate) replied: bool,
-    pub(crate) fault: Option<NodeError>,
+    pub(crate) error: Option<NodeError>,
     /// What the node said about the keys after its refusal, and when. Boxed, since the votes of a lease have none.
     pub(crate) holders: Option<Box<(Instant, Vec<KeyState>)>>,
 }
@@ -27,11 +28,11 @@ impl Vote {
     /// When all keys are free on this node: the origin of the clock if they are free already, and `None` if that is
     /// unknown.
     fn free_at(&self) -> Option<Instant> {
-        if self.fault.is_some() {
+        if self.error.is_some() {
             return None;
         }
         let Some((read_at, states)) = self.holders.as_deref() else {
-            let is_free = self.replied && self.refused == 0;
+            let is_free = self.replied && self.refused.is_empty();
             return is_free.then_some(Instant::ZERO);
         };
 
@@ -56,8 +57,8 @@ impl Vote {
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Tally {
-    /// One bit for each key.
-    pub(crate) all_keys: u64,
+    /// All keys of the lock.
+    pub(crate) all_keys: KeyMask,
     pub(crate) votes: Box<[Vote]>,
     /// If too few nodes have voted, in this round and those before it: when the first of them began.
     pub(crate) unavailable_since: Option<Instant>,
@@ -74,30 +75,32 @@ pub(crate) enum VoteResult {
 }
 
 impl Tally {
-    pub(crate) fn new(nodes: usize, all: u64) -> Self {
+    pub(crate) fn new(nodes: usize, all: KeyMask) -> Self {
         Self { all_keys: all, votes: vec![Vote::default(); nodes].into(), ..Self::default() }
     }
 
-    pub(crate) fn record(&mut self, node: usize, yes: u64, no: u64, fault: Option<NodeError>) {
+    pub(crate) fn record(&mut self, node: usize, granted: KeyMask, refused: KeyMask, error: Option<NodeError>) {
         let vote = &mut self.votes[node];
-        vote.granted = yes & self.all_keys;
-        vote.refused = no & self.all_keys & !yes;
+        vote.granted = granted & self.all_keys;
+        vote.refused = (refused & self.all_keys) - granted;
         vote.replied = true;
-        vote.fault = fault;
+        vote.error = error;
     }
 
     /// Takes the votes of these nodes away. `fault` says why a node does not vote.
     pub(crate) fn exclude<'a>(&mut self, fault: impl Fn(usize) -> Option<&'a NodeError>) {
-        for (node, vote) in self.votes.iter_mut().enumerate().filter(|(_, vote)| vote.granted != 0) {
+        for (node, vote) in self.votes.iter_mut().enumerate().filter(|(_, vote)| !vote.granted.is_empty()) {
             if let Some(fault) = fault(node) {
-                (vote.granted, vote.fault) = (0, Some(fault.clone()));
+                vote.granted = KeyMask::NONE;
+                vote.error = Some(fault.clone());
             }
         }
     }
 
     /// Keeps the votes of nodes that refused the lock or failed. The others are asked again.
     pub(crate) fn refusals_only(&self) -> Self {
-        let against = |vote: &Vote| if vote.replied && vote.granted == 0 { vote.clone() } else { Vote::default() };
+        let against =
+            |vote: &Vote| if vote.replied && vote.granted.is_empty() { vote.clone() } else { Vote::default() };
         Self { all_keys: self.all_keys, votes: self.votes.iter().map(against).collect(), ..Self::default() }
     }
 
@@ -119,7 +122,7 @@ impl Tally {
     pub(crate) fn time_out(&mut self) {
         for vote in self.votes.iter_mut().filter(|vote| !vote.replied) {
             vote.replied = true;
-            vote.fault = Some(NodeError::timeout());
+            vote.error = Some(NodeError::timeout());
         }
     }
 
@@ -127,12 +130,9 @@ impl Tally {
     pub(crate) fn result(&self, quorum: usize) -> VoteResult {
         let spare = self.votes.len() - quorum;
         let mut granted = true;
-        let mut keys = self.all_keys;
-        while keys != 0 {
-            let key = keys & keys.wrapping_neg();
-            keys ^= key;
-            let yes = self.votes.iter().filter(|vote| vote.granted & key != 0).count();
-            let against = self.votes.iter().filter(|vote| vote.replied && vote.granted & key == 0).count();
+        for key in self.all_keys.iter() {
+            let yes = self.votes.iter().filter(|vote| vote.granted.contains(key)).count();
+            let against = self.votes.iter().filter(|vote| vote.replied && !vote.granted.contains(key)).count();
             if against > spare {
                 return VoteResult::Rejected;
             }
@@ -144,13 +144,13 @@ impl Tally {
     /// What the count means while processes with another list of nodes hold locks: one refusal decides, and every node that
     /// is up must have answered.
     pub(crate) fn unanimous_result(&self, count: VoteResult, is_down: impl Fn(usize) -> bool) -> VoteResult {
-        let is_silent = |(node, vote): &(usize, &Vote)| match &vote.fault {
+        let is_silent = |(node, vote): &(usize, &Vote)| match &vote.error {
             Some(fault) => fault.code == NodeErrorKind::Timeout && !is_down(*node),
             None => !vote.replied && !is_down(*node),
         };
         let mut silent = self.votes.iter().enumerate().filter(is_silent);
         match (count, silent.next()) {
-            _ if self.votes.iter().any(|vote| vote.refused != 0) => VoteResult::Rejected,
+            _ if self.votes.iter().any(|vote| !vote.refused.is_empty()) => VoteResult::Rejected,
             (VoteResult::Granted, Some((_, vote))) if vote.replied => VoteResult::Rejected,
             (VoteResult::Granted, Some(_)) => VoteResult::Pending,
             (count, _) => count,
@@ -159,7 +159,7 @@ impl Tally {
 
     /// The nodes that recorded the tokens of a key.
     pub(crate) fn nodes_with_tokens(&self) -> NodeMask {
-        self.nodes(|vote| vote.tokens_recorded != 0)
+        self.nodes(|vote| !vote.tokens_recorded.is_empty())
     }
 
     /// Whether a node has not answered yet.
@@ -177,20 +177,17 @@ impl Tally {
         self.fewest(|vote| vote.granted)
     }
 
-    fn fewest(&self, keys_of: impl Fn(&Vote) -> u64) -> usize {
-        let mut keys = self.all_keys;
+    fn fewest(&self, keys_of: impl Fn(&Vote) -> KeyMask) -> usize {
         let mut fewest = self.votes.len();
-        while keys != 0 {
-            let key = keys & keys.wrapping_neg();
-            keys ^= key;
-            fewest = fewest.min(self.votes.iter().filter(|vote| keys_of(vote) & key != 0).count());
+        for key in self.all_keys.iter() {
+            fewest = fewest.min(self.votes.iter().filter(|vote| keys_of(vote).contains(key)).count());
         }
         fewest
     }
 
     /// Whether too many nodes had faults, or other holders had the keys.
     pub(crate) fn failure_kind(&self, quorum: usize) -> AcquireFailure {
-        let faulted = self.votes.iter().filter(|vote| vote.fault.is_some()).count();
+        let faulted = self.votes.iter().filter(|vote| vote.error.is_some()).count();
         if faulted > self.votes.len() - quorum { AcquireFailure::Unavailable } else { AcquireFailure::Contended }
     }
 
@@ -198,13 +195,12 @@ impl Tally {
     /// enough that one node has such a key.
     pub(crate) fn is_foreign(&self, quorum: usize, gives_way: bool) -> bool {
         let spare = if gives_way { 0 } else { self.votes.len() - quorum };
-        let faulted = self.votes.iter().filter(|vote| vote.fault.is_some()).count();
+        let faulted = self.votes.iter().filter(|vote| vote.error.is_some()).count();
         let is_foreign = |key| {
             let foreign = self.votes.iter().filter(|vote| vote.is_foreign(key)).count();
             foreign > 0 && foreign + faulted > spare
         };
-        self.failure_kind(quorum) == AcquireFailure::Contended
-            && (0..self.all_keys.count_ones() as usize).any(is_foreign)
+        self.failure_kind(quorum) == AcquireFailure::Contended && self.all_keys.iter().any(is_foreign)
     }
 
     /// Notes who holds the keys on a node. Keys that the node granted to this call count as free: the call gives them
@@ -212,7 +208,7 @@ impl Tally {
     pub(crate) fn record_holders(&mut self, node: usize, now: Instant, mut found: Vec<KeyState>) {
         let granted = self.votes[node].granted;
         for (index, holding) in found.iter_mut().enumerate() {
-            if granted >> index & 1 == 1 {
+            if granted.contains(index) {
                 *holding = KeyState::Free;
             }
         }
@@ -234,13 +230,13 @@ impl Tally {
 
     /// Whether a quorum of nodes has said who holds the keys. If fewer nodes can answer, whether all of these have.
     pub(crate) fn has_quorum_of_holders(&self, quorum: usize) -> bool {
-        let able = self.votes.iter().filter(|vote| vote.fault.is_none()).count();
+        let able = self.votes.iter().filter(|vote| vote.error.is_none()).count();
         self.votes.iter().filter(|vote| vote.holders.is_some()).count() >= quorum.min(able)
     }
 
     /// Whether each node that refused has also said who holds the keys.
     pub(crate) fn has_all_holders(&self) -> bool {
-        self.votes.iter().all(|vote| vote.refused == 0 || vote.holders.is_some())
+        self.votes.iter().all(|vote| vote.refused.is_empty() || vote.holders.is_some())
     }
 
     /// When the keys will have expired on a quorum: the quorum-th smallest expiry. `None` if that is unknown, never or
@@ -267,13 +263,13 @@ mod tests {
             for quorum in nodes / 2 + 1..=nodes {
                 for outcome in 0..4usize.pow(u32::try_from(nodes).unwrap()) {
                     let digits: Vec<usize> = (0..nodes).map(|node| outcome >> (2 * node) & 3).collect();
-                    let mut ballot = Tally::new(nodes, 1);
+                    let mut ballot = Tally::new(nodes, KeyMask::FIRST);
                     for (node, digit) in digits.iter().enumerate() {
                         match digit {
                             0 => {}
-                            1 => ballot.record(node, 1, 0, None),
-                            2 => ballot.record(node, 0, 1, None),
-                            _ => ballot.record(node, 0, 0, fault()),
+                            1 => ballot.record(node, KeyMask::FIRST, KeyMask::NONE, None),
+                            2 => ballot.record(node, KeyMask::NONE, KeyMask::FIRST, None),
+                            _ => ballot.record(node, KeyMask::NONE, KeyMask::NONE, fault()),
                         }
                     }
                     let of = |kind: usize| digits.iter().filter(|digit| **digit == kind).count();
@@ -296,14 +292,14 @@ mod tests {
 
     #[test]
     fn each_key_needs_its_own_quorum() {
-        let mut ballot = Tally::new(3, 0b11);
-        ballot.record(0, 0b11, 0, None);
-        ballot.record(1, 0b01, 0b10, None);
+        let mut ballot = Tally::new(3, KeyMask::from_bits(0b11));
+        ballot.record(0, KeyMask::from_bits(0b11), KeyMask::NONE, None);
+        ballot.record(1, KeyMask::FIRST, KeyMask::from_bits(0b10), None);
         assert_eq!(ballot.result(2), VoteResult::Pending);
         assert_eq!(ballot.fewest_yes(), 1);
-        ballot.record(2, 0b10, 0b01, None);
+        ballot.record(2, KeyMask::from_bits(0b10), KeyMask::FIRST, None);
         assert_eq!(ballot.result(2), VoteResult::Granted);
-        ballot.record(2, 0b01, 0b10, None);
+        ballot.record(2, KeyMask::FIRST, KeyMask::from_bits(0b10), None);
         assert_eq!(ballot.result(2), VoteResult::Rejected);
     }
 
@@ -324,19 +320,24 @@ mod tests {
             ("fxx", true, false),
             ("...", true, false),
         ] {
-            let mut ballot = Tally::new(3, 0b11);
+            let mut ballot = Tally::new(3, KeyMask::from_bits(0b11));
             for (node, word) in nodes.chars().enumerate() {
-                ballot.record(node, 0, if word == 'x' { 0 } else { 0b11 }, fault().filter(|_| word == 'x'));
+                ballot.record(
+                    node,
+                    KeyMask::NONE,
+                    if word == 'x' { KeyMask::NONE } else { KeyMask::from_bits(0b11) },
+                    fault().filter(|_| word == 'x'),
+                );
                 if word == 'f' {
                     ballot.record_holders(node, Instant::ZERO, vec![KeyState::Free, foreign()]);
                 }
             }
             assert_eq!(ballot.is_foreign(2, gives_way), expected, "{nodes}");
         }
-        let mut ballot = Tally::new(3, 0b11);
+        let mut ballot = Tally::new(3, KeyMask::from_bits(0b11));
         for (node, found) in [vec![KeyState::Free, foreign()], vec![foreign(), KeyState::Free]].into_iter().enumerate()
         {
-            ballot.record(node, 0, 0b11, None);
+            ballot.record(node, KeyMask::NONE, KeyMask::from_bits(0b11), None);
             ballot.record_holders(node, Instant::ZERO, found);
         }
         assert!(!ballot.is_foreign(2, false), "each key has two nodes left");
@@ -346,9 +347,9 @@ mod tests {
     fn free_at_is_the_quorum_th_smallest_expiry() {
         let now = Instant::from_nanos(1_000);
         let held = |ms| vec![KeyState::Held { value: "x".into(), remaining: Duration::from_millis(ms) }];
-        let mut ballot = Tally::new(3, 1);
+        let mut ballot = Tally::new(3, KeyMask::FIRST);
         for node in 0..3 {
-            ballot.record(node, 0, 1, None);
+            ballot.record(node, KeyMask::NONE, KeyMask::FIRST, None);
         }
         assert_eq!(ballot.free_at(2), None);
         ballot.record_holders(0, now, held(90));
@@ -357,16 +358,16 @@ mod tests {
         assert_eq!(ballot.free_at(2), Some(now + Duration::from_millis(60)));
         ballot.record_holders(1, now, vec![foreign()]);
         assert_eq!(ballot.free_at(2), Some(now + Duration::from_millis(90)));
-        ballot.record(2, 0, 0, fault());
+        ballot.record(2, KeyMask::NONE, KeyMask::NONE, fault());
         assert_eq!(ballot.free_at(2), None);
         assert_eq!(ballot.free_at(1), Some(now + Duration::from_millis(90)));
     }
 
     #[test]
     fn a_split_vote_has_no_expiry_to_wait_for() {
-        let mut ballot = Tally::new(3, 1);
-        ballot.record(0, 1, 0, None);
-        ballot.record(1, 0, 1, None);
+        let mut ballot = Tally::new(3, KeyMask::FIRST);
+        ballot.record(0, KeyMask::FIRST, KeyMask::NONE, None);
+        ballot.record(1, KeyMask::NONE, KeyMask::FIRST, None);
         ballot.record_holders(1, Instant::from_nanos(5), vec![KeyState::Free]);
         assert_eq!(ballot.free_at(2), None);
         assert_eq!(ballot.failure_kind(2), AcquireFailure::Contended);

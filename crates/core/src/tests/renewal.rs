@@ -2,8 +2,8 @@
 
 use super::fixture::{Fixture, call, config, ms};
 use crate::{
-    AcquireFailure, AcquireParams, ClientEventKind, Command, Config, Event, LockId, LossReason, Reply, ReplyEnvelope,
-    RetryPolicy, Slot,
+    AcquireFailure, AcquireParams, ClientEventKind, Command, Config, Event, KeyMask, LockId, LossReason, Reply,
+    ReplyEnvelope, RetryPolicy, Slot,
 };
 
 fn renewed(ttl: u64) -> AcquireParams {
@@ -279,7 +279,7 @@ fn a_renewal_finds_that_an_operator_has_taken_the_lock_away() {
     script.advance(ms(330));
     for node in 0..2 {
         assert_eq!(lost(&mut script, slot), None);
-        let reply = Reply::Revoked { yes: 0, no: 1 };
+        let reply = Reply::Revoked { granted: KeyMask::NONE, refused: KeyMask::FIRST };
         let request_id = script.take(node)[0].request_id;
         script.step(Event::Reply { node, answer: ReplyEnvelope { request_id, reply } });
     }
@@ -314,7 +314,7 @@ fn a_node_that_gets_the_key_during_a_renewal_does_not_confirm_it() {
     let before = script.remaining(slot);
     for _ in 0..2 {
         script.execute(0, &fill[0]);
-        let granted = Reply::Voted { yes: 1, no: 0, fault: None };
+        let granted = Reply::Voted { granted: KeyMask::FIRST, refused: KeyMask::NONE, error: None };
         let answer = ReplyEnvelope { request_id: fill[0].request_id, reply: granted };
         script.step(Event::Reply { node: 0, answer });
     }

@@ -1,6 +1,6 @@
 //! Reads what a server answers to a group, for each of its requests.
 
-use quorlock_core::{Command, Reply, ReplyEnvelope, Request};
+use quorlock_core::{Command, KeyMask, Reply, ReplyEnvelope, Request};
 use redis::Value;
 
 use super::coalesce::{is_single_eval, key_count, replies_with_array, share_of};
@@ -63,10 +63,10 @@ pub(crate) fn read(
         let (own, others) = rest.split_at(count.min(rest.len()));
         rest = others;
         let mut reply = command::decode(request, own);
-        if let (true, Reply::Voted { no, .. } | Reply::Notified { no, .. }) =
+        if let (true, Reply::Voted { refused, .. } | Reply::Notified { refused, .. }) =
             (mode.is_resend && request.command.is_release(), &mut reply)
         {
-            *no = 0;
+            *refused = KeyMask::NONE;
         }
         answers.push(ReplyEnvelope { request_id: request.request_id, reply });
     }
@@ -116,8 +116,8 @@ mod tests {
         redis::parse_redis_value(format!("-{line}\r\n").as_bytes()).unwrap()
     }
 
-    const YES: Reply = Reply::Voted { yes: 1, no: 0, fault: None };
-    const NO: Reply = Reply::Voted { yes: 0, no: 1, fault: None };
+    const YES: Reply = Reply::Voted { granted: KeyMask::FIRST, refused: KeyMask::NONE, error: None };
+    const NO: Reply = Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::FIRST, error: None };
 
     #[test]
     fn requests_with_separate_calls_have_one_value_each() {
@@ -129,7 +129,7 @@ mod tests {
     fn a_release_that_was_sent_before_does_not_tell_that_the_key_was_gone() {
         let again = SendMode { is_resend: true, ..HASH };
         let group = ["k", "l"].map(|key| request(Command::Release, Keys::one(key)));
-        let nothing = Reply::Voted { yes: 0, no: 0, fault: None };
+        let nothing = Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: None };
         assert_eq!(read_all(&group, again, &[Value::Int(1), Value::Int(0)]), Ok(vec![YES, nothing]));
         let extension = [request(PROLONG, Keys::one("k"))];
         assert_eq!(read_all(&extension, again, &[Value::Int(0)]), Ok(vec![NO]));
@@ -139,7 +139,14 @@ mod tests {
     fn every_key_has_its_own_bit() {
         let keys = Keys::many(vec!["a".into(), "b".into(), "c".into()]);
         let replies = read_all(&[request(ACQUIRE, keys)], HASH, &[Value::Okay, Value::Nil, Value::Okay]);
-        assert_eq!(replies, Ok(vec![Reply::Voted { yes: 0b101, no: 0b010, fault: None }]));
+        assert_eq!(
+            replies,
+            Ok(vec![Reply::Voted {
+                granted: KeyMask::from_bits(0b101),
+                refused: KeyMask::from_bits(0b010),
+                error: None
+            }])
+        );
     }
 
     #[test]
@@ -147,20 +154,23 @@ mod tests {
         let pair = Keys::many(vec!["a".into(), "b".into()]);
         let group = [request(PROLONG, Keys::one("k")), request(PROLONG, pair), request(PROLONG, Keys::one("l"))];
         let values = [Value::Array([1, 0, 1, 0].map(Value::Int).to_vec())];
-        let two = Reply::Voted { yes: 0b10, no: 0b01, fault: None };
+        let two = Reply::Voted { granted: KeyMask::from_bits(0b10), refused: KeyMask::FIRST, error: None };
         assert_eq!(read_all(&group, HASH, &values), Ok(vec![YES, two, NO]));
     }
 
     #[test]
     fn an_extension_says_that_an_operator_has_taken_the_lock_away() {
-        let revoked = Reply::Revoked { yes: 0, no: 1 };
+        let revoked = Reply::Revoked { granted: KeyMask::NONE, refused: KeyMask::FIRST };
         assert_eq!(read_all(&[request(PROLONG, Keys::one("k"))], HASH, &[Value::Int(-1)]), Ok(vec![revoked.clone()]));
         let numbered =
             Request { tokens: Some(quorlock_core::TokenRange::starting_at(1000)), ..request(NUMBER, Keys::one("k")) };
         assert_eq!(read_all(&[numbered], HASH, &[Value::Array(vec![Value::Int(-1)])]), Ok(vec![revoked]));
         let pair = [request(PROLONG, Keys::many(vec!["a".into(), "b".into()]))];
         let fault = read_all(&pair, HASH, &[Value::Int(-1), error("NOPERM no")]).unwrap();
-        assert!(matches!(fault[..], [Reply::Voted { yes: 0, no: 0b01, fault: Some(_) }]), "{fault:?}");
+        assert!(
+            matches!(fault[..], [Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::FIRST, error: Some(_) }]),
+            "{fault:?}"
+        );
     }
 
     #[test]
@@ -172,14 +182,14 @@ mod tests {
     #[test]
     fn a_release_says_whether_the_next_one_was_called() {
         let [text, called] = [Value::BulkString(WAITER.to_string().into()), Value::Int(1)];
-        let reply = Reply::Notified { yes: 1, no: 0, waiters: vec![(0, WAITER)] };
+        let reply = Reply::Notified { granted: KeyMask::FIRST, refused: KeyMask::NONE, waiters: vec![(0, WAITER)] };
         let group = ["k", "l", "m"]
             .map(|key| Request { queue_action: QueueAction::NotifyNext, ..request(Command::Release, Keys::one(key)) });
         assert_eq!(read_all(&group[..1], HASH, std::slice::from_ref(&text)), Ok(vec![reply.clone()]));
         let values = [Value::Array(vec![called, text.clone(), Value::Int(0)])];
         assert_eq!(read_all(&group, HASH, &values), Ok(vec![YES, reply, NO]));
         let plain = [request(Command::Release, Keys::one("k"))];
-        assert!(matches!(read_all(&plain, HASH, &[text]).as_deref(), Ok([Reply::Voted { fault: Some(_), .. }])));
+        assert!(matches!(read_all(&plain, HASH, &[text]).as_deref(), Ok([Reply::Voted { error: Some(_), .. }])));
     }
 
     #[test]
@@ -195,7 +205,7 @@ mod tests {
         let keys = Keys::many(vec!["a".into(), "b".into()]);
         let group = [Request { queue_action: QueueAction::NotifyNext, ..request(Command::Release, keys) }];
         let repeat = read_all(&group, HASH, &[Value::Int(1), error("NOPERM no")]).unwrap_err();
-        let reply = Reply::Voted { yes: 0b10, no: 0, fault: None };
+        let reply = Reply::Voted { granted: KeyMask::from_bits(0b10), refused: KeyMask::NONE, error: None };
         assert_eq!(read_all(&group, repeat, &[Value::Int(0), Value::Int(1)]), Ok(vec![reply]));
     }
 
@@ -212,7 +222,10 @@ mod tests {
         assert_eq!(read(&[3, 0, 70]), entered(None, Duration::from_millis(70)));
         assert_eq!(read(&[3, 0, -1]), entered(None, Duration::MAX));
         for wrong in [&[-1, 0, 0][..], &[3, 3, 0], &[3, -1, 0], &[3, 0]] {
-            assert!(matches!(read(wrong), Reply::Voted { yes: 0, no: 0, fault: Some(_) }), "{wrong:?}");
+            assert!(
+                matches!(read(wrong), Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_) }),
+                "{wrong:?}"
+            );
         }
     }
 
@@ -226,7 +239,10 @@ mod tests {
         assert_eq!(read_all(&group[..1], alone, &unknown), Err(SendMode { send_source: true, ..alone }));
         // The call is not repeated a third time, whatever the server answers.
         let last = read_all(&group[..1], SendMode { send_source: true, ..alone }, &unknown);
-        assert!(matches!(last.as_deref(), Ok([Reply::Voted { yes: 0, no: 0, fault: Some(_) }])));
+        assert!(matches!(
+            last.as_deref(),
+            Ok([Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_) }])
+        ));
     }
 
     #[test]
@@ -234,7 +250,10 @@ mod tests {
         let group = ["k", "l", "m"].map(|key| request(Command::Release, Keys::one(key)));
         for values in [&[Value::Array(vec![Value::Int(1)])][..], &[Value::Int(0)], &[]] {
             for reply in read_all(&group, HASH, values).unwrap() {
-                assert!(matches!(reply, Reply::Voted { yes: 0, no: 0, fault: Some(_) }), "{reply:?}");
+                assert!(
+                    matches!(reply, Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_) }),
+                    "{reply:?}"
+                );
             }
         }
     }
@@ -249,7 +268,7 @@ mod tests {
         let alone = SendMode { unbatched: true, ..HASH };
         let is_fault = |group: &[Request], mode, values: &[Value]| {
             let replies = read_all(group, mode, values).unwrap();
-            matches!(&replies[..], [Reply::Voted { yes: 0, no: 0, fault: Some(fault) }] if fault.code == NodeErrorKind::Protocol)
+            matches!(&replies[..], [Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(fault) }] if fault.code == NodeErrorKind::Protocol)
         };
         for mode in [HASH, alone] {
             assert_eq!(read_all(&fenced(ACQUIRE), mode, &list(Value::Int(1))), Ok(vec![YES]));
@@ -278,8 +297,11 @@ mod tests {
                 assert!(!fit(command.clone(), value));
                 let group = [request(command.clone(), Keys::one("k"))];
                 let replies = read_all(&group, HASH, std::slice::from_ref(value)).unwrap();
-                let [Reply::Voted { yes, no, fault }] = &replies[..] else { panic!("a vote was expected") };
-                assert_eq!((*yes, *no, fault.as_ref().map(|fault| fault.code)), (0, 0, Some(NodeErrorKind::Protocol)));
+                let [Reply::Voted { granted, refused, error }] = &replies[..] else { panic!("a vote was expected") };
+                assert_eq!(
+                    (*granted, *refused, error.as_ref().map(|error| error.code)),
+                    (KeyMask::NONE, KeyMask::NONE, Some(NodeErrorKind::Protocol))
+                );
             }
         }
     }

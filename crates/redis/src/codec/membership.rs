@@ -228,7 +228,7 @@ mod tests {
     fn an_error_or_a_strange_answer_is_a_fault() {
         let refused = redis::parse_redis_value(b"-NOPERM no\r\n").unwrap();
         let code = |values: &[Value]| match read(&request(), values) {
-            Reply::Voted { fault: Some(fault), .. } => fault.code,
+            Reply::Voted { error: Some(fault), .. } => fault.code,
             other => panic!("{other:?}"),
         };
         let others = [Value::Int(1), Value::Int(1), Value::Array(vec![]), Value::Int(-2), Value::Nil];

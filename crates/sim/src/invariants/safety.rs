@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorlock_core::{
-    AcquireFailure, Command, Config, FailureReport, Instant, LockId, NodeErrorKind, Reply, RequestKind, RestartGuard,
-    VoteReport,
+    AcquireFailure, Command, Config, FailureReport, Instant, KeyMask, LockId, NodeErrorKind, Reply, RequestKind,
+    RestartGuard, VoteReport,
 };
 
 use crate::clock::{MS, SECOND, Time};
@@ -268,7 +268,7 @@ impl Simulation {
 
     /// `loss_detected`: when too few nodes still have the key for a quorum, the holder must know at once that the lock is lost.
     pub(crate) fn check_loss_detected(&mut self, process: usize, node: usize, sent: &Sent, reply: &Reply) {
-        let Reply::Voted { no: 1, .. } = reply else { return };
+        let Reply::Voted { refused: KeyMask::FIRST, .. } = reply else { return };
         let Config { node_count: nodes, quorum, .. } = self.plan.process_config(process);
         let spare = nodes - quorum;
         let (Command::Extend { .. } | Command::RecordTokens { .. }) = sent.command else { return };

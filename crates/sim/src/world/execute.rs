@@ -33,7 +33,7 @@ impl Simulation {
         });
         match request.command {
             Command::Acquire { .. } | Command::Shared(SharedCommand::Acquire { .. })
-                if reply.votes().is_some_and(|(yes, ..)| yes != 0) =>
+                if reply.votes().is_some_and(|(granted, ..)| !granted.is_empty()) =>
             {
                 self.servers[server].granted.extend(request.keys.iter_arcs().map(|key| (key.clone(), now)));
                 self.servers[server].sets += 1;
