@@ -10,7 +10,7 @@ use crate::keys::Keys;
 use crate::mode::LockMode;
 use crate::nodes::status::NodeStatus;
 use crate::prelude::*;
-use crate::protocol::{KeyState, Notification, ReplyEnvelope};
+use crate::protocol::{KeyState, NotALockReason, Notification, ReplyEnvelope};
 
 // Events and notices: everything else that goes in and out.
 
@@ -203,7 +203,7 @@ pub enum VoteReport {
         key: Option<usize>,
         remaining: Option<Duration>,
         /// What the key holds, if it is no lock.
-        foreign: Option<&'static str>,
+        foreign: Option<NotALockReason>,
     },
     /// The node was asked to extend a lock, and has lost its key.
     KeyMissing,

@@ -12,8 +12,8 @@ use crate::keys::Keys;
 use crate::membership::record::MembershipRecord;
 use crate::prelude::*;
 use crate::protocol::{
-    ANOTHER_TYPE, Command, INTENT_KEY_SUFFIX, KeyReply, KeyState, MembershipReply, NEVER_EXPIRES, QueueAction,
-    QueueStatus, Reply, Request, SharedCommand, TokenRejection,
+    Command, INTENT_KEY_SUFFIX, KeyReply, KeyState, MembershipReply, NotALockReason, QueueAction, QueueStatus, Reply,
+    Request, SharedCommand, TokenRejection,
 };
 use crate::queue::local::parse_permit_key;
 
@@ -498,10 +498,10 @@ impl MemoryServer {
                 return KeyState::Held { value, remaining };
             }
             StoredValue::Text(text) => text,
-            StoredValue::List => return KeyState::NotALock(ANOTHER_TYPE),
+            StoredValue::List => return KeyState::NotALock(NotALockReason::WrongType),
         };
         match expiry {
-            None => KeyState::NotALock(NEVER_EXPIRES),
+            None => KeyState::NotALock(NotALockReason::NoExpiry),
             Some(expiry) => KeyState::Held { value: value.into(), remaining: left(wall, *expiry) },
         }
     }

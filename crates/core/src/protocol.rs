@@ -1,6 +1,7 @@
 //! What goes into the engine and what comes out of it: events, requests and replies, notices.
 
 use alloc::sync::Arc;
+use core::fmt;
 use core::time::Duration;
 
 use crate::api::ClientId;
@@ -270,13 +271,30 @@ pub enum KeyState {
         remaining: Duration,
     },
     /// No lock client wrote this value.
-    NotALock(&'static str),
+    NotALock(NotALockReason),
     Faulted(NodeError),
 }
 
-/// What a key holds that is no lock, in words for people. The text itself may be secret.
-pub const ANOTHER_TYPE: &str = "the key holds another type of value than a lock";
-pub const NEVER_EXPIRES: &str = "the key holds a text that never expires";
+/// Why the value under a key cannot be a lock, which is always a string with an expiry.
+///
+/// Such a value usually means that the lock's key collides with the application's data. `Display` gives the text that
+/// users see. It never quotes the value, which may be a secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum NotALockReason {
+    /// The value is not a string, but for example a list or a hash.
+    WrongType,
+    /// The value is a string that never expires.
+    NoExpiry,
+}
+
+impl fmt::Display for NotALockReason {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::WrongType => "the key holds another type of value than a lock",
+            Self::NoExpiry => "the key holds a text that never expires",
+        })
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {

@@ -304,7 +304,7 @@ mod tests {
     }
 
     fn foreign() -> KeyState {
-        KeyState::NotALock(crate::ANOTHER_TYPE)
+        KeyState::NotALock(crate::NotALockReason::WrongType)
     }
 
     /// Each character is one node: `f` has something else than a lock under the second key, `x` faulted, `.` refused.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorlock_core::{
-    ANOTHER_TYPE, ChannelId, Command, INTENT_KEY_SUFFIX, KeyReply, KeyState, MEMBERSHIP_TTL, NEVER_EXPIRES, NodeError,
-    NodeErrorKind, QueueAction, QueueStatus, Reply, Request, SharedCommand, WaiterId, parse_permit_key,
+    ChannelId, Command, INTENT_KEY_SUFFIX, KeyReply, KeyState, MEMBERSHIP_TTL, NodeError, NodeErrorKind,
+    NotALockReason, QueueAction, QueueStatus, Reply, Request, SharedCommand, WaiterId, parse_permit_key,
 };
 use redis::{Cmd, Pipeline, Value};
 
@@ -209,10 +209,10 @@ fn decode_queue_status(places: usize, told: &[Value]) -> Option<QueueStatus> {
 
 fn decode_key_state(values: &[Value]) -> KeyState {
     match values {
-        [Value::ServerError(error), _] if error.code() == "WRONGTYPE" => KeyState::NotALock(ANOTHER_TYPE),
+        [Value::ServerError(error), _] if error.code() == "WRONGTYPE" => KeyState::NotALock(NotALockReason::WrongType),
         [Value::ServerError(error), _] | [_, Value::ServerError(error)] => KeyState::Faulted(error::from_server(error)),
         [_, Value::Int(-2)] => KeyState::Free,
-        [Value::BulkString(_), Value::Int(-1)] => KeyState::NotALock(NEVER_EXPIRES),
+        [Value::BulkString(_), Value::Int(-1)] => KeyState::NotALock(NotALockReason::NoExpiry),
         [Value::BulkString(value), Value::Int(ms @ 0..)] => KeyState::Held {
             value: String::from_utf8_lossy(value).into(),
             remaining: Duration::from_millis(ms.unsigned_abs()),
@@ -247,6 +247,6 @@ mod tests {
         assert_eq!(decode_key_state(&[Value::BulkString(vec![]), Value::Int(-2)]), KeyState::Free);
         assert!(matches!(decode_key_state(&[Value::Okay, Value::Okay]), KeyState::Faulted(_)));
         assert!(matches!(decode_key_state(&[]), KeyState::Faulted(_)));
-        assert_eq!(decode_key_state(&[bulk, Value::Int(-1)]), KeyState::NotALock(NEVER_EXPIRES));
+        assert_eq!(decode_key_state(&[bulk, Value::Int(-1)]), KeyState::NotALock(NotALockReason::NoExpiry));
     }
 }
