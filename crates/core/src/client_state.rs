@@ -26,7 +26,7 @@ pub struct Counters {
     pub released: u64,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct ClientState {
     pub(crate) counters: Counters,
     pub(crate) held: usize,
@@ -64,13 +64,31 @@ impl ClientState {
     /// A client that joins later first hears the present state of the nodes.
     pub(crate) fn new(nodes: &NodeTable, now: Instant, key_prefix: &str, record_key: Arc<str>) -> Self {
         let mark_key = format!("{key_prefix}:quorlock:granting").into();
+        Self { changes: nodes.changes(now), key_prefix: key_prefix.into(), record_key, mark_key, ..Self::empty(now) }
+    }
+
+    /// What takes the place of a client that has closed.
+    pub(crate) fn closed(now: Instant) -> Self {
+        Self { is_closed: true, ..Self::empty(now) }
+    }
+
+    fn empty(now: Instant) -> Self {
         Self {
-            changes: nodes.changes(now),
+            counters: Counters::default(),
+            held: 0,
+            waiting: 0,
+            notices: VecDeque::new(),
+            changes: VecDeque::new(),
             last_heartbeat: now,
-            key_prefix: key_prefix.into(),
-            record_key,
-            mark_key,
-            ..Self::default()
+            heartbeat_requested_at: None,
+            suspended: Vec::new(),
+            wants_heartbeat: false,
+            is_announced: false,
+            is_closed: false,
+            key_prefix: Arc::default(),
+            record_key: Arc::default(),
+            mark_key: Arc::default(),
+            marked: NodeMask::default(),
         }
     }
 

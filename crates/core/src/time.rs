@@ -9,15 +9,12 @@ use core::time::Duration;
 /// A reading of a monotonic clock, in nanoseconds since the clock's origin.
 ///
 /// Adding a duration saturates, so an unlimited wait ends at an instant that no clock reaches. See [`Self::finite`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(u64);
 
 impl Instant {
     /// The origin of the clock. No reading is earlier.
     pub const ZERO: Instant = Instant(0);
-
-    /// Later than any moment that a process can reach.
-    pub const NEVER: Instant = Instant(u64::MAX);
 
     pub const fn from_nanos(nanos: u64) -> Self {
         Self(nanos)

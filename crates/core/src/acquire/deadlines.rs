@@ -3,7 +3,7 @@
 use core::ops::Range;
 use core::time::Duration;
 
-use crate::time::Instant;
+use crate::time::{Instant, earliest};
 
 /// When an acquisition gives up.
 ///
@@ -18,8 +18,8 @@ pub(super) struct Deadlines {
     is_blocking: bool,
     /// When the call began. This is postponed together with the deadlines.
     began: Instant,
-    /// For a non-blocking call, this is [`Instant::NEVER`] until a round begins.
-    overall: Instant,
+    /// For a non-blocking call, this is `None` until a round begins.
+    overall: Option<Instant>,
     /// A non-blocking call waits for connections until then, however often they break.
     connect: Instant,
     /// The part of [`EngineContext::startup`](crate::context::EngineContext::startup) before this instant has already
@@ -34,7 +34,7 @@ impl Deadlines {
         Self {
             is_blocking,
             began: now,
-            overall: if is_blocking { now + wait } else { Instant::NEVER },
+            overall: is_blocking.then(|| now + wait),
             connect: now + connect_timeout,
             discounted_until: now,
         }
@@ -45,31 +45,36 @@ impl Deadlines {
     }
 
     /// When the call gives up at the latest.
-    pub(super) fn overall(&self) -> Instant {
+    pub(super) fn overall(&self) -> Option<Instant> {
         self.overall
+    }
+
+    /// When the `wait` of a blocking call ends. `None` for a non-blocking call.
+    pub(super) fn wait_end(&self) -> Option<Instant> {
+        if self.is_blocking { self.overall } else { None }
     }
 
     /// Until when the call may wait for connections.
     pub(super) fn for_connections(&self) -> Instant {
-        if self.is_blocking { self.overall } else { self.connect }
+        self.wait_end().unwrap_or(self.connect)
     }
 
     /// When the call gives up if too few nodes have been able to vote since `since`.
-    pub(super) fn for_outage(&self, since: Instant, outage_wait: Duration) -> Instant {
-        self.overall.min(since.max(self.began) + outage_wait)
+    pub(super) fn for_outage(&self, since: Instant, outage_wait: Duration) -> Option<Instant> {
+        earliest([self.overall, Some(since.max(self.began) + outage_wait)])
     }
 
     /// A round begins, and times out at `round_deadline`. A non-blocking call ends with that round.
     pub(super) fn on_round_begun(&mut self, round_deadline: Instant) {
         if !self.is_blocking {
-            self.overall = round_deadline;
+            self.overall = Some(round_deadline);
         }
     }
 
     /// The last round does not count, so a non-blocking call gets another one.
     pub(super) fn allow_another_round(&mut self) {
         if !self.is_blocking {
-            self.overall = Instant::NEVER;
+            self.overall = None;
         }
     }
 
@@ -88,7 +93,7 @@ impl Deadlines {
 
     pub(super) fn postpone(&mut self, span: Duration) {
         self.began = self.began + span;
-        self.overall = self.overall + span;
+        self.overall = self.overall.map(|at| at + span);
         self.connect = self.connect + span;
     }
 }

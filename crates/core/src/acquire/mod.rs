@@ -28,7 +28,7 @@ use crate::redlock::lease::QuorumLease;
 use crate::redlock::round::Round;
 use crate::redlock::tally::{Tally, VoteResult};
 use crate::slab::SlotKey;
-use crate::time::Instant;
+use crate::time::{Instant, earliest, is_due};
 
 /// The shortest sleep, whatever the caller's settings are. It prevents a hot loop.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(1);
@@ -40,7 +40,8 @@ const EXPIRY_JITTER: Duration = Duration::from_millis(1);
 /// The result of one step of an attempt.
 #[expect(clippy::large_enum_variant, reason = "there is one at a time, and it is used at once")]
 pub(crate) enum NextAction {
-    Wait(Instant),
+    /// The call waits for an event, and at most until its timer, if it has one.
+    Wait(Option<Instant>),
     /// The call wants to ask the nodes, once there is room.
     StartRound,
     Granted(QuorumLease),
@@ -60,7 +61,7 @@ enum Phase {
     /// A round is under way.
     Voting,
     /// The call sleeps until the next poll, the known expiry of the keys, or a wake-up, whichever is first.
-    Sleeping { poll: Instant, expiry: Instant, wakeup: Instant },
+    Sleeping { poll: Option<Instant>, expiry: Option<Instant>, wakeup: Option<Instant> },
     /// The last round failed. The client now asks the nodes who holds the keys.
     ReadingHolders { until: Instant },
     /// A quorum has granted the lock. JavaScript has not accepted it yet.
@@ -161,7 +162,7 @@ impl Acquisition {
 
     /// When the call's wait ends. A call that does not wait goes first.
     pub(crate) fn admission_deadline(&self, now: Instant) -> Instant {
-        if self.is_blocking() { self.deadlines.overall() } else { now }
+        self.deadlines.wait_end().unwrap_or(now)
     }
 
     pub(crate) fn is_ready(&self) -> bool {
@@ -211,7 +212,7 @@ impl Acquisition {
             // The votes may come from the calls before this one.
             self.last_failed = context.engine.local_queues.failed_round(&self.queues, context.now()).cloned();
         }
-        if context.now() >= self.effective_deadline() {
+        if is_due(self.effective_deadline(), context.now()) {
             return self.end(context.engine);
         }
         if let Some(parked) = self.follow_delegate(context) {
@@ -231,12 +232,12 @@ impl Acquisition {
             context.engine.local_queues.offer_delegate(call, &self.queues);
             return self.sleep(context);
         }
-        if self.is_blocking()
+        if let Some(wait_end) = self.deadlines.wait_end()
             && let Some(yield_until) = turn.yield_until
             && context.now() < yield_until
-            && yield_until < self.deadlines.overall()
+            && yield_until < wait_end
         {
-            self.phase = Phase::Sleeping { poll: Instant::NEVER, expiry: Instant::NEVER, wakeup: yield_until };
+            self.phase = Phase::Sleeping { poll: None, expiry: None, wakeup: Some(yield_until) };
             return NextAction::Wait(self.timer());
         }
         let until = (context.now() + context.config().connect_timeout).min(self.deadlines.for_connections());
@@ -256,8 +257,8 @@ impl Acquisition {
 
     /// The wait has ended while the call was waiting for nodes. If a quorum votes by now, the call makes its last attempt, and waits
     /// for the nodes' records as it would for their votes.
-    fn end_contact(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        let until = self.deadlines.overall() + context.config().round_timeout(self.call.ttl);
+    fn end_contact(&mut self, context: &mut CallContext<'_>, deadline: Instant) -> NextAction {
+        let until = deadline + context.config().round_timeout(self.call.ttl);
         if context.nodes().voter_count() < context.quorum() || context.now() >= until {
             return self.end(context.engine);
         }
@@ -265,7 +266,7 @@ impl Acquisition {
             return self.request_admission();
         }
         self.phase = Phase::AwaitingConnection { until };
-        NextAction::Wait(until)
+        NextAction::Wait(Some(until))
     }
 
     /// The last complete round that failed, of this call or of those before it.
@@ -276,12 +277,18 @@ impl Acquisition {
     /// Begins the first round, once it is known which nodes can be asked.
     pub(crate) fn begin_first_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         self.discount_startup(context.engine);
+        if matches!(self.phase, Phase::AwaitingConnection { .. })
+            && let Some(deadline) = self.deadlines.overall()
+            && context.now() >= deadline
+        {
+            return self.end_contact(context, deadline);
+        }
+
         match self.phase {
-            Phase::AwaitingConnection { .. } if context.now() >= self.deadlines.overall() => self.end_contact(context),
             Phase::AwaitingConnection { until } if !context.engine.is_ready_for_rounds() && context.now() < until => {
                 let patience_end =
                     context.engine.straggler_deadline().filter(|at| context.now() < *at).unwrap_or(until);
-                NextAction::Wait(until.min(patience_end))
+                NextAction::Wait(Some(until.min(patience_end)))
             }
             Phase::AwaitingConnection { .. } => self.request_admission(),
             _ => NextAction::Wait(self.timer()),
@@ -328,7 +335,7 @@ impl Acquisition {
 
     pub(crate) fn tick(&mut self, context: &mut CallContext<'_>) -> NextAction {
         self.discount_startup(context.engine);
-        if context.now() < self.timer() && !self.awaits_contact() {
+        if !is_due(self.timer(), context.now()) && !self.awaits_contact() {
             return NextAction::Wait(self.timer());
         }
         match self.phase {
@@ -345,17 +352,18 @@ impl Acquisition {
             Phase::QueuedLocally => NextAction::TimedOut,
             Phase::AwaitingAdmission if self.rounds == 0 => NextAction::TimedOut,
             Phase::AwaitingAdmission => self.end(context.engine),
-            Phase::Sleeping { .. } if context.now() >= self.effective_deadline() => self.try_a_last_time(context),
+            Phase::Sleeping { .. } if is_due(self.effective_deadline(), context.now()) => self.try_a_last_time(context),
             Phase::Sleeping { poll, expiry, wakeup } if context.engine.membership.is_syncing() => {
                 // A node will say in a moment which lists of nodes are in use.
                 let soon = context.now() + MIN_RETRY_DELAY;
+                let postpone = |timer: Option<Instant>| timer.map(|at| at.max(soon));
                 self.phase =
-                    Phase::Sleeping { poll: poll.max(soon), expiry: expiry.max(soon), wakeup: wakeup.max(soon) };
+                    Phase::Sleeping { poll: postpone(poll), expiry: postpone(expiry), wakeup: postpone(wakeup) };
                 NextAction::Wait(self.timer())
             }
-            Phase::Sleeping { poll, expiry, .. } if context.now() < poll => {
+            Phase::Sleeping { poll, expiry, .. } if !is_due(poll, context.now()) => {
                 // Only the first one in a queue asks when the key has expired. The others look whether it does.
-                if self.remote.should_only_check_queue(context.now() >= expiry) {
+                if self.remote.should_only_check_queue(is_due(expiry, context.now())) {
                     return self.poll_remote_queues(context);
                 }
                 if self.remote.was_notified() { self.request_admission() } else { self.retry(context) }
@@ -373,18 +381,18 @@ impl Acquisition {
                 self.retry(context)
             }
             Phase::ReadingHolders { .. } => self.end(context.engine),
-            Phase::Granted { .. } | Phase::Suspended { .. } => NextAction::Wait(Instant::NEVER),
+            Phase::Granted { .. } | Phase::Suspended { .. } => NextAction::Wait(None),
         }
     }
 
-    pub(crate) fn timer(&self) -> Instant {
+    pub(crate) fn timer(&self) -> Option<Instant> {
         match self.phase {
             Phase::QueuedLocally => self.deadlines.overall(),
             Phase::AwaitingAdmission => self.effective_deadline(),
-            Phase::AwaitingConnection { until } | Phase::ReadingHolders { until } => until,
-            Phase::Voting => self.round.timer(),
-            Phase::Sleeping { poll, expiry, wakeup } => poll.min(expiry).min(wakeup).min(self.effective_deadline()),
-            Phase::Granted { .. } | Phase::Suspended { .. } => Instant::NEVER,
+            Phase::AwaitingConnection { until } | Phase::ReadingHolders { until } => Some(until),
+            Phase::Voting => Some(self.round.timer()),
+            Phase::Sleeping { poll, expiry, wakeup } => earliest([poll, expiry, wakeup, self.effective_deadline()]),
+            Phase::Granted { .. } | Phase::Suspended { .. } => None,
         }
     }
 }
@@ -489,7 +497,8 @@ impl Acquisition {
         }
         let return_end = context.engine.reconnect_deadline().map(|at| at.min(self.deadlines.for_connections()));
         if let Some(return_end) = return_end
-            && context.now() < self.deadlines.overall().min(return_end)
+            && context.now() < return_end
+            && !is_due(self.deadlines.overall(), context.now())
         {
             return self.wait_for_connections(return_end);
         }
@@ -522,7 +531,7 @@ impl Acquisition {
         } else if refused {
             let until = context.now() + context.config().round_timeout(self.call.ttl);
             self.phase = Phase::ReadingHolders { until };
-            NextAction::Wait(until)
+            NextAction::Wait(Some(until))
         } else {
             self.end(context.engine)
         }
@@ -559,7 +568,7 @@ impl Acquisition {
     }
 
     /// When the call gives up. It waits longer for other holders than for nodes that cannot vote.
-    fn effective_deadline(&self) -> Instant {
+    fn effective_deadline(&self) -> Option<Instant> {
         match self.last_failed.as_ref().and_then(|tally| tally.unavailable_since) {
             Some(since) => self.deadlines.for_outage(since, self.call.retry.outage_wait),
             None => self.deadlines.overall(),
@@ -571,7 +580,7 @@ impl Acquisition {
     fn wait_for_connections(&mut self, return_end: Instant) -> NextAction {
         self.deadlines.allow_another_round();
         self.phase = Phase::AwaitingConnection { until: return_end };
-        NextAction::Wait(return_end)
+        NextAction::Wait(Some(return_end))
     }
 }
 
@@ -592,7 +601,7 @@ impl Acquisition {
             return self.end(context);
         }
         self.phase = Phase::ReadingHolders { until };
-        NextAction::Wait(until)
+        NextAction::Wait(Some(until))
     }
 
     fn end(&mut self, context: &EngineContext) -> NextAction {
@@ -640,15 +649,15 @@ impl Acquisition {
         self.phase = Phase::Suspended { since: granted_at };
     }
 
-    /// JavaScript reacts again. The call has as much time left as before. Returns when that ends, or `None` if it does not stand aside.
-    pub(crate) fn resume(&mut self, now: Instant) -> Option<Instant> {
-        let Phase::Suspended { since } = self.phase else { return None };
+    /// JavaScript reacts again. The call has as much time left as before. Returns false if it was not suspended.
+    pub(crate) fn resume(&mut self, now: Instant) -> bool {
+        let Phase::Suspended { since } = self.phase else { return false };
         self.phase = Phase::QueuedLocally;
         let missed = now.saturating_duration_since(since);
         self.deadlines.postpone(missed);
         self.deadlines.allow_another_round();
         self.time_to_accept = 2 * missed.max(self.time_to_accept);
-        Some(self.deadlines.overall())
+        true
     }
 
     /// The lock ended before JavaScript accepted it, so this was a failed round.

@@ -16,7 +16,7 @@ use crate::queue::local::QueueHandle;
 use crate::queue::remote::{NotifyTask, PendingEnqueue, queue_node};
 use crate::redlock::round::Round;
 use crate::slab::SlotKey;
-use crate::time::Instant;
+use crate::time::{Instant, earliest};
 
 /// How often the head of a queue checks whether the key is free, because some programs release a key without notifying
 /// anyone. The first checks come sooner, since many locks are short.
@@ -299,12 +299,12 @@ impl RemoteWait {
     ///
     /// The first entry may belong to the holder, so the second waiter checks, too. Waiters further back rely on their
     /// regular polls, which keeps the traffic low.
-    pub(super) fn next_check(&self, now: Instant, last_round_at: Instant, planned: Instant) -> Instant {
+    pub(super) fn next_check(&self, now: Instant, last_round_at: Instant, planned: Option<Instant>) -> Option<Instant> {
         let shortest = *HEAD_POLL_INTERVAL.start();
         let longest = *HEAD_POLL_INTERVAL.end();
         match self.ahead {
-            Some(0) => now + now.saturating_duration_since(last_round_at).clamp(shortest, longest),
-            Some(1) => planned.min(now + longest),
+            Some(0) => Some(now + now.saturating_duration_since(last_round_at).clamp(shortest, longest)),
+            Some(1) => earliest([planned, Some(now + longest)]),
             _ => planned,
         }
     }

@@ -10,7 +10,7 @@ use crate::prelude::*;
 use crate::protocol::{KeyState, QueueStatus, Reply};
 use crate::queue::local::parse_permit_key;
 use crate::redlock::tally::Tally;
-use crate::time::Instant;
+use crate::time::{Instant, earliest, is_due};
 
 /// A call in a queue looks at least this often whether it is still there. A node keeps a queue for a minute.
 const QUEUE_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
@@ -29,8 +29,10 @@ impl Acquisition {
         if round != self.rounds || !self.is_between_rounds() {
             return NextAction::Wait(self.timer());
         }
-        if self.is_blocking() && self.call.mode.is_exclusive() {
-            self.intent_lock.acquire_if_shared(context, node, &found, &self.call.keys, self.deadlines.overall());
+        if let Some(wait_end) = self.deadlines.wait_end()
+            && self.call.mode.is_exclusive()
+        {
+            self.intent_lock.acquire_if_shared(context, node, &found, &self.call.keys, wait_end);
         }
         let found = self.permits.record_scan(node, found, self.queues.permit);
         let Some(ballot) = &mut self.last_failed else {
@@ -77,7 +79,7 @@ impl Acquisition {
 
     pub(super) fn may_retry(&self, context: &EngineContext) -> bool {
         let has_chance = self.retries_left() > 0 || self.may_be_notified(context);
-        self.is_blocking() && context.now() < self.effective_deadline() && has_chance
+        self.is_blocking() && !is_due(self.effective_deadline(), context.now()) && has_chance
     }
 
     pub(super) fn may_be_notified(&self, context: &EngineContext) -> bool {
@@ -109,8 +111,8 @@ impl Acquisition {
 
     /// The wait is over. The call makes one last attempt, which also shows who has the keys, unless its process has slept through that.
     pub(super) fn try_a_last_time(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        let is_on_time = context.now().saturating_duration_since(self.effective_deadline())
-            <= context.config().round_timeout(self.call.ttl);
+        let grace = context.config().round_timeout(self.call.ttl);
+        let is_on_time = self.effective_deadline().is_none_or(|deadline| context.now() <= deadline + grace);
         let may_retry = self.rounds == 0 || self.remote.was_notified() || self.retries_left() > 0;
         if !is_on_time || !may_retry || context.engine.membership.is_syncing() {
             return self.fail_after_reading_holders(context.engine);
@@ -129,7 +131,7 @@ impl Acquisition {
     /// The last round has failed. The call sleeps until the next poll.
     pub(super) fn sleep(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let poll = self.next_poll(context);
-        self.phase = Phase::Sleeping { poll, expiry: Instant::NEVER, wakeup: Instant::NEVER };
+        self.phase = Phase::Sleeping { poll: Some(poll), expiry: None, wakeup: None };
         NextAction::Wait(self.timer())
     }
 
@@ -145,12 +147,12 @@ impl Acquisition {
         if let Some(max) = retry.max_retries.filter(|_| !self.remote.is_queued() && self.retries_left() == 1) {
             poll = poll.max(self.deadlines.began() + retry.total_delay(max));
         }
-        poll.min(self.effective_deadline())
+        self.effective_deadline().map_or(poll, |deadline| poll.min(deadline))
     }
 
     /// Retries at once if the call has requested a taken permit, and its scan has found a free one.
     fn retry_free_permit(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
-        let is_too_late = self.is_blocking() && context.now() >= self.effective_deadline();
+        let is_too_late = self.is_blocking() && is_due(self.effective_deadline(), context.now());
         if is_too_late || !self.permits.pick_free_permit(context, &self.queues) {
             return None;
         }
@@ -160,8 +162,10 @@ impl Acquisition {
     /// Notes when a holder's lock should have expired. Returns whether that is the earliest known expiry.
     fn set_expiry_hint(&mut self, at: Instant) -> bool {
         let Phase::Sleeping { expiry, .. } = &mut self.phase else { return false };
-        let is_earliest = at < *expiry;
-        *expiry = (*expiry).min(at);
+        let is_earliest = expiry.is_none_or(|known| at < known);
+        if is_earliest {
+            *expiry = Some(at);
+        }
         is_earliest
     }
 
@@ -172,7 +176,7 @@ impl Acquisition {
             return self.request_admission();
         }
 
-        *wakeup = (*wakeup).min(context.now() + delay.max(MIN_RETRY_DELAY));
+        *wakeup = earliest([*wakeup, Some(context.now() + delay.max(MIN_RETRY_DELAY))]);
         NextAction::Wait(self.timer())
     }
 
@@ -208,7 +212,7 @@ impl Acquisition {
 
         let next = self.next_poll(context);
         if let Phase::Sleeping { poll, .. } = &mut self.phase {
-            *poll = (*poll).min(next);
+            *poll = earliest([*poll, Some(next)]);
         }
         NextAction::Wait(self.timer())
     }
@@ -217,7 +221,7 @@ impl Acquisition {
     /// only after a delay, since it would otherwise get the same notification at once.
     pub(crate) fn delay_enqueue(&mut self, context: &mut CallContext<'_>) -> NextAction {
         if let Phase::Sleeping { wakeup, .. } = &mut self.phase {
-            *wakeup = (*wakeup).min(context.now() + REENQUEUE_DELAY);
+            *wakeup = earliest([*wakeup, Some(context.now() + REENQUEUE_DELAY)]);
             // A waiter behind the head checks the queue when it wakes.
             self.remote.set_position(1);
         }
@@ -276,10 +280,8 @@ impl Acquisition {
         }
 
         // Unless this process has just passed the key on, the head may be a holder whose lock has expired.
-        let is_stuck = is_free
-            && context.now().saturating_duration_since(
-                context.engine.local_queues.turn(&self.queues).granted_at.unwrap_or(Instant::ZERO),
-            ) > *HEAD_POLL_INTERVAL.end();
+        let granted_at = || context.engine.local_queues.turn(&self.queues).granted_at.unwrap_or(Instant::ZERO);
+        let is_stuck = is_free && context.now().saturating_duration_since(granted_at()) > *HEAD_POLL_INTERVAL.end();
         // A grant to this call may have blocked the head, too. But a call for several keys may itself be the head for
         // some of them, and would notify itself endlessly.
         if (had_granted || is_stuck) && self.call.keys.single().is_some() {
@@ -315,8 +317,8 @@ impl Acquisition {
     pub(super) fn poll_remote_queues(&mut self, context: &mut CallContext<'_>) -> NextAction {
         self.remote.begin_poll(context.engine, &self.call, &self.queues);
         if let Phase::Sleeping { expiry, wakeup, .. } = &mut self.phase {
-            *expiry = Instant::NEVER;
-            *wakeup = Instant::NEVER;
+            *expiry = None;
+            *wakeup = None;
         }
 
         self.enqueue_remote(context);
@@ -326,7 +328,7 @@ impl Acquisition {
     /// Parks a shared waiter if another one already waits for the key on behalf of this process.
     pub(super) fn follow_delegate(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
         let call = context.call;
-        let can_wait = self.is_blocking() && context.now() < self.deadlines.overall();
+        let can_wait = self.deadlines.wait_end().is_some_and(|end| context.now() < end);
         if !self.call.mode.is_shared() || !can_wait || !context.engine.local_queues.follow_delegate(call, &self.queues)
         {
             return None;

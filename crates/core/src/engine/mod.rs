@@ -425,7 +425,7 @@ impl Engine {
         let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(call) else { return };
         match step {
             NextAction::Wait(at) => {
-                self.timers.set(call.slot, Some(at));
+                self.timers.set(call.slot, at);
                 if let Some(lock) = attempt.wanted_lock()
                     && self.slots.get(lock).is_none()
                 {
@@ -434,7 +434,7 @@ impl Engine {
             }
             NextAction::StartRound => {
                 let (round, wait_end) = (attempt.rounds + 1, attempt.admission_deadline(self.context.now()));
-                self.timers.set(call.slot, Some(attempt.timer()));
+                self.timers.set(call.slot, attempt.timer());
                 if self.admit(call, round, wait_end) {
                     self.step_attempt(platform, call, Acquisition::begin_round);
                 }
@@ -545,7 +545,7 @@ impl Engine {
 
     /// Frees the place of a client that has closed.
     pub fn remove_client(&mut self, client: ClientId) {
-        let left = ClientState { is_closed: true, ..ClientState::default() };
+        let left = ClientState::closed(self.context.now());
         self.context.free_clients.push(client);
         let client = core::mem::replace(&mut self.context.clients[usize::from(client)], left);
         self.context.membership.remove_key(&client.record_key);

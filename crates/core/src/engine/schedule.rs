@@ -17,9 +17,11 @@ impl Engine {
         let now = self.context.now();
         calls.retain(|call| {
             let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(*call) else { return false };
-            let deadline = attempt.resume(now);
-            deadline.into_iter().for_each(|at| self.timers.set(call.slot, Some(at)));
-            deadline.is_some()
+            let was_suspended = attempt.resume(now);
+            if was_suspended {
+                self.timers.set(call.slot, attempt.timer());
+            }
+            was_suspended
         });
         calls.iter().rev().for_each(|call| self.requeue_front(*call));
         for call in calls {

@@ -25,7 +25,7 @@ pub(crate) struct Admission {
     waiting: BTreeSet<(Instant, u64, SlotKey)>,
     window: usize,
     /// When the room was last halved. What rounds from before take says nothing of the smaller room.
-    halved_at: Instant,
+    halved_at: Option<Instant>,
     /// How long the shortest round has taken. Nodes may be far away.
     min_rtt: Duration,
     /// How many calls found no room since all rounds in `inside` were last checked.
@@ -37,13 +37,13 @@ pub(crate) struct Admission {
 impl Default for Admission {
     fn default() -> Self {
         let (inside, waiting) = (VecDeque::new(), BTreeSet::new());
-        let (halved_at, shortest) = (Instant::ZERO, Duration::MAX);
+
         Self {
             in_flight: inside,
             waiting,
             window: MAX_WINDOW,
-            halved_at,
-            min_rtt: shortest,
+            halved_at: None,
+            min_rtt: Duration::MAX,
             sweep_counter: 0,
             number: 0,
         }
@@ -91,8 +91,9 @@ impl Admission {
         self.min_rtt = self.min_rtt.min(span);
         if span < timeout && span <= (timeout / 2).max(self.min_rtt * 2) {
             self.window = MAX_WINDOW.min(self.window + 1);
-        } else if began >= self.halved_at {
-            (self.window, self.halved_at) = (MIN_WINDOW.max(self.window / 2), now);
+        } else if self.halved_at.is_none_or(|at| began >= at) {
+            self.window = MIN_WINDOW.max(self.window / 2);
+            self.halved_at = Some(now);
         }
     }
 
