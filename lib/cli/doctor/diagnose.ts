@@ -164,7 +164,7 @@ function computeIgnoredFor({ run_id: runId }: InfoFields, memberships: Membershi
 /**
  * Whether a new process could not rule out that this server has restarted. That is so if the memberships of some node
  * cannot be read, no membership lists the server as a voter, and no quorum started together with it.
- * `crates/core/src/probation.rs` explains the rule.
+ * `crates/core/src/membership/probation.rs` explains the rule.
  */
 function isOnProbation(info: InfoFields, nodes: ExaminedNode[], quorum: number, memberships: Membership[]): boolean {
   if (info.run_id === undefined || nodes.every(({ error }) => error === undefined)) return false

@@ -15,12 +15,30 @@ pub enum NodeStatus {
     Down(NodeError),
 }
 
+/// The state of a node as clients see it. It combines the connection's [`NodeStatus`] with whether the node grants
+/// locks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum NodeState {
+    /// The first connection is still being made, or a newly reached server is briefly kept from voting, while holders
+    /// reclaim their locks or its probation is reviewed.
+    Connecting,
+    /// The node votes.
+    Up,
+    /// The node rejected the last acquire with an error that affects all writes, for example because it is out of
+    /// memory. It still gets requests, so its next vote ends this state.
+    Refusing,
+    /// The node is reachable but grants no new locks, because of a restart, a pending failover or a version barrier.
+    Quarantined,
+    /// The node is unreachable or unusable, for example because it is the same server as another node.
+    Down,
+}
+
 /// A change of one node's state.
 #[derive(Clone, Debug, Hash)]
 pub struct NodeChange {
     pub node: usize,
     /// The new state, as [`Engine::node_state`](crate::Engine::node_state) has it.
-    pub state: &'static str,
+    pub state: NodeState,
     /// `None` if the node votes again.
     pub fault: Option<NodeError>,
 }

@@ -8,7 +8,7 @@ use crate::config::Config;
 use crate::error::{NodeError, NodeErrorKind};
 use crate::nodes::identity::ServerIdentity;
 use crate::nodes::quarantine::{STALE_KEY_WAIT, UPTIME_RESOLUTION};
-use crate::nodes::status::{NodeChange, NodeStatus};
+use crate::nodes::status::{NodeChange, NodeState, NodeStatus};
 use crate::prelude::*;
 use crate::time::{Instant, earliest};
 
@@ -75,7 +75,7 @@ pub(crate) struct NodeTable {
     /// Why each server refused the last lock that it was asked for. It is asked all the same, so its next vote ends this.
     refusals: Vec<Option<NodeError>>,
     /// The state of each node that the clients were last told. `None` before the first report.
-    last_reported: Vec<Option<&'static str>>,
+    last_reported: Vec<Option<NodeState>>,
 }
 
 impl core::hash::Hash for NodeTable {
@@ -575,21 +575,21 @@ impl NodeTable {
         self.report(node, now)
     }
 
-    /// The word for the node's state, and why it gives no locks.
-    pub(crate) fn state(&self, node: usize, now: Instant) -> (&'static str, Option<NodeError>) {
+    /// The node's state, and why it gives no locks.
+    pub(crate) fn state(&self, node: usize, now: Instant) -> (NodeState, Option<NodeError>) {
         match self.fault_at(node, now) {
             // Also while it connects again at once, after its connection has ended.
             None => match &self.refusals[node] {
-                None => ("up", None),
-                refusal => ("refusing", refusal.clone()),
+                None => (NodeState::Up, None),
+                refusal => (NodeState::Refusing, refusal.clone()),
             },
-            fault if self.is_reclaiming(node, now) => ("connecting", fault),
-            fault if self.is_quarantined(node) => ("quarantined", fault),
+            fault if self.is_reclaiming(node, now) => (NodeState::Connecting, fault),
+            fault if self.is_quarantined(node) => (NodeState::Quarantined, fault),
             // Later it is down until it is connected.
             fault if *self.status(node) == NodeStatus::Connecting && self.last_reported[node].is_none() => {
-                ("connecting", fault)
+                (NodeState::Connecting, fault)
             }
-            fault => ("down", fault),
+            fault => (NodeState::Down, fault),
         }
     }
 
@@ -693,7 +693,7 @@ mod tests {
         assert_eq!(update(&mut nodes, 0, down("refused again")).len(), 0);
         assert_eq!(&*nodes.fault(0).unwrap().message, "refused again");
         assert_eq!(update(&mut nodes, 0, NodeStatus::Connecting).len(), 0);
-        assert_eq!(nodes.state(0, NOW).0, "down", "it is still the last that clients were told");
+        assert_eq!(nodes.state(0, NOW).0, NodeState::Down, "it is still the last that clients were told");
         assert_eq!(update(&mut nodes, 0, up("a")).len(), 1);
         assert_eq!(update(&mut nodes, 0, up("a")).len(), 0);
     }

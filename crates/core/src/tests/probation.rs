@@ -3,7 +3,7 @@
 use super::fixture::{Fixture, call, ms};
 use crate::{
     AcquireParams, ClientEventKind, Command, Config, Event, Keys, LockId, Membership, MembershipRecord, NodeErrorKind,
-    NodeStatus, QueueAction, Request, RequestId, RequestKind, RetryPolicy, ServerIdentity,
+    NodeState, NodeStatus, QueueAction, Request, RequestId, RequestKind, RetryPolicy, ServerIdentity,
 };
 
 const OLD: Option<u64> = Some(1000);
@@ -58,7 +58,7 @@ impl Fixture {
 
     fn is_quarantined(&self, node: usize) -> bool {
         let (state, fault) = self.core.node_state(self.now, node);
-        state == "quarantined" && fault.is_some_and(|fault| fault.code == NodeErrorKind::Quarantined)
+        state == NodeState::Quarantined && fault.is_some_and(|fault| fault.code == NodeErrorKind::Quarantined)
     }
 }
 

@@ -2,12 +2,12 @@
 
 use super::fixture::{Fixture, call, config, ms};
 use crate::{
-    ClientEventKind, Event, MembershipReply, NodeChange, NodeError, NodeErrorKind, Reply, ReplyEnvelope, RequestId,
-    RequestKind,
+    ClientEventKind, Event, MembershipReply, NodeChange, NodeError, NodeErrorKind, NodeState, Reply, ReplyEnvelope,
+    RequestId, RequestKind,
 };
 
 impl Fixture {
-    fn change(&mut self) -> Option<(usize, &'static str)> {
+    fn change(&mut self) -> Option<(usize, NodeState)> {
         self.core.next_change(0).map(|NodeChange { node, state, .. }| (node, state))
     }
 
@@ -33,23 +33,23 @@ impl Fixture {
 fn a_node_refuses_from_its_first_refusal_to_its_next_vote() {
     let mut script = Fixture::heard();
     script.refused_by_one(NodeErrorKind::Oom);
-    assert_eq!(script.change(), Some((2, "refusing")));
+    assert_eq!(script.change(), Some((2, NodeState::Refusing)));
     script.settle();
     script.drain();
     assert_eq!(script.change(), None, "the release is no vote");
     let (state, fault) = script.core.node_state(script.now, 2);
-    assert_eq!((state, fault.map(|fault| fault.code)), ("refusing", Some(NodeErrorKind::Oom)));
+    assert_eq!((state, fault.map(|fault| fault.code)), (NodeState::Refusing, Some(NodeErrorKind::Oom)));
     let slot = script.acquire(call("l", ms(5000)));
     script.settle();
     assert_eq!(script.drain(), [(slot, ClientEventKind::Granted)]);
-    assert_eq!(script.change(), Some((2, "up")));
+    assert_eq!(script.change(), Some((2, NodeState::Up)));
 }
 
 #[test]
 fn a_vote_counts_that_comes_after_the_release() {
     let mut script = Fixture::heard();
     script.refused_by_one(NodeErrorKind::Oom);
-    assert_eq!(script.change(), Some((2, "refusing")));
+    assert_eq!(script.change(), Some((2, NodeState::Refusing)));
     script.settle();
     script.drain();
     let slot = script.acquire(call("l", ms(5000)));
@@ -58,7 +58,7 @@ fn a_vote_counts_that_comes_after_the_release() {
     assert_eq!(script.drain(), [(slot, ClientEventKind::Granted)]);
     script.step(Event::Release { slot });
     script.deliver(2);
-    assert_eq!(script.change(), Some((2, "up")));
+    assert_eq!(script.change(), Some((2, NodeState::Up)));
 }
 
 #[test]
@@ -81,9 +81,9 @@ fn the_answer_to_the_list_of_nodes_counts_as_a_vote() {
     };
     let refused = |code| Reply::fault(NodeError::new(code, "no"));
     assert_eq!(answer(refused(NodeErrorKind::NoPerm)), None, "the right to the record is not needed for locks");
-    assert_eq!(answer(refused(NodeErrorKind::ReadOnly)), Some((1, "refusing")));
+    assert_eq!(answer(refused(NodeErrorKind::ReadOnly)), Some((1, NodeState::Refusing)));
     assert_eq!(answer(refused(NodeErrorKind::ReadOnly)), None);
-    assert_eq!(answer(Reply::Membership(MembershipReply::default())), Some((1, "up")));
+    assert_eq!(answer(Reply::Membership(MembershipReply::default())), Some((1, NodeState::Up)));
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_server_that_takes_the_list_of_nodes_may_still_deny_locks() {
     let mut script = Fixture::heard();
     script.refused_by_one(NodeErrorKind::NoPerm);
     let change = script.change();
-    let Some((node, "refusing")) = change else { panic!("{change:?}") };
+    let Some((node, NodeState::Refusing)) = change else { panic!("{change:?}") };
     let request_id = RequestId { slot: u32::MAX, generation: 0, kind: RequestKind::SyncMembership };
     let answer = ReplyEnvelope { request_id, reply: Reply::Membership(MembershipReply::default()) };
     script.step(Event::Reply { node, answer });
