@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use crate::config::RetryPolicy;
 use crate::error::NodeError;
-use crate::id::ChannelId;
+use crate::id::{ChannelId, ClientId};
 use crate::keys::Keys;
 use crate::mode::LockMode;
 use crate::nodes::status::NodeStatus;
@@ -13,12 +13,6 @@ use crate::prelude::*;
 use crate::protocol::{KeyState, NotALockReason, Notification, ReplyEnvelope};
 
 // Events and notices: everything else that goes in and out.
-
-/// Names a client as long as it uses the engine.
-pub type ClientId = u16;
-
-/// At most this many clients share an engine.
-pub const MAX_CLIENTS: usize = ClientId::MAX as usize + 1;
 
 /// Names a call of the user, a lock, or a task of the engine. Once that is over, the slot is free for the next.
 pub type Slot = u32;

@@ -7,6 +7,12 @@ use uuid::{Builder, Uuid, Variant, Version};
 
 use crate::prelude::*;
 
+/// Names a client as long as it uses the engine.
+pub type ClientId = u16;
+
+/// At most this many clients share an engine.
+pub const MAX_CLIENTS: usize = ClientId::MAX as usize + 1;
+
 // The id of a lock: a UUID of version 7, written as 32 lowercase hex characters. The first 12 are a time in milliseconds
 // since 1970.
 

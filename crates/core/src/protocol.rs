@@ -4,10 +4,9 @@ use alloc::sync::Arc;
 use core::fmt;
 use core::time::Duration;
 
-use crate::api::ClientId;
 use crate::error::NodeError;
 use crate::fencing::TokenRange;
-use crate::id::{LockId, WaiterId};
+use crate::id::{ClientId, LockId, WaiterId};
 use crate::keys::{KeyMask, Keys};
 use crate::membership::record::MembershipRecord;
 use crate::nodes::mask::NodeMask;

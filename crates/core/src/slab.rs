@@ -1,6 +1,7 @@
 //! A slot for each call of the user and for each lock: what it has, and its timer.
 
-use crate::api::{ClientId, Slot};
+use crate::api::Slot;
+use crate::id::ClientId;
 use crate::prelude::*;
 
 /// A slot and its generation. Each new tenant of a slot has a new generation, so late replies to an earlier one are recognized.

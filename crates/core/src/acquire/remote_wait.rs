@@ -4,10 +4,10 @@ use core::ops::RangeInclusive;
 use core::time::Duration;
 
 use super::{EXPIRY_JITTER, MIN_RETRY_DELAY};
-use crate::api::{AcquireParams, ClientId};
+use crate::api::AcquireParams;
 use crate::context::{CallContext, EngineContext};
 use crate::error::NodeErrorKind;
-use crate::id::WaiterId;
+use crate::id::{ClientId, WaiterId};
 use crate::keys::{KeyMask, Keys};
 use crate::nodes::mask::NodeMask;
 use crate::prelude::*;

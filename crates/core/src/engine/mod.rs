@@ -11,7 +11,7 @@ mod queries;
 mod schedule;
 
 use crate::acquire::{Acquisition, NextAction};
-use crate::api::{AcquireParams, ClientEventKind, ClientId, Event, FailureReport, InspectedNode, Slot};
+use crate::api::{AcquireParams, ClientEventKind, Event, FailureReport, InspectedNode, Slot};
 use crate::client_state::ClientState;
 use crate::config::{Config, RetryPolicy};
 use crate::context::{CallContext, EngineContext, OrphanedLock};
@@ -22,6 +22,7 @@ pub use crate::engine::queries::LockInfo;
 use crate::error::{NodeError, NodeErrorKind};
 use crate::held::LocalLease;
 use crate::held::release::Release;
+use crate::id::ClientId;
 use crate::platform::Platform;
 use crate::prelude::*;
 use crate::protocol::{MembershipReply, Notification, Reply, ReplyEnvelope, RequestId, RequestKind};

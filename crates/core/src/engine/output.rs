@@ -2,10 +2,10 @@
 
 use core::time::Duration;
 
-use crate::api::{ClientEvent, ClientId, FailureReport, InspectedNode, Slot};
+use crate::api::{ClientEvent, FailureReport, InspectedNode, Slot};
 use crate::engine::{Engine, SlotState};
 use crate::held::millis;
-use crate::id::LockId;
+use crate::id::{ClientId, LockId};
 use crate::nodes::status::NodeChange;
 use crate::platform::Platform;
 use crate::prelude::*;

@@ -9,8 +9,7 @@
 use alloc::sync::Arc;
 use core::time::Duration;
 
-use crate::api::ClientId;
-use crate::id::{ChannelId, WaiterId};
+use crate::id::{ChannelId, ClientId, WaiterId};
 use crate::keys::Keys;
 use crate::nodes::table::NodeTable;
 use crate::protocol::{Command, Reply, RequestKind};
