@@ -1,94 +1,63 @@
-//! The events of a history.
+//! The events that the simulation schedules.
+//!
+//! A scheduled event is never removed from the queue. Instead, it carries counters by which its handler recognizes that
+//! it has become stale:
+//!
+//! - `incarnation` counts the restarts of a process.
+//! - `epoch` counts the closed connections between a process and a node.
+//! - `run` counts the restarts and promotions of a server.
 
 use quorlock_core::{Notification, ReplyEnvelope, Request, ServerIdentity};
 
 use crate::clock::Time;
 use crate::plan::DataLoss;
 
+/// Something that happens at one point in virtual time. Calls and faults are identified by their index.
 #[derive(Clone, Debug)]
 pub(crate) enum SimEvent {
-    /// A user calls.
+    /// The application starts to acquire a lock.
     StartCall(usize),
-    /// The timer of a process' core, which was set to `at`.
-    Timer {
-        process: usize,
-        incarnation: u32,
-        at: Time,
-    },
-    /// The JavaScript thread of a process takes its notices.
-    DrainEvents {
-        process: usize,
-        incarnation: u32,
-    },
-    /// The holder of a lock has done its work.
+    /// The holder has finished its work.
     FinishCall(usize),
+    /// The holder extends its lock.
     ExtendCall(usize),
+    /// The application cancels a call, if that call is still waiting.
     CancelCall(usize),
+    /// The engine's timer fires. It was set for `at`, and may be late.
+    Timer { process: usize, incarnation: u32, at: Time },
+    /// The JavaScript thread handles the events that the engine has emitted.
+    DrainEvents { process: usize, incarnation: u32 },
+    /// A fault of the plan begins.
     StartFault(usize),
-    /// A fault ends.
+    /// A fault of the plan ends.
     EndFault(usize),
-    Request {
-        process: usize,
-        node: usize,
-        epoch: u32,
-        run: u32,
-        sent: Time,
-        request: Request,
-    },
-    /// A request arrives, but nobody will get the reply.
-    OrphanRequest {
-        node: usize,
-        run: u32,
-        request: Request,
-    },
-    Reply {
-        process: usize,
-        node: usize,
-        epoch: u32,
-        answer: ReplyEnvelope,
-    },
-    /// A process notices that its connection is broken.
-    Disconnected {
-        process: usize,
-        node: usize,
-        epoch: u32,
-    },
-    Connect {
-        process: usize,
-        node: usize,
-        incarnation: u32,
-    },
-    Connected {
-        process: usize,
-        node: usize,
-        epoch: u32,
-        incarnation: u32,
-        identity: ServerIdentity,
-    },
-    /// A process checks whether a node has stopped answering.
-    CheckTimeout {
-        process: usize,
-        node: usize,
-        epoch: u32,
-    },
-    Notification {
-        process: usize,
-        node: usize,
-        epoch: u32,
-        called: Notification,
-    },
-    StartServer {
-        server: usize,
-        data_loss: DataLoss,
-    },
-    /// All faults end, but some servers may go away.
+    /// A request arrives at a server.
+    Request { process: usize, node: usize, epoch: u32, run: u32, sent: Time, request: Request },
+    /// A request arrives whose reply nobody will receive, because it is a duplicate or its connection has closed.
+    OrphanRequest { node: usize, run: u32, request: Request },
+    /// A reply arrives at a process.
+    Reply { process: usize, node: usize, epoch: u32, answer: ReplyEnvelope },
+    /// A pub/sub notification arrives at a process.
+    Notification { process: usize, node: usize, epoch: u32, called: Notification },
+    /// A process tries to connect to a node.
+    Connect { process: usize, node: usize, incarnation: u32 },
+    /// The handshake of a new connection completes.
+    Connected { process: usize, node: usize, epoch: u32, incarnation: u32, identity: ServerIdentity },
+    /// A process notices that its connection has closed.
+    Disconnected { process: usize, node: usize, epoch: u32 },
+    /// A process checks whether its oldest request to a node has timed out.
+    CheckTimeout { process: usize, node: usize, epoch: u32 },
+    /// A killed server starts again.
+    StartServer { server: usize, data_loss: DataLoss },
+    /// All faults end, and the plan's minority outage begins if it has one.
     Heal,
-    /// These servers are back.
+    /// The minority outage ends.
     RestoreServers,
 }
 
 impl SimEvent {
-    /// The process that gets the event, and whether its JavaScript thread must run for that.
+    /// Returns the process that receives the event, and whether its JavaScript thread handles it. The events of calls
+    /// do not name their process, so [`Simulation::dispatch`](crate::simulation::Simulation::dispatch) looks it up.
     pub(crate) fn recipient(&self) -> Option<(usize, bool)> {
         match self {
             Self::DrainEvents { process, .. } => Some((*process, true)),

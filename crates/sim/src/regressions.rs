@@ -1,66 +1,63 @@
-//! Fixed scenarios for faults that random seeds found, or missed. A seed reproduces its history only at one commit, so each test
-//! builds its plan itself, and uses seeds only to vary the timing.
+//! Regression tests for bugs that random seeds found, or missed.
+//!
+//! A seed reproduces its history only at one commit. Each test therefore builds its own plan, and uses seeds only to
+//! vary the timing.
 
 use std::time::Duration;
 
 use quorlock_core::Config;
 
 use crate::clock::{Clock, MS};
-use crate::plan::generate::draw;
+use crate::plan::generate::generate_plan;
 use crate::plan::{FaultModel, Latency, Op, Plan};
 use crate::rng::Rng;
-use crate::scenarios::fairness::share_keys;
+use crate::scenarios::fairness::contend_with_handovers;
 use crate::simulation::run;
 
-/// Runs a scenario on three healthy servers with three processes, once for each seed.
-fn check(seeds: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Vec<Op>)) {
-    for seed in 0..seeds {
+/// Runs a scenario with three healthy servers and three processes once for each seed, and expects no violation.
+fn check_scenario(seed_count: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Vec<Op>)) {
+    for seed in 0..seed_count {
         let clock = Clock { ppm: 0, wall: 1_763_000_000_000_000, is_frozen: false };
         let mut plan = Plan {
+            seed,
             fault_model: FaultModel::WithinAssumptions,
             config: Config { max_ttl: Duration::from_secs(2), ..Config::new(3) },
             servers: vec![clock.clone(); 3],
             addresses: vec![0, 1, 2],
             processes: vec![clock; 3],
-            latency: Latency { base_us: 500, jitter_us: 1000, slow_per_mille: 0, slow_max_us: 0, event_loop_us: 50 },
-            is_scenario: true,
-            can_notify: true,
-            ..draw(seed).without_scenario()
-        };
-        let mut ops = Vec::new();
-        arrange(&mut Rng::new(seed, 2), &mut plan, &mut ops);
-        plan.ops = ops;
-
-        let violation = run(plan, false).violation;
-        assert!(violation.is_none(), "seed {seed}: {violation:?}");
-    }
-}
-
-impl Plan {
-    fn without_scenario(self) -> Self {
-        Self {
             memberships: Vec::new(),
+            latency: Latency { base_us: 500, jitter_us: 1000, slow_per_mille: 0, slow_max_us: 0, event_loop_us: 50 },
+            ops: Vec::new(),
             faults: Vec::new(),
-            has_cloned_processes: false,
-            is_contended: false,
+            is_scenario: true,
             has_semaphores: false,
             has_shared_locks: false,
             exclusive_from: 0,
             version_barrier_until: 0,
+            has_cloned_processes: false,
+            can_notify: true,
+            is_contended: false,
+            heal_at: generate_plan(seed).heal_at,
             flaky_server: None,
             forbids_lock_loss: false,
             minority_outage: None,
-            ..self
-        }
+        };
+
+        let mut ops = Vec::new();
+        arrange(&mut Rng::new(seed, 2), &mut plan, &mut ops);
+        plan.ops = ops;
+
+        let violation = run(plan).violation;
+        assert!(violation.is_none(), "seed {seed}: {violation:?}");
     }
 }
 
-/// At the end of a history, the checker asks for each key once more. If the processes are still busy then, these probes queue behind
-/// the calls of their own process, which is no fault of the queue between processes.
+/// At the end of a history, each process acquires each key once more as a probe. If the workload is still running, the
+/// probes wait behind the calls of their own process, which must not count as unfairness between processes.
 #[test]
 fn the_final_probes_do_not_count_as_overtaken() {
-    check(2, |rng, plan, ops| {
-        share_keys(rng, plan, ops);
+    check_scenario(2, |rng, plan, ops| {
+        contend_with_handovers(rng, plan, ops);
         ops.iter_mut().for_each(|op| op.keys = 0b111);
         plan.heal_at = ops[0].at + 10 * MS;
     });

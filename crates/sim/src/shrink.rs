@@ -1,34 +1,38 @@
-//! Looks for the smallest plan that still fails. Leaves out the faults and the calls one after the other.
+//! Shrinks a failing plan, as property-based testing does, so that its trace is short enough to read.
 
 use crate::plan::Plan;
-use crate::simulation::{Outcome, run};
+use crate::simulation::{Outcome, run, run_with_trace};
 
-/// Returns a plan that breaks the same promise, and the outcome of its history.
+/// Returns a smaller plan that violates the same invariant, and its outcome with a readable trace.
+///
+/// The search is greedy. It removes one fault or call at a time, and keeps each removal after which the plan still
+/// fails. The result is a local minimum, from which no single fault or call can be removed.
 pub(crate) fn shrink(plan: &Plan, invariant: &str) -> (Plan, Outcome) {
-    let fails = |plan: &Plan| {
-        let outcome = run(plan.clone(), false);
-        outcome.violation.is_some_and(|violation| violation.invariant == invariant)
-    };
-    let mut best = plan.clone();
+    let still_fails = |plan: &Plan| run(plan.clone()).violation.is_some_and(|found| found.invariant == invariant);
+    let mut smallest = plan.clone();
+
     loop {
-        let before = (best.faults.len(), best.ops.len());
-        for index in (0..best.faults.len()).rev() {
-            let mut next = best.clone();
-            next.faults.remove(index);
-            if fails(&next) {
-                best = next;
+        let size_before = (smallest.faults.len(), smallest.ops.len());
+
+        for index in (0..smallest.faults.len()).rev() {
+            let mut candidate = smallest.clone();
+            candidate.faults.remove(index);
+            if still_fails(&candidate) {
+                smallest = candidate;
             }
         }
-        for index in (0..best.ops.len()).rev() {
-            let mut next = best.clone();
-            next.ops.remove(index);
-            if fails(&next) {
-                best = next;
+
+        for index in (0..smallest.ops.len()).rev() {
+            let mut candidate = smallest.clone();
+            candidate.ops.remove(index);
+            if still_fails(&candidate) {
+                smallest = candidate;
             }
         }
-        if (best.faults.len(), best.ops.len()) == before {
-            let outcome = run(best.clone(), true);
-            return (best, outcome);
+
+        if (smallest.faults.len(), smallest.ops.len()) == size_before {
+            let outcome = run_with_trace(smallest.clone());
+            return (smallest, outcome);
         }
     }
 }

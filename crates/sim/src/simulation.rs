@@ -1,4 +1,4 @@
-//! One history: carries out a plan event by event, on one thread and without a real clock.
+//! The discrete-event loop, which executes one [`Plan`] on one thread and in virtual time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,8 +6,8 @@ use quorlock_core::{Event, NodeStatus};
 
 use crate::clock::Time;
 use crate::event::SimEvent;
-use crate::plan::generate;
-use crate::plan::{DataLoss, FaultKind, Plan};
+use crate::plan::generate::generate_plan;
+use crate::plan::{DataLoss, Fault, FaultKind, Plan, Trigger};
 use crate::rng::Rng;
 use crate::trace::Trace;
 use crate::world::call::Calls;
@@ -15,17 +15,43 @@ use crate::world::link::Link;
 use crate::world::process::Process;
 use crate::world::server::SimServer;
 
-/// A history with more events than this never ends.
-const EVENTS_MAX: u64 = 4_000_000;
+/// A history with more events than this counts as a livelock.
+const MAX_EVENTS: u64 = 4_000_000;
 
-/// A promise that was not kept.
-#[derive(Clone, Debug)]
-pub(crate) struct Violation {
-    pub(crate) invariant: &'static str,
-    pub(crate) text: String,
+/// Executes the plan that a seed generates.
+pub(crate) fn run_seed(seed: u64) -> Outcome {
+    run(generate_plan(seed))
 }
 
-/// What happened in a history, in numbers.
+/// Executes a plan, and records only the hash of its trace.
+pub(crate) fn run(plan: Plan) -> Outcome {
+    Simulation::new(plan, Trace::new(false)).run()
+}
+
+/// Executes a plan, and also records its trace as text.
+pub(crate) fn run_with_trace(plan: Plan) -> Outcome {
+    Simulation::new(plan, Trace::new(true)).run()
+}
+
+/// The result of one history.
+pub(crate) struct Outcome {
+    /// The hash of the trace, by which two histories can be compared.
+    pub(crate) hash: u64,
+    pub(crate) stats: Stats,
+    pub(crate) violation: Option<Violation>,
+    /// The trace as text. Only [`run_with_trace`] records it.
+    pub(crate) lines: Vec<String>,
+}
+
+/// A violated invariant.
+#[derive(Clone, Debug)]
+pub(crate) struct Violation {
+    /// The invariant's name, as in `rules.mjs`.
+    pub(crate) invariant: &'static str,
+    pub(crate) message: String,
+}
+
+/// Counters that show how much a history has exercised.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stats {
     pub(crate) events: u64,
@@ -35,75 +61,82 @@ pub(crate) struct Stats {
     pub(crate) faults: u64,
 }
 
+impl Stats {
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.events += other.events;
+        self.grants += other.grants;
+        self.calls += other.calls;
+        self.requests += other.requests;
+        self.faults += other.faults;
+    }
+}
+
+/// The whole state of a running history: the simulated world, the event queue, and what the invariants remember.
+///
+/// A history has three phases. Until [`Plan::heal_at`], the calls run and the faults are injected. Then all faults end,
+/// and each process acquires each key once more, to probe that the system has recovered. Finally, when nothing is left
+/// to do, the simulation checks that nothing has leaked. The first violation ends the history at once.
+///
+/// This file holds the loop. The event handlers are in [`crate::world`], and the checks in [`crate::invariants`].
 pub(crate) struct Simulation {
     pub(crate) plan: Plan,
     pub(crate) now: Time,
-    /// The coming events by their times. The seed decides the order of events at the same time.
-    pub(crate) events: BTreeMap<(Time, u64), SimEvent>,
+    /// The scheduled events, ordered by time. A random number breaks ties, so that different seeds explore different
+    /// orders of simultaneous events.
+    events: BTreeMap<(Time, u64), SimEvent>,
     pub(crate) rng: Rng,
+
     pub(crate) servers: Vec<SimServer>,
     pub(crate) processes: Vec<Process>,
+    /// One link for each pair of a process and a node; see [`Self::link`].
     pub(crate) links: Vec<Link>,
     pub(crate) calls: Calls,
-    /// Until when nobody may get a kept lock.
-    pub(crate) kept_until: BTreeMap<usize, Time>,
-    /// The tokens of all holders, for each place of each key.
-    pub(crate) tokens: BTreeMap<usize, BTreeSet<u64>>,
+    /// One flag for each fault of the plan.
+    pub(crate) has_fault_started: Vec<bool>,
+    /// Whether the faults have ended.
+    pub(crate) is_healed: bool,
+
     pub(crate) trace: Trace,
     pub(crate) stats: Stats,
+    /// The first violation.
     pub(crate) violation: Option<Violation>,
-    /// Which faults have begun.
-    pub(crate) has_fault_started: Vec<bool>,
-    /// All faults have ended.
-    pub(crate) is_healed: bool,
-    /// Since when each key has been free while a call waited for it.
+
+    /// For `keep_honoured`: until when nobody may acquire a kept lock, by permit index.
+    pub(crate) kept_until: BTreeMap<usize, Time>,
+    /// For `tokens_increase` and `tokens_unique`: the fencing tokens of all holders so far, by permit index.
+    pub(crate) tokens: BTreeMap<usize, BTreeSet<u64>>,
+    /// For `progress`: since when each key has been free although a call waits for it.
     pub(crate) idle_since: [Option<Time>; 3],
-    /// When a server last kept one of these keys.
+    /// For `succession`: since when each set of keys has been free, by key mask. `Time::MAX` while a key is taken.
     pub(crate) free_since: [Time; 8],
-    /// Since when nobody has held a key, while calls wait.
+    /// For `succession`: since when calls have waited while no call holds any lock. Otherwise `Time::MAX`.
     pub(crate) unheld_since: Time,
 }
 
-pub(crate) struct Outcome {
-    pub(crate) hash: u64,
-    pub(crate) stats: Stats,
-    pub(crate) violation: Option<Violation>,
-    pub(crate) lines: Vec<String>,
-}
-
-/// Carries out a plan. If `is_read` is set, the outcome has the lines of the trace.
-pub(crate) fn run(plan: Plan, is_read: bool) -> Outcome {
-    let mut history = Simulation::new(plan, is_read);
-    history.begin();
-    history.run();
-    let Simulation { trace, stats, violation, .. } = history;
-    Outcome { hash: trace.hash(), stats, violation, lines: trace.into_lines() }
-}
-
-pub(crate) fn run_seed(seed: u64) -> Outcome {
-    run(generate::draw(seed), false)
-}
-
 impl Simulation {
-    fn new(plan: Plan, is_read: bool) -> Self {
+    fn new(plan: Plan, trace: Trace) -> Self {
         let seed = plan.seed;
-        let remembers = |server: usize| {
-            let is_lost = |kind: &FaultKind| match kind {
-                FaultKind::Restart { server: of, data_loss: DataLoss::Since(_), .. } => *of == server,
-                _ => false,
-            };
-            plan.faults.iter().any(|fault| is_lost(&fault.kind))
-        };
-        let site = |server: usize| SimServer::new(&plan.servers[server], remembers(server), plan.version_barrier_until);
-        let servers = (0..plan.servers.len()).map(site).collect();
-        let processes = (0..plan.processes.len())
-            .map(|number| {
-                let stream = if plan.has_cloned_processes { 0 } else { number as u64 };
-                Process::new(&plan.process_config(number), &plan.processes[number], 0, seed, stream, 0)
+
+        let servers = (0..plan.servers.len())
+            .map(|index| {
+                // Snapshots are only needed if a restart rolls the server's data back.
+                let rolls_back = |fault: &Fault| {
+                    matches!(fault.kind, FaultKind::Restart { server, data_loss: DataLoss::Since(_), .. } if server == index)
+                };
+                SimServer::new(&plan.servers[index], plan.faults.iter().any(rolls_back), plan.version_barrier_until)
             })
             .collect();
-        let links =
-            (0..plan.processes.len() * plan.config.node_count).map(|link| Link::new(seed, link as u64)).collect();
+
+        let processes = (0..plan.processes.len())
+            .map(|index| {
+                let stream = if plan.has_cloned_processes { 0 } else { index as u64 };
+                Process::new(&plan.process_config(index), &plan.processes[index], 0, seed, stream, 0)
+            })
+            .collect();
+
+        let link_count = plan.processes.len() * plan.config.node_count;
+        let links = (0..link_count).map(|index| Link::new(seed, index as u64)).collect();
+
         Self {
             now: 0,
             events: BTreeMap::new(),
@@ -112,13 +145,13 @@ impl Simulation {
             processes,
             links,
             calls: Calls::new(&plan.ops),
-            kept_until: BTreeMap::new(),
-            tokens: BTreeMap::new(),
-            trace: Trace::new(is_read),
-            stats: Stats::default(),
-            violation: None,
             has_fault_started: vec![false; plan.faults.len()],
             is_healed: false,
+            trace,
+            stats: Stats::default(),
+            violation: None,
+            kept_until: BTreeMap::new(),
+            tokens: BTreeMap::new(),
             idle_since: [None; 3],
             free_since: [0; 8],
             unheld_since: Time::MAX,
@@ -126,79 +159,135 @@ impl Simulation {
         }
     }
 
-    /// Connects all processes to all nodes, and schedules the calls and the faults.
-    fn begin(&mut self) {
+    fn run(mut self) -> Outcome {
+        self.connect_all();
+        self.schedule_plan();
+        self.run_events();
+
+        let Self { trace, stats, violation, .. } = self;
+        Outcome { hash: trace.hash(), stats, violation, lines: trace.into_lines() }
+    }
+
+    /// Connects each process to its nodes, without any delay.
+    fn connect_all(&mut self) {
         for process in 0..self.processes.len() {
             for node in self.plan.nodes_used_by(process) {
                 let server = self.plan.addresses[node];
                 let identity = self.servers[server].greet(0, server);
+
                 self.link(process, node).is_up = true;
                 self.step(process, Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
                 self.report_name(process, node);
             }
         }
-        for (index, op) in self.plan.ops.iter().enumerate() {
-            self.events.insert((op.at, self.rng.next_u64()), SimEvent::StartCall(index));
+    }
+
+    /// Schedules the calls, the faults that have a fixed time, and the end of all faults.
+    fn schedule_plan(&mut self) {
+        for index in 0..self.plan.ops.len() {
+            self.schedule(self.plan.ops[index].at, SimEvent::StartCall(index));
         }
+
         for index in 0..self.plan.faults.len() {
-            if let crate::plan::Trigger::At(at) = self.plan.faults[index].trigger {
+            if let Trigger::At(at) = self.plan.faults[index].trigger {
                 self.schedule(at, SimEvent::StartFault(index));
             }
         }
+
         self.schedule(self.plan.heal_at, SimEvent::Heal);
     }
 
-    fn run(&mut self) {
+    fn run_events(&mut self) {
         while self.violation.is_none() {
-            let Some(((at, _), next)) = self.events.pop_first().filter(|_| !self.is_finished()) else {
-                self.check_end();
+            let next = if self.is_finished() { None } else { self.events.pop_first() };
+            let Some(((at, _), event)) = next else {
+                self.check_no_leaks();
                 return;
             };
+
             self.now = at;
             self.stats.events += 1;
-            if self.stats.events > EVENTS_MAX {
-                self.violate("no_leaks", "it never comes to its end".to_owned());
+            if self.stats.events > MAX_EVENTS {
+                self.violate("no_leaks", "the history never ends".to_owned());
                 return;
             }
-            self.dispatch(next);
+
+            self.dispatch(event);
             self.check_invariants();
         }
     }
 
-    pub(crate) fn schedule(&mut self, at: Time, next: SimEvent) {
-        self.events.insert((at, self.rng.next_u64()), next);
+    /// Whether the history is over although events are still scheduled. Processes that track membership refresh their
+    /// records forever, so such a history ends as soon as it has healed and all processes are idle.
+    fn is_finished(&self) -> bool {
+        self.is_healed
+            && !self.plan.memberships.is_empty()
+            && self.calls.open.is_empty()
+            && self.processes.iter().all(|process| process.core.resource_counts() == (0, 0))
+    }
+
+    pub(crate) fn schedule(&mut self, at: Time, event: SimEvent) {
+        self.events.insert((at, self.rng.next_u64()), event);
     }
 
     pub(crate) fn link(&mut self, process: usize, node: usize) -> &mut Link {
         &mut self.links[process * self.plan.config.node_count + node]
     }
 
-    pub(crate) fn violate(&mut self, invariant: &'static str, text: String) {
-        let at = self.now;
-        self.trace.note(at, [99, 0, 0], || format!("{invariant}: {text}"));
-        self.violation.get_or_insert(Violation { invariant, text });
+    /// Returns the links from a process to all nodes.
+    pub(crate) fn links_from(&self, process: usize) -> &[Link] {
+        let node_count = self.plan.config.node_count;
+        &self.links[process * node_count..][..node_count]
     }
 
-    pub(crate) fn dispatch(&mut self, next: SimEvent) {
-        let owner = match &next {
+    /// Returns the index by which a process's engine knows a node, or `None` if the node is not in its membership.
+    pub(crate) fn engine_node_index(&self, process: usize, node: usize) -> Option<usize> {
+        let Some(membership) = self.plan.memberships.get(process) else { return Some(node) };
+        membership.iter().position(|member| *member == node)
+    }
+
+    /// Replaces the node in an event with its [index in the engine](Self::engine_node_index). Returns `None` if the
+    /// process does not use that node.
+    pub(crate) fn translate_for_engine(&self, process: usize, mut event: Event) -> Option<Event> {
+        if let Event::Reply { node, .. }
+        | Event::NodeStatusChanged { node, .. }
+        | Event::Notified { node, .. }
+        | Event::Subscribed { node, .. } = &mut event
+        {
+            *node = self.engine_node_index(process, *node)?;
+        }
+        Some(event)
+    }
+
+    /// Records a violation, which ends the history after the current event.
+    pub(crate) fn violate(&mut self, invariant: &'static str, message: String) {
+        self.trace.note(self.now, [99, 0, 0], || format!("{invariant}: {message}"));
+        self.violation.get_or_insert(Violation { invariant, message });
+    }
+
+    /// Passes an event to its handler. If the receiving process is paused, or the event needs a JavaScript thread that
+    /// is stalled, the event is buffered until that fault ends.
+    pub(crate) fn dispatch(&mut self, event: SimEvent) {
+        let recipient = match &event {
             SimEvent::StartCall(call)
             | SimEvent::FinishCall(call)
             | SimEvent::ExtendCall(call)
             | SimEvent::CancelCall(call) => Some((self.calls.process(*call), true)),
-            next => next.recipient(),
+            event => event.recipient(),
         };
-        if let Some((process, by_thread)) = owner {
+        if let Some((process, needs_js_thread)) = recipient {
             let process = &mut self.processes[process];
             if process.is_paused {
-                process.stash.push(next);
+                process.stash.push(event);
                 return;
             }
-            if by_thread && process.is_stalled {
-                process.thread_stash.push(next);
+            if needs_js_thread && process.is_stalled {
+                process.thread_stash.push(event);
                 return;
             }
         }
-        match next {
+
+        match event {
             SimEvent::StartCall(call) => self.begin_call(call),
             SimEvent::FinishCall(call) => self.finish_call(call),
             SimEvent::ExtendCall(call) => self.extend_call(call),

@@ -11,7 +11,7 @@ use quorlock_core::{
 
 use crate::clock::{MS, SECOND, Time};
 use crate::plan::{FaultKind, FaultModel, Op};
-use crate::scenarios::flaky_server::settling;
+use crate::scenarios::flaky_server::settling_time;
 use crate::simulation::Simulation;
 use crate::world::call::{CallState, KEYS, permit_index, place_key};
 use crate::world::link::Sent;
@@ -64,9 +64,9 @@ impl Simulation {
         let (process, slot) = (call.op.process, call.slot);
         // The last server may get a grant or an extension a little later than the others.
         let since = self.calls.list[index].hold.as_ref().map_or(self.now, |hold| hold.since.max(hold.extended_at));
-        let is_new = self.now < since + settling(&self.plan);
+        let is_new = self.now < since + settling_time(&self.plan);
         let place = &mut self.processes[process];
-        if place.moved > 0 && self.now < place.moved + settling(&self.plan) {
+        if place.moved > 0 && self.now < place.moved + settling_time(&self.plan) {
             return; // the lock was on the earlier server, and is soon on the next one
         }
         let moment = place.read_clock(self.now);
@@ -304,7 +304,7 @@ impl Simulation {
     }
 
     /// `no_leaks`: nothing may be left at the end.
-    pub(crate) fn check_end(&mut self) {
+    pub(crate) fn check_no_leaks(&mut self) {
         self.now += self.plan.config.max_ttl.as_nanos() as u64 * 2 + 10 * SECOND;
         if let Some(open) = self.calls.open.first() {
             let text = format!("call {open} was forgotten: {:?}", self.calls.list[*open].stage);

@@ -1,33 +1,37 @@
-//! Decides whether a drawn fault may happen. That depends on what has happened before.
+//! Keeps a history within the assumptions of the guarantees.
+//!
+//! Whether a fault breaks an assumption can depend on what has happened before, so the plan cannot rule it out in
+//! advance. The simulation asks here just before it injects a fault.
 
 use quorlock_core::RestartGuard;
 
 use super::{FaultKind, FaultModel};
 use crate::simulation::Simulation;
-use crate::world::process::Process;
-use crate::world::server::SimServer;
 
 impl Simulation {
-    /// With the `observed` guard, a process is safe only if it has seen each server before the server restarts. So if
-    /// all promises are checked, no process is replaced after a restart, and no server restarts before each new process
-    /// has reached all servers. And one server never restarts: otherwise, a holder that comes back late may lose its lock.
+    /// Whether a fault may be injected now.
+    ///
+    /// The `Observed` restart guard protects a process only if it was connected to a server before that server
+    /// restarted. In a random plan that must stay within the assumptions, therefore, no process crashes after a server
+    /// has restarted, and no server restarts until each new process has connected to all servers. In addition, at least
+    /// one server never restarts, because a holder that reconnects late could otherwise lose its lock.
     pub(crate) fn is_fault_allowed(&self, kind: FaultKind) -> bool {
         let is_observed = self.plan.config.restart_guard == RestartGuard::Observed;
         if !is_observed || self.plan.fault_model != FaultModel::WithinAssumptions || self.plan.is_scenario {
             return true;
         }
-        let nodes = self.plan.config.node_count;
-        let has_seen_all = |(number, process): (usize, &Process)| {
-            let mut links = self.links[number * nodes..][..nodes].iter();
-            process.incarnation == 0 || links.all(|link| link.is_up)
-        };
+
         match kind {
-            FaultKind::Crash { .. } => self.servers.iter().all(|site| site.run == 0 && site.is_up),
+            FaultKind::Crash { .. } => self.servers.iter().all(|server| server.run == 0 && server.is_up),
             FaultKind::Restart { server, .. } => {
-                let keeps_running = |(other, site): (usize, &SimServer)| other != server && site.run == 0;
-                self.servers.iter().enumerate().any(keeps_running)
+                let has_never_restarted = |other: usize| self.servers[other].run == 0;
+                let knows_all_servers = |process: usize| {
+                    self.processes[process].incarnation == 0 || self.links_from(process).iter().all(|link| link.is_up)
+                };
+
+                (0..self.servers.len()).any(|other| other != server && has_never_restarted(other))
                     && self.processes.iter().all(|process| process.is_alive)
-                    && self.processes.iter().enumerate().all(has_seen_all)
+                    && (0..self.processes.len()).all(knows_all_servers)
             }
             _ => true,
         }

@@ -1,4 +1,4 @@
-//! Draws the faults of a history. If the assumptions are to hold, it draws only faults that they allow.
+//! Draws the random faults of a plan, within the limits of its [`FaultModel`].
 
 use quorlock_core::RestartGuard;
 
@@ -7,28 +7,113 @@ use crate::clock::{MS, Time};
 use crate::rng::Rng;
 
 pub(crate) fn draw_faults(rng: &mut Rng, plan: &Plan) -> Vec<Fault> {
-    let count = rng.pick(&[0, 1, 2, 3, 4, 6, 10]);
-    let mut faults: Vec<Fault> = (0..count)
+    let fault_count = rng.pick(&[0, 1, 2, 3, 4, 6, 10]);
+    let mut faults: Vec<Fault> = (0..fault_count)
         .filter_map(|_| {
-            let kind = draw_what(rng, plan)?;
-            Some(Fault { trigger: draw_when(rng, plan, &kind), kind })
+            let kind = draw_kind(rng, plan)?;
+            Some(Fault { trigger: draw_trigger(rng, plan, &kind), kind })
         })
         .collect();
+
     if rng.percent(10) {
-        faults.extend(slow_down(rng.index(plan.processes.len()), rng.below(plan.heal_at)));
+        faults.extend(throttle(rng.index(plan.processes.len()), rng.below(plan.heal_at)));
     }
     faults
 }
 
-/// A process has a tenth of a processor for two seconds.
-pub(crate) fn slow_down(process: usize, begin: Time) -> impl Iterator<Item = Fault> {
+/// Returns the faults that leave the JavaScript thread of a process a tenth of a CPU for two seconds.
+pub(crate) fn throttle(process: usize, start: Time) -> impl Iterator<Item = Fault> {
     let stall = FaultKind::Stall { process, duration: 90 * MS };
-    (0..20).map(move |turn| Fault { trigger: Trigger::At(begin + turn * 100 * MS), kind: stall })
+    (0..20).map(move |period| Fault::at(start + period * 100 * MS, stall))
 }
 
-fn draw_when(rng: &mut Rng, plan: &Plan, kind: &FaultKind) -> Trigger {
-    let at = Trigger::At(rng.below(plan.heal_at));
+/// Draws the kind of a fault. Returns `None` for a restart that the fault model rules out.
+fn draw_kind(rng: &mut Rng, plan: &Plan) -> Option<FaultKind> {
+    let process = rng.index(plan.processes.len());
+    let node = rng.index(plan.config.node_count);
+    let server = plan.addresses[node];
+    let duration = draw_duration(rng, plan);
+    let assumptions_hold = plan.fault_model == FaultModel::WithinAssumptions;
+    let loses_fences = plan.fault_model == FaultModel::LosesFences;
+
+    Some(match rng.below(23) {
+        0..3 => {
+            let past_deadline = PauseLength::PastDeadline(rng.pick(&[-1, 0, 1, 1_000_000]));
+            let duration = if rng.percent(40) { past_deadline } else { PauseLength::For(duration) };
+            FaultKind::Pause { process, duration }
+        }
+        3 => FaultKind::Stall { process, duration },
+        4 => FaultKind::Crash { process, duration },
+        5 | 6 if rng.percent(30) => {
+            let timeout = plan.config.node_timeout.as_nanos() as Time;
+            FaultKind::Lag { server, delay: rng.between(timeout / 2, 5 * timeout), duration: 2 * duration }
+        }
+        5 | 6 => FaultKind::FreezeServer { server, duration },
+        // Without a restart guard, no client notices that a restart has lost data.
+        7..10 if assumptions_hold && plan.config.restart_guard == RestartGuard::Off => return None,
+        7..10 => {
+            let data_loss = draw_data_loss(rng, plan, duration);
+            FaultKind::Restart { server, duration: draw_duration(rng, plan) / 4, data_loss }
+        }
+        10 | 11 => {
+            let delivers_in_flight = rng.percent(60);
+            FaultKind::ResetConnection { process, node, delivers_in_flight, delay: rng.pick(&[0, 0, duration]) }
+        }
+        12..15 => {
+            let (blocks_requests, blocks_replies) = rng.pick(&[(true, true), (true, false), (false, true)]);
+            FaultKind::Partition { process, node, blocks_requests, blocks_replies, duration }
+        }
+        15 | 20 | 21 => {
+            let short_delay = rng.below(20 * MS);
+            FaultKind::Duplicate { process, node, delay: rng.pick(&[short_delay, short_delay, duration]) }
+        }
+        16 => FaultKind::OutOfMemory { server, duration },
+        17 if !assumptions_hold && rng.percent(20) => {
+            // A jump of more than an hour makes the fences expire.
+            let max_jump_s = if loses_fences { 7200 } else { 300 };
+            let jump_ms = rng.pick(&[6, 60, max_jump_s]) * 1000;
+            FaultKind::ClockJump { server, ms: rng.pick(&[-jump_ms, jump_ms]) }
+        }
+        17 if !assumptions_hold => FaultKind::ClockJump { server, ms: rng.signed(LARGE_CLOCK_JUMP_MS) },
+        18 if !assumptions_hold => FaultKind::Flush { server, fences: loses_fences && rng.percent(50) },
+        19 => FaultKind::ForeignWrite { server, key: 0, ms: rng.percent(70).then(|| rng.below(3000)) },
+        _ => FaultKind::ResetConnection { process, node, delivers_in_flight: true, delay: duration },
+    })
+}
+
+/// Draws what a restart loses. A partial loss covers the last `rollback` nanoseconds.
+fn draw_data_loss(rng: &mut Rng, plan: &Plan, rollback: Time) -> DataLoss {
+    // A process that starts after a failover cannot detect it. Within the assumptions, a failover therefore needs the
+    // `Observed` guard, with which no process starts after a restart (see `assumptions.rs`).
+    let allows_failover =
+        plan.config.restart_guard == RestartGuard::Observed || plan.fault_model != FaultModel::WithinAssumptions;
+    let failover = if allows_failover { DataLoss::AsReplica } else { DataLoss::Nothing };
+    let data_loss =
+        rng.pick(&[DataLoss::Everything, DataLoss::Everything, DataLoss::Since(rollback), failover, DataLoss::Nothing]);
+
+    match plan.fault_model {
+        // Losing data would lose the fences, which this fault model preserves.
+        FaultModel::BeyondAssumptions => DataLoss::Nothing,
+        FaultModel::WithinAssumptions | FaultModel::LosesFences => data_loss,
+    }
+}
+
+/// Draws a duration that is near zero, in the range of the timeouts, close to the longest ttl, or up to twice that ttl.
+fn draw_duration(rng: &mut Rng, plan: &Plan) -> Time {
+    let max_ttl_ms = plan.config.max_ttl.as_millis() as u64;
+    MS * match rng.below(5) {
+        0 => rng.below(10),
+        1 => rng.below(300),
+        2 => max_ttl_ms.saturating_sub(5) + rng.below(10),
+        _ => rng.below(max_ttl_ms * 2),
+    }
+}
+
+/// Draws when a fault begins: at a random time, or at a step of the protocol where this kind of fault is dangerous.
+fn draw_trigger(rng: &mut Rng, plan: &Plan, kind: &FaultKind) -> Trigger {
+    let random_time = Trigger::At(rng.below(plan.heal_at));
     let nth = rng.between(1, 4) as u32;
+
     match *kind {
         FaultKind::Pause { process, .. } | FaultKind::Stall { process, .. } | FaultKind::Crash { process, .. }
             if rng.percent(70) =>
@@ -50,78 +135,6 @@ fn draw_when(rng: &mut Rng, plan: &Plan, kind: &FaultKind) -> Trigger {
         FaultKind::ResetConnection { node, .. } | FaultKind::Partition { node, .. } if rng.percent(30) => {
             Trigger::ReleaseRequested { server: plan.addresses[node], nth }
         }
-        _ => at,
+        _ => random_time,
     }
-}
-
-/// Draws a span: near zero, near the timeouts, near a ttl, or any up to two ttls.
-fn draw_span(rng: &mut Rng, plan: &Plan) -> Time {
-    let longest = plan.config.max_ttl.as_millis() as u64;
-    MS * match rng.below(5) {
-        0 => rng.below(10),
-        1 => rng.below(300),
-        2 => longest.saturating_sub(5) + rng.below(10),
-        _ => rng.below(longest * 2),
-    }
-}
-
-fn draw_what(rng: &mut Rng, plan: &Plan) -> Option<FaultKind> {
-    let process = rng.index(plan.processes.len());
-    let node = rng.index(plan.config.node_count);
-    let server = plan.addresses[node];
-    let duration = draw_span(rng, plan);
-    let is_assumed = plan.fault_model == FaultModel::WithinAssumptions;
-    let guard = plan.config.restart_guard;
-    Some(match rng.below(23) {
-        0..3 => {
-            let past = PauseLength::PastDeadline(rng.pick(&[-1, 0, 1, 1_000_000]));
-            FaultKind::Pause { process, duration: if rng.percent(40) { past } else { PauseLength::For(duration) } }
-        }
-        3 => FaultKind::Stall { process, duration },
-        4 => FaultKind::Crash { process, duration },
-        5 | 6 if rng.percent(30) => {
-            let timeout = plan.config.node_timeout.as_nanos() as Time;
-            FaultKind::Lag { server, delay: rng.between(timeout / 2, 5 * timeout), duration: 2 * duration }
-        }
-        5 | 6 => FaultKind::FreezeServer { server, duration },
-        // Without a guard, no client notices that a restart has lost data.
-        7..10 if is_assumed && guard == RestartGuard::Off => return None,
-        7..10 => {
-            let since = DataLoss::Since(duration);
-            // A process that starts later cannot know of a promotion.
-            let is_seen = guard == RestartGuard::Observed || !is_assumed;
-            let replica = if is_seen { DataLoss::AsReplica } else { DataLoss::Nothing };
-            let kept = rng.pick(&[DataLoss::Everything, DataLoss::Everything, since, replica, DataLoss::Nothing]);
-            let is_fenceless = plan.fault_model == FaultModel::LosesFences || is_assumed;
-            let data_loss = if is_fenceless { kept } else { DataLoss::Nothing };
-            FaultKind::Restart { server, duration: draw_span(rng, plan) / 4, data_loss }
-        }
-        10 | 11 => FaultKind::ResetConnection {
-            process,
-            node,
-            delivers_in_flight: rng.percent(60),
-            delay: rng.pick(&[0, 0, duration]),
-        },
-        12..15 => {
-            let (blocks_requests, blocks_replies) = rng.pick(&[(true, true), (true, false), (false, true)]);
-            FaultKind::Partition { process, node, blocks_requests, blocks_replies, duration }
-        }
-        15 | 20 | 21 => {
-            let soon = rng.below(20 * MS);
-            FaultKind::Duplicate { process, node, delay: rng.pick(&[soon, soon, duration]) }
-        }
-        16 => FaultKind::OutOfMemory { server, duration },
-        17 if !is_assumed && rng.percent(20) => {
-            // A jump of more than an hour makes the fences expire.
-            let farthest = if plan.fault_model == FaultModel::LosesFences { 7200 } else { 300 };
-            let far = rng.pick(&[6, 60, farthest]) * 1000;
-            FaultKind::ClockJump { server, ms: rng.pick(&[-far, far]) }
-        }
-        17 if !is_assumed => FaultKind::ClockJump { server, ms: rng.signed(LARGE_CLOCK_JUMP_MS) },
-        18 if !is_assumed => {
-            FaultKind::Flush { server, fences: plan.fault_model == FaultModel::LosesFences && rng.percent(50) }
-        }
-        19 => FaultKind::ForeignWrite { server, key: 0, ms: rng.percent(70).then(|| rng.below(3000)) },
-        _ => FaultKind::ResetConnection { process, node, delivers_in_flight: true, delay: duration },
-    })
 }

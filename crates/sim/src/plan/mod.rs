@@ -1,5 +1,8 @@
-//! The plan of a history: everything that is decided before the history begins. The same plan always gives the same
-//! history.
+//! The plan of a history: everything that is decided before the simulation starts.
+//!
+//! A [`Plan`] is plain data, and always produces the same history, so it can be printed and shrunk. [`generate`] draws
+//! a plan from a seed, and [`faults`] draws its faults. While the history runs, [`assumptions`] skips the faults that
+//! would break an assumption of the guarantees.
 
 pub(crate) mod assumptions;
 pub(crate) mod faults;
@@ -7,78 +10,147 @@ pub(crate) mod generate;
 
 use std::time::Duration;
 
-use quorlock_core::{Config, LockMode, RetryPolicy};
+use quorlock_core::{Config, LockMode, RestartGuard, RetryPolicy};
 
 use crate::clock::{Clock, Time};
+use crate::rng::Rng;
 
-/// Which promises are checked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FaultModel {
-    /// All assumptions hold, so every promise must hold.
-    WithinAssumptions,
-    /// Clocks of servers jump, and keys are deleted. Only promises that need no assumption must hold, and no two
-    /// holders may share a token.
-    BeyondAssumptions,
-    /// As in `Broken`, and fences are lost too.
-    LosesFences,
-}
+/// If a server's clock jumps by more than this, locks may outlive the history, and fences may become too high for any
+/// quorum to accept a token.
+pub(crate) const LARGE_CLOCK_JUMP_MS: u64 = 4000;
 
+/// The topology, the workload and the faults of one history, and the flags that select which invariants apply to it.
+///
+/// A *server* is a simulated Redis instance, and a *node* is an address in a client's configuration. Usually node `n`
+/// resolves to server `n`, but [`Self::addresses`] can model a misconfiguration.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
     pub(crate) fault_model: FaultModel,
+    /// The base configuration, which [`Self::process_config`] varies for each process.
     pub(crate) config: Config,
+    /// The clock of each server.
     pub(crate) servers: Vec<Clock>,
-    /// The server that each address leads to. Two addresses may lead to the same one.
+    /// The server that each node resolves to. Two nodes may resolve to the same server.
     pub(crate) addresses: Vec<usize>,
+    /// The clock of each process.
     pub(crate) processes: Vec<Clock>,
-    /// The nodes that each process uses. Empty if all processes use all nodes, and the nodes keep no record of that.
+    /// The nodes that each process uses. If this is empty, all processes use all nodes and do not track membership.
     pub(crate) memberships: Vec<Vec<usize>>,
     pub(crate) latency: Latency,
     pub(crate) ops: Vec<Op>,
     pub(crate) faults: Vec<Fault>,
-    /// The faults were not drawn one by one. They make up a situation that the assumptions allow.
+    /// Whether the plan is one of the directed [`scenarios`](crate::scenarios), whose faults are arranged to stay
+    /// within the assumptions.
     pub(crate) is_scenario: bool,
-    /// Several calls may hold a key at once.
+    /// Whether calls may use their key as a semaphore.
     pub(crate) has_semaphores: bool,
-    /// Some calls share their keys.
+    /// Whether calls may acquire in shared mode.
     pub(crate) has_shared_locks: bool,
-    /// Until then, processes with different lists of nodes may hold the same key.
+    /// When mutual exclusion begins to apply. Before that, processes with conflicting memberships may hold one key.
     pub(crate) exclusive_from: Time,
-    /// Until then, a later version keeps this one from taking locks.
+    /// Until this time, a newer protocol version keeps this one from acquiring locks.
     pub(crate) version_barrier_until: Time,
-    /// The processes are copies of one saved process, so they draw the same random numbers.
+    /// Whether all processes were restored from one snapshot, and therefore draw the same random numbers.
     pub(crate) has_cloned_processes: bool,
-    /// The servers may call waiting processes. An ACL can forbid it.
+    /// Whether servers can notify waiters. In production, an ACL may forbid pub/sub.
     pub(crate) can_notify: bool,
-    /// All processes want keys all the time.
+    /// Whether all processes compete for the keys all the time. Fairness between processes is checked only then.
     pub(crate) is_contended: bool,
+    /// When all faults end.
     pub(crate) heal_at: Time,
-    /// The only server that fails. It loses locks again and again, and no process may notice. See `stage_one_server.rs`.
+    /// The only server that fails. It loses keys repeatedly, perhaps without any process noticing. See
+    /// [`crate::scenarios::flaky_server`].
     pub(crate) flaky_server: Option<usize>,
-    /// No holder may lose its lock.
+    /// Whether losing a lock counts as a violation.
     pub(crate) forbids_lock_loss: bool,
-    /// Servers that go away when all other faults end.
+    /// An outage that begins when all other faults end.
     pub(crate) minority_outage: Option<MinorityOutage>,
 }
 
-/// A minority of servers. Calls must succeed without them.
+impl Plan {
+    /// Returns the nodes that a process uses, in the order in which its engine indexes them.
+    pub(crate) fn nodes_used_by(&self, process: usize) -> Vec<usize> {
+        self.memberships.get(process).cloned().unwrap_or_else(|| (0..self.config.node_count).collect())
+    }
+
+    /// Returns the configuration of a process. Options differ between processes as far as `docs/guarantees.md` allows.
+    pub(crate) fn process_config(&self, process: usize) -> Config {
+        let rng = &mut Rng::new(self.seed, 500 + process as u64);
+        let node_timeout = rng.pick(&[self.config.node_timeout, self.longest_timeout()]);
+        let mut config = Config { node_timeout, ..self.config.clone() };
+
+        if !self.is_scenario {
+            config.connect_timeout *= rng.pick(&[1, 2]);
+            config.max_ttl *= rng.pick(&[1, 2]);
+            config.drift_factor *= rng.pick(&[1.0, 2.0]);
+            config.max_hold *= rng.pick(&[1, 2]);
+            config.fencing &= rng.percent(75);
+            if config.restart_guard == RestartGuard::Observed {
+                config.restart_guard = rng.pick(&[RestartGuard::Observed, RestartGuard::Strict]);
+            }
+        }
+
+        let Some(nodes) = self.memberships.get(process) else { return config };
+        Config { node_count: nodes.len(), quorum: nodes.len() / 2 + 1, tracks_membership: true, ..config }
+    }
+
+    /// Returns the longest node timeout that any process may have.
+    pub(crate) fn longest_timeout(&self) -> Duration {
+        self.config.node_timeout * 4
+    }
+
+    /// Whether all processes use the same servers, and no server loses a key before it expires.
+    pub(crate) fn preserves_keys(&self) -> bool {
+        let may_lose_keys =
+            |fault: &Fault| matches!(fault.kind, FaultKind::Restart { .. } | FaultKind::DnsChange { .. });
+
+        self.fault_model == FaultModel::WithinAssumptions
+            && !self.is_scenario
+            && self.memberships.is_empty()
+            && !self.faults.iter().any(may_lose_keys)
+    }
+
+    /// Whether a server's clock jumps by more than [`LARGE_CLOCK_JUMP_MS`]. Calls may then fail, but the invariants on
+    /// fencing tokens still apply.
+    pub(crate) fn has_large_clock_jump(&self) -> bool {
+        self.faults.iter().any(|fault| match fault.kind {
+            FaultKind::ClockJump { ms, .. } => ms.unsigned_abs() > LARGE_CLOCK_JUMP_MS,
+            _ => false,
+        })
+    }
+}
+
+/// Which faults a plan may contain, and therefore which invariants can be expected to hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FaultModel {
+    /// The assumptions in `docs/guarantees.md` hold, so all invariants must hold.
+    WithinAssumptions,
+    /// The clocks of servers jump, and lock keys are deleted. Mutual exclusion may fail, but fencing tokens must stay
+    /// unique, and the invariants that need no assumption must hold.
+    BeyondAssumptions,
+    /// Like [`Self::BeyondAssumptions`], but servers lose their fences too, so tokens may repeat.
+    LosesFences,
+}
+
+/// An outage of so few servers that a quorum remains, so calls must still succeed.
 #[derive(Clone, Debug)]
 pub(crate) struct MinorityOutage {
     pub(crate) servers: Vec<usize>,
-    /// The servers are stopped. Otherwise they are killed.
+    /// Whether the servers freeze with their connections open, instead of being killed.
     pub(crate) are_frozen: bool,
 }
 
-/// How long messages take, in microseconds.
+/// The distribution of delays. A message takes the base latency plus a uniform jitter, and a few messages are slow.
 #[derive(Clone, Debug)]
 pub(crate) struct Latency {
     pub(crate) base_us: u64,
     pub(crate) jitter_us: u64,
-    /// How many of a thousand messages are slow, and how much longer these take at most.
+    /// How many messages in a thousand are slow.
     pub(crate) slow_per_mille: u64,
+    /// The longest extra delay of a slow message.
     pub(crate) slow_max_us: u64,
-    /// The longest time until the JavaScript thread takes its notices.
+    /// The longest delay before the JavaScript thread handles an event that the engine has emitted.
     pub(crate) event_loop_us: u64,
 }
 
@@ -88,134 +160,119 @@ impl Latency {
         self.slow_max_us = 0;
     }
 
-    /// The longest round trip without slow messages, rounded up.
+    /// Returns the longest round trip without slow messages, rounded up.
     pub(crate) fn round_trip_ms(&self) -> u64 {
         (self.base_us + self.jitter_us) * 2 / 1000 + 1
     }
 }
 
-/// One call of a user, and what the user does with the lock.
+/// One operation of the workload: a call that acquires a lock, and what the application then does with the lock.
 #[derive(Clone, Debug)]
 pub(crate) struct Op {
     pub(crate) at: Time,
     pub(crate) process: usize,
-    /// One bit for each key.
+    /// A bit mask over [`KEYS`](crate::world::call::KEYS).
     pub(crate) keys: u8,
     pub(crate) ttl: Duration,
     pub(crate) renew: bool,
     pub(crate) retry: RetryPolicy,
-    /// From the grant to the release.
+    /// The time from the grant to the end of the holder's work.
     pub(crate) hold_for: Time,
+    /// A manual extension: how long after the grant it happens, and the new ttl.
     pub(crate) extend: Option<(Time, Duration)>,
-    /// When the user cancels the call, if it still waits then.
     pub(crate) cancel: Option<Cancel>,
-    /// After the work, the holder does not release the lock but leaves it to its ttl.
+    /// Whether the holder keeps the lock until its ttl ends (`holdForTtl`), instead of releasing it after the work.
     pub(crate) is_kept: bool,
-    /// A shared holder writes nothing.
     pub(crate) mode: LockMode,
-    /// The holder releases the lock as soon as it hears that it has lost it.
+    /// Whether the holder releases the lock as soon as it learns that the lock is lost.
     pub(crate) releases_on_loss: bool,
 }
 
+/// When the application cancels a call, provided that the call is still waiting.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Cancel {
+    /// This long after the call began.
     After(Time),
+    /// This many steps of the engine after the call began, which reaches states that last only for a moment.
     AtStep(u32),
 }
 
+/// A fault to inject, and when to inject it.
 #[derive(Clone, Debug)]
 pub(crate) struct Fault {
     pub(crate) trigger: Trigger,
     pub(crate) kind: FaultKind,
 }
 
+impl Fault {
+    /// Creates a fault that begins at a fixed time.
+    pub(crate) fn at(time: Time, kind: FaultKind) -> Self {
+        Self { trigger: Trigger::At(time), kind }
+    }
+}
+
+/// What starts a fault. A random time seldom falls on a critical step of the protocol, so a fault can also be tied to
+/// such a step.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Trigger {
+    /// The true time reaches this value.
     At(Time),
-    /// A process has been granted a lock for the nth time.
-    Granted {
-        process: usize,
-        nth: u32,
-    },
-    /// A server has set a key for the nth time.
-    KeySet {
-        server: usize,
-        nth: u32,
-    },
-    /// A server has been asked to release for the nth time.
-    ReleaseRequested {
-        server: usize,
-        nth: u32,
-    },
+    /// A process is granted its `nth` lock.
+    Granted { process: usize, nth: u32 },
+    /// A server grants its `nth` acquire request.
+    KeySet { server: usize, nth: u32 },
+    /// A server executes its `nth` release request.
+    ReleaseRequested { server: usize, nth: u32 },
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FaultKind {
-    /// A process stops for a while.
+    /// A whole process is suspended, including its engine.
     Pause { process: usize, duration: PauseLength },
-    /// The JavaScript thread of a process hangs. The lock's core goes on.
+    /// The JavaScript thread of a process is blocked, while its engine keeps running.
     Stall { process: usize, duration: Time },
-    /// A process is killed. Later a new one takes its place.
+    /// A process is killed, and a new one replaces it after `duration`.
     Crash { process: usize, duration: Time },
-    /// A server stops for a while. Then it carries out the requests that arrived meanwhile.
+    /// A server is suspended. When it resumes, it executes the requests that have arrived in the meantime.
     FreezeServer { server: usize, duration: Time },
-    /// A server answers every request, but `delay` later.
+    /// A server sends each reply `delay` later than usual.
     Lag { server: usize, delay: Time, duration: Time },
-    /// A server is killed. It starts again later, and may have lost data.
+    /// A server is killed, and starts again after `duration`.
     Restart { server: usize, duration: Time, data_loss: DataLoss },
-    /// A connection breaks. Requests on their way are lost, or arrive later.
+    /// A connection closes. The requests in flight are either lost, or delivered after an extra `delay`.
     ResetConnection { process: usize, node: usize, delivers_in_flight: bool, delay: Time },
-    /// No message gets through, in one direction or in both.
+    /// The messages of one connection are held back, in one direction or in both.
     Partition { process: usize, node: usize, blocks_requests: bool, blocks_replies: bool, duration: Time },
-    /// The next request arrives a second time, `late` after the first time.
+    /// The next request is delivered a second time, `delay` after the first.
     Duplicate { process: usize, node: usize, delay: Time },
     /// A server has no memory for new keys.
     OutOfMemory { server: usize, duration: Time },
-    /// The wall clock of a server jumps.
+    /// The wall clock of a server jumps forward, or backward if `ms` is negative.
     ClockJump { server: usize, ms: i64 },
-    /// All locks on a server are deleted, and the fences too if `fences` is set.
+    /// All locks on a server are deleted, and its fences too if `fences` is set.
     Flush { server: usize, fences: bool },
     /// One key on a server is deleted.
     Delete { server: usize, key: u8 },
-    /// Another program writes to a key, with or without a ttl.
+    /// Another program sets a free key to a value that is not a lock, with a ttl of `ms` or without one.
     ForeignWrite { server: usize, key: u8, ms: Option<u64> },
-    /// A process looks up the name of a node, which leads to another one.
+    /// A host name in the membership of a process now resolves to another node.
     DnsChange { process: usize, from: usize, to: usize },
 }
 
+/// What a server loses when it restarts.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum DataLoss {
     Everything,
+    /// The writes of this last stretch of time, as if the server had loaded an old snapshot.
     Since(Time),
     Nothing,
-    /// Everything, without a restart: the server was a replica without data, and was promoted.
+    /// Everything, but in a failover: an empty replica is promoted, so its uptime shows no restart.
     AsReplica,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum PauseLength {
     For(Time),
-    /// Until the locks of the process end, plus this many nanoseconds.
+    /// Until the validity of the process's last lock ends, plus this many nanoseconds.
     PastDeadline(i64),
-}
-
-/// If a server's clock jumps by more milliseconds than this, locks may outlive the history, and fences may be too high
-/// for any quorum.
-pub(crate) const LARGE_CLOCK_JUMP_MS: u64 = 4000;
-
-impl Plan {
-    /// Whether all processes use the same servers, and these keep each key until it expires.
-    pub(crate) fn preserves_keys(&self) -> bool {
-        let is_loss = |fault: &Fault| matches!(fault.kind, FaultKind::Restart { .. } | FaultKind::DnsChange { .. });
-        self.fault_model == FaultModel::WithinAssumptions
-            && !self.is_scenario
-            && self.memberships.is_empty()
-            && !self.faults.iter().any(is_loss)
-    }
-
-    /// Whether a server's clock jumps by more than [`LEAP`]. Tokens must be right even then, but calls may fail.
-    pub(crate) fn has_large_clock_jump(&self) -> bool {
-        let is_leap = |fault: &Fault| matches!(fault.kind, FaultKind::ClockJump { ms, .. } if ms.unsigned_abs() > LARGE_CLOCK_JUMP_MS);
-        self.faults.iter().any(is_leap)
-    }
 }

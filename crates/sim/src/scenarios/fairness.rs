@@ -1,100 +1,117 @@
-//! Situations in which all nodes work, and processes take turns with the same keys.
+//! Scenarios with heavy contention, which exercise the time slices, the remote queue and the intent lock.
 
 use std::time::Duration;
 
 use quorlock_core::{LockMode, RestartGuard, RetryPolicy};
 
-use super::op;
-use crate::clock::{Clock, MS, SECOND};
-use crate::plan::faults::slow_down;
-use crate::plan::{Cancel, DataLoss, Fault, FaultKind, Op, PauseLength, Plan, Trigger};
+use super::{acquire, allow_long_holds};
+use crate::clock::{Clock, MS, SECOND, Time};
+use crate::plan::faults::throttle;
+use crate::plan::{Cancel, DataLoss, Fault, FaultKind, Op, PauseLength, Plan};
 use crate::rng::Rng;
 
-/// Calls of all processes wait for the same keys all the time. The clocks of the processes agree. With tokens, the
-/// nodes would refuse a process more often if its clock were seconds behind.
-pub(crate) fn share_keys(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+/// Each process has a long local queue for the same keys, and no faults occur. A process hands the lock over several
+/// times in each time slice, and must then yield.
+pub(crate) fn contend_with_handovers(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.faults.clear();
     plan.latency.disable_slow_messages();
     plan.is_contended = true;
+    plan.config.max_ttl = Duration::from_secs(2);
+
+    // With fencing, the nodes would reject a process more often if its clock were seconds behind.
     let wall = plan.servers[0].wall;
     plan.processes.iter_mut().for_each(|clock| clock.wall = wall);
-    let round_trip = plan.latency.round_trip_ms();
-    plan.config.max_ttl = Duration::from_secs(2);
-    // Far longer than the time that a process leaves to others.
-    let limit = (rng.between(5, 10) * round_trip).max(30);
-    plan.config.time_slice = Duration::from_millis(limit);
-    let (begin, keys) = (rng.below(SECOND) + MS, rng.pick(&[0b1, 0b11, 0b111]));
+
+    // The time slice is much longer than the time for which a process yields.
+    let time_slice_ms = (rng.between(5, 10) * plan.latency.round_trip_ms()).max(30);
+    plan.config.time_slice = Duration::from_millis(time_slice_ms);
+
+    let start = rng.below(SECOND) + MS;
+    let keys = rng.pick(&[0b1, 0b11, 0b111]);
     *ops = (0..150 * plan.processes.len())
-        .map(|number| {
-            let hold = rng.below(limit / 4 * MS);
-            Op { keys, ..op(plan, number % plan.processes.len(), begin + rng.below(MS), hold) }
+        .map(|index| {
+            let hold_for = rng.below(time_slice_ms / 4 * MS);
+            Op { keys, ..acquire(plan, index % plan.processes.len(), start + rng.below(MS), hold_for) }
         })
         .collect();
     ops.sort_by_key(|op| op.at);
-    plan.heal_at = begin + 20 * SECOND;
+    plan.heal_at = start + 20 * SECOND;
 }
 
-/// Many processes want the same keys all the time. Something may happen to those that wait, or to a server, which may be the one with the
-/// queue.
-pub(crate) fn queue_up(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [server, ..]: [usize; 3]) {
-    plan.faults.clear();
+/// Up to eight processes compete for the same keys through the remote queue. Faults may hit the waiters, or a server,
+/// which may be the one that holds the queue.
+pub(super) fn contend_in_remote_queue(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [server, ..]: [usize; 3]) {
     plan.latency.disable_slow_messages();
     plan.is_contended = true;
     plan.config.max_ttl = Duration::from_secs(2);
-    // Each process has the keys for one section at a time.
+    // A process yields after each critical section.
     plan.config.time_slice = Duration::from_millis(1);
-    let count = rng.between(3, 8) as usize;
-    // With tokens, a wrong clock would cost more rounds.
+
+    // All clocks agree, because with fencing a wrong clock would cost extra rounds.
+    let process_count = rng.between(3, 8) as usize;
     let clock = Clock { ppm: 0, wall: plan.servers[0].wall, is_frozen: false };
     plan.servers.fill(clock.clone());
-    plan.processes = vec![clock; count];
-    let begin = rng.below(SECOND) + MS;
-    *ops = (0..20 * count)
-        .map(|number| {
-            let most = rng.pick(&[1, 100]);
-            let at = begin + rng.below(most * MS);
-            op(plan, number % count, at, rng.between(1, 5) * MS)
+    plan.processes = vec![clock; process_count];
+
+    let start = rng.below(SECOND) + MS;
+    *ops = (0..20 * process_count)
+        .map(|index| {
+            let spread_ms = rng.pick(&[1, 100]);
+            let at = start + rng.below(spread_ms * MS);
+            acquire(plan, index % process_count, at, rng.between(1, 5) * MS)
         })
         .collect();
-    let kind = rng.below(6);
-    match kind {
-        0 => ops.iter_mut().for_each(|op| op.keys = [1, 2, 3][op.process % 3]),
+
+    vary_keys_or_modes(rng, plan, ops);
+    plan.faults = draw_queue_faults(rng, plan, ops, server, start);
+    ops.sort_by_key(|op| op.at);
+    plan.heal_at = start + 4 * SECOND;
+}
+
+/// In half of the plans, makes the calls use overlapping sets of keys, a semaphore, or shared locks.
+fn vary_keys_or_modes(rng: &mut Rng, plan: &mut Plan, ops: &mut [Op]) {
+    match rng.below(6) {
+        0 => ops.iter_mut().for_each(|op| op.keys = [0b01, 0b10, 0b11][op.process % 3]),
         1 => {
-            (plan.has_semaphores, plan.config.fencing) = (true, false);
+            plan.has_semaphores = true;
+            plan.config.fencing = false;
             let limit = rng.between(2, 3) as usize;
             ops.iter_mut().for_each(|op| op.mode = LockMode::Semaphore(limit));
         }
         2 => {
-            (plan.has_shared_locks, plan.config.fencing) = (true, false);
-            ops.iter_mut()
-                .for_each(|op| op.mode = if rng.percent(50) { LockMode::Shared } else { LockMode::Exclusive });
+            plan.has_shared_locks = true;
+            plan.config.fencing = false;
+            for op in ops {
+                op.mode = if rng.percent(50) { LockMode::Shared } else { LockMode::Exclusive };
+            }
         }
         _ => {}
     }
-    let hit = rng.between(1, count as u64 - 2) as usize;
-    let trouble = rng.below(7);
-    let mut at = || Trigger::At(begin + rng.below(200 * MS));
-    plan.faults = match trouble {
-        0 => (0..hit)
-            .map(|process| Fault {
-                trigger: at(),
-                kind: FaultKind::Pause { process, duration: PauseLength::For(SECOND / 2) },
-            })
+}
+
+/// Draws at most one kind of disturbance for the queue. One kind cancels calls in `ops` instead of returning faults.
+fn draw_queue_faults(rng: &mut Rng, plan: &Plan, ops: &mut [Op], server: usize, start: Time) -> Vec<Fault> {
+    let process_count = plan.processes.len();
+    let victim_count = rng.between(1, process_count as u64 - 2) as usize;
+    let choice = rng.below(7);
+    let mut draw_time = || start + rng.below(200 * MS);
+
+    match choice {
+        0 => (0..victim_count)
+            .map(|process| Fault::at(draw_time(), FaultKind::Pause { process, duration: PauseLength::For(SECOND / 2) }))
             .collect(),
-        1 => (0..hit)
-            .map(|process| Fault { trigger: at(), kind: FaultKind::Crash { process, duration: SECOND / 2 } })
+        1 => (0..victim_count)
+            .map(|process| Fault::at(draw_time(), FaultKind::Crash { process, duration: SECOND / 2 }))
             .collect(),
-        2 => (0..3 * hit)
-            .map(|number| {
-                let (process, node) = (number % count, number % 3);
-                Fault {
-                    trigger: at(),
-                    kind: FaultKind::ResetConnection { process, node, delivers_in_flight: true, delay: 0 },
-                }
+        2 => (0..3 * victim_count)
+            .map(|index| {
+                let process = index % process_count;
+                let node = index % 3;
+                Fault::at(draw_time(), FaultKind::ResetConnection { process, node, delivers_in_flight: true, delay: 0 })
             })
             .collect(),
         3 => {
-            let trigger = at();
+            let at = draw_time();
             let data_loss =
                 if plan.config.restart_guard == RestartGuard::Off { DataLoss::Nothing } else { DataLoss::Everything };
             let duration = rng.below(SECOND);
@@ -103,45 +120,52 @@ pub(crate) fn queue_up(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [serve
                 FaultKind::FreezeServer { server, duration },
                 FaultKind::OutOfMemory { server, duration },
             ]);
-            vec![Fault { trigger, kind }]
+            vec![Fault::at(at, kind)]
         }
         4 => {
             ops.iter_mut().step_by(2).for_each(|op| op.cancel = Some(Cancel::AtStep(rng.between(1, 40) as u32)));
             Vec::new()
         }
         5 => {
-            let stall = |process, at, duration| Fault {
-                trigger: Trigger::At(at),
-                kind: FaultKind::Stall { process, duration },
-            };
-            let blocked =
-                (0..hit.min(2)).map(|process| stall(process, begin + rng.below(200 * MS), rng.between(1, 3) * SECOND));
-            blocked.chain(slow_down(count - 1, begin)).collect()
+            let stalls = (0..victim_count.min(2)).map(|process| {
+                let at = start + rng.below(200 * MS);
+                Fault::at(at, FaultKind::Stall { process, duration: rng.between(1, 3) * SECOND })
+            });
+            stalls.chain(throttle(process_count - 1, start)).collect()
         }
         _ => Vec::new(),
-    };
-    ops.sort_by_key(|op| op.at);
-    plan.heal_at = begin + 4 * SECOND;
+    }
 }
 
-/// Calls share a key without a pause, and one of them holds it for longer than its ttl. Another process wants the key alone. It must
-/// get it soon after the longest holder has ended, and that one must not lose it.
-pub(crate) fn close_gate(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+/// Tries to starve an exclusive waiter.
+///
+/// Shared holders overlap so that the key is never free, and one of them holds it for longer than its ttl. An exclusive
+/// waiter in another process must acquire the key soon after that long holder ends, and its intent lock must not cost
+/// the long holder its lock.
+pub(super) fn wait_behind_shared_holders(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.faults.clear();
     plan.latency.disable_slow_messages();
     plan.config.fencing = false;
     plan.config.max_ttl = Duration::from_secs(2);
-    (plan.config.max_hold, plan.config.stall_limit) = (Duration::from_secs(600), Duration::from_secs(60));
-    (plan.has_shared_locks, plan.forbids_lock_loss) = (true, true);
-    let (begin, long, after) = (rng.below(SECOND) + MS, 5 * SECOND, 3 * SECOND);
-    let step = (20 + 4 * plan.latency.round_trip_ms()) * MS;
-    let shared = |at, hold| Op { mode: LockMode::Shared, renew: true, ..op(plan, 0, at, hold) };
-    let mut all: Vec<Op> = (0..(long + after) / step).map(|number| shared(begin + number * step, 3 * step)).collect();
-    all.push(shared(begin, long));
-    let at = begin + SECOND + rng.below(SECOND);
-    let wait = Duration::from_nanos(begin + long + 2 * SECOND - at);
+    plan.has_shared_locks = true;
+    plan.forbids_lock_loss = true;
+    allow_long_holds(plan);
+
+    // Short shared holders keep arriving until `tail` after the long holder has ended.
+    let start = rng.below(SECOND) + MS;
+    let long_hold = 5 * SECOND;
+    let tail = 3 * SECOND;
+    let interval = (20 + 4 * plan.latency.round_trip_ms()) * MS;
+    let acquire_shared = |at, hold_for| Op { mode: LockMode::Shared, renew: true, ..acquire(plan, 0, at, hold_for) };
+    *ops = (0..(long_hold + tail) / interval).map(|nth| acquire_shared(start + nth * interval, 3 * interval)).collect();
+    ops.push(acquire_shared(start, long_hold));
+
+    // The exclusive waiter's deadline comes before the last shared holder.
+    let at = start + SECOND + rng.below(SECOND);
+    let wait = Duration::from_nanos(start + long_hold + 2 * SECOND - at);
     let retry = RetryPolicy::new(wait, Duration::from_millis(50), Duration::from_millis(200));
-    all.push(Op { retry, ..op(plan, 1, at, MS) });
-    all.sort_by_key(|op| op.at);
-    (*ops, plan.heal_at) = (all, begin + long + 2 * after);
+    ops.push(Op { retry, ..acquire(plan, 1, at, MS) });
+
+    ops.sort_by_key(|op| op.at);
+    plan.heal_at = start + long_hold + 2 * tail;
 }

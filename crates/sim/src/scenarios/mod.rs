@@ -1,4 +1,10 @@
-//! Situations that random faults rarely produce. Each function sets up one of them, and the seed draws the details.
+//! Directed scenarios: situations that need so many coincidences that random faults would rarely produce them.
+//!
+//! A scenario is a function that overwrites parts of a random plan. It fixes the outline of the history, and the seed
+//! still draws the details. Scenarios start from three servers and stay within the assumptions of the guarantees. Many
+//! take the servers in a random rotation, and name each one after its role.
+//!
+//! The calls are passed beside the plan, because [`Plan::ops`] is filled in last.
 
 pub(crate) mod fairness;
 pub(crate) mod flaky_server;
@@ -11,61 +17,70 @@ use std::time::Duration;
 use quorlock_core::{LockMode, RestartGuard, RetryPolicy};
 
 use crate::clock::{Clock, MS, SECOND, Time};
-use crate::plan::{FaultKind, FaultModel, Op, Plan};
+use crate::plan::{Fault, FaultKind, FaultModel, Op, Plan};
 use crate::rng::Rng;
-use crate::scenarios::fairness::{close_gate, queue_up, share_keys};
-use crate::scenarios::flaky_server::{forget_again, lose_token, outlive_fences};
-use crate::scenarios::membership::{
-    change_nodes, hear_late, hide_from_newcomer, meet_later_version, outlast, read_record_last, tell_newcomer,
-};
-use crate::scenarios::overload::answer_late;
-use crate::scenarios::restarts::{lose_all, reclaim, rewind};
 
-/// Sets up one of the situations in some of the plain histories.
+/// Turns some of the eligible plans into a scenario, and leaves the rest unchanged.
 pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
-    let kind = rng.below(100);
-    if kind >= 48 || !is_plain(plan) {
+    let choice = rng.below(100);
+    if choice >= 48 || !is_eligible(plan) {
         return;
     }
-    let servers = draw_servers(rng);
-    let are_many = plan.processes.len() > 1;
-    let is_guarded = are_many && plan.config.restart_guard != RestartGuard::Off;
+
+    let servers = draw_server_roles(rng);
+    let has_rivals = plan.processes.len() > 1;
+    let has_guard = plan.config.restart_guard != RestartGuard::Off;
+
     plan.is_scenario = true;
-    match kind {
-        15..17 if is_guarded => rewind(rng, plan, ops, servers),
-        19 | 20 => answer_late(rng, plan, ops, servers),
-        21 if are_many => close_gate(rng, plan, ops),
-        22 if are_many && rng.percent(50) => share_keys(rng, plan, ops),
-        23..25 if are_many => change_nodes(rng, plan, ops),
-        25..27 if are_many => tell_newcomer(rng, plan, ops, servers),
-        27 if are_many => outlast(rng, plan, ops, servers),
-        28..33 if are_many => forget_again(rng, plan, ops, servers),
-        33 if are_many => hide_from_newcomer(rng, plan, ops, servers),
-        34 if are_many => read_record_last(rng, plan, ops),
-        35 if are_many => copy(rng, plan, ops),
-        36 if are_many => hear_late(rng, plan, ops),
-        37 if are_many && rng.percent(30) => lose_token(rng, plan, ops, servers),
-        37 if are_many => outlive_fences(rng, plan, ops, servers),
-        40 | 41 if are_many && rng.percent(70) => reclaim(rng, plan, ops),
-        40 | 41 if are_many => lose_all(rng, plan, ops),
-        42 => meet_later_version(rng, plan, ops),
-        43..48 => queue_up(rng, plan, ops, servers),
+    match choice {
+        15..17 if has_rivals && has_guard => restarts::lose_fence_with_skewed_clocks(rng, plan, ops, servers),
+        19 | 20 => overload::delay_replies(rng, plan, ops, servers),
+        21 if has_rivals => fairness::wait_behind_shared_holders(rng, plan, ops),
+        22 if has_rivals && rng.percent(50) => fairness::contend_with_handovers(rng, plan, ops),
+        23..25 if has_rivals => membership::change_membership(rng, plan, ops),
+        25..27 if has_rivals => membership::start_process_after_restart(rng, plan, ops, servers),
+        27 if has_rivals => membership::restart_under_kept_lock(rng, plan, ops, servers),
+        28..33 if has_rivals => flaky_server::lose_keys_repeatedly(rng, plan, ops, servers),
+        33 if has_rivals => membership::restart_behind_partition(rng, plan, ops, servers),
+        34 if has_rivals => membership::delay_conflicting_record(rng, plan, ops),
+        35 if has_rivals => clone_processes(rng, plan, ops),
+        36 if has_rivals => membership::discover_conflict_late(rng, plan, ops),
+        37 if has_rivals && rng.percent(30) => flaky_server::lose_fence_after_release(rng, plan, ops, servers),
+        37 if has_rivals => flaky_server::outlive_fences(rng, plan, ops, servers),
+        40 | 41 if has_rivals && rng.percent(70) => restarts::restart_only_server(rng, plan, ops),
+        40 | 41 if has_rivals => restarts::restart_all_servers(rng, plan, ops),
+        42 => membership::wait_for_version_barrier(rng, plan, ops),
+        43..48 => fairness::contend_in_remote_queue(rng, plan, ops, servers),
         _ => plan.is_scenario = false,
     }
 }
 
-fn is_plain(plan: &Plan) -> bool {
-    let has_three = plan.config.node_count == 3 && plan.config.quorum == 2 && plan.addresses[1] != 0;
-    has_three && plan.fault_model == FaultModel::WithinAssumptions
+/// Whether the plan has three distinct servers with a quorum of two, and stays within the assumptions.
+fn is_eligible(plan: &Plan) -> bool {
+    let has_three_servers = plan.config.node_count == 3 && plan.config.quorum == 2 && plan.addresses[1] != 0;
+    has_three_servers && plan.fault_model == FaultModel::WithinAssumptions
 }
 
-fn draw_servers(rng: &mut Rng) -> [usize; 3] {
+fn draw_server_roles(rng: &mut Rng) -> [usize; 3] {
     let mut servers = [0, 1, 2];
     servers.rotate_left(rng.index(3));
     servers
 }
 
-pub(super) fn op(plan: &Plan, process: usize, at: Time, hold: Time) -> Op {
+/// All processes are restored from one snapshot. They have the same clock and the same random numbers, and they
+/// acquire the same key at the same instant.
+fn clone_processes(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+    plan.has_cloned_processes = true;
+    plan.faults.clear();
+    let clock = Clock { ppm: 0, ..plan.processes[0].clone() };
+    plan.processes.fill(clock);
+
+    let start = rng.below(SECOND) + MS;
+    *ops = (0..plan.processes.len()).map(|process| acquire(plan, process, start, rng.below(20 * MS))).collect();
+}
+
+/// Returns a call that acquires the first key exclusively, with the longest ttl, no renewal, and a wait of 30 s.
+fn acquire(plan: &Plan, process: usize, at: Time, hold_for: Time) -> Op {
     Op {
         at,
         process,
@@ -73,7 +88,7 @@ pub(super) fn op(plan: &Plan, process: usize, at: Time, hold: Time) -> Op {
         ttl: plan.config.max_ttl,
         renew: false,
         retry: RetryPolicy::new(Duration::from_secs(30), Duration::from_millis(50), Duration::from_millis(200)),
-        hold_for: hold,
+        hold_for,
         extend: None,
         cancel: None,
         releases_on_loss: false,
@@ -82,16 +97,23 @@ pub(super) fn op(plan: &Plan, process: usize, at: Time, hold: Time) -> Op {
     }
 }
 
-pub(super) fn partition(process: usize, node: usize, duration: Time) -> FaultKind {
+/// Returns a partition that blocks both directions between a process and a node.
+fn partition(process: usize, node: usize, duration: Time) -> FaultKind {
     FaultKind::Partition { process, node, blocks_requests: true, blocks_replies: true, duration }
 }
 
-/// One process was saved, and restored several times. The copies have the same clock, and call at the same moment.
-fn copy(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
-    plan.has_cloned_processes = true;
-    let clock = Clock { ppm: 0, ..plan.processes[0].clone() };
-    plan.processes.fill(clock);
-    let begin = rng.below(SECOND) + MS;
-    *ops = (0..plan.processes.len()).map(|process| op(plan, process, begin, rng.below(20 * MS))).collect();
-    plan.faults.clear();
+/// Returns a fault that closes a connection just before a call at `call_at`, so that the call's request misses the node.
+fn disconnect_before(call_at: Time, process: usize, node: usize) -> Fault {
+    Fault::at(call_at - MS / 2, FaultKind::ResetConnection { process, node, delivers_in_flight: false, delay: 0 })
+}
+
+/// Returns a fault that makes a process start only at `start`, by crashing it when the history begins.
+fn delay_start(process: usize, start: Time) -> Fault {
+    Fault::at(0, FaultKind::Crash { process, duration: start })
+}
+
+/// Restores the defaults of the limits that end a long hold, which a random plan may have made very short.
+fn allow_long_holds(plan: &mut Plan) {
+    plan.config.max_hold = Duration::from_secs(600);
+    plan.config.stall_limit = Duration::from_secs(60);
 }

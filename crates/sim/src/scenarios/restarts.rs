@@ -1,111 +1,128 @@
-//! Situations in which a server forgets a lock and is then asked for it again.
+//! Scenarios in which servers lose a lock in a restart, and another process then tries to acquire that lock.
 
 use std::time::Duration;
 
 use quorlock_core::RestartGuard;
 
-use super::{op, partition};
+use super::{acquire, allow_long_holds, disconnect_before, partition};
 use crate::clock::{MS, SECOND};
 use crate::plan::{DataLoss, Fault, FaultKind, Op, PauseLength, Plan, Trigger};
 use crate::rng::Rng;
 
-/// How far the clocks of processes are wrong, in microseconds: a little less than the servers tolerate.
-const OFF: i64 = 990_000;
+/// The error of the processes' wall clocks, which is slightly less than servers tolerate in a fencing token.
+const CLOCK_SKEW_US: i64 = 990_000;
 
-/// The holder's clock is ahead. Two of three servers have the lock, and one of them forgets the lock and its fence.
-/// After the key has expired, a process whose clock is behind asks that server and the third one.
-pub(crate) fn rewind(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [lost, late, own]: [usize; 3]) {
+/// Tries to make fencing tokens go backward.
+///
+/// A holder whose clock is ahead acquires the lock on two servers, one of which then restarts and loses its fence. After
+/// the key has expired, a process whose clock is behind acquires it from the two servers that have no fence.
+pub(super) fn lose_fence_with_skewed_clocks(
+    rng: &mut Rng,
+    plan: &mut Plan,
+    ops: &mut Vec<Op>,
+    [restarted, missed, intact]: [usize; 3],
+) {
     plan.config.fencing = true;
+    plan.config.max_ttl = Duration::from_millis(200);
+
     let wall = plan.servers[0].wall;
     plan.servers.iter_mut().for_each(|clock| clock.wall = wall);
-    plan.processes.iter_mut().for_each(|clock| clock.wall = wall - OFF);
-    plan.processes[0].wall = wall + OFF;
+    plan.processes.iter_mut().for_each(|clock| clock.wall = wall - CLOCK_SKEW_US);
+    plan.processes[0].wall = wall + CLOCK_SKEW_US;
     if rng.percent(40) {
-        // Or the holder's clock is behind, and the clock of the server that keeps the fence is far ahead. The holder
-        // must not follow that clock.
-        plan.servers[own].wall = wall + 60 * OFF;
-        plan.processes[0].wall = wall - 2 * OFF;
+        // In this variant, the holder's clock is behind, and the server that retains the fence is far ahead. The holder
+        // must not adopt that server's time.
+        plan.servers[intact].wall = wall + 60 * CLOCK_SKEW_US;
+        plan.processes[0].wall = wall - 2 * CLOCK_SKEW_US;
     }
-    let begin = rng.below(SECOND) + MS;
-    plan.config.max_ttl = Duration::from_millis(200);
+
+    let start = rng.below(SECOND) + MS;
     let ttl = plan.config.max_ttl.as_nanos() as u64;
-    let long = ttl + 5 * SECOND;
-    let second = ttl + ttl / 50 + SECOND + rng.below(SECOND / 2);
-    *ops = vec![op(plan, 0, begin, long), op(plan, 1, begin + second, MS)];
-    plan.heal_at = begin + long;
-    let granted = Trigger::Granted { process: 0, nth: 1 };
-    let restart = FaultKind::Restart { server: lost, duration: rng.below(20 * MS), data_loss: DataLoss::Everything };
+    let duration = ttl + 5 * SECOND;
+    let rival_delay = ttl + ttl / 50 + SECOND + rng.below(SECOND / 2);
+    *ops = vec![acquire(plan, 0, start, duration), acquire(plan, 1, start + rival_delay, MS)];
+    plan.heal_at = start + duration;
+
+    let on_grant = Trigger::Granted { process: 0, nth: 1 };
+    let restart =
+        FaultKind::Restart { server: restarted, duration: rng.below(20 * MS), data_loss: DataLoss::Everything };
     plan.faults = vec![
-        Fault {
-            trigger: Trigger::At(begin - MS / 2),
-            kind: FaultKind::ResetConnection { process: 0, node: late, delivers_in_flight: false, delay: 0 },
-        },
-        Fault { trigger: granted, kind: restart },
-        Fault { trigger: granted, kind: FaultKind::Pause { process: 0, duration: PauseLength::For(long) } },
-        Fault { trigger: granted, kind: partition(1, own, long) },
+        disconnect_before(start, 0, missed),
+        Fault { trigger: on_grant, kind: restart },
+        Fault { trigger: on_grant, kind: FaultKind::Pause { process: 0, duration: PauseLength::For(duration) } },
+        Fault { trigger: on_grant, kind: partition(1, intact, duration) },
     ];
 }
 
-/// The only server restarts again and again without its data, or a replica without data takes over. Processes also start while it
-/// is away, or just after that. Holders must bring their keys back, and nobody else may get them.
-pub(crate) fn reclaim(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+/// The only server repeatedly restarts without its data, or fails over to an empty replica. New processes start during
+/// the outage or just after it. Holders must repair their locks in the reclaim period, and nobody else may acquire them.
+pub(super) fn restart_only_server(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.config.restart_guard = RestartGuard::Reclaim;
-    (plan.config.node_count, plan.config.quorum) = (1, 1);
+    plan.config.node_count = 1;
+    plan.config.quorum = 1;
+    plan.config.fencing = false;
+    plan.config.max_ttl = Duration::from_secs(5);
     plan.addresses.truncate(1);
     plan.servers.truncate(1);
     plan.latency.disable_slow_messages();
-    plan.config.fencing = false;
-    plan.config.max_ttl = Duration::from_secs(5);
-    (plan.config.max_hold, plan.config.stall_limit) = (Duration::from_secs(600), Duration::from_secs(60));
-    let (begin, restarts) = (rng.below(SECOND) + MS, rng.between(1, 4));
-    plan.heal_at = begin + 4 * SECOND * (restarts + 1);
+    plan.forbids_lock_loss = true;
+    allow_long_holds(plan);
+
+    let start = rng.below(SECOND) + MS;
+    let restart_count = rng.between(1, 4);
+    plan.heal_at = start + 4 * SECOND * (restart_count + 1);
     *ops = (0..rng.between(3, 12))
         .map(|_| {
-            let (process, at) = (rng.index(plan.processes.len()), begin + rng.below(plan.heal_at));
-            Op { renew: true, ..op(plan, process, at, rng.pick(&[20, 500, 6000]) * MS) }
+            let process = rng.index(plan.processes.len());
+            let at = start + rng.below(plan.heal_at);
+            Op { renew: true, ..acquire(plan, process, at, rng.pick(&[20, 500, 6000]) * MS) }
         })
         .collect();
-    plan.forbids_lock_loss = true;
+
     plan.faults.clear();
-    for number in 1..=restarts {
-        let (at, duration) = (begin + 4 * SECOND * number, rng.below(SECOND));
+    for nth in 1..=restart_count {
+        let restart_at = start + 4 * SECOND * nth;
+        let duration = rng.below(SECOND);
         let data_loss = rng.pick(&[DataLoss::Everything, DataLoss::AsReplica]);
-        plan.faults
-            .push(Fault { trigger: Trigger::At(at), kind: FaultKind::Restart { server: 0, duration, data_loss } });
+        plan.faults.push(Fault::at(restart_at, FaultKind::Restart { server: 0, duration, data_loss }));
+
         if rng.percent(50) {
+            // A process is replaced, and its successor tries to acquire the lock at once.
             let process = rng.index(plan.processes.len());
-            let any = rng.below(duration + 1);
-            let start = rng.pick(&[any, duration + any / 10]);
-            plan.faults
-                .push(Fault { trigger: Trigger::At(at + 1), kind: FaultKind::Crash { process, duration: start } });
-            // It wants a lock at once.
-            ops.push(op(plan, process, at + start + rng.between(1, 50) * MS, MS));
+            let during_outage = rng.below(duration + 1);
+            let downtime = rng.pick(&[during_outage, duration + during_outage / 10]);
+            plan.faults.push(Fault::at(restart_at + 1, FaultKind::Crash { process, duration: downtime }));
+            ops.push(acquire(plan, process, restart_at + downtime + rng.between(1, 50) * MS, MS));
         }
     }
     ops.sort_by_key(|op| op.at);
 }
 
-/// All servers restart together without their data while a lock is held. Other processes start just then, and nothing tells them that
-/// there were locks. The holder must bring its keys back, and nobody else may get them.
-pub(crate) fn lose_all(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+/// All servers restart together without their data while a lock is held. The other processes start at that time, so
+/// they find no sign of earlier locks. The holder must repair its lock, and nobody else may acquire it.
+pub(super) fn restart_all_servers(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.config.restart_guard = RestartGuard::Observed;
-    plan.latency.disable_slow_messages();
     plan.config.fencing = false;
-    // Afterwards, the holder wants locks sooner than after such a time.
+    // A full quarantine would now outlast the final probes, so the servers must regain their votes sooner.
     plan.config.max_ttl = Duration::from_secs(100);
-    (plan.config.max_hold, plan.config.stall_limit) = (Duration::from_secs(600), Duration::from_secs(60));
-    let begin = rng.below(SECOND) + MS;
-    let (at, long) = (begin + SECOND / 2, 5 * SECOND);
-    plan.heal_at = begin + long;
+    plan.latency.disable_slow_messages();
+    allow_long_holds(plan);
+
+    let start = rng.below(SECOND) + MS;
+    let restart_at = start + SECOND / 2;
+    let hold_for = 5 * SECOND;
+    plan.heal_at = start + hold_for;
+
     plan.faults.clear();
     for server in 0..plan.servers.len() {
         let restart = FaultKind::Restart { server, duration: rng.below(SECOND / 4), data_loss: DataLoss::Everything };
-        plan.faults.push(Fault { trigger: Trigger::At(at), kind: restart });
+        plan.faults.push(Fault::at(restart_at, restart));
     }
-    *ops = vec![Op { renew: true, ttl: Duration::from_secs(5), ..op(plan, 0, begin, long) }];
+
+    *ops = vec![Op { renew: true, ttl: Duration::from_secs(5), ..acquire(plan, 0, start, hold_for) }];
     for process in 1..plan.processes.len() {
-        let start = rng.below(SECOND);
-        plan.faults.push(Fault { trigger: Trigger::At(at), kind: FaultKind::Crash { process, duration: start } });
-        ops.push(op(plan, process, at + start + rng.between(1, 500) * MS, MS));
+        let downtime = rng.below(SECOND);
+        plan.faults.push(Fault::at(restart_at, FaultKind::Crash { process, duration: downtime }));
+        ops.push(acquire(plan, process, restart_at + downtime + rng.between(1, 500) * MS, MS));
     }
 }
