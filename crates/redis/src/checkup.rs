@@ -1,7 +1,7 @@
-//! Tries on a server what a client would do there, for `quorlock doctor`.
+//! Tests whether a server allows everything that a client needs, for `quorlock doctor`.
 //!
-//! The checkup uses the client's own handshake, connection and requests, so the two cannot disagree about what a server allows.
-//! It locks a key that nobody else uses, and writes no record, so running processes are not affected.
+//! The checkup uses the client's own handshake, connection and requests, so the two cannot disagree about what a server
+//! allows. It locks a random key and writes no membership record, so running processes are not affected.
 
 use std::future::poll_fn;
 use std::hash::{BuildHasher, RandomState};
@@ -15,61 +15,66 @@ use quorlock_core::{
 use crate::connect::Connected;
 use crate::connection::Connection;
 
-/// If the checkup is interrupted, its key expires after this many milliseconds.
+/// The TTL of the test lock, after which its key expires if the checkup is interrupted.
 const TTL_MS: u64 = 5000;
 
-/// What a client would meet on a server whose handshake has succeeded.
+/// The problems that a client would have with a server despite a successful handshake.
 #[derive(Debug)]
 pub struct Checkup {
     /// Why a lock could not be acquired, extended or released.
     pub lock_error: Option<NodeError>,
     /// Why waiters would have to poll instead of being notified.
     pub notification_error: Option<NodeError>,
-    /// Why only locks without fencing tokens could be acquired.
+    /// Why a lock with a fencing token could not be acquired. Tested only if plain locks work.
     pub fencing_error: Option<NodeError>,
 }
 
-/// Fails if the server ends the connection. The caller limits the time.
+/// Tries a plain lock, a fenced lock and the remote queue. Fails only if the connection ends. The caller enforces the
+/// timeout.
 pub async fn run_checkup(connected: Connected, key_prefix: &str) -> Result<Checkup, NodeError> {
-    let Connected { mut connection, channel: name, .. } = connected;
+    let Connected { mut connection, channel, .. } = connected;
     let random = RandomState::new().hash_one(key_prefix);
     let key = format!("{key_prefix}:quorlock:probe:{random:016x}");
-    let lock = |command| request(command, &key, LockId::from_bits(random, random));
+    let lock_request = |command| build_request(command, &key, LockId::from_bits(random, random));
 
-    // An ACL may deny the record and still allow locks, so its fault does not count.
+    // Once this read has its reply, the subscription before it has one, too. The read's own error is ignored, because
+    // an ACL may deny the membership records and still allow locks.
     connection.subscribe(key_prefix.into());
-    exchange(&mut connection, request(Command::ReadRecords, &format!("{key_prefix}:quorlock:nodes"), LockId::NIL))
-        .await?;
-    let mut polling = name.clone().err().or(connection.take_inbox().refusals.pop().map(|refusal| refusal.fault));
+    let membership_key = format!("{key_prefix}:quorlock:nodes");
+    exchange(&mut connection, build_request(Command::ReadRecords, &membership_key, LockId::NIL)).await?;
+    let subscription_error = connection.take_inbox().refusals.pop().map(|refusal| refusal.fault);
+    let mut notification_error = channel.clone().err().or(subscription_error);
 
-    let mut refusal = None;
+    let mut lock_error = None;
     for command in [Command::Acquire { ttl_ms: TTL_MS }, Command::Extend { ttl_ms: TTL_MS }, Command::Release] {
-        let fault = exchange(&mut connection, lock(command)).await?;
-        refusal = refusal.or(fault);
+        let error = exchange(&mut connection, lock_request(command)).await?;
+        lock_error = lock_error.or(error);
     }
 
-    let mut fencing = None;
-    if refusal.is_none() {
-        // The server does not record tokens that are so far from its clock, so no fence is left behind.
-        let fenced = Request { tokens: Some(TokenRange::starting_at(1)), ..lock(Command::Acquire { ttl_ms: TTL_MS }) };
-        fencing = exchange(&mut connection, fenced).await?;
-        exchange(&mut connection, lock(Command::Release)).await?;
+    let mut fencing_error = None;
+    if lock_error.is_none() {
+        // The server does not record a token this far from its clock, so no fence is left behind.
+        let fenced =
+            Request { tokens: Some(TokenRange::starting_at(1)), ..lock_request(Command::Acquire { ttl_ms: TTL_MS }) };
+        fencing_error = exchange(&mut connection, fenced).await?;
+        exchange(&mut connection, lock_request(Command::Release)).await?;
     }
 
-    if let (Ok(name), None, None) = (name, &polling, &refusal) {
-        let waiter = WaiterId::new(name, key_prefix, 0, 0);
+    if let (Ok(channel), None, None) = (channel, &notification_error, &lock_error) {
+        let waiter = WaiterId::new(channel, key_prefix, 0, 0);
         for command in [
             Command::Enqueue { waiter, waited_us: 0, shared: false },
             Command::NotifyNext { waiter: Some(waiter), evict_unresponsive: false },
         ] {
-            let fault = exchange(&mut connection, request(command, &key, LockId::NIL)).await?;
-            polling = polling.or(fault);
+            let error = exchange(&mut connection, build_request(command, &key, LockId::NIL)).await?;
+            notification_error = notification_error.or(error);
         }
     }
-    Ok(Checkup { lock_error: refusal, notification_error: polling, fencing_error: fencing })
+
+    Ok(Checkup { lock_error, notification_error, fencing_error })
 }
 
-fn request(command: Command, key: &str, id: LockId) -> Request {
+fn build_request(command: Command, key: &str, id: LockId) -> Request {
     let request_id = RequestId { slot: 0, generation: 0, kind: RequestKind::Untracked };
     Request {
         request_id,
@@ -82,7 +87,7 @@ fn request(command: Command, key: &str, id: LockId) -> Request {
     }
 }
 
-/// Sends a request, and returns the fault in its reply.
+/// Sends a request and waits for its reply. Returns the error in that reply, if any, and fails if the connection ends.
 async fn exchange(connection: &mut Connection, request: Request) -> Result<Option<NodeError>, NodeError> {
     connection.send(Instant::ZERO, vec![request]);
 
@@ -90,9 +95,9 @@ async fn exchange(connection: &mut Connection, request: Request) -> Result<Optio
     poll_fn(|context| {
         connection.drive(Instant::ZERO, context, &mut replies, |_| ());
         match (replies.pop(), connection.error()) {
-            (_, Some(death)) => Poll::Ready(Err(death.clone())),
+            (_, Some(error)) => Poll::Ready(Err(error.clone())),
             (Some(ReplyEnvelope { reply, .. }), None) => {
-                Poll::Ready(Ok(reply.votes().and_then(|(_, _, fault)| fault.clone())))
+                Poll::Ready(Ok(reply.votes().and_then(|(_, _, error)| error.clone())))
             }
             (None, None) => Poll::Pending,
         }

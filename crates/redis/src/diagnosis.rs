@@ -1,8 +1,8 @@
-//! Finds out why a connection has failed, so that the fault says what to change.
+//! Finds out why connecting has failed, so that the error can tell the user what to change.
 //!
-//! The symptoms alone are ambiguous. A server that wants TLS may close a plain connection or ignore it, and so may a frozen server,
-//! or a proxy that does not know one of our commands. So each suspicion is tested on a connection of its own, and reported only if
-//! the test confirms it. Once a connection with the same options has worked, no such test is made any more.
+//! The symptoms alone are ambiguous. A server that expects TLS may close a plaintext connection or ignore it, but so
+//! may a frozen server, or a proxy that does not know one of our commands. Each suspicion is therefore probed on a
+//! separate connection, and reported only if the probe confirms it. Options that have worked once are not probed.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,115 +11,125 @@ use quorlock_core::{NodeError, NodeErrorKind};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
+use crate::error::add_discovery_context;
 use crate::options::{Address, Options, TlsOptions};
-use crate::transport::dns::{Endpoint, add_discovery_context};
-use crate::transport::tcp::{answers_without_tls, dial, open};
+use crate::transport::dns::Endpoint;
+use crate::transport::tcp::{dial, open_stream, probe_plaintext};
 use crate::transport::tls;
 
-/// How long a test may take.
-const TEST_TIMEOUT: Duration = Duration::from_secs(1);
-/// If a server has not answered plain text after this time, the client tests whether it answers TLS.
-const TLS_TEST_DELAY: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// If a plaintext attempt has not finished after this long, the client probes whether the server speaks TLS.
+const TLS_PROBE_DELAY: Duration = Duration::from_millis(500);
 
-/// How far an attempt to connect has got. The caller keeps it, since it outlives an attempt that times out.
+/// Records how far an attempt to connect has got. The caller owns it, so that it survives when a timeout cancels the
+/// attempt, and can be passed to [`connect_timeout_error`].
 #[derive(Default)]
 pub struct ConnectProgress {
+    /// The server has accepted the TCP connection.
     is_accepted: AtomicBool,
+    /// The server is part of a cluster, or may be, as long as the query for the topology has no reply.
     is_in_cluster: AtomicBool,
+    /// A probe has shown that the server speaks TLS, although the options do not enable it.
     speaks_tls: AtomicBool,
 }
 
 impl ConnectProgress {
-    /// Whether waiting longer may help: the server has accepted the connection, and the locks cannot move elsewhere meanwhile.
+    /// Whether waiting beyond the timeout may help: the server has accepted the connection, and it is not part of a
+    /// cluster, where the locks could move to another server in the meantime.
     pub fn is_worth_waiting(&self) -> bool {
         self.is_accepted.load(Ordering::Relaxed) && !self.is_in_cluster.load(Ordering::Relaxed)
     }
 
-    pub(super) fn note_accepted(&self) {
+    pub(super) fn mark_accepted(&self) {
         self.is_accepted.store(true, Ordering::Relaxed);
     }
 
-    /// From now on, the attempt concerns the servers of a cluster: first any one, and then the one that has the locks.
-    pub(super) fn note_cluster(&self, is_in_cluster: bool) {
+    /// Starts over for a new TCP connection. Cluster discovery needs two: one to any server, to query the topology, and
+    /// then one to the server that stores the locks.
+    pub(super) fn reset(&self, is_in_cluster: bool) {
         self.is_in_cluster.store(is_in_cluster, Ordering::Relaxed);
         self.is_accepted.store(false, Ordering::Relaxed);
     }
 
-    /// Runs an attempt to connect, and tests beside it whether a silent server wants TLS. The test never ends the attempt, because
-    /// some servers accept both, and may only be slow.
+    /// Runs an attempt to connect and, if it is slow, probes concurrently whether the server expects TLS. The probe
+    /// never ends the attempt, because some servers accept both TLS and plaintext, and may merely be slow.
     pub(super) async fn observe<T>(
         &self,
         options: &Options,
-        places: &[Endpoint],
+        endpoints: &[Endpoint],
         attempt: impl Future<Output = T>,
     ) -> T {
-        let test = async {
+        let probe = async {
             if options.tls.is_none() && !options.has_connected {
-                sleep(TLS_TEST_DELAY).await;
-                self.speaks_tls.store(speaks_tls(places).await, Ordering::Relaxed);
+                sleep(TLS_PROBE_DELAY).await;
+                self.speaks_tls.store(probe_tls(endpoints).await, Ordering::Relaxed);
             }
             std::future::pending().await
         };
+
         tokio::select! {
             biased;
             outcome = attempt => outcome,
-            never = test => never,
+            never = probe => never,
         }
     }
 }
 
-/// The fault of a server that has not let the client in within this time. `places` are those that were tried.
+/// Builds the error for an attempt to connect to `endpoints` that has timed out. `timeout_text` is a phrase such as
+/// `within 500 ms`.
 pub fn connect_timeout_error(
     options: &Options,
-    places: &[Endpoint],
+    endpoints: &[Endpoint],
     progress: &ConnectProgress,
-    time: &str,
+    timeout_text: &str,
 ) -> NodeError {
     let is_accepted = progress.is_accepted.load(Ordering::Relaxed);
     if is_accepted && progress.speaks_tls.load(Ordering::Relaxed) {
-        return NodeError::new(
-            NodeErrorKind::Tls,
-            format!("no answer {time}, but the server uses TLS: {}", tls_advice(options)),
-        );
+        let message = format!("no answer {timeout_text}, but the server uses TLS: {}", tls_advice(options));
+        return NodeError::new(NodeErrorKind::Tls, message);
     }
 
-    // A cluster may have named another one.
-    let place = places.first().filter(|_| options.hash_tag.is_none());
-    let to = place.map_or_else(String::new, |place| format!(" to {}", place.address));
+    // With a hash tag, a cluster may have directed the attempt to a server that is not among the endpoints.
+    let endpoint = if options.hash_tag.is_none() { endpoints.first() } else { None };
+    let to_address = endpoint.map_or_else(String::new, |endpoint| format!(" to {}", endpoint.address));
     let accepted = if is_accepted { "accepted, but " } else { "" };
-    let fault = NodeError::new(NodeErrorKind::Timeout, format!("connect{to}: {accepted}no answer {time}"));
-    if place.is_some() && options.has_sentinels() { add_discovery_context(options, fault) } else { fault }
+    let message = format!("connect{to_address}: {accepted}no answer {timeout_text}");
+
+    let error = NodeError::new(NodeErrorKind::Timeout, message);
+    if endpoint.is_some() && options.has_sentinels() { add_discovery_context(options, error) } else { error }
 }
 
-/// Replaces the fault of a failed attempt with its cause, if a test can establish that.
-pub(super) async fn diagnose_tls_mismatch(options: &Options, places: &[Endpoint], fault: NodeError) -> NodeError {
-    if options.has_connected || places.is_empty() {
-        return fault;
+/// Replaces the error of a failed attempt with its cause, if a probe can establish one: either the options are wrong
+/// about TLS, or the server is a proxy that does not support the handshake.
+pub(super) async fn diagnose_failure(options: &Options, endpoints: &[Endpoint], error: NodeError) -> NodeError {
+    if options.has_connected || endpoints.is_empty() {
+        return error;
     }
 
-    // It may be no Redis, either.
-    if fault.code == NodeErrorKind::ServerWithoutTls
-        && timeout(TEST_TIMEOUT, answers_without_tls(places)).await == Ok(true)
+    // Advise plaintext only if it works, since the server may not be Redis at all.
+    if error.code == NodeErrorKind::ServerWithoutTls
+        && timeout(PROBE_TIMEOUT, probe_plaintext(endpoints)).await == Ok(true)
     {
-        return NodeError::new(NodeErrorKind::Tls, format!("{}: {}", fault.message, tls_advice(options)));
+        return NodeError::new(NodeErrorKind::Tls, format!("{}: {}", error.message, tls_advice(options)));
     }
-    if fault.code != NodeErrorKind::ClosedInHandshake {
-        return fault;
+    if error.code != NodeErrorKind::ClosedInHandshake {
+        return error;
     }
-    if let Ok(Some(command)) = timeout(TEST_TIMEOUT, fatal_command(options, places)).await {
+
+    if let Ok(Some(command)) = timeout(PROBE_TIMEOUT, find_fatal_command(options, endpoints)).await {
         let message = format!(
-            "the server answers PING, but closes the connection on {command}, which the client sends to each server. If it is a \
-             proxy, such as twemproxy, name a server behind it instead"
+            "the server answers PING, but closes the connection on {command}, which the client sends to each server. \
+             If it is a proxy, such as twemproxy, name a server behind it instead"
         );
         return NodeError::new(NodeErrorKind::Protocol, message);
     }
-    if options.tls.is_none() && speaks_tls(places).await {
+    if options.tls.is_none() && probe_tls(endpoints).await {
         return NodeError::new(NodeErrorKind::Tls, format!("the server uses TLS: {}", tls_advice(options)));
     }
-    fault
+    error
 }
 
-/// What to write in the URL if the options are wrong about whether this server uses TLS.
+/// Says how to correct the URL, given that the options are wrong about whether this server uses TLS.
 fn tls_advice(options: &Options) -> &'static str {
     let needs_tls = options.tls.is_none();
     match &options.address {
@@ -127,7 +137,7 @@ fn tls_advice(options: &Options) -> &'static str {
             "write rediss+sentinel://, or add ?sentinel_ssl=true if only the Sentinels use it"
         }
         _ if options.is_sentinel => "write redis+sentinel://, or add ?sentinel_ssl=false if only the servers use it",
-        // The Sentinels have answered, so their own setting is right, and must stay.
+        // The Sentinels have replied, so their own TLS setting is right, and the advice must preserve it.
         Address::Sentinels { sentinels, .. } => match (needs_tls, sentinels.options.tls.is_some()) {
             (true, true) => "write rediss+sentinel://",
             (true, false) => "write rediss+sentinel:// with ?sentinel_ssl=false",
@@ -139,31 +149,40 @@ fn tls_advice(options: &Options) -> &'static str {
     }
 }
 
-async fn speaks_tls(places: &[Endpoint]) -> bool {
-    let accept_any = TlsOptions { danger_accept_invalid_certs: true, ..TlsOptions::default() };
+/// Returns whether the server completes a TLS handshake. Any certificate will do, because no data is sent.
+async fn probe_tls(endpoints: &[Endpoint]) -> bool {
+    let unverified = TlsOptions { danger_accept_invalid_certs: true, ..TlsOptions::default() };
     let handshake = async {
-        let (stream, place) = dial(places).await?;
-        tls::wrap(&accept_any, &place.host, &[], stream).await
+        let (stream, endpoint) = dial(endpoints).await?;
+        tls::wrap(&unverified, &endpoint.host, &[], stream).await
     };
-    matches!(timeout(TEST_TIMEOUT, handshake).await, Ok(Ok(_)))
+    matches!(timeout(PROBE_TIMEOUT, handshake).await, Ok(Ok(_)))
 }
 
-/// The first command of the handshake on which a server closes the connection, although it has just answered `PING`.
-async fn fatal_command(options: &Options, places: &[Endpoint]) -> Option<&'static str> {
-    let (mut stream, _) = open(options, places).await.ok()?;
-    let mut first_byte = async |words: &[&str]| {
+/// Returns the first of the handshake's commands on which the server closes the connection, although it replies to
+/// `PING`.
+async fn find_fatal_command(options: &Options, endpoints: &[Endpoint]) -> Option<&'static str> {
+    let (mut stream, _) = open_stream(options, endpoints).await.ok()?;
+    // Yields the first byte of the reply, or `None` if the connection is closed.
+    let mut send = async |command: &[&str]| {
+        stream.write_all(&redis::cmd(command[0]).arg(&command[1..]).get_packed_command()).await.ok()?;
+
         let mut reply = [0; 4096];
-        stream.write_all(&redis::cmd(words[0]).arg(&words[1..]).get_packed_command()).await.ok()?;
-        stream.read(&mut reply).await.ok().filter(|length| *length > 0).map(|_| reply[0])
+        let length = stream.read(&mut reply).await.ok()?;
+        (length > 0).then_some(reply[0])
     };
 
-    // A server that is full, or in protected mode, also answers once with an error before it closes the connection.
+    // PING is sent twice, because a server that is full or in protected mode also sends one reply before it closes the
+    // connection.
     for _ in 0..2 {
-        first_byte(&["PING"]).await.filter(|byte| b"+-".contains(byte))?;
+        if !matches!(send(&["PING"]).await, Some(b'+' | b'-')) {
+            return None;
+        }
     }
-    for words in [["SCRIPT", "EXISTS", "0"].as_slice(), &["HELLO", "2"], &["CLIENT", "ID"]] {
-        if first_byte(words).await.is_none() {
-            return Some(words[0]);
+
+    for command in [["SCRIPT", "EXISTS", "0"].as_slice(), &["HELLO", "2"], &["CLIENT", "ID"]] {
+        if send(command).await.is_none() {
+            return Some(command[0]);
         }
     }
     None
@@ -177,22 +196,29 @@ mod tests {
     use crate::options::Sentinels;
 
     #[test]
-    fn a_silent_server_is_said_to_be_named_by_others_only_if_they_have_named_its_address() {
+    fn a_timeout_mentions_the_sentinels_only_if_they_have_supplied_the_address() {
         let tcp = || Options::new(Address::Tcp { hosts: Vec::new() });
         let sentinels = Box::new(Sentinels { options: tcp(), password: None });
-        let behind = Options::new(Address::Sentinels { sentinels, group: "main".into() });
-        let place = Endpoint { address: ([10, 0, 0, 1], 6379).into(), host: "10.0.0.1".into() };
-        for (options, places, text) in [
+        let with_sentinels = Options::new(Address::Sentinels { sentinels, group: "main".into() });
+        let endpoint = Endpoint { address: ([10, 0, 0, 1], 6379).into(), host: "10.0.0.1".into() };
+        for (options, endpoints, text) in [
             (
-                &behind,
-                slice::from_ref(&place),
+                &with_sentinels,
+                slice::from_ref(&endpoint),
                 "connect to 10.0.0.1:6379: no answer in time. The Sentinels name this address",
             ),
-            (&behind, &[], "connect: no answer in time"),
-            (&tcp(), slice::from_ref(&place), "connect to 10.0.0.1:6379: no answer in time"),
-            (&Options { hash_tag: Some("a".into()), ..tcp() }, slice::from_ref(&place), "connect: no answer in time"),
+            (&with_sentinels, &[], "connect: no answer in time"),
+            (&tcp(), slice::from_ref(&endpoint), "connect to 10.0.0.1:6379: no answer in time"),
+            (
+                &Options { hash_tag: Some("a".into()), ..tcp() },
+                slice::from_ref(&endpoint),
+                "connect: no answer in time",
+            ),
         ] {
-            assert_eq!(&*connect_timeout_error(options, places, &ConnectProgress::default(), "in time").message, text);
+            assert_eq!(
+                &*connect_timeout_error(options, endpoints, &ConnectProgress::default(), "in time").message,
+                text
+            );
         }
     }
 }

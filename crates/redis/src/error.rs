@@ -1,4 +1,8 @@
-//! Turns errors of the server and of the connection into the faults of a vote. Their texts never contain a password.
+//! Converts the errors of the server, of redis-rs and of the operating system into [`NodeError`]s.
+//!
+//! An error is classified here, when it is parsed, so that other code can decide by its [`NodeErrorKind`] and treat the
+//! message as text for people. Messages must never contain a password: this module strips the arguments that servers
+//! quote, and code that knows the password also calls [`NodeError::redact`].
 
 use std::fmt::Display;
 use std::io;
@@ -6,33 +10,149 @@ use std::io;
 use quorlock_core::{NodeError, NodeErrorKind};
 use redis::{ErrorKind, RedisError, ServerError, Value};
 
-fn code_of(code: &str, details: &str) -> NodeErrorKind {
+use crate::options::Options;
+
+/// Phrases by which a server reports that a script has called a forbidden command. The first is from Redis up to 7.0,
+/// and the second from Redis 7.2 and later and from Valkey. Managed services use the third for commands that they allow
+/// only outside of scripts.
+const DENIED_IN_SCRIPT: [&str; 3] =
+    ["user executing the script can't", "ACL failure in script", "not allowed from script"];
+
+/// Converts the server's error reply to a command.
+pub(super) fn from_server(error: &ServerError) -> NodeError {
+    let (code, details) = split_code_and_details(error);
+    let message = match code {
+        "ASK" | "TRYAGAIN" => "the cluster is moving the slot of the locks to another server".to_owned(),
+        code => format!("{code} {details}{}", hint(code, details)),
+    };
+    NodeError::new(classify_reply(code, details), message.trim_end())
+}
+
+/// Converts an error that concerns the whole connection, during the handshake or later.
+pub(super) fn from_connection(error: &RedisError) -> NodeError {
+    let kind = match error.kind() {
+        ErrorKind::AuthenticationFailed => NodeErrorKind::Auth,
+        ErrorKind::Parse | ErrorKind::UnexpectedReturnType | ErrorKind::RESP3NotSupported => NodeErrorKind::Protocol,
+        _ if error.is_timeout() => NodeErrorKind::Timeout,
+        _ => error.code().map_or(NodeErrorKind::Connect, |code| classify(code, error.detail().unwrap_or_default())),
+    };
+
+    if error.is_connection_dropped() {
+        return NodeError::new(kind, "the connection was closed");
+    }
+    if error.kind() == ErrorKind::Parse {
+        // The parser's own message quotes bytes of the reply, so it is not shown.
+        return NodeError::new(kind, "the server's answer is not valid RESP");
+    }
+    NodeError::new(kind, sanitize(&error.to_string()))
+}
+
+/// Converts an error of the operating system. `operation` says what has failed, as in `connect to 10.0.0.1:6379`.
+pub(super) fn from_io(error: &io::Error, operation: &str) -> NodeError {
+    let kind = if error.kind() == io::ErrorKind::TimedOut { NodeErrorKind::Timeout } else { NodeErrorKind::Connect };
+    NodeError::new(kind, format!("{operation}: {error}"))
+}
+
+/// Returns an error if this reply says that the hash slot of the locks is on another server, or that the cluster is
+/// down as far as this server can tell.
+pub(super) fn from_cluster(value: &Value) -> Option<NodeError> {
+    let Value::ServerError(error) = value else { return None };
+    matches!(error.code(), "MOVED" | "CLUSTERDOWN").then(|| from_server(error))
+}
+
+/// The error for a sharded subscription that the cluster has ended.
+pub(super) fn hash_slot_moved() -> NodeError {
+    NodeError::new(NodeErrorKind::NotMaster, "the slot of the locks has moved to another server")
+}
+
+/// The error with which a connection ends after a reply for which [`is_demotion`] holds.
+pub(super) fn demotion() -> NodeError {
+    NodeError::new(NodeErrorKind::ReadOnly, "the server has become a replica")
+}
+
+/// Whether this reply shows that the server has become a replica since the handshake. Redis 6.2 embeds the `READONLY`
+/// code in the text of a script's error.
+pub(super) fn is_demotion(value: &Value) -> bool {
+    let Value::ServerError(error) = value else { return false };
+    matches!(error.code(), "READONLY" | "MASTERDOWN")
+        || error.details().is_some_and(|details| details.contains("-READONLY "))
+}
+
+/// Whether the server has refused a command only because of its keys: either an ACL denies them, or this server of a
+/// cluster cannot serve their hash slots.
+pub(super) fn is_about_keys(error: &ServerError) -> bool {
+    let is_about_hash_slots = matches!(error.code(), "MOVED" | "ASK" | "TRYAGAIN" | "CROSSSLOT" | "CLUSTERDOWN");
+    is_about_hash_slots || from_server(error).code == NodeErrorKind::KeyDenied
+}
+
+/// Whether an ACL denies a pub/sub channel, as opposed to the command.
+pub(super) fn is_about_channel(error: &ServerError) -> bool {
+    error.code() == "NOPERM" && error.details().is_some_and(|details| details.contains("channel"))
+}
+
+/// Prefixes the message with where or in which step the attempt to connect has failed.
+pub(super) fn with_context(context: impl Display, NodeError { code, message }: NodeError) -> NodeError {
+    // These two kinds stand for the reply to a single command, whereas the result describes the whole attempt.
+    let is_reply = matches!(code, NodeErrorKind::CommandFailed | NodeErrorKind::Demoted);
+    let kind = if is_reply { code.general() } else { code };
+    NodeError::new(kind, format!("{context}: {message}"))
+}
+
+/// Adds that the failing address came from the Sentinels or the cluster. Such an address may be reachable only within
+/// their network, in which case the user needs `natMap`.
+pub(super) fn add_discovery_context(options: &Options, NodeError { code, message }: NodeError) -> NodeError {
+    let source = if options.has_sentinels() { "The Sentinels name" } else { "The cluster names" };
+    let nat_note = if options.nat_map.is_empty() { "" } else { ", or one that natMap translates to it" };
+    NodeError::new(code, format!("{message}. {source} this address{nat_note}"))
+}
+
+/// Refines [`classify`] with the cases that apply only to the reply to a command.
+fn classify_reply(code: &str, details: &str) -> NodeErrorKind {
+    if DENIED_IN_SCRIPT.iter().any(|phrase| details.contains(phrase)) {
+        return if is_key_denial(details) { NodeErrorKind::KeyDenied } else { NodeErrorKind::NoPerm };
+    }
+
+    match (code, classify(code, details)) {
+        ("ERR", NodeErrorKind::Protocol) => NodeErrorKind::CommandFailed,
+        ("READONLY", _) => NodeErrorKind::Demoted,
+        (_, kind) => kind,
+    }
+}
+
+/// Maps a Redis error code, which is the first word of an error reply, and the text after it to an error kind.
+fn classify(code: &str, details: &str) -> NodeErrorKind {
     match code {
         // The server closes the connection after this error.
         "ERR" if details.starts_with("max number of clients") => NodeErrorKind::TooManyClients,
-        // Proxies, and some managed services.
+        // Proxies and some managed services report failed authentication with the generic code.
         "ERR" if details.starts_with("invalid password") || details.starts_with("Client sent AUTH") => {
             NodeErrorKind::Auth
         }
-        // In protected mode, a server without a password refuses clients on other machines.
+        // DENIED comes from protected mode, in which a server without a password refuses remote clients.
         "NOAUTH" | "WRONGPASS" | "DENIED" => NodeErrorKind::Auth,
-        "NOPERM" if is_about_key(details) => NodeErrorKind::KeyDenied,
+        "NOPERM" if is_key_denial(details) => NodeErrorKind::KeyDenied,
         "NOPERM" => NodeErrorKind::NoPerm,
         "OOM" => NodeErrorKind::Oom,
-        // The server accepts no writes: it is a replica, a snapshot has failed, or it has too few replicas.
+        // The server accepts no writes because it is a replica, a snapshot has failed, or it has too few replicas.
         "READONLY" | "MISCONF" | "NOREPLICAS" => NodeErrorKind::ReadOnly,
-        // The server will accept commands in a while.
+        // These conditions are transient.
         "LOADING" | "BUSY" | "TRYAGAIN" | "CLUSTERDOWN" | "ASK" => NodeErrorKind::Loading,
-        // A replica that has lost its primary says MASTERDOWN.
+        // MASTERDOWN comes from a replica that has lost its primary.
         "MOVED" | "MASTERDOWN" => NodeErrorKind::NotMaster,
         _ => NodeErrorKind::Protocol,
     }
 }
 
-/// What to do, if neither the server's text nor the code says so.
+/// Whether the text of an ACL error is about a key. Redis 6.2 says "one of the keys used as arguments", and later
+/// servers say "a key".
+fn is_key_denial(details: &str) -> bool {
+    details.contains("to access a key") || details.contains("to access one of the keys")
+}
+
+/// Advice to append to errors whose remedy follows neither from the server's text nor from the error kind.
 fn hint(code: &str, details: &str) -> &'static str {
     match code {
-        // Clients that have connected from the same machine need the password the next time.
+        // "All its clients" includes local ones, which have worked without a password so far.
         "DENIED" if details.contains("protected mode") => {
             " Set requirepass in its configuration, and give all its clients that password."
         }
@@ -41,115 +161,25 @@ fn hint(code: &str, details: &str) -> &'static str {
     }
 }
 
-/// The error when a script calls a command that the ACL denies: first Redis up to 7.0, then Redis from 7.2 on and
-/// Valkey. Managed services use the last one for commands that they allow only outside of scripts.
-const DENIED_IN_SCRIPT: [&str; 3] =
-    ["user executing the script can't", "ACL failure in script", "not allowed from script"];
-
-/// Whether the ACL denies a key. Redis 6.2 says "one of the keys used as arguments", later servers say "a key".
-fn is_about_key(details: &str) -> bool {
-    details.contains("to access a key") || details.contains("to access one of the keys")
-}
-
-/// Whether the server has refused a command only because of its keys: an ACL denies them, or a cluster does not have them here.
-pub(super) fn is_about_keys(error: &ServerError) -> bool {
-    let is_about_slots = matches!(error.code(), "MOVED" | "ASK" | "TRYAGAIN" | "CROSSSLOT" | "CLUSTERDOWN");
-    is_about_slots || from_server(error).code == NodeErrorKind::KeyDenied
-}
-
-/// Whether the ACL denies a channel, as opposed to the command.
-pub(super) fn is_about_channel(error: &ServerError) -> bool {
-    error.code() == "NOPERM" && error.details().is_some_and(|details| details.contains("channel"))
-}
-
-/// Removes the arguments that servers quote of an unknown command, since those of `AUTH` and `HELLO` contain the
-/// password. Also removes the place in a script, which tells users nothing, and the long advice of the protected mode.
-fn sanitize(text: &str) -> &str {
-    let text = text.split(", with args beginning with").next().unwrap_or_default();
-    let text = text.split(" If you want to connect from external").next().unwrap_or_default();
-    let place = if text.contains(", on @user_script") { text.rfind(" script: ") } else { None };
-    &text[..place.unwrap_or(text.len())]
-}
-
-/// The code and the text of an error. Redis 6.2 reports the error of a command in a script within the text of another one.
-fn parts(error: &ServerError) -> (&str, &str) {
+/// Returns an error's code and sanitized text. Redis 6.2 wraps the error of a command within a script in a generic
+/// error, so in that case the inner error is returned.
+fn split_code_and_details(error: &ServerError) -> (&str, &str) {
     let details = sanitize(error.details().unwrap_or_default());
     let inner = details.strip_prefix("Error running script").and_then(|text| text.split_once(": -")?.1.split_once(' '));
     inner.unwrap_or((error.code(), details))
 }
 
-pub(super) fn from_server(error: &ServerError) -> NodeError {
-    let (code, details) = parts(error);
-    let text = match code {
-        "ASK" | "TRYAGAIN" => "the cluster is moving the slot of the locks to another server".to_owned(),
-        code => format!("{code} {details}{}", hint(code, details)),
-    };
-    let is_denied = DENIED_IN_SCRIPT.iter().any(|words| details.contains(words));
-    let code = if is_denied && is_about_key(details) {
-        NodeErrorKind::KeyDenied
-    } else if is_denied {
-        NodeErrorKind::NoPerm
-    } else {
-        match (code, code_of(code, details)) {
-            ("ERR", NodeErrorKind::Protocol) => NodeErrorKind::CommandFailed,
-            ("READONLY", _) => NodeErrorKind::Demoted,
-            (_, kind) => kind,
-        }
-    };
-    NodeError::new(code, text.trim_end())
-}
+/// Cuts off the parts of a server's error text that users should not see.
+fn sanitize(text: &str) -> &str {
+    // Servers quote the arguments of an unknown command, and those of AUTH and HELLO may include the password.
+    let text = text.split(", with args beginning with").next().unwrap_or_default();
 
-/// True if the server has become a replica since the handshake. Redis 6.2 reports it within the text of a script's
-/// error.
-pub(super) fn is_demotion(value: &Value) -> bool {
-    let Value::ServerError(error) = value else { return false };
-    matches!(error.code(), "READONLY" | "MASTERDOWN")
-        || error.details().is_some_and(|details| details.contains("-READONLY "))
-}
+    // The long advice about protected mode is replaced by our own hint.
+    let text = text.split(" If you want to connect from external").next().unwrap_or_default();
 
-/// The fault of a server whose cluster has the locks on another one, or has lost this one.
-pub(super) fn from_cluster(value: &Value) -> Option<NodeError> {
-    let Value::ServerError(error) = value else { return None };
-    matches!(error.code(), "MOVED" | "CLUSTERDOWN").then(|| from_server(error))
-}
-
-/// A cluster has ended a sharded subscription.
-pub(super) fn hash_slot_moved() -> NodeError {
-    NodeError::new(NodeErrorKind::NotMaster, "the slot of the locks has moved to another server")
-}
-
-pub(super) fn demotion() -> NodeError {
-    NodeError::new(NodeErrorKind::ReadOnly, "the server has become a replica")
-}
-
-/// Converts an error of the connection, in the handshake or later.
-pub(super) fn from_connection(error: &RedisError) -> NodeError {
-    let code = match error.kind() {
-        ErrorKind::AuthenticationFailed => NodeErrorKind::Auth,
-        ErrorKind::Parse | ErrorKind::UnexpectedReturnType | ErrorKind::RESP3NotSupported => NodeErrorKind::Protocol,
-        _ if error.is_timeout() => NodeErrorKind::Timeout,
-        _ => error.code().map_or(NodeErrorKind::Connect, |code| code_of(code, error.detail().unwrap_or_default())),
-    };
-    if error.is_connection_dropped() {
-        return NodeError::new(code, "the connection was closed");
-    }
-    if error.kind() == ErrorKind::Parse {
-        // The parser's text has bytes of the answer.
-        return NodeError::new(code, "the server's answer is not valid RESP");
-    }
-    NodeError::new(code, sanitize(&error.to_string()))
-}
-
-pub(super) fn from_io(error: &io::Error, doing: &str) -> NodeError {
-    let code = if error.kind() == io::ErrorKind::TimedOut { NodeErrorKind::Timeout } else { NodeErrorKind::Connect };
-    NodeError::new(code, format!("{doing}: {error}"))
-}
-
-/// Names the address where it happened.
-pub(super) fn with_address(address: &impl Display, NodeError { code, message }: NodeError) -> NodeError {
-    let code =
-        if matches!(code, NodeErrorKind::CommandFailed | NodeErrorKind::Demoted) { code.general() } else { code };
-    NodeError::new(code, format!("{address}: {message}"))
+    // A location within one of our scripts means nothing to users.
+    let location_start = if text.contains(", on @user_script") { text.rfind(" script: ") } else { None };
+    &text[..location_start.unwrap_or(text.len())]
 }
 
 #[cfg(test)]
@@ -172,8 +202,9 @@ mod tests {
             assert_eq!(code(line), NodeErrorKind::NoPerm, "{line}");
         }
         assert_eq!(code("ERR unknown command 'TIME'"), NodeErrorKind::CommandFailed);
-        let full = "ERR Error running script (call to f_1): @user_script:1: @user_script: 1: -OOM command not allowed";
-        assert_eq!(code(full), NodeErrorKind::Oom);
+        let out_of_memory =
+            "ERR Error running script (call to f_1): @user_script:1: @user_script: 1: -OOM command not allowed";
+        assert_eq!(code(out_of_memory), NodeErrorKind::Oom);
         for line in [
             "NOPERM this user has no permissions to access one of the keys used as arguments",
             "NOPERM No permissions to access a key",
@@ -184,8 +215,8 @@ mod tests {
     }
 
     #[test]
-    fn only_an_error_whose_code_is_no_help_says_what_to_do() {
-        let fault = |line: &str| match redis::parse_redis_value(format!("-{line}\r\n").as_bytes()).unwrap() {
+    fn hints_are_added_only_where_the_remedy_is_not_obvious() {
+        let convert = |line: &str| match redis::parse_redis_value(format!("-{line}\r\n").as_bytes()).unwrap() {
             Value::ServerError(error) => from_server(&error),
             other => panic!("{other:?}"),
         };
@@ -208,15 +239,16 @@ mod tests {
             ("ERR invalid password", NodeErrorKind::Auth, ""),
             ("ERR Client sent AUTH, but no password is set", NodeErrorKind::Auth, ""),
             ("NOREPLICAS Not enough good replicas to write.", NodeErrorKind::ReadOnly, ""),
+            ("READONLY You can't write against a read only replica.", NodeErrorKind::Demoted, ""),
             ("MASTERDOWN Link with MASTER is down", NodeErrorKind::NotMaster, ""),
         ] {
-            let said = line.split(" If you want").next().unwrap();
-            assert_eq!(fault(line), NodeError::new(code, format!("{said}{advice}")));
+            let server_text = line.split(" If you want").next().unwrap();
+            assert_eq!(convert(line), NodeError::new(code, format!("{server_text}{advice}")));
         }
     }
 
     #[test]
-    fn a_server_from_which_the_locks_move_away_says_so() {
+    fn a_hash_slot_migration_is_a_transient_error() {
         for line in ["-ASK 1236 10.0.0.1:6379\r\n", "-TRYAGAIN Multiple keys request during rehashing of slot\r\n"] {
             let Ok(Value::ServerError(error)) = redis::parse_redis_value(line.as_bytes()) else { panic!("{line}") };
             let NodeError { code, message } = from_server(&error);
@@ -240,11 +272,14 @@ mod tests {
 
     #[test]
     fn only_read_only_errors_count_as_a_demotion() {
-        let says = |line: &str| is_demotion(&redis::parse_redis_value(format!("-{line}\r\n").as_bytes()).unwrap());
-        assert!(says("READONLY You can't write against a read only replica."));
-        assert!(says("ERR Error running script (call to f_1): @user_script:1: -READONLY You can't write against"));
-        assert!(!says("MISCONF Redis is configured to save RDB snapshots"));
-        assert!(!says("NOREPLICAS Not enough good replicas to write."));
+        let is_demotion_line =
+            |line: &str| is_demotion(&redis::parse_redis_value(format!("-{line}\r\n").as_bytes()).unwrap());
+        assert!(is_demotion_line("READONLY You can't write against a read only replica."));
+        assert!(is_demotion_line(
+            "ERR Error running script (call to f_1): @user_script:1: -READONLY You can't write against"
+        ));
+        assert!(!is_demotion_line("MISCONF Redis is configured to save RDB snapshots"));
+        assert!(!is_demotion_line("NOREPLICAS Not enough good replicas to write."));
         assert!(!is_demotion(&Value::Okay));
     }
 }

@@ -1,4 +1,21 @@
-//! What a server says about itself, which the client asks once for each connection, and what follows from the answers.
+//! The commands that are sent once on each new connection, and what their replies say about the server.
+//!
+//! The handshake establishes whether the server may vote: it must be a primary that has loaded its data, runs scripts,
+//! and stores all locks itself. It also yields the server's identity, by which the engine detects restarts, failovers,
+//! and two nodes that are the same server. Managed services and ACLs restrict many commands, so a refusal is tolerated,
+//! or reduced to a warning, wherever locks work without the command.
+//!
+//! This module only builds pipelines and decodes replies, and `connect` does the I/O. Wherever a function takes
+//! `replies`, they are those to [`handshake_commands`], in this order:
+//!
+//! | Index                 | Command                                                  |
+//! |-----------------------|----------------------------------------------------------|
+//! | 0                     | `EVAL` of `info.lua`, which returns a subset of `INFO`   |
+//! | from 1                | `SCRIPT LOAD` for each of our scripts                    |
+//! | [`EVAL_REPLY_INDEX`]  | `EVAL` of a trivial script with two keys                 |
+//! | [`HELLO_REPLY_INDEX`] | `HELLO 3`                                                |
+//! | the next three        | `CLIENT SETINFO` and `CLIENT SETNAME`                    |
+//! | last                  | `CLIENT ID`                                              |
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -11,46 +28,74 @@ use crate::codec::script::SCRIPTS;
 use crate::error;
 use crate::options::Options;
 
-const INFO: &str = include_str!("scripts/info.lua");
-/// One INFO command for each section, since servers before 7.0 accept only one section.
-const SECTIONS: [&str; 3] = ["server", "replication", "memory"];
-const NO_RUN_ID_WARNING: &str = "INFO does not tell the server's run_id, so the client does not notice when it restarts: one restart \
-    without its data can make two holders";
-const NO_HASH_TAG: &str = "the server is one of a cluster, which can keep keys on several servers. To have all locks on one, \
-    give keyPrefix a hash tag, as in keyPrefix: '{locks}:'";
+const EVAL_REPLY_INDEX: usize = 1 + SCRIPTS.len();
+pub(super) const HELLO_REPLY_INDEX: usize = EVAL_REPLY_INDEX + 1;
 
-/// A key for the scripts of the handshake to name. Nothing is ever stored under it. Some services refuse scripts without a key, and
-/// an ACL may allow only keys with the user's prefix.
-pub(super) fn probe_key(options: &Options, number: usize) -> String {
-    format!("{}:quorlock:probe:{number}", options.key_prefix)
+const INFO_SCRIPT: &str = include_str!("scripts/info.lua");
+/// Each section needs its own `INFO` command, because servers before Redis 7.0 accept only one section at a time.
+const INFO_SECTIONS: [&str; 3] = ["server", "replication", "memory"];
+
+const NO_RUN_ID_WARNING: &str = "INFO does not tell the server's run_id, so the client does not notice when it \
+    restarts: one restart without its data can make two holders";
+const NO_SCRIPT_LOAD_WARNING: &str =
+    "the server refuses SCRIPT LOAD, so the first release and extend send the script's text";
+const NO_HASH_TAG_MESSAGE: &str = "the server is one of a cluster, which can keep keys on several servers. To have all \
+    locks on one, give keyPrefix a hash tag, as in keyPrefix: '{locks}:'";
+
+/// What the handshake has learned about a server that may vote.
+#[derive(Debug, PartialEq, Eq)]
+pub struct ServerInfo {
+    /// Distinguishes this server process from others, as far as the server reveals that.
+    pub identity: ServerIdentity,
+    /// Describes problems that do not keep the server from voting.
+    pub warning: Option<String>,
+    /// The server's wall clock in microseconds since the Unix epoch, if the server reports it.
+    pub clock_us: Option<u64>,
 }
 
-/// Adds the questions that follow the login.
+/// A key to pass to the handshake's scripts, under which nothing is ever stored. Some services refuse scripts without a
+/// key, and an ACL may allow only keys with the user's prefix.
+pub(super) fn probe_key(options: &Options, index: usize) -> String {
+    format!("{}:quorlock:probe:{index}", options.key_prefix)
+}
+
+/// Appends the handshake to the login pipeline.
 pub(super) fn handshake_commands(options: &Options, mut pipeline: Pipeline) -> Pipeline {
-    pipeline.cmd("EVAL").arg(INFO).arg(1).arg(probe_key(options, 0));
+    let login_len = pipeline.len();
+
+    pipeline.cmd("EVAL").arg(INFO_SCRIPT).arg(1).arg(probe_key(options, 0));
     for script in SCRIPTS {
         pipeline.cmd("SCRIPT").arg("LOAD").arg(script.source);
     }
-    // Without scripts, locks could be acquired but not released. Like the real scripts, this one names several keys, which a
-    // sharded server allows only if they are in the same slot.
+
+    // On a server that runs no scripts, locks could be acquired but not released. Like the real scripts, this one has
+    // several keys, which a sharded server allows only if they are in the same hash slot.
     pipeline.cmd("EVAL").arg("return 0").arg(2).arg(probe_key(options, 0)).arg(probe_key(options, 1));
-    // A Sentinel runs no scripts, and tells here what it is. With RESP3, this connection also brings calls.
+
+    // RESP3 lets the same connection carry requests and notifications. The reply also identifies a Sentinel, which runs
+    // no scripts and so has not replied to the script that reads INFO.
+    debug_assert_eq!(pipeline.len() - login_len, HELLO_REPLY_INDEX, "the reply indices must match the commands");
     pipeline.cmd("HELLO").arg(3);
+
     name_connection(options, &mut pipeline);
     pipeline.cmd("CLIENT").arg("ID");
     pipeline
 }
 
-/// Where the answer to the second `EVAL` is.
-const EVAL_REPLY_INDEX: usize = 1 + SCRIPTS.len();
-/// Where the one to `HELLO` is.
-pub(super) const HELLO_REPLY_INDEX: usize = EVAL_REPLY_INDEX + 1;
+/// Appends the commands that label the connection in `CLIENT LIST`. The labels are only for operators, so the replies
+/// are ignored: servers before Redis 7.2 do not know `SETINFO`, and an ACL may deny these commands.
+pub(super) fn name_connection(options: &Options, pipeline: &mut Pipeline) {
+    for (field, value) in [("LIB-NAME", &options.client_name[..]), ("LIB-VER", env!("CARGO_PKG_VERSION"))] {
+        pipeline.cmd("CLIENT").arg("SETINFO").arg(field).arg(value);
+    }
+    pipeline.cmd("CLIENT").arg("SETNAME").arg(&options.client_name);
+}
 
-/// What to ask next, if the first answers do not tell the server's `run_id`: the server may refuse INFO in scripts only, or the key
-/// that the script names.
-pub(super) fn info_fallback_commands(answers: &[Value]) -> Option<Pipeline> {
-    let has_run_id = run_id(&text(answers.first()?)).is_some();
-    let runs_scripts = match answers.get(EVAL_REPLY_INDEX)? {
+/// Returns plain `INFO` commands if the server runs scripts, but the script has not yielded a `run_id`. The server may
+/// forbid `INFO` only within scripts, or may have refused the probe key.
+pub(super) fn info_fallback_commands(replies: &[Value]) -> Option<Pipeline> {
+    let has_run_id = find_run_id(&to_text(replies.first()?)).is_some();
+    let runs_scripts = match replies.get(EVAL_REPLY_INDEX)? {
         Value::Int(_) => true,
         Value::ServerError(error) => error::is_about_keys(error),
         _ => false,
@@ -60,137 +105,123 @@ pub(super) fn info_fallback_commands(answers: &[Value]) -> Option<Pipeline> {
     }
 
     let mut pipeline = Pipeline::new();
-    for section in SECTIONS {
+    for section in INFO_SECTIONS {
         pipeline.cmd("INFO").arg(section);
     }
     Some(pipeline)
 }
 
-/// Puts the answers to [`next_questions`] among the first ones.
-pub(super) fn merge_info(answers: &mut [Value], sections: &[Value]) {
-    let info: String = sections.iter().map(text).collect();
-    if let [first, ..] = answers
+/// Replaces the reply of `info.lua` with the replies to [`info_fallback_commands`], unless those were all refused.
+pub(super) fn merge_info(replies: &mut [Value], sections: &[Value]) {
+    let info: String = sections.iter().map(to_text).collect();
+    if let [info_reply, ..] = replies
         && !info.is_empty()
     {
-        *first = Value::BulkString(info.into_bytes());
+        *info_reply = Value::BulkString(info.into_bytes());
     }
 }
 
-/// Gives the connection its names in `CLIENT LIST`. The names are only for people, so the client ignores a refusal:
-/// servers before Redis 7.2 do not know `SETINFO`, and an ACL may deny these commands.
-pub(super) fn name_connection(options: &Options, pipeline: &mut Pipeline) {
-    for (field, value) in [("LIB-NAME", &options.client_name[..]), ("LIB-VER", env!("CARGO_PKG_VERSION"))] {
-        pipeline.cmd("CLIENT").arg("SETINFO").arg(field).arg(value);
+/// Decodes the replies to [`handshake_commands`]. Fails if the server must not vote.
+pub(super) fn decode_server_info(replies: &[Value]) -> Result<ServerInfo, NodeError> {
+    check_available(replies)?;
+    let info = decode_info(replies.first())?;
+    check_replies_aligned(replies)?;
+    check_role(&info)?;
+    if let Some(Value::ServerError(error)) = replies.get(EVAL_REPLY_INDEX) {
+        check_script_error(error)?;
     }
-    pipeline.cmd("CLIENT").arg("SETNAME").arg(&options.client_name);
+
+    let run_id = find_run_id(&info);
+    let uptime_s = find_field(&info, "uptime_in_seconds").and_then(|seconds| seconds.parse().ok());
+    let identity = ServerIdentity {
+        run_id: run_id.map(Arc::from),
+        promoted_replid: find_promoted_replid(&info).map(Arc::from),
+        uptime: uptime_s.map(Duration::from_secs),
+        connection_id: derive_connection_id(run_id, replies.last()),
+        is_in_cluster: is_cluster_mode(replies),
+    };
+    let clock_us = find_field(&info, "server_time_usec").and_then(|micros| micros.parse().ok());
+    Ok(ServerInfo { identity, warning: collect_warnings(replies, &info), clock_us })
 }
 
-/// What a server that may vote says about itself.
-#[derive(Debug, PartialEq, Eq)]
-pub struct ServerInfo {
-    /// Tells this server from others, as far as the server says so.
-    pub identity: ServerIdentity,
-    /// Problems that do not keep the server from voting, in words.
-    pub warning: Option<String>,
-    /// The server's wall clock in microseconds since 1970, if the server tells it.
-    pub clock_us: Option<u64>,
-}
-
-/// Reads the answers to [`questions`]. Fails if the server must not vote.
-pub(super) fn read_server_info(answers: &[Value]) -> Result<ServerInfo, NodeError> {
-    for answer in answers {
-        // The server cannot vote now, whatever its other answers say.
-        if let Value::ServerError(error) = answer
+/// Fails if any reply shows that the server cannot serve requests at the moment, whatever the other replies say.
+fn check_available(replies: &[Value]) -> Result<(), NodeError> {
+    for reply in replies {
+        if let Value::ServerError(error) = reply
             && matches!(error.code(), "LOADING" | "BUSY" | "MASTERDOWN")
         {
             return Err(error::from_server(error));
         }
     }
-    let info = info(answers.first())?;
+    Ok(())
+}
+
+/// Fails if all replies are shifted by one, so that an error comes first and a script's hash takes the position of the
+/// `EVAL` reply. This happens if a proxy sends a PROXY protocol header, which the server takes for a command.
+fn check_replies_aligned(replies: &[Value]) -> Result<(), NodeError> {
     if let (Some(Value::ServerError(error)), Some(Value::BulkString(_))) =
-        (answers.first(), answers.get(EVAL_REPLY_INDEX))
+        (replies.first(), replies.get(EVAL_REPLY_INDEX))
     {
-        // Each answer belongs to the command before. A proxy that sends the PROXY protocol does this.
-        let NodeError { message, .. } = error::from_server(error);
-        let text = format!("the server got a command that the client has not sent: {message}");
-        return Err(NodeError::new(NodeErrorKind::Protocol, text));
-    }
-    if let Some(role) = field(&info, "role")
-        && role != "master"
-    {
-        let primary = field(&info, "master_host").zip(field(&info, "master_port"));
-        let of = primary.map_or_else(String::new, |(host, port)| format!(" of {host}:{port}"));
-        return Err(NodeError::new(
-            NodeErrorKind::NotMaster,
-            format!("the server is a replica{of}: only a primary can vote"),
-        ));
-    }
-    if let Some(Value::ServerError(error)) = answers.get(EVAL_REPLY_INDEX) {
-        check_script_error(error)?;
-    }
-    let refused = |index: usize| matches!(answers.get(index), Some(Value::ServerError(_)));
-    let mut warnings = Vec::new();
-    let run = run_id(&info);
-    if run.is_none() {
-        warnings.push(NO_RUN_ID_WARNING.to_owned());
-    }
-    if (1..EVAL_REPLY_INDEX).any(refused) {
-        warnings
-            .push("the server refuses SCRIPT LOAD, so the first release and extend send the script's text".to_owned());
-    }
-    warnings.extend(eviction(&info));
-    let warning = (!warnings.is_empty()).then(|| warnings.join("; "));
-    let uptime = field(&info, "uptime_in_seconds").and_then(|seconds| seconds.parse().ok());
-    let identity = ServerIdentity {
-        run_id: run.map(Arc::from),
-        promoted_replid: promotion(&info).map(Arc::from),
-        uptime: uptime.map(Duration::from_secs),
-        connection_id: connection(run, answers.last()),
-        is_in_cluster: is_cluster_mode(answers),
-    };
-    Ok(ServerInfo { identity, warning, clock_us: clock(&info) })
-}
-
-/// Fails unless the server has only refused the keys of the probe, and may still run the scripts for locks. An ACL may deny this
-/// prefix and allow others on the same connection, and a server whose slot is being migrated still serves the keys that it has.
-fn check_script_error(error: &ServerError) -> Result<(), NodeError> {
-    let fault = error::from_server(error);
-    match error.code() {
-        _ if fault.code == NodeErrorKind::KeyDenied => Ok(()),
-        "ASK" | "TRYAGAIN" => Ok(()),
-        "MOVED" | "CLUSTERDOWN" => Err(fault),
-        _ => Err(error::with_address(&"the server refuses EVAL, which locks need", fault)),
-    }
-}
-
-/// Whether this is a Sentinel's answer to HELLO or INFO.
-pub(super) fn is_sentinel(answer: &Value) -> bool {
-    has_mode(answer, "sentinel") || field(&text(answer), "redis_mode") == Some("sentinel")
-}
-
-/// Fails if the server is sharded, and the key prefix has no hash tag. Redis Enterprise calls itself standalone even if it has
-/// shards, so only its refusal of keys in different slots shows them.
-pub(super) fn check_mode(options: &Options, answers: &[Value]) -> Result<(), NodeError> {
-    let refuses_two_slots =
-        matches!(answers.get(EVAL_REPLY_INDEX), Some(Value::ServerError(error)) if error.code() == "CROSSSLOT");
-    let is_sharded = is_cluster_mode(answers) || refuses_two_slots;
-    if is_sharded && options.hash_tag.is_none() {
-        return Err(NodeError::new(NodeErrorKind::Protocol, NO_HASH_TAG));
+        let cause = error::from_server(error).message;
+        let message = format!("the server got a command that the client has not sent: {cause}");
+        return Err(NodeError::new(NodeErrorKind::Protocol, message));
     }
     Ok(())
 }
 
-/// Whether the server says in INFO or HELLO that it is one of a cluster.
-pub(super) fn is_cluster_mode(answers: &[Value]) -> bool {
-    let info = answers.first().map(text).unwrap_or_default();
-    // Valkey can call this field `server_mode`.
-    let by_info = ["redis_mode", "server_mode"].into_iter().any(|name| field(&info, name) == Some("cluster"));
-    by_info || answers.get(HELLO_REPLY_INDEX).is_some_and(|hello| has_mode(hello, "cluster"))
+/// Fails if the server is a replica. A server that does not report its role is assumed to be a primary.
+fn check_role(info: &str) -> Result<(), NodeError> {
+    if find_field(info, "role").is_none_or(|role| role == "master") {
+        return Ok(());
+    }
+
+    let primary = find_field(info, "master_host").zip(find_field(info, "master_port"));
+    let of_primary = primary.map_or_else(String::new, |(host, port)| format!(" of {host}:{port}"));
+    let message = format!("the server is a replica{of_primary}: only a primary can vote");
+    Err(NodeError::new(NodeErrorKind::NotMaster, message))
 }
 
-/// Whether this answer to HELLO names the mode.
+/// Judges the server's refusal of the trivial script. It is tolerated if it concerns only the probe keys, so that the
+/// scripts for locks may still work: an ACL may deny this prefix but allow others on the same connection, and a server
+/// whose hash slot is being migrated still serves the keys that it has.
+fn check_script_error(refusal: &ServerError) -> Result<(), NodeError> {
+    let error = error::from_server(refusal);
+    match refusal.code() {
+        _ if error.code == NodeErrorKind::KeyDenied => Ok(()),
+        "ASK" | "TRYAGAIN" => Ok(()),
+        "MOVED" | "CLUSTERDOWN" => Err(error),
+        _ => Err(error::with_context("the server refuses EVAL, which locks need", error)),
+    }
+}
+
+/// Fails if the server is sharded and the key prefix has no hash tag. Redis Enterprise calls itself standalone even if
+/// it has shards, which show only in its refusal of keys in different hash slots.
+pub(super) fn check_mode(options: &Options, replies: &[Value]) -> Result<(), NodeError> {
+    let refuses_cross_slot =
+        matches!(replies.get(EVAL_REPLY_INDEX), Some(Value::ServerError(error)) if error.code() == "CROSSSLOT");
+    let is_sharded = is_cluster_mode(replies) || refuses_cross_slot;
+    if is_sharded && options.hash_tag.is_none() {
+        return Err(NodeError::new(NodeErrorKind::Protocol, NO_HASH_TAG_MESSAGE));
+    }
+    Ok(())
+}
+
+/// Whether the server says, in `INFO` or `HELLO`, that it is part of a cluster.
+pub(super) fn is_cluster_mode(replies: &[Value]) -> bool {
+    let info = replies.first().map(to_text).unwrap_or_default();
+    // Valkey may call the field `server_mode`.
+    let is_in_info = ["redis_mode", "server_mode"].into_iter().any(|name| find_field(&info, name) == Some("cluster"));
+    is_in_info || replies.get(HELLO_REPLY_INDEX).is_some_and(|hello| has_mode(hello, "cluster"))
+}
+
+/// Whether this is a Sentinel's reply to `HELLO` or `INFO`.
+pub(super) fn is_sentinel(reply: &Value) -> bool {
+    has_mode(reply, "sentinel") || find_field(&to_text(reply), "redis_mode") == Some("sentinel")
+}
+
+/// Whether a reply to `HELLO`, in RESP3 or RESP2, reports this mode.
 fn has_mode(hello: &Value, mode: &str) -> bool {
-    let is_mode = |name: &Value, value: &Value| text(name) == "mode" && text(value) == mode;
+    let is_mode = |name: &Value, value: &Value| to_text(name) == "mode" && to_text(value) == mode;
     match hello {
         Value::Map(fields) => fields.iter().any(|(name, value)| is_mode(name, value)),
         Value::Array(fields) => fields.windows(2).any(|pair| is_mode(&pair[0], &pair[1])),
@@ -198,60 +229,75 @@ fn has_mode(hello: &Value, mode: &str) -> bool {
     }
 }
 
-/// The server's `run_id`, unless it is a placeholder. A service that reports `0` for every server would otherwise seem never to
-/// restart, and three of its servers would seem to be one.
-fn run_id(info: &str) -> Option<&str> {
-    field(info, "run_id").filter(|run| run.contains(|digit| digit != '0'))
+/// Joins all warnings about the server into one text.
+fn collect_warnings(replies: &[Value], info: &str) -> Option<String> {
+    let mut warnings = Vec::new();
+    if find_run_id(info).is_none() {
+        warnings.push(NO_RUN_ID_WARNING.to_owned());
+    }
+
+    let is_refused = |index: usize| matches!(replies.get(index), Some(Value::ServerError(_)));
+    if (1..EVAL_REPLY_INDEX).any(is_refused) {
+        warnings.push(NO_SCRIPT_LOAD_WARNING.to_owned());
+    }
+
+    if let Some(policy) = find_field(info, "maxmemory_policy")
+        && policy != "noeviction"
+        && find_field(info, "maxmemory") != Some("0")
+    {
+        warnings
+            .push(format!("the server evicts keys when it is full (maxmemory-policy {policy}), so locks may be lost"));
+    }
+
+    (!warnings.is_empty()).then(|| warnings.join("; "))
 }
 
-/// A server numbers its connections, and begins again when it restarts.
-fn connection(run: Option<&str>, number: Option<&Value>) -> Option<u64> {
-    let Some(Value::Int(number)) = number else { return None };
+/// Returns the server's `run_id`, unless it is a placeholder of zeros. A service that reports `0` for every server
+/// would otherwise seem never to restart, and its servers would all seem to be the same.
+fn find_run_id(info: &str) -> Option<&str> {
+    find_field(info, "run_id").filter(|run_id| run_id.contains(|digit| digit != '0'))
+}
+
+/// Returns the replication id if the server was promoted from a replica. On promotion, a server takes a new id, and
+/// moves its former primary's id to `master_replid2`. A new first id alone proves nothing, because a primary also
+/// changes it when its first replica connects, or when it has had no replica for a long time.
+fn find_promoted_replid(info: &str) -> Option<&str> {
+    let was_promoted = find_field(info, "master_replid2")?.contains(|digit| digit != '0');
+    if was_promoted { find_field(info, "master_replid") } else { None }
+}
+
+/// Derives an id for this connection from the reply to `CLIENT ID`. The server's counter starts over when it restarts,
+/// so the `run_id` is mixed in.
+fn derive_connection_id(run_id: Option<&str>, client_id: Option<&Value>) -> Option<u64> {
+    let Some(Value::Int(client_id)) = client_id else { return None };
+
     let mut hasher = DefaultHasher::new();
-    (run, number).hash(&mut hasher);
+    (run_id, client_id).hash(&mut hasher);
     Some(hasher.finish())
 }
 
-/// The server's clock in microseconds since 1970.
-fn clock(info: &str) -> Option<u64> {
-    field(info, "server_time_usec")?.parse().ok()
+/// Returns the text of `INFO`, which is empty if the server has refused the command. A reply of any other type shows
+/// that this is not a Redis server.
+fn decode_info(reply: Option<&Value>) -> Result<String, NodeError> {
+    match reply {
+        Some(reply @ (Value::BulkString(_) | Value::VerbatimString { .. } | Value::ServerError(_))) => {
+            Ok(to_text(reply))
+        }
+        _ => Err(NodeError::new(NodeErrorKind::Protocol, "the server does not answer INFO as a Redis server does")),
+    }
 }
 
-/// A warning if the server may delete locks.
-fn eviction(info: &str) -> Option<String> {
-    let policy = field(info, "maxmemory_policy").filter(|policy| *policy != "noeviction")?;
-    let text = format!("the server evicts keys when it is full (maxmemory-policy {policy}), so locks may be lost");
-    (field(info, "maxmemory") != Some("0")).then_some(text)
-}
-
-/// The replication id of a server that was promoted from a replica. Such a server takes a new id, and keeps its old
-/// master's as the second one. A new first id alone proves nothing: a master also changes it when its first replica
-/// comes, or when it had none for long.
-fn promotion(info: &str) -> Option<&str> {
-    let second = field(info, "master_replid2")?;
-    second.contains(|digit| digit != '0').then(|| field(info, "master_replid")).flatten()
-}
-
-/// An answer to INFO. Empty if the server refuses it.
-fn text(answer: &Value) -> String {
-    match answer {
+/// The text of a bulk or verbatim string. Empty for any other reply.
+fn to_text(reply: &Value) -> String {
+    match reply {
         Value::BulkString(bytes) => String::from_utf8_lossy(bytes).into_owned(),
         Value::VerbatimString { text, .. } => text.clone(),
         _ => String::new(),
     }
 }
 
-/// As [`text`]. Any other answer shows that this is not a Redis server.
-fn info(answer: Option<&Value>) -> Result<String, NodeError> {
-    match answer {
-        Some(answer @ (Value::BulkString(_) | Value::VerbatimString { .. } | Value::ServerError(_))) => {
-            Ok(text(answer))
-        }
-        _ => Err(NodeError::new(NodeErrorKind::Protocol, "the server does not answer INFO as a Redis server does")),
-    }
-}
-
-fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+/// Looks up a field among the `name:value` lines of `INFO`.
+fn find_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
 }
 
@@ -265,49 +311,49 @@ mod tests {
     }
 
     #[test]
-    fn reads_identity_and_role() {
-        let answers = [bulk("\nrun_id:abc\nuptime_in_seconds:7\nrole:master")];
+    fn decodes_the_identity_of_a_primary() {
+        let replies = [bulk("\nrun_id:abc\nuptime_in_seconds:7\nrole:master")];
         let identity = ServerIdentity {
             run_id: Some("abc".into()),
             uptime: Some(Duration::from_secs(7)),
             ..ServerIdentity::default()
         };
-        assert_eq!(read_server_info(&answers), Ok(ServerInfo { identity, warning: None, clock_us: None }));
+        assert_eq!(decode_server_info(&replies), Ok(ServerInfo { identity, warning: None, clock_us: None }));
     }
 
     #[test]
-    fn each_connection_to_any_run_of_a_server_differs() {
-        let connection = |run: &str, number: Value| {
-            let answers = [bulk(&format!("run_id:{run}\r\n")), number];
-            read_server_info(&answers).unwrap().identity.connection_id
+    fn the_connection_id_depends_on_the_run_id_and_the_client_id() {
+        let connection_id = |run: &str, client_id: Value| {
+            let replies = [bulk(&format!("run_id:{run}\r\n")), client_id];
+            decode_server_info(&replies).unwrap().identity.connection_id
         };
-        let first = connection("abc", Value::Int(7));
+        let first = connection_id("abc", Value::Int(7));
         assert!(first.is_some());
-        assert_eq!(first, connection("abc", Value::Int(7)));
-        assert_ne!(first, connection("abc", Value::Int(8)));
-        assert_ne!(first, connection("abd", Value::Int(7)));
+        assert_eq!(first, connection_id("abc", Value::Int(7)));
+        assert_ne!(first, connection_id("abc", Value::Int(8)));
+        assert_ne!(first, connection_id("abd", Value::Int(7)));
         let refused = redis::parse_redis_value(b"-NOPERM no\r\n").unwrap();
-        assert_eq!(connection("abc", refused), None, "the server works all the same");
+        assert_eq!(connection_id("abc", refused), None, "the server works all the same");
     }
 
     #[test]
-    fn reads_the_clock_if_the_server_tells_it() {
-        let clock = |info: &str| read_server_info(&[bulk(info)]).unwrap().clock_us;
+    fn decodes_the_clock_if_the_server_reports_it() {
+        let clock = |info: &str| decode_server_info(&[bulk(info)]).unwrap().clock_us;
         assert_eq!(clock("server_time_usec:1795912463858736\r\n"), Some(1_795_912_463_858_736));
         assert_eq!(clock("server_time_usec:soon\r\n"), None);
         assert_eq!(clock("server_time_usec:-1\r\n"), None);
     }
 
     #[test]
-    fn only_a_master_that_was_a_replica_has_a_promotion() {
-        let promotion = |first: &str, second: &str| {
+    fn only_a_former_replica_has_a_promoted_replid() {
+        let promoted_replid = |first: &str, second: &str| {
             let text = format!("role:master\r\nmaster_replid:{first}\r\nmaster_replid2:{second}\r\n");
-            read_server_info(&[bulk(&text)]).unwrap().identity.promoted_replid
+            decode_server_info(&[bulk(&text)]).unwrap().identity.promoted_replid
         };
-        assert_eq!(promotion("4dd6", &"0".repeat(40)), None);
-        assert_eq!(promotion("d4a8", "5b55").as_deref(), Some("d4a8"));
-        assert_eq!(promotion("d4a8", ""), None);
-        let info = read_server_info(&[bulk("run_id:abc\r\nrole:master\r\n")]).unwrap();
+        assert_eq!(promoted_replid("4dd6", &"0".repeat(40)), None);
+        assert_eq!(promoted_replid("d4a8", "5b55").as_deref(), Some("d4a8"));
+        assert_eq!(promoted_replid("d4a8", ""), None);
+        let info = decode_server_info(&[bulk("run_id:abc\r\nrole:master\r\n")]).unwrap();
         assert_eq!(info.identity.promoted_replid, None, "a server that does not say");
     }
 
@@ -316,42 +362,48 @@ mod tests {
         let mut options = Options::new(Address::Tcp { hosts: Vec::new() });
         for mode in ["redis_mode", "server_mode"] {
             options.hash_tag = None;
-            let answers = |value: &str| [bulk(&format!("{mode}:{value}\r\n"))];
-            let fault = check_mode(&options, &answers("cluster")).unwrap_err();
-            assert!(fault.message.contains("keyPrefix: '{locks}:'"), "{}", fault.message);
-            assert_eq!(check_mode(&options, &answers("standalone")), Ok(()));
+            let replies = |value: &str| [bulk(&format!("{mode}:{value}\r\n"))];
+            let error = check_mode(&options, &replies("cluster")).unwrap_err();
+            assert!(error.message.contains("keyPrefix: '{locks}:'"), "{}", error.message);
+            assert_eq!(check_mode(&options, &replies("standalone")), Ok(()));
             options.hash_tag = Some("locks".into());
-            assert_eq!(check_mode(&options, &answers("cluster")), Ok(()));
+            assert_eq!(check_mode(&options, &replies("cluster")), Ok(()));
         }
     }
 
     #[test]
     fn a_placeholder_is_no_run_id() {
         for info in ["run_id:0\r\n", "run_id:\r\n"] {
-            assert_eq!(read_server_info(&[bulk(info)]).unwrap().identity.run_id, None);
+            assert_eq!(decode_server_info(&[bulk(info)]).unwrap().identity.run_id, None);
         }
     }
 
     #[test]
     fn a_refusal_of_the_probe_keys_is_no_refusal_of_scripts() {
         let refusing = |line: &str| {
-            let mut answers = vec![bulk(""); EVAL_REPLY_INDEX];
-            answers.push(redis::parse_redis_value(format!("-{line}\r\n").as_bytes()).unwrap());
-            answers
+            let mut replies = vec![bulk(""); EVAL_REPLY_INDEX];
+            replies.push(redis::parse_redis_value(format!("-{line}\r\n").as_bytes()).unwrap());
+            replies
         };
         for line in ["NOPERM No permissions to access a key", "ASK 1236 10.0.0.1:6379"] {
-            assert!(read_server_info(&refusing(line)).is_ok(), "{line}");
+            assert!(decode_server_info(&refusing(line)).is_ok(), "{line}");
             assert!(info_fallback_commands(&refusing(line)).is_some(), "{line}");
         }
-        assert_eq!(read_server_info(&refusing("MOVED 1236 10.0.0.1:6379")).unwrap_err().code, NodeErrorKind::NotMaster);
+        assert_eq!(
+            decode_server_info(&refusing("MOVED 1236 10.0.0.1:6379")).unwrap_err().code,
+            NodeErrorKind::NotMaster
+        );
 
         let options = Options::new(Address::Tcp { hosts: Vec::new() });
-        assert_eq!(&*check_mode(&options, &refusing("CROSSSLOT Keys in request")).unwrap_err().message, NO_HASH_TAG);
+        assert_eq!(
+            &*check_mode(&options, &refusing("CROSSSLOT Keys in request")).unwrap_err().message,
+            NO_HASH_TAG_MESSAGE
+        );
     }
 
     #[test]
     fn a_server_that_evicts_keys_gives_a_warning() {
-        let warning = |memory: &str| read_server_info(&[bulk(&format!("run_id:abc\n{memory}"))]).unwrap().warning;
+        let warning = |memory: &str| decode_server_info(&[bulk(&format!("run_id:abc\n{memory}"))]).unwrap().warning;
         let text = warning("maxmemory:1000000\r\nmaxmemory_policy:allkeys-lru\r\n").unwrap();
         assert!(text.contains("allkeys-lru"), "{text}");
         assert_eq!(warning("maxmemory:1000000\r\nmaxmemory_policy:noeviction\r\n"), None);
@@ -363,28 +415,28 @@ mod tests {
         let refused =
             redis::parse_redis_value(b"-ERR unknown command 'EVAL', with args beginning with: 'return 0' \r\n")
                 .unwrap();
-        let mut answers = vec![bulk(""); EVAL_REPLY_INDEX];
-        answers.push(refused);
-        let fault = read_server_info(&answers).unwrap_err();
-        assert_eq!(&*fault.message, "the server refuses EVAL, which locks need: ERR unknown command 'EVAL'");
+        let mut replies = vec![bulk(""); EVAL_REPLY_INDEX];
+        replies.push(refused);
+        let error = decode_server_info(&replies).unwrap_err();
+        assert_eq!(&*error.message, "the server refuses EVAL, which locks need: ERR unknown command 'EVAL'");
     }
 
     #[test]
-    fn a_server_whose_answers_belong_to_other_commands_does_not_vote() {
+    fn a_server_whose_replies_are_shifted_does_not_vote() {
         let unknown = redis::parse_redis_value(b"-ERR unknown command 'PROXY'\r\n").unwrap();
-        let mut answers = vec![bulk(""); EVAL_REPLY_INDEX + 1];
-        answers[0] = unknown;
-        let fault = read_server_info(&answers).unwrap_err();
-        assert_eq!(fault.code, NodeErrorKind::Protocol);
-        assert!(fault.message.ends_with("not sent: ERR unknown command 'PROXY'"), "{}", fault.message);
-        answers[EVAL_REPLY_INDEX] = Value::Int(0);
-        assert!(read_server_info(&answers).is_ok(), "the server only refuses INFO");
+        let mut replies = vec![bulk(""); EVAL_REPLY_INDEX + 1];
+        replies[0] = unknown;
+        let error = decode_server_info(&replies).unwrap_err();
+        assert_eq!(error.code, NodeErrorKind::Protocol);
+        assert!(error.message.ends_with("not sent: ERR unknown command 'PROXY'"), "{}", error.message);
+        replies[EVAL_REPLY_INDEX] = Value::Int(0);
+        assert!(decode_server_info(&replies).is_ok(), "the server only refuses INFO");
     }
 
     #[test]
     fn a_replica_does_not_vote() {
-        let fault = read_server_info(&[bulk("run_id:abc\r\nrole:slave\r\n")]).unwrap_err();
-        assert_eq!(fault.code, NodeErrorKind::NotMaster);
+        let error = decode_server_info(&[bulk("run_id:abc\r\nrole:slave\r\n")]).unwrap_err();
+        assert_eq!(error.code, NodeErrorKind::NotMaster);
     }
 
     #[test]
@@ -393,39 +445,39 @@ mod tests {
             Ok(value) => value,
             Err(error) => panic!("{error}"),
         };
-        let info = read_server_info(&[refused(), refused()]).unwrap();
+        let info = decode_server_info(&[refused(), refused()]).unwrap();
         assert_eq!((info.identity, info.clock_us), (ServerIdentity::default(), None));
         let warning = info.warning.unwrap();
         assert!(warning.contains("INFO") && warning.contains("SCRIPT LOAD"), "{warning}");
     }
 
     #[test]
-    fn a_server_that_refuses_info_only_in_scripts_is_asked_once_more() {
+    fn plain_info_is_the_fallback_if_scripts_may_not_call_it() {
         let refused = redis::parse_redis_value(b"-ERR This Redis command is not allowed from script\r\n").unwrap();
-        let mut answers = vec![Value::Int(0); EVAL_REPLY_INDEX + 1];
-        answers[0] = refused.clone();
-        assert_eq!(info_fallback_commands(&answers).unwrap().len(), SECTIONS.len());
-        merge_info(&mut answers, &[refused.clone(), refused.clone()]);
-        assert_eq!(answers[0], refused);
+        let mut replies = vec![Value::Int(0); EVAL_REPLY_INDEX + 1];
+        replies[0] = refused.clone();
+        assert_eq!(info_fallback_commands(&replies).unwrap().len(), INFO_SECTIONS.len());
+        merge_info(&mut replies, &[refused.clone(), refused.clone()]);
+        assert_eq!(replies[0], refused);
         merge_info(
-            &mut answers,
+            &mut replies,
             &[bulk("# Server\r\nrun_id:abc\r\n"), bulk("# Replication\r\nrole:slave\r\n"), refused],
         );
-        assert_eq!(read_server_info(&answers).unwrap_err().code, NodeErrorKind::NotMaster);
-        assert!(info_fallback_commands(&answers).is_none());
+        assert_eq!(decode_server_info(&replies).unwrap_err().code, NodeErrorKind::NotMaster);
+        assert!(info_fallback_commands(&replies).is_none());
     }
 
     #[test]
     fn a_server_that_loads_its_data_does_not_vote_yet() {
         let loading = redis::parse_redis_value(b"-LOADING Redis is loading the dataset in memory\r\n").unwrap();
-        let fault = read_server_info(&[bulk("run_id:abc\r\n"), loading]).unwrap_err();
-        assert_eq!(fault.code, NodeErrorKind::Loading);
+        let error = decode_server_info(&[bulk("run_id:abc\r\n"), loading]).unwrap_err();
+        assert_eq!(error.code, NodeErrorKind::Loading);
     }
 
     #[test]
     fn a_server_that_says_ok_to_everything_is_refused() {
-        for answers in [&[Value::Okay, Value::Okay][..], &[Value::Int(3)], &[]] {
-            assert_eq!(read_server_info(answers).unwrap_err().code, NodeErrorKind::Protocol);
+        for replies in [&[Value::Okay, Value::Okay][..], &[Value::Int(3)], &[]] {
+            assert_eq!(decode_server_info(replies).unwrap_err().code, NodeErrorKind::Protocol);
         }
     }
 }

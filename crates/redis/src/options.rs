@@ -1,89 +1,39 @@
-//! The address of one server, and the settings of its connections.
+//! The address of a node, and the settings of its connections.
+//!
+//! These types hold passwords and private keys, so they do not implement `Debug`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// A host name or an IP address, and a port.
-pub type Host = (String, u16);
-
-#[derive(Clone, PartialEq, Eq)]
-pub enum Address {
-    /// One server, or several of a cluster. One of them is enough.
-    Tcp {
-        hosts: Vec<Host>,
-    },
-    Unix {
-        path: PathBuf,
-    },
-    /// The server that is the primary of a group. Sentinels know it.
-    Sentinels {
-        sentinels: Box<Sentinels>,
-        group: String,
-    },
-}
-
-#[derive(Clone, PartialEq, Eq)]
-pub struct Sentinels {
-    /// How to connect to them. The address has all of them.
-    pub options: Options,
-    pub password: Option<String>,
-}
-
-/// Which addresses of a host name may be used.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum IpFamily {
-    #[default]
-    Any,
-    V4,
-    V6,
-}
-
-impl IpFamily {
-    pub(super) fn includes(self, address: &SocketAddr) -> bool {
-        match self {
-            Self::Any => true,
-            Self::V4 => address.is_ipv4(),
-            Self::V6 => address.is_ipv6(),
-        }
-    }
-}
-
-/// Certificates and keys are PEM texts.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct TlsOptions {
-    pub ca: Option<String>,
-    pub cert: Option<String>,
-    pub key: Option<String>,
-    pub servername: Option<String>,
-    /// The certificate must be from a trusted authority, but may be for another host.
-    pub accept_any_name: bool,
-    pub danger_accept_invalid_certs: bool,
-}
-
+/// Everything needed to connect to a node, except for its password, which callers pass separately because it may change
+/// from one connection to the next.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Options {
     pub address: Address,
     pub family: IpFamily,
     pub username: Option<String>,
     pub db: i64,
-    /// Names the connections and the library in `CLIENT LIST`. It says which process uses them.
+    /// The connection's name and library name in `CLIENT LIST`, by which operators can tell which process uses it.
     pub client_name: String,
-    /// How the values of locks name the process that holds them, in at most 95 visible ASCII characters. May be empty.
+    /// Identifies this process in the values of the locks that it holds. At most 95 visible ASCII characters, and may
+    /// be empty.
     pub process_name: String,
     pub tls: Option<TlsOptions>,
-    /// The prefix of the keys that the handshake names. If several clients share the connection, it is that of the first one.
+    /// The prefix of the keys that the handshake uses. If several clients share the connection, this is the prefix of
+    /// the first client.
     pub key_prefix: String,
-    /// The text in braces of the key prefix. In a cluster it decides which server has the locks.
+    /// The part of the key prefix that is in braces. In a cluster, it determines which server stores the locks.
     pub hash_tag: Option<String>,
-    /// For addresses that Sentinels or a cluster tell, like `10.0.0.1:6379`: those that lead there from here.
+    /// Translates addresses that Sentinels or a cluster announce, such as `10.0.0.1:6379`, to addresses that this
+    /// process can reach.
     pub nat_map: BTreeMap<String, Host>,
-    /// How old the answers of name servers may be.
+    /// How long a cached DNS result is used without a new lookup.
     pub dns_max_age: Duration,
-    /// A connection with these options has worked before. So they say rightly whether the server uses TLS.
+    /// Whether a connection with these options has succeeded before, which proves that they are right about TLS.
     pub has_connected: bool,
-    /// These are the options for the Sentinels of a node, and not for its servers.
+    /// Whether these options are for the Sentinels of a node, rather than for its servers.
     pub is_sentinel: bool,
 }
 
@@ -110,7 +60,7 @@ impl Options {
         matches!(self.address, Address::Sentinels { .. })
     }
 
-    /// A connection with these options has worked, so later failures need no diagnosis.
+    /// Records that a connection has succeeded, so that later failures are not probed for a wrong configuration.
     pub fn mark_connected(&mut self) {
         self.has_connected = true;
         if let Address::Sentinels { sentinels, .. } = &mut self.address {
@@ -118,11 +68,68 @@ impl Options {
         }
     }
 
-    /// Uses the answers of name servers for this long, also for the names of Sentinels.
-    pub fn set_dns_max_age(&mut self, age: Duration) {
-        self.dns_max_age = age;
+    /// Sets [`Self::dns_max_age`] for the node's servers and for its Sentinels.
+    pub fn set_dns_max_age(&mut self, max_age: Duration) {
+        self.dns_max_age = max_age;
         if let Address::Sentinels { sentinels, .. } = &mut self.address {
-            sentinels.options.dns_max_age = age;
+            sentinels.options.dns_max_age = max_age;
         }
     }
+}
+
+/// A host name or an IP address, and a port.
+pub type Host = (String, u16);
+
+/// Where to find a node's server.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Address {
+    /// A single server, or the seeds of a cluster, of which only one has to be reachable.
+    Tcp { hosts: Vec<Host> },
+    /// A Unix domain socket.
+    Unix { path: PathBuf },
+    /// Whichever server the Sentinels report as the primary of `group`.
+    Sentinels { sentinels: Box<Sentinels>, group: String },
+}
+
+/// How to connect to the Sentinels of a node.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Sentinels {
+    /// The address is an [`Address::Tcp`] that lists all configured Sentinels.
+    pub options: Options,
+    pub password: Option<String>,
+}
+
+/// Restricts which of a host's IP addresses may be used.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum IpFamily {
+    #[default]
+    Any,
+    V4,
+    V6,
+}
+
+impl IpFamily {
+    pub(super) fn includes(self, address: &SocketAddr) -> bool {
+        match self {
+            Self::Any => true,
+            Self::V4 => address.is_ipv4(),
+            Self::V6 => address.is_ipv6(),
+        }
+    }
+}
+
+/// TLS settings. Certificates and keys are in PEM format.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct TlsOptions {
+    /// The trusted certificates. Required unless verification is switched off.
+    pub ca: Option<String>,
+    /// The client's certificate chain, for mutual TLS. Used only together with `key`.
+    pub cert: Option<String>,
+    pub key: Option<String>,
+    /// Replaces the host name in SNI and in the check of the server's certificate.
+    pub servername: Option<String>,
+    /// Accepts a certificate for any host, as long as it is from a trusted authority.
+    pub accept_any_name: bool,
+    /// Switches verification off, like `rejectUnauthorized: false` in Node.js.
+    pub danger_accept_invalid_certs: bool,
 }

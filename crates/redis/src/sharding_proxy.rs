@@ -1,8 +1,9 @@
-//! Recognises a proxy that spreads keys over several servers without telling the client, as Envoy does.
+//! Detects a proxy that transparently spreads keys over several servers, as Envoy does.
 //!
-//! Such a proxy sends a script to the server of its first key. Our scripts serve many keys at once, so they would read and write
-//! the other keys on the wrong server, where they exclude nobody. A cluster refuses such a script, but a proxy may not. So if a
-//! server behaves like a proxy, the handshake asks through several keys for the `run_id` of the server behind each.
+//! Such a proxy routes a script by its first key. Our scripts handle many keys at once, so they would read and write
+//! the other keys on the wrong server, where those keys exclude nobody. A cluster refuses such a script, but a proxy
+//! may not. So if a server behaves like a proxy, the handshake reads the `run_id` through several different keys, and
+//! fails if the results differ.
 
 use quorlock_core::{NodeError, NodeErrorKind};
 use redis::{Pipeline, Value};
@@ -10,30 +11,30 @@ use redis::{Pipeline, Value};
 use crate::handshake::{HELLO_REPLY_INDEX, probe_key};
 use crate::options::Options;
 
-/// With two servers, the chance that this many keys are all on the same one is 1 in 32,768.
-const PROBES: usize = 16;
-const READ_RUN_ID: &str = "return redis.call('INFO', 'server'):match('run_id:%w+')";
+/// With two servers, the chance that this many keys all land on the same server is 1 in 32,768.
+const PROBE_COUNT: usize = 16;
+const RUN_ID_SCRIPT: &str = "return redis.call('INFO', 'server'):match('run_id:%w+')";
 
-/// The probes, if the answers of the handshake show that `HELLO` or `CLIENT ID` did not reach an ordinary server.
-pub(super) fn probes(options: &Options, answers: &[Value]) -> Option<Pipeline> {
-    let is_direct =
-        matches!((answers.get(HELLO_REPLY_INDEX), answers.last()), (Some(Value::Map(_)), Some(Value::Int(_))));
-    if is_direct {
+/// Returns the probes to send, unless the replies to `HELLO` and `CLIENT ID` are those of an ordinary server.
+pub(super) fn probe_commands(options: &Options, handshake_replies: &[Value]) -> Option<Pipeline> {
+    let hello = handshake_replies.get(HELLO_REPLY_INDEX);
+    let client_id = handshake_replies.last();
+    if matches!((hello, client_id), (Some(Value::Map(_)), Some(Value::Int(_)))) {
         return None;
     }
 
     let mut pipeline = Pipeline::new();
-    for number in 0..PROBES {
-        pipeline.cmd("EVAL").arg(READ_RUN_ID).arg(1).arg(probe_key(options, number));
+    for index in 0..PROBE_COUNT {
+        pipeline.cmd("EVAL").arg(RUN_ID_SCRIPT).arg(1).arg(probe_key(options, index));
     }
     Some(pipeline)
 }
 
-/// Fails if different servers have answered the probes.
-pub(super) fn check(options: &Options, answers: &[Value]) -> Result<(), NodeError> {
-    let mut run_ids = answers.iter().filter(|answer| matches!(answer, Value::BulkString(_)));
+/// Fails if the probes have reached different servers. Probes that were refused are ignored.
+pub(super) fn check_single_server(options: &Options, probe_replies: &[Value]) -> Result<(), NodeError> {
+    let mut run_ids = probe_replies.iter().filter(|reply| matches!(reply, Value::BulkString(_)));
     let first = run_ids.next();
-    if run_ids.all(|other| Some(other) == first) {
+    if run_ids.all(|run_id| Some(run_id) == first) {
         return Ok(());
     }
 
@@ -42,7 +43,8 @@ pub(super) fn check(options: &Options, answers: &[Value]) -> Result<(), NodeErro
         Some(_) => "have the proxy respect hash tags",
     };
     let message = format!(
-        "a proxy spreads the keys over several servers, but all locks must be on one: name one of those servers, or {advice}"
+        "a proxy spreads the keys over several servers, but all locks must be on one: name one of those servers, or \
+         {advice}"
     );
     Err(NodeError::new(NodeErrorKind::Protocol, message))
 }

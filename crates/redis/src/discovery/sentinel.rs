@@ -1,4 +1,8 @@
-//! Asks Sentinels which server is the primary of a group, and hears from them when that changes.
+//! Finds the primary of a group through Redis Sentinel, and watches for failovers.
+//!
+//! [`find_primary`] queries all known Sentinels and picks one server from their replies, in a way that makes all
+//! clients agree. While the client is connected, [`watch_failovers`] follows each Sentinel's pub/sub events, so that
+//! the client learns of a failover as soon as it begins.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,345 +15,372 @@ use quorlock_core::{NodeError, NodeErrorKind};
 use redis::{Pipeline, Value};
 use tokio::time::{sleep, timeout};
 
+use super::peers::{discovered_peers, map_nat, set_discovered_peers};
 use crate::codec::pubsub::check_resp3;
-use crate::diagnosis;
-use crate::diagnosis::ConnectProgress;
-use crate::error;
+use crate::diagnosis::{ConnectProgress, connect_timeout_error, diagnose_failure};
+use crate::error::{self, with_context};
 use crate::options::{Address, Host, Options, Sentinels};
-use crate::transport::dns::{discovered_peers, map_nat, resolve_host, set_discovered_peers};
-use crate::transport::session;
-use crate::transport::session::Session;
-use crate::transport::tcp::{CONNECTION_ATTEMPT_DELAY, dial, open, race_staggered, wrap_tls};
+use crate::transport::dns::resolve_host;
+use crate::transport::session::{Session, as_text, open_session};
+use crate::transport::tcp::{CONNECTION_ATTEMPT_DELAY, dial, open_stream, race_staggered, wrap_tls};
 
-/// How long a Sentinel has for its answer.
+/// How long to wait for a Sentinel's reply, including the time to connect.
 const SENTINEL_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long the others have after each answer.
+/// Once one Sentinel has reported a primary, how long to wait for each further reply.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The Sentinel that leads a failover publishes the first two of these events, and every Sentinel publishes the last one.
+/// The leader of a failover publishes on the first two channels, and every Sentinel publishes on the third.
 const FAILOVER_CHANNELS: [&str; 3] = ["+selected-slave", "+promoted-slave", "+switch-master"];
-/// The states of a failover between the selection of a replica and the moment when Sentinel names it as the primary.
-const PROMOTING: [&str; 2] = ["send_slaveof_noone", "wait_promotion"];
-/// How often a Sentinel is asked that refuses to publish changes to this user, or whose failover may still be aborted.
+/// The values of `failover-state` from the selection of a replica until Sentinel reports it as the primary.
+const PROMOTING_STATES: [&str; 2] = ["send_slaveof_noone", "wait_promotion"];
+/// How often a Sentinel is polled if it has refused the subscription, or while its failover may still be aborted.
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
-/// How long the client waits before it connects to a Sentinel again. The delay doubles after each failure.
+/// The initial backoff before reconnecting to a Sentinel. It doubles after each failure.
 const RECONNECT_DELAY: Duration = Duration::from_millis(250);
 const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(10);
-/// How often the client starts to listen again, to the Sentinels that it knows by then.
+/// How often all subscriptions are replaced, because the set of known Sentinels may have changed.
 const RESUBSCRIBE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What a Sentinel says: how often the group has changed its primary, whether that server says that it is one, and where it is.
-type PrimaryInfo = (u64, bool, Host);
-
-/// Connections to the Sentinels that have answered. A client that waits for the next primary asks them several times a second.
+/// Open connections to the Sentinels that replied last time. They are worth reusing, because a client that is waiting
+/// for a new primary queries the Sentinels several times a second.
 #[derive(Default)]
 pub struct SentinelPool(BTreeMap<Host, Session>);
 
-/// Asks all Sentinels at once.
-pub(crate) async fn find_primary(
+/// One Sentinel's view of the group's primary.
+#[derive(Debug, PartialEq, Eq)]
+struct PrimaryInfo {
+    host: Host,
+    /// Sentinel's `config-epoch`, which grows with each failover.
+    epoch: u64,
+    /// False if the server itself has told the Sentinel that it is a replica.
+    is_primary: bool,
+}
+
+/// The result of querying one Sentinel.
+struct SentinelReply {
+    primary: PrimaryInfo,
+    /// The Sentinels that this Sentinel can reach, and itself. Empty if it reaches no other Sentinel.
+    reachable: Vec<Host>,
+    sentinel: Host,
+    session: Session,
+}
+
+/// Queries the configured and the discovered Sentinels concurrently, and returns the primary of `group`.
+pub(super) async fn find_primary(
     options: &Options,
     sentinels: &Sentinels,
     group: &str,
-    SentinelPool(known): &mut SentinelPool,
+    SentinelPool(sessions): &mut SentinelPool,
 ) -> Result<Host, NodeError> {
     let progress = ConnectProgress::default();
-    let Address::Tcp { hosts: named } = &sentinels.options.address else {
-        return Err(silence(sentinels, &[], &progress));
+    let Address::Tcp { hosts: seeds } = &sentinels.options.address else {
+        return Err(timeout_error(sentinels, &[], &progress));
     };
-    let hosts = [&named[..], &discovered_peers(named)].concat();
-    let mut asked: FuturesUnordered<_> =
-        hosts.iter().map(|host| query_sentinel(sentinels, host, group, known.remove(host), &progress)).collect();
-    let mut answers = Vec::new();
-    let mut told = Vec::new();
-    let mut fault: Option<NodeError> = None;
-    while let Ok(Some(answer)) =
-        timeout(if answers.is_empty() { SENTINEL_TIMEOUT } else { STRAGGLER_TIMEOUT }, asked.next()).await
-    {
-        match answer {
-            Ok(SentinelReply { answer, reachable, host, asked }) => {
-                answers.push(answer);
-                told.extend(reachable.into_iter().map(|host| map_nat(options, host)));
-                known.insert(host, asked);
+    let hosts = [&seeds[..], &discovered_peers(seeds)].concat();
+    let mut queries: FuturesUnordered<_> =
+        hosts.iter().map(|host| query_sentinel(sentinels, host, group, sessions.remove(host), &progress)).collect();
+
+    let mut candidates = Vec::new();
+    let mut peers = Vec::new();
+    let mut best_error: Option<NodeError> = None;
+    loop {
+        let time_limit = if candidates.is_empty() { SENTINEL_TIMEOUT } else { STRAGGLER_TIMEOUT };
+        let Ok(Some(result)) = timeout(time_limit, queries.next()).await else { break };
+        match result {
+            Ok(SentinelReply { primary, reachable, sentinel, session }) => {
+                candidates.push(primary);
+                peers.extend(reachable.into_iter().map(|host| map_nat(options, host)));
+                sessions.insert(sentinel, session);
             }
-            // A refusal says more than a Sentinel that is away.
-            Err(other) if !fault.as_ref().is_some_and(NodeError::is_permanent) => fault = Some(other),
-            Err(_) => {}
+            // A permanent error, such as a wrong password, tells the user more than an unreachable Sentinel does.
+            Err(_) if best_error.as_ref().is_some_and(NodeError::is_permanent) => {}
+            Err(error) => best_error = Some(error),
         }
     }
-    if !told.is_empty() {
-        set_discovered_peers(named, &told);
+
+    if !peers.is_empty() {
+        set_discovered_peers(seeds, &peers);
     }
-    let failure = || fault.unwrap_or_else(|| silence(sentinels, &hosts, &progress));
-    select_primary(&answers).map(|primary| map_nat(options, primary)).ok_or_else(failure)
+    match select_primary(&candidates) {
+        Some(primary) => Ok(map_nat(options, primary)),
+        None => Err(best_error.unwrap_or_else(|| timeout_error(sentinels, &hosts, &progress))),
+    }
 }
 
-/// After a restart of all, each Sentinel may name another server. One that says it is a primary goes first. A Sentinel that was cut off
-/// may name an earlier primary, so the latest change counts, and then the server that most of them name. All clients must choose the
-/// same one, whichever Sentinel answers first.
-fn select_primary(answers: &[PrimaryInfo]) -> Option<Host> {
-    let votes = |host: &Host| answers.iter().filter(|other| other.2 == *host).count();
-    let best = answers.iter().max_by_key(|(epoch, is_primary, host)| (*is_primary, *epoch, votes(host), host));
-    best.map(|(_, _, primary)| primary.clone())
+/// Chooses among the primaries that the Sentinels have reported. The criteria are, in this order:
+///
+/// 1. The server itself claims to be a primary. After everything has restarted, each Sentinel may report a different
+///    server.
+/// 2. The highest epoch, because a Sentinel that was partitioned may still report a former primary.
+/// 3. The number of Sentinels that report the server.
+/// 4. The address, so that all clients choose the same server regardless of the order of the replies.
+fn select_primary(candidates: &[PrimaryInfo]) -> Option<Host> {
+    let count_reports = |host: &Host| candidates.iter().filter(|other| other.host == *host).count();
+    let best =
+        candidates.iter().max_by_key(|info| (info.is_primary, info.epoch, count_reports(&info.host), &info.host));
+    best.map(|info| info.host.clone())
 }
 
-/// What a Sentinel reports about the group.
+fn timeout_error(sentinels: &Sentinels, hosts: &[Host], progress: &ConnectProgress) -> NodeError {
+    let names: Vec<_> = hosts.iter().map(|(host, port)| format!("{host}:{port}")).collect();
+    let timeout_text = format!("within {} ms", SENTINEL_TIMEOUT.as_millis());
+    let error = connect_timeout_error(&sentinels.options, &[], progress, &timeout_text);
+    with_context(format!("Sentinel {}", names.join(", ")), error)
+}
+
+/// Queries one Sentinel for the primary and for its fellow Sentinels, on the `pooled` session if that still works.
+async fn query_sentinel(
+    sentinels: &Sentinels,
+    host: &Host,
+    group: &str,
+    pooled: Option<Session>,
+    progress: &ConnectProgress,
+) -> Result<SentinelReply, NodeError> {
+    let query = async {
+        let reused = match pooled {
+            Some(session) => session.query(&add_discovery_commands(Pipeline::new(), group)).await,
+            None => None,
+        };
+        let session = match reused {
+            Some(session) => session,
+            None => connect_and_query(sentinels, host, group, progress).await?,
+        };
+
+        let primary = decode_primary_info(&session.replies, group)?;
+        let mut reachable = decode_sentinels(session.replies.get(2));
+        if !reachable.is_empty() {
+            reachable.push(host.clone());
+        }
+        Ok(SentinelReply { primary, reachable, sentinel: host.clone(), session })
+    };
+    query.await.map_err(|error| with_context(format!("Sentinel {}:{}", host.0, host.1), error))
+}
+
+/// Opens a new session with a Sentinel, and sends the commands of [`add_discovery_commands`].
+async fn connect_and_query(
+    Sentinels { options, password }: &Sentinels,
+    host: &Host,
+    group: &str,
+    progress: &ConnectProgress,
+) -> Result<Session, NodeError> {
+    let endpoints = resolve_host(host, options).await?;
+    let attempt_from = async |first: usize| {
+        let (stream, endpoint) = dial(&endpoints[first..]).await?;
+        progress.mark_accepted();
+        let stream = wrap_tls(options, endpoint, stream).await?;
+        open_session(options, password.as_deref(), stream, &|_, pipeline| add_discovery_commands(pipeline, group)).await
+    };
+
+    // A name may resolve to several Sentinels, and the first may accept the connection and then hang.
+    let attempts = (0..endpoints.len()).map(|first| attempt_from(first).boxed()).collect();
+    match progress.observe(options, &endpoints, race_staggered(attempts, CONNECTION_ATTEMPT_DELAY)).await {
+        Ok(session) => Ok(session),
+        Err(error) => Err(diagnose_failure(options, &endpoints, error).await),
+    }
+}
+
+/// Appends the commands that return the primary's address and its state.
+fn add_primary_commands(mut pipeline: Pipeline, group: &str) -> Pipeline {
+    pipeline.cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(group);
+    pipeline.cmd("SENTINEL").arg("MASTER").arg(group);
+    pipeline
+}
+
+/// Like [`add_primary_commands`], with a third command that lists the other Sentinels.
+fn add_discovery_commands(pipeline: Pipeline, group: &str) -> Pipeline {
+    let mut pipeline = add_primary_commands(pipeline, group);
+    pipeline.cmd("SENTINEL").arg("SENTINELS").arg(group);
+    pipeline
+}
+
+/// A step of a failover, as one Sentinel sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SentinelEvent {
-    /// It has selected a replica, which is about to stop replicating.
+    /// The Sentinel has selected a replica for promotion, which is about to stop replicating.
     ReplicaSelected,
-    /// It has given that failover up, and the primary stays.
+    /// The Sentinel has abandoned the promotion, so the primary stays the same.
     FailoverAborted,
-    /// It names another primary than before.
+    /// The Sentinel reports a different primary than before.
     PrimaryChanged,
 }
 
 type OnEvent<'a> = &'a (dyn Fn(SentinelEvent) + Sync);
 
-/// Passes on what the Sentinels report while `present` is the primary. Never returns.
-pub async fn watch_failovers(options: &Options, present: SocketAddr, on_event: OnEvent<'_>) {
+/// Calls `on_event` for each step of a failover away from `primary`. Sentinels are watched independently, so the same
+/// step may be reported several times. Never returns, even if the node has no Sentinels.
+pub async fn watch_failovers(options: &Options, primary: SocketAddr, on_event: OnEvent<'_>) {
     let Address::Sentinels { sentinels, group } = &options.address else { return std::future::pending().await };
-    let Address::Tcp { hosts: named } = &sentinels.options.address else { return std::future::pending().await };
-    let present = (present.ip().to_string(), present.port());
+    let Address::Tcp { hosts: seeds } = &sentinels.options.address else { return std::future::pending().await };
+    let primary = (primary.ip().to_string(), primary.port());
+
     loop {
-        let hosts = [&named[..], &discovered_peers(named)].concat();
-        let listeners = hosts.iter().map(|host| async {
-            let mut delay = RECONNECT_DELAY;
+        let hosts = [&seeds[..], &discovered_peers(seeds)].concat();
+        let watchers = hosts.iter().map(|host| async {
+            let mut backoff = RECONNECT_DELAY;
             loop {
-                if listen_to(sentinels, host, group, &present, on_event).await.is_some() {
-                    delay = RECONNECT_DELAY;
+                if let Ok(Some(session)) = timeout(SENTINEL_TIMEOUT, subscribe(sentinels, host)).await {
+                    watch_sentinel(session, group, &primary, on_event).await;
+                    backoff = RECONNECT_DELAY;
                 }
-                sleep(delay).await;
-                delay = (delay * 2).min(RECONNECT_DELAY_MAX);
+                sleep(backoff).await;
+                backoff = (backoff * 2).min(RECONNECT_DELAY_MAX);
             }
         });
-        // Others may have taken their place since.
-        let _: Result<Vec<()>, _> = timeout(RESUBSCRIBE_INTERVAL, join_all(listeners)).await;
+        let _: Result<Vec<()>, _> = timeout(RESUBSCRIBE_INTERVAL, join_all(watchers)).await;
     }
 }
 
-/// Returns when the connection has ended. `None` if there was none.
-async fn listen_to(
-    sentinels: &Sentinels,
-    host: &Host,
-    group: &str,
-    present: &Host,
-    on_event: OnEvent<'_>,
-) -> Option<()> {
-    let Sentinels { options, password } = sentinels;
-    let mut subscribe = Pipeline::new();
-    for channel in FAILOVER_CHANNELS {
-        subscribe.cmd("SUBSCRIBE").arg(channel);
-    }
-    let subscribing = async {
-        let (stream, _) = open(options, &resolve_host(host, options).await?).await?;
-        let ping = |_: &Options, mut pipeline: Pipeline| {
-            pipeline.cmd("PING");
-            pipeline
-        };
-        let asked = session::open_session(options, password.as_deref(), stream, &ping).await?;
-        let closed = || NodeError::new(NodeErrorKind::ClosedInHandshake, session::CLOSED_IN_HANDSHAKE);
-        let asked = asked.query(Pipeline::new().cmd("HELLO").arg(3)).await.ok_or_else(closed)?;
-        check_resp3(asked.answers.first())?;
-        asked.query(&subscribe).await.ok_or_else(closed)
+/// Connects to a Sentinel and subscribes to [`FAILOVER_CHANNELS`]. The session's replies show whether it has agreed.
+/// RESP3 is required, so that the same connection can still be used for queries.
+async fn subscribe(Sentinels { options, password }: &Sentinels, host: &Host) -> Option<Session> {
+    let endpoints = resolve_host(host, options).await.ok()?;
+    let (stream, _) = open_stream(options, &endpoints).await.ok()?;
+    let add_ping = |_: &Options, mut pipeline: Pipeline| {
+        pipeline.cmd("PING");
+        pipeline
     };
-    let Session { mut connection, driver, answers, mut pushed } =
-        timeout(SENTINEL_TIMEOUT, subscribing).await.ok()?.ok()?;
-    // This task ends with the connection.
-    tokio::spawn(driver);
-    let is_refused = answers.iter().any(|answer| matches!(answer, Value::ServerError(_)));
+    let session = open_session(options, password.as_deref(), stream, &add_ping).await.ok()?;
 
-    // Events only prompt the next question. The answer also shows a failover that began before the subscription.
-    let mut questions = Pipeline::new();
-    questions.cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(group);
-    questions.cmd("SENTINEL").arg("MASTER").arg(group);
-    let mut last = present.clone();
+    let session = session.query(Pipeline::new().cmd("HELLO").arg(3)).await?;
+    check_resp3(session.replies.first()).ok()?;
+
+    let mut commands = Pipeline::new();
+    for channel in FAILOVER_CHANNELS {
+        commands.cmd("SUBSCRIBE").arg(channel);
+    }
+    session.query(&commands).await
+}
+
+/// Reports one Sentinel's events until its connection ends or a query times out.
+///
+/// Published messages are not parsed, and only trigger the next query. That way a failover that began before the
+/// subscription is noticed, too.
+async fn watch_sentinel(session: Session, group: &str, primary: &Host, on_event: OnEvent<'_>) {
+    let Session { mut connection, driver, replies, mut pushed } = session;
+    let is_subscription_refused = replies.iter().any(|reply| matches!(reply, Value::ServerError(_)));
+    // The driver's task ends when the connection is dropped.
+    tokio::spawn(driver);
+
+    let commands = add_primary_commands(Pipeline::new(), group);
+    let mut last_primary = primary.clone();
     let mut was_promoting = false;
-    while let Ok(Ok(answers)) = timeout(SENTINEL_TIMEOUT, connection.send_packed_commands(&questions, 0, 2)).await {
-        let changed = answers.first().and_then(read_primary).filter(|primary| *primary != last);
-        let state = answers.get(1).and_then(|primary| field(primary, "failover-state"));
-        let is_promoting = state.is_some_and(|state| PROMOTING.contains(&state));
+    while let Ok(Ok(replies)) = timeout(SENTINEL_TIMEOUT, connection.send_packed_commands(&commands, 0, 2)).await {
+        let new_primary = replies.first().and_then(decode_host).filter(|host| *host != last_primary);
+        let failover_state = replies.get(1).and_then(|instance| find_field(instance, "failover-state"));
+        let is_promoting = failover_state.is_some_and(|state| PROMOTING_STATES.contains(&state));
 
         if is_promoting && !was_promoting {
             on_event(SentinelEvent::ReplicaSelected);
-        } else if was_promoting && !is_promoting && changed.is_none() {
+        } else if was_promoting && !is_promoting && new_primary.is_none() {
             on_event(SentinelEvent::FailoverAborted);
         }
-        if let Some(primary) = changed {
+        if let Some(host) = new_primary {
             on_event(SentinelEvent::PrimaryChanged);
-            last = primary;
+            last_primary = host;
         }
-
         was_promoting = is_promoting;
-        let _ = timeout(if is_refused || is_promoting { POLL_INTERVAL } else { Duration::MAX }, pushed.recv()).await;
+
+        let time_limit = if is_subscription_refused || is_promoting { POLL_INTERVAL } else { Duration::MAX };
+        let _ = timeout(time_limit, pushed.recv()).await;
     }
-    Some(())
 }
 
-fn silence(sentinels: &Sentinels, hosts: &[Host], progress: &ConnectProgress) -> NodeError {
-    let names: Vec<_> = hosts.iter().map(|(host, port)| format!("{host}:{port}")).collect();
-    let fault = diagnosis::connect_timeout_error(
-        &sentinels.options,
-        &[],
-        progress,
-        &format!("within {} ms", SENTINEL_TIMEOUT.as_millis()),
-    );
-    error::with_address(&format!("Sentinel {}", names.join(", ")), fault)
-}
-
-/// What one Sentinel says, which Sentinels can reach each other (none if it is alone), and the connection to it.
-struct SentinelReply {
-    answer: PrimaryInfo,
-    reachable: Vec<Host>,
-    host: Host,
-    asked: Session,
-}
-
-/// Uses the `earlier` connection if that still works.
-async fn query_sentinel(
-    sentinels: &Sentinels,
-    host: &Host,
-    group: &str,
-    earlier: Option<Session>,
-    progress: &ConnectProgress,
-) -> Result<SentinelReply, NodeError> {
-    let Sentinels { options, password } = sentinels;
-    let questions = |mut pipeline: Pipeline| {
-        pipeline.cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(group);
-        pipeline.cmd("SENTINEL").arg("MASTER").arg(group);
-        pipeline.cmd("SENTINEL").arg("SENTINELS").arg(group);
-        pipeline
-    };
-    let work = async {
-        let again = match earlier {
-            Some(earlier) => earlier.query(&questions(Pipeline::new())).await,
-            None => None,
-        };
-        let asked = match again {
-            Some(asked) => asked,
-            None => {
-                let places = resolve_host(host, options).await?;
-                let ask_from = async |first: usize| {
-                    let (stream, place) = dial(&places[first..]).await?;
-                    progress.note_accepted();
-                    let stream = wrap_tls(options, place, stream).await?;
-                    session::open_session(options, password.as_deref(), stream, &|_, pipeline| questions(pipeline))
-                        .await
-                };
-                // A name may lead to several Sentinels, and the first one may hang.
-                let tries = (0..places.len()).map(|first| ask_from(first).boxed()).collect();
-                match progress.observe(options, &places, race_staggered(tries, CONNECTION_ATTEMPT_DELAY)).await {
-                    Ok(asked) => asked,
-                    Err(fault) => return Err(diagnosis::diagnose_tls_mismatch(options, &places, fault).await),
-                }
-            }
-        };
-        let mut reachable = read_others(asked.answers.get(2));
-        if !reachable.is_empty() {
-            reachable.push(host.clone());
-        }
-        Ok(SentinelReply { answer: read(&asked.answers, group)?, reachable, host: host.clone(), asked })
-    };
-    work.await.map_err(|fault| error::with_address(&format!("Sentinel {}:{}", host.0, host.1), fault))
-}
-
-fn read(answers: &[Value], group: &str) -> Result<PrimaryInfo, NodeError> {
-    let unexpected = || NodeError::new(NodeErrorKind::Protocol, "it does not answer as a Sentinel does");
-    let host = match answers.first() {
+/// Decodes the replies to the commands of [`add_primary_commands`].
+fn decode_primary_info(replies: &[Value], group: &str) -> Result<PrimaryInfo, NodeError> {
+    let host = match replies.first() {
         Some(Value::Nil) => {
-            let text = format!("it knows no group {group:?}: SENTINEL MASTERS lists those that it knows");
-            return Err(NodeError::new(NodeErrorKind::Protocol, text));
+            let message = format!("it knows no group {group:?}: SENTINEL MASTERS lists those that it knows");
+            return Err(NodeError::new(NodeErrorKind::Protocol, message));
         }
         Some(Value::ServerError(error)) if error.details().is_some_and(|text| text.starts_with("unknown command")) => {
-            return Err(NodeError::new(
-                NodeErrorKind::Protocol,
-                "it is no Sentinel: it does not know the command SENTINEL",
-            ));
+            let message = "it is no Sentinel: it does not know the command SENTINEL";
+            return Err(NodeError::new(NodeErrorKind::Protocol, message));
         }
         Some(Value::ServerError(error)) => return Err(error::from_server(error)),
-        answer => answer.and_then(read_primary),
+        reply => reply.and_then(decode_host),
     };
-    // A user may have no right to this question. Then all answers count alike.
-    let told = |name| answers.get(1).and_then(|fields| field(fields, name));
-    let epoch = told("config-epoch").and_then(|number| number.parse().ok()).unwrap_or(0);
-    Ok((epoch, told("role-reported") != Some("slave"), host.ok_or_else(unexpected)?))
+    let host = host.ok_or_else(|| NodeError::new(NodeErrorKind::Protocol, "it does not answer as a Sentinel does"))?;
+
+    // An ACL may deny SENTINEL MASTER. The defaults then give all Sentinels' reports the same weight.
+    let field = |name| replies.get(1).and_then(|instance| find_field(instance, name));
+    let epoch = field("config-epoch").and_then(|epoch| epoch.parse().ok()).unwrap_or(0);
+    let is_primary = field("role-reported") != Some("slave");
+    Ok(PrimaryInfo { host, epoch, is_primary })
 }
 
-fn read_primary(answer: &Value) -> Option<Host> {
-    let Value::Array(words) = answer else { return None };
-    let [host, port] = &words[..] else { return None };
-    Some((text(host)?.to_owned(), text(port)?.parse().ok()?))
+/// Decodes the reply to `SENTINEL GET-MASTER-ADDR-BY-NAME`.
+fn decode_host(reply: &Value) -> Option<Host> {
+    let Value::Array(parts) = reply else { return None };
+    let [host, port] = &parts[..] else { return None };
+    Some((as_text(host)?.to_owned(), as_text(port)?.parse().ok()?))
 }
 
-/// The Sentinels in an answer to `SENTINEL SENTINELS`, without those that are down. None if the user may not ask this.
-fn read_others(answer: Option<&Value>) -> Vec<Host> {
-    let Some(Value::Array(others)) = answer else { return Vec::new() };
-    let is_up = |other: &&Value| field(other, "flags").is_some_and(|flags| !flags.contains("s_down"));
-    let host = |other| Some((field(other, "ip")?.to_owned(), field(other, "port")?.parse().ok()?));
-    others.iter().filter(is_up).filter_map(host).collect()
+/// Decodes the reply to `SENTINEL SENTINELS`, without the Sentinels that are down. Empty if the command was refused.
+fn decode_sentinels(reply: Option<&Value>) -> Vec<Host> {
+    let Some(Value::Array(instances)) = reply else { return Vec::new() };
+    let is_up = |instance: &&Value| find_field(instance, "flags").is_some_and(|flags| !flags.contains("s_down"));
+    let to_host =
+        |instance| Some((find_field(instance, "ip")?.to_owned(), find_field(instance, "port")?.parse().ok()?));
+    instances.iter().filter(is_up).filter_map(to_host).collect()
 }
 
-/// One field of an instance that a Sentinel describes.
-fn field<'a>(instance: &'a Value, name: &str) -> Option<&'a str> {
+/// Looks up a field in a Sentinel's description of an instance, which is a server or another Sentinel.
+fn find_field<'a>(instance: &'a Value, name: &str) -> Option<&'a str> {
     let mut fields = instance.as_map_iter()?;
-    fields.find(|(field, _)| text(field) == Some(name)).and_then(|(_, value)| text(value))
-}
-
-pub(crate) fn text(value: &Value) -> Option<&str> {
-    match value {
-        Value::BulkString(bytes) => str::from_utf8(bytes).ok(),
-        _ => None,
-    }
+    fields.find(|(field, _)| as_text(field) == Some(name)).and_then(|(_, value)| as_text(value))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn answers(text: &str) -> Result<PrimaryInfo, NodeError> {
-        let Ok(Value::Array(answers)) = redis::parse_redis_value(text.as_bytes()) else { panic!("{text}") };
-        read(&answers, "main")
+    fn decode(text: &str) -> Result<PrimaryInfo, NodeError> {
+        let Ok(Value::Array(replies)) = redis::parse_redis_value(text.as_bytes()) else { panic!("{text}") };
+        decode_primary_info(&replies, "main")
     }
 
     #[test]
-    fn an_answer_has_the_address_and_how_often_it_has_changed() {
+    fn a_reply_has_the_address_and_the_epoch() {
         let address = "*2\r\n$9\r\n127.0.0.1\r\n$4\r\n6379\r\n";
-        let found = |epoch| Ok((epoch, true, ("127.0.0.1".to_owned(), 6379)));
+        let expected = |epoch| Ok(PrimaryInfo { host: ("127.0.0.1".to_owned(), 6379), epoch, is_primary: true });
         let fields = "*4\r\n$4\r\nname\r\n$4\r\nmain\r\n$12\r\nconfig-epoch\r\n$1\r\n7\r\n";
-        assert_eq!(answers(&format!("*2\r\n{address}{fields}")), found(7));
-        assert_eq!(answers(&format!("*2\r\n{address}-NOPERM no\r\n")), found(0));
+        assert_eq!(decode(&format!("*2\r\n{address}{fields}")), expected(7));
+        assert_eq!(decode(&format!("*2\r\n{address}-NOPERM no\r\n")), expected(0));
     }
 
     #[test]
     fn other_sentinels_are_known_until_they_are_down() {
-        let one = |port: &str, flags: &str| {
+        let instance = |port: &str, flags: &str| {
             let words = ["ip", "10.0.0.1", "port", port, "flags", flags];
             format!("*6\r\n{}", words.map(|word| format!("${}\r\n{word}\r\n", word.len())).concat())
         };
-        let list = ["1", "2"].map(|port| one(port, "sentinel")).concat() + &one("3", "s_down,sentinel,disconnected");
-        let others = |text: &str| read_others(redis::parse_redis_value(text.as_bytes()).ok().as_ref());
-        assert_eq!(others(&format!("*3\r\n{list}")), [("10.0.0.1".to_owned(), 1), ("10.0.0.1".to_owned(), 2)]);
-        assert_eq!(others("-NOPERM no\r\n"), []);
+        let list =
+            ["1", "2"].map(|port| instance(port, "sentinel")).concat() + &instance("3", "s_down,sentinel,disconnected");
+        let sentinels = |text: &str| decode_sentinels(redis::parse_redis_value(text.as_bytes()).ok().as_ref());
+        assert_eq!(sentinels(&format!("*3\r\n{list}")), [("10.0.0.1".to_owned(), 1), ("10.0.0.1".to_owned(), 2)]);
+        assert_eq!(sentinels("-NOPERM no\r\n"), []);
     }
 
     #[test]
-    fn the_latest_change_counts_and_then_what_most_sentinels_say() {
-        let at = |epoch, host: &str| (epoch, host != "replica", (host.to_owned(), 6379));
-        let chosen = |answers: &[PrimaryInfo]| select_primary(answers).map(|(host, _)| host);
-        assert_eq!(chosen(&[at(1, "old"), at(1, "old"), at(2, "new")]).as_deref(), Some("new"));
-        assert_eq!(chosen(&[at(2, "stale"), at(2, "new"), at(2, "new")]).as_deref(), Some("new"));
-        assert_eq!(chosen(&[at(2, "new"), at(2, "new"), at(2, "stale")]).as_deref(), Some("new"));
-        assert_eq!(chosen(&[at(2, "replica"), at(1, "new"), at(2, "replica")]).as_deref(), Some("new"));
-        assert_eq!(chosen(&[at(0, "a"), at(0, "b")]), chosen(&[at(0, "b"), at(0, "a")]));
+    fn the_primary_is_chosen_by_role_then_epoch_then_majority() {
+        let report =
+            |epoch, host: &str| PrimaryInfo { host: (host.to_owned(), 6379), epoch, is_primary: host != "replica" };
+        let chosen = |replies: &[PrimaryInfo]| select_primary(replies).map(|(host, _)| host);
+        assert_eq!(chosen(&[report(1, "old"), report(1, "old"), report(2, "new")]).as_deref(), Some("new"));
+        assert_eq!(chosen(&[report(2, "stale"), report(2, "new"), report(2, "new")]).as_deref(), Some("new"));
+        assert_eq!(chosen(&[report(2, "new"), report(2, "new"), report(2, "stale")]).as_deref(), Some("new"));
+        assert_eq!(chosen(&[report(2, "replica"), report(1, "new"), report(2, "replica")]).as_deref(), Some("new"));
+        assert_eq!(chosen(&[report(0, "a"), report(0, "b")]), chosen(&[report(0, "b"), report(0, "a")]));
         assert_eq!(chosen(&[]), None);
     }
 
     #[test]
-    fn other_answers_are_faults_that_say_why() {
-        let fault = |text| answers(text).unwrap_err();
-        assert!(fault("*2\r\n*-1\r\n-ERR No such master\r\n").message.starts_with("it knows no group \"main\": "));
-        assert_eq!(fault("*2\r\n-NOAUTH Authentication required.\r\n+OK\r\n").code, NodeErrorKind::Auth);
+    fn unexpected_replies_become_descriptive_errors() {
+        let error = |text| decode(text).unwrap_err();
+        assert!(error("*2\r\n*-1\r\n-ERR No such master\r\n").message.starts_with("it knows no group \"main\": "));
+        assert_eq!(error("*2\r\n-NOAUTH Authentication required.\r\n+OK\r\n").code, NodeErrorKind::Auth);
         for text in ["*1\r\n+OK\r\n", "*0\r\n", "*1\r\n*1\r\n$1\r\na\r\n", "*1\r\n*2\r\n$1\r\na\r\n$1\r\na\r\n"] {
-            assert_eq!(fault(text).code, NodeErrorKind::Protocol, "{text}");
+            assert_eq!(error(text).code, NodeErrorKind::Protocol, "{text}");
         }
     }
 }

@@ -1,4 +1,7 @@
-//! Opens an authenticated connection to an address.
+//! The layers between a host name and an authenticated Redis connection: [`dns`], [`tcp`], [`tls`] and [`session`].
+//!
+//! They know nothing about locks, and serve the connections to a node's primary, to Sentinels and to the other servers
+//! of a cluster alike.
 
 pub(crate) mod dns;
 pub(crate) mod session;

@@ -1,4 +1,8 @@
-//! Logs in to a server over an open socket, and asks it questions.
+//! Turns an open stream into an authenticated redis-rs connection, and runs the first commands on it.
+//!
+//! We authenticate ourselves, because the setup in redis-rs hides why a server refuses, and overlooks replies that are
+//! not RESP. This takes a workaround, [`HandshakeStream`], which depends on what redis-rs writes when it sets up a
+//! connection. That is why `Cargo.toml` pins its exact version.
 
 use std::io;
 use std::pin::Pin;
@@ -18,78 +22,77 @@ use crate::error;
 use crate::handshake::is_sentinel;
 use crate::options::Options;
 
-/// The other side has said nothing.
-pub(crate) const CLOSED_IN_HANDSHAKE: &str = "the connection was closed in the handshake";
 const IS_SENTINEL_MESSAGE: &str =
     "the server is a Sentinel: give it as redis+sentinel://host:26379/mymaster, with the name of its group";
 
-/// A connection that has logged in, and the answers to its first questions.
+/// Every RESP value begins with one of these bytes.
+const RESP_TYPE_BYTES: &[u8] = b"+-:$*_#,(!%~>|=";
+
+/// The longest first line of a foreign protocol that is quoted in an error, in bytes.
+const MAX_BANNER_LEN: usize = 80;
+
+/// An authenticated connection.
 pub(crate) struct Session {
     pub(crate) connection: MultiplexedConnection,
+    /// Does the I/O of `connection`, which makes progress only while this future is polled.
     pub(crate) driver: BoxFuture<'static, ()>,
-    pub(crate) answers: Vec<Value>,
-    /// What the server sends that answers no command, once it speaks RESP3.
+    /// The replies to the latest pipeline, without those to `AUTH` and `SELECT`.
+    pub(crate) replies: Vec<Value>,
+    /// RESP3 push messages, such as those of pub/sub.
     pub(crate) pushed: UnboundedReceiver<PushInfo>,
 }
 
 impl Session {
-    /// Returns `None` if the connection has ended.
-    pub(crate) async fn query(mut self, questions: &Pipeline) -> Option<Self> {
-        let ended = NodeError::new(NodeErrorKind::Connect, "closed");
-        self.answers = send(&mut self.connection, &mut self.driver, questions, ended).await.ok()?;
+    /// Sends another pipeline and stores its replies. Returns `None` if the connection has failed.
+    pub(crate) async fn query(mut self, commands: &Pipeline) -> Option<Self> {
+        self.replies = send_pipeline(&mut self.connection, &mut self.driver, commands).await.ok()?;
         Some(self)
     }
 }
 
-/// Logs in, and asks the server these questions.
+/// Logs in, and runs the commands that `add_commands` appends to the login pipeline, all in one round trip.
 pub(crate) async fn open_session<S>(
     options: &Options,
     password: Option<&str>,
     stream: S,
-    questions: &(dyn Fn(&Options, Pipeline) -> Pipeline + Sync),
+    add_commands: &(dyn Fn(&Options, Pipeline) -> Pipeline + Sync),
 ) -> Result<Session, NodeError>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let (stream, greeting) = HandshakeStream::new(stream);
-    let say = |fault: NodeError| greeting.fault().unwrap_or(fault).redact(password);
-    // The client logs in itself: redis-rs hides why a server refuses, and misses answers that are not RESP.
+    let (stream, first_bytes) = HandshakeStream::new(stream);
+    let (push_sender, pushed) = mpsc::unbounded_channel();
     let info = RedisConnectionInfo::default().set_skip_set_lib_name().set_protocol(ProtocolVersion::RESP3);
-    let (sender, pushed) = mpsc::unbounded_channel();
-    // redis-rs needs no response timeout: the lock core has one for each request, and still uses late replies.
     let config = AsyncConnectionConfig::new()
         .set_connection_timeout(None)
+        // The engine has its own timeout for each request, and still makes use of late replies.
         .set_response_timeout(None)
-        .set_push_sender(sender)
-        // If redis-rs' queue were ever full, later requests could overtake earlier ones.
+        .set_push_sender(push_sender)
+        // If this queue were ever full, later requests could overtake earlier ones.
         .set_pipeline_buffer_size(Semaphore::MAX_PERMITS);
     let connected = MultiplexedConnection::new_with_config(&info, stream, config).await;
     let (mut connection, driver) = connected.map_err(|error| error::from_connection(&error).redact(password))?;
     let mut driver: BoxFuture<'static, ()> = Box::pin(driver);
-    let login = login(options, password);
-    let logins = login.len();
-    let questions = questions(options, login);
-    let mut login_answers = send(
-        &mut connection,
-        &mut driver,
-        &questions,
-        NodeError::new(NodeErrorKind::ClosedInHandshake, CLOSED_IN_HANDSHAKE),
-    )
-    .await
-    .map_err(say)?;
-    let answers = login_answers.split_off(logins);
-    if answers.iter().any(is_sentinel) {
+
+    let login = login_commands(options, password);
+    let login_len = login.len();
+    let commands = add_commands(options, login);
+    let sent = send_pipeline(&mut connection, &mut driver, &commands).await;
+    let mut login_replies = sent.map_err(|error| first_bytes.explain_failure().unwrap_or(error).redact(password))?;
+    let replies = login_replies.split_off(login_len);
+
+    if replies.iter().any(is_sentinel) {
         return Err(NodeError::new(NodeErrorKind::Protocol, IS_SENTINEL_MESSAGE));
     }
-    check_login(&login_answers, &answers).map_err(|fault| add_auth_context(options, password, fault))?;
-    Ok(Session { connection, driver, answers, pushed })
+    check_login(&login_replies, &replies).map_err(|error| add_auth_context(options, password, error))?;
+    Ok(Session { connection, driver, replies, pushed })
 }
 
-/// The commands before the questions. If the server refuses one, it is no use as a node.
-fn login(options: &Options, password: Option<&str>) -> Pipeline {
+/// `AUTH` and `SELECT`, as far as they are needed. A server that refuses either cannot be used.
+fn login_commands(options: &Options, password: Option<&str>) -> Pipeline {
     let mut pipeline = Pipeline::new();
     if let Some(password) = password {
-        // With a user name, a server that needs no password accepts any.
+        // The user name is always sent, because in this form a server that needs no password accepts any.
         pipeline.cmd("AUTH").arg(options.username.as_deref().unwrap_or("default")).arg(password);
     }
     if options.db != 0 {
@@ -98,74 +101,80 @@ fn login(options: &Options, password: Option<&str>) -> Pipeline {
     pipeline
 }
 
-/// `login`: the answers to [`login`]. Without a password, there may be none, and the server refuses the questions.
-fn check_login(login: &[Value], answers: &[Value]) -> Result<(), NodeError> {
-    let is_refusal = |answer: &&Value| matches!(answer, Value::ServerError(_));
-    let is_locked_out = |answer: &&Value| matches!(answer, Value::ServerError(error) if error.code() == "NOAUTH");
-    match login.iter().find(is_refusal).or_else(|| answers.iter().find(is_locked_out)) {
+/// Fails if the server has refused a login command. Without a password no `AUTH` is sent, so a server that requires one
+/// shows that only by replying `NOAUTH` to the other commands.
+fn check_login(login_replies: &[Value], other_replies: &[Value]) -> Result<(), NodeError> {
+    let is_error = |reply: &&Value| matches!(reply, Value::ServerError(_));
+    let is_no_auth = |reply: &&Value| matches!(reply, Value::ServerError(error) if error.code() == "NOAUTH");
+    match login_replies.iter().find(is_error).or_else(|| other_replies.iter().find(is_no_auth)) {
         Some(Value::ServerError(error)) => Err(error::from_server(error)),
         _ => Ok(()),
     }
 }
 
-/// Adds the user and the database to a refusal.
+/// Adds to a server's refusal which credentials and database were tried, without revealing the password.
 pub(crate) fn add_auth_context(options: &Options, password: Option<&str>, refusal: NodeError) -> NodeError {
     let NodeError { code, message } = refusal.redact(password);
     let user = options.username.as_deref().unwrap_or("default");
-    let mut text = match password {
+    let mut tried = match password {
         None => "without a password".to_owned(),
-        // The user name may be a password in the wrong place.
+        // The user name is not shown, since it may be a password in the wrong position.
         Some("") => "with a user name, without a password".to_owned(),
         Some(password) if user.contains(password) => "with a user name and a password".to_owned(),
         Some(_) => format!("as user {user:?}"),
     };
-    // Files with secrets often end with a line break, and Docker Compose can take quotes for a part of a value.
-    let is_strange = |char: char| char.is_whitespace() || "\"'".contains(char);
-    if password.is_some_and(|password| password.starts_with(is_strange) || password.ends_with(is_strange)) {
-        text += ", with a password that begins or ends with a space, line break or quotation mark";
+
+    // Files with secrets often end with a line break, and Docker Compose may treat quotes as part of a value.
+    let is_suspicious = |char: char| char.is_whitespace() || "\"'".contains(char);
+    if password.is_some_and(|password| password.starts_with(is_suspicious) || password.ends_with(is_suspicious)) {
+        tried += ", with a password that begins or ends with a space, line break or quotation mark";
     }
     if options.db != 0 {
-        text += &format!(", for db {}", options.db);
+        tried += &format!(", for db {}", options.db);
     }
-    NodeError::new(code, format!("{}; tried {text}", message.trim_end_matches('.')))
+
+    NodeError::new(code, format!("{}; tried {tried}", message.trim_end_matches('.')))
 }
 
-/// Fails with the fault `closed` if the connection ends first.
-pub(crate) async fn send(
+/// Sends a pipeline during the handshake, and polls the driver until all replies have arrived.
+pub(crate) async fn send_pipeline(
     connection: &mut MultiplexedConnection,
     driver: &mut BoxFuture<'static, ()>,
-    questions: &Pipeline,
-    closed: NodeError,
+    commands: &Pipeline,
 ) -> Result<Vec<Value>, NodeError> {
-    let answers = tokio::select! {
+    let closed = || NodeError::new(NodeErrorKind::ClosedInHandshake, "the connection was closed in the handshake");
+    let replies = tokio::select! {
         biased;
-        () = driver => return Err(closed),
-        answers = connection.send_packed_commands(questions, 0, questions.len()) => answers,
+        () = driver => return Err(closed()),
+        replies = connection.send_packed_commands(commands, 0, commands.len()) => replies,
     };
-    answers.map_err(|error| if error.is_connection_dropped() { closed } else { error::from_connection(&error) })
+    replies.map_err(|error| if error.is_connection_dropped() { closed() } else { error::from_connection(&error) })
 }
 
-/// Each value of the Redis protocol begins with one of these.
-const RESP_TYPE_BYTES: &[u8] = b"+-:$*_#,(!%~>|=";
+/// The text of a reply, if it is a bulk string in UTF-8.
+pub(crate) fn as_text(reply: &Value) -> Option<&str> {
+    match reply {
+        Value::BulkString(bytes) => str::from_utf8(bytes).ok(),
+        _ => None,
+    }
+}
 
-/// A server's first line is shown if it has at most this many bytes.
-const MAX_BANNER_LEN: usize = 80;
-
-/// The first bytes, or why there are none.
+/// The result of the first read from the server: at least one byte, or a TLS error.
 #[derive(Clone, Default)]
 struct FirstBytes(Arc<OnceLock<Result<Vec<u8>, NodeError>>>);
 
 impl FirstBytes {
-    /// Why the connection has ended in the handshake, if its first bytes tell that.
-    fn fault(&self) -> Option<NodeError> {
+    /// Returns the reason why the login has failed, if the first read reveals it.
+    fn explain_failure(&self) -> Option<NodeError> {
         let bytes = match self.0.get()? {
             Ok(bytes) => bytes,
-            Err(fault) => return Some(fault.clone()),
+            Err(error) => return Some(error.clone()),
         };
         if !RESP_TYPE_BYTES.contains(&bytes[0]) {
-            let text = format!("the server does not speak the Redis protocol{}", first_line(bytes));
-            return Some(NodeError::new(NodeErrorKind::Protocol, text));
+            let message = format!("the server does not speak the Redis protocol{}", quote_banner(bytes));
+            return Some(NodeError::new(NodeErrorKind::Protocol, message));
         }
+
         match redis::parse_redis_value(bytes) {
             Ok(Value::ServerError(error)) => Some(error::from_server(&error)),
             Err(error) if error.kind() == ErrorKind::Parse => Some(error::from_connection(&error)),
@@ -174,57 +183,63 @@ impl FirstBytes {
     }
 }
 
-/// What tells people which server this is, like `HTTP/1.1 400 Bad Request`. Only a whole line: half a password would not be
-/// recognised as one.
-fn first_line(bytes: &[u8]) -> String {
+/// Quotes a first line such as `HTTP/1.1 400 Bad Request`, which tells users what kind of server they have reached.
+///
+/// The line is quoted in full and without escapes, or not at all. Otherwise [`NodeError::redact`] could miss a password
+/// that the server has echoed.
+fn quote_banner(bytes: &[u8]) -> String {
     let end = bytes.iter().position(|byte| b"\r\n".contains(byte)).filter(|end| *end <= MAX_BANNER_LEN);
     let line = end.and_then(|end| str::from_utf8(&bytes[..end]).ok()).filter(|line| !line.contains(char::is_control));
-    // Without escapes: a password must be recognised.
     line.map_or_else(String::new, |line| format!(": it answers \"{line}\""))
 }
 
-/// A stream that remembers its first bytes.
+/// Wraps the stream that redis-rs uses, to intercept its `HELLO` and to record the server's [`FirstBytes`].
 ///
-/// redis-rs passes on what answers no command only if it has sent `HELLO 3` itself, before the login. So this stream answers that
-/// command, and the server gets another one with the questions.
+/// redis-rs delivers push messages only if it has sent `HELLO 3` itself, which it does before our login. So this stream
+/// swallows the first write and fakes the reply, and we send a `HELLO 3` of our own after `AUTH`. This relies on
+/// redis-rs sending that command, and nothing else, in a single write.
 struct HandshakeStream<S> {
     stream: S,
-    greeting: FirstBytes,
+    first_bytes: FirstBytes,
     hello: FakeHelloState,
 }
 
 #[derive(PartialEq, Eq)]
 enum FakeHelloState {
-    Due,
-    Unanswered,
-    Answered,
+    /// The next write is swallowed.
+    AwaitingCommand,
+    /// The next read returns the fake reply.
+    ReplyDue,
+    /// All traffic passes through.
+    Done,
 }
 
 impl<S> HandshakeStream<S> {
     fn new(stream: S) -> (Self, FirstBytes) {
-        let greeting = FirstBytes::default();
-        (Self { stream, greeting: greeting.clone(), hello: FakeHelloState::Due }, greeting)
+        let first_bytes = FirstBytes::default();
+        (Self { stream, first_bytes: first_bytes.clone(), hello: FakeHelloState::AwaitingCommand }, first_bytes)
     }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for HandshakeStream<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Self { stream, greeting, hello } = self.get_mut();
-        if *hello == FakeHelloState::Unanswered {
-            *hello = FakeHelloState::Answered;
+        let Self { stream, first_bytes, hello } = self.get_mut();
+        if *hello == FakeHelloState::ReplyDue {
+            *hello = FakeHelloState::Done;
             buffer.put_slice(b"+OK\r\n");
             return Poll::Ready(Ok(()));
         }
-        let before = buffer.filled().len();
+
+        let filled_before = buffer.filled().len();
         let result = Pin::new(stream).poll_read(cx, buffer);
         match &result {
-            // rustls reports in this way why a server ends the connection, for example without a client certificate.
+            // This is how rustls reports why a server ends the connection, such as a missing client certificate.
             Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
-                greeting.0.get_or_init(|| Err(tls::handshake_error(error)));
+                first_bytes.0.get_or_init(|| Err(tls::handshake_error(error)));
             }
             _ => {
-                if let Some(bytes @ [_, ..]) = buffer.filled().get(before..) {
-                    greeting.0.get_or_init(|| Ok(bytes.to_vec()));
+                if let Some(bytes @ [_, ..]) = buffer.filled().get(filled_before..) {
+                    first_bytes.0.get_or_init(|| Ok(bytes.to_vec()));
                 }
             }
         }
@@ -234,8 +249,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for HandshakeStream<S> {
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for HandshakeStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        if self.hello == FakeHelloState::Due {
-            self.hello = FakeHelloState::Unanswered;
+        if self.hello == FakeHelloState::AwaitingCommand {
+            debug_assert_eq!(bytes, b"*2\r\n$5\r\nHELLO\r\n$1\r\n3\r\n", "the first write of redis-rs must be HELLO 3");
+            self.hello = FakeHelloState::ReplyDue;
             return Poll::Ready(Ok(bytes.len()));
         }
         Pin::new(&mut self.stream).poll_write(cx, bytes)
@@ -259,27 +275,27 @@ mod tests {
     use crate::options::Address;
 
     #[test]
-    fn messages_arrive_and_the_server_gets_only_our_commands() {
-        let talk = async {
-            let (ours, mut server) = tokio::io::duplex(4096);
+    fn push_messages_arrive_although_the_hello_of_redis_rs_is_swallowed() {
+        let exchange = async {
+            let (client, mut server) = tokio::io::duplex(4096);
             let options = Options::new(Address::Tcp { hosts: Vec::new() });
-            let login = open_session(&options, None, ours, &|_, mut pipeline: Pipeline| {
+            let login = open_session(&options, None, client, &|_, mut pipeline: Pipeline| {
                 pipeline.cmd("PING");
                 pipeline
             });
-            let answer = async {
+            let serve = async {
                 let mut sent = vec![0; 4096];
                 let count = server.read(&mut sent).await.unwrap();
                 server.write_all(b"+PONG\r\n>2\r\n$7\r\nmessage\r\n$1\r\na\r\n").await.unwrap();
                 assert_eq!(str::from_utf8(&sent[..count]), Ok("*1\r\n$4\r\nPING\r\n"));
             };
-            let (asked, ()) = tokio::join!(login, answer);
-            let Session { connection: _open, driver, mut pushed, .. } = asked.unwrap();
+            let (session, ()) = tokio::join!(login, serve);
+            let Session { connection: _open, driver, mut pushed, .. } = session.unwrap();
             tokio::select! {
                 () = driver => panic!("the connection has ended"),
                 push = pushed.recv() => assert_eq!(push.unwrap().kind, PushKind::Message),
             }
         };
-        tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(talk);
+        tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(exchange);
     }
 }

@@ -1,6 +1,9 @@
-//! Opens a socket to a server that may have several addresses, with TLS if the options say so.
+//! Opens a socket to a server that may have several addresses, and adds TLS if the options ask for it.
+//!
+//! Addresses are raced as in Happy Eyeballs (RFC 8305). The socket options make sure that a dead peer is noticed even
+//! on an idle connection, and that no packet is too large for the path.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 #[cfg(unix)]
 use std::path::Path;
@@ -23,32 +26,47 @@ use super::tls;
 use crate::error;
 use crate::options::{Address, Options};
 
-/// After this long without an answer from one address, the client also tries the next one, as Node.js does.
+/// If an address has not responded after this long, the next is tried in parallel, as Node.js does.
 pub(crate) const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
-/// After this long without traffic, TCP asks the other side whether it is still there.
-const KEEPALIVE: Duration = Duration::from_secs(10);
-/// Time between two such questions. On Linux `USER_TIMEOUT` closes the connection when the second one is due, after 20
-/// s. Other systems have no such limit: they close it after 8 to 10 questions, thus after 18 to 20 s.
+/// How long a connection is idle before TCP sends the first keepalive probe.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
+/// The time between keepalive probes, chosen so that a dead peer is noticed after about 20 s everywhere. On Linux,
+/// `USER_TIMEOUT` closes the connection when the second probe is due. Other systems lack that option, and close it
+/// after 8 to 10 probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(if cfg!(target_os = "linux") { 10 } else { 1 });
-/// TCP closes the connection when the other side has acknowledged nothing for this long.
+/// `TCP_USER_TIMEOUT`: the connection is closed when sent data stays unacknowledged for this long.
 #[cfg(target_os = "linux")]
 const USER_TIMEOUT: Duration = Duration::from_secs(10);
-/// How many bytes a packet has at most besides its headers, in both directions. Each network that carries IPv6 carries them.
-/// Some tunnels lose larger packets, and neither side hears of it. Then TCP repeats the same packet until the connection ends.
+/// The maximum segment size in both directions, which fits IPv6's minimum MTU of 1,280 bytes. It guards against
+/// path-MTU black holes: some tunnels silently drop larger packets, which TCP then retransmits until it gives up.
 #[cfg(target_os = "linux")]
 const TCP_MSS: u32 = 1220;
-/// After this long without an answer to the TLS handshake, the client asks the server without TLS.
+/// If the TLS handshake takes longer than this, the client probes whether the server speaks plaintext instead.
 const TLS_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Connects to the first of these places that works, and returns it. The caller limits the time.
-pub(crate) async fn dial(places: &[Endpoint]) -> Result<(TcpStream, &Endpoint), NodeError> {
-    let stream =
-        race_staggered(places.iter().map(|place| open_tcp(place.address).boxed()).collect(), CONNECTION_ATTEMPT_DELAY)
-            .await?;
+/// A byte stream to a server: TCP, TLS or a Unix socket.
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+/// Combines [`dial`] and [`wrap_tls`].
+pub(crate) async fn open_stream<'a>(
+    options: &Options,
+    endpoints: &'a [Endpoint],
+) -> Result<(Box<dyn Stream>, &'a Endpoint), NodeError> {
+    let (stream, endpoint) = dial(endpoints).await?;
+    Ok((wrap_tls(options, endpoint, stream).await?, endpoint))
+}
+
+/// Returns a TCP connection to the first endpoint that accepts one, and that endpoint. The caller enforces the timeout.
+pub(crate) async fn dial(endpoints: &[Endpoint]) -> Result<(TcpStream, &Endpoint), NodeError> {
+    let attempts = endpoints.iter().map(|endpoint| open_tcp(endpoint.address).boxed()).collect();
+    let stream = race_staggered(attempts, CONNECTION_ATTEMPT_DELAY).await?;
     set_socket_options(&stream).map_err(|error| error::from_io(&error, "set socket options"))?;
+
     let peer = stream.peer_addr().ok();
-    let place = places.iter().find(|place| Some(place.address) == peer).unwrap_or(&places[0]);
-    Ok((stream, place))
+    let endpoint = endpoints.iter().find(|endpoint| Some(endpoint.address) == peer).unwrap_or(&endpoints[0]);
+    Ok((stream, endpoint))
 }
 
 #[cfg(unix)]
@@ -57,103 +75,104 @@ pub(crate) async fn dial_unix(path: &Path) -> Result<UnixStream, NodeError> {
     stream.map_err(|error| error::from_io(&error, &format!("connect to {}", path.display())))
 }
 
-/// "Happy Eyeballs" (RFC 8305): each try begins when the one before fails or takes this long. The first one that succeeds wins.
+/// Runs attempts as Happy Eyeballs does: the next starts when an attempt fails, or after `delay`, while earlier
+/// attempts keep running. Returns the first success, or else the last error.
 pub(crate) async fn race_staggered<T>(
-    tries: Vec<BoxFuture<'_, Result<T, NodeError>>>,
-    patience: Duration,
+    attempts: Vec<BoxFuture<'_, Result<T, NodeError>>>,
+    delay: Duration,
 ) -> Result<T, NodeError> {
-    let mut later = tries.into_iter();
-    let mut tries = FuturesUnordered::new();
-    let mut fault = NodeError::new(NodeErrorKind::Connect, "connect: no address is known");
+    let mut not_started = attempts.into_iter();
+    let mut running = FuturesUnordered::new();
+    let mut last_error = NodeError::new(NodeErrorKind::Connect, "connect: no address is known");
     loop {
-        tries.extend(later.next());
-        let limit = if later.len() > 0 { patience } else { Duration::MAX };
-        match timeout(limit, tries.next()).await {
+        running.extend(not_started.next());
+
+        let time_limit = if not_started.len() > 0 { delay } else { Duration::MAX };
+        match timeout(time_limit, running.next()).await {
             Ok(Some(Ok(success))) => return Ok(success),
-            Ok(Some(Err(other))) => fault = other,
-            Ok(None) => return Err(fault),
-            Err(_) => {}
+            Ok(Some(Err(error))) => last_error = error,
+            Ok(None) => return Err(last_error),
+            Err(_elapsed) => {}
         }
     }
 }
 
 async fn open_tcp(address: SocketAddr) -> Result<TcpStream, NodeError> {
-    let stream = connect(address).await;
-    stream.map_err(|error| error::from_io(&error, &format!("connect to {address}")))
+    let to_node_error = |error| error::from_io(&error, &format!("connect to {address}"));
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+    connect_socket(socket.map_err(to_node_error)?, address).await.map_err(to_node_error)
 }
 
-async fn connect(address: SocketAddr) -> std::io::Result<TcpStream> {
-    connect_with(if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?, address).await
-}
-
-async fn connect_with(socket: TcpSocket, address: SocketAddr) -> std::io::Result<TcpStream> {
-    // The server learns the size with the first packet.
+async fn connect_socket(socket: TcpSocket, address: SocketAddr) -> io::Result<TcpStream> {
+    // The MSS is announced in the SYN, so it must be set before connecting.
     #[cfg(target_os = "linux")]
     SockRef::from(&socket).set_tcp_mss(TCP_MSS)?;
     let stream = socket.connect(address).await?;
-    // If no server listens on a local port, the system may choose that very port for the client's end, and connect it to itself.
+
+    // TCP self-connect: if nothing listens on a local port, the system may pick that very port for the client's end,
+    // and connect the socket to itself.
     if stream.local_addr()? == address {
-        // Without this, no server could use the port for a minute.
+        // Reset the connection, since TIME_WAIT would keep the server from binding its port for a minute.
         SockRef::from(&stream).set_linger(Some(Duration::ZERO))?;
         return Err(ErrorKind::ConnectionRefused.into());
     }
     Ok(stream)
 }
 
-fn set_socket_options(stream: &TcpStream) -> std::io::Result<()> {
+fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
+
     let socket = SockRef::from(stream);
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE_INTERVAL))?;
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL))?;
     #[cfg(target_os = "linux")]
     socket.set_tcp_user_timeout(Some(USER_TIMEOUT))?;
     Ok(())
 }
 
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
-
-/// Connects to the first of these places that works, and returns it, too.
-pub(crate) async fn open<'a>(
-    options: &Options,
-    places: &'a [Endpoint],
-) -> Result<(Box<dyn Stream>, &'a Endpoint), NodeError> {
-    let (stream, place) = dial(places).await?;
-    Ok((wrap_tls(options, place, stream).await?, place))
-}
-
+/// Performs the TLS handshake if the options enable TLS, and otherwise returns the stream as it is.
+///
+/// A server without TLS takes the handshake for the start of a command, and waits for the rest. So until the options
+/// have worked once, a slow handshake is raced against a plaintext probe, which gives a better error than a timeout.
 pub(crate) async fn wrap_tls(
     options: &Options,
-    place: &Endpoint,
+    endpoint: &Endpoint,
     stream: TcpStream,
 ) -> Result<Box<dyn Stream>, NodeError> {
-    let Some(settings) = &options.tls else { return Ok(Box::new(stream)) };
-    let other_names = configured_names(options, place);
-    // A Sentinel has only a second for its answer, and the test must end before that.
-    let delay = if options.is_sentinel { TLS_PROBE_TIMEOUT / 2 } else { TLS_PROBE_TIMEOUT };
+    let Some(tls_options) = &options.tls else { return Ok(Box::new(stream)) };
+    let fallback_names = fallback_certificate_names(options, endpoint);
+
+    // A query to a Sentinel times out after a second, and the probe must finish before that.
+    let probe_delay = if options.is_sentinel { TLS_PROBE_TIMEOUT / 2 } else { TLS_PROBE_TIMEOUT };
+    let probe = async {
+        sleep(probe_delay).await;
+        probe_plaintext(slice::from_ref(endpoint)).await
+    };
+
     tokio::select! {
-        secured = tls::wrap(settings, &place.host, &other_names, stream) => Ok(Box::new(secured?)),
-        true = async { sleep(delay).await; answers_without_tls(slice::from_ref(place)).await }, if !options.has_connected => {
+        secured = tls::wrap(tls_options, &endpoint.host, &fallback_names, stream) => Ok(Box::new(secured?)),
+        true = probe, if !options.has_connected => {
             Err(NodeError::new(NodeErrorKind::ServerWithoutTls, tls::NO_TLS_MESSAGE))
         }
     }
 }
 
-/// The host names in the settings, if `place` is an IP address that a cluster or a Sentinel has announced for one of its own kind.
-/// Providers such as Azure give all servers of a cluster one certificate, which has only the name that users put into their URL.
-fn configured_names<'a>(options: &'a Options, place: &Endpoint) -> Vec<&'a str> {
+/// Further names that the server's certificate may have: the configured host names, if `endpoint` is an IP address that
+/// a cluster or a Sentinel has announced for a peer. Providers such as Azure give all servers of a cluster the same
+/// certificate, which has only the name that users put into their URL.
+fn fallback_certificate_names<'a>(options: &'a Options, endpoint: &Endpoint) -> Vec<&'a str> {
     let Address::Tcp { hosts } = &options.address else { return Vec::new() };
     let is_ip = |host: &str| host.parse::<IpAddr>().is_ok();
-    let is_configured = hosts.iter().any(|(host, _)| **host == *place.host);
-    if is_configured || !is_ip(&place.host) {
+    let is_configured = hosts.iter().any(|(host, _)| **host == *endpoint.host);
+    if is_configured || !is_ip(&endpoint.host) {
         return Vec::new();
     }
+
     hosts.iter().map(|(host, _)| host.as_str()).filter(|host| !is_ip(host)).collect()
 }
 
-/// A server without TLS takes the TLS handshake for the start of a command, and waits for the rest.
-pub(crate) async fn answers_without_tls(places: &[Endpoint]) -> bool {
-    let Ok((mut stream, _)) = dial(places).await else { return false };
+/// Returns whether the server replies to a plaintext `PING` on a new connection. An error reply counts, too.
+pub(crate) async fn probe_plaintext(endpoints: &[Endpoint]) -> bool {
+    let Ok((mut stream, _)) = dial(endpoints).await else { return false };
     stream.write_all(b"PING\r\n").await.is_ok() && matches!(stream.read_u8().await, Ok(b'+' | b'-'))
 }
 
@@ -166,7 +185,7 @@ mod tests {
 
     use super::*;
     use crate::options::IpFamily;
-    use crate::transport::dns::resolve;
+    use crate::transport::dns::resolve_host;
 
     fn run<T>(work: impl Future<Output = T>) -> T {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -180,35 +199,35 @@ mod tests {
     }
 
     fn connected_to(addresses: Vec<SocketAddr>) -> Result<SocketAddr, NodeError> {
-        let tries = addresses.into_iter().map(|address| open_tcp(address).boxed()).collect();
-        run(race_staggered(tries, CONNECTION_ATTEMPT_DELAY)).map(|stream| stream.peer_addr().unwrap())
+        let attempts = addresses.into_iter().map(|address| open_tcp(address).boxed()).collect();
+        run(race_staggered(attempts, CONNECTION_ATTEMPT_DELAY)).map(|stream| stream.peer_addr().unwrap())
     }
 
     #[test]
-    fn the_next_address_is_tried_when_one_never_answers() {
-        // Linux drops the packets of new connections while the queue of a listener is full.
+    fn the_next_address_is_tried_when_one_never_responds() {
+        // Linux drops SYN packets while a listener's accept queue is full.
         let silent = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         silent.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into()).unwrap();
         silent.listen(0).unwrap();
-        let grave = silent.local_addr().unwrap().as_socket().unwrap();
+        let black_hole = silent.local_addr().unwrap().as_socket().unwrap();
         let fillers: Vec<_> = (0..4).map(|_| Socket::new(Domain::IPV4, Type::STREAM, None).unwrap()).collect();
         for filler in &fillers {
             filler.set_nonblocking(true).unwrap();
-            // The connect may still be in progress.
-            let _ = filler.connect(&grave.into());
+            // A non-blocking connect may return EINPROGRESS.
+            let _ = filler.connect(&black_hole.into());
         }
-        let (_listener, good) = listener();
-        assert_eq!(connected_to(vec![grave, good]), Ok(good));
+        let (_listener, listening) = listener();
+        assert_eq!(connected_to(vec![black_hole, listening]), Ok(listening));
     }
 
     #[test]
     fn the_next_address_is_tried_when_one_refuses_and_the_last_error_is_returned() {
         let (closed, refusing) = listener();
         drop(closed);
-        let (_listener, good) = listener();
-        assert_eq!(connected_to(vec![refusing, good]), Ok(good));
-        let fault = connected_to(vec![refusing, refusing]).unwrap_err();
-        assert!(fault.code == NodeErrorKind::Connect && fault.message.contains("refused"), "{}", fault.message);
+        let (_listener, listening) = listener();
+        assert_eq!(connected_to(vec![refusing, listening]), Ok(listening));
+        let error = connected_to(vec![refusing, refusing]).unwrap_err();
+        assert!(error.code == NodeErrorKind::Connect && error.message.contains("refused"), "{}", error.message);
     }
 
     #[test]
@@ -217,14 +236,14 @@ mod tests {
         let address = listener().1;
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(address).unwrap();
-        let refusal = run(async { connect_with(socket, address).await.unwrap_err() });
+        let refusal = run(async { connect_socket(socket, address).await.unwrap_err() });
         assert_eq!(refusal.kind(), ErrorKind::ConnectionRefused);
         TcpListener::bind(address).unwrap();
     }
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn neither_side_sends_packets_that_a_tunnel_may_lose() {
+    fn the_mss_is_limited_in_both_directions() {
         let (listener, address) = listener();
         let connected = run(open_tcp(address)).unwrap();
         let (accepted, _) = listener.accept().unwrap();
@@ -237,9 +256,11 @@ mod tests {
     fn only_addresses_of_the_wanted_family_are_used() {
         let (_listener, address) = listener();
         let dialed = |family| {
-            let address = Address::Tcp { hosts: vec![("localhost".into(), address.port())] };
-            let options = Options { family, ..Options::new(address) };
-            run(async { dial(&resolve(&options).await?).await.map(|(stream, _)| stream.peer_addr().unwrap()) })
+            let host = ("localhost".to_owned(), address.port());
+            let options = Options { family, ..Options::new(Address::Tcp { hosts: vec![host.clone()] }) };
+            run(async {
+                dial(&resolve_host(&host, &options).await?).await.map(|(stream, _)| stream.peer_addr().unwrap())
+            })
         };
         assert_eq!(dialed(IpFamily::V4), Ok(address));
         assert_eq!(dialed(IpFamily::Any), Ok(address));

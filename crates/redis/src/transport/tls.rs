@@ -1,6 +1,8 @@
-//! TLS with rustls: trusted authorities, client certificates, and the name that the server must prove.
+//! TLS with rustls: trusted authorities, client certificates, and verification of the server's name.
 //!
-//! Faults never have the text of a parser's error about the settings: it can contain the whole private key.
+//! Users bring the TLS settings that work for their other Node.js clients, so [`Verifier`] aims to accept the same
+//! certificates as Node.js. Errors about the settings never include the parser's message, because that can contain the
+//! whole private key.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -23,36 +25,11 @@ use tokio_rustls::client::TlsStream;
 
 use crate::options::TlsOptions;
 
-fn fault(text: impl Into<String>) -> NodeError {
-    NodeError::new(NodeErrorKind::Tls, text.into())
-}
-
-/// Makes a TLS connection over this stream. The certificate must be for `host` or one of `other_names`, unless the options have a
-/// `servername`. If the settings cannot be used, the node has a fault like any other.
-pub(crate) async fn wrap(
-    options: &TlsOptions,
-    host: &str,
-    other_names: &[&str],
-    stream: TcpStream,
-) -> Result<TlsStream<TcpStream>, NodeError> {
-    let other_names = if options.servername.is_none() { other_names } else { &[] };
-    let other_names = other_names.iter().filter_map(|name| ServerName::try_from((*name).to_owned()).ok());
-    let config = config(options, other_names.collect())?;
-
-    let name = options.servername.as_deref().unwrap_or(host);
-    let name = name.trim_start_matches('[').trim_end_matches(']');
-    let server = ServerName::try_from(name.to_owned());
-    let server =
-        server.map_err(|_| fault("tls.servername, or else the host, is neither a host name nor an address"))?;
-    let stream = TlsConnector::from(Arc::new(config)).connect(server, stream).await;
-    stream.map_err(|error| handshake_error(&error))
-}
-
 pub(crate) const NO_TLS_MESSAGE: &str = "the server does not use TLS";
 
-/// What to say instead of the errors of rustls that contain these words.
+/// Pairs of a phrase in an error of rustls, and the explanation that users get instead. The first match wins.
 const ERROR_HINTS: [(&str, &str); 10] = [
-    // `openssl x509 -req` makes certificates of version 1 unless it gets extensions. rustls does not read them.
+    // Without extensions, `openssl x509 -req` issues X.509 version 1 certificates, which rustls cannot parse.
     ("UnsupportedCertVersion", "the certificate has version 1: give it a subjectAltName, which makes it version 3"),
     (
         "UnknownIssuer",
@@ -65,8 +42,8 @@ const ERROR_HINTS: [(&str, &str); 10] = [
     ),
     (
         "not valid for name",
-        "the certificate is for another name: give tls.servername a name that is in the certificate of each server that may \
-         answer here, even after a failover (in a URL: ?ssl_servername=NAME)",
+        "the certificate is for another name: give tls.servername a name that is in the certificate of each server \
+         that may answer here, even after a failover (in a URL: ?ssl_servername=NAME)",
     ),
     (
         "UnsupportedSignatureAlgorithm",
@@ -75,119 +52,171 @@ const ERROR_HINTS: [(&str, &str); 10] = [
     ),
     (
         "HandshakeFailure",
-        "the server accepts no cipher, curve or type of key that the client has, or wants a client certificate: see TLS in \
-         docs/errors.md",
+        "the server accepts no cipher, curve or type of key that the client has, or wants a client certificate: see \
+         TLS in docs/errors.md",
     ),
     ("CaUsedAsEndEntity", "the certificate has CA:TRUE, as only authorities should: add it to tls.ca, or replace it"),
     (
         "CertificateRequired",
-        "the server wants a client certificate: give tls.cert and tls.key (in a URL: ?ssl_certfile=FILE&ssl_keyfile=FILE)",
+        "the server wants a client certificate: give tls.cert and tls.key \
+         (in a URL: ?ssl_certfile=FILE&ssl_keyfile=FILE)",
     ),
     ("alert: UnknownCA", "the server does not trust the authority that has signed the client certificate"),
     ("InvalidContentType", NO_TLS_MESSAGE),
 ];
 
-/// The fault of a server that refuses TLS, or that the client refuses.
-pub(crate) fn handshake_error(error: &io::Error) -> NodeError {
-    if error.kind() != io::ErrorKind::InvalidData {
-        // A proxy does this while its server restarts.
-        return NodeError::new(NodeErrorKind::Connect, "the connection was closed in the TLS handshake");
-    }
-    let text = error.to_string();
-    let reason = ERROR_HINTS.iter().find(|(words, _)| text.contains(words)).map(|(_, reason)| *reason);
-    if reason == Some(NO_TLS_MESSAGE) {
-        return NodeError::new(NodeErrorKind::ServerWithoutTls, format!("handshake: {NO_TLS_MESSAGE}"));
-    }
-    // After a brace come bytes of the certificate, as numbers.
-    fault(format!("handshake: {}", reason.unwrap_or_else(|| text.split(" { ").next().unwrap_or_default())))
+/// Performs the TLS handshake. The certificate must be valid for the options' `servername` if there is one, and
+/// otherwise for `host` or one of `fallback_names`. Unusable settings are reported like any other error of the node.
+pub(crate) async fn wrap(
+    options: &TlsOptions,
+    host: &str,
+    fallback_names: &[&str],
+    stream: TcpStream,
+) -> Result<TlsStream<TcpStream>, NodeError> {
+    let fallback_names = if options.servername.is_none() { fallback_names } else { &[] };
+    let fallback_names = fallback_names.iter().filter_map(|name| ServerName::try_from((*name).to_owned()).ok());
+    let config = build_config(options, fallback_names.collect())?;
+
+    let name = options.servername.as_deref().unwrap_or(host);
+    let name = name.trim_start_matches('[').trim_end_matches(']');
+    let server_name = ServerName::try_from(name.to_owned())
+        .map_err(|_| tls_error("tls.servername, or else the host, is neither a host name nor an address"))?;
+
+    let stream = TlsConnector::from(Arc::new(config)).connect(server_name, stream).await;
+    stream.map_err(|error| handshake_error(&error))
 }
 
-fn config(options: &TlsOptions, other_names: Vec<ServerName<'static>>) -> Result<ClientConfig, NodeError> {
+/// Converts the error of a failed TLS handshake, whichever side has aborted it.
+pub(crate) fn handshake_error(error: &io::Error) -> NodeError {
+    if error.kind() != io::ErrorKind::InvalidData {
+        // This may be transient: a proxy closes connections while the server behind it restarts.
+        return NodeError::new(NodeErrorKind::Connect, "the connection was closed in the TLS handshake");
+    }
+
+    let text = error.to_string();
+    let reason = match ERROR_HINTS.iter().find(|(phrase, _)| text.contains(phrase)) {
+        Some((_, hint)) => hint,
+        // What follows a brace is a dump of the certificate's bytes.
+        None => text.split(" { ").next().unwrap_or_default(),
+    };
+    let kind = if reason == NO_TLS_MESSAGE { NodeErrorKind::ServerWithoutTls } else { NodeErrorKind::Tls };
+    NodeError::new(kind, format!("handshake: {reason}"))
+}
+
+fn tls_error(message: impl Into<Arc<str>>) -> NodeError {
+    NodeError::new(NodeErrorKind::Tls, message)
+}
+
+fn build_config(options: &TlsOptions, fallback_names: Vec<ServerName<'static>>) -> Result<ClientConfig, NodeError> {
     #[expect(deprecated, reason = "no post-quantum algorithms; the provider that has them is banned in deny.toml")]
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
-    let builder = builder.map_err(|error| fault(format!("protocol versions: {error}")))?;
-    let trusted = match (&options.ca, options.danger_accept_invalid_certs) {
-        (Some(ca), false) => Some(trusted(ca, &provider)?),
-        (None, false) => return Err(fault("tls.ca is missing")),
+    let builder = builder.map_err(|error| tls_error(format!("protocol versions: {error}")))?;
+
+    let trust_store = match (&options.ca, options.danger_accept_invalid_certs) {
+        (Some(ca), false) => Some(TrustStore::load_cached(ca, &provider)?),
+        (None, false) => return Err(tls_error("tls.ca is missing")),
         (_, true) => None,
     };
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(Verifier {
-        trusted,
-        other_names,
+        trust_store,
+        fallback_names,
         accept_any_name: options.accept_any_name,
         provider: provider.clone(),
     }));
+
     let (Some(cert), Some(key)) = (&options.cert, &options.key) else {
         return Ok(builder.with_no_client_auth());
     };
-    let chain = certificates(cert, "tls.cert")?;
+    let identity = load_client_identity(cert, key, &provider)?;
+    Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))))
+}
+
+/// Parses the client's certificate chain and private key, and checks that they belong together.
+fn load_client_identity(cert: &str, key: &str, provider: &CryptoProvider) -> Result<CertifiedKey, NodeError> {
+    let chain = parse_certificates(cert, "tls.cert")?;
     let key =
-        PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| fault("tls.key is not a private key in PEM"))?;
+        PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| tls_error("tls.key is not a private key in PEM"))?;
     let key = provider.key_provider.load_private_key(key);
-    let key = key.map_err(|_| fault("tls.key has no private key that can be used: RSA, ECDSA or Ed25519"))?;
-    let own = CertifiedKey::new(chain, key);
-    match own.keys_match() {
+    let key = key.map_err(|_| tls_error("tls.key has no private key that can be used: RSA, ECDSA or Ed25519"))?;
+
+    let identity = CertifiedKey::new(chain, key);
+    match identity.keys_match() {
         Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
-            Err(fault("tls.key does not belong to tls.cert"))
+            Err(tls_error("tls.key does not belong to tls.cert"))
         }
-        // rustls reads no certificates of version 1, but servers do.
+        // `Other` is tolerated because it covers version 1 certificates, which rustls cannot parse but servers accept.
         Err(rustls::Error::InvalidCertificate(error)) if !matches!(error, CertificateError::Other(_)) => {
-            Err(fault("tls.cert has no certificate that can be used"))
+            Err(tls_error("tls.cert has no certificate that can be used"))
         }
-        _ => Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)))),
+        _ => Ok(identity),
     }
 }
 
-fn certificates(pem: &str, option: &str) -> Result<Vec<CertificateDer<'static>>, NodeError> {
+fn parse_certificates(pem: &str, option_name: &str) -> Result<Vec<CertificateDer<'static>>, NodeError> {
     let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     match parsed {
-        Ok(list) if !list.is_empty() => Ok(list),
-        Ok(_) => Err(fault(format!("{option} holds no certificate in PEM"))),
-        Err(_) => Err(fault(format!("{option} is not PEM"))),
+        Ok(certificates) if !certificates.is_empty() => Ok(certificates),
+        Ok(_) => Err(tls_error(format!("{option_name} holds no certificate in PEM"))),
+        Err(_) => Err(tls_error(format!("{option_name} is not PEM"))),
     }
 }
 
-/// The last PEM texts that were read, when, and their certificates. Reading those of Node.js takes a tenth of a second, which each try to
-/// connect would cost all nodes.
-static CA_CACHE: Mutex<Vec<(String, Instant, Arc<TrustStore>)>> = Mutex::new(Vec::new());
+/// The most recently parsed values of `tls.ca`, newest first. Parsing the root certificates of Node.js takes a tenth of
+/// a second, by which every attempt to connect would otherwise delay all nodes.
+static CA_CACHE: Mutex<Vec<CachedTrustStore>> = Mutex::new(Vec::new());
 const CA_CACHE_LEN: usize = 8;
-/// After this time, the client reads them again, since some may have expired.
+/// After this time a trust store is rebuilt, since some of its authorities may have expired.
 const CA_CACHE_TTL: Duration = Duration::from_secs(3600);
 
-fn trusted(ca: &str, provider: &Arc<CryptoProvider>) -> Result<Arc<TrustStore>, NodeError> {
-    let mut known = CA_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
-    known.retain(|(_, at, _)| at.elapsed() < CA_CACHE_TTL);
-    if let Some((_, _, trusted)) = known.iter().find(|(text, ..)| text == ca) {
-        return Ok(trusted.clone());
-    }
-    let trusted = Arc::new(TrustStore::new(certificates(ca, "tls.ca")?, provider.clone())?);
-    known.truncate(CA_CACHE_LEN - 1);
-    known.insert(0, (ca.to_owned(), Instant::now(), trusted.clone()));
-    Ok(trusted)
+struct CachedTrustStore {
+    pem: String,
+    parsed_at: Instant,
+    store: Arc<TrustStore>,
 }
 
-/// The certificates that the user trusts.
+/// The certificates in `tls.ca`.
 #[derive(Debug)]
 struct TrustStore {
+    /// All of the certificates. A server may present one of them as its own.
     certificates: Vec<CertificateDer<'static>>,
+    /// Verifies chains against those of the certificates that are within their validity period.
     authorities: Arc<WebPkiServerVerifier>,
 }
 
 impl TrustStore {
+    fn load_cached(pem: &str, provider: &Arc<CryptoProvider>) -> Result<Arc<Self>, NodeError> {
+        let mut cache = CA_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+        cache.retain(|entry| entry.parsed_at.elapsed() < CA_CACHE_TTL);
+        if let Some(entry) = cache.iter().find(|entry| entry.pem == pem) {
+            return Ok(entry.store.clone());
+        }
+
+        let store = Arc::new(Self::new(parse_certificates(pem, "tls.ca")?, provider.clone())?);
+        cache.truncate(CA_CACHE_LEN - 1);
+        cache.insert(0, CachedTrustStore { pem: pem.to_owned(), parsed_at: Instant::now(), store: store.clone() });
+        Ok(store)
+    }
+
     fn new(certificates: Vec<CertificateDer<'static>>, provider: Arc<CryptoProvider>) -> Result<Self, NodeError> {
-        let trust = |certificates: Vec<CertificateDer<'static>>| {
+        let build_verifier = |certificates: Vec<CertificateDer<'static>>| {
+            // The system's list may include certificates that rustls cannot parse. Building fails only if none is left.
             let mut roots = RootCertStore::empty();
-            // The system's own list may have some that rustls cannot read.
             roots.add_parsable_certificates(certificates);
-            // It fails if there is none.
             let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build();
-            verifier.map_err(|_| fault("tls.ca has no certificate that can be used, or they have expired"))
+            verifier.map_err(|_| tls_error("tls.ca has no certificate that can be used, or they have expired"))
         };
-        // rustls does not check whether an authority has expired, but a server. So each is checked as if it were one.
-        let (all, name, now) = (trust(certificates.clone())?, ServerName::from(Ipv4Addr::LOCALHOST), UnixTime::now());
-        let is_valid = |one: &&CertificateDer<'_>| !is_out_of_date(&all.verify_server_cert(one, &[], &name, &[], now));
-        let authorities = trust(certificates.iter().filter(is_valid).cloned().collect())?;
+
+        // rustls checks the validity period of a server's certificate, but not that of a trust anchor. So each
+        // authority is verified as if it were a server, and only errors about its dates are considered.
+        let unfiltered = build_verifier(certificates.clone())?;
+        let any_name = ServerName::from(Ipv4Addr::LOCALHOST);
+        let now = UnixTime::now();
+        let is_current = |certificate: &&CertificateDer<'_>| {
+            !is_out_of_date(&unfiltered.verify_server_cert(certificate, &[], &any_name, &[], now))
+        };
+
+        let authorities = build_verifier(certificates.iter().filter(is_current).cloned().collect())?;
         Ok(Self { certificates, authorities })
     }
 }
@@ -198,7 +227,7 @@ fn is_out_of_date(verdict: &Result<ServerCertVerified, rustls::Error>) -> bool {
     matches!(error, Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. })
 }
 
-fn is_for_another_name(verdict: &Result<ServerCertVerified, rustls::Error>) -> bool {
+fn is_name_mismatch(verdict: &Result<ServerCertVerified, rustls::Error>) -> bool {
     use CertificateError::{NotValidForName, NotValidForNameContext};
     matches!(verdict, Err(rustls::Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })))
 }
@@ -206,10 +235,10 @@ fn is_for_another_name(verdict: &Result<ServerCertVerified, rustls::Error>) -> b
 /// Accepts the certificates that Node.js accepts with the same options.
 #[derive(Debug)]
 struct Verifier {
-    /// `None` with `rejectUnauthorized: false`: the connection is encrypted, but any server is accepted.
-    trusted: Option<Arc<TrustStore>>,
-    /// The certificate may be for one of these instead of the server's own name.
-    other_names: Vec<ServerName<'static>>,
+    /// `None` with `rejectUnauthorized: false`, where the connection is encrypted, but any server is accepted.
+    trust_store: Option<Arc<TrustStore>>,
+    /// Names that the certificate may have instead of the server's own name.
+    fallback_names: Vec<ServerName<'static>>,
     accept_any_name: bool,
     provider: Arc<CryptoProvider>,
 }
@@ -223,23 +252,24 @@ impl ServerCertVerifier for Verifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let Some(TrustStore { certificates, authorities }) = self.trusted.as_deref() else {
+        let Some(TrustStore { certificates, authorities }) = self.trust_store.as_deref() else {
             return Ok(ServerCertVerified::assertion());
         };
+
         let mut verdict = authorities.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
         if certificates.contains(end_entity) && !is_out_of_date(&verdict) {
-            // The user trusts this very certificate, as with a self-signed one.
-            let named = verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name);
-            verdict = named.map(|()| ServerCertVerified::assertion());
+            // The user trusts this very certificate, which may be self-signed, so only the name is left to check.
+            let name_check = verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name);
+            verdict = name_check.map(|()| ServerCertVerified::assertion());
         }
-        // The name is checked last, so a certificate that fails only there has a valid chain.
-        if !is_for_another_name(&verdict) {
+        if !is_name_mismatch(&verdict) {
             return verdict;
         }
 
+        // rustls checks the name last, so a certificate that fails only on its name has a valid chain.
         let certificate = ParsedCertificate::try_from(end_entity)?;
-        let has_other_name = self.other_names.iter().any(|name| verify_server_name(&certificate, name).is_ok());
-        if self.accept_any_name || has_other_name { Ok(ServerCertVerified::assertion()) } else { verdict }
+        let has_fallback_name = self.fallback_names.iter().any(|name| verify_server_name(&certificate, name).is_ok());
+        if self.accept_any_name || has_fallback_name { Ok(ServerCertVerified::assertion()) } else { verdict }
     }
 
     fn verify_tls12_signature(
@@ -248,9 +278,10 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        if self.trusted.is_none() {
+        if self.trust_store.is_none() {
             return Ok(HandshakeSignatureValid::assertion());
         }
+
         rustls::crypto::verify_tls12_signature(
             message,
             cert,
@@ -265,9 +296,10 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        if self.trusted.is_none() {
+        if self.trust_store.is_none() {
             return Ok(HandshakeSignatureValid::assertion());
         }
+
         rustls::crypto::verify_tls13_signature(
             message,
             cert,

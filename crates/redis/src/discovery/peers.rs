@@ -1,0 +1,43 @@
+//! Remembers the Sentinels or cluster servers that the configured ones have announced.
+//!
+//! The configured hosts, called seeds, may all fail or be replaced while the process runs. The discovered peers then
+//! still lead to the primary. They are stored for the whole process, and kept until the next announcement.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use crate::options::{Host, Options};
+use crate::transport::dns::is_known_address;
+
+/// How many peers are remembered for each list of seeds.
+const MAX_DISCOVERED_PEERS: usize = 16;
+
+type PeersBySeeds = BTreeMap<Vec<Host>, Vec<Host>>;
+
+static PEERS: Mutex<PeersBySeeds> = Mutex::new(BTreeMap::new());
+
+fn lock_peers() -> MutexGuard<'static, PeersBySeeds> {
+    PEERS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The peers that were last announced for these seeds.
+pub(super) fn discovered_peers(seeds: &[Host]) -> Vec<Host> {
+    lock_peers().get(seeds).cloned().unwrap_or_default()
+}
+
+/// Replaces the peers of these seeds. Announced hosts that are seeds themselves, by name or by address, are left out.
+pub(super) fn set_discovered_peers(seeds: &[Host], announced: &[Host]) {
+    let is_seed = |(host, port): &Host| {
+        seeds.iter().any(|(name, seed_port)| seed_port == port && (name == host || is_known_address(name, host)))
+    };
+    let peers: BTreeSet<_> = announced.iter().filter(|host| !is_seed(host)).cloned().collect();
+    let peers = peers.into_iter().take(MAX_DISCOVERED_PEERS).collect();
+
+    lock_peers().insert(seeds.to_vec(), peers);
+}
+
+/// Translates an announced host to the address at which this process can reach it, according to `natMap`.
+pub(super) fn map_nat(options: &Options, announced: Host) -> Host {
+    let (host, port) = &announced;
+    options.nat_map.get(&format!("{host}:{port}")).cloned().unwrap_or(announced)
+}
