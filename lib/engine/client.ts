@@ -40,6 +40,7 @@ import { decodeVotes } from '../votes'
 import { isFirstWarning, warnInternal } from '../warnings'
 import { Completion, type FailureKind, type QueryResultKind } from './completion'
 import { type CompletionQueue, openCompletionQueue, type Route } from './completion-queue'
+import { startDebugLog } from './debug-log'
 import { decodeFailure, decodeInspections, markForeignData, NO_DETAIL, takeDetail } from './decode'
 import { createReportReader } from './node-reports'
 
@@ -176,6 +177,7 @@ export class Client implements RevokingLockBackend {
     this.#LockClass = settings.native.fencing ? FencedLock : Lock
     this.emitter = emitter
 
+    startDebugLog(native, settings.names)
     this.native = native
     this.nativeClient = openNativeClient(native, settings, completionQueue)
     this.id = this.nativeClient.id

@@ -19,6 +19,7 @@ use self::permit::PermitSearch;
 use self::remote_wait::RemoteWait;
 use crate::api::{AcquireFailure, AcquireParams, FailureReport};
 use crate::context::{CallContext, EngineContext, OrphanedLock};
+use crate::debug_log::log_call;
 use crate::fencing::TokenRange;
 use crate::id::{ClientId, WaiterId};
 use crate::keys::Keys;
@@ -230,19 +231,26 @@ impl Acquisition {
         let must_queue = self.is_blocking() && turn.has_remote_waiters && context.engine.is_ready_for_rounds();
         if must_queue && !has_turn && self.enqueue_remote(context) {
             context.engine.local_queues.offer_delegate(call, &self.queues);
-            return self.sleep(context);
+            let next = self.sleep(context);
+            self.log_sleep(context);
+            return next;
         }
         if let Some(wait_end) = self.deadlines.wait_end()
             && let Some(yield_until) = turn.yield_until
             && context.now() < yield_until
             && yield_until < wait_end
         {
+            log_call!(call, &self.call.keys, Yields(yield_until.saturating_duration_since(context.now())));
             self.phase = Phase::Sleeping { poll: None, expiry: None, wakeup: Some(yield_until) };
             return NextAction::Wait(self.timer());
         }
         let until = (context.now() + context.config().connect_timeout).min(self.deadlines.for_connections());
         self.phase = Phase::AwaitingConnection { until };
-        self.begin_first_round(context)
+        let next = self.begin_first_round(context);
+        if self.awaits_contact() {
+            log_call!(call, &self.call.keys, AwaitsNodes);
+        }
+        next
     }
 
     /// Servers that have just started grant no locks for a second. That time does not count against the call's deadlines.
@@ -352,7 +360,10 @@ impl Acquisition {
             Phase::QueuedLocally => NextAction::TimedOut,
             Phase::AwaitingAdmission if self.rounds == 0 => NextAction::TimedOut,
             Phase::AwaitingAdmission => self.end(context.engine),
-            Phase::Sleeping { .. } if is_due(self.effective_deadline(), context.now()) => self.try_a_last_time(context),
+            Phase::Sleeping { .. } if is_due(self.effective_deadline(), context.now()) => {
+                log_call!(context.call, &self.call.keys, WokenByDeadline);
+                self.try_a_last_time(context)
+            }
             Phase::Sleeping { poll, expiry, wakeup } if context.engine.membership.is_syncing() => {
                 // A node will say in a moment which lists of nodes are in use.
                 let soon = context.now() + MIN_RETRY_DELAY;
@@ -362,6 +373,8 @@ impl Acquisition {
                 NextAction::Wait(self.timer())
             }
             Phase::Sleeping { poll, expiry, .. } if !is_due(poll, context.now()) => {
+                log_call!(context.call, &self.call.keys, WokenByTimer);
+
                 // Only the first one in a queue asks when the key has expired. The others look whether it does.
                 if self.remote.should_only_check_queue(is_due(expiry, context.now())) {
                     return self.poll_remote_queues(context);
@@ -371,10 +384,12 @@ impl Acquisition {
             // A waiter in a queue only checks that it is still there. The one at the head also asks for the lock, because the queue's node
             // may be the only one that still has the key.
             Phase::Sleeping { .. } if self.expects_notification() && self.rounds > 0 && !self.remote.is_head() => {
+                log_call!(context.call, &self.call.keys, WokenByTimer);
                 self.sleep(context);
                 self.poll_remote_queues(context)
             }
             Phase::Sleeping { .. } => {
+                log_call!(context.call, &self.call.keys, WokenByTimer);
                 self.polls = self.polls.saturating_add(1);
                 // Another place may be free before the one that is expected to expire.
                 self.permits.clear_hint();
@@ -415,6 +430,7 @@ impl Acquisition {
         if self.call.mode.is_semaphore() {
             let Some(key) = self.permits.reserve(context, &mut self.queues) else {
                 // Other calls of this process use all permits within this call's limit.
+                log_call!(context.call, &self.call.keys, HasNoFreePermit);
                 return if self.may_retry(context.engine) { self.sleep(context) } else { NextAction::TimedOut };
             };
             self.keys = key;
@@ -487,6 +503,9 @@ impl Acquisition {
     /// Releases all that the round was granted. Then the call sleeps, or ends.
     fn fail_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let call = context.call;
+        let votes = || failure::report_votes(self.round.ballot(), context.now());
+        log_call!(call, &self.call.keys, RoundFailed { round: self.rounds, votes: &votes() });
+
         self.drop_lock(context.engine, call);
         let refused = self.round.ballot().votes().iter().any(|vote| !vote.refused.is_empty());
         self.contended |= refused;
@@ -500,6 +519,7 @@ impl Acquisition {
             && context.now() < return_end
             && !is_due(self.deadlines.overall(), context.now())
         {
+            log_call!(call, &self.call.keys, AwaitsNodes);
             return self.wait_for_connections(return_end);
         }
         if refused && self.may_retry(context.engine) {
@@ -526,6 +546,7 @@ impl Acquisition {
             if refused && context.engine.local_queues.may_ask(context.call, &self.queues) {
                 self.await_notification(context)
             } else {
+                self.log_sleep(context);
                 step
             }
         } else if refused {
@@ -664,6 +685,7 @@ impl Acquisition {
     pub(crate) fn on_grant_expired(&mut self, context: &mut CallContext<'_>, votes: Tally) -> NextAction {
         // Another call may have handed its lock over before this call asked the nodes.
         self.rounds = self.rounds.max(1);
+        log_call!(context.call, &self.call.keys, NotAccepted);
         self.round.restore_tally(votes);
         self.phase = Phase::Voting;
         self.fail_round(context)

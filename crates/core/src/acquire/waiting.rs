@@ -6,6 +6,7 @@ use core::time::Duration;
 use super::remote_wait::HEAD_POLL_INTERVAL;
 use super::{Acquisition, EXPIRY_JITTER, MIN_RETRY_DELAY, NextAction, Phase};
 use crate::context::{CallContext, EngineContext};
+use crate::debug_log::log_call;
 use crate::prelude::*;
 use crate::protocol::{KeyState, QueueStatus, Reply};
 use crate::queue::local::parse_permit_key;
@@ -135,6 +136,11 @@ impl Acquisition {
         NextAction::Wait(self.timer())
     }
 
+    pub(super) fn log_sleep(&self, context: &CallContext<'_>) {
+        let limit = || self.timer().map_or(Duration::MAX, |at| at.saturating_duration_since(context.now()));
+        log_call!(context.call, &self.call.keys, Sleeps { limit: limit(), is_queued: self.is_queued() });
+    }
+
     /// Exponential backoff with jitter: each delay is drawn from the upper half of its nominal value. No poll is later than the deadline.
     fn next_poll(&self, context: &mut CallContext<'_>) -> Instant {
         let retry = &self.call.retry;
@@ -189,7 +195,12 @@ impl Acquisition {
     /// A node that could not vote in the last round can vote now.
     pub(crate) fn on_node_ready(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let can_win = context.nodes().voter_count() >= context.quorum();
-        if can_win { self.schedule_retry(context, Duration::ZERO) } else { NextAction::Wait(self.timer()) }
+        if !can_win {
+            return NextAction::Wait(self.timer());
+        }
+
+        log_call!(context.call, &self.call.keys, WokenByNode);
+        self.schedule_retry(context, Duration::ZERO)
     }
 }
 
@@ -207,13 +218,16 @@ impl Acquisition {
             return NextAction::Wait(self.timer());
         }
         if self.enqueue_remote(context) {
-            return self.sleep(context);
+            let next = self.sleep(context);
+            self.log_sleep(context);
+            return next;
         }
 
         let next = self.next_poll(context);
         if let Phase::Sleeping { poll, .. } = &mut self.phase {
             *poll = earliest([*poll, Some(next)]);
         }
+        self.log_sleep(context);
         NextAction::Wait(self.timer())
     }
 
@@ -250,6 +264,7 @@ impl Acquisition {
         let had_granted = self.round.ballot().votes().get(node).is_some_and(|vote| !vote.granted.is_empty());
         let Some(permit) = free_permit else { return self.wait_in_queue(context, ahead, remaining, had_granted) };
 
+        log_call!(context.call, &self.call.keys, WokenByFreeKey);
         self.permits.set_hint(permit);
         let delay = self.remote.on_key_free(had_granted);
         self.schedule_retry(context, delay)
@@ -301,6 +316,7 @@ impl Acquisition {
             return Some(NextAction::Wait(self.timer()));
         }
 
+        log_call!(context.call, &self.call.keys, WokenByNotification);
         self.permits.set_hint(permit);
         let is_blocked_by_other_key = self.call.keys.single().is_none() && !self.was_refused(key);
         let delay = self.remote.on_notified(is_blocked_by_other_key);
@@ -322,6 +338,7 @@ impl Acquisition {
         }
 
         self.enqueue_remote(context);
+        self.log_sleep(context);
         NextAction::Wait(self.timer())
     }
 
@@ -334,6 +351,7 @@ impl Acquisition {
             return None;
         }
 
+        log_call!(call, &self.call.keys, QueuedLocally);
         self.is_follower = true;
         self.remote.forget_notification();
         self.contended = true;

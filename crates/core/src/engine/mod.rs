@@ -10,11 +10,13 @@ mod output;
 mod queries;
 mod schedule;
 
+use crate::acquire::failure::report_votes;
 use crate::acquire::{Acquisition, NextAction};
 use crate::api::{AcquireParams, ClientEventKind, Event, FailureReport, InspectedNode, Slot};
 use crate::client_state::ClientState;
 use crate::config::{Config, RetryPolicy};
 use crate::context::{CallContext, EngineContext, OrphanedLock};
+use crate::debug_log::log_call;
 use crate::engine::connect::ConnectCall;
 use crate::engine::inspect::Inspection;
 pub use crate::engine::output::Grant;
@@ -400,6 +402,8 @@ impl Engine {
 
 impl Engine {
     fn acquire(&mut self, platform: &mut dyn Platform, slot_key: SlotKey, mut call: AcquireParams) {
+        log_call!(slot_key, &call.keys, Requested { ttl: call.ttl, wait: call.retry.wait });
+
         let RedlockContext { nodes, now, .. } = &mut self.context.redlock;
         if nodes.all_attempted() && nodes.outage_duration(*now) > call.retry.outage_wait {
             // The servers have been away for longer than the call would wait. They will probably not be back in time.
@@ -415,6 +419,7 @@ impl Engine {
         let step = if leads {
             attempt.start(&mut self.context.for_call(slot_key, platform))
         } else {
+            log_call!(slot_key, &attempt.call.keys, QueuedLocally);
             NextAction::Wait(attempt.timer())
         };
         self.slots.insert(slot_key, SlotState::Attempt(attempt));
@@ -438,9 +443,14 @@ impl Engine {
                 self.timers.set(call.slot, attempt.timer());
                 if self.admit(call, round, wait_end) {
                     self.step_attempt(platform, call, Acquisition::begin_round);
+                } else if let Some(SlotState::Attempt(attempt)) = self.slots.get(call) {
+                    log_call!(call, &attempt.call.keys, AwaitsAdmission);
                 }
             }
             NextAction::Granted(mut hold) => {
+                let votes = || report_votes(&hold.lock().ballot, self.context.now());
+                log_call!(call, &attempt.call.keys, Acquired { round: attempt.rounds, votes: &votes() });
+
                 let slot = hold.lock().slot;
                 self.context.client(call).waiting -= 1;
                 let (is_queued, joined) = (attempt.is_queued(), attempt.queues.mode.is_shared() && !attempt.contended);
@@ -458,6 +468,8 @@ impl Engine {
                 self.release_if_stalled(slot);
             }
             NextAction::Failed(verdict) => {
+                log_call!(call, &attempt.call.keys, GaveUp { failure: verdict, rounds: attempt.rounds });
+
                 let failure = attempt.failure(&self.context);
                 let failure = FailureReport { is_unanswered: self.is_unanswered(call), ..failure };
                 let Some(attempt) = self.end_attempt(call, SlotState::Failed(Box::new(failure))) else { return };
@@ -495,6 +507,7 @@ impl Engine {
 
     fn cancel(&mut self, platform: &mut dyn Platform, call: SlotKey) {
         if let Some(mut attempt) = self.end_attempt(call, SlotState::Finished) {
+            log_call!(call, &attempt.call.keys, Cancelled);
             attempt.drop_lock(&mut self.context, call);
             let counters = &mut self.context.client(call).counters;
             counters.aborted += 1;

@@ -8,6 +8,7 @@ use core::time::Duration;
 use crate::acquire::Acquisition;
 use crate::api::{AcquireParams, ClientEventKind, LossReason, ReleaseResult};
 use crate::context::{CallContext, EngineContext};
+use crate::debug_log::log_call;
 use crate::held::release::{Release, ReleaseCall, raise_fence};
 use crate::held::renewal::Renewal;
 use crate::keys::Keys;
@@ -107,6 +108,7 @@ impl LocalLease {
         let is_waiting = context.now() < deadline && !self.keep_expired(context.now());
         if !is_waiting || !self.hold.lock().is_shortening(&context.redlock) {
             self.report_kept_by = None;
+            log_call!(self.holder, &self.call_keys, Released(ReleaseResult::Kept));
             context.emit(self.holder, ClientEventKind::Released(ReleaseResult::Kept));
         }
     }
@@ -211,6 +213,7 @@ impl LocalLease {
         if self.hold.has_manual_extension() {
             context.notify(ClientEventKind::ExtendFailed);
         }
+        log_call!(self.holder, &self.call_keys, Lost(reason));
         context.notify(ClientEventKind::Lost(reason));
     }
 

@@ -5,6 +5,7 @@
 
 use crate::api::{ClientEventKind, LossReason, ReleaseResult};
 use crate::context::{EngineContext, OrphanedLock};
+use crate::debug_log::log_call;
 use crate::keys::KeyMask;
 use crate::nodes::mask::NodeMask;
 use crate::protocol::{Reply, ReplyEnvelope, RequestKind};
@@ -136,6 +137,7 @@ impl Release {
                 if let Some(client) = context.client_of(call) {
                     client.counters.lost += 1;
                 }
+                log_call!(call, &self.lock.keys, Lost(LossReason::QuorumLost));
                 context.emit(call, ClientEventKind::Lost(LossReason::QuorumLost));
                 ReleaseResult::Expired
             }
@@ -148,6 +150,7 @@ impl Release {
         if let Some(client) = context.client_of(call) {
             client.counters.released += 1;
         }
+        log_call!(call, &self.lock.keys, Released(outcome));
         context.emit(call, ClientEventKind::Released(outcome));
     }
 
