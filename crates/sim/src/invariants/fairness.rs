@@ -1,142 +1,160 @@
-//! The rules `order`, `starvation` and `succession`: how processes share keys that all of them want, if the servers may call them.
+//! The invariants of the remote queue, which apply to contended plans in which servers can notify waiters.
+//!
+//! `order` and `starvation` bound how often a waiting process is overtaken: the first without faults, the second in
+//! general. `succession` bounds how long a key stays free between two holders.
 
+use quorlock_core::INTENT_KEY_SUFFIX;
+
+use super::key_indices;
 use crate::clock::{MS, Time};
 use crate::plan::{FaultKind, Trigger};
 use crate::simulation::Simulation;
-use crate::world::call::{Call, CallState, KEYS, place_key};
+use crate::world::call::{Call, KEYS, place_key};
 use crate::world::link::Link;
+use crate::world::process::Process;
 
-/// While a process waits, each other one has the keys once. But one that has them from the start does not hear at once that others wait, so
-/// it may have them this many more times. That depends on chance: it hears nothing while failed rounds occupy the node with the queue.
-const FIRST: u32 = 16;
-/// The same for each other process, whatever goes wrong, and if calls want different keys, share them, or want one of several places.
-const MANY: u32 = 14;
-/// A process that was called has this long to take the lock, or four round trips.
-const LATE: Time = 25 * MS;
-/// An event loop that is blocked may keep a lock for this long before it has taken it.
-const UNTAKEN: Time = 350 * MS;
-/// Calls that share a key, or want one of its places, ask at the same time. They may split the votes this many times.
-const SPLITS: Time = 10;
+/// For `order`: each other process may overtake a waiting process once, and the first holder this many more times.
+/// The first holder does not learn at once that there are waiters. How long that takes is a matter of chance, because
+/// it learns nothing while failed rounds occupy the key on the node that has the queue.
+const FIRST_HOLDER_EXTRA_OVERTAKES: u32 = 16;
+/// For `starvation`: how often each other process may overtake a waiting process when there are faults, overlapping
+/// sets of keys, shared locks or semaphores.
+const MAX_OVERTAKES_PER_PROCESS: u32 = 14;
+/// A notified waiter has this long to acquire the lock, or four round trips if that is longer.
+const MIN_NOTIFY_TIMEOUT: Time = 25 * MS;
+/// For how long a process with a blocked event loop may retain a grant that it has not accepted.
+const MAX_UNACCEPTED_GRANT: Time = 350 * MS;
+/// Waiters for a shared lock or a semaphore send their requests at the same time, and may split the vote this often.
+const MAX_SPLIT_VOTES: Time = 10;
 
 impl Simulation {
-    /// The nodes have granted a lock for these keys. Checks how often others have let the process go first.
-    pub(crate) fn check_queue(&mut self, process: usize, keys: u8) {
+    /// Checks `order` and `starvation` when the nodes have granted these keys to a process.
+    pub(super) fn check_overtaking(&mut self, process: usize, key_mask: u8) {
         if self.plan.has_semaphores {
-            // Places are handed over all the time, so one of several may always be free.
+            // Permits change hands all the time, so one of them may always be free. A grant counts as progress.
             self.idle_since = [None; 3];
         }
         if !self.plan.is_contended || !self.plan.can_notify {
             return;
         }
-        self.processes[process].passed[usize::from(keys)] = 0;
-        let others = self.processes.len() as u32 - 1;
-        // A process that stands still may hold one of the keys. And a server without memory has no queue.
-        let is_excused = self.processes.iter().any(|process| process.is_paused || process.is_stalled);
-        let is_excused = is_excused || self.servers.iter().any(|site| site.server.is_oom);
-        let is_excused = is_excused || self.failure().is_some_and(|at| self.now < at + self.until_noticed());
-        let is_simple =
-            !self.plan.has_semaphores && !self.plan.has_shared_locks && !self.has_fault_started.contains(&true);
-        let is_simple = is_simple && self.plan.ops.iter().all(|op| op.keys == keys);
-        let (rule, most) = if is_simple { ("order", others + FIRST) } else { ("starvation", others * MANY) };
-        for other in (0..self.processes.len()).filter(|other| *other != process) {
-            for mask in (1..8).filter(|mask| mask & keys != 0) {
-                // The checker's final probes wait behind the calls of their own process, so others do not overtake them.
-                let waits = !is_excused && self.waiting(mask).any(|call| call.op.process == other && !call.is_probe);
-                let passed = &mut self.processes[other].passed[usize::from(mask)];
-                *passed = if waits { *passed + 1 } else { 0 };
-                let passed = *passed;
-                if passed > most {
-                    self.violate(rule, format!("process {other} waits, and others have had its keys {passed} times"));
+
+        let rival_count = self.processes.len() as u32 - 1;
+        let is_plain_contention = !self.plan.has_semaphores
+            && !self.plan.has_shared_locks
+            && !self.has_fault_started.contains(&true)
+            && self.plan.ops.iter().all(|op| op.keys == key_mask);
+        let (invariant, limit) = if is_plain_contention {
+            ("order", rival_count + FIRST_HOLDER_EXTRA_OVERTAKES)
+        } else {
+            ("starvation", rival_count * MAX_OVERTAKES_PER_PROCESS)
+        };
+
+        self.processes[process].passed[usize::from(key_mask)] = 0;
+        let is_excused = self.is_overtaking_excused();
+        for rival in (0..self.processes.len()).filter(|rival| *rival != process) {
+            for mask in (1..8).filter(|mask| mask & key_mask != 0) {
+                // The final probes wait behind the calls of their own process, so other processes do not overtake them.
+                let is_overtaken =
+                    !is_excused && self.waiters_for(mask).any(|call| call.op.process == rival && !call.is_probe);
+
+                let counter = &mut self.processes[rival].passed[usize::from(mask)];
+                *counter = if is_overtaken { *counter + 1 } else { 0 };
+                let count = *counter;
+                if count > limit {
+                    self.violate(invariant, format!("process {rival} has been overtaken {count} times while it waits"));
                 }
             }
         }
     }
 
-    fn waiting(&self, keys: u8) -> impl Iterator<Item = &Call> {
-        let open = self.calls.open.iter().map(|index| &self.calls.list[*index]);
-        open.filter(move |call| call.stage == CallState::Waiting && call.op.keys == keys)
+    /// Whether the queue cannot be fair at the moment. A paused or stalled process may hold one of the keys, a server
+    /// without memory has no queue, and it takes time to notice that the server with the queue has failed.
+    fn is_overtaking_excused(&self) -> bool {
+        self.processes.iter().any(|process| process.is_paused || process.is_stalled)
+            || self.servers.iter().any(|server| server.server.is_oom)
+            || self.last_server_failure().is_some_and(|at| self.now < at + self.failure_detection_time())
     }
 
-    /// Checks how long each key has been free while a call waited for it.
-    pub(crate) fn check_succession(&mut self) {
+    /// Checks `succession`: for how long each set of keys has been free while a waiter could have been notified.
+    pub(super) fn check_succession(&mut self) {
         if !self.plan.is_contended || !self.plan.can_notify || self.is_healed {
             return;
         }
-        self.check_untaken();
+        self.check_unaccepted_grants();
+
         for mask in 1..8 {
-            let Some(limit) = self.waiting(mask).map(|call| call.op.mode.permit_count()).min() else { continue };
-            let names = || (0..KEYS.len()).filter(|key| mask >> key & 1 == 1);
-            let is_closed =
-                |key: usize| self.plan.has_shared_locks && self.is_taken(&format!("{}:quorlock:intent", KEYS[key]));
-            // Places are handed over all the time, so one of several may always be free.
-            let is_taken = |key| is_closed(key) || (0..limit).any(|place| self.is_taken(&place_key(key, place)));
-            let is_free = !names().any(is_taken);
-            let free_since = &mut self.free_since[usize::from(mask)];
-            *free_since = if is_free { self.now.min(*free_since) } else { Time::MAX };
-            let free_since = *free_since;
-            if !is_free {
-                continue;
-            }
-            let Some(since) = self.waiting(mask).filter_map(|call| self.listens_since(call)).min() else {
+            let Some(permit_count) = self.waiters_for(mask).map(|call| call.op.mode.permit_count()).min() else {
                 continue;
             };
-            let free = self.now - free_since.max(since);
-            if free > self.longest_succession(free_since) {
-                let names: Vec<_> = names().map(|key| KEYS[key]).collect();
-                let why = format!("{} is free for {} ms, and a call waits", names.join(" with "), free as f64 / 1e6);
-                self.violate("succession", why);
+            if key_indices(mask).any(|key| self.is_in_use(key, permit_count)) {
+                self.free_since[usize::from(mask)] = Time::MAX;
+                continue;
+            }
+
+            let free_since = self.now.min(self.free_since[usize::from(mask)]);
+            self.free_since[usize::from(mask)] = free_since;
+            let Some(notifiable_since) = self.waiters_for(mask).filter_map(|call| self.notifiable_since(call)).min()
+            else {
+                continue;
+            };
+
+            let free_for = self.now - free_since.max(notifiable_since);
+            if free_for > self.max_succession_time(free_since) {
+                let names = key_indices(mask).map(|key| KEYS[key]).collect::<Vec<_>>().join(" with ");
+                let message = format!("{names} has been free for {} ms, although a call waits", free_for as f64 / 1e6);
+                self.violate("succession", message);
             }
         }
     }
 
-    /// Checks for how long the calls of working processes wait while nobody holds a key, because other event loops are blocked.
-    fn check_untaken(&mut self) {
-        let is_stall = |fault: &crate::plan::Fault| matches!(fault.kind, FaultKind::Stall { .. });
-        let works = |call: &Call| !self.processes[call.op.process].is_stalled;
-        let waits = (1..8).any(|keys| self.waiting(keys).any(works));
-        let is_held = self.calls.held().next().is_some();
-        self.unheld_since = if waits && !is_held { self.now.min(self.unheld_since) } else { Time::MAX };
-        let blocked = self.processes.iter().filter(|process| process.is_stalled).count() as Time;
-        if self.now.saturating_sub(self.unheld_since) > (1 + blocked) * UNTAKEN && self.plan.faults.iter().all(is_stall)
-        {
+    /// Checks that blocked event loops, which do not accept their grants, delay other processes only briefly.
+    fn check_unaccepted_grants(&mut self) {
+        let has_running_waiter = self.waiters().any(|call| !self.processes[call.op.process].is_stalled);
+        let has_holder = self.calls.held().next().is_some();
+        self.unheld_since = if has_running_waiter && !has_holder { self.now.min(self.unheld_since) } else { Time::MAX };
+
+        let stalled_count = self.processes.iter().filter(|process| process.is_stalled).count() as Time;
+        let is_overdue = self.now.saturating_sub(self.unheld_since) > (1 + stalled_count) * MAX_UNACCEPTED_GRANT;
+        if is_overdue && self.plan.faults.iter().all(|fault| matches!(fault.kind, FaultKind::Stall { .. })) {
             self.violate("succession", "calls wait for a blocked event loop".to_owned());
         }
     }
 
-    fn longest_succession(&self, since: Time) -> Time {
-        let late = LATE.max(4 * self.plan.latency.round_trip_ms() * MS);
-        // One server may release the key, and call a process, before another one does.
-        // Or a node cannot call a process for a moment.
-        let is_deaf = |process: usize| {
-            self.links[process * self.plan.config.node_count..][..self.plan.config.node_count]
-                .iter()
-                .any(|link| !link.works())
-        };
-        let is_frozen = |(number, process): &(usize, &crate::world::process::Process)| {
+    /// Returns for how long a key that became free at `free_since` may stay free.
+    fn max_succession_time(&self, free_since: Time) -> Time {
+        let notify_timeout = MIN_NOTIFY_TIMEOUT.max(4 * self.plan.latency.round_trip_ms() * MS);
+        let round_count = if self.plan.has_semaphores || self.plan.has_shared_locks { MAX_SPLIT_VOTES } else { 1 };
+
+        // One timeout is always allowed, because a server may release the key and notify a waiter before another server
+        // has released it. Each process that may miss its notification costs one more.
+        let is_unresponsive = |(index, process): &(usize, &Process)| {
             process.is_paused
-                || process.disturbed.max(process.connected) + late > since
-                || process.is_alive && is_deaf(*number)
+                || process.disturbed.max(process.connected) + notify_timeout > free_since
+                || process.is_alive && !self.links_from(*index).iter().all(Link::works)
         };
-        let frozen = self.processes.iter().enumerate().filter(is_frozen).count();
-        let tries = if self.plan.has_semaphores || self.plan.has_shared_locks { SPLITS } else { 1 };
-        // After a pause, a process releases what it was granted, and calls nobody. The others then wait until their next poll.
-        let goes_on = |process: &crate::world::process::Process| {
-            !process.is_paused && process.disturbed > 0 && since < process.disturbed + self.polls()
+        let unresponsive_count = self.processes.iter().enumerate().filter(is_unresponsive).count() as Time;
+
+        // The waiters depend on their next poll in two cases. A process that resumes releases what it was granted, and
+        // notifies nobody. And an unresponsive waiter is skipped by the process that notified it, which may be
+        // unresponsive too.
+        let has_just_resumed = |process: &Process| {
+            !process.is_paused && process.disturbed > 0 && free_since < process.disturbed + self.longest_poll_interval()
         };
-        let until_noticed = match self.failure() {
-            Some(_) => self.until_noticed(),
-            // The process that has called the frozen one sees to it that it reacts. If that one is frozen, too, the others find out when they poll.
-            None if frozen > 1 || self.processes.iter().any(goes_on) => self.polls(),
-            None => 0,
+        let recovery_time = if self.last_server_failure().is_some() {
+            self.failure_detection_time()
+        } else if unresponsive_count > 1 || self.processes.iter().any(has_just_resumed) {
+            self.longest_poll_interval()
+        } else {
+            0
         };
-        late * tries * (1 + frozen as Time) + until_noticed
+
+        notify_timeout * round_count * (1 + unresponsive_count) + recovery_time
     }
 
-    /// When a server failed that may have had the queue.
-    fn failure(&self) -> Option<Time> {
-        let has_fault_started =
-            self.plan.faults.iter().zip(&self.has_fault_started).filter(|(_, has_fault_started)| **has_fault_started);
-        has_fault_started
+    /// Returns when a server last failed, since that server may have had the queue.
+    fn last_server_failure(&self) -> Option<Time> {
+        let started_faults = self.plan.faults.iter().zip(&self.has_fault_started).filter(|(_, started)| **started);
+        started_faults
             .filter_map(|(fault, _)| match (fault.kind, fault.trigger) {
                 (
                     FaultKind::FreezeServer { .. } | FaultKind::Restart { .. } | FaultKind::OutOfMemory { .. },
@@ -147,30 +165,39 @@ impl Simulation {
             .max()
     }
 
-    /// How long processes may wait for a queue on a server that has failed.
-    fn until_noticed(&self) -> Time {
-        2 * self.plan.longest_timeout().as_nanos() as Time + self.polls()
+    /// Returns for how long waiters may still rely on the queue of a server that has failed.
+    fn failure_detection_time(&self) -> Time {
+        2 * self.plan.longest_timeout().as_nanos() as Time + self.longest_poll_interval()
     }
 
-    /// The longest sleep of a waiting call that nobody calls.
-    fn polls(&self) -> Time {
+    /// Returns the longest sleep of a waiter that is not notified.
+    fn longest_poll_interval(&self) -> Time {
         self.plan.ops.iter().map(|op| 2 * op.retry.delay_max.as_nanos() as Time).max().unwrap_or(0)
     }
 
-    /// Since when a waiting call hears that it is called. `None` if its process stands still, or a node cannot call it.
-    fn listens_since(&self, call: &Call) -> Option<Time> {
-        let (process, nodes) = (call.op.process, self.plan.config.node_count);
-        let place = &self.processes[process];
-        let listens = self.links[process * nodes..][..nodes].iter().all(Link::works);
-        (place.is_alive && !place.is_paused && !place.is_stalled && listens)
-            .then(|| call.began.max(place.disturbed).max(place.connected))
+    /// Returns since when a waiter has been able to react to a notification, or `None` if its process is not running or
+    /// lacks a connection.
+    fn notifiable_since(&self, call: &Call) -> Option<Time> {
+        let process = &self.processes[call.op.process];
+        let is_running = process.is_alive && !process.is_paused && !process.is_stalled;
+        let is_connected = self.links_from(call.op.process).iter().all(Link::works);
+
+        (is_running && is_connected).then(|| call.began.max(process.disturbed).max(process.connected))
     }
 
-    /// Whether any server keeps the key. A process that was killed may have left it there.
-    fn is_taken(&self, key: &str) -> bool {
-        let is_kept = |expiry: Time, wall: u64| expiry >= wall / 1000;
-        self.servers
-            .iter()
-            .any(|site| site.server.holder(key).is_some_and(|(_, end)| is_kept(end, site.wall(self.now))))
+    /// Whether the key's intent lock or any of its permits is taken. Permits change hands all the time, so one of them
+    /// may always be free, and a semaphore counts as free only if all of them are.
+    fn is_in_use(&self, key: usize, permit_count: usize) -> bool {
+        let has_intent_lock =
+            self.plan.has_shared_locks && self.exists_on_any_server(&format!("{}{INTENT_KEY_SUFFIX}", KEYS[key]));
+        has_intent_lock || (0..permit_count).any(|permit| self.exists_on_any_server(&place_key(key, permit)))
+    }
+
+    /// Whether any server has an unexpired lock under this name. A crashed process may have left it on just one server.
+    fn exists_on_any_server(&self, name: &str) -> bool {
+        self.servers.iter().any(|server| {
+            let now_ms = server.wall(self.now) / 1000;
+            server.server.holder(name).is_some_and(|(_, expiry_ms)| expiry_ms >= now_ms)
+        })
     }
 }

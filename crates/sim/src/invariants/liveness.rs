@@ -1,4 +1,7 @@
-//! The rule `progress`: a key that a call waits for is not free for long.
+//! The invariant `progress`: a key does not stay free for long while a call waits for it.
+//!
+//! A finite history cannot refute "eventually", so liveness is checked as a time bound. The bound applies only while the
+//! system is stable, which means that the plan has no faults, or that they ended a while ago.
 
 use std::time::Duration;
 
@@ -6,102 +9,118 @@ use quorlock_core::{Command, Instant};
 
 use crate::clock::{MS, SECOND, Time};
 use crate::simulation::Simulation;
-use crate::world::call::{CallState, KEYS, place_key};
+use crate::world::call::{KEYS, place_key};
 use crate::world::link::Sent;
 
 impl Simulation {
-    /// A slow message can make a round fail although the key is free. Then the wait for progress starts again.
-    pub(crate) fn excuse_late_reply(&mut self, took: Duration, sent: &Sent) {
-        if self.is_late(took, sent) {
-            self.idle_since = [None; 3];
-        }
-    }
-
-    fn is_late(&self, took: Duration, sent: &Sent) -> bool {
-        matches!(sent.command, Command::Acquire { ttl_ms } if took > self.plan.config.round_timeout(Duration::from_millis(ttl_ms)))
-    }
-
-    fn waits_for_late(&mut self) -> bool {
-        let nodes = self.plan.config.node_count;
-        let moments: Vec<Instant> = self.processes.iter_mut().map(|process| process.read_clock(self.now)).collect();
-        let mut links = self.links.iter().enumerate();
-        links.any(|(link, state)| {
-            let moment = moments[link / nodes];
-            state.outstanding.iter().any(|sent| self.is_late(moment.saturating_duration_since(sent.at), sent))
-        })
-    }
-
-    pub(crate) fn check_progress(&mut self) {
+    pub(super) fn check_progress(&mut self) {
         if self.calls.have_many() || self.now < self.plan.version_barrier_until + SECOND {
             return;
         }
-        let latency = &self.plan.latency;
-        let slowest = (latency.base_us + latency.jitter_us + latency.slow_max_us + latency.event_loop_us) * 1000;
-        let is_undisturbed = self.plan.faults.is_empty() && latency.slow_per_mille == 0;
-        let is_steady = is_undisturbed || (self.is_healed && self.now > self.plan.heal_at + 2 * SECOND);
-        if !is_steady {
+
+        let is_fault_free = self.plan.faults.is_empty() && self.plan.latency.slow_per_mille == 0;
+        let has_recovered = self.is_healed && self.now > self.plan.heal_at + 2 * SECOND;
+        if !is_fault_free && !has_recovered {
             return;
         }
-        let mut most = 400 * MS + 20 * slowest;
-        if !is_undisturbed && self.has_restarted() {
-            most += self.longest_quarantine();
-        }
-        if self.is_healed && self.plan.minority_outage.is_some() {
-            // Until the client notices that servers are away, an undecided round waits for them.
-            most += 2 * self.plan.longest_timeout().as_nanos() as u64;
-        }
+
         let now = self.now;
-        self.servers.iter_mut().for_each(|site| site.expire(now));
+        let base_limit = self.max_idle_time(is_fault_free);
+        self.servers.iter_mut().for_each(|server| server.expire(now));
+
         for (key, name) in KEYS.iter().enumerate() {
-            let waits = self.calls.open.iter().map(|index| &self.calls.list[*index]);
-            let waits = waits.filter(|call| call.stage == CallState::Waiting && call.op.keys == 1 << key);
-            let limit = waits.map(|call| call.op.mode.permit_count()).min().unwrap_or(1);
-            let is_free = (0..limit)
-                .map(|place| place_key(key, place))
-                .any(|place| self.servers.iter().all(|site| !site.server.locks().contains_key(&*place)));
-            if !is_free || !self.is_wanted(1 << key) {
-                self.idle_since[key] = None;
-                continue;
-            }
-            // A call whose ttl is too short for the network may never be granted the lock.
-            let shortest = self.latency_ttl();
-            let fits = |call: &&crate::world::call::Call| call.stage != CallState::Waiting || call.op.ttl >= shortest;
-            if !self.calls.open.iter().map(|index| &self.calls.list[*index]).all(|call| fits(&call)) {
+            if !self.is_idle(key) {
                 self.idle_since[key] = None;
                 continue;
             }
             let since = *self.idle_since[key].get_or_insert(now);
-            let waits = self.calls.open.iter().map(|index| &self.calls.list[*index]);
-            let waits = waits.filter(|call| call.stage == CallState::Waiting && call.op.keys == 1 << key);
-            let poll = waits.map(|call| 2 * call.op.retry.delay_max.as_nanos() as u64).max().unwrap_or(0);
-            let most = most
-                + if is_undisturbed && self.plan.can_notify && !self.are_server_clocks_far_apart() { 0 } else { poll };
-            if now - since > most && !self.waits_for_late() && !self.plan.has_large_clock_jump() {
-                let text = format!("{name} is free since {} ms, and a call waits for it", since as f64 / 1e6);
-                self.violate("progress", text);
+
+            // Unless a notification is sure to succeed, a waiter may find the key only at its next poll.
+            let mut limit = base_limit;
+            if !is_fault_free || !self.plan.can_notify || self.are_server_clocks_far_apart() {
+                let poll_intervals =
+                    self.waiters_for(1 << key).map(|call| 2 * call.op.retry.delay_max.as_nanos() as Time);
+                limit += poll_intervals.max().unwrap_or(0);
+            }
+
+            if now - since > limit && !self.has_overdue_acquire() && !self.plan.has_large_clock_jump() {
+                let message =
+                    format!("{name} has been free since {} ms, although a call waits for it", since as f64 / 1e6);
+                self.violate("progress", message);
             }
         }
     }
 
-    /// The shortest ttl that leaves a round enough time for the replies.
-    pub(crate) fn latency_ttl(&self) -> Duration {
+    /// Whether a key, or one of its permits, is free on all servers while a waiter should be able to acquire it.
+    fn is_idle(&self, key: usize) -> bool {
+        let permit_count = self.waiters_for(1 << key).map(|call| call.op.mode.permit_count()).min().unwrap_or(1);
+        let is_free = (0..permit_count)
+            .map(|permit| place_key(key, permit))
+            .any(|name| self.servers.iter().all(|server| !server.server.locks().contains_key(&*name)));
+
+        // A waiter whose ttl is too short for the network may never win a round.
+        is_free && self.is_wanted(1 << key) && self.waiters().all(|call| call.op.ttl >= self.min_viable_ttl())
+    }
+
+    /// Returns for how long a key may be idle, not counting the poll interval.
+    fn max_idle_time(&self, is_fault_free: bool) -> Time {
+        let latency = &self.plan.latency;
+        let slowest_message =
+            (latency.base_us + latency.jitter_us + latency.slow_max_us + latency.event_loop_us) * 1000;
+        let mut limit = 400 * MS + 20 * slowest_message;
+
+        if !is_fault_free && self.has_anything_restarted() {
+            limit += self.longest_quarantine();
+        }
+        if self.is_healed && self.plan.minority_outage.is_some() {
+            // Until a process notices the outage, an undecided round waits for the missing servers.
+            limit += 2 * self.plan.longest_timeout().as_nanos() as Time;
+        }
+        limit
+    }
+
+    /// Restarts the measurement of idle time after a late reply, which can make a round fail although the key is free.
+    pub(crate) fn excuse_late_reply(&mut self, elapsed: Duration, request: &Sent) {
+        if self.is_overdue_acquire(elapsed, request) {
+            self.idle_since = [None; 3];
+        }
+    }
+
+    /// Whether any acquire request has been in flight for longer than its round's timeout.
+    fn has_overdue_acquire(&mut self) -> bool {
+        let clocks: Vec<Instant> = self.processes.iter_mut().map(|process| process.read_clock(self.now)).collect();
+
+        clocks.iter().enumerate().any(|(process, now)| {
+            let mut in_flight = self.links_from(process).iter().flat_map(|link| &link.outstanding);
+            in_flight.any(|request| self.is_overdue_acquire(now.saturating_duration_since(request.at), request))
+        })
+    }
+
+    fn is_overdue_acquire(&self, elapsed: Duration, request: &Sent) -> bool {
+        let Command::Acquire { ttl_ms } = request.command else { return false };
+        elapsed > self.plan.config.round_timeout(Duration::from_millis(ttl_ms))
+    }
+
+    /// Returns the shortest ttl that leaves a round enough time for its replies.
+    pub(super) fn min_viable_ttl(&self) -> Duration {
         Duration::from_millis(self.plan.latency.round_trip_ms() * 8)
     }
 
-    /// Whether the servers' clocks are more than 5 s apart. Then a process with a wrong clock may need an extra round
-    /// to learn the time.
+    /// Whether the servers' wall clocks differ by more than 5 s. A process with a wrong clock may then need an extra
+    /// round to learn the time.
     pub(crate) fn are_server_clocks_far_apart(&self) -> bool {
         let walls = self.plan.servers.iter().map(|clock| clock.wall);
-        let (least, most) = (walls.clone().min().unwrap_or(0), walls.max().unwrap_or(0));
-        most - least > 5_000_000
+        let earliest = walls.clone().min().unwrap_or(0);
+        let latest = walls.max().unwrap_or(0);
+        latest - earliest > 5_000_000
     }
 
-    /// The longest time for which a newly reached server has no vote.
+    /// Returns an upper bound on the time for which a newly connected server has no vote.
     fn longest_quarantine(&self) -> Time {
-        2 * self.plan.config.max_ttl.as_nanos() as u64 + 12 * SECOND
+        2 * self.plan.config.max_ttl.as_nanos() as Time + 12 * SECOND
     }
 
-    fn has_restarted(&self) -> bool {
-        self.servers.iter().any(|site| site.run > 0) || self.processes.iter().any(|process| process.incarnation > 0)
+    fn has_anything_restarted(&self) -> bool {
+        self.servers.iter().any(|server| server.run > 0) || self.processes.iter().any(|process| process.incarnation > 0)
     }
 }

@@ -1,6 +1,43 @@
-//! The properties that every history must have.
+//! The invariants that each history must satisfy. `rules.mjs` lists their names, with one sentence each.
+//!
+//! Invariants over the whole state are checked after every event. The rest are checked by [`crate::world`] at the event
+//! that they concern, such as a grant or a failure, and the simplest of these live in `world/workload.rs`.
+//!
+//! - [`safety`] checks that locks, tokens and errors are correct.
+//! - [`liveness`] checks that waiters make progress.
+//! - [`fairness`] checks how processes share a contended key, and [`time_slice`] how long one process may retain it.
 
 pub(crate) mod fairness;
 pub(crate) mod liveness;
 pub(crate) mod safety;
 pub(crate) mod time_slice;
+
+use crate::simulation::Simulation;
+use crate::world::call::{Call, CallState, KEYS};
+
+impl Simulation {
+    /// Checks the invariants that must hold after every event.
+    pub(crate) fn check_invariants(&mut self) {
+        if self.violation.is_none() {
+            self.check_holders();
+            self.check_progress();
+            self.check_succession();
+        }
+    }
+
+    /// Returns the calls that wait for a lock.
+    fn waiters(&self) -> impl Iterator<Item = &Call> {
+        let open_calls = self.calls.open.iter().map(|index| &self.calls.list[*index]);
+        open_calls.filter(|call| call.stage == CallState::Waiting)
+    }
+
+    /// Returns the calls that wait for exactly this set of keys.
+    fn waiters_for(&self, key_mask: u8) -> impl Iterator<Item = &Call> {
+        self.waiters().filter(move |call| call.op.keys == key_mask)
+    }
+}
+
+/// Returns the indices into [`KEYS`] of the keys in a mask.
+fn key_indices(key_mask: u8) -> impl Iterator<Item = usize> {
+    (0..KEYS.len()).filter(move |key| key_mask >> key & 1 == 1)
+}

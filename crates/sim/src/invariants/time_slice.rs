@@ -1,4 +1,7 @@
-//! The rule `local_fairness`: how long a process may keep keys among its own calls.
+//! One half of `local_fairness`: a process may hand a lock from call to call for at most one time slice.
+//!
+//! A handover preserves the lock's id, so the checker recognizes a new time slice by a new id. The other half, the
+//! order of the local queue, is in [`super::safety`].
 
 use quorlock_core::LockId;
 
@@ -9,46 +12,59 @@ use crate::simulation::Simulation;
 #[derive(Clone, Debug)]
 pub(crate) struct TimeSlice {
     id: LockId,
-    since: Time,
-    /// When the latest holder released it.
-    freed: Time,
+    started_at: Time,
+    /// When the latest holder released the lock, which is when the engine decided whether to hand it over.
+    released_at: Time,
 }
 
 impl Simulation {
-    /// A call got the lock, from the nodes or from the call before it.
-    pub(crate) fn check_time_slice(&mut self, index: usize, id: LockId) {
-        let (now, op) = (self.now, self.calls.list[index].op.clone());
-        let time_slices = &mut self.processes[op.process].time_slices;
-        let Some(turn) = time_slices.get(&op.keys).filter(|turn| turn.id == id) else {
-            // All permits of a semaphore share one turn, so a grant for several keys restarts it, as one for that key alone does.
-            for (_, turn) in time_slices.iter_mut().filter(|(keys, _)| *keys & op.keys != 0) {
-                (turn.since, turn.freed) = (now, now);
-            }
-            time_slices.insert(op.keys, TimeSlice { id, since: now, freed: now });
-            return self.check_queue(op.process, op.keys);
+    /// Checks a grant, which either comes from the nodes and starts a time slice, or is a handover within a time slice.
+    pub(crate) fn check_time_slice(&mut self, call: usize, id: LockId) {
+        let op = &self.calls.list[call].op;
+        let current = self.processes[op.process].time_slices.get(&op.keys);
+        let Some(slice) = current.filter(|slice| slice.id == id) else {
+            self.start_time_slice(op.process, op.keys, id);
+            return;
         };
-        // The clocks of processes run at different speeds, so 1 % more is fine.
-        let most = self.plan.config.time_slice.as_nanos() as u64 / 100 * 101;
-        if turn.freed - turn.since > most {
-            self.violate("local_fairness", format!("call {index} is handed what its process has had for too long"));
+
+        // The process measures the time slice on its own clock, which may drift by 1 %.
+        let limit = self.plan.config.time_slice.as_nanos() as u64 / 100 * 101;
+        if slice.released_at - slice.started_at > limit {
+            self.violate("local_fairness", format!("call {call} is handed a lock after its time slice has ended"));
         }
     }
 
-    /// A call was granted a lock that it no longer wants. All permits of a semaphore share one turn, which this grant has restarted.
-    pub(crate) fn note_unused_grant(&mut self, index: usize) {
-        let op = &self.calls.list[index].op;
+    fn start_time_slice(&mut self, process: usize, key_mask: u8, id: LockId) {
+        let slices = &mut self.processes[process].time_slices;
+
+        // All permits of a semaphore share one time slice. Any grant that includes the key restarts it, even a grant for
+        // several keys.
+        for (_, slice) in slices.iter_mut().filter(|(other_mask, _)| *other_mask & key_mask != 0) {
+            slice.started_at = self.now;
+            slice.released_at = self.now;
+        }
+        slices.insert(key_mask, TimeSlice { id, started_at: self.now, released_at: self.now });
+
+        self.check_overtaking(process, key_mask);
+    }
+
+    /// Records a grant that its call did not accept. For a semaphore, that grant has still restarted the time slice that
+    /// all permits share.
+    pub(crate) fn note_unused_grant(&mut self, call: usize) {
+        let op = &self.calls.list[call].op;
         if op.mode.is_semaphore() {
             self.processes[op.process].time_slices.remove(&op.keys);
         }
     }
 
-    /// A holder releases its lock.
-    pub(crate) fn note_release(&mut self, index: usize) {
-        let call = &self.calls.list[index];
-        let Some(id) = call.hold.as_ref().map(|hold| hold.id) else { return };
-        let turn = self.processes[call.op.process].time_slices.get_mut(&call.op.keys);
-        if let Some(turn) = turn.filter(|turn| turn.id == id) {
-            turn.freed = self.now;
+    /// Records that a holder releases its lock.
+    pub(crate) fn note_release(&mut self, call: usize) {
+        let call = &self.calls.list[call];
+        if let Some(hold) = &call.hold
+            && let Some(slice) = self.processes[call.op.process].time_slices.get_mut(&call.op.keys)
+            && slice.id == hold.id
+        {
+            slice.released_at = self.now;
         }
     }
 }
