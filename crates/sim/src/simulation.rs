@@ -120,8 +120,9 @@ impl Simulation {
         let servers = (0..plan.servers.len())
             .map(|index| {
                 // Snapshots are only needed if a restart rolls the server's data back.
-                let rolls_back = |fault: &Fault| {
-                    matches!(fault.kind, FaultKind::Restart { server, data_loss: DataLoss::Since(_), .. } if server == index)
+                let rolls_back = |fault: &Fault| match fault.kind {
+                    FaultKind::Restart { server, data_loss: DataLoss::Since(_), .. } => server == index,
+                    _ => false,
                 };
                 SimServer::new(&plan.servers[index], plan.faults.iter().any(rolls_back), plan.version_barrier_until)
             })

@@ -1,7 +1,7 @@
 //! The invariant `progress`: a key does not stay free for long while a call waits for it.
 //!
-//! A finite history cannot refute "eventually", so liveness is checked as a time bound. The bound applies only while the
-//! system is stable, which means that the plan has no faults, or that they ended a while ago.
+//! A finite history cannot refute "eventually", so liveness is checked as a time bound. The bound applies only while
+//! the system is stable, which means that the plan has no faults, or that they ended a while ago.
 
 use std::time::Duration;
 

@@ -148,8 +148,8 @@ impl Simulation {
             return;
         }
 
-        // While an event loop is blocked or paused, its first waiters do not accept their grants and are skipped. A later
-        // waiter may be in the middle of a round when the event loop resumes.
+        // While an event loop is blocked or paused, its first waiters do not accept their grants and are skipped. A
+        // later waiter may be in the middle of a round when the event loop resumes.
         let blocks_event_loop = |kind: FaultKind| match kind {
             FaultKind::Stall { process, .. } | FaultKind::Pause { process, .. } => process == call.op.process,
             _ => false,
@@ -207,7 +207,8 @@ impl Simulation {
         op.retry.wait + connecting + reclaim_period + earlier_round + round_timeout * 2 + margin
     }
 
-    /// Checks `errors_explained` for a failed call: it reports a vote for each node, and its error agrees with the votes.
+    /// Checks `errors_explained` for a failed call: it reports a vote for each node, and its error agrees with the
+    /// votes.
     pub(crate) fn check_errors_explained(
         &mut self,
         index: usize,
@@ -227,8 +228,8 @@ impl Simulation {
             );
         }
 
-        // If there are no faults and every ttl is long enough, no connected node can have an error. The ttl of every call
-        // matters, because a waiter reports the rounds of the calls ahead of it in the local queue.
+        // If there are no faults and every ttl is long enough, no connected node can have an error. The ttl of every
+        // call matters, because a waiter reports the rounds of the calls ahead of it in the local queue.
         let is_healthy = self.plan.faults.is_empty()
             && self.plan.latency.slow_per_mille == 0
             && self.plan.ops.iter().all(|op| op.ttl >= self.min_viable_ttl());
@@ -239,8 +240,8 @@ impl Simulation {
         }
     }
 
-    /// Checks `expires_after_crash` for a new holder: if its process died now, the keys would expire within the holder's
-    /// own ttl, even if the lock was handed over by a call with a longer ttl.
+    /// Checks `expires_after_crash` for a new holder: if its process died now, the keys would expire within the
+    /// holder's own ttl, even if the lock was handed over by a call with a longer ttl.
     pub(crate) fn check_expires_after_crash(&mut self, index: usize) {
         let call = &self.calls.list[index];
         let Some(hold) = &call.hold else { return };

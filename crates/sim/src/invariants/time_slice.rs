@@ -37,8 +37,8 @@ impl Simulation {
     fn start_time_slice(&mut self, process: usize, key_mask: u8, id: LockId) {
         let slices = &mut self.processes[process].time_slices;
 
-        // All permits of a semaphore share one time slice. Any grant that includes the key restarts it, even a grant for
-        // several keys.
+        // All permits of a semaphore share one time slice. Any grant that includes the key restarts it, even a grant
+        // for several keys.
         for (_, slice) in slices.iter_mut().filter(|(other_mask, _)| *other_mask & key_mask != 0) {
             slice.started_at = self.now;
             slice.released_at = self.now;
@@ -48,8 +48,8 @@ impl Simulation {
         self.check_overtaking(process, key_mask);
     }
 
-    /// Records a grant that its call did not accept. For a semaphore, that grant has still restarted the time slice that
-    /// all permits share.
+    /// Records a grant that its call did not accept. For a semaphore, that grant has still restarted the time slice
+    /// that all permits share.
     pub(crate) fn note_unused_grant(&mut self, call: usize) {
         let op = &self.calls.list[call].op;
         if op.mode.is_semaphore() {

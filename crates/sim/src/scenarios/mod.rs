@@ -102,7 +102,8 @@ fn partition(process: usize, node: usize, duration: Time) -> FaultKind {
     FaultKind::Partition { process, node, blocks_requests: true, blocks_replies: true, duration }
 }
 
-/// Returns a fault that closes a connection just before a call at `call_at`, so that the call's request misses the node.
+/// Returns a fault that closes a connection just before a call at `call_at`, so that the call's request misses the
+/// node.
 fn disconnect_before(call_at: Time, process: usize, node: usize) -> Fault {
     Fault::at(call_at - MS / 2, FaultKind::ResetConnection { process, node, delivers_in_flight: false, delay: 0 })
 }

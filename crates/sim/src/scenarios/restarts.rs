@@ -14,8 +14,8 @@ const CLOCK_SKEW_US: i64 = 990_000;
 
 /// Tries to make fencing tokens go backward.
 ///
-/// A holder whose clock is ahead acquires the lock on two servers, one of which then restarts and loses its fence. After
-/// the key has expired, a process whose clock is behind acquires it from the two servers that have no fence.
+/// A holder whose clock is ahead acquires the lock on two servers, one of which then restarts and loses its fence.
+/// After the key has expired, a process whose clock is behind acquires it from the two servers that have no fence.
 pub(super) fn lose_fence_with_skewed_clocks(
     rng: &mut Rng,
     plan: &mut Plan,
@@ -55,7 +55,8 @@ pub(super) fn lose_fence_with_skewed_clocks(
 }
 
 /// The only server repeatedly restarts without its data, or fails over to an empty replica. New processes start during
-/// the outage or just after it. Holders must repair their locks in the reclaim period, and nobody else may acquire them.
+/// the outage or just after it. Holders must repair their locks in the reclaim period, and nobody else may acquire
+/// them.
 pub(super) fn restart_only_server(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.config.restart_guard = RestartGuard::Reclaim;
     plan.config.node_count = 1;
