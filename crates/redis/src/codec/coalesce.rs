@@ -70,7 +70,8 @@ pub(super) fn replies_with_array(group: &[Request]) -> bool {
 
 /// Whether the script also gets the fence of each key.
 fn is_fenced(group: &[Request]) -> bool {
-    matches!(group, [first, ..] if first.tokens.is_some() || matches!(first.command, Command::Repair { .. } | Command::RaiseFence))
+    let Some(first) = group.first() else { return false };
+    first.tokens.is_some() || matches!(first.command, Command::Repair { .. } | Command::RaiseFence)
 }
 
 pub(super) fn key_count(group: &[Request]) -> usize {
