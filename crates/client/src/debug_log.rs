@@ -1,9 +1,9 @@
 //! The logger behind `NODE_DEBUG=quorlock`. It writes the lines of the core's debug log to stderr, in the format of
 //! Node's `util.debuglog`.
 //!
-//! Lines are written at once, by whichever thread steps the engine, so they also appear while the event loop is blocked.
-//! That thread holds the engine's mutex, and a write that blocks would stop all renewals. So if stderr is full or closed,
-//! the logger drops lines, and reports their number once it can write again.
+//! Lines are written at once, by whichever thread steps the engine, so they also appear while the event loop is
+//! blocked. That thread holds the engine's mutex, and a write that blocks would stop all renewals. So if stderr is full
+//! or closed, the logger drops lines, and reports their number once it can write again.
 
 use std::io::{Write, stderr};
 use std::process;
@@ -50,7 +50,7 @@ impl Log for StderrLogger {
             text.insert_str(0, &format_line(&format!("dropped {dropped_lines} lines, because stderr was full")));
         }
 
-        // Only the first line that finds stderr full waits for the reader. Unlike `eprintln!`, `write_all` cannot panic.
+        // Only the first line that finds stderr full waits for the reader. `eprintln!` would panic on an error.
         let is_written = is_stderr_writable(*dropped_lines == 0) && stderr().write_all(text.as_bytes()).is_ok();
         *dropped_lines = if is_written { 0 } else { *dropped_lines + 1 };
     }

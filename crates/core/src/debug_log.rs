@@ -5,8 +5,8 @@
 //! costs one relaxed atomic load, and its arguments are not evaluated. An argument must therefore never change any
 //! state or draw a random number, or the engine would behave differently with the log than without it.
 //!
-//! A line may contain keys, durations and the node errors that users also see in exceptions. It never contains the value
-//! of a key, because a key that is not a lock may hold the user's data.
+//! A line may contain keys, durations and the node errors that users also see in exceptions. It never contains the
+//! value of a key, because a key that is not a lock may hold the user's data.
 
 use core::fmt::{self, Display, Formatter};
 use core::time::Duration;
