@@ -56,7 +56,7 @@ impl IntentLock {
 
     pub(super) fn release(&mut self, context: &mut EngineContext) {
         if let Some(lock) = self.lock.take() {
-            context.pending_releases.push(OrphanedLock { lock, asked_by: None });
+            context.pending_releases.push(OrphanedLock { lock, origin_round: None });
         }
     }
 }

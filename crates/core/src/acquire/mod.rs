@@ -255,7 +255,7 @@ impl Acquisition {
 
     /// Servers that have just started grant no locks for a second. That time does not count against the call's deadlines.
     fn discount_startup(&mut self, context: &EngineContext) {
-        if let Some(startup) = &context.startup
+        if let Some(startup) = &context.reclaim_period
             && let Some(span) = self.deadlines.discount_startup(startup)
             && let Phase::AwaitingConnection { until } = &mut self.phase
         {
@@ -441,7 +441,7 @@ impl Acquisition {
         let extra = RequestMeta { shared: self.call.mode.is_shared(), tokens, was_notified, ..RequestMeta::default() };
         let key_ttl = self.key_ttl(context.engine);
         let lock = context.new_lock(self.keys.clone(), extra, key_ttl);
-        context.leave_marks();
+        context.send_grant_marks();
 
         self.round = Round::begin(&mut context.engine.redlock, lock, self.call.ttl);
         self.rounds += 1;
@@ -695,7 +695,7 @@ impl Acquisition {
     /// to release.
     pub(crate) fn drop_lock(&mut self, context: &mut EngineContext, call: SlotKey) {
         if let Some(lock) = self.round.abort() {
-            context.pending_releases.push(OrphanedLock { lock, asked_by: Some((call, self.rounds)) });
+            context.pending_releases.push(OrphanedLock { lock, origin_round: Some((call, self.rounds)) });
         }
     }
 
@@ -707,7 +707,7 @@ impl Acquisition {
         FailureReport {
             rounds: self.rounds,
             retry_after: retry_at.map(|at| at.saturating_duration_since(now)),
-            is_connecting: is_unavailable && context.is_first_contact_pending(),
+            is_connecting: is_unavailable && context.is_first_connect_pending(),
             is_unanswered: false,
             is_foreign: ballot.is_foreign(quorum, self.needs_all_nodes),
             votes: failure::report_votes(&ballot, now),

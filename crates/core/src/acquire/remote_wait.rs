@@ -218,7 +218,7 @@ impl RemoteWait {
         for (_, key) in keys.iter_arcs().enumerate().filter(|(index, _)| unused.contains(*index)) {
             if let Some(node) = context.engine.subscribed_queue_node(self.client, &key) {
                 let waiter = context.engine.waiter_id(node, self.client, context.call);
-                context.engine.skip_if_late(node, key, waiter, round.sent_at());
+                context.engine.watch_notified_waiter(node, key, waiter, round.sent_at());
             }
         }
     }
@@ -258,7 +258,7 @@ impl RemoteWait {
         self.is_queued &= kind == Some(NodeErrorKind::Connect);
 
         if kind == Some(NodeErrorKind::NoPerm) {
-            context.refuse_queues(node, self.client);
+            context.record_queue_refusal(node, self.client);
             return false;
         }
         true

@@ -42,7 +42,7 @@ pub(crate) enum SlotState {
     /// The client has reserved the slot, and has not made its call yet.
     Reserved,
     /// The call wants a lock, or JavaScript has not accepted its lock yet.
-    Attempt(Box<Acquisition>),
+    Acquiring(Box<Acquisition>),
     /// The call holds the lock in this slot.
     Holding(SlotKey),
     Connecting(ConnectCall),
@@ -159,13 +159,13 @@ impl Engine {
                 self.on_lock_reply(platform, node, sender, &answer);
             }
             RequestKind::GetHolder { round } => match answer.reply {
-                Reply::Holders(holders) => self.step_attempt(platform, sender, |attempt, context| {
+                Reply::Holders(holders) => self.step_acquisition(platform, sender, |attempt, context| {
                     attempt.on_holders(context, node, round, holders)
                 }),
                 // The read has failed, and its error replaces the node's vote in that round.
                 reply => self.on_late_vote(platform, node, sender, round, &reply),
             },
-            RequestKind::Enqueue { round } => self.step_attempt(platform, sender, |attempt, context| {
+            RequestKind::Enqueue { round } => self.step_acquisition(platform, sender, |attempt, context| {
                 attempt.on_enqueued(context, node, round, &answer.reply)
             }),
             RequestKind::NotifyNext => self.on_notify_reply(sender, &answer.reply),
@@ -192,14 +192,14 @@ impl Engine {
 
         match self.slots.get(lock) {
             Some(&SlotState::Voting(call)) => {
-                self.step_attempt(platform, call, |attempt, context| {
+                self.step_acquisition(platform, call, |attempt, context| {
                     attempt.answer(context, node, kind, &answer.reply)
                 });
             }
             Some(SlotState::Lease(_)) => {
                 self.step_lease(platform, lock, |lease, context| lease.answer(context, node, answer));
             }
-            Some(SlotState::Release(release)) => match release.asked_by {
+            Some(SlotState::Release(release)) => match release.origin_round {
                 Some((call, round)) if kind != RequestKind::Release => {
                     self.on_late_vote(platform, node, call, round, &answer.reply);
                 }
@@ -211,7 +211,7 @@ impl Engine {
 
     /// Tells an acquisition what a node has replied after the round had already failed.
     fn on_late_vote(&mut self, platform: &mut dyn Platform, node: usize, call: SlotKey, round: u32, reply: &Reply) {
-        if let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(call) {
+        if let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(call) {
             attempt.answer_late(&mut self.context.for_call(call, platform), node, round, reply);
         }
     }
@@ -228,13 +228,13 @@ impl Engine {
     }
 
     /// Lets an attempt react, and acts on the result.
-    pub(crate) fn step_attempt(
+    pub(crate) fn step_acquisition(
         &mut self,
         platform: &mut dyn Platform,
         call: SlotKey,
         react: impl FnOnce(&mut Acquisition, &mut CallContext<'_>) -> NextAction,
     ) {
-        if let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(call) {
+        if let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(call) {
             let step = react(attempt, &mut self.context.for_call(call, platform));
             self.apply_step(platform, call, step);
         }
@@ -262,11 +262,11 @@ impl Engine {
         let RequestId { slot, generation, kind } = answer.request_id;
         let is_vote = match self.slots.get(SlotKey { slot, generation }) {
             Some(SlotState::Voting(_)) => true,
-            Some(SlotState::Lease(lease)) => lease.hold.lock().is_asked_to_grant(node, kind),
+            Some(SlotState::Lease(lease)) => lease.quorum_lease.lock().is_asked_to_grant(node, kind),
             // A node far away may answer only once its votes are no longer needed.
             Some(SlotState::Release(release)) => {
                 kind == RequestKind::Lock { seq: ACQUIRE_SEQ }
-                    || release.asked_by.is_some() && kind != RequestKind::Release
+                    || release.origin_round.is_some() && kind != RequestKind::Release
             }
             _ => false,
         };
@@ -322,7 +322,7 @@ impl Engine {
 
     fn tick(&mut self, platform: &mut dyn Platform) {
         let is_idle =
-            || !self.slots.iter().any(|(_, entry)| matches!(entry, SlotState::Attempt(_) | SlotState::Lease(_)));
+            || !self.slots.iter().any(|(_, entry)| matches!(entry, SlotState::Acquiring(_) | SlotState::Lease(_)));
         self.context.membership.tick(self.context.now(), is_idle);
         self.context.sync_membership();
         if is_due(self.context.nodes().next_quarantine_end(), self.context.now()) {
@@ -332,7 +332,7 @@ impl Engine {
         while let Some(slot) = self.timers.pop_due(self.context.now()) {
             let slot_key = self.slots.key(slot);
             match self.slots.get_mut(slot_key) {
-                Some(SlotState::Attempt(_)) => self.step_attempt(platform, slot_key, Acquisition::tick),
+                Some(SlotState::Acquiring(_)) => self.step_acquisition(platform, slot_key, Acquisition::tick),
                 Some(SlotState::Lease(lease)) if lease.keep_expired(self.context.now()) => {
                     lease.report_kept(&mut self.context);
                     self.drop_lease(slot_key);
@@ -393,7 +393,7 @@ impl Engine {
         if let Some(lease) = self.take_lease(lock) {
             self.context
                 .pending_releases
-                .push(OrphanedLock { lock: lease.hold.into_lock(&self.context.redlock), asked_by: None });
+                .push(OrphanedLock { lock: lease.quorum_lease.into_lock(&self.context.redlock), origin_round: None });
         }
     }
 }
@@ -422,13 +422,13 @@ impl Engine {
             log_call!(slot_key, &attempt.call.keys, QueuedLocally);
             NextAction::Wait(attempt.timer())
         };
-        self.slots.insert(slot_key, SlotState::Attempt(attempt));
+        self.slots.insert(slot_key, SlotState::Acquiring(attempt));
         self.apply_step(platform, slot_key, step);
     }
 
     /// Acts on the result of an attempt's step.
     fn apply_step(&mut self, platform: &mut dyn Platform, call: SlotKey, step: NextAction) {
-        let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(call) else { return };
+        let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(call) else { return };
         match step {
             NextAction::Wait(at) => {
                 self.timers.set(call.slot, at);
@@ -442,8 +442,8 @@ impl Engine {
                 let (round, wait_end) = (attempt.rounds + 1, attempt.admission_deadline(self.context.now()));
                 self.timers.set(call.slot, attempt.timer());
                 if self.admit(call, round, wait_end) {
-                    self.step_attempt(platform, call, Acquisition::begin_round);
-                } else if let Some(SlotState::Attempt(attempt)) = self.slots.get(call) {
+                    self.step_acquisition(platform, call, Acquisition::begin_round);
+                } else if let Some(SlotState::Acquiring(attempt)) = self.slots.get(call) {
                     log_call!(call, &attempt.call.keys, AwaitsAdmission);
                 }
             }
@@ -472,7 +472,7 @@ impl Engine {
 
                 let failure = attempt.failure(&self.context);
                 let failure = FailureReport { is_unanswered: self.is_unanswered(call), ..failure };
-                let Some(attempt) = self.end_attempt(call, SlotState::Failed(Box::new(failure))) else { return };
+                let Some(attempt) = self.end_acquisition(call, SlotState::Failed(Box::new(failure))) else { return };
                 let client = self.context.client(call);
                 client.counters.timed_out += 1;
                 client.counters.contended += u64::from(attempt.contended);
@@ -480,17 +480,17 @@ impl Engine {
                 self.dequeue_local(call, &attempt);
             }
             NextAction::TimedOut => {
-                let Some(SlotState::Attempt(attempt)) = self.slots.get(call) else { return };
+                let Some(SlotState::Acquiring(attempt)) = self.slots.get(call) else { return };
                 let known = self.last_known_tally(call, attempt);
-                self.step_attempt(platform, call, |attempt, context| attempt.end_with(context.engine, known));
+                self.step_acquisition(platform, call, |attempt, context| attempt.end_with(context.engine, known));
             }
         }
     }
 
     /// The call does not wait for a lock any more.
-    fn end_attempt(&mut self, call: SlotKey, end: SlotState) -> Option<Box<Acquisition>> {
-        let entry = self.slots.get_mut(call).filter(|entry| matches!(entry, SlotState::Attempt(_)))?;
-        let SlotState::Attempt(mut attempt) = core::mem::replace(entry, end) else { return None };
+    fn end_acquisition(&mut self, call: SlotKey, end: SlotState) -> Option<Box<Acquisition>> {
+        let entry = self.slots.get_mut(call).filter(|entry| matches!(entry, SlotState::Acquiring(_)))?;
+        let SlotState::Acquiring(mut attempt) = core::mem::replace(entry, end) else { return None };
         attempt.release_intent(&mut self.context);
         attempt.dequeue_remote(&mut self.context, call);
         self.context.client(call).waiting -= usize::from(attempt.granted_lock().is_none());
@@ -506,7 +506,7 @@ impl Engine {
     }
 
     fn cancel(&mut self, platform: &mut dyn Platform, call: SlotKey) {
-        if let Some(mut attempt) = self.end_attempt(call, SlotState::Finished) {
+        if let Some(mut attempt) = self.end_acquisition(call, SlotState::Finished) {
             log_call!(call, &attempt.call.keys, Cancelled);
             attempt.drop_lock(&mut self.context, call);
             let counters = &mut self.context.client(call).counters;

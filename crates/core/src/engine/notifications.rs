@@ -33,18 +33,18 @@ impl Engine {
     /// The calls enter their queues again where they can, and poll otherwise.
     fn resume_waiting(&mut self, platform: &mut dyn Platform, queued: Vec<SlotKey>) {
         for call in queued {
-            self.step_attempt(platform, call, Acquisition::await_notification);
+            self.step_acquisition(platform, call, Acquisition::await_notification);
         }
     }
 
     /// Takes the calls with certain key prefixes out of their queues, and returns them.
     fn leave_all_queues(&mut self, has_prefix: impl Fn(&str) -> bool) -> Vec<SlotKey> {
         let queued = self.scan_slots(|entry| match entry {
-            SlotState::Attempt(attempt) => attempt.is_queued() && has_prefix(self.context.key_prefix(attempt.client)),
+            SlotState::Acquiring(attempt) => attempt.is_queued() && has_prefix(self.context.key_prefix(attempt.client)),
             _ => false,
         });
         for call in &queued {
-            if let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(*call) {
+            if let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(*call) {
                 attempt.dequeue_remote(&mut self.context, *call);
             }
         }
@@ -54,13 +54,13 @@ impl Engine {
     /// It is the turn of a call. If it cannot use this place, or does not wait any more, the next one is called.
     pub(super) fn on_notified(&mut self, platform: &mut dyn Platform, node: usize, waiter: WaiterId, key: Arc<str>) {
         let call = SlotKey { slot: waiter.slot(), generation: waiter.generation() };
-        if let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(call)
+        if let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(call)
             && let Some(step) = attempt.on_notified(&mut self.context.for_call(call, platform), &key)
         {
             return self.apply_step(platform, call, step);
         }
         self.context.pending_notifies.push(NotifyTask::first(self.context.now(), node, Keys::One(key), Some(waiter)));
         // The call may still wait, for another place.
-        self.step_attempt(platform, call, Acquisition::delay_enqueue);
+        self.step_acquisition(platform, call, Acquisition::delay_enqueue);
     }
 }

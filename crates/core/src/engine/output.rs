@@ -53,7 +53,7 @@ impl Engine {
     }
 
     /// Takes a client that has got news since it was last taken.
-    pub fn next_notified(&mut self) -> Option<ClientId> {
+    pub fn next_client_to_wake(&mut self) -> Option<ClientId> {
         let client = self.context.notified.pop()?;
         self.context.clients[usize::from(client)].is_announced = false;
         Some(client)
@@ -83,7 +83,7 @@ impl Engine {
     pub fn accept(&mut self, now: Instant, platform: &mut dyn Platform, notice: ClientEvent) -> Option<Grant> {
         self.context.redlock.now = now.max(self.context.now());
         let call = SlotKey { slot: notice.slot, generation: notice.generation };
-        let Some(SlotState::Attempt(attempt)) = self.slots.get(call) else { return None };
+        let Some(SlotState::Acquiring(attempt)) = self.slots.get(call) else { return None };
         let (lock, contended) = (attempt.granted_lock()?, attempt.contended);
         let Some(SlotState::Lease(lease)) = self.slots.get_mut(lock) else { return None };
         if lease.is_valid(self.context.now()) {
@@ -91,19 +91,19 @@ impl Engine {
             self.context.client(call).counters.contended += u64::from(contended);
             let grant = Grant {
                 rounds: lease.rounds,
-                ttl_ms: millis(lease.hold.ttl()),
-                id: lease.hold.lock().id(),
-                token: lease.hold.lock().extra.tokens.map_or(0, |tokens| tokens.first),
+                ttl_ms: millis(lease.quorum_lease.ttl()),
+                id: lease.quorum_lease.lock().id(),
+                token: lease.quorum_lease.lock().extra.tokens.map_or(0, |tokens| tokens.first),
                 permit: lease.queues.permit,
             };
             self.slots.insert(call, SlotState::Holding(lock));
             return Some(grant);
         }
-        let votes = lease.hold.lock().ballot.clone();
+        let votes = lease.quorum_lease.lock().ballot.clone();
         self.drop_lease(lock);
         self.context.client(call).waiting += 1;
         self.requeue_front(call);
-        self.step_attempt(platform, call, |attempt, context| attempt.on_grant_expired(context, votes));
+        self.step_acquisition(platform, call, |attempt, context| attempt.on_grant_expired(context, votes));
         self.run_pending(platform);
         None
     }

@@ -16,7 +16,7 @@ impl Engine {
     pub(super) fn resume_suspended(&mut self, platform: &mut dyn Platform, mut calls: Vec<SlotKey>) {
         let now = self.context.now();
         calls.retain(|call| {
-            let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(*call) else { return false };
+            let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(*call) else { return false };
             let was_suspended = attempt.resume(now);
             if was_suspended {
                 self.timers.set(call.slot, attempt.timer());
@@ -46,7 +46,7 @@ impl Engine {
     }
 
     fn start_or_enqueue(&mut self, platform: &mut dyn Platform, slot_key: SlotKey) {
-        let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(slot_key) else { return };
+        let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(slot_key) else { return };
         if !self.context.local_queues.may_ask(slot_key, &attempt.queues) {
             return;
         }
@@ -54,7 +54,7 @@ impl Engine {
             self.start_waiter(platform, slot_key);
         } else {
             // Until now, the nodes called the call that was first in line. This one must enter the queue itself.
-            self.step_attempt(platform, slot_key, Acquisition::await_notification);
+            self.step_acquisition(platform, slot_key, Acquisition::await_notification);
         }
     }
 
@@ -86,16 +86,16 @@ impl Engine {
 
     /// There is room for this call to ask the nodes, if it still wants that.
     fn begin_round(&mut self, platform: &mut dyn Platform, call: SlotKey) {
-        let Some(SlotState::Attempt(attempt)) = self.slots.get(call) else { return };
+        let Some(SlotState::Acquiring(attempt)) = self.slots.get(call) else { return };
         if attempt.is_ready() {
             self.context.admission.begin((call, attempt.rounds + 1));
-            self.step_attempt(platform, call, Acquisition::begin_round);
+            self.step_acquisition(platform, call, Acquisition::begin_round);
         }
     }
 
     /// Lets a waiting call ask the nodes, if it still may.
     fn start_waiter(&mut self, platform: &mut dyn Platform, call: SlotKey) {
-        let Some(SlotState::Attempt(attempt)) = self.slots.get_mut(call) else { return };
+        let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(call) else { return };
         let may_ask = !attempt.is_blocking() || self.context.local_queues.may_ask(call, &attempt.queues);
         if !attempt.is_parked() || !may_ask {
             return;
@@ -106,7 +106,7 @@ impl Engine {
 
     /// A call has lost its lock before JavaScript accepted it. It waits again, before all others.
     pub(super) fn requeue_front(&mut self, call: SlotKey) {
-        let Some(SlotState::Attempt(attempt)) = self.slots.get(call) else { return };
+        let Some(SlotState::Acquiring(attempt)) = self.slots.get(call) else { return };
         if attempt.is_blocking() {
             self.context.local_queues.push_front(call, &attempt.queues);
         } else {
@@ -117,5 +117,5 @@ impl Engine {
 
 /// Whether the round is under way, or JavaScript has not accepted its lock yet.
 fn is_busy(slots: &Slab<SlotState>, (call, round): RoundId) -> bool {
-    matches!(slots.get(call), Some(SlotState::Attempt(attempt)) if attempt.is_busy(round))
+    matches!(slots.get(call), Some(SlotState::Acquiring(attempt)) if attempt.is_busy(round))
 }

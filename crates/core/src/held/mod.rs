@@ -33,7 +33,7 @@ pub(crate) fn millis(span: Duration) -> u32 {
 /// After `granted`, the client has to `accept` it. `answer` and `tick` renew it, until it is lost, or `into_release` ends it.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct LocalLease {
-    pub(crate) hold: QuorumLease,
+    pub(crate) quorum_lease: QuorumLease,
     /// The call that has the lock.
     pub(crate) holder: SlotKey,
     /// JavaScript has accepted the grant of this holder.
@@ -57,7 +57,7 @@ impl LocalLease {
             hold.set_keep_until(Some(context.now() + hold.ttl()));
         }
         let mut lease = Self {
-            hold,
+            quorum_lease: hold,
             holder: context.call,
             is_accepted: false,
             accept_by: (context.now() + attempt.time_to_accept(), attempt.time_to_accept()),
@@ -68,32 +68,32 @@ impl LocalLease {
             rounds: attempt.rounds,
             renewal: Renewal::new(&attempt.call, context.engine),
         };
-        lease.renewal.schedule(lease.hold.deadline(), context);
+        lease.renewal.schedule(lease.quorum_lease.deadline(), context);
         lease
     }
 
     pub(crate) fn is_valid(&self, now: Instant) -> bool {
-        self.hold.is_valid(now)
+        self.quorum_lease.is_valid(now)
     }
 
     pub(crate) fn is_lost(&self) -> bool {
-        self.hold.lost().is_some()
+        self.quorum_lease.lost().is_some()
     }
 
     /// Whether the lock is still held, and has to stay taken because its ttl has not passed yet since the grant.
     pub(crate) fn must_be_kept(&self, now: Instant) -> bool {
-        self.is_valid(now) && self.hold.lock().keep_until.is_some_and(|until| now < until)
+        self.is_valid(now) && self.quorum_lease.lock().keep_until.is_some_and(|until| now < until)
     }
 
     /// The holder is done. The lock is not renewed any more, and no other call gets it before its ttl has passed.
     pub(crate) fn keep_until_ttl(&mut self, context: &mut CallContext<'_>) {
         self.is_kept = true;
-        self.hold.leave_taken(&context.engine.redlock);
+        self.quorum_lease.leave_taken(&context.engine.redlock);
         self.ask(context.engine);
         let client = context.client();
         client.held -= 1;
         client.counters.released += 1;
-        if self.hold.has_manual_extension() {
+        if self.quorum_lease.has_manual_extension() {
             context.notify(ClientEventKind::ExtendFailed);
         }
 
@@ -106,7 +106,7 @@ impl LocalLease {
     pub(crate) fn report_kept(&mut self, context: &mut EngineContext) {
         let Some(deadline) = self.report_kept_by else { return };
         let is_waiting = context.now() < deadline && !self.keep_expired(context.now());
-        if !is_waiting || !self.hold.lock().is_shortening(&context.redlock) {
+        if !is_waiting || !self.quorum_lease.lock().is_shortening(&context.redlock) {
             self.report_kept_by = None;
             log_call!(self.holder, &self.call_keys, Released(ReleaseResult::Kept));
             context.emit(self.holder, ClientEventKind::Released(ReleaseResult::Kept));
@@ -114,7 +114,7 @@ impl LocalLease {
     }
 
     pub(crate) fn remaining(&self, now: Instant) -> Duration {
-        if self.is_valid(now) { self.hold.deadline().saturating_duration_since(now) } else { Duration::ZERO }
+        if self.is_valid(now) { self.quorum_lease.deadline().saturating_duration_since(now) } else { Duration::ZERO }
     }
 
     /// JavaScript accepts the grant, which is still valid.
@@ -123,15 +123,15 @@ impl LocalLease {
         client.held += 1;
         client.counters.acquired += 1;
         self.is_accepted = true;
-        if self.hold.lock().keep_until.is_some() {
-            self.hold.set_keep_until(Some(context.now() + self.hold.ttl()));
+        if self.quorum_lease.lock().keep_until.is_some() {
+            self.quorum_lease.set_keep_until(Some(context.now() + self.quorum_lease.ttl()));
         }
     }
 
     /// A node has answered.
     pub(crate) fn answer(&mut self, context: &mut CallContext<'_>, node: usize, answer: &ReplyEnvelope) {
         let was_lost = self.is_lost();
-        let Some(heard) = self.hold.answer(&mut context.engine.redlock, node, answer) else { return };
+        let Some(heard) = self.quorum_lease.answer(&mut context.engine.redlock, node, answer) else { return };
         if !self.is_kept {
             if heard.has_refused
                 && heard.pause >= CONFLICT_BACKOFF
@@ -139,7 +139,7 @@ impl LocalLease {
                 && !self.is_lost()
             {
                 // The node may be the only one that a process with another list uses, too. That process has the lock.
-                self.hold.mark_lost(LossReason::QuorumLost);
+                self.quorum_lease.mark_lost(LossReason::QuorumLost);
             }
             self.check_extension(context);
             self.note_loss(context, was_lost);
@@ -149,13 +149,13 @@ impl LocalLease {
     }
 
     pub(crate) fn on_node_ready(&mut self, context: &mut EngineContext, node: usize, comeback: Comeback) {
-        self.hold.on_node_ready(&context.redlock, node, comeback);
+        self.quorum_lease.on_node_ready(&context.redlock, node, comeback);
         self.ask(context);
     }
 
     /// Sends each node that is due its next request.
     pub(crate) fn ask(&mut self, context: &mut EngineContext) {
-        self.hold.ask(&mut context.redlock);
+        self.quorum_lease.ask(&mut context.redlock);
     }
 
     pub(crate) fn tick(&mut self, context: &mut CallContext<'_>) {
@@ -173,11 +173,11 @@ impl LocalLease {
             return accept_by;
         }
         let next = if self.is_kept {
-            self.hold.lock().keep_until
+            self.quorum_lease.lock().keep_until
         } else {
-            earliest([Some(self.hold.deadline()), self.renewal.next])
+            earliest([Some(self.quorum_lease.deadline()), self.renewal.next])
         };
-        earliest([next, self.hold.lock().timer(), accept_by, self.report_kept_by])
+        earliest([next, self.quorum_lease.lock().timer(), accept_by, self.report_kept_by])
     }
 
     /// Whether JavaScript has not accepted the grant in time, and has given no sign of life either.
@@ -192,13 +192,13 @@ impl LocalLease {
 
     /// Whether the ttl of a kept lock is over.
     pub(crate) fn keep_expired(&self, now: Instant) -> bool {
-        self.is_kept && is_due(self.hold.lock().keep_until, now)
+        self.is_kept && is_due(self.quorum_lease.lock().keep_until, now)
     }
 
     /// Ends the lease if its deadline has passed.
     pub(crate) fn expire(&mut self, context: &mut CallContext<'_>) {
-        if !self.is_lost() && context.now() >= self.hold.deadline() {
-            self.hold.mark_lost(self.renewal.stopped().unwrap_or(LossReason::Expired));
+        if !self.is_lost() && context.now() >= self.quorum_lease.deadline() {
+            self.quorum_lease.mark_lost(self.renewal.stopped().unwrap_or(LossReason::Expired));
             self.note_loss(context, false);
         }
     }
@@ -206,11 +206,11 @@ impl LocalLease {
     /// Tells the holder if it has lost the lock.
     fn note_loss(&mut self, context: &mut CallContext<'_>, was_lost: bool) {
         // If JavaScript does not know yet that the lock was granted, it reads the grant later. That is a failed round.
-        let Some(reason) = self.hold.lost().filter(|_| !was_lost && self.is_accepted) else { return };
+        let Some(reason) = self.quorum_lease.lost().filter(|_| !was_lost && self.is_accepted) else { return };
         let client = context.client();
         client.held -= 1;
         client.counters.lost += 1;
-        if self.hold.has_manual_extension() {
+        if self.quorum_lease.has_manual_extension() {
             context.notify(ClientEventKind::ExtendFailed);
         }
         log_call!(self.holder, &self.call_keys, Lost(reason));
@@ -222,11 +222,11 @@ impl LocalLease {
         let is_valid = self.is_valid(context.now());
         if !self.is_lost() {
             context.client().held -= 1;
-            if self.hold.has_manual_extension() {
+            if self.quorum_lease.has_manual_extension() {
                 context.notify(ClientEventKind::ExtendFailed);
             }
         }
-        let lock = self.hold.into_lock(&context.engine.redlock);
+        let lock = self.quorum_lease.into_lock(&context.engine.redlock);
         let lacking = lock.promises.iter().enumerate().filter(|(_, promise)| promise.lacks());
         lacking.for_each(|(node, _)| raise_fence(context.engine, &lock, node, false));
         // Acquire and extend wait only for a share of the ttl, since later votes are worth little. A release is always
@@ -240,7 +240,7 @@ impl LocalLease {
             unmarked: NodeMask::default(),
             until,
         };
-        Release { lock, waiter: Some(waiter), asked_by: None }
+        Release { lock, waiter: Some(waiter), origin_round: None }
     }
 }
 
@@ -256,7 +256,7 @@ impl LocalLease {
     /// asks the nodes.
     pub(crate) fn can_hand_over_to(&self, next: &AcquireParams, context: &EngineContext) -> bool {
         let share = if next.renew { next.ttl / 2 } else { next.ttl / 10 * 9 };
-        let lock = self.hold.lock();
+        let lock = self.quorum_lease.lock();
         let is_long = !next.keep_until_ttl && lock.quorum_valid_until.saturating_duration_since(context.now()) >= share;
         let has_token = lock.extra.tokens.is_none_or(|tokens| tokens.first < tokens.last);
         is_long && lock.max_expiry <= context.now() + next.ttl && has_token
@@ -265,20 +265,20 @@ impl LocalLease {
     /// Gives the lease to the next waiting call.
     pub(crate) fn hand_over(&mut self, context: &mut CallContext<'_>, next: &mut Acquisition) {
         let call = context.call;
-        next.on_granted(context.engine, call, self.hold.lock().slot);
+        next.on_granted(context.engine, call, self.quorum_lease.lock().slot);
         next.queues.permit = self.queues.permit;
-        next.keys = self.hold.lock().keys.clone();
+        next.keys = self.quorum_lease.lock().keys.clone();
         self.queues.mode = next.queues.mode;
         (self.holder, self.is_accepted) = (context.call, false);
         self.accept_by = (context.now() + next.time_to_accept(), next.time_to_accept());
         self.rounds = next.rounds.max(1);
-        self.hold.hand_over(&context.engine.redlock, next.call.ttl);
+        self.quorum_lease.hand_over(&context.engine.redlock, next.call.ttl);
         self.renewal = Renewal::new(&next.call, context.engine);
-        self.hold.set_keep_until(None);
-        if let Some(tokens) = &mut self.hold.extra().tokens {
+        self.quorum_lease.set_keep_until(None);
+        if let Some(tokens) = &mut self.quorum_lease.extra().tokens {
             tokens.first += 1;
         }
-        self.renewal.schedule(self.hold.deadline(), context);
+        self.renewal.schedule(self.quorum_lease.deadline(), context);
         context.notify(ClientEventKind::Granted);
     }
 }

@@ -32,16 +32,16 @@ pub(crate) struct Release {
     pub(crate) lock: ReplicatedLock,
     pub(crate) waiter: Option<ReleaseCall>,
     /// The call that asked for the lock in a round that failed, and which round that was.
-    pub(crate) asked_by: Option<(SlotKey, u32)>,
+    pub(crate) origin_round: Option<(SlotKey, u32)>,
 }
 
 impl Release {
-    pub(crate) fn new(OrphanedLock { lock, asked_by }: OrphanedLock) -> Self {
-        Self { lock, waiter: None, asked_by }
+    pub(crate) fn new(OrphanedLock { lock, origin_round }: OrphanedLock) -> Self {
+        Self { lock, waiter: None, origin_round }
     }
 
     pub(crate) fn start(&mut self, context: &mut EngineContext) {
-        if self.asked_by.is_none() {
+        if self.origin_round.is_none() {
             self.lock.extra.notify_nodes = context.notify_nodes(&self.lock.keys);
         }
         if self.waiter.is_some() {

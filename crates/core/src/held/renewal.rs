@@ -47,10 +47,10 @@ impl Renewal {
 impl LocalLease {
     /// The user asks for an extension. A second one fails while the first is open.
     pub(crate) fn extend(&mut self, context: &mut CallContext<'_>, ttl: Duration) {
-        if !self.is_valid(context.now()) || self.hold.has_manual_extension() {
+        if !self.is_valid(context.now()) || self.quorum_lease.has_manual_extension() {
             return context.notify(ClientEventKind::ExtendFailed);
         }
-        self.hold.extend(&context.engine.redlock, ttl, true);
+        self.quorum_lease.extend(&context.engine.redlock, ttl, true);
         self.ask(context.engine);
     }
 
@@ -60,7 +60,7 @@ impl LocalLease {
             return;
         }
         self.renewal.next = None;
-        if self.hold.deadline() >= self.renewal.hold_until {
+        if self.quorum_lease.deadline() >= self.renewal.hold_until {
             self.renewal.stopped = Some(LossReason::MaxHold);
         } else if is_stalled(context) {
             self.renewal.stopped = Some(LossReason::Stalled);
@@ -68,32 +68,34 @@ impl LocalLease {
             // The last renewal is just long enough for the lock to be valid until `max_hold`. Its drift is that of a ttl which is
             // somewhat longer than the time left, but less than twice as long.
             let left = self.renewal.hold_until.saturating_duration_since(context.now());
-            self.extend_by(context, self.hold.ttl().min(left + context.config().drift(left * 2)));
+            self.extend_by(context, self.quorum_lease.ttl().min(left + context.config().drift(left * 2)));
         }
     }
 
     /// Begins an extension by the whole ttl, if none is under way.
     pub(crate) fn extend_now(&mut self, context: &mut CallContext<'_>) {
-        self.extend_by(context, self.hold.ttl());
+        self.extend_by(context, self.quorum_lease.ttl());
     }
 
     fn extend_by(&mut self, context: &mut CallContext<'_>, ttl: Duration) {
-        if !self.hold.is_extending() {
-            self.hold.extend(&context.engine.redlock, ttl, false);
+        if !self.quorum_lease.is_extending() {
+            self.quorum_lease.extend(&context.engine.redlock, ttl, false);
             self.ask(context.engine);
         }
     }
 
     /// Ends an extension that a quorum has confirmed.
     pub(super) fn check_extension(&mut self, context: &mut CallContext<'_>) {
-        let Some(Extended { asked_for, is_late }) = self.hold.check_extension(&context.engine.redlock) else { return };
+        let Some(Extended { asked_for, is_late }) = self.quorum_lease.check_extension(&context.engine.redlock) else {
+            return;
+        };
         let counters = &mut context.client().counters;
         counters.extended += 1;
         counters.renewed_late += u64::from(is_late);
         if asked_for {
-            context.notify(ClientEventKind::Extended { ttl_ms: millis(self.hold.ttl()) });
+            context.notify(ClientEventKind::Extended { ttl_ms: millis(self.quorum_lease.ttl()) });
         }
-        self.renewal.schedule(self.hold.deadline(), context);
+        self.renewal.schedule(self.quorum_lease.deadline(), context);
     }
 }
 

@@ -118,7 +118,7 @@ fn a_node_that_was_down_votes_only_once_it_is_connected() {
     let mut script = Fixture::new(3);
     let mut is_down = |step: fn(&mut Fixture)| {
         step(&mut script);
-        script.core.fault(script.now, 0).is_some()
+        script.core.node_error(script.now, 0).is_some()
     };
     assert!(is_down(|script| script.down(0)));
     assert!(is_down(|script| cut(script, 0, &[])));
@@ -164,10 +164,10 @@ fn only_the_client_with_news_is_named_however_many_are_idle() {
         script.core.add_client(script.now, "").unwrap();
     }
     assert_eq!(script.core.add_client(script.now, ""), None);
-    while script.core.next_notified().is_some() {}
+    while script.core.next_client_to_wake().is_some() {}
 
     script.grant(once("k"));
-    assert_eq!([script.core.next_notified(), script.core.next_notified()], [Some(0), None]);
+    assert_eq!([script.core.next_client_to_wake(), script.core.next_client_to_wake()], [Some(0), None]);
 
     script.core.remove_client(7);
     assert_eq!(script.core.add_client(script.now, ""), Some(7));
