@@ -19,7 +19,7 @@ use crate::pending_replies::PendingReplies;
 #[derive(Debug)]
 pub struct Refusal {
     pub key_prefix: Arc<str>,
-    pub fault: NodeError,
+    pub error: NodeError,
 }
 
 pub(super) struct Subscriptions {
@@ -79,7 +79,7 @@ impl Subscriptions {
             });
 
             match fault {
-                Some(fault) if fault.is_permanent() => refusals.push(Refusal { key_prefix, fault }),
+                Some(fault) if fault.is_permanent() => refusals.push(Refusal { key_prefix, error: fault }),
                 Some(_) => _ = self.to_retry.insert(key_prefix),
                 None => {}
             }

@@ -169,7 +169,7 @@ impl Pair {
         let mut found = Vec::new();
         while found.len() < expected.len() {
             self.real.pump(&|| Instant::ZERO, &mut |_| (), &mut Vec::new());
-            let calls = self.real.take_inbox().calls;
+            let calls = self.real.take_inbox().notifications;
             if calls.is_empty() && timeout(PATIENCE, self.real.woken()).await.is_err() {
                 return Err(format!("calls {found:?}, and simulated {expected:?}"));
             }
