@@ -76,7 +76,7 @@ pub(crate) fn write_step(call: SlotKey, keys: &Keys, step: Step<'_>) {
 }
 
 pub(crate) fn log_node(change: &NodeChange) {
-    match &change.fault {
+    match &change.error {
         None => log::debug!("node {} is up", change.node),
         Some(error) => log::debug!("node {} is not counted: {} {}", change.node, error.code.name(), error.message),
     }

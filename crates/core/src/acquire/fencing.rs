@@ -42,8 +42,8 @@ impl TokenNegotiation {
 
     /// Decides what to do about a proposal that fewer than `recorders` nodes have recorded.
     pub(super) fn decide(&mut self, round: &Round, recorders: usize) -> TokenDecision {
-        let Some(proposed) = round.lock().and_then(|lock| lock.extra.tokens) else { return TokenDecision::Wait };
-        let tally = round.ballot();
+        let Some(proposed) = round.lock().and_then(|lock| lock.meta.tokens) else { return TokenDecision::Wait };
+        let tally = round.tally();
 
         // A node that has recorded the tokens has raised its fence to them, and its clock is close to them.
         for node in tally.nodes_with_tokens().iter() {

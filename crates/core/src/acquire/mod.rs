@@ -179,7 +179,7 @@ impl Acquisition {
     /// A round that began later says nothing: the call may have waited for a holder until then.
     pub(crate) fn waits_for_unanswered(&self, first: &Acquisition, now: Instant) -> bool {
         let is_silent =
-            matches!(first.phase, Phase::Voting) && !first.round.ballot().votes().iter().any(|vote| vote.replied);
+            matches!(first.phase, Phase::Voting) && !first.round.tally().votes().iter().any(|vote| vote.replied);
         let is_old = now.saturating_duration_since(first.round.sent_at())
             > now.saturating_duration_since(self.deadlines.began()) * 9 / 10;
         self.is_parked() && self.is_blocking() && is_silent && is_old
@@ -332,7 +332,12 @@ impl Acquisition {
             ballot.record(node, granted, refused, fault.clone());
             if !refused.is_empty() && !is_asked {
                 let call = context.call;
-                context.engine.redlock.probe(node, call, RequestKind::GetHolder { round: self.rounds }, &self.keys);
+                context.engine.redlock.send_get_holder(
+                    node,
+                    call,
+                    RequestKind::GetHolder { round: self.rounds },
+                    &self.keys,
+                );
             }
         }
     }
@@ -462,8 +467,8 @@ impl Acquisition {
         self.needs_all_nodes |= context.engine.membership.has_conflict();
         if self.needs_all_nodes {
             // Each node may be the only one that processes with another list use too.
-            count = self.round.ballot().unanimous_result(count, |node| context.nodes().fault(node).is_some());
-            recorders = self.round.ballot().fewest_yes();
+            count = self.round.tally().unanimous_result(count, |node| context.nodes().error(node).is_some());
+            recorders = self.round.tally().min_grant_count();
         }
         if count != VoteResult::Pending {
             let (now, timeout) = (context.now(), context.config().node_timeout);
@@ -472,7 +477,7 @@ impl Acquisition {
         match count {
             VoteResult::Pending => NextAction::Wait(self.timer()),
             VoteResult::Rejected => self.fail_round(context),
-            VoteResult::Granted if context.config().fencing && !self.round.ballot().is_recorded(recorders) => {
+            VoteResult::Granted if context.config().fencing && !self.round.tally().has_recorded_tokens(recorders) => {
                 self.negotiate_tokens(context, recorders)
             }
             VoteResult::Granted => match self.round.take_lease(&mut context.engine.redlock) {
@@ -503,11 +508,11 @@ impl Acquisition {
     /// Releases all that the round was granted. Then the call sleeps, or ends.
     fn fail_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let call = context.call;
-        let votes = || failure::report_votes(self.round.ballot(), context.now());
+        let votes = || failure::report_votes(self.round.tally(), context.now());
         log_call!(call, &self.call.keys, RoundFailed { round: self.rounds, votes: &votes() });
 
         self.drop_lock(context.engine, call);
-        let refused = self.round.ballot().votes().iter().any(|vote| !vote.refused.is_empty());
+        let refused = self.round.tally().votes().iter().any(|vote| !vote.refused.is_empty());
         self.contended |= refused;
         self.remote.yield_unused_keys(context, &self.keys, &self.round);
         if self.call.mode.is_semaphore() {
@@ -531,7 +536,7 @@ impl Acquisition {
 
         self.read_holders(context);
 
-        let mut ballot = self.round.ballot().clone();
+        let mut ballot = self.round.tally().clone();
         if ballot.failure_kind(context.quorum()) == AcquireFailure::Unavailable {
             let before = self.last_failed.as_ref().and_then(|before| before.unavailable_since);
             ballot.unavailable_since = before.or(Some(self.note_outage(context.engine)));
@@ -569,11 +574,16 @@ impl Acquisition {
         self.permits.on_round_failed(should_scan);
 
         let keys = if should_scan { context.engine.local_queues.permit_keys(&self.queues) } else { self.keys.clone() };
-        for (node, vote) in self.round.ballot().votes().iter().enumerate() {
+        for (node, vote) in self.round.tally().votes().iter().enumerate() {
             // A node that granted one permit, or has not replied yet, still knows which other permits are free.
             let should_read = if should_scan { vote.error.is_none() } else { !vote.refused.is_empty() };
             if should_read {
-                context.engine.redlock.probe(node, context.call, RequestKind::GetHolder { round: self.rounds }, &keys);
+                context.engine.redlock.send_get_holder(
+                    node,
+                    context.call,
+                    RequestKind::GetHolder { round: self.rounds },
+                    &keys,
+                );
             }
         }
     }
@@ -709,7 +719,7 @@ impl Acquisition {
             retry_after: retry_at.map(|at| at.saturating_duration_since(now)),
             is_connecting: is_unavailable && context.is_first_connect_pending(),
             is_unanswered: false,
-            is_foreign: ballot.is_foreign(quorum, self.needs_all_nodes),
+            is_foreign: ballot.is_blocked_by_non_lock(quorum, self.needs_all_nodes),
             votes: failure::report_votes(&ballot, now),
         }
     }

@@ -124,7 +124,7 @@ impl RemoteWait {
         round_number: u32,
     ) -> bool {
         let mut queues = self.list_queues(context.engine, params, handle);
-        let refused = round.ballot().votes().iter().fold(KeyMask::NONE, |refused, vote| refused | vote.refused);
+        let refused = round.tally().votes().iter().fold(KeyMask::NONE, |refused, vote| refused | vote.refused);
         if queues.len() > 1 && !refused.is_empty() {
             let mut indexes = 0..;
             queues.retain(|_| indexes.next().is_some_and(|index| refused.contains(index)));
@@ -165,7 +165,7 @@ impl RemoteWait {
     ) {
         // Partial grants to this call may have blocked the notified waiter, which then needs another notification.
         let may_have_grants =
-            round.lock().is_some() || round.ballot().votes().iter().any(|vote| !vote.granted.is_empty());
+            round.lock().is_some() || round.tally().votes().iter().any(|vote| !vote.granted.is_empty());
         if core::mem::take(&mut self.is_queued) || may_have_grants {
             self.notify_heads(context, params, handle, Some(call));
         }
@@ -207,7 +207,7 @@ impl RemoteWait {
     /// its position for as long as a notified waiter does, because it would starve if it could never wait for both keys
     /// at once.
     pub(super) fn yield_unused_keys(&self, context: &mut CallContext<'_>, keys: &Keys, round: &Round) {
-        let votes = round.ballot().votes();
+        let votes = round.tally().votes();
         let granted = votes.iter().fold(KeyMask::NONE, |granted, vote| granted | vote.granted);
         let refused = votes.iter().fold(KeyMask::NONE, |refused, vote| refused | vote.refused);
         if !self.is_queued || refused.is_empty() {

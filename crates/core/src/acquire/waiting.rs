@@ -261,7 +261,7 @@ impl Acquisition {
         };
 
         // The queue's node may have granted the key, if the votes were split or the holder's key is missing there.
-        let had_granted = self.round.ballot().votes().get(node).is_some_and(|vote| !vote.granted.is_empty());
+        let had_granted = self.round.tally().votes().get(node).is_some_and(|vote| !vote.granted.is_empty());
         let Some(permit) = free_permit else { return self.wait_in_queue(context, ahead, remaining, had_granted) };
 
         log_call!(context.call, &self.call.keys, WokenByFreeKey);
@@ -326,7 +326,7 @@ impl Acquisition {
     /// Whether a node refused this key in the last round.
     fn was_refused(&self, key: &str) -> bool {
         let index = self.keys.iter().position(|requested| requested == key);
-        index.is_some_and(|index| self.round.ballot().votes().iter().any(|vote| vote.refused.contains(index)))
+        index.is_some_and(|index| self.round.tally().votes().iter().any(|vote| vote.refused.contains(index)))
     }
 
     /// Checks the remote queues without beginning a round, and refreshes the call's entries.

@@ -27,7 +27,7 @@ impl Inspection {
 
     /// Asks the nodes, once each of them has been reached or has failed.
     pub(super) fn ask_once(&mut self, context: &mut EngineContext, slot_key: SlotKey) {
-        if self.asked || !context.nodes().all_attempted() && context.now() < self.until {
+        if self.asked || !context.nodes().has_attempted_all() && context.now() < self.until {
             return;
         }
         self.asked = true;
@@ -35,10 +35,10 @@ impl Inspection {
         for (node, found) in self.found.iter_mut().enumerate() {
             // A node that can be reached answers, even if it does not vote.
             if context.nodes().is_reachable(node) {
-                context.redlock.probe(node, slot_key, RequestKind::Inspect, &self.keys);
+                context.redlock.send_get_holder(node, slot_key, RequestKind::Inspect, &self.keys);
                 *found = None;
             } else {
-                *found = context.nodes().fault_at(node, context.now()).map(KeyState::Faulted);
+                *found = context.nodes().error_at(node, context.now()).map(KeyState::Faulted);
             }
         }
     }

@@ -151,7 +151,7 @@ impl Engine {
 
         // An error may come from this process's end of the connection, so it does not show that the node is alive.
         if !matches!(answer.reply, Reply::Voted { error: Some(_), .. }) {
-            self.context.redlock.nodes.note_heard(node, self.context.redlock.now);
+            self.context.redlock.nodes.note_reply(node, self.context.redlock.now);
         }
 
         match kind {
@@ -262,7 +262,7 @@ impl Engine {
         let RequestId { slot, generation, kind } = answer.request_id;
         let is_vote = match self.slots.get(SlotKey { slot, generation }) {
             Some(SlotState::Voting(_)) => true,
-            Some(SlotState::Lease(lease)) => lease.quorum_lease.lock().is_asked_to_grant(node, kind),
+            Some(SlotState::Lease(lease)) => lease.quorum_lease.lock().is_setting_keys(node, kind),
             // A node far away may answer only once its votes are no longer needed.
             Some(SlotState::Release(release)) => {
                 kind == RequestKind::Lock { seq: ACQUIRE_SEQ }
@@ -292,7 +292,7 @@ impl Engine {
         let is_denied = |fault: &NodeError| fault.code == NodeErrorKind::NoPerm;
         let (is_vote, refusal) = match &reply {
             Reply::Voted { error: Some(fault), .. } => (!is_denied(fault), Some(fault)),
-            Reply::Membership(_) => (!self.context.nodes().refusal(node).is_some_and(is_denied), None),
+            Reply::Membership(_) => (!self.context.nodes().write_refusal(node).is_some_and(is_denied), None),
             _ => (false, None),
         };
         let now = self.context.now();
@@ -405,7 +405,7 @@ impl Engine {
         log_call!(slot_key, &call.keys, Requested { ttl: call.ttl, wait: call.retry.wait });
 
         let RedlockContext { nodes, now, .. } = &mut self.context.redlock;
-        if nodes.all_attempted() && nodes.outage_duration(*now) > call.retry.outage_wait {
+        if nodes.has_attempted_all() && nodes.outage_duration(*now) > call.retry.outage_wait {
             // The servers have been away for longer than the call would wait. They will probably not be back in time.
             call.retry = RetryPolicy::NO_WAIT;
         }
@@ -448,13 +448,13 @@ impl Engine {
                 }
             }
             NextAction::Granted(mut hold) => {
-                let votes = || report_votes(&hold.lock().ballot, self.context.now());
+                let votes = || report_votes(&hold.lock().tally, self.context.now());
                 log_call!(call, &attempt.call.keys, Acquired { round: attempt.rounds, votes: &votes() });
 
                 let slot = hold.lock().slot;
                 self.context.client(call).waiting -= 1;
                 let (is_queued, joined) = (attempt.is_queued(), attempt.queues.mode.is_shared() && !attempt.contended);
-                hold.extra().waiter = attempt.transfer_waiter_id(&self.context, call);
+                hold.meta_mut().waiter = attempt.transfer_waiter_id(&self.context, call);
                 let EngineContext { local_queues: lines, redlock: RedlockContext { config, now, .. }, .. } =
                     &mut self.context;
                 let change = |turn: &mut TimeSlice| turn.grant(*now, config.time_slice, is_queued, joined);

@@ -45,7 +45,7 @@ impl Engine {
 
     /// Whether no quorum can be reached.
     pub fn is_unavailable(&self) -> bool {
-        self.context.nodes().is_away()
+        self.context.nodes().is_in_outage()
     }
 
     pub fn has_events(&self, client: ClientId) -> bool {
@@ -93,13 +93,13 @@ impl Engine {
                 rounds: lease.rounds,
                 ttl_ms: millis(lease.quorum_lease.ttl()),
                 id: lease.quorum_lease.lock().id(),
-                token: lease.quorum_lease.lock().extra.tokens.map_or(0, |tokens| tokens.first),
+                token: lease.quorum_lease.lock().meta.tokens.map_or(0, |tokens| tokens.first),
                 permit: lease.queues.permit,
             };
             self.slots.insert(call, SlotState::Holding(lock));
             return Some(grant);
         }
-        let votes = lease.quorum_lease.lock().ballot.clone();
+        let votes = lease.quorum_lease.lock().tally.clone();
         self.drop_lease(lock);
         self.context.client(call).waiting += 1;
         self.requeue_front(call);

@@ -88,7 +88,7 @@ impl LocalLease {
     /// The holder is done. The lock is not renewed any more, and no other call gets it before its ttl has passed.
     pub(crate) fn keep_until_ttl(&mut self, context: &mut CallContext<'_>) {
         self.is_kept = true;
-        self.quorum_lease.leave_taken(&context.engine.redlock);
+        self.quorum_lease.keep_until_ttl(&context.engine.redlock);
         self.ask(context.engine);
         let client = context.client();
         client.held -= 1;
@@ -131,10 +131,10 @@ impl LocalLease {
     /// A node has answered.
     pub(crate) fn answer(&mut self, context: &mut CallContext<'_>, node: usize, answer: &ReplyEnvelope) {
         let was_lost = self.is_lost();
-        let Some(heard) = self.quorum_lease.answer(&mut context.engine.redlock, node, answer) else { return };
+        let Some(heard) = self.quorum_lease.on_reply(&mut context.engine.redlock, node, answer) else { return };
         if !self.is_kept {
             if heard.has_refused
-                && heard.pause >= CONFLICT_BACKOFF
+                && heard.backoff >= CONFLICT_BACKOFF
                 && context.engine.membership.has_conflict()
                 && !self.is_lost()
             {
@@ -155,7 +155,7 @@ impl LocalLease {
 
     /// Sends each node that is due its next request.
     pub(crate) fn ask(&mut self, context: &mut EngineContext) {
-        self.quorum_lease.ask(&mut context.redlock);
+        self.quorum_lease.send_due(&mut context.redlock);
     }
 
     pub(crate) fn tick(&mut self, context: &mut CallContext<'_>) {
@@ -227,7 +227,7 @@ impl LocalLease {
             }
         }
         let lock = self.quorum_lease.into_lock(&context.engine.redlock);
-        let lacking = lock.promises.iter().enumerate().filter(|(_, promise)| promise.lacks());
+        let lacking = lock.progress.iter().enumerate().filter(|(_, promise)| promise.is_awaiting_repair());
         lacking.for_each(|(node, _)| raise_fence(context.engine, &lock, node, false));
         // Acquire and extend wait only for a share of the ttl, since later votes are worth little. A release is always
         // useful.
@@ -258,7 +258,7 @@ impl LocalLease {
         let share = if next.renew { next.ttl / 2 } else { next.ttl / 10 * 9 };
         let lock = self.quorum_lease.lock();
         let is_long = !next.keep_until_ttl && lock.quorum_valid_until.saturating_duration_since(context.now()) >= share;
-        let has_token = lock.extra.tokens.is_none_or(|tokens| tokens.first < tokens.last);
+        let has_token = lock.meta.tokens.is_none_or(|tokens| tokens.first < tokens.last);
         is_long && lock.max_expiry <= context.now() + next.ttl && has_token
     }
 
@@ -275,7 +275,7 @@ impl LocalLease {
         self.quorum_lease.hand_over(&context.engine.redlock, next.call.ttl);
         self.renewal = Renewal::new(&next.call, context.engine);
         self.quorum_lease.set_keep_until(None);
-        if let Some(tokens) = &mut self.quorum_lease.extra().tokens {
+        if let Some(tokens) = &mut self.quorum_lease.meta_mut().tokens {
             tokens.first += 1;
         }
         self.renewal.schedule(self.quorum_lease.deadline(), context);

@@ -42,7 +42,7 @@ impl Release {
 
     pub(crate) fn start(&mut self, context: &mut EngineContext) {
         if self.origin_round.is_none() {
-            self.lock.extra.notify_nodes = context.notify_nodes(&self.lock.keys);
+            self.lock.meta.notify_nodes = context.notify_nodes(&self.lock.keys);
         }
         if self.waiter.is_some() {
             // The answer arrives just before that to the release, and shows whether the node has a grant mark.
@@ -73,7 +73,7 @@ impl Release {
         if !self.lock.nodes_in_flight().contains(node) {
             return;
         }
-        if self.lock.extra.notify_nodes.contains(node) {
+        if self.lock.meta.notify_nodes.contains(node) {
             context.on_release_reply(node, &self.lock, &answer.reply);
         }
         match answer.reply.votes() {
@@ -99,7 +99,7 @@ impl Release {
         } else if is_proof {
             KeyMask::NONE
         } else {
-            self.lock.ballot.votes()[node].granted
+            self.lock.tally.votes()[node].granted
         };
         told.record(node, granted | believed, refused, None);
     }
@@ -107,14 +107,14 @@ impl Release {
     /// The node has failed. If it never had the keys, nothing else can be expected of it.
     fn record_error(&mut self, node: usize) {
         if let Some(ReleaseCall { tally: Some(told), .. }) = &mut self.waiter
-            && self.lock.ballot.votes()[node].granted.is_empty()
+            && self.lock.tally.votes()[node].granted.is_empty()
         {
             told.record(node, KeyMask::NONE, KeyMask::NONE, None);
         }
     }
 
     pub(crate) fn on_node_ready(&mut self, context: &mut EngineContext, node: usize) {
-        self.lock.extra.notify_nodes.insert(node); // for other processes, the queue may have stayed there
+        self.lock.meta.notify_nodes.insert(node); // for other processes, the queue may have stayed there
         self.lock.on_node_ready(&context.redlock, node, Comeback::Resumed);
         self.lock.send_due(&mut context.redlock);
     }
@@ -167,7 +167,7 @@ impl Release {
 /// Records the last holder's token on a node that may lack it, whoever has the keys there. If another node loses the token, the
 /// next holder still gets a larger one. `has_answered`: it can be reached, even if it was silent before.
 pub(crate) fn raise_fence(context: &mut EngineContext, lock: &ReplicatedLock, node: usize, has_answered: bool) {
-    if lock.extra.tokens.is_some() && (has_answered || context.nodes().is_reachable(node)) {
+    if lock.meta.tokens.is_some() && (has_answered || context.nodes().is_reachable(node)) {
         lock.raise_fence(&mut context.redlock, node);
     }
 }

@@ -86,13 +86,13 @@ impl LocalLease {
 
     /// Ends an extension that a quorum has confirmed.
     pub(super) fn check_extension(&mut self, context: &mut CallContext<'_>) {
-        let Some(Extended { asked_for, is_late }) = self.quorum_lease.check_extension(&context.engine.redlock) else {
+        let Some(Extended { is_manual, is_late }) = self.quorum_lease.check_extension(&context.engine.redlock) else {
             return;
         };
         let counters = &mut context.client().counters;
         counters.extended += 1;
         counters.renewed_late += u64::from(is_late);
-        if asked_for {
+        if is_manual {
             context.notify(ClientEventKind::Extended { ttl_ms: millis(self.quorum_lease.ttl()) });
         }
         self.renewal.schedule(self.quorum_lease.deadline(), context);

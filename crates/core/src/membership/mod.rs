@@ -386,7 +386,7 @@ impl MembershipTracker {
             matches!(config.restart_guard, RestartGuard::Off | RestartGuard::Reclaim)
                 || voter.uptime.saturating_add(UPTIME_RESOLUTION) <= in_use
         };
-        if voters.iter().any(|voter| !own.servers().contains(&voter.run)) {
+        if voters.iter().any(|voter| !own.servers().contains(&voter.run_id_prefix)) {
             // Others must know this server before they meet a lock that relies on it.
             self.due = self.all();
         }
@@ -400,10 +400,11 @@ impl MembershipTracker {
                     continue;
                 }
                 let is_newer = |voter: &Voter| voter.uptime.as_secs() < age + UPTIME_SLACK_S;
-                let is_unlisted = |voter: &&Voter| !list.servers().contains(&voter.run);
+                let is_unlisted = |voter: &&Voter| !list.servers().contains(&voter.run_id_prefix);
                 let restarted =
                     voters.iter().filter(is_unlisted).filter(|voter| is_newer(voter) && is_latecomer(voter)).count();
-                let theirs = list.servers().iter().filter(|run| voters.iter().all(|voter| voter.run != **run));
+                let theirs =
+                    list.servers().iter().filter(|run| voters.iter().all(|voter| voter.run_id_prefix != **run));
 
                 let is_proof = voters.len() == config.node_count && restarted == 0;
                 self.foreign.extend(theirs.clone().filter(|run| is_proof || known_foreign.contains(run)));
@@ -495,7 +496,7 @@ mod tests {
 
     /// Whether a lock needs more than a quorum. Each voter has a run and an uptime in seconds.
     fn compare(config: &Config, lists: &mut MembershipTracker, voters: &[(u32, u64)]) -> bool {
-        let voter = |(run, uptime): &(u32, u64)| Voter { run: *run, uptime: Duration::from_secs(*uptime) };
+        let voter = |(run, uptime): &(u32, u64)| Voter { run_id_prefix: *run, uptime: Duration::from_secs(*uptime) };
         lists.detect_conflict(config, at(0), &voters.iter().map(voter).collect::<Vec<_>>(), Duration::ZERO);
         lists.has_conflict()
     }
@@ -586,7 +587,8 @@ mod tests {
         let mut is_long = |now: u64, list| {
             let seen = UPTIME + now as u32;
             read(&mut lists, 0, &[MembershipRecord { last_seen_s: seen, ..entry(list, &[1], 2, 0) }]);
-            let voters = OLD.map(|(run, uptime)| Voter { run, uptime: Duration::from_secs(uptime + now) });
+            let voters =
+                OLD.map(|(run, uptime)| Voter { run_id_prefix: run, uptime: Duration::from_secs(uptime + now) });
             lists.detect_conflict(&config, at(now), &voters, Duration::ZERO);
             lists.gives_way_for_long(at(now))
         };

@@ -58,7 +58,7 @@ struct Evidence<'a> {
 impl Evidence<'_> {
     fn is_pending(&self, node: usize) -> bool {
         let is_reading = |other: usize| self.is_unread(other, node) && self.membership.will_read(other);
-        !self.nodes.all_attempted() || (0..self.nodes.len()).any(is_reading)
+        !self.nodes.has_attempted_all() || (0..self.nodes.len()).any(is_reading)
     }
 
     /// Whether a node can be reached, but has not told yet what its records say about the server on probation.

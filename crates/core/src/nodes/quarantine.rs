@@ -30,7 +30,7 @@ impl Config {
 
     /// When a server that has just restarted may extend locks again. By then, every round has ended in which it had voted before. If a
     /// lock needs all servers, no other process can have had such a vote while this one held the lock.
-    pub(crate) fn promises_from(&self, now: Instant) -> Instant {
+    pub(crate) fn extends_from(&self, now: Instant) -> Instant {
         if self.quorum == self.node_count { now } else { now + MAX_ROUND_DURATION + self.drift(MAX_ROUND_DURATION) }
     }
 
@@ -38,7 +38,7 @@ impl Config {
     /// new processes do not wait for longer either. By then, all rounds from before have ended, too.
     /// `None` if the guard is strict, because it never shortens a quarantine.
     pub(crate) fn reclaim_end_after_full_restart(&self, now: Instant) -> Option<Instant> {
-        if self.restart_guard == RestartGuard::Strict { None } else { Some(self.promises_from(now) + RECLAIM_PERIOD) }
+        if self.restart_guard == RestartGuard::Strict { None } else { Some(self.extends_from(now) + RECLAIM_PERIOD) }
     }
 
     /// Until when a server that has just been reached for the first time casts no vote, whatever else is known. It may have lost its

@@ -40,5 +40,5 @@ pub struct NodeChange {
     /// The new state, as [`Engine::node_state`](crate::Engine::node_state) has it.
     pub state: NodeState,
     /// `None` if the node votes again.
-    pub fault: Option<NodeError>,
+    pub error: Option<NodeError>,
 }

@@ -89,7 +89,7 @@ impl core::hash::Hash for NodeTable {
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Voter {
     /// The first eight digits of its `run_id`.
-    pub(crate) run: u32,
+    pub(crate) run_id_prefix: u32,
     pub(crate) uptime: Duration,
 }
 
@@ -138,7 +138,7 @@ impl NodeTable {
         self.list.len()
     }
 
-    pub(crate) fn fault(&self, node: usize) -> Option<&NodeError> {
+    pub(crate) fn error(&self, node: usize) -> Option<&NodeError> {
         self.list[node].fault.as_ref()
     }
 
@@ -198,7 +198,7 @@ impl NodeTable {
                 if let Some(end) = config.quarantined_until(now, identity, before, in_use).max(reclaim_end) {
                     record.quarantine_end = record.quarantine_end.max(Some(end));
                     // If the quarantine is over already, so is every round from before the restart.
-                    record.extends_from = if end > now { config.promises_from(now) } else { now };
+                    record.extends_from = if end > now { config.extends_from(now) } else { now };
                     record.restore_end = Some(now + STALE_KEY_WAIT);
                     let away =
                         before.and(self.heard_at[node]).map(|at| now.saturating_duration_since(at) + UPTIME_RESOLUTION);
@@ -211,7 +211,7 @@ impl NodeTable {
                     record.probation_end = Some(end);
                     record.evidence_from = reclaim_end.unwrap_or(now);
                     record.is_under_review = true;
-                    record.extends_from = config.promises_from(now);
+                    record.extends_from = config.extends_from(now);
                 }
                 record.reclaim_end = reclaim_end.filter(|at| !is_running(record.quarantine_end, *at));
                 // A server with two addresses has restarted. Its promises under the first one still count, so it must not promise the
@@ -260,7 +260,7 @@ impl NodeTable {
         oldest - youngest < FULL_RESTART_WINDOW
     }
 
-    pub(crate) fn note_heard(&mut self, node: usize, now: Instant) {
+    pub(crate) fn note_reply(&mut self, node: usize, now: Instant) {
         self.heard_at[node] = Some(now);
     }
 
@@ -275,7 +275,7 @@ impl NodeTable {
             if let Some(end) = config.quarantined_until(now, &identity, None, in_use).filter(|end| *end > now) {
                 let record = &mut self.list[node];
                 if !is_running(record.quarantine_end, now) {
-                    record.extends_from = config.promises_from(now);
+                    record.extends_from = config.extends_from(now);
                 }
                 record.quarantine_end = record.quarantine_end.max(Some(end));
             }
@@ -348,13 +348,13 @@ impl NodeTable {
 
     /// Whether the node is in quarantine. It gives no new locks, and learns and prolongs those that are held.
     pub(crate) fn is_quarantined(&self, node: usize) -> bool {
-        self.fault(node).is_some_and(|fault| {
+        self.error(node).is_some_and(|fault| {
             matches!(fault.code, NodeErrorKind::Quarantined | NodeErrorKind::Outdated | NodeErrorKind::FailingOver)
         })
     }
 
     /// Since when the node's promise to keep a key counts. This changes with each restart that starts a quarantine.
-    pub(crate) fn promises_from(&self, node: usize) -> Instant {
+    pub(crate) fn extends_from(&self, node: usize) -> Instant {
         self.list[node].extends_from
     }
 
@@ -369,17 +369,17 @@ impl NodeTable {
 
     /// Whether the node is the same server as another one. Then only the other one's promises count.
     pub(crate) fn is_duplicate(&self, node: usize) -> bool {
-        self.fault(node).is_some_and(|fault| fault.code == NodeErrorKind::Duplicate)
+        self.error(node).is_some_and(|fault| fault.code == NodeErrorKind::Duplicate)
     }
 
     /// Whether the node can be asked, even if its vote does not count.
     pub(crate) fn is_reachable(&self, node: usize) -> bool {
-        self.fault(node).is_none() || self.is_quarantined(node)
+        self.error(node).is_none() || self.is_quarantined(node)
     }
 
     /// Why the node does not vote, as of now.
-    pub(crate) fn fault_at(&self, node: usize, now: Instant) -> Option<NodeError> {
-        let fault = self.fault(node)?;
+    pub(crate) fn error_at(&self, node: usize, now: Instant) -> Option<NodeError> {
+        let fault = self.error(node)?;
         Some(
             self.quarantine_end(node)
                 .map_or_else(|| fault.clone(), |end| NodeError::quarantined(end.saturating_duration_since(now))),
@@ -400,7 +400,7 @@ impl NodeTable {
 
     /// When the node's quarantine ends, if that is known.
     pub(crate) fn quarantine_end(&self, node: usize) -> Option<Instant> {
-        let is_timed = self.fault(node).is_some_and(|fault| fault.code == NodeErrorKind::Quarantined);
+        let is_timed = self.error(node).is_some_and(|fault| fault.code == NodeErrorKind::Quarantined);
         if is_timed { self.list[node].votes_from() } else { None }
     }
 
@@ -478,7 +478,7 @@ impl NodeTable {
 impl NodeTable {
     /// Whether there will be a quorum if each node votes that the client is connecting to.
     fn may_vote(&self, quorum: usize) -> bool {
-        (0..self.len()).filter(|node| self.fault(*node).is_none() || self.is_connecting(*node)).count() >= quorum
+        (0..self.len()).filter(|node| self.error(*node).is_none() || self.is_connecting(*node)).count() >= quorum
     }
 
     /// Whether too few nodes are connected for a quorum, and the client is connecting again to those that it needs.
@@ -488,14 +488,14 @@ impl NodeTable {
     }
 
     /// Whether each node has been reached, or has failed, since it began to connect.
-    pub(crate) fn all_attempted(&self) -> bool {
+    pub(crate) fn has_attempted_all(&self) -> bool {
         (0..self.len()).all(|node| !self.is_connecting(node))
     }
 
     /// Whether calls stop waiting for the first contact: all nodes have been tried, too many have failed, or a quorum votes and the
     /// time for the last nodes is over.
-    pub(crate) fn connect_wait_is_over(&self, quorum: usize, patient: bool) -> bool {
-        self.all_attempted() || !self.may_vote(quorum) || (!patient && self.voter_count() >= quorum)
+    pub(crate) fn is_connect_wait_over(&self, quorum: usize, patient: bool) -> bool {
+        self.has_attempted_all() || !self.may_vote(quorum) || (!patient && self.voter_count() >= quorum)
     }
 
     /// The start of the node's `run_id` as a number, and its uptime, if the node tells both. The uptime may be up to one
@@ -507,20 +507,22 @@ impl NodeTable {
 
     /// The servers whose votes count now, as far as they tell their `run_id` and their uptime.
     pub(crate) fn voters(&self, now: Instant) -> impl Iterator<Item = Voter> {
-        let voting = (0..self.len()).filter(|node| self.fault(*node).is_none());
-        voting.filter_map(move |node| self.run_and_uptime(node, now)).map(|(run, uptime)| Voter { run, uptime })
+        let voting = (0..self.len()).filter(|node| self.error(*node).is_none());
+        voting
+            .filter_map(move |node| self.run_and_uptime(node, now))
+            .map(|(run, uptime)| Voter { run_id_prefix: run, uptime })
     }
 
     /// Whether a quorum needs servers that are new to this process, and that holders may be bringing their keys to. Calls wait for that
     /// as for the first connection.
-    pub(crate) fn quorum_is_reclaiming(&self, now: Instant) -> bool {
+    pub(crate) fn is_quorum_reclaiming(&self, now: Instant) -> bool {
         let starting = || (0..self.len()).filter(|node| self.is_reclaiming(*node, now)).count();
         self.voter_count() < self.quorum && self.voter_count() + starting() >= self.quorum
     }
 
     /// When a quorum will vote, if it only waits for holders to restore their keys on servers that are new to this process.
     pub(crate) fn startup_end(&self, now: Instant) -> Option<Instant> {
-        if !self.quorum_is_reclaiming(now) {
+        if !self.is_quorum_reclaiming(now) {
             return None;
         }
         let starting = (0..self.len()).filter(|node| self.is_reclaiming(*node, now));
@@ -533,7 +535,7 @@ impl NodeTable {
     fn update_availability(&mut self, now: Instant) {
         if (0..self.len()).filter(|node| self.is_reachable(*node)).count() >= self.quorum {
             self.no_quorum_since = None;
-        } else if self.all_attempted() {
+        } else if self.has_attempted_all() {
             self.no_quorum_since.get_or_insert(now);
         }
     }
@@ -543,13 +545,13 @@ impl NodeTable {
         self.no_quorum_since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
     }
 
-    pub(crate) fn is_away(&self) -> bool {
+    pub(crate) fn is_in_outage(&self) -> bool {
         self.no_quorum_since.is_some()
     }
 
     /// When a quorum will vote, if it only waits for quarantines to end.
     pub(crate) fn quorum_expected_at(&self, quorum: usize) -> Option<Instant> {
-        let voting = (0..self.len()).filter(|node| self.fault(*node).is_none()).count();
+        let voting = (0..self.len()).filter(|node| self.error(*node).is_none()).count();
         if voting >= quorum {
             return None;
         }
@@ -560,7 +562,7 @@ impl NodeTable {
     }
 
     /// Why the server refused the last lock that it was asked for.
-    pub(crate) fn refusal(&self, node: usize) -> Option<&NodeError> {
+    pub(crate) fn write_refusal(&self, node: usize) -> Option<&NodeError> {
         self.refusals[node].as_ref()
     }
 
@@ -577,7 +579,7 @@ impl NodeTable {
 
     /// The node's state, and why it gives no locks.
     pub(crate) fn state(&self, node: usize, now: Instant) -> (NodeState, Option<NodeError>) {
-        match self.fault_at(node, now) {
+        match self.error_at(node, now) {
             // Also while it connects again at once, after its connection has ended.
             None => match &self.refusals[node] {
                 None => (NodeState::Up, None),
@@ -601,7 +603,7 @@ impl NodeTable {
 
     fn change(&self, node: usize, now: Instant) -> NodeChange {
         let (state, fault) = self.state(node, now);
-        NodeChange { node, state, fault }
+        NodeChange { node, state, error: fault }
     }
 
     /// Returns the node's state if clients have been told another one. They are not told of a server that has only just started.
@@ -636,7 +638,7 @@ mod tests {
     }
 
     fn codes(nodes: &NodeTable) -> Vec<Option<NodeErrorKind>> {
-        (0..nodes.len()).map(|node| nodes.fault(node).map(|fault| fault.code)).collect()
+        (0..nodes.len()).map(|node| nodes.error(node).map(|fault| fault.code)).collect()
     }
 
     #[test]
@@ -691,7 +693,7 @@ mod tests {
         let down = |text: &str| NodeStatus::Down(NodeError::new(NodeErrorKind::Connect, text));
         assert_eq!(update(&mut nodes, 0, down("refused")).len(), 1);
         assert_eq!(update(&mut nodes, 0, down("refused again")).len(), 0);
-        assert_eq!(&*nodes.fault(0).unwrap().message, "refused again");
+        assert_eq!(&*nodes.error(0).unwrap().message, "refused again");
         assert_eq!(update(&mut nodes, 0, NodeStatus::Connecting).len(), 0);
         assert_eq!(nodes.state(0, NOW).0, NodeState::Down, "it is still the last that clients were told");
         assert_eq!(update(&mut nodes, 0, up("a")).len(), 1);
@@ -703,13 +705,13 @@ mod tests {
         let mut nodes = NodeTable::new(3, 2);
         let down = || NodeStatus::Down(NodeError::new(NodeErrorKind::Connect, "refused"));
         update(&mut nodes, 0, up("a"));
-        assert!(!nodes.connect_wait_is_over(2, false));
+        assert!(!nodes.is_connect_wait_over(2, false));
         update(&mut nodes, 1, up("b"));
-        assert!(!nodes.connect_wait_is_over(2, true));
-        assert!(nodes.connect_wait_is_over(2, false));
+        assert!(!nodes.is_connect_wait_over(2, true));
+        assert!(nodes.is_connect_wait_over(2, false));
         update(&mut nodes, 1, down());
-        assert!(!nodes.connect_wait_is_over(2, false));
+        assert!(!nodes.is_connect_wait_over(2, false));
         update(&mut nodes, 2, down());
-        assert!(nodes.connect_wait_is_over(2, true));
+        assert!(nodes.is_connect_wait_over(2, true));
     }
 }

@@ -135,7 +135,7 @@ pub(crate) fn queue_node(nodes: &NodeTable, key: &str) -> Option<usize> {
     let hash =
         parse_permit_key(key).0.bytes().fold(FNV_OFFSET, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME));
     let start = (hash % nodes.len() as u64) as usize;
-    let mut order = (start..nodes.len()).chain(0..start).filter(|node| nodes.fault(*node).is_none());
+    let mut order = (start..nodes.len()).chain(0..start).filter(|node| nodes.error(*node).is_none());
     let first = order.clone().next();
     order.find(|node| !nodes.is_slow(*node)).or(first)
 }

@@ -100,7 +100,7 @@ impl RedlockContext {
     }
 
     /// Asks a node who holds the keys.
-    pub(crate) fn probe(&mut self, node: usize, slot_key: SlotKey, kind: RequestKind, keys: &Keys) {
+    pub(crate) fn send_get_holder(&mut self, node: usize, slot_key: SlotKey, kind: RequestKind, keys: &Keys) {
         self.send(node, slot_key, kind, Command::GetHolder, RequestBody::for_keys(keys));
     }
 
@@ -126,7 +126,7 @@ impl RedlockContext {
         command: Command,
         body: RequestBody<'_>,
     ) -> Option<NodeError> {
-        let fault = self.nodes.fault_at(node, self.now);
+        let fault = self.nodes.error_at(node, self.now);
         if command.is_acquire() && self.nodes.is_connecting(node) {
             // The next connection must get no id that was made before it.
             return fault.or_else(|| Some(NodeError::connection_ended()));

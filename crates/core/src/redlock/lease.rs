@@ -37,7 +37,7 @@ pub(crate) struct QuorumLease {
 /// An extension has succeeded.
 pub(crate) struct Extended {
     /// The user has waited for it.
-    pub(crate) asked_for: bool,
+    pub(crate) is_manual: bool,
     /// It was a renewal, and less than a third of the ttl was left.
     pub(crate) is_late: bool,
 }
@@ -73,7 +73,7 @@ impl QuorumLease {
     }
 
     /// Sends each node that is due its next request.
-    pub(crate) fn ask(&mut self, context: &mut RedlockContext) {
+    pub(crate) fn send_due(&mut self, context: &mut RedlockContext) {
         self.lock.send_due(context);
     }
 
@@ -86,12 +86,12 @@ impl QuorumLease {
         self.lock.keep_until = until;
     }
 
-    pub(crate) fn extra(&mut self) -> &mut RequestMeta {
-        &mut self.lock.extra
+    pub(crate) fn meta_mut(&mut self) -> &mut RequestMeta {
+        &mut self.lock.meta
     }
 
     /// The holder is done, but the keys stay taken. Nobody may rely on the lock any more.
-    pub(crate) fn leave_taken(&mut self, context: &RedlockContext) {
+    pub(crate) fn keep_until_ttl(&mut self, context: &RedlockContext) {
         self.is_kept = true;
         self.lock.keep_until_ttl(context, self.ttl);
     }
@@ -111,7 +111,7 @@ impl QuorumLease {
     }
 
     /// A node has answered. If it has lost keys, too few nodes may have them now.
-    pub(crate) fn answer(
+    pub(crate) fn on_reply(
         &mut self,
         context: &mut RedlockContext,
         node: usize,
@@ -165,7 +165,7 @@ impl QuorumLease {
         // The nodes may have been asked for an earlier holder. Then this one's validity counts from its own grant.
         let since = extension.sent_at.max(self.granted_at);
         self.deadline = self.lock.quorum_valid_until.min(since + context.config.validity(self.ttl));
-        Some(Extended { asked_for: extension.is_manual, is_late })
+        Some(Extended { is_manual: extension.is_manual, is_late })
     }
 
     /// Another call of this process has the lock now. An extension under way goes on, but no call waits for its result.

@@ -63,7 +63,7 @@ enum Target {
     Released { until: Instant },
 }
 
-/// What one node has promised. `Lock::ballot` says which keys it has.
+/// What one node has promised. `Lock::tally` says which keys it has.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Progress {
     /// The node keeps the keys until then. `None` if it has promised nothing.
@@ -133,18 +133,18 @@ pub(crate) struct ReplyEffect {
     pub(crate) seq: u32,
     pub(crate) has_refused: bool,
     /// How long the pause is before it is asked again. Zero if it has promised all that it was asked for.
-    pub(crate) pause: Duration,
+    pub(crate) backoff: Duration,
     pub(crate) has_lost_keys: bool,
 }
 
 impl Progress {
     /// Whether the node has said that it lacks keys or tokens.
-    pub(crate) fn lacks(&self) -> bool {
+    pub(crate) fn is_awaiting_repair(&self) -> bool {
         self.needs_repair && self.in_flight.is_none()
     }
 
     /// Since when this process has been waiting for an answer of the node.
-    pub(crate) fn asked_at(&self) -> Option<Instant> {
+    pub(crate) fn in_flight_since(&self) -> Option<Instant> {
         self.in_flight.map(|asked| asked.at)
     }
 
@@ -166,15 +166,15 @@ pub(crate) struct ReplicatedLock {
     /// The key of the [`GrantMark`] for the prefix of these keys.
     mark_key: Arc<str>,
     /// Fencing tokens, the queue seat and whether the lock is shared, sent with requests.
-    pub(crate) extra: RequestMeta,
+    pub(crate) meta: RequestMeta,
     wish: Target,
     /// The nodes that may have the id. Those that have deleted the keys leave it.
     pub(super) maybe_held_on: NodeMask,
     /// The release of this lock is in the log.
     is_logged: bool,
     /// The keys that each node has, as far as it has said.
-    pub(crate) ballot: Tally,
-    pub(crate) promises: Vec<Progress>,
+    pub(crate) tally: Tally,
+    pub(crate) progress: Vec<Progress>,
     /// A quorum keeps the keys at least until then, whichever call of this process holds them.
     pub(crate) quorum_valid_until: Instant,
     /// The lock must stay taken until then, even if its holder is done earlier.
@@ -201,7 +201,7 @@ impl ReplicatedLock {
         platform: &mut dyn Platform,
         keys: Keys,
         mark_key: Arc<str>,
-        extra: RequestMeta,
+        meta: RequestMeta,
         ttl: Duration,
     ) -> Self {
         Self {
@@ -209,12 +209,12 @@ impl ReplicatedLock {
             slot: context.slots.allocate(None),
             keys,
             mark_key,
-            extra,
+            meta,
             wish: Target::Held,
             maybe_held_on: NodeMask::default(),
             is_logged: false,
-            ballot: Tally::new(0, KeyMask::NONE),
-            promises: Vec::new(),
+            tally: Tally::new(0, KeyMask::NONE),
+            progress: Vec::new(),
             quorum_valid_until: Instant::ZERO,
             keep_until: None,
             seq: ACQUIRE_SEQ,
@@ -249,12 +249,12 @@ impl ReplicatedLock {
     pub(super) fn granted(
         &mut self,
         context: &mut RedlockContext,
-        ballot: Tally,
+        tally: Tally,
         (asked_at, until): (Instant, Instant),
     ) {
         (self.quorum_valid_until, self.last_extension) = (until, self.seq);
-        let lacking = ballot.nodes_to_repair();
-        for (node, vote) in ballot.votes().iter().enumerate() {
+        let lacking = tally.nodes_to_repair();
+        for (node, vote) in tally.votes().iter().enumerate() {
             let asked = InFlight {
                 kind: self.request_kind(),
                 at: asked_at,
@@ -272,9 +272,9 @@ impl ReplicatedLock {
             if promise.needs_repair {
                 promise.schedule_retry(context, REPAIR_BACKOFF);
             }
-            self.promises.push(promise);
+            self.progress.push(promise);
         }
-        self.ballot = ballot;
+        self.tally = tally;
     }
 
     fn empty_progress(&self) -> Progress {
@@ -305,7 +305,7 @@ impl ReplicatedLock {
     }
 
     fn body(&self) -> RequestBody<'_> {
-        RequestBody { keys: &self.keys, id: self.id, extra: self.extra }
+        RequestBody { keys: &self.keys, id: self.id, extra: self.meta }
     }
 }
 
@@ -322,9 +322,9 @@ impl ReplicatedLock {
         };
         // Releases have no sequence number. Resetting it lets the model checker merge states that differ only in it.
         self.seq = 0;
-        self.promises.resize(context.nodes.len(), self.empty_progress());
+        self.progress.resize(context.nodes.len(), self.empty_progress());
         for node in self.maybe_held_on.iter() {
-            let promise = &mut self.promises[node];
+            let promise = &mut self.progress[node];
             promise.in_flight = None;
             promise.next_send_at = Some(context.now);
             promise.backoff = Duration::ZERO;
@@ -334,7 +334,7 @@ impl ReplicatedLock {
 
     /// When the next node is due that has answered its last request, or the keys to delete have expired.
     pub(crate) fn timer(&self) -> Option<Instant> {
-        let ready = self.promises.iter().filter(|promise| promise.in_flight.is_none());
+        let ready = self.progress.iter().filter(|promise| promise.in_flight.is_none());
         let due = earliest(ready.map(|promise| promise.next_send_at));
         match self.wish {
             Target::Released { until } if !self.maybe_held_on.is_empty() => earliest([due, Some(until)]),
@@ -347,20 +347,20 @@ impl ReplicatedLock {
         let is_open = |(node, promise): (usize, &Progress)| {
             (promise.in_flight.is_some() || promise.next_send_at.is_some()) && context.nodes.is_reachable(node)
         };
-        self.promises.iter().enumerate().any(is_open)
+        self.progress.iter().enumerate().any(is_open)
     }
 
     /// Whether the node was asked for the lock by this request. Otherwise it was asked to extend it.
-    pub(crate) fn is_asked_to_grant(&self, node: usize, kind: RequestKind) -> bool {
-        self.promises[node].in_flight.is_some_and(|asked| asked.kind == kind && asked.may_set_keys)
+    pub(crate) fn is_setting_keys(&self, node: usize, kind: RequestKind) -> bool {
+        self.progress[node].in_flight.is_some_and(|asked| asked.kind == kind && asked.may_set_keys)
     }
 
     /// The node is available again, so it gets at once whatever it has missed.
     ///
     /// A node that was only slow is not asked to verify its keys. With thousands of locks, those requests would make it slow again.
     pub(crate) fn on_node_ready(&mut self, context: &RedlockContext, node: usize, comeback: Comeback) {
-        let has_all_keys = self.ballot.votes().get(node).is_some_and(|vote| vote.granted == self.keys.mask());
-        let promise = &mut self.promises[node];
+        let has_all_keys = self.tally.votes().get(node).is_some_and(|vote| vote.granted == self.keys.mask());
+        let promise = &mut self.progress[node];
         if comeback == Comeback::Restarted && promise.continuity == Continuity::Intact {
             promise.continuity = Continuity::Restoring { checks_mark: true };
         }
@@ -376,7 +376,7 @@ impl ReplicatedLock {
     pub(crate) fn extend(&mut self, context: &RedlockContext, ttl: Duration) -> u32 {
         (self.last_extension, self.ttl) = (self.seq + 1, ttl);
         self.was_extended = true;
-        self.promises.iter_mut().for_each(|promise| promise.next_send_at = Some(context.now));
+        self.progress.iter_mut().for_each(|promise| promise.next_send_at = Some(context.now));
         self.last_extension
     }
 
@@ -394,7 +394,7 @@ impl ReplicatedLock {
         self.last_extension = 0;
         let promised = self.quorum_valid_until + context.config.drift(ttl) + context.config.round_timeout(ttl);
         if keep_until > promised {
-            for promise in &mut self.promises {
+            for promise in &mut self.progress {
                 promise.needs_repair = true;
                 promise.next_send_at = Some(context.now);
             }
@@ -403,7 +403,7 @@ impl ReplicatedLock {
         // Nobody relies on the lock any more, so this is the only place where promises get shorter.
         if self.was_extended {
             self.quorum_valid_until = self.quorum_valid_until.min(keep_until);
-            for promise in &mut self.promises {
+            for promise in &mut self.progress {
                 promise.valid_until = promise.valid_until.map(|until| until.min(keep_until));
                 if let Some(asked) = &mut promise.in_flight {
                     asked.until = asked.until.map(|until| until.min(keep_until));
@@ -417,7 +417,7 @@ impl ReplicatedLock {
     /// Whether a node that can be reached has yet to shorten the keys.
     pub(crate) fn is_shortening(&self, context: &RedlockContext) -> bool {
         let is_pending = |(node, promise): (usize, &Progress)| promise.must_shorten && context.nodes.is_reachable(node);
-        self.promises.iter().enumerate().any(is_pending)
+        self.progress.iter().enumerate().any(is_pending)
     }
 
     /// The lock is lost. The nodes are asked for nothing any more.
@@ -436,16 +436,16 @@ impl ReplicatedLock {
             Target::Released { .. } => {
                 // The keys have expired on all nodes.
                 let nothing = self.empty_progress();
-                self.promises.fill(nothing);
+                self.progress.fill(nothing);
                 return self.maybe_held_on = NodeMask::default();
             }
             Target::Held | Target::Abandoned => return,
         }
-        for node in 0..self.promises.len() {
-            if !is_due(self.promises[node].next_send_at, context.now) || self.promises[node].in_flight.is_some() {
+        for node in 0..self.progress.len() {
+            if !is_due(self.progress[node].next_send_at, context.now) || self.progress[node].in_flight.is_some() {
                 continue;
             }
-            self.promises[node].next_send_at = None;
+            self.progress[node].next_send_at = None;
             let Some((command, until)) = self.next_request(context, node, left) else { continue };
             let until = until.filter(|_| context.nodes.may_extend(node, context.now));
             let is_shortening = matches!(command, Command::Shorten { .. });
@@ -455,7 +455,7 @@ impl ReplicatedLock {
                 self.max_expiry = self.max_expiry.max(context.now + self.ttl);
             }
             let kind = self.request_kind();
-            self.promises[node].in_flight =
+            self.progress[node].in_flight =
                 Some(InFlight { kind, at: context.now, until, is_extension, is_shortening, may_set_keys });
             self.maybe_held_on.insert(node);
             let mark = if may_set_keys { self.mark_to_check(context, node) } else { None };
@@ -464,7 +464,7 @@ impl ReplicatedLock {
     }
 
     fn mark_to_check(&self, context: &RedlockContext, node: usize) -> Option<GrantMark> {
-        if self.promises[node].continuity != (Continuity::Restoring { checks_mark: true }) {
+        if self.progress[node].continuity != (Continuity::Restoring { checks_mark: true }) {
             return None;
         }
         Some(GrantMark { key: self.mark_key.clone(), incarnation: context.nodes.incarnation(node)? })
@@ -473,15 +473,15 @@ impl ReplicatedLock {
     /// Whether the lock is being restored on the node, at a time when the key of an earlier holder may still be in its way.
     pub(crate) fn is_restoring(&self, context: &RedlockContext, node: usize) -> bool {
         let is_checked = |promise: &Progress| promise.continuity == (Continuity::Restoring { checks_mark: true });
-        self.promises.get(node).is_some_and(is_checked)
+        self.progress.get(node).is_some_and(is_checked)
             && context.nodes.restore_end(node).is_some_and(|end| context.now < end)
     }
 
     /// Makes the next attempt to restore the keys now, on each node where one is only waiting for its pause to end.
     pub(crate) fn restore_now(&mut self, context: &mut RedlockContext) {
-        let restoring: NodeMask = (0..self.promises.len()).filter(|node| self.is_restoring(context, *node)).collect();
+        let restoring: NodeMask = (0..self.progress.len()).filter(|node| self.is_restoring(context, *node)).collect();
         if !restoring.is_empty() {
-            restoring.iter().for_each(|node| self.promises[node].next_send_at = Some(context.now));
+            restoring.iter().for_each(|node| self.progress[node].next_send_at = Some(context.now));
             self.send_due(context);
         }
     }
@@ -489,7 +489,7 @@ impl ReplicatedLock {
     /// A quorum has confirmed the extension with this number, without the excluded nodes. So no other client has had the lock, and these
     /// nodes may get the keys like any node that lacks them.
     pub(crate) fn readmit_nodes(&mut self, context: &RedlockContext, extension: u32) {
-        for promise in &mut self.promises {
+        for promise in &mut self.progress {
             if matches!(promise.continuity, Continuity::Excluded { after } if after < extension) {
                 promise.continuity = Continuity::Intact;
                 promise.needs_repair = true;
@@ -505,7 +505,7 @@ impl ReplicatedLock {
         node: usize,
         left: Duration,
     ) -> Option<(Command, Option<Instant>)> {
-        let (config, promise, is_reachable) = (&context.config, &self.promises[node], context.nodes.is_reachable(node));
+        let (config, promise, is_reachable) = (&context.config, &self.progress[node], context.nodes.is_reachable(node));
         match self.wish {
             // The first request goes to a node that is down, too, since it may have the key. Then a fault comes back.
             Target::Released { .. }
@@ -530,7 +530,7 @@ impl ReplicatedLock {
     fn repair(&self, context: &RedlockContext, node: usize, left: Duration) -> (Command, Option<Instant>) {
         let config = &context.config;
         // The keys must outlast the lock by any clock, and also an extension that this node has confirmed but no quorum yet.
-        let promised = self.promises[node].valid_until;
+        let promised = self.progress[node].valid_until;
         let left = promised.map_or(left, |until| left.max(until.saturating_duration_since(context.now)));
         let mut ttl_ms = config.outlasting_ms(left);
         let mut until = self.quorum_valid_until;
@@ -544,7 +544,7 @@ impl ReplicatedLock {
 
     /// Whether the node has yet to confirm the last extension.
     fn awaits_extension(&self, node: usize) -> bool {
-        self.promises[node].acked_seq < self.last_extension
+        self.progress[node].acked_seq < self.last_extension
     }
 
     /// A node has answered. Returns what has changed, if the lock is still wanted.
@@ -554,7 +554,7 @@ impl ReplicatedLock {
         node: usize,
         answer: &ReplyEnvelope,
     ) -> Option<ReplyEffect> {
-        let promise = &mut self.promises[node];
+        let promise = &mut self.progress[node];
         let asked = promise.in_flight.take_if(|asked| asked.kind == answer.request_id.kind)?;
         let (granted, refused, fault) = answer.reply.votes()?;
         let seq = match (self.wish, asked.kind) {
@@ -567,7 +567,7 @@ impl ReplicatedLock {
         };
 
         let all = self.keys.mask();
-        let had = self.ballot.votes()[node].granted;
+        let had = self.tally.votes()[node].granted;
         let has = match (promise.continuity, fault) {
             _ if matches!(answer.reply, Reply::Superseded { .. }) => {
                 promise.continuity = Continuity::Excluded { after: self.seq };
@@ -596,7 +596,7 @@ impl ReplicatedLock {
             }
             _ => (had | granted) - refused,
         };
-        self.ballot.record(node, has, all - has, fault.clone());
+        self.tally.record(node, has, all - has, fault.clone());
         if !(has - had).is_empty() {
             promise.held_since_seq = seq;
         }
@@ -631,7 +631,7 @@ impl ReplicatedLock {
         context.note_round_trip(node, asked.at);
         // After the end of the promise, the keys may simply have expired.
         let has_lost_keys = is_broken && promise.valid_until.is_some_and(|until| context.now < until);
-        Some(ReplyEffect { seq, has_refused: !refused.is_empty(), pause: promise.backoff, has_lost_keys })
+        Some(ReplyEffect { seq, has_refused: !refused.is_empty(), backoff: promise.backoff, has_lost_keys })
     }
 
     /// Until when a quorum keeps each key. Only nodes count that have had them since before this request.
@@ -640,7 +640,7 @@ impl ReplicatedLock {
     pub(crate) fn quorum_expiry(&self, context: &RedlockContext, before: u32) -> Instant {
         let until = |key: usize| {
             let mut ends = [None; MAX_NODES];
-            for (node, (promise, vote)) in self.promises.iter().zip(self.ballot.votes()).enumerate() {
+            for (node, (promise, vote)) in self.progress.iter().zip(self.tally.votes()).enumerate() {
                 if vote.granted.contains(key) && promise.held_since_seq < before && !context.nodes.is_duplicate(node) {
                     ends[node] = promise.valid_until;
                 }
@@ -655,10 +655,10 @@ impl ReplicatedLock {
     pub(crate) fn is_extended(&self, context: &RedlockContext, seq: u32) -> bool {
         let has_quorum = |key: usize| {
             let has_confirmed = |node: &usize| {
-                let has_key = self.ballot.votes()[*node].granted.contains(key);
-                has_key && self.promises[*node].acked_seq >= seq && !context.nodes.is_duplicate(*node)
+                let has_key = self.tally.votes()[*node].granted.contains(key);
+                has_key && self.progress[*node].acked_seq >= seq && !context.nodes.is_duplicate(*node)
             };
-            (0..self.promises.len()).filter(has_confirmed).count() >= context.quorum()
+            (0..self.progress.len()).filter(has_confirmed).count() >= context.quorum()
         };
         (0..self.keys.len()).all(has_quorum)
     }
@@ -669,13 +669,13 @@ impl ReplicatedLock {
 impl ReplicatedLock {
     /// If the node is down, it is asked again when it comes back.
     fn answer_deletion(&mut self, context: &mut RedlockContext, node: usize, is_done: bool) {
-        self.promises[node].schedule_retry(context, RELEASE_BACKOFF);
+        self.progress[node].schedule_retry(context, RELEASE_BACKOFF);
         if is_done {
             self.maybe_held_on.remove(node);
             self.log_release(context);
         }
         if is_done || !context.nodes.is_reachable(node) {
-            self.promises[node].next_send_at = None;
+            self.progress[node].next_send_at = None;
         }
     }
 
@@ -686,7 +686,7 @@ impl ReplicatedLock {
         }
         if let Target::Released { until } = self.wish {
             self.is_logged = true;
-            let released = Released { keys: self.keys.clone(), id: self.id, shared: self.extra.shared, expiry: until };
+            let released = Released { keys: self.keys.clone(), id: self.id, shared: self.meta.shared, expiry: until };
             context.release_log.push(context.now, released);
         }
     }
@@ -698,12 +698,12 @@ impl ReplicatedLock {
 
     /// The nodes that were asked, and have not answered yet.
     pub(crate) fn nodes_in_flight(&self) -> NodeMask {
-        (0..self.promises.len()).filter(|node| self.promises[*node].in_flight.is_some()).collect()
+        (0..self.progress.len()).filter(|node| self.progress[*node].in_flight.is_some()).collect()
     }
 
     /// Whether the node was asked to delete the keys before. The first request may have done it.
     pub(crate) fn is_retry(&self, node: usize) -> bool {
-        !self.promises[node].backoff.is_zero()
+        !self.progress[node].backoff.is_zero()
     }
 
     /// Whether no node can have the keys any more.

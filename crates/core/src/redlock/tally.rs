@@ -168,12 +168,12 @@ impl Tally {
     }
 
     /// Whether a quorum recorded the tokens of each key.
-    pub(crate) fn is_recorded(&self, quorum: usize) -> bool {
+    pub(crate) fn has_recorded_tokens(&self, quorum: usize) -> bool {
         self.fewest(|vote| vote.tokens_recorded) >= quorum
     }
 
     /// The number of nodes that say yes to the key with the fewest such nodes.
-    pub(crate) fn fewest_yes(&self) -> usize {
+    pub(crate) fn min_grant_count(&self) -> usize {
         self.fewest(|vote| vote.granted)
     }
 
@@ -193,7 +193,7 @@ impl Tally {
 
     /// Whether the call cannot get the keys because one of them holds something other than a lock. If the call `gives_way`, it is
     /// enough that one node has such a key.
-    pub(crate) fn is_foreign(&self, quorum: usize, gives_way: bool) -> bool {
+    pub(crate) fn is_blocked_by_non_lock(&self, quorum: usize, gives_way: bool) -> bool {
         let spare = if gives_way { 0 } else { self.votes.len() - quorum };
         let faulted = self.votes.iter().filter(|vote| vote.error.is_some()).count();
         let is_foreign = |key| {
@@ -296,7 +296,7 @@ mod tests {
         ballot.record(0, KeyMask::from_bits(0b11), KeyMask::NONE, None);
         ballot.record(1, KeyMask::FIRST, KeyMask::from_bits(0b10), None);
         assert_eq!(ballot.result(2), VoteResult::Pending);
-        assert_eq!(ballot.fewest_yes(), 1);
+        assert_eq!(ballot.min_grant_count(), 1);
         ballot.record(2, KeyMask::from_bits(0b10), KeyMask::FIRST, None);
         assert_eq!(ballot.result(2), VoteResult::Granted);
         ballot.record(2, KeyMask::FIRST, KeyMask::from_bits(0b10), None);
@@ -332,7 +332,7 @@ mod tests {
                     ballot.record_holders(node, Instant::ZERO, vec![KeyState::Free, foreign()]);
                 }
             }
-            assert_eq!(ballot.is_foreign(2, gives_way), expected, "{nodes}");
+            assert_eq!(ballot.is_blocked_by_non_lock(2, gives_way), expected, "{nodes}");
         }
         let mut ballot = Tally::new(3, KeyMask::from_bits(0b11));
         for (node, found) in [vec![KeyState::Free, foreign()], vec![foreign(), KeyState::Free]].into_iter().enumerate()
@@ -340,7 +340,7 @@ mod tests {
             ballot.record(node, KeyMask::NONE, KeyMask::from_bits(0b11), None);
             ballot.record_holders(node, Instant::ZERO, found);
         }
-        assert!(!ballot.is_foreign(2, false), "each key has two nodes left");
+        assert!(!ballot.is_blocked_by_non_lock(2, false), "each key has two nodes left");
     }
 
     #[test]
