@@ -63,6 +63,6 @@ impl ScopedClient {
         if has(SHARED) {
             call.mode = LockMode::Shared;
         }
-        self.client.submit(|slot| Event::Acquire { slot, call })
+        self.client.submit(|slot| Event::Acquire { slot, params: call })
     }
 }

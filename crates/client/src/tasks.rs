@@ -50,7 +50,7 @@ pub(super) fn start(engine: &Arc<SharedEngine>, key: &EngineKey, key_prefix: &st
 async fn pass_calls_on(engine: Arc<SharedEngine>, node: usize, mut listener: MemorySubscription) {
     engine.step(Event::Subscribed { node, channel: Some(listener.name) });
     while let Some(called) = listener.next().await {
-        engine.step(Event::Notified { node, called });
+        engine.step(Event::Notified { node, notification: called });
         engine.flush(ThreadKind::IoThread);
         engine.wake_clients();
     }

@@ -39,7 +39,9 @@ pub(super) const MEMBERSHIP_CONFLICT_WARNING: &str = "for half an hour, other pr
 pub(super) fn from_reply(reply: &Reply, wall: impl FnOnce() -> u64) -> Option<(&'static str, String)> {
     match reply {
         Reply::Voted { error: Some(fault), .. } => from_fault(fault),
-        Reply::TokensRejected { told: TokenRejection { clock: Some(clock), .. }, .. } => from_clock(*clock, wall()),
+        Reply::TokensRejected { rejection: TokenRejection { clock: Some(clock), .. }, .. } => {
+            from_clock(*clock, wall())
+        }
         Reply::Membership(registry) if !registry.version_barrier_for.is_zero() => {
             Some(("version", NodeError::outdated().message.to_string()))
         }
@@ -61,7 +63,7 @@ pub(super) fn polling(fault: &NodeError) -> String {
 }
 
 fn from_fault(fault: &NodeError) -> Option<(&'static str, String)> {
-    matches!(fault.code, NodeErrorKind::NoPerm | NodeErrorKind::KeyDenied)
+    matches!(fault.kind, NodeErrorKind::NoPerm | NodeErrorKind::KeyDenied)
         .then(|| ("rights", format!("the server refuses commands that locks need: {}", fault.message)))
 }
 
@@ -87,7 +89,7 @@ mod tests {
             refused: KeyMask::NONE,
             error: None,
             recorded: KeyMask::NONE,
-            told: TokenRejection { fence: 2 * WALL, clock },
+            rejection: TokenRejection { fence: 2 * WALL, clock },
         }
     }
 
@@ -97,7 +99,7 @@ mod tests {
 
     #[test]
     fn warns_only_of_missing_rights_and_wrong_clocks() {
-        let fault = |code| Reply::fault(NodeError::new(code, "no permission"));
+        let fault = |code| Reply::from_error(NodeError::new(code, "no permission"));
         assert_eq!(topic(&fault(NodeErrorKind::NoPerm)), Some("rights"));
         assert_eq!(topic(&fault(NodeErrorKind::Timeout)), None);
         assert_eq!(topic(&Reply::Voted { granted: KeyMask::FIRST, refused: KeyMask::NONE, error: None }), None);

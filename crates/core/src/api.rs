@@ -41,7 +41,7 @@ impl AcquireParams {
 pub enum Event {
     Acquire {
         slot: Slot,
-        call: AcquireParams,
+        params: AcquireParams,
     },
     /// The user has stopped waiting, or does not want the lock that was granted.
     Cancel {
@@ -69,7 +69,7 @@ pub enum Event {
     },
     Reply {
         node: usize,
-        answer: ReplyEnvelope,
+        envelope: ReplyEnvelope,
     },
     NodeStatusChanged {
         node: usize,
@@ -82,7 +82,7 @@ pub enum Event {
     },
     Notified {
         node: usize,
-        called: Notification,
+        notification: Notification,
     },
     /// From now on, the node calls this process by this name, which no other connection has. `None` if it does not call.
     Subscribed {
@@ -197,13 +197,13 @@ pub enum VoteReport {
         key: Option<usize>,
         remaining: Option<Duration>,
         /// What the key holds, if it is no lock.
-        foreign: Option<NotALockReason>,
+        not_a_lock: Option<NotALockReason>,
     },
     /// The node was asked to extend a lock, and has lost its key.
     KeyMissing,
     /// The node was asked to extend a lock, and may still answer.
     InFlight,
-    Faulted(NodeError),
+    Error(NodeError),
 }
 
 /// How a call failed, for its error.
@@ -215,9 +215,9 @@ pub struct FailureReport {
     /// The call has ended before this process could know whether its nodes are there.
     pub is_connecting: bool,
     /// The call has waited behind another one of this process, whose request no node has answered.
-    pub is_unanswered: bool,
+    pub is_behind_pending_round: bool,
     /// The call cannot get the keys because one of them holds something other than a lock.
-    pub is_foreign: bool,
+    pub is_not_a_lock: bool,
     pub votes: Vec<VoteReport>,
 }
 

@@ -78,7 +78,7 @@ pub(crate) fn write_step(call: SlotKey, keys: &Keys, step: Step<'_>) {
 pub(crate) fn log_node(change: &NodeChange) {
     match &change.error {
         None => log::debug!("node {} is up", change.node),
-        Some(error) => log::debug!("node {} is not counted: {} {}", change.node, error.code.name(), error.message),
+        Some(error) => log::debug!("node {} is not counted: {} {}", change.node, error.kind.name(), error.message),
     }
 }
 
@@ -171,7 +171,7 @@ impl Display for Votes<'_> {
                 VoteReport::Granted => f.write_str("granted")?,
                 VoteReport::Refused { .. } => f.write_str("refused")?,
                 VoteReport::KeyMissing => f.write_str("has lost the key")?,
-                VoteReport::Faulted(error) => write!(f, "was not counted ({} {})", error.code.name(), error.message)?,
+                VoteReport::Error(error) => write!(f, "was not counted ({} {})", error.kind.name(), error.message)?,
             }
         }
         Ok(())

@@ -74,13 +74,13 @@ impl NodeErrorKind {
 /// A code for programs and a text for people. Cheap to clone, since many votes share one fault.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct NodeError {
-    pub code: NodeErrorKind,
+    pub kind: NodeErrorKind,
     pub message: Arc<str>,
 }
 
 impl NodeError {
-    pub fn new(code: NodeErrorKind, message: impl Into<Arc<str>>) -> Self {
-        Self { code, message: message.into() }
+    pub fn new(kind: NodeErrorKind, message: impl Into<Arc<str>>) -> Self {
+        Self { kind, message: message.into() }
     }
 
     /// The node was asked, and has not answered.
@@ -120,13 +120,13 @@ impl NodeError {
 
         // `Demoted` is left out because the client then reconnects, and the handshake reveals the server's new role.
         // `Protocol` is left out because it stands for a malformed reply, not for a refusal.
-        matches!(self.code, NoPerm | Oom | Loading | ReadOnly | CommandFailed)
+        matches!(self.kind, NoPerm | Oom | Loading | ReadOnly | CommandFailed)
     }
 
     /// Whether the next try to connect will fail too, unless the settings change, here or on the server.
     pub fn is_permanent(&self) -> bool {
         use NodeErrorKind::{Auth, KeyDenied, NoPerm, Protocol, Tls};
-        matches!(self.code.general(), Auth | KeyDenied | NoPerm | Protocol | Tls)
+        matches!(self.kind.general(), Auth | KeyDenied | NoPerm | Protocol | Tls)
     }
 
     /// Hides a text that contains the password, since servers may quote it. Cutting out the password alone would not be
@@ -134,7 +134,7 @@ impl NodeError {
     pub fn redact(self, password: Option<&str>) -> Self {
         match password {
             Some(password) if !password.is_empty() && self.message.contains(password) => {
-                Self::new(self.code.general(), "what was answered is not shown")
+                Self::new(self.kind.general(), "what was answered is not shown")
             }
             _ => self,
         }

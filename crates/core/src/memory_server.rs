@@ -105,10 +105,10 @@ pub struct MemoryServer {
     /// The value of each [`GrantMark`](crate::GrantMark), and when it expires.
     marks: BTreeMap<Arc<str>, (Arc<str>, u64)>,
     /// Until then a later version lets this one take no new locks. By the server's clock, in microseconds.
-    pub closed_until: u64,
+    pub version_barrier_until_us: u64,
     fence_life_ms: u64,
     /// The names of the engines that hear when the server calls them.
-    pub listeners: BTreeSet<ChannelId>,
+    pub subscribers: BTreeSet<ChannelId>,
     /// The seats that were called since this list was last taken, each with the key that is free.
     pub published: Vec<(WaiterId, Arc<str>)>,
     /// The server has no memory for new values.
@@ -132,9 +132,9 @@ impl MemoryServer {
             expiries: BTreeSet::new(),
             records: BTreeMap::new(),
             marks: BTreeMap::new(),
-            closed_until: 0,
+            version_barrier_until_us: 0,
             fence_life_ms,
-            listeners: BTreeSet::new(),
+            subscribers: BTreeSet::new(),
             published: Vec::new(),
             is_oom: false,
         }
@@ -168,7 +168,7 @@ impl MemoryServer {
     fn answer_for(&mut self, wall: u64, key: &Arc<str>, request: &Request) -> KeyReply {
         let (id, is_own) = (request.id, self.is_own(key, request.id));
         let has_key = || match request.command {
-            Command::Shared(_) => !is_own && self.kept_for(key, id).is_some(),
+            Command::Shared(_) => !is_own && self.held_until(key, id).is_some(),
             _ => is_own,
         };
         if self.is_marked(wall, request) && !has_key() {
@@ -179,7 +179,7 @@ impl MemoryServer {
             Command::Mark(ref incarnation) => {
                 let expiry = wall / 1000 + MEMBERSHIP_TTL.as_millis() as u64;
                 self.marks.insert(key.clone(), (incarnation.clone(), expiry));
-                KeyReply::Yes
+                KeyReply::Granted
             }
             Command::Acquire { ttl_ms } => self.acquire(wall, key, id, ttl_ms, request.tokens),
             Command::Extend { ttl_ms } => {
@@ -190,7 +190,7 @@ impl MemoryServer {
             }
             Command::Shorten { ttl_ms } => {
                 let expiry = wall / 1000 + ttl_ms;
-                if is_own && self.kept_for(key, id) > Some(expiry) {
+                if is_own && self.held_until(key, id) > Some(expiry) {
                     self.set(key, StoredValue::Id(id), Some(expiry));
                 }
                 verdict(is_own)
@@ -231,16 +231,16 @@ impl MemoryServer {
             return out_of_memory();
         }
         if present.is_some() {
-            return KeyReply::No;
+            return KeyReply::Refused;
         }
         self.set(key, StoredValue::Id(id), Some(wall / 1000 + ttl_ms));
-        let Some(tokens) = tokens else { return KeyReply::Yes };
+        let Some(tokens) = tokens else { return KeyReply::Granted };
         let is_near = tokens.first.abs_diff(wall) <= MAX_TOKEN_SKEW_US;
         if !is_near || !self.is_above_fence(key, tokens) {
             return KeyReply::TokensRejected(TokenRejection { fence: self.fence(key), clock: Some(wall) });
         }
         self.record(wall, key, tokens);
-        KeyReply::Yes
+        KeyReply::Granted
     }
 
     fn record_tokens(
@@ -252,7 +252,7 @@ impl MemoryServer {
         tokens: Option<TokenRange>,
     ) -> KeyReply {
         let Some(tokens) = tokens.filter(|_| is_own) else {
-            return KeyReply::No;
+            return KeyReply::Refused;
         };
         let has_written = is_own && self.extend(wall, key, ttl_ms);
         if !self.is_above_fence(key, tokens) {
@@ -263,7 +263,7 @@ impl MemoryServer {
             return out_of_memory();
         }
         self.record(wall, key, tokens);
-        KeyReply::Yes
+        KeyReply::Granted
     }
 
     fn repair(&mut self, wall: u64, key: &Arc<str>, id: LockId, ttl_ms: u64, tokens: Option<TokenRange>) -> KeyReply {
@@ -296,12 +296,12 @@ impl MemoryServer {
         match &present {
             None => sharers = SharedHolders::default(),
             Some((StoredValue::Shared(_), _)) => {}
-            Some(_) => return KeyReply::No,
+            Some(_) => return KeyReply::Refused,
         }
         let meets_gate = matches!(share, SharedCommand::Acquire { .. }) && !is_called;
         if meets_gate && self.locks.contains_key(&*format!("{key}{INTENT_KEY_SUFFIX}")) {
             self.sharers.insert(key.clone(), sharers);
-            return KeyReply::No;
+            return KeyReply::Refused;
         }
         let needs_memory = if present.is_some() {
             matches!(share, SharedCommand::Acquire { .. })
@@ -337,14 +337,14 @@ impl MemoryServer {
             self.sharers.insert(key.clone(), sharers);
         }
         match share {
-            SharedCommand::Acquire { .. } => KeyReply::Yes,
+            SharedCommand::Acquire { .. } => KeyReply::Granted,
             SharedCommand::Extend { .. } | SharedCommand::Release => verdict(had),
         }
     }
 
     fn enqueue(&mut self, wall: u64, request: &Request, waiter: WaiterId, waited_us: u64, shared: bool) -> Reply {
         if self.is_oom {
-            return Reply::fault(NodeError::new(NodeErrorKind::Oom, "out of memory"));
+            return Reply::from_error(NodeError::new(NodeErrorKind::Oom, "out of memory"));
         }
         // A call has at least one key.
         let key: Arc<str> = parse_permit_key(request.keys.iter().next().unwrap_or_default()).0.into();
@@ -392,7 +392,7 @@ impl MemoryServer {
     fn notify_head(&mut self, lock: &Arc<str>) -> Option<WaiterId> {
         let key = parse_permit_key(lock).0;
         while let Some(waiter) = self.first(key) {
-            if self.listeners.contains(&waiter.channel()) {
+            if self.subscribers.contains(&waiter.channel()) {
                 self.published.push((waiter, lock.clone()));
                 return Some(waiter);
             }
@@ -413,7 +413,7 @@ impl MemoryServer {
         // Others may still share the lock. Otherwise it has ended on a quorum, even if a process has left its key here.
         let is_over = request.command == Command::Release || !self.locks.contains_key(lock);
         let called = if is_over { self.notify_head(lock) } else { None };
-        called.filter(|_| answer == KeyReply::Yes).map_or(answer, KeyReply::Notified)
+        called.filter(|_| answer == KeyReply::Granted).map_or(answer, KeyReply::Notified)
     }
 
     fn notify_next(&mut self, places: &Keys, waiter: Option<WaiterId>, may_be_late: bool) -> KeyReply {
@@ -423,18 +423,18 @@ impl MemoryServer {
         let key = parse_permit_key(places.iter().next().unwrap_or_default()).0;
         let is_head = waiter.is_some() && self.first(key) == waiter;
         if may_be_late && !(is_head && free.is_some()) {
-            return KeyReply::No;
+            return KeyReply::Refused;
         }
 
         if let Some(waiter) = waiter {
             self.leave_queue(key, waiter);
         }
-        free.and_then(|lock| self.notify_head(&lock)).map_or(KeyReply::No, KeyReply::Notified)
+        free.and_then(|lock| self.notify_head(&lock)).map_or(KeyReply::Refused, KeyReply::Notified)
     }
 
     fn register(&mut self, wall: u64, keys: &Keys, entry: MembershipRecord) -> Reply {
         if self.is_oom {
-            return Reply::fault(NodeError::new(NodeErrorKind::Oom, "out of memory"));
+            return Reply::from_error(NodeError::new(NodeErrorKind::Oom, "out of memory"));
         }
         for key in keys.iter_arcs() {
             let (expiry, entries) = self.records.entry(key.clone()).or_default();
@@ -444,7 +444,7 @@ impl MemoryServer {
             *expiry = wall / 1000 + MEMBERSHIP_TTL.as_millis() as u64;
             match entries
                 .iter_mut()
-                .find(|known| (known.list, known.run_id_prefix) == (entry.list, entry.run_id_prefix))
+                .find(|known| (known.membership, known.run_id_prefix) == (entry.membership, entry.run_id_prefix))
             {
                 Some(known) => known.last_seen_s = entry.last_seen_s,
                 None => entries.push(entry),
@@ -460,8 +460,8 @@ impl MemoryServer {
             (key, record.map(|(_, entries)| entries.clone()).unwrap_or_default())
         };
         let lists = keys.iter_arcs().map(read).collect();
-        let closed_for = Duration::from_micros(self.closed_until.saturating_sub(wall));
-        Reply::Membership(MembershipReply { lists, version_barrier_for: closed_for, clock: Some(wall) })
+        let closed_for = Duration::from_micros(self.version_barrier_until_us.saturating_sub(wall));
+        Reply::Membership(MembershipReply { records: lists, version_barrier_for: closed_for, clock: Some(wall) })
     }
 
     fn is_above_fence(&self, key: &str, tokens: TokenRange) -> bool {
@@ -513,11 +513,11 @@ fn shared_value(id: LockId) -> String {
 }
 
 fn verdict(is_own: bool) -> KeyReply {
-    if is_own { KeyReply::Yes } else { KeyReply::No }
+    if is_own { KeyReply::Granted } else { KeyReply::Refused }
 }
 
 fn out_of_memory() -> KeyReply {
-    KeyReply::Faulted(NodeError::new(NodeErrorKind::Oom, "out of memory"))
+    KeyReply::Error(NodeError::new(NodeErrorKind::Oom, "out of memory"))
 }
 
 fn left(wall: u64, expiry: u64) -> Duration {
@@ -601,7 +601,7 @@ impl MemoryServer {
     }
 
     /// Until when the server keeps the key for this id. `None` if the id does not have it.
-    pub fn kept_for(&self, key: &str, id: LockId) -> Option<u64> {
+    pub fn held_until(&self, key: &str, id: LockId) -> Option<u64> {
         match self.locks.get(key)? {
             StoredKey { value: StoredValue::Shared(_), .. } => self.sharers.get(key)?.ends.get(&id).copied(),
             _ => self.holder(key).filter(|(owner, _)| *owner == id).map(|(_, expiry)| expiry),

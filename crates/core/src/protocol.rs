@@ -271,7 +271,7 @@ pub enum KeyState {
     },
     /// No lock client wrote this value.
     NotALock(NotALockReason),
-    Faulted(NodeError),
+    Error(NodeError),
 }
 
 /// Why the value under a key cannot be a lock, which is always a string with an expiry.
@@ -311,7 +311,7 @@ pub enum Reply {
         error: Option<NodeError>,
         /// The keys in `granted` whose tokens it did record.
         recorded: KeyMask,
-        told: TokenRejection,
+        rejection: TokenRejection,
     },
     /// The same as [`Reply::Voted`] without a fault, but an operator has taken some keys in `refused` from their holder.
     Revoked {
@@ -349,7 +349,7 @@ pub struct QueueStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct MembershipReply {
     /// The record of the lists of nodes under each key.
-    pub lists: Vec<(Arc<str>, Vec<MembershipRecord>)>,
+    pub records: Vec<(Arc<str>, Vec<MembershipRecord>)>,
     /// For this long, the node must give this version no new locks, since processes with a later version would not respect them.
     pub version_barrier_for: Duration,
     /// The node's clock in microseconds since 1970, if it tells it.
@@ -368,8 +368,8 @@ pub struct TokenRejection {
 /// A node's answer for one key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum KeyReply {
-    Yes,
-    No,
+    Granted,
+    Refused,
     /// The key has the value that an operator gives it to take it from its holder.
     Revoked,
     /// The id lacks the key, and the node may have granted it to another client since its restart.
@@ -377,11 +377,11 @@ pub enum KeyReply {
     /// Yes, and this seat in the queue for the key was called.
     Notified(WaiterId),
     TokensRejected(TokenRejection),
-    Faulted(NodeError),
+    Error(NodeError),
 }
 
 impl Reply {
-    pub fn fault(fault: NodeError) -> Self {
+    pub fn from_error(fault: NodeError) -> Self {
         Self::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(fault) }
     }
 
@@ -424,11 +424,11 @@ impl FromIterator<KeyReply> for Reply {
 
         for (index, reply) in replies.into_iter().enumerate() {
             match reply {
-                KeyReply::Yes => {
+                KeyReply::Granted => {
                     granted.insert(index);
                     recorded.insert(index);
                 }
-                KeyReply::No => refused.insert(index),
+                KeyReply::Refused => refused.insert(index),
                 KeyReply::Revoked => {
                     refused.insert(index);
                     is_revoked = true;
@@ -447,12 +447,12 @@ impl FromIterator<KeyReply> for Reply {
                     let fence = rejection.map_or(0, |earlier| earlier.fence).max(latest.fence);
                     rejection = Some(TokenRejection { fence, ..latest });
                 }
-                KeyReply::Faulted(key_error) => error = Some(key_error),
+                KeyReply::Error(key_error) => error = Some(key_error),
             }
         }
 
         match rejection {
-            Some(told) => Self::TokensRejected { granted, refused, error, recorded, told },
+            Some(told) => Self::TokensRejected { granted, refused, error, recorded, rejection: told },
             None if is_revoked && error.is_none() => Self::Revoked { granted, refused },
             None if is_superseded && error.is_none() => Self::Superseded { granted, refused },
             None if !waiters.is_empty() && error.is_none() => Self::Notified { granted, refused, waiters },

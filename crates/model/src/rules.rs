@@ -90,7 +90,7 @@ impl World<'_> {
     /// Until when the server keeps all keys of a lock.
     fn kept_until(&self, node: usize, process: usize, id: quorlock_core::LockId) -> Time {
         let (server, clock) = (&self.sites[node].server, &self.scope.servers[node]);
-        let end = |key| server.kept_for(key, id).map_or(0, |ms| clock.time_of_wall_ms(ms + 1));
+        let end = |key| server.held_until(key, id).map_or(0, |ms| clock.time_of_wall_ms(ms + 1));
         self.scope.programs[process].call.keys.iter().map(end).min().unwrap_or(0)
     }
 

@@ -107,12 +107,12 @@ pub(super) async fn diagnose_failure(options: &Options, endpoints: &[Endpoint], 
     }
 
     // Advise plaintext only if it works, since the server may not be Redis at all.
-    if error.code == NodeErrorKind::ServerWithoutTls
+    if error.kind == NodeErrorKind::ServerWithoutTls
         && timeout(PROBE_TIMEOUT, probe_plaintext(endpoints)).await == Ok(true)
     {
         return NodeError::new(NodeErrorKind::Tls, format!("{}: {}", error.message, tls_advice(options)));
     }
-    if error.code != NodeErrorKind::ClosedInHandshake {
+    if error.kind != NodeErrorKind::ClosedInHandshake {
         return error;
     }
 

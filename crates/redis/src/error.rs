@@ -82,7 +82,7 @@ pub(super) fn is_demotion(value: &Value) -> bool {
 /// cluster cannot serve their hash slots.
 pub(super) fn is_about_keys(error: &ServerError) -> bool {
     let is_about_hash_slots = matches!(error.code(), "MOVED" | "ASK" | "TRYAGAIN" | "CROSSSLOT" | "CLUSTERDOWN");
-    is_about_hash_slots || from_server(error).code == NodeErrorKind::KeyDenied
+    is_about_hash_slots || from_server(error).kind == NodeErrorKind::KeyDenied
 }
 
 /// Whether an ACL denies a pub/sub channel, as opposed to the command.
@@ -91,7 +91,7 @@ pub(super) fn is_about_channel(error: &ServerError) -> bool {
 }
 
 /// Prefixes the message with where or in which step the attempt to connect has failed.
-pub(super) fn with_context(context: impl Display, NodeError { code, message }: NodeError) -> NodeError {
+pub(super) fn with_context(context: impl Display, NodeError { kind: code, message }: NodeError) -> NodeError {
     // These two kinds stand for the reply to a single command, whereas the result describes the whole attempt.
     let is_reply = matches!(code, NodeErrorKind::CommandFailed | NodeErrorKind::Demoted);
     let kind = if is_reply { code.general() } else { code };
@@ -100,7 +100,7 @@ pub(super) fn with_context(context: impl Display, NodeError { code, message }: N
 
 /// Adds that the failing address came from the Sentinels or the cluster. Such an address may be reachable only within
 /// their network, in which case the user needs `natMap`.
-pub(super) fn add_discovery_context(options: &Options, NodeError { code, message }: NodeError) -> NodeError {
+pub(super) fn add_discovery_context(options: &Options, NodeError { kind: code, message }: NodeError) -> NodeError {
     let source = if options.has_sentinels() { "The Sentinels name" } else { "The cluster names" };
     let nat_note = if options.nat_map.is_empty() { "" } else { ", or one that natMap translates to it" };
     NodeError::new(code, format!("{message}. {source} this address{nat_note}"))
@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn a_command_denied_within_a_script_is_no_perm_on_every_server() {
         let code = |line: &str| match redis::parse_redis_value(format!("-{line}\r\n").as_bytes()).unwrap() {
-            Value::ServerError(error) => from_server(&error).code,
+            Value::ServerError(error) => from_server(&error).kind,
             other => panic!("{other:?}"),
         };
         let denied = [
@@ -251,7 +251,7 @@ mod tests {
     fn a_hash_slot_migration_is_a_transient_error() {
         for line in ["-ASK 1236 10.0.0.1:6379\r\n", "-TRYAGAIN Multiple keys request during rehashing of slot\r\n"] {
             let Ok(Value::ServerError(error)) = redis::parse_redis_value(line.as_bytes()) else { panic!("{line}") };
-            let NodeError { code, message } = from_server(&error);
+            let NodeError { kind: code, message } = from_server(&error);
             assert!(code == NodeErrorKind::Loading && message.contains("moving the slot"), "{message}");
         }
     }
@@ -267,7 +267,7 @@ mod tests {
         let Ok(Value::ServerError(error)) = redis::parse_redis_value(line.as_bytes()) else { panic!("{line}") };
         assert_eq!(&*from_server(&error).message, "ERR ACL failure in script: No permissions to access a key");
         let quoted = NodeError::new(NodeErrorKind::Protocol, "no such option: secret").redact(Some("secret"));
-        assert!(quoted.code == NodeErrorKind::Protocol && !quoted.message.contains("secret"));
+        assert!(quoted.kind == NodeErrorKind::Protocol && !quoted.message.contains("secret"));
     }
 
     #[test]

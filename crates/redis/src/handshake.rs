@@ -187,7 +187,7 @@ fn check_role(info: &str) -> Result<(), NodeError> {
 fn check_script_error(refusal: &ServerError) -> Result<(), NodeError> {
     let error = error::from_server(refusal);
     match refusal.code() {
-        _ if error.code == NodeErrorKind::KeyDenied => Ok(()),
+        _ if error.kind == NodeErrorKind::KeyDenied => Ok(()),
         "ASK" | "TRYAGAIN" => Ok(()),
         "MOVED" | "CLUSTERDOWN" => Err(error),
         _ => Err(error::with_context("the server refuses EVAL, which locks need", error)),
@@ -390,7 +390,7 @@ mod tests {
             assert!(info_fallback_commands(&refusing(line)).is_some(), "{line}");
         }
         assert_eq!(
-            decode_server_info(&refusing("MOVED 1236 10.0.0.1:6379")).unwrap_err().code,
+            decode_server_info(&refusing("MOVED 1236 10.0.0.1:6379")).unwrap_err().kind,
             NodeErrorKind::NotMaster
         );
 
@@ -427,7 +427,7 @@ mod tests {
         let mut replies = vec![bulk(""); EVAL_REPLY_INDEX + 1];
         replies[0] = unknown;
         let error = decode_server_info(&replies).unwrap_err();
-        assert_eq!(error.code, NodeErrorKind::Protocol);
+        assert_eq!(error.kind, NodeErrorKind::Protocol);
         assert!(error.message.ends_with("not sent: ERR unknown command 'PROXY'"), "{}", error.message);
         replies[EVAL_REPLY_INDEX] = Value::Int(0);
         assert!(decode_server_info(&replies).is_ok(), "the server only refuses INFO");
@@ -436,7 +436,7 @@ mod tests {
     #[test]
     fn a_replica_does_not_vote() {
         let error = decode_server_info(&[bulk("run_id:abc\r\nrole:slave\r\n")]).unwrap_err();
-        assert_eq!(error.code, NodeErrorKind::NotMaster);
+        assert_eq!(error.kind, NodeErrorKind::NotMaster);
     }
 
     #[test]
@@ -463,7 +463,7 @@ mod tests {
             &mut replies,
             &[bulk("# Server\r\nrun_id:abc\r\n"), bulk("# Replication\r\nrole:slave\r\n"), refused],
         );
-        assert_eq!(decode_server_info(&replies).unwrap_err().code, NodeErrorKind::NotMaster);
+        assert_eq!(decode_server_info(&replies).unwrap_err().kind, NodeErrorKind::NotMaster);
         assert!(info_fallback_commands(&replies).is_none());
     }
 
@@ -471,13 +471,13 @@ mod tests {
     fn a_server_that_loads_its_data_does_not_vote_yet() {
         let loading = redis::parse_redis_value(b"-LOADING Redis is loading the dataset in memory\r\n").unwrap();
         let error = decode_server_info(&[bulk("run_id:abc\r\n"), loading]).unwrap_err();
-        assert_eq!(error.code, NodeErrorKind::Loading);
+        assert_eq!(error.kind, NodeErrorKind::Loading);
     }
 
     #[test]
     fn a_server_that_says_ok_to_everything_is_refused() {
         for replies in [&[Value::Okay, Value::Okay][..], &[Value::Int(3)], &[]] {
-            assert_eq!(decode_server_info(replies).unwrap_err().code, NodeErrorKind::Protocol);
+            assert_eq!(decode_server_info(replies).unwrap_err().kind, NodeErrorKind::Protocol);
         }
     }
 }

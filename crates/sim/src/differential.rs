@@ -221,10 +221,10 @@ impl Pair {
 
     fn draw_request(&self, rng: &mut Rng, slot: u32, id: LockId) -> Request {
         if rng.percent(5) {
-            let list = Membership { nodes: 3, quorum: 2, max_ttl_ms: 5000, ..Membership::default() };
+            let list = Membership { node_count: 3, quorum: 2, max_ttl_ms: 5000, ..Membership::default() };
             let list = list.with_servers(1..2 + rng.below(2) as u32);
             let entry = MembershipRecord {
-                list,
+                membership: list,
                 run_id_prefix: 1,
                 first_seen_s: rng.below(9) as u32,
                 last_seen_s: rng.below(9) as u32,
@@ -362,7 +362,7 @@ fn engine() -> ChannelId {
 
 fn empty() -> MemoryServer {
     let mut server = MemoryServer::default();
-    server.listeners.insert(engine());
+    server.subscribers.insert(engine());
     server
 }
 

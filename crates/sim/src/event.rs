@@ -36,9 +36,9 @@ pub(crate) enum SimEvent {
     /// A request arrives whose reply nobody will receive, because it is a duplicate or its connection has closed.
     OrphanRequest { node: usize, run: u32, request: Request },
     /// A reply arrives at a process.
-    Reply { process: usize, node: usize, epoch: u32, answer: ReplyEnvelope },
+    Reply { process: usize, node: usize, epoch: u32, envelope: ReplyEnvelope },
     /// A pub/sub notification arrives at a process.
-    Notification { process: usize, node: usize, epoch: u32, called: Notification },
+    Notification { process: usize, node: usize, epoch: u32, notification: Notification },
     /// A process tries to connect to a node.
     Connect { process: usize, node: usize, incarnation: u32 },
     /// The handshake of a new connection completes.

@@ -303,14 +303,16 @@ impl Simulation {
                 self.deliver_request(process, node, epoch, (run, sent), request);
             }
             SimEvent::OrphanRequest { node, run, request } => self.deliver_orphan(node, run, &request),
-            SimEvent::Reply { process, node, epoch, answer } => self.deliver_reply(process, node, epoch, answer),
+            SimEvent::Reply { process, node, epoch, envelope: answer } => {
+                self.deliver_reply(process, node, epoch, answer)
+            }
             SimEvent::Disconnected { process, node, epoch } => self.lose_link(process, node, epoch),
             SimEvent::Connect { process, node, incarnation } => self.connect(process, node, incarnation),
             SimEvent::Connected { process, node, epoch, incarnation, identity } => {
                 self.greet(process, node, (epoch, incarnation), identity);
             }
             SimEvent::CheckTimeout { process, node, epoch } => self.look_for_silence(process, node, epoch),
-            SimEvent::Notification { process, node, epoch, called } => {
+            SimEvent::Notification { process, node, epoch, notification: called } => {
                 self.deliver_notification(process, node, epoch, called)
             }
             SimEvent::StartServer { server, data_loss } => self.start(server, data_loss),

@@ -62,7 +62,7 @@ impl HarnessClient {
         engine.flush(ThreadKind::IoThread);
         for (node, listener) in self.listeners.iter_mut().enumerate() {
             for called in listener.drain() {
-                engine.step(Event::Notified { node, called });
+                engine.step(Event::Notified { node, notification: called });
                 moved = true;
             }
         }

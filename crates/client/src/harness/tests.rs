@@ -18,7 +18,7 @@ fn client(lab: &Arc<TestHarness>) -> Client {
 fn acquire(client: &Client, wait: u64, renew: bool) -> Slot {
     let retry = RetryPolicy::new(ms(wait), ms(50), ms(1000));
     let call = AcquireParams::new(Keys::one("k"), ms(1000), renew, retry);
-    let slot = client.submit(|slot| Event::Acquire { slot, call });
+    let slot = client.submit(|slot| Event::Acquire { slot, params: call });
     client.flush();
     slot
 }

@@ -16,7 +16,7 @@ pub(crate) fn report_votes(tally: &Tally, now: Instant) -> Vec<VoteReport> {
 
 fn report_vote(vote: &Vote, all_keys: KeyMask, now: Instant) -> VoteReport {
     if let Some(fault) = &vote.error {
-        return VoteReport::Faulted(fault.clone());
+        return VoteReport::Error(fault.clone());
     }
     if !vote.replied {
         return VoteReport::Pending;
@@ -34,9 +34,9 @@ fn report_vote(vote: &Vote, all_keys: KeyMask, now: Instant) -> VoteReport {
                     remaining = remaining.max(Some((*read + *left).saturating_duration_since(now)));
                 }
                 KeyState::NotALock(found) => (key, foreign) = (Some(index), Some(*found)),
-                KeyState::Free | KeyState::Faulted(_) => {}
+                KeyState::Free | KeyState::Error(_) => {}
             }
         }
     }
-    VoteReport::Refused { holder, key, remaining, foreign }
+    VoteReport::Refused { holder, key, remaining, not_a_lock: foreign }
 }

@@ -35,7 +35,7 @@ pub(super) enum TokenDecision {
 
 impl TokenNegotiation {
     pub(super) fn on_reply(&mut self, node: usize, reply: &Reply) {
-        if let Reply::TokensRejected { told, .. } = reply {
+        if let Reply::TokensRejected { rejection: told, .. } = reply {
             self.record_rejection(node, *told);
         }
     }

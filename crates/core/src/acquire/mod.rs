@@ -718,8 +718,8 @@ impl Acquisition {
             rounds: self.rounds,
             retry_after: retry_at.map(|at| at.saturating_duration_since(now)),
             is_connecting: is_unavailable && context.is_first_connect_pending(),
-            is_unanswered: false,
-            is_foreign: ballot.is_blocked_by_non_lock(quorum, self.needs_all_nodes),
+            is_behind_pending_round: false,
+            is_not_a_lock: ballot.is_blocked_by_non_lock(quorum, self.needs_all_nodes),
             votes: failure::report_votes(&ballot, now),
         }
     }

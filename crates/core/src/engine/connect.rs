@@ -30,8 +30,7 @@ impl ConnectCall {
     }
 
     fn failure(context: &EngineContext) -> FailureReport {
-        let vote =
-            |node| context.nodes().error_at(node, context.now()).map_or(VoteReport::Pending, VoteReport::Faulted);
+        let vote = |node| context.nodes().error_at(node, context.now()).map_or(VoteReport::Pending, VoteReport::Error);
         let votes = (0..context.nodes().len()).map(vote).collect();
         let retry_after =
             context.nodes().quorum_expected_at(context.quorum()).map(|at| at.saturating_duration_since(context.now()));

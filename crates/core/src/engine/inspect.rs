@@ -38,7 +38,7 @@ impl Inspection {
                 context.redlock.send_get_holder(node, slot_key, RequestKind::Inspect, &self.keys);
                 *found = None;
             } else {
-                *found = context.nodes().error_at(node, context.now()).map(KeyState::Faulted);
+                *found = context.nodes().error_at(node, context.now()).map(KeyState::Error);
             }
         }
     }
@@ -46,7 +46,7 @@ impl Inspection {
     pub(crate) fn answer(&mut self, node: usize, reply: Reply) {
         self.found[node] = match reply {
             Reply::Holders(found) => found.into_iter().next(),
-            Reply::Voted { error, .. } | Reply::TokensRejected { error, .. } => error.map(KeyState::Faulted),
+            Reply::Voted { error, .. } | Reply::TokensRejected { error, .. } => error.map(KeyState::Error),
             Reply::Revoked { .. }
             | Reply::Superseded { .. }
             | Reply::Notified { .. }
@@ -66,7 +66,7 @@ impl Inspection {
 
     fn take_found(&mut self) -> Vec<InspectedNode> {
         let found = core::mem::take(&mut self.found).into_iter();
-        let holdings = found.map(|found| found.unwrap_or_else(|| KeyState::Faulted(NodeError::timeout())));
+        let holdings = found.map(|found| found.unwrap_or_else(|| KeyState::Error(NodeError::timeout())));
         holdings.enumerate().map(|(node, holding)| InspectedNode { node, state: holding }).collect()
     }
 }

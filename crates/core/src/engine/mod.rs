@@ -106,7 +106,7 @@ impl Engine {
             self.resume_suspended(platform, aside);
         }
         match event {
-            Event::Acquire { slot, call } => self.acquire(platform, self.slots.key(slot), call),
+            Event::Acquire { slot, params: call } => self.acquire(platform, self.slots.key(slot), call),
             Event::Cancel { slot } => self.cancel(platform, self.slots.key(slot)),
             Event::Extend { slot, ttl } => self.extend(platform, self.slots.key(slot), ttl),
             Event::Release { slot } => self.release(platform, self.slots.key(slot)),
@@ -121,10 +121,10 @@ impl Engine {
                 self.slots.insert(call, SlotState::Inspection(Inspection::new(&self.context, keys)));
                 self.start_if_connected(platform, call);
             }
-            Event::Reply { node, answer } => self.on_reply(platform, node, answer),
+            Event::Reply { node, envelope: answer } => self.on_reply(platform, node, answer),
             Event::NodeStatusChanged { node, status } => self.on_node_status(platform, node, status),
             Event::Failover { node, is_pending } => self.on_failover(platform, node, is_pending),
-            Event::Notified { node, called: Notification { waiter, key } } => {
+            Event::Notified { node, notification: Notification { waiter, key } } => {
                 self.on_notified(platform, node, waiter, key)
             }
             Event::Subscribed { node, channel } => self.on_subscribed(platform, node, channel),
@@ -289,7 +289,7 @@ impl Engine {
     /// A node has answered which lists of nodes are in use. If it had to write for that, the answer says as much as a vote.
     fn on_membership_reply(&mut self, platform: &mut dyn Platform, node: usize, reply: Reply, has_written: bool) {
         // An ACL may deny the record and allow locks, or the other way round.
-        let is_denied = |fault: &NodeError| fault.code == NodeErrorKind::NoPerm;
+        let is_denied = |fault: &NodeError| fault.kind == NodeErrorKind::NoPerm;
         let (is_vote, refusal) = match &reply {
             Reply::Voted { error: Some(fault), .. } => (!is_denied(fault), Some(fault)),
             Reply::Membership(_) => (!self.context.nodes().write_refusal(node).is_some_and(is_denied), None),
@@ -304,7 +304,7 @@ impl Engine {
         }
         let EngineContext { redlock: RedlockContext { nodes, config, now, .. }, membership, .. } = &mut self.context;
         let records = match reply {
-            Reply::Membership(MembershipReply { lists, version_barrier_for: closed_for, .. }) => {
+            Reply::Membership(MembershipReply { records: lists, version_barrier_for: closed_for, .. }) => {
                 nodes.set_version_barrier(node, *now + closed_for);
                 Some(lists)
             }
@@ -312,7 +312,7 @@ impl Engine {
             Reply::Voted { error: Some(fault), .. } if fault.is_permanent() => Some(Vec::new()),
             _ => None,
         };
-        let asked_at = membership.answered(node);
+        let asked_at = membership.on_request_finished(node);
         let Some(run_and_uptime) = nodes.run_and_uptime(node, *now) else { return };
         membership.on_reply(*now, node, run_and_uptime, asked_at, records);
         let mut changes = nodes.check_uptimes(config, *now, membership.in_use_for(*now));
@@ -471,7 +471,7 @@ impl Engine {
                 log_call!(call, &attempt.call.keys, GaveUp { failure: verdict, rounds: attempt.rounds });
 
                 let failure = attempt.failure(&self.context);
-                let failure = FailureReport { is_unanswered: self.is_unanswered(call), ..failure };
+                let failure = FailureReport { is_behind_pending_round: self.is_unanswered(call), ..failure };
                 let Some(attempt) = self.end_acquisition(call, SlotState::Failed(Box::new(failure))) else { return };
                 let client = self.context.client(call);
                 client.counters.timed_out += 1;
@@ -562,7 +562,7 @@ impl Engine {
         let left = ClientState::closed(self.context.now());
         self.context.free_clients.push(client);
         let client = core::mem::replace(&mut self.context.clients[usize::from(client)], left);
-        self.context.membership.remove_key(&client.record_key);
+        self.context.membership.remove_prefix(&client.record_key);
 
         // A later client with this prefix subscribes anew.
         let EngineContext { refused_prefixes, clients, .. } = &mut self.context;

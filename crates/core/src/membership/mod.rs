@@ -131,7 +131,7 @@ pub(crate) struct MembershipTracker {
 impl MembershipTracker {
     pub(crate) fn new(config: &Config) -> Self {
         let own = config.tracks_membership.then(|| Membership {
-            nodes: config.node_count as u8,
+            node_count: config.node_count as u8,
             quorum: config.quorum as u8,
             max_ttl_ms: config.max_ttl.as_millis() as u32,
             ..Membership::default()
@@ -179,7 +179,7 @@ impl MembershipTracker {
     }
 
     /// A client whose record has this key has closed.
-    pub(crate) fn remove_key(&mut self, key: &str) {
+    pub(crate) fn remove_prefix(&mut self, key: &str) {
         let Some(clients) = self.keys.get_mut(key) else { return };
         *clients -= 1;
         if *clients == 0 {
@@ -190,7 +190,7 @@ impl MembershipTracker {
     }
 
     /// Whether a record must be written on some node.
-    pub(crate) fn is_due(&self) -> bool {
+    pub(crate) fn is_write_due(&self) -> bool {
         !(self.due | self.due_in_part).is_empty()
     }
 
@@ -200,11 +200,11 @@ impl MembershipTracker {
     }
 
     /// Has all records read again at this moment.
-    pub(crate) fn reread_at(&mut self, at: Instant) {
+    pub(crate) fn schedule_reread(&mut self, at: Instant) {
         self.rereads.insert(at);
     }
 
-    pub(crate) fn begin_rereads(&mut self, now: Instant) {
+    pub(crate) fn start_due_rereads(&mut self, now: Instant) {
         while self.rereads.first().is_some_and(|at| *at <= now) {
             self.rereads.pop_first();
             self.due = self.all();
@@ -213,7 +213,7 @@ impl MembershipTracker {
     }
 
     pub(crate) fn tick(&mut self, now: Instant, is_idle: impl FnOnce() -> bool) {
-        self.begin_rereads(now);
+        self.start_due_rereads(now);
         if !is_due(self.next, now) {
             return;
         }
@@ -241,7 +241,7 @@ impl MembershipTracker {
     }
 
     /// There is a new connection to the node. Its record is read again before its next vote. The old reading counts until then.
-    pub(crate) fn connected(&mut self, node: usize) {
+    pub(crate) fn on_connected(&mut self, node: usize) {
         if self.own.is_some() {
             self.due.insert(node);
             self.unread.insert(node);
@@ -249,13 +249,13 @@ impl MembershipTracker {
     }
 
     /// The node is down, so no call waits for its record.
-    pub(crate) fn disconnected(&mut self, node: usize) {
+    pub(crate) fn on_disconnected(&mut self, node: usize) {
         self.exchanges[node].awaited = 0;
         self.awaited.remove(node);
     }
 
     /// The own list with these servers, and the keys of the records, for a node whose record must be written.
-    pub(crate) fn take_due(
+    pub(crate) fn take_write(
         &mut self,
         now: Instant,
         node: usize,
@@ -295,7 +295,7 @@ impl MembershipTracker {
 
     /// The keys of all records, for a node that has not been asked for them. It is asked again soon, because another process may come to
     /// vouch for a server that this one cannot trust.
-    pub(crate) fn take_unread(&mut self, now: Instant, node: usize) -> Option<Keys> {
+    pub(crate) fn take_read(&mut self, now: Instant, node: usize) -> Option<Keys> {
         if self.keys.is_empty() || !self.unread.remove(node) {
             return None;
         }
@@ -318,7 +318,7 @@ impl MembershipTracker {
 
     /// The lists with which processes may still hold a lock.
     pub(crate) fn live_lists(&self, now: Instant) -> impl Iterator<Item = &Membership> {
-        self.live_entries(now).map(|(entry, _)| &entry.list)
+        self.live_entries(now).map(|(entry, _)| &entry.membership)
     }
 
     /// Whether, for every key prefix in use, a record lists this server as a voter. A process vouches only for its own prefix, since it
@@ -327,14 +327,14 @@ impl MembershipTracker {
         let is_listed = |key: &Arc<str>| {
             self.readings.iter().flatten().any(|reading| {
                 let mut entries = reading.records.get(key).into_iter().flatten();
-                entries.any(|entry| is_live(entry, reading.uptime_at(now)) && entry.list.servers().contains(&run))
+                entries.any(|entry| is_live(entry, reading.uptime_at(now)) && entry.membership.servers().contains(&run))
             })
         };
         !self.keys.is_empty() && self.keys.keys().all(is_listed)
     }
 
     /// The engine has tried to reach every node. If no answer is missing, nodes that connect later delay no call.
-    pub(crate) fn note_tried(&mut self) {
+    pub(crate) fn on_all_attempted(&mut self) {
         self.needs_initial_sync &= !self.awaited.is_empty();
     }
 
@@ -345,7 +345,7 @@ impl MembershipTracker {
 
     /// The node has answered a request for its records, or that request has failed. Returns when it was sent, if it was about all
     /// records.
-    pub(crate) fn answered(&mut self, node: usize) -> Option<Instant> {
+    pub(crate) fn on_request_finished(&mut self, node: usize) -> Option<Instant> {
         let exchange = &mut self.exchanges[node];
         exchange.awaited = exchange.awaited.saturating_sub(1);
         if exchange.awaited == 0 {
@@ -394,7 +394,7 @@ impl MembershipTracker {
         let known_foreign = core::mem::take(&mut self.foreign);
         for reading in self.readings.iter().flatten() {
             let uptime = reading.uptime_at(now).as_secs();
-            for MembershipRecord { list, last_seen_s: seen, .. } in reading.entries.keys() {
+            for MembershipRecord { membership: list, last_seen_s: seen, .. } in reading.entries.keys() {
                 let age = uptime.saturating_sub((*seen).into());
                 if age > RECORD_MAX_AGE_S {
                     continue;
@@ -428,7 +428,7 @@ impl MembershipTracker {
     }
 
     /// Whether that has lasted for longer than any change of the nodes.
-    pub(crate) fn gives_way_for_long(&self, now: Instant) -> bool {
+    pub(crate) fn has_lasting_conflict(&self, now: Instant) -> bool {
         self.gives_way_since.is_some_and(|since| now.saturating_duration_since(since) > CONFLICT_WARNING_DELAY)
     }
 
@@ -436,7 +436,8 @@ impl MembershipTracker {
     /// count until the last of their locks has.
     pub(crate) fn in_use_for(&self, now: Instant) -> Duration {
         let Some(own) = self.own else { return Duration::ZERO };
-        let same = self.live_entries(now).filter(|(entry, _)| entry.list.size_and_quorum() == own.size_and_quorum());
+        let same =
+            self.live_entries(now).filter(|(entry, _)| entry.membership.size_and_quorum() == own.size_and_quorum());
         let in_use = same.map(|(entry, uptime)| uptime.saturating_sub(Duration::from_secs(entry.first_seen_s.into())));
         in_use.max().unwrap_or_default()
     }
@@ -453,7 +454,7 @@ impl MembershipTracker {
 
 /// Whether the entry's process may still hold a lock, at this uptime of the node that has the entry.
 fn is_live(entry: &MembershipRecord, uptime: Duration) -> bool {
-    let longest = u64::from(entry.list.max_ttl_ms).div_ceil(1000);
+    let longest = u64::from(entry.membership.max_ttl_ms).div_ceil(1000);
     uptime.as_secs().saturating_sub(entry.last_seen_s.into()) <= ACTIVE_RECORD_MAX_AGE_S + longest
 }
 
@@ -461,8 +462,9 @@ fn is_live(entry: &MembershipRecord, uptime: Duration) -> bool {
 mod tests {
     use super::*;
 
-    const LIST: Membership = Membership { nodes: 3, quorum: 2, max_ttl_ms: 60_000, servers: [0; crate::MAX_NODES] };
-    const SINGLE: Membership = Membership { nodes: 1, quorum: 1, ..LIST };
+    const LIST: Membership =
+        Membership { node_count: 3, quorum: 2, max_ttl_ms: 60_000, servers: [0; crate::MAX_NODES] };
+    const SINGLE: Membership = Membership { node_count: 1, quorum: 1, ..LIST };
     /// The uptime of the nodes, in seconds.
     const UPTIME: u32 = 1000;
 
@@ -481,7 +483,7 @@ mod tests {
     /// A process has reported a list with these servers from the second `since` until `ago` seconds before the reading.
     fn entry(list: Membership, servers: &[u32], since: u32, ago: u32) -> MembershipRecord {
         MembershipRecord {
-            list: list.with_servers(servers.iter().copied()),
+            membership: list.with_servers(servers.iter().copied()),
             run_id_prefix: 1,
             first_seen_s: since,
             last_seen_s: UPTIME - ago,
@@ -490,7 +492,7 @@ mod tests {
 
     fn read(lists: &mut MembershipTracker, node: usize, entries: &[MembershipRecord]) {
         let records = vec![(Arc::from(":quorlock:nodes"), entries.to_vec())];
-        let asked_at = lists.answered(node);
+        let asked_at = lists.on_request_finished(node);
         lists.on_reply(at(0), node, (1, Duration::from_secs(UPTIME.into())), asked_at, Some(records));
     }
 
@@ -506,7 +508,7 @@ mod tests {
     #[test]
     fn lists_whose_quorums_may_have_no_server_in_common_do_not_exclude_each_other() {
         let (config, mut lists) = lists();
-        let five = Membership { nodes: 5, quorum: 3, ..LIST };
+        let five = Membership { node_count: 5, quorum: 3, ..LIST };
         for (list, servers, excludes) in [
             (LIST, &[1, 2, 3][..], true),
             (LIST, &[1, 2], true),
@@ -590,7 +592,7 @@ mod tests {
             let voters =
                 OLD.map(|(run, uptime)| Voter { run_id_prefix: run, uptime: Duration::from_secs(uptime + now) });
             lists.detect_conflict(&config, at(now), &voters, Duration::ZERO);
-            lists.gives_way_for_long(at(now))
+            lists.has_lasting_conflict(at(now))
         };
         let mixed = [(1, SINGLE), (1000, SINGLE), (1500, LIST), (1600, SINGLE), (3400, SINGLE), (3401, SINGLE)];
         assert_eq!(mixed.map(|(now, list)| is_long(now, list)), [false, false, false, false, false, true]);
@@ -612,10 +614,10 @@ mod tests {
     #[test]
     fn the_frequent_readings_of_a_probation_end_with_the_first_report() {
         let (_, mut lists) = lists();
-        lists.connected(0);
-        assert!(lists.take_unread(at(5), 0).is_some());
+        lists.on_connected(0);
+        assert!(lists.take_read(at(5), 0).is_some());
         assert_eq!(lists.next_sync_at(), Some(at(6)));
-        assert!(lists.take_due(at(5), 0, 1..4).is_some());
+        assert!(lists.take_write(at(5), 0, 1..4).is_some());
         assert_eq!(lists.next_sync_at(), Some(at(25)));
     }
 
@@ -631,11 +633,11 @@ mod tests {
     #[test]
     fn all_nodes_are_told_of_a_new_key_prefix_and_of_a_further_server() {
         let (config, mut lists) = lists();
-        let take = |lists: &mut MembershipTracker, node| lists.take_due(at(0), node, 1..4);
+        let take = |lists: &mut MembershipTracker, node| lists.take_write(at(0), node, 1..4);
         assert!((0..3).all(|node| take(&mut lists, node).is_some()));
         assert!(lists.is_syncing());
         (0..3).for_each(|node| read(&mut lists, node, &[]));
-        lists.note_tried();
+        lists.on_all_attempted();
         assert!(!lists.is_syncing());
         compare(&config, &mut lists, &OLD[..2]);
         lists.add_prefix("");
@@ -644,7 +646,7 @@ mod tests {
         assert!((0..3).all(|node| take(&mut lists, node).is_some()));
         assert!(!lists.is_syncing());
         lists.add_prefix("a:");
-        lists.remove_key(":quorlock:nodes");
+        lists.remove_prefix(":quorlock:nodes");
         assert_eq!(take(&mut lists, 0).map(|(_, keys)| keys), Some(Keys::one("a::quorlock:nodes")));
         read(&mut lists, 0, &[]);
         assert!(lists.is_syncing(), "that was the answer to the earlier request");

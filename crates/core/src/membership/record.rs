@@ -6,7 +6,7 @@ use crate::prelude::*;
 /// The list of nodes that a process uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Membership {
-    pub nodes: u8,
+    pub node_count: u8,
     pub quorum: u8,
     pub max_ttl_ms: u32,
     /// The servers whose votes count for the process: the first eight digits of each `run_id`, in ascending order. The
@@ -17,7 +17,7 @@ pub struct Membership {
 impl Membership {
     /// The number of nodes, and the quorum.
     pub fn size_and_quorum(&self) -> (u8, u8) {
-        (self.nodes, self.quorum)
+        (self.node_count, self.quorum)
     }
 
     pub fn servers(&self) -> &[u32] {
@@ -38,7 +38,7 @@ impl Membership {
 /// What a node's record says of a list. Times are in whole seconds of the node's uptime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MembershipRecord {
-    pub list: Membership,
+    pub membership: Membership,
     /// The first eight digits of the node's `run_id`. After a restart, the entry does not count any more.
     pub run_id_prefix: u32,
     /// Since when processes with this list have been able to lock.

@@ -349,7 +349,7 @@ impl NodeTable {
     /// Whether the node is in quarantine. It gives no new locks, and learns and prolongs those that are held.
     pub(crate) fn is_quarantined(&self, node: usize) -> bool {
         self.error(node).is_some_and(|fault| {
-            matches!(fault.code, NodeErrorKind::Quarantined | NodeErrorKind::Outdated | NodeErrorKind::FailingOver)
+            matches!(fault.kind, NodeErrorKind::Quarantined | NodeErrorKind::Outdated | NodeErrorKind::FailingOver)
         })
     }
 
@@ -369,7 +369,7 @@ impl NodeTable {
 
     /// Whether the node is the same server as another one. Then only the other one's promises count.
     pub(crate) fn is_duplicate(&self, node: usize) -> bool {
-        self.error(node).is_some_and(|fault| fault.code == NodeErrorKind::Duplicate)
+        self.error(node).is_some_and(|fault| fault.kind == NodeErrorKind::Duplicate)
     }
 
     /// Whether the node can be asked, even if its vote does not count.
@@ -400,7 +400,7 @@ impl NodeTable {
 
     /// When the node's quarantine ends, if that is known.
     pub(crate) fn quarantine_end(&self, node: usize) -> Option<Instant> {
-        let is_timed = self.error(node).is_some_and(|fault| fault.code == NodeErrorKind::Quarantined);
+        let is_timed = self.error(node).is_some_and(|fault| fault.kind == NodeErrorKind::Quarantined);
         if is_timed { self.list[node].votes_from() } else { None }
     }
 
@@ -638,7 +638,7 @@ mod tests {
     }
 
     fn codes(nodes: &NodeTable) -> Vec<Option<NodeErrorKind>> {
-        (0..nodes.len()).map(|node| nodes.error(node).map(|fault| fault.code)).collect()
+        (0..nodes.len()).map(|node| nodes.error(node).map(|fault| fault.kind)).collect()
     }
 
     #[test]

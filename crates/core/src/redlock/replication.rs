@@ -589,7 +589,7 @@ impl ReplicatedLock {
             }
             (
                 Continuity::Restoring { .. },
-                Some(NodeError { code: NodeErrorKind::NoPerm | NodeErrorKind::KeyDenied, .. }),
+                Some(NodeError { kind: NodeErrorKind::NoPerm | NodeErrorKind::KeyDenied, .. }),
             ) => {
                 promise.continuity = Continuity::Restoring { checks_mark: false };
                 (had | granted) - refused

@@ -41,7 +41,7 @@ impl Vote {
             let expiry = match state {
                 KeyState::Free => Instant::ZERO,
                 KeyState::Held { remaining, .. } => (*read_at + *remaining).finite()?,
-                KeyState::NotALock(_) | KeyState::Faulted(_) => return None,
+                KeyState::NotALock(_) | KeyState::Error(_) => return None,
             };
             latest = latest.max(Some(expiry));
         }
@@ -145,7 +145,7 @@ impl Tally {
     /// is up must have answered.
     pub(crate) fn unanimous_result(&self, count: VoteResult, is_down: impl Fn(usize) -> bool) -> VoteResult {
         let is_silent = |(node, vote): &(usize, &Vote)| match &vote.error {
-            Some(fault) => fault.code == NodeErrorKind::Timeout && !is_down(*node),
+            Some(fault) => fault.kind == NodeErrorKind::Timeout && !is_down(*node),
             None => !vote.replied && !is_down(*node),
         };
         let mut silent = self.votes.iter().enumerate().filter(is_silent);

@@ -50,7 +50,7 @@ fn a_grant_that_expires_at_a_blocked_thread_does_not_keep_the_others_waiting() {
     let mut script = Fixture::new(3);
     let other = script.core.add_client(script.now, "").unwrap();
     let blocked = script.core.reserve(other);
-    script.step(Event::Acquire { slot: blocked, call: call("k", ms(100)) });
+    script.step(Event::Acquire { slot: blocked, params: call("k", ms(100)) });
     let slot = script.acquire(call("k", ms(1000)));
     assert_eq!(script.run(slot, ms(500)), ClientEventKind::Granted);
 }

@@ -19,8 +19,8 @@ fn connect(script: &mut Fixture, node: usize, connection: u64) {
 fn cut(script: &mut Fixture, node: usize, requests: &[Request]) {
     script.step(Event::NodeStatusChanged { node, status: NodeStatus::Connecting });
     for request in requests {
-        let reply = Reply::fault(NodeError::new(NodeErrorKind::Connect, "the connection was closed"));
-        script.step(Event::Reply { node, answer: ReplyEnvelope { request_id: request.request_id, reply } });
+        let reply = Reply::from_error(NodeError::new(NodeErrorKind::Connect, "the connection was closed"));
+        script.step(Event::Reply { node, envelope: ReplyEnvelope { request_id: request.request_id, reply } });
     }
 }
 

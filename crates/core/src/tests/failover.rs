@@ -199,7 +199,7 @@ fn while_a_replica_is_promoted_locks_are_extended_and_released_but_not_granted()
     let mut script = Fixture::with_primary();
     let held = script.grant(call("held", TTL));
     script.step(Event::Failover { node: 0, is_pending: true });
-    assert_eq!(script.core.node_error(script.now, 0).map(|fault| fault.code), Some(NodeErrorKind::FailingOver));
+    assert_eq!(script.core.node_error(script.now, 0).map(|fault| fault.kind), Some(NodeErrorKind::FailingOver));
 
     let refused = script.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..call("new", TTL) });
     assert_eq!(script.run(refused, ms(100)), UNAVAILABLE);

@@ -96,7 +96,7 @@ impl Fixture {
 
     pub(super) fn acquire(&mut self, call: AcquireParams) -> Slot {
         let slot = self.core.reserve(0);
-        self.step(Event::Acquire { slot, call });
+        self.step(Event::Acquire { slot, params: call });
         slot
     }
 
@@ -116,7 +116,7 @@ impl Fixture {
 
     pub(super) fn execute(&mut self, node: usize, request: &Request) {
         let answer = self.nodes[node].run(self.now, request);
-        self.step(Event::Reply { node, answer });
+        self.step(Event::Reply { node, envelope: answer });
     }
 
     /// The node does what it was asked, but its answers get lost.
@@ -128,8 +128,8 @@ impl Fixture {
 
     pub(super) fn fail(&mut self, node: usize, code: NodeErrorKind) {
         for request in self.take(node) {
-            let reply = Reply::fault(NodeError::new(code, "scripted"));
-            self.step(Event::Reply { node, answer: crate::ReplyEnvelope { request_id: request.request_id, reply } });
+            let reply = Reply::from_error(NodeError::new(code, "scripted"));
+            self.step(Event::Reply { node, envelope: crate::ReplyEnvelope { request_id: request.request_id, reply } });
         }
     }
 

@@ -56,7 +56,7 @@ fn the_ttl_of_a_kept_lock_begins_when_its_holder_hears_of_the_grant() {
         let answers: Vec<_> =
             requests.iter().map(|(node, request)| (*node, script.nodes[*node].run(script.now, request))).collect();
         script.pass(answered);
-        answers.into_iter().for_each(|(node, answer)| script.step(Event::Reply { node, answer }));
+        answers.into_iter().for_each(|(node, answer)| script.step(Event::Reply { node, envelope: answer }));
         script.pass(heard);
         assert_eq!(script.drain(), [(slot, ClientEventKind::Granted)]);
         script.keep(slot);

@@ -46,7 +46,8 @@ fn a_new_process_takes_no_lock_on_nodes_that_are_closed_to_its_version() {
             assert_eq!(outcome, UNAVAILABLE);
             let failure = script.failure(slot);
             assert_eq!(failure.retry_after, None, "the later version may stay");
-            let is_outdated = |vote: &&VoteReport| matches!(vote, VoteReport::Faulted(fault) if fault.code == NodeErrorKind::Outdated);
+            let is_outdated =
+                |vote: &&VoteReport| matches!(vote, VoteReport::Error(fault) if fault.kind == NodeErrorKind::Outdated);
             assert_eq!(failure.votes.iter().filter(is_outdated).count(), closed);
             script.live(ms(60_000));
             assert_eq!(script.ask("k").1, ClientEventKind::Granted, "the later version has gone");

@@ -31,9 +31,9 @@ impl Fixture {
 
     /// Another process tells a node that it has been locking on these servers since that second of the node's uptime.
     fn record(&mut self, node: usize, servers: &[u32], since: u32) {
-        let list = Membership { nodes: 3, quorum: 2, max_ttl_ms: 60_000, ..Membership::default() };
+        let list = Membership { node_count: 3, quorum: 2, max_ttl_ms: 60_000, ..Membership::default() };
         let entry = MembershipRecord {
-            list: list.with_servers(servers.iter().copied()),
+            membership: list.with_servers(servers.iter().copied()),
             run_id_prefix: node as u32 + 1,
             first_seen_s: since,
             last_seen_s: since,
@@ -58,7 +58,7 @@ impl Fixture {
 
     fn is_quarantined(&self, node: usize) -> bool {
         let (state, fault) = self.core.node_state(self.now, node);
-        state == NodeState::Quarantined && fault.is_some_and(|fault| fault.code == NodeErrorKind::Quarantined)
+        state == NodeState::Quarantined && fault.is_some_and(|fault| fault.kind == NodeErrorKind::Quarantined)
     }
 }
 

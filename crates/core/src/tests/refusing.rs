@@ -38,7 +38,7 @@ fn a_node_refuses_from_its_first_refusal_to_its_next_vote() {
     script.drain();
     assert_eq!(script.change(), None, "the release is no vote");
     let (state, fault) = script.core.node_state(script.now, 2);
-    assert_eq!((state, fault.map(|fault| fault.code)), (NodeState::Refusing, Some(NodeErrorKind::Oom)));
+    assert_eq!((state, fault.map(|fault| fault.kind)), (NodeState::Refusing, Some(NodeErrorKind::Oom)));
     let slot = script.acquire(call("l", ms(5000)));
     script.settle();
     assert_eq!(script.drain(), [(slot, ClientEventKind::Granted)]);
@@ -76,10 +76,10 @@ fn the_answer_to_the_list_of_nodes_counts_as_a_vote() {
     let mut script = Fixture::heard();
     let mut answer = |reply: Reply| {
         let request_id = RequestId { slot: u32::MAX, generation: 0, kind: RequestKind::SyncMembership };
-        script.step(Event::Reply { node: 1, answer: ReplyEnvelope { request_id, reply } });
+        script.step(Event::Reply { node: 1, envelope: ReplyEnvelope { request_id, reply } });
         script.change()
     };
-    let refused = |code| Reply::fault(NodeError::new(code, "no"));
+    let refused = |code| Reply::from_error(NodeError::new(code, "no"));
     assert_eq!(answer(refused(NodeErrorKind::NoPerm)), None, "the right to the record is not needed for locks");
     assert_eq!(answer(refused(NodeErrorKind::ReadOnly)), Some((1, NodeState::Refusing)));
     assert_eq!(answer(refused(NodeErrorKind::ReadOnly)), None);
@@ -94,6 +94,6 @@ fn a_server_that_takes_the_list_of_nodes_may_still_deny_locks() {
     let Some((node, NodeState::Refusing)) = change else { panic!("{change:?}") };
     let request_id = RequestId { slot: u32::MAX, generation: 0, kind: RequestKind::SyncMembership };
     let answer = ReplyEnvelope { request_id, reply: Reply::Membership(MembershipReply::default()) };
-    script.step(Event::Reply { node, answer });
+    script.step(Event::Reply { node, envelope: answer });
     assert_eq!(script.change(), None);
 }

@@ -130,8 +130,8 @@ fn a_repeated_release_that_finds_no_key_proves_no_loss() {
     // The node deletes the key, but its answer gets lost with the connection.
     let request = script.take(0).remove(0);
     script.nodes[0].run(script.now, &request);
-    let reply = Reply::fault(NodeError::new(NodeErrorKind::Connect, "closed"));
-    script.step(Event::Reply { node: 0, answer: ReplyEnvelope { request_id: request.request_id, reply } });
+    let reply = Reply::from_error(NodeError::new(NodeErrorKind::Connect, "closed"));
+    script.step(Event::Reply { node: 0, envelope: ReplyEnvelope { request_id: request.request_id, reply } });
     let others = [script.take(1), script.take(2)];
     script.advance(ms(100));
     script.deliver(0);

@@ -84,7 +84,7 @@ impl Processes {
                     if !self.frozen.contains(&process) {
                         is_quiet = false;
                         self.on(process, |script| {
-                            script.step(Event::Notified { node, called: Notification { waiter, key } })
+                            script.step(Event::Notified { node, notification: Notification { waiter, key } })
                         });
                     }
                 }

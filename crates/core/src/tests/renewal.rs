@@ -281,7 +281,7 @@ fn a_renewal_finds_that_an_operator_has_taken_the_lock_away() {
         assert_eq!(lost(&mut script, slot), None);
         let reply = Reply::Revoked { granted: KeyMask::NONE, refused: KeyMask::FIRST };
         let request_id = script.take(node)[0].request_id;
-        script.step(Event::Reply { node, answer: ReplyEnvelope { request_id, reply } });
+        script.step(Event::Reply { node, envelope: ReplyEnvelope { request_id, reply } });
     }
     assert_eq!(lost(&mut script, slot), Some(LossReason::Revoked));
 }
@@ -316,7 +316,7 @@ fn a_node_that_gets_the_key_during_a_renewal_does_not_confirm_it() {
         script.execute(0, &fill[0]);
         let granted = Reply::Voted { granted: KeyMask::FIRST, refused: KeyMask::NONE, error: None };
         let answer = ReplyEnvelope { request_id: fill[0].request_id, reply: granted };
-        script.step(Event::Reply { node: 0, answer });
+        script.step(Event::Reply { node: 0, envelope: answer });
     }
     assert_eq!(script.remaining(slot), before, "only one node of three has confirmed the extension");
     script.deliver(2);

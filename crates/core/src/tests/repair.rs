@@ -183,8 +183,8 @@ fn an_expired_lock_stays_on_the_nodes_for_50_ms_more() {
 
 /// Another process reports to node 2 that it uses these servers.
 fn report_other_list(script: &mut Fixture, (nodes, quorum): (u8, u8), runs: &[u32]) {
-    let list = Membership { nodes, quorum, max_ttl_ms: 60_000, servers: servers(runs) };
-    let entry = MembershipRecord { list, run_id_prefix: 3, first_seen_s: 2, last_seen_s: 100 };
+    let list = Membership { node_count: nodes, quorum, max_ttl_ms: 60_000, servers: servers(runs) };
+    let entry = MembershipRecord { membership: list, run_id_prefix: 3, first_seen_s: 2, last_seen_s: 100 };
     let request_id = RequestId { slot: 0, generation: 0, kind: RequestKind::Untracked };
     let command = Command::SyncMembership(Box::new(entry));
     let request = Request {

@@ -40,7 +40,7 @@ impl Fixture {
                 return;
             }
             for (node, (waiter, key)) in called {
-                self.step(Event::Notified { node, called: Notification { waiter, key } });
+                self.step(Event::Notified { node, notification: Notification { waiter, key } });
             }
         }
     }

@@ -48,7 +48,7 @@ fn a_call_that_ends_while_others_try_reports_no_fault() {
     let (mut script, _) = released_after_its_turn(patient("k"), patient("k"));
     let behind = script.acquire(AcquireParams { retry: RetryPolicy::new(ms(2), ms(50), ms(50)), ..patient("k") });
     assert_eq!(script.run(behind, ms(300)), CONTENDED);
-    assert!(!script.failure(behind).votes.iter().any(|vote| matches!(vote, VoteReport::Faulted(_))));
+    assert!(!script.failure(behind).votes.iter().any(|vote| matches!(vote, VoteReport::Error(_))));
 }
 
 #[test]

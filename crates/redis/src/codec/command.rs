@@ -155,45 +155,45 @@ pub(crate) fn decode(request: &Request, values: &[Value]) -> Reply {
         return Reply::Holders(values.chunks(2).take(request.keys.len()).map(decode_key_state).collect());
     }
     if values.is_empty() {
-        return Reply::fault(unexpected(&request.command));
+        return Reply::from_error(unexpected(&request.command));
     }
     if let (Command::Enqueue { .. }, [Value::Array(told)]) = (&request.command, values) {
         return decode_queue_status(request.keys.len(), told)
-            .map_or_else(|| Reply::fault(unexpected(&request.command)), Reply::Enqueued);
+            .map_or_else(|| Reply::from_error(unexpected(&request.command)), Reply::Enqueued);
     }
     values.iter().map(|value| decode_key_reply(request, value)).collect()
 }
 
 fn decode_key_reply(request: &Request, value: &Value) -> KeyReply {
     let answer = match (&request.command, value) {
-        (_, Value::ServerError(error)) => Some(KeyReply::Faulted(error::from_server(error))),
+        (_, Value::ServerError(error)) => Some(KeyReply::Error(error::from_server(error))),
         (_, Value::Int(-2)) if request.unless_marked.is_some() => Some(KeyReply::Superseded),
-        (Command::Repair { .. } | Command::RaiseFence, Value::Int(1)) => Some(KeyReply::Yes),
-        (Command::Repair { .. } | Command::RaiseFence, Value::Int(0)) => Some(KeyReply::No),
+        (Command::Repair { .. } | Command::RaiseFence, Value::Int(1)) => Some(KeyReply::Granted),
+        (Command::Repair { .. } | Command::RaiseFence, Value::Int(0)) => Some(KeyReply::Refused),
         (command, value) if request.tokens.is_some() => fencing::read(command, value),
-        (Command::Acquire { .. } | Command::Mark(_), Value::Okay) => Some(KeyReply::Yes),
-        (Command::Acquire { .. }, Value::Nil) => Some(KeyReply::No),
+        (Command::Acquire { .. } | Command::Mark(_), Value::Okay) => Some(KeyReply::Granted),
+        (Command::Acquire { .. }, Value::Nil) => Some(KeyReply::Refused),
         (
             Command::Extend { .. } | Command::Shorten { .. } | Command::Release | Command::NotifyNext { .. },
             Value::Int(answer @ 0..=1),
-        ) => Some(if *answer == 1 { KeyReply::Yes } else { KeyReply::No }),
+        ) => Some(if *answer == 1 { KeyReply::Granted } else { KeyReply::Refused }),
         (command, Value::BulkString(waiter))
             if !request.queue_action.is_none() || matches!(command, Command::NotifyNext { .. }) =>
         {
             str::from_utf8(waiter).ok().and_then(WaiterId::parse).map(KeyReply::Notified)
         }
-        (Command::Shared(SharedCommand::Release), Value::Int(-1)) => Some(KeyReply::No),
+        (Command::Shared(SharedCommand::Release), Value::Int(-1)) => Some(KeyReply::Refused),
         (Command::Extend { .. } | Command::Shared(_), Value::Int(-1)) => Some(KeyReply::Revoked),
         (Command::Shared(_), Value::Int(1)) | (Command::Shared(SharedCommand::Acquire { .. }), Value::Int(2)) => {
-            Some(KeyReply::Yes)
+            Some(KeyReply::Granted)
         }
         // The id shares the key now, but has not had it since its last request.
         (Command::Shared(SharedCommand::Extend { .. }), Value::Int(2)) | (Command::Shared(_), Value::Int(0)) => {
-            Some(KeyReply::No)
+            Some(KeyReply::Refused)
         }
         _ => None,
     };
-    answer.unwrap_or_else(|| KeyReply::Faulted(unexpected(&request.command)))
+    answer.unwrap_or_else(|| KeyReply::Error(unexpected(&request.command)))
 }
 
 /// `None` if the answer does not fit a lock with so many places.
@@ -210,14 +210,14 @@ fn decode_queue_status(places: usize, told: &[Value]) -> Option<QueueStatus> {
 fn decode_key_state(values: &[Value]) -> KeyState {
     match values {
         [Value::ServerError(error), _] if error.code() == "WRONGTYPE" => KeyState::NotALock(NotALockReason::WrongType),
-        [Value::ServerError(error), _] | [_, Value::ServerError(error)] => KeyState::Faulted(error::from_server(error)),
+        [Value::ServerError(error), _] | [_, Value::ServerError(error)] => KeyState::Error(error::from_server(error)),
         [_, Value::Int(-2)] => KeyState::Free,
         [Value::BulkString(_), Value::Int(-1)] => KeyState::NotALock(NotALockReason::NoExpiry),
         [Value::BulkString(value), Value::Int(ms @ 0..)] => KeyState::Held {
             value: String::from_utf8_lossy(value).into(),
             remaining: Duration::from_millis(ms.unsigned_abs()),
         },
-        _ => KeyState::Faulted(unexpected(&Command::GetHolder)),
+        _ => KeyState::Error(unexpected(&Command::GetHolder)),
     }
 }
 
@@ -232,7 +232,7 @@ fn unexpected(command: &Command) -> NodeError {
     };
 
     let message: Arc<str> = format!("the server gave an answer that does not fit the request ({command})").into();
-    NodeError { code: NodeErrorKind::Protocol, message }
+    NodeError { kind: NodeErrorKind::Protocol, message }
 }
 
 #[cfg(test)]
@@ -245,8 +245,8 @@ mod tests {
         let held = KeyState::Held { value: "id".into(), remaining: Duration::from_millis(7) };
         assert_eq!(decode_key_state(&[bulk.clone(), Value::Int(7)]), held);
         assert_eq!(decode_key_state(&[Value::BulkString(vec![]), Value::Int(-2)]), KeyState::Free);
-        assert!(matches!(decode_key_state(&[Value::Okay, Value::Okay]), KeyState::Faulted(_)));
-        assert!(matches!(decode_key_state(&[]), KeyState::Faulted(_)));
+        assert!(matches!(decode_key_state(&[Value::Okay, Value::Okay]), KeyState::Error(_)));
+        assert!(matches!(decode_key_state(&[]), KeyState::Error(_)));
         assert_eq!(decode_key_state(&[bulk, Value::Int(-1)]), KeyState::NotALock(NotALockReason::NoExpiry));
     }
 }

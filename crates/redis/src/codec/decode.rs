@@ -268,7 +268,7 @@ mod tests {
         let alone = SendMode { unbatched: true, ..HASH };
         let is_fault = |group: &[Request], mode, values: &[Value]| {
             let replies = read_all(group, mode, values).unwrap();
-            matches!(&replies[..], [Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(fault) }] if fault.code == NodeErrorKind::Protocol)
+            matches!(&replies[..], [Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(fault) }] if fault.kind == NodeErrorKind::Protocol)
         };
         for mode in [HASH, alone] {
             assert_eq!(read_all(&fenced(ACQUIRE), mode, &list(Value::Int(1))), Ok(vec![YES]));
@@ -299,7 +299,7 @@ mod tests {
                 let replies = read_all(&group, HASH, std::slice::from_ref(value)).unwrap();
                 let [Reply::Voted { granted, refused, error }] = &replies[..] else { panic!("a vote was expected") };
                 assert_eq!(
-                    (*granted, *refused, error.as_ref().map(|error| error.code)),
+                    (*granted, *refused, error.as_ref().map(|error| error.kind)),
                     (KeyMask::NONE, KeyMask::NONE, Some(NodeErrorKind::Protocol))
                 );
             }

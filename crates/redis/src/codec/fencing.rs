@@ -57,8 +57,8 @@ pub(crate) fn pack(parts: &[Part<'_>], mode: SendMode, process: &str) -> Option<
 pub(crate) fn read(command: &Command, value: &Value) -> Option<KeyReply> {
     let told = |fence, clock| Some(KeyReply::TokensRejected(TokenRejection { fence, clock }));
     match (command, value) {
-        (_, Value::Int(0)) => Some(KeyReply::No),
-        (_, Value::Int(1)) => Some(KeyReply::Yes),
+        (_, Value::Int(0)) => Some(KeyReply::Refused),
+        (_, Value::Int(1)) => Some(KeyReply::Granted),
         (Command::RecordTokens { .. }, Value::Int(-1)) => Some(KeyReply::Revoked),
         (Command::RecordTokens { .. }, fence) => told(number(fence)?, None),
         (Command::Acquire { .. }, Value::Array(values)) => match &values[..] {

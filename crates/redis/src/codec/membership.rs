@@ -68,21 +68,21 @@ pub(crate) fn pack(request: &Request, pipeline: &mut Pipeline) {
     pipeline.cmd("TIME");
 }
 
-fn field_of(MembershipRecord { list, run_id_prefix: run, .. }: &MembershipRecord) -> String {
+fn field_of(MembershipRecord { membership: list, run_id_prefix: run, .. }: &MembershipRecord) -> String {
     let servers: Vec<String> = list.servers().iter().map(|server| format!("{server:08x}")).collect();
-    format!("{}/{}/{}/{}/{run:08x}", list.nodes, list.quorum, list.max_ttl_ms, servers.join(","))
+    format!("{}/{}/{}/{}/{run:08x}", list.node_count, list.quorum, list.max_ttl_ms, servers.join(","))
 }
 
 pub(crate) fn read(request: &Request, values: &[Value]) -> Reply {
     let text = "the server gave an answer that does not fit the commands for its record";
-    let unexpected = || Reply::fault(NodeError::new(NodeErrorKind::Protocol, text));
+    let unexpected = || Reply::from_error(NodeError::new(NodeErrorKind::Protocol, text));
     let Some((time, values)) = values.split_last() else { return unexpected() };
     let refusal = values.iter().find_map(|value| match value {
         Value::ServerError(error) => Some(error::from_server(error)),
         _ => None,
     });
     if let Some(fault) = refusal {
-        return Reply::fault(fault);
+        return Reply::from_error(fault);
     }
     let mut registry = MembershipReply { clock: clock(time), ..MembershipReply::default() };
     for (key, values) in request.keys.iter_arcs().zip(values.chunks(values_per_key(request))) {
@@ -94,13 +94,13 @@ pub(crate) fn read(request: &Request, values: &[Value]) -> Reply {
             _ => return unexpected(),
         };
         let Some(fields) = fields.as_map_iter() else { return unexpected() };
-        registry.lists.push((key, entries(fields)));
+        registry.records.push((key, entries(fields)));
         registry.version_barrier_for = registry.version_barrier_for.max(match left {
             -1 => DEFAULT_VERSION_BARRIER,
             left => Duration::from_millis(u64::try_from(*left).unwrap_or(0)),
         });
     }
-    if registry.lists.len() == request.keys.len() { Reply::Membership(registry) } else { unexpected() }
+    if registry.records.len() == request.keys.len() { Reply::Membership(registry) } else { unexpected() }
 }
 
 /// The answer to TIME in microseconds. `None` if the user has no right to ask.
@@ -126,7 +126,12 @@ fn entries<'a>(fields: impl Iterator<Item = (&'a Value, &'a Value)>) -> Vec<Memb
     let entry = |(name, since): (&&str, &u32)| {
         let name = name.strip_suffix(SINCE)?;
         let (list, run) = parse(name)?;
-        Some(MembershipRecord { list, run_id_prefix: run, first_seen_s: *since, last_seen_s: *pairs.get(name)? })
+        Some(MembershipRecord {
+            membership: list,
+            run_id_prefix: run,
+            first_seen_s: *since,
+            last_seen_s: *pairs.get(name)?,
+        })
     };
     let mut entries: Vec<MembershipRecord> = pairs.iter().filter_map(entry).collect();
     entries.sort_unstable();
@@ -140,7 +145,7 @@ fn parse(name: &str) -> Option<(Membership, u32)> {
     let servers: Option<Vec<u32>> = servers.split_terminator(',').map(hex).collect();
     let servers = servers.filter(|servers| servers.len() <= MAX_NODES)?;
     let (nodes, quorum, max_ttl_ms) = (nodes.parse().ok()?, quorum.parse().ok()?, max_ttl.parse().ok()?);
-    let list = Membership { nodes, quorum, max_ttl_ms, ..Membership::default() };
+    let list = Membership { node_count: nodes, quorum, max_ttl_ms, ..Membership::default() };
     Some((list.with_servers(servers.into_iter()), hex(run)?))
 }
 
@@ -152,9 +157,9 @@ mod tests {
     const FIELD: &str = "3/2/60000/9f3c01aa,b41d77e0/b41d77e0";
 
     fn entry() -> MembershipRecord {
-        let list = Membership { nodes: 3, quorum: 2, max_ttl_ms: 60_000, ..Membership::default() };
+        let list = Membership { node_count: 3, quorum: 2, max_ttl_ms: 60_000, ..Membership::default() };
         let list = list.with_servers([0xb41d_77e0, 0x9f3c_01aa].into_iter());
-        MembershipRecord { list, run_id_prefix: 0xb41d_77e0, first_seen_s: 12, last_seen_s: 5031 }
+        MembershipRecord { membership: list, run_id_prefix: 0xb41d_77e0, first_seen_s: 12, last_seen_s: 5031 }
     }
 
     fn request() -> Request {
@@ -198,7 +203,7 @@ mod tests {
         let since = format!("{FIELD}/since");
         let record = |fields: &[&str]| {
             let fields = Value::Array(fields.iter().map(|text| bulk(text)).collect());
-            registry(fields, -2, Value::Nil).lists.swap_remove(0)
+            registry(fields, -2, Value::Nil).records.swap_remove(0)
         };
         let found = |entries: &[MembershipRecord]| ("a:quorlock:nodes".into(), entries.to_vec());
         assert_eq!(record(&[&since, "12", FIELD, "5031", "other", "1"]), found(&[entry()]));
@@ -228,7 +233,7 @@ mod tests {
     fn an_error_or_a_strange_answer_is_a_fault() {
         let refused = redis::parse_redis_value(b"-NOPERM no\r\n").unwrap();
         let code = |values: &[Value]| match read(&request(), values) {
-            Reply::Voted { error: Some(fault), .. } => fault.code,
+            Reply::Voted { error: Some(fault), .. } => fault.kind,
             other => panic!("{other:?}"),
         };
         let others = [Value::Int(1), Value::Int(1), Value::Array(vec![]), Value::Int(-2), Value::Nil];

@@ -178,7 +178,7 @@ mod tests {
             );
         }
         assert_eq!(
-            decode_topology(&replies("$1\r\nb", "cluster_state:fail"), 0, "c").unwrap_err().code,
+            decode_topology(&replies("$1\r\nb", "cluster_state:fail"), 0, "c").unwrap_err().kind,
             NodeErrorKind::Loading
         );
         let without_slots = [Value::Array(Vec::new()), Value::BulkString(b"cluster_state:fail".to_vec()), Value::Nil];
@@ -198,6 +198,6 @@ mod tests {
             decode_topology(&[refusal.clone(), refusal.clone(), Value::BulkString(server.to_vec())], 0, "a")
         };
         assert_eq!(decode(b"redis_mode:standalone\r\n"), Ok(None));
-        assert_eq!(decode(b"redis_mode:cluster\r\n").unwrap_err().code, NodeErrorKind::NoPerm);
+        assert_eq!(decode(b"redis_mode:cluster\r\n").unwrap_err().kind, NodeErrorKind::NoPerm);
     }
 }

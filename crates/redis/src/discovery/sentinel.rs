@@ -378,9 +378,9 @@ mod tests {
     fn unexpected_replies_become_descriptive_errors() {
         let error = |text| decode(text).unwrap_err();
         assert!(error("*2\r\n*-1\r\n-ERR No such master\r\n").message.starts_with("it knows no group \"main\": "));
-        assert_eq!(error("*2\r\n-NOAUTH Authentication required.\r\n+OK\r\n").code, NodeErrorKind::Auth);
+        assert_eq!(error("*2\r\n-NOAUTH Authentication required.\r\n+OK\r\n").kind, NodeErrorKind::Auth);
         for text in ["*1\r\n+OK\r\n", "*0\r\n", "*1\r\n*1\r\n$1\r\na\r\n", "*1\r\n*2\r\n$1\r\na\r\n$1\r\na\r\n"] {
-            assert_eq!(error(text).code, NodeErrorKind::Protocol, "{text}");
+            assert_eq!(error(text).kind, NodeErrorKind::Protocol, "{text}");
         }
     }
 }

@@ -114,7 +114,7 @@ fn check_login(login_replies: &[Value], other_replies: &[Value]) -> Result<(), N
 
 /// Adds to a server's refusal which credentials and database were tried, without revealing the password.
 pub(crate) fn add_auth_context(options: &Options, password: Option<&str>, refusal: NodeError) -> NodeError {
-    let NodeError { code, message } = refusal.redact(password);
+    let NodeError { kind: code, message } = refusal.redact(password);
     let user = options.username.as_deref().unwrap_or("default");
     let mut tried = match password {
         None => "without a password".to_owned(),

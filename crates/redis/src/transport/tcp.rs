@@ -227,7 +227,7 @@ mod tests {
         let (_listener, listening) = listener();
         assert_eq!(connected_to(vec![refusing, listening]), Ok(listening));
         let error = connected_to(vec![refusing, refusing]).unwrap_err();
-        assert!(error.code == NodeErrorKind::Connect && error.message.contains("refused"), "{}", error.message);
+        assert!(error.kind == NodeErrorKind::Connect && error.message.contains("refused"), "{}", error.message);
     }
 
     #[test]
@@ -264,6 +264,6 @@ mod tests {
         };
         assert_eq!(dialed(IpFamily::V4), Ok(address));
         assert_eq!(dialed(IpFamily::Any), Ok(address));
-        assert_eq!(dialed(IpFamily::V6).unwrap_err().code, NodeErrorKind::Connect);
+        assert_eq!(dialed(IpFamily::V6).unwrap_err().kind, NodeErrorKind::Connect);
     }
 }

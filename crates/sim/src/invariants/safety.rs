@@ -219,7 +219,7 @@ impl Simulation {
         let Config { node_count, quorum, .. } = self.plan.process_config(self.calls.process(index));
         let tolerated_errors = node_count - quorum;
 
-        let error_count = votes.iter().filter(|vote| matches!(vote, VoteReport::Faulted(_))).count();
+        let error_count = votes.iter().filter(|vote| matches!(vote, VoteReport::Error(_))).count();
         let agrees_with_votes = (error_count > tolerated_errors) == (failure == AcquireFailure::Unavailable);
         if votes.len() != node_count || !agrees_with_votes {
             self.violate(
@@ -234,7 +234,7 @@ impl Simulation {
             && self.plan.latency.slow_per_mille == 0
             && self.plan.ops.iter().all(|op| op.ttl >= self.min_viable_ttl());
         let blames_connected_node =
-            |vote: &&VoteReport| matches!(vote, VoteReport::Faulted(error) if error.code != NodeErrorKind::Connect);
+            |vote: &&VoteReport| matches!(vote, VoteReport::Error(error) if error.kind != NodeErrorKind::Connect);
         if is_healthy && votes.iter().filter(blames_connected_node).count() > tolerated_errors {
             self.violate("errors_explained", format!("call {index} reports errors of healthy nodes: {votes:?}"));
         }

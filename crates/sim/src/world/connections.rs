@@ -38,8 +38,8 @@ impl Simulation {
         let status = if is_down { NodeStatus::Down(refused()) } else { NodeStatus::Connecting };
         self.step(process, Event::NodeStatusChanged { node, status });
         for sent in outstanding {
-            let answer = ReplyEnvelope { request_id: sent.request_id, reply: Reply::fault(refused()) };
-            self.step(process, Event::Reply { node, answer });
+            let answer = ReplyEnvelope { request_id: sent.request_id, reply: Reply::from_error(refused()) };
+            self.step(process, Event::Reply { node, envelope: answer });
         }
         self.reconnect(process, node);
     }

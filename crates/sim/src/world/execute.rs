@@ -21,7 +21,7 @@ impl Simulation {
             return None;
         }
         if !request.queue_action.is_none() || matches!(request.command, Command::NotifyNext { .. }) {
-            self.servers[server].server.listeners = self.listeners(server).map(|(name, ..)| name).collect();
+            self.servers[server].server.subscribers = self.listeners(server).map(|(name, ..)| name).collect();
         }
         let site = &mut self.servers[server];
         site.requests += 1;
@@ -77,7 +77,10 @@ impl Simulation {
             let now = self.now;
             let link = self.link(process, node);
             let (at, epoch) = (link.reply_arrival(now, &latency), link.epoch);
-            self.schedule(at, SimEvent::Notification { process, node, epoch, called: Notification { waiter, key } });
+            self.schedule(
+                at,
+                SimEvent::Notification { process, node, epoch, notification: Notification { waiter, key } },
+            );
         }
     }
 
@@ -87,12 +90,12 @@ impl Simulation {
             return;
         }
         if link.held_back > 0 {
-            link.stash.push(SimEvent::Notification { process, node, epoch, called });
+            link.stash.push(SimEvent::Notification { process, node, epoch, notification: called });
         } else {
             self.trace.note(self.now, [6, process as u64, node as u64], || {
                 format!("process {process} is told by node {node}: {called:?}")
             });
-            self.step(process, Event::Notified { node, called });
+            self.step(process, Event::Notified { node, notification: called });
         }
     }
 

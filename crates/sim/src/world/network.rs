@@ -86,8 +86,8 @@ impl Simulation {
         let moment = self.processes[process].read_clock(now);
         let link = self.link(process, node);
         if !link.is_up {
-            let answer = ReplyEnvelope { request_id: request.request_id, reply: Reply::fault(refused()) };
-            self.step(process, Event::Reply { node, answer });
+            let answer = ReplyEnvelope { request_id: request.request_id, reply: Reply::from_error(refused()) };
+            self.step(process, Event::Reply { node, envelope: answer });
             return;
         }
         link.outstanding.push_back(Sent {
@@ -150,7 +150,7 @@ impl Simulation {
             let sent = now + self.servers[server].lag;
             let at = self.link(process, node).reply_arrival(sent, &latency);
             let answer = ReplyEnvelope { request_id: request.request_id, reply };
-            self.schedule(at, SimEvent::Reply { process, node, epoch, answer });
+            self.schedule(at, SimEvent::Reply { process, node, epoch, envelope: answer });
         }
     }
 
@@ -173,7 +173,7 @@ impl Simulation {
             return;
         }
         if link.held_back > 0 {
-            link.stash.push(SimEvent::Reply { process, node, epoch, answer });
+            link.stash.push(SimEvent::Reply { process, node, epoch, envelope: answer });
             return;
         }
         let sent = link.outstanding.pop_front();
@@ -182,7 +182,7 @@ impl Simulation {
             format!("process {process} <- node {node}: {:?}", answer.reply)
         });
         let reply = answer.reply.clone();
-        self.step(process, Event::Reply { node, answer });
+        self.step(process, Event::Reply { node, envelope: answer });
         if let Some(sent) = sent {
             self.excuse_late_reply(moment.saturating_duration_since(sent.at), &sent);
             self.check_loss_detected(process, node, &sent, &reply);

@@ -43,7 +43,7 @@ pub(crate) struct SimServer {
 impl SimServer {
     pub(crate) fn new(clock: &Clock, remembers: bool, closed_until: Time) -> Self {
         let mut server = MemoryServer::default();
-        server.closed_until = clock.wall(closed_until);
+        server.version_barrier_until_us = clock.wall(closed_until);
         Self {
             server,
             started: clock.wall(0) / 1000 - AGE_MS,
@@ -141,7 +141,7 @@ impl SimServer {
     /// Whether the server keeps the key for this id until the given true time.
     pub(crate) fn keeps(&self, key: &str, id: LockId, until: Time) -> bool {
         // The key exists until the end of its last millisecond.
-        let end = self.server.kept_for(key, id).map(|expiry| self.clock.time_of_wall_ms(expiry.saturating_add(1)));
+        let end = self.server.held_until(key, id).map(|expiry| self.clock.time_of_wall_ms(expiry.saturating_add(1)));
         end.is_some_and(|end| end >= until)
     }
 }

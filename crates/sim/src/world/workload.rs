@@ -35,7 +35,7 @@ impl Simulation {
         self.trace.note(self.now, [10, process as u64, index as u64], || {
             format!("process {process} calls ({index}) for {:?}, {:?}, {:?}", asked.keys, op.ttl, op.retry.wait)
         });
-        self.step(process, Event::Acquire { slot, call: asked });
+        self.step(process, Event::Acquire { slot, params: asked });
         if let Some(Cancel::After(duration)) = op.cancel {
             self.schedule(self.now + duration, SimEvent::CancelCall(index));
         }
