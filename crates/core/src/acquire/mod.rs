@@ -83,7 +83,7 @@ enum Phase {
 /// [`IntentLock`]. The rounds are in this file, and the time between them is in [`waiting`].
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Acquisition {
-    pub(crate) call: AcquireParams,
+    pub(crate) params: AcquireParams,
     pub(crate) client: ClientId,
     pub(crate) queues: QueueHandle,
     phase: Phase,
@@ -121,13 +121,13 @@ pub(crate) struct Acquisition {
 }
 
 impl Acquisition {
-    pub(crate) fn new(call: AcquireParams, client: ClientId, context: &mut EngineContext) -> Self {
+    pub(crate) fn new(params: AcquireParams, client: ClientId, context: &mut EngineContext) -> Self {
         Self {
             client,
-            queues: context.local_queues.add_ref(&call),
+            queues: context.local_queues.add_ref(&params),
             phase: Phase::QueuedLocally,
-            deadlines: Deadlines::new(context.now(), call.retry.wait, context.config().connect_timeout),
-            keys: call.keys.clone(),
+            deadlines: Deadlines::new(context.now(), params.retry.wait, context.config().connect_timeout),
+            keys: params.keys.clone(),
             round: Round::default(),
             rounds: 0,
             needs_all_nodes: false,
@@ -142,22 +142,22 @@ impl Acquisition {
             permits: PermitSearch::default(),
             tokens: TokenNegotiation::default(),
             intent_lock: IntentLock::default(),
-            call,
+            params,
         }
     }
 
     /// Whether the call waits until the nodes have been reached.
-    pub(crate) fn awaits_contact(&self) -> bool {
+    pub(crate) fn is_awaiting_connection(&self) -> bool {
         matches!(self.phase, Phase::AwaitingConnection { .. })
     }
 
     /// Whether the call waits for other holders. One that does not stands in no line, and ends when it is refused. But it waits for the
     /// connections.
     pub(crate) fn is_blocking(&self) -> bool {
-        !self.call.retry.wait.is_zero()
+        !self.params.retry.wait.is_zero()
     }
 
-    pub(crate) fn is_parked(&self) -> bool {
+    pub(crate) fn is_queued_locally(&self) -> bool {
         matches!(self.phase, Phase::QueuedLocally)
     }
 
@@ -166,27 +166,27 @@ impl Acquisition {
         self.deadlines.wait_end().unwrap_or(now)
     }
 
-    pub(crate) fn is_ready(&self) -> bool {
+    pub(crate) fn is_awaiting_admission(&self) -> bool {
         matches!(self.phase, Phase::AwaitingAdmission)
     }
 
     /// Whether this round is under way, or has led to a lock that JavaScript has not accepted yet.
-    pub(crate) fn is_busy(&self, round: u32) -> bool {
+    pub(crate) fn is_round_active(&self, round: u32) -> bool {
         self.rounds == round && matches!(self.phase, Phase::Voting | Phase::Granted { .. })
     }
 
     /// Whether this call is still parked behind `first`, whose round has had no answer for most of the time that this call has waited.
     /// A round that began later says nothing: the call may have waited for a holder until then.
-    pub(crate) fn waits_for_unanswered(&self, first: &Acquisition, now: Instant) -> bool {
+    pub(crate) fn is_behind_silent_round(&self, first: &Acquisition, now: Instant) -> bool {
         let is_silent =
             matches!(first.phase, Phase::Voting) && !first.round.tally().votes().iter().any(|vote| vote.replied);
         let is_old = now.saturating_duration_since(first.round.sent_at())
             > now.saturating_duration_since(self.deadlines.began()) * 9 / 10;
-        self.is_parked() && self.is_blocking() && is_silent && is_old
+        self.is_queued_locally() && self.is_blocking() && is_silent && is_old
     }
 
     /// The lock that the nodes are asked for now.
-    pub(crate) fn wanted_lock(&self) -> Option<SlotKey> {
+    pub(crate) fn requested_lock(&self) -> Option<SlotKey> {
         self.round.lock().map(|lock| lock.slot)
     }
 
@@ -195,7 +195,7 @@ impl Acquisition {
         if let Phase::Granted { lock } = self.phase { Some(lock) } else { None }
     }
 
-    pub(crate) fn is_queued(&self) -> bool {
+    pub(crate) fn is_queued_remotely(&self) -> bool {
         self.remote.is_queued()
     }
 
@@ -209,7 +209,7 @@ impl Acquisition {
         if self.missed_grants == 0 && !self.is_follower {
             self.remote.begin_waiting(context.now());
         }
-        if self.call.mode.is_exclusive() && self.is_blocking() {
+        if self.params.mode.is_exclusive() && self.is_blocking() {
             // The votes may come from the calls before this one.
             self.last_failed = context.engine.local_queues.failed_round(&self.queues, context.now()).cloned();
         }
@@ -227,7 +227,7 @@ impl Acquisition {
         if has_turn {
             self.remote.inherit_notification();
         }
-        let turn = context.engine.local_queues.turn(&self.queues);
+        let turn = context.engine.local_queues.time_slice(&self.queues);
         let must_queue = self.is_blocking() && turn.has_remote_waiters && context.engine.is_ready_for_rounds();
         if must_queue && !has_turn && self.enqueue_remote(context) {
             context.engine.local_queues.offer_delegate(call, &self.queues);
@@ -240,15 +240,15 @@ impl Acquisition {
             && context.now() < yield_until
             && yield_until < wait_end
         {
-            log_call!(call, &self.call.keys, Yields(yield_until.saturating_duration_since(context.now())));
+            log_call!(call, &self.params.keys, Yields(yield_until.saturating_duration_since(context.now())));
             self.phase = Phase::Sleeping { poll: None, expiry: None, wakeup: Some(yield_until) };
             return NextAction::Wait(self.timer());
         }
         let until = (context.now() + context.config().connect_timeout).min(self.deadlines.for_connections());
         self.phase = Phase::AwaitingConnection { until };
         let next = self.begin_first_round(context);
-        if self.awaits_contact() {
-            log_call!(call, &self.call.keys, AwaitsNodes);
+        if self.is_awaiting_connection() {
+            log_call!(call, &self.params.keys, AwaitsNodes);
         }
         next
     }
@@ -266,7 +266,7 @@ impl Acquisition {
     /// The wait has ended while the call was waiting for nodes. If a quorum votes by now, the call makes its last attempt, and waits
     /// for the nodes' records as it would for their votes.
     fn end_contact(&mut self, context: &mut CallContext<'_>, deadline: Instant) -> NextAction {
-        let until = deadline + context.config().round_timeout(self.call.ttl);
+        let until = deadline + context.config().round_timeout(self.params.ttl);
         if context.nodes().voter_count() < context.quorum() || context.now() >= until {
             return self.end(context.engine);
         }
@@ -304,7 +304,7 @@ impl Acquisition {
     }
 
     /// A node has voted on the lock of the present round.
-    pub(crate) fn answer(
+    pub(crate) fn on_vote(
         &mut self,
         context: &mut CallContext<'_>,
         node: usize,
@@ -320,7 +320,7 @@ impl Acquisition {
 
     /// A node has voted on the lock of a round that has failed already. The vote still tells whether the node keeps the key for
     /// another holder.
-    pub(crate) fn answer_late(&mut self, context: &mut CallContext<'_>, node: usize, round: u32, reply: &Reply) {
+    pub(crate) fn on_late_vote(&mut self, context: &mut CallContext<'_>, node: usize, round: u32, reply: &Reply) {
         let Some((granted, refused, fault)) =
             reply.votes().filter(|_| round == self.rounds && self.is_between_rounds())
         else {
@@ -348,7 +348,7 @@ impl Acquisition {
 
     pub(crate) fn tick(&mut self, context: &mut CallContext<'_>) -> NextAction {
         self.discount_startup(context.engine);
-        if !is_due(self.timer(), context.now()) && !self.awaits_contact() {
+        if !is_due(self.timer(), context.now()) && !self.is_awaiting_connection() {
             return NextAction::Wait(self.timer());
         }
         match self.phase {
@@ -366,7 +366,7 @@ impl Acquisition {
             Phase::AwaitingAdmission if self.rounds == 0 => NextAction::TimedOut,
             Phase::AwaitingAdmission => self.end(context.engine),
             Phase::Sleeping { .. } if is_due(self.effective_deadline(), context.now()) => {
-                log_call!(context.call, &self.call.keys, WokenByDeadline);
+                log_call!(context.call, &self.params.keys, WokenByDeadline);
                 self.try_a_last_time(context)
             }
             Phase::Sleeping { poll, expiry, wakeup } if context.engine.membership.is_syncing() => {
@@ -378,7 +378,7 @@ impl Acquisition {
                 NextAction::Wait(self.timer())
             }
             Phase::Sleeping { poll, expiry, .. } if !is_due(poll, context.now()) => {
-                log_call!(context.call, &self.call.keys, WokenByTimer);
+                log_call!(context.call, &self.params.keys, WokenByTimer);
 
                 // Only the first one in a queue asks when the key has expired. The others look whether it does.
                 if self.remote.should_only_check_queue(is_due(expiry, context.now())) {
@@ -389,12 +389,12 @@ impl Acquisition {
             // A waiter in a queue only checks that it is still there. The one at the head also asks for the lock, because the queue's node
             // may be the only one that still has the key.
             Phase::Sleeping { .. } if self.expects_notification() && self.rounds > 0 && !self.remote.is_head() => {
-                log_call!(context.call, &self.call.keys, WokenByTimer);
+                log_call!(context.call, &self.params.keys, WokenByTimer);
                 self.sleep(context);
                 self.poll_remote_queues(context)
             }
             Phase::Sleeping { .. } => {
-                log_call!(context.call, &self.call.keys, WokenByTimer);
+                log_call!(context.call, &self.params.keys, WokenByTimer);
                 self.polls = self.polls.saturating_add(1);
                 // Another place may be free before the one that is expected to expire.
                 self.permits.clear_hint();
@@ -430,12 +430,12 @@ impl Acquisition {
         if let Some(parked) = self.follow_delegate(context) {
             return parked;
         }
-        self.deadlines.on_round_begun(context.now() + context.config().round_timeout(self.call.ttl));
+        self.deadlines.on_round_begun(context.now() + context.config().round_timeout(self.params.ttl));
 
-        if self.call.mode.is_semaphore() {
+        if self.params.mode.is_semaphore() {
             let Some(key) = self.permits.reserve(context, &mut self.queues) else {
                 // Other calls of this process use all permits within this call's limit.
-                log_call!(context.call, &self.call.keys, HasNoFreePermit);
+                log_call!(context.call, &self.params.keys, HasNoFreePermit);
                 return if self.may_retry(context.engine) { self.sleep(context) } else { NextAction::TimedOut };
             };
             self.keys = key;
@@ -443,12 +443,13 @@ impl Acquisition {
 
         let tokens = context.config().fencing.then(|| TokenRange::starting_at(context.platform.unix_micros()));
         let was_notified = self.remote.on_round_begun();
-        let extra = RequestMeta { shared: self.call.mode.is_shared(), tokens, was_notified, ..RequestMeta::default() };
+        let extra =
+            RequestMeta { shared: self.params.mode.is_shared(), tokens, was_notified, ..RequestMeta::default() };
         let key_ttl = self.key_ttl(context.engine);
         let lock = context.new_lock(self.keys.clone(), extra, key_ttl);
         context.send_grant_marks();
 
-        self.round = Round::begin(&mut context.engine.redlock, lock, self.call.ttl);
+        self.round = Round::begin(&mut context.engine.redlock, lock, self.params.ttl);
         self.rounds += 1;
         self.tokens = TokenNegotiation::default();
         self.needs_all_nodes = false;
@@ -458,7 +459,7 @@ impl Acquisition {
 
     /// For how long the nodes are to keep the keys.
     fn key_ttl(&self, context: &EngineContext) -> Duration {
-        let AcquireParams { ttl, keep_until_ttl: may_be_kept, .. } = self.call;
+        let AcquireParams { ttl, keep_until_ttl: may_be_kept, .. } = self.params;
         if may_be_kept { context.config().kept_ttl(ttl) + context.config().drift(ttl) } else { ttl }
     }
 
@@ -497,8 +498,11 @@ impl Acquisition {
             TokenDecision::Wait => NextAction::Wait(self.timer()),
             TokenDecision::FailRound => self.fail_round(context),
             TokenDecision::Propose(tokens) => {
-                let extra =
-                    RequestMeta { shared: self.call.mode.is_shared(), tokens: Some(tokens), ..RequestMeta::default() };
+                let extra = RequestMeta {
+                    shared: self.params.mode.is_shared(),
+                    tokens: Some(tokens),
+                    ..RequestMeta::default()
+                };
                 self.round.resend_with_tokens(&mut context.engine.redlock, extra);
                 self.decide(context)
             }
@@ -509,13 +513,13 @@ impl Acquisition {
     fn fail_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let call = context.call;
         let votes = || failure::report_votes(self.round.tally(), context.now());
-        log_call!(call, &self.call.keys, RoundFailed { round: self.rounds, votes: &votes() });
+        log_call!(call, &self.params.keys, RoundFailed { round: self.rounds, votes: &votes() });
 
-        self.drop_lock(context.engine, call);
+        self.abort_round(context.engine, call);
         let refused = self.round.tally().votes().iter().any(|vote| !vote.refused.is_empty());
         self.contended |= refused;
         self.remote.yield_unused_keys(context, &self.keys, &self.round);
-        if self.call.mode.is_semaphore() {
+        if self.params.mode.is_semaphore() {
             // Another call of this process may ask for the place.
             context.engine.local_queues.unreserve_permit(call, &self.queues);
         }
@@ -524,7 +528,7 @@ impl Acquisition {
             && context.now() < return_end
             && !is_due(self.deadlines.overall(), context.now())
         {
-            log_call!(call, &self.call.keys, AwaitsNodes);
+            log_call!(call, &self.params.keys, AwaitsNodes);
             return self.wait_for_connections(return_end);
         }
         if refused && self.may_retry(context.engine) {
@@ -548,14 +552,14 @@ impl Acquisition {
         if self.may_retry(context.engine) {
             // If another call of this process has the lock meanwhile, it may still hand it over.
             let step = self.sleep(context);
-            if refused && context.engine.local_queues.may_ask(context.call, &self.queues) {
+            if refused && context.engine.local_queues.is_eligible(context.call, &self.queues) {
                 self.await_notification(context)
             } else {
                 self.log_sleep(context);
                 step
             }
         } else if refused {
-            let until = context.now() + context.config().round_timeout(self.call.ttl);
+            let until = context.now() + context.config().round_timeout(self.params.ttl);
             self.phase = Phase::ReadingHolders { until };
             NextAction::Wait(Some(until))
         } else {
@@ -568,9 +572,9 @@ impl Acquisition {
         // A remote queue would name a free permit, so only a call that cannot be in one scans the permits.
         let was_refused_by_queue = self.rounds > 1 && !self.remote.is_queued();
         let can_enqueue = || {
-            self.is_blocking() && !was_refused_by_queue && self.remote.is_subscribed(context.engine, &self.call.keys)
+            self.is_blocking() && !was_refused_by_queue && self.remote.is_subscribed(context.engine, &self.params.keys)
         };
-        let should_scan = self.call.mode.is_semaphore() && !can_enqueue();
+        let should_scan = self.params.mode.is_semaphore() && !can_enqueue();
         self.permits.on_round_failed(should_scan);
 
         let keys = if should_scan { context.engine.local_queues.permit_keys(&self.queues) } else { self.keys.clone() };
@@ -592,7 +596,7 @@ impl Acquisition {
     fn note_outage(&self, context: &mut EngineContext) -> Instant {
         let sent_at = self.round.sent_at();
         let is_same =
-            |(_, last): &(Instant, Instant)| sent_at.saturating_duration_since(*last) < self.call.retry.outage_wait;
+            |(_, last): &(Instant, Instant)| sent_at.saturating_duration_since(*last) < self.params.retry.outage_wait;
         let (since, _) = context.outage.filter(is_same).unwrap_or((sent_at, sent_at));
         context.outage = Some((since, sent_at));
         since
@@ -601,7 +605,7 @@ impl Acquisition {
     /// When the call gives up. It waits longer for other holders than for nodes that cannot vote.
     fn effective_deadline(&self) -> Option<Instant> {
         match self.last_failed.as_ref().and_then(|tally| tally.unavailable_since) {
-            Some(since) => self.deadlines.for_outage(since, self.call.retry.outage_wait),
+            Some(since) => self.deadlines.for_outage(since, self.params.retry.outage_wait),
             None => self.deadlines.overall(),
         }
     }
@@ -619,7 +623,7 @@ impl Acquisition {
 
 impl Acquisition {
     /// The call may not ask any more. It reports these votes.
-    pub(crate) fn end_with(&mut self, context: &EngineContext, known: Tally) -> NextAction {
+    pub(crate) fn fail_with(&mut self, context: &EngineContext, known: Tally) -> NextAction {
         self.rounds = self.rounds.max(1);
         self.last_failed = Some(known);
         self.end(context)
@@ -627,7 +631,7 @@ impl Acquisition {
 
     /// Ends the call, since its wait is over. If nodes are still to say who holds the keys, the call waits for their answers first.
     fn fail_after_reading_holders(&mut self, context: &EngineContext) -> NextAction {
-        let until = self.round.sent_at() + context.config().round_timeout(self.call.ttl);
+        let until = self.round.sent_at() + context.config().round_timeout(self.params.ttl);
         if context.now() >= until || self.knows_holders(context) {
             return self.end(context);
         }
@@ -655,12 +659,12 @@ impl Acquisition {
 
     /// Passes the call's entry in the remote queue on to its lock. See [`RemoteWait::transfer_waiter_id`].
     pub(crate) fn transfer_waiter_id(&mut self, context: &EngineContext, call: SlotKey) -> Option<WaiterId> {
-        self.remote.transfer_waiter_id(context, call, &self.call)
+        self.remote.transfer_waiter_id(context, call, &self.params)
     }
 
     /// Removes the call from the remote queues.
     pub(crate) fn dequeue_remote(&mut self, context: &mut EngineContext, call: SlotKey) {
-        self.remote.dequeue(context, call, &self.call, &self.queues, &self.round);
+        self.remote.dequeue(context, call, &self.params, &self.queues, &self.round);
     }
 
     /// Releases the intent lock, because the call has the keys or waits no longer.
@@ -695,7 +699,7 @@ impl Acquisition {
     pub(crate) fn on_grant_expired(&mut self, context: &mut CallContext<'_>, votes: Tally) -> NextAction {
         // Another call may have handed its lock over before this call asked the nodes.
         self.rounds = self.rounds.max(1);
-        log_call!(context.call, &self.call.keys, NotAccepted);
+        log_call!(context.call, &self.params.keys, NotAccepted);
         self.round.restore_tally(votes);
         self.phase = Phase::Voting;
         self.fail_round(context)
@@ -703,13 +707,13 @@ impl Acquisition {
 
     /// The present round is over, without a lock. Whatever nodes have granted is released. Nodes that refused all keys have nothing
     /// to release.
-    pub(crate) fn drop_lock(&mut self, context: &mut EngineContext, call: SlotKey) {
+    pub(crate) fn abort_round(&mut self, context: &mut EngineContext, call: SlotKey) {
         if let Some(lock) = self.round.abort() {
             context.pending_releases.push(OrphanedLock { lock, origin_round: Some((call, self.rounds)) });
         }
     }
 
-    pub(crate) fn failure(&self, context: &EngineContext) -> FailureReport {
+    pub(crate) fn failure_report(&self, context: &EngineContext) -> FailureReport {
         let ballot = self.outcome(context);
         let (quorum, now) = (context.quorum(), context.now());
         let is_unavailable = ballot.failure_kind(quorum) == AcquireFailure::Unavailable;

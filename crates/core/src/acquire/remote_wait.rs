@@ -176,7 +176,7 @@ impl RemoteWait {
                 let current_node = keys.iter().next().and_then(|key| queue_node(context.nodes(), key));
                 if current_node != Some(node) && params.keys.single().is_some() {
                     let waiter = context.waiter_id(node, self.client, call);
-                    context.pending_notifies.push(NotifyTask::first(context.now(), node, keys, Some(waiter)));
+                    context.pending_notifies.push(NotifyTask::notify_head(context.now(), node, keys, Some(waiter)));
                 }
             }
         }
@@ -236,7 +236,7 @@ impl RemoteWait {
             let node = keys.iter().next().and_then(|key| queue_node(context.nodes(), key));
             if let Some(node) = node {
                 let waiter = leaving.map(|call| context.waiter_id(node, self.client, call));
-                context.pending_notifies.push(NotifyTask::first(context.now(), node, keys, waiter));
+                context.pending_notifies.push(NotifyTask::notify_head(context.now(), node, keys, waiter));
             }
         }
     }

@@ -31,9 +31,9 @@ impl Acquisition {
             return NextAction::Wait(self.timer());
         }
         if let Some(wait_end) = self.deadlines.wait_end()
-            && self.call.mode.is_exclusive()
+            && self.params.mode.is_exclusive()
         {
-            self.intent_lock.acquire_if_shared(context, node, &found, &self.call.keys, wait_end);
+            self.intent_lock.acquire_if_shared(context, node, &found, &self.params.keys, wait_end);
         }
         let found = self.permits.record_scan(node, found, self.queues.permit);
         let Some(ballot) = &mut self.last_failed else {
@@ -55,7 +55,7 @@ impl Acquisition {
     /// Whether enough nodes have said who holds the keys, after the last round.
     pub(super) fn knows_holders(&self, context: &EngineContext) -> bool {
         let is_enough = |ballot: &Tally| {
-            if self.call.mode.is_semaphore() {
+            if self.params.mode.is_semaphore() {
                 ballot.has_quorum_of_holders(context.quorum())
             } else {
                 ballot.has_all_holders()
@@ -67,7 +67,7 @@ impl Acquisition {
     /// Computes when the holders' keys expire, as far as is known.
     fn update_expiry(&mut self, context: &mut CallContext<'_>) {
         // A limited number of retries is spread over the whole wait, and not spent on the expiries of a holder that renews its lock.
-        if self.call.retry.max_retries.is_some() && !self.remote.is_queued() {
+        if self.params.retry.max_retries.is_some() && !self.remote.is_queued() {
             return;
         }
         if let Some(free) = self.last_failed.as_ref().and_then(|ballot| ballot.free_at(context.quorum())) {
@@ -84,11 +84,11 @@ impl Acquisition {
     }
 
     pub(super) fn may_be_notified(&self, context: &EngineContext) -> bool {
-        self.contended && self.remote.is_subscribed(context, &self.call.keys)
+        self.contended && self.remote.is_subscribed(context, &self.params.keys)
     }
 
     fn retries_left(&self) -> u32 {
-        self.call.retry.max_retries.map_or(u32::MAX, |max| max.saturating_sub(self.retries))
+        self.params.retry.max_retries.map_or(u32::MAX, |max| max.saturating_sub(self.retries))
     }
 
     /// Begins a round that no notification has asked for, if the call may still retry.
@@ -112,7 +112,7 @@ impl Acquisition {
 
     /// The wait is over. The call makes one last attempt, which also shows who has the keys, unless its process has slept through that.
     pub(super) fn try_a_last_time(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        let grace = context.config().round_timeout(self.call.ttl);
+        let grace = context.config().round_timeout(self.params.ttl);
         let is_on_time = self.effective_deadline().is_none_or(|deadline| context.now() <= deadline + grace);
         let may_retry = self.rounds == 0 || self.remote.was_notified() || self.retries_left() > 0;
         if !is_on_time || !may_retry || context.engine.membership.is_syncing() {
@@ -138,12 +138,12 @@ impl Acquisition {
 
     pub(super) fn log_sleep(&self, context: &CallContext<'_>) {
         let limit = || self.timer().map_or(Duration::MAX, |at| at.saturating_duration_since(context.now()));
-        log_call!(context.call, &self.call.keys, Sleeps { limit: limit(), is_queued: self.is_queued() });
+        log_call!(context.call, &self.params.keys, Sleeps { limit: limit(), is_queued: self.is_queued_remotely() });
     }
 
     /// Exponential backoff with jitter: each delay is drawn from the upper half of its nominal value. No poll is later than the deadline.
     fn next_poll(&self, context: &mut CallContext<'_>) -> Instant {
-        let retry = &self.call.retry;
+        let retry = &self.params.retry;
         let only_listens = self.expects_notification() || self.remote.is_queued() && self.retries_left() <= 1;
         let delay =
             if only_listens { (retry.delay_max * 2).min(QUEUE_REFRESH_INTERVAL) } else { retry.backoff(self.polls) };
@@ -187,7 +187,7 @@ impl Acquisition {
     }
 
     /// Whether the call sleeps, and this node could not vote in its last round.
-    pub(crate) fn missed_vote_of(&self, node: usize) -> bool {
+    pub(crate) fn lacks_vote_from(&self, node: usize) -> bool {
         let has_error = |tally: &Tally| tally.votes()[node].error.is_some();
         self.is_asleep() && self.last_failed.as_ref().is_some_and(has_error)
     }
@@ -199,7 +199,7 @@ impl Acquisition {
             return NextAction::Wait(self.timer());
         }
 
-        log_call!(context.call, &self.call.keys, WokenByNode);
+        log_call!(context.call, &self.params.keys, WokenByNode);
         self.schedule_retry(context, Duration::ZERO)
     }
 }
@@ -209,7 +209,7 @@ impl Acquisition {
 impl Acquisition {
     /// Returns false if the call cannot be notified.
     pub(super) fn enqueue_remote(&mut self, context: &mut CallContext<'_>) -> bool {
-        self.remote.enqueue(context, &self.call, &self.queues, &self.round, self.rounds)
+        self.remote.enqueue(context, &self.params, &self.queues, &self.round, self.rounds)
     }
 
     /// Enqueues a sleeping call that is at the front of its local queues. Until that is possible, the call polls.
@@ -264,7 +264,7 @@ impl Acquisition {
         let had_granted = self.round.tally().votes().get(node).is_some_and(|vote| !vote.granted.is_empty());
         let Some(permit) = free_permit else { return self.wait_in_queue(context, ahead, remaining, had_granted) };
 
-        log_call!(context.call, &self.call.keys, WokenByFreeKey);
+        log_call!(context.call, &self.params.keys, WokenByFreeKey);
         self.permits.set_hint(permit);
         let delay = self.remote.on_key_free(had_granted);
         self.schedule_retry(context, delay)
@@ -283,7 +283,7 @@ impl Acquisition {
 
         // Between two holders, the key has no expiry. The next holder probably has the same TTL as this call.
         let is_free = remaining == Duration::MAX;
-        let remaining = if is_free { self.call.ttl.max(*HEAD_POLL_INTERVAL.end()) } else { remaining };
+        let remaining = if is_free { self.params.ttl.max(*HEAD_POLL_INTERVAL.end()) } else { remaining };
         self.set_expiry_hint(context.now() + remaining + self.remote.stagger_delay(context));
 
         if ahead == 0 && self.rounds == 0 {
@@ -295,12 +295,12 @@ impl Acquisition {
         }
 
         // Unless this process has just passed the key on, the head may be a holder whose lock has expired.
-        let granted_at = || context.engine.local_queues.turn(&self.queues).granted_at.unwrap_or(Instant::ZERO);
+        let granted_at = || context.engine.local_queues.time_slice(&self.queues).granted_at.unwrap_or(Instant::ZERO);
         let is_stuck = is_free && context.now().saturating_duration_since(granted_at()) > *HEAD_POLL_INTERVAL.end();
         // A grant to this call may have blocked the head, too. But a call for several keys may itself be the head for
         // some of them, and would notify itself endlessly.
-        if (had_granted || is_stuck) && self.call.keys.single().is_some() {
-            self.remote.notify_heads(context.engine, &self.call, &self.queues, None);
+        if (had_granted || is_stuck) && self.params.keys.single().is_some() {
+            self.remote.notify_heads(context.engine, &self.params, &self.queues, None);
         }
         NextAction::Wait(self.timer())
     }
@@ -309,16 +309,16 @@ impl Acquisition {
     /// a permit beyond the call's limit.
     pub(crate) fn on_notified(&mut self, context: &mut CallContext<'_>, key: &str) -> Option<NextAction> {
         let (_, permit) = parse_permit_key(key);
-        if permit >= self.call.mode.permit_count() {
+        if permit >= self.params.mode.permit_count() {
             return None;
         }
         if !self.is_asleep() {
             return Some(NextAction::Wait(self.timer()));
         }
 
-        log_call!(context.call, &self.call.keys, WokenByNotification);
+        log_call!(context.call, &self.params.keys, WokenByNotification);
         self.permits.set_hint(permit);
-        let is_blocked_by_other_key = self.call.keys.single().is_none() && !self.was_refused(key);
+        let is_blocked_by_other_key = self.params.keys.single().is_none() && !self.was_refused(key);
         let delay = self.remote.on_notified(is_blocked_by_other_key);
         Some(if delay.is_zero() { self.request_admission() } else { self.schedule_retry(context, delay) })
     }
@@ -331,7 +331,7 @@ impl Acquisition {
 
     /// Checks the remote queues without beginning a round, and refreshes the call's entries.
     pub(super) fn poll_remote_queues(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        self.remote.begin_poll(context.engine, &self.call, &self.queues);
+        self.remote.begin_poll(context.engine, &self.params, &self.queues);
         if let Phase::Sleeping { expiry, wakeup, .. } = &mut self.phase {
             *expiry = None;
             *wakeup = None;
@@ -346,12 +346,14 @@ impl Acquisition {
     pub(super) fn follow_delegate(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
         let call = context.call;
         let can_wait = self.deadlines.wait_end().is_some_and(|end| context.now() < end);
-        if !self.call.mode.is_shared() || !can_wait || !context.engine.local_queues.follow_delegate(call, &self.queues)
+        if !self.params.mode.is_shared()
+            || !can_wait
+            || !context.engine.local_queues.follow_delegate(call, &self.queues)
         {
             return None;
         }
 
-        log_call!(call, &self.call.keys, QueuedLocally);
+        log_call!(call, &self.params.keys, QueuedLocally);
         self.is_follower = true;
         self.remote.forget_notification();
         self.contended = true;

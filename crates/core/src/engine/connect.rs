@@ -42,7 +42,7 @@ impl Engine {
     /// The call waits until the nodes have been reached. Lets it begin if they have, or if its time for that is over.
     pub(super) fn start_if_connected(&mut self, platform: &mut dyn Platform, slot_key: SlotKey) {
         match self.slots.get_mut(slot_key) {
-            Some(SlotState::Acquiring(attempt)) if attempt.awaits_contact() => {
+            Some(SlotState::Acquiring(attempt)) if attempt.is_awaiting_connection() => {
                 let step = attempt.begin_first_round(&mut self.context.for_call(slot_key, platform));
                 self.apply_step(platform, slot_key, step);
             }

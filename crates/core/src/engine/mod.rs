@@ -193,7 +193,7 @@ impl Engine {
         match self.slots.get(lock) {
             Some(&SlotState::Voting(call)) => {
                 self.step_acquisition(platform, call, |attempt, context| {
-                    attempt.answer(context, node, kind, &answer.reply)
+                    attempt.on_vote(context, node, kind, &answer.reply)
                 });
             }
             Some(SlotState::Lease(_)) => {
@@ -212,7 +212,7 @@ impl Engine {
     /// Tells an acquisition what a node has replied after the round had already failed.
     fn on_late_vote(&mut self, platform: &mut dyn Platform, node: usize, call: SlotKey, round: u32, reply: &Reply) {
         if let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(call) {
-            attempt.answer_late(&mut self.context.for_call(call, platform), node, round, reply);
+            attempt.on_late_vote(&mut self.context.for_call(call, platform), node, round, reply);
         }
     }
 
@@ -220,7 +220,7 @@ impl Engine {
     fn on_notify_reply(&mut self, slot_key: SlotKey, reply: &Reply) {
         let Some(SlotState::Notifying(task)) = self.slots.get_mut(slot_key) else { return };
 
-        if task.answer(&self.context.redlock, reply) {
+        if task.on_reply(&self.context.redlock, reply) {
             self.timers.set(slot_key.slot, task.timer());
         } else {
             self.free(slot_key);
@@ -345,7 +345,7 @@ impl Engine {
                     }
                 }
                 Some(SlotState::Release(_)) => self.step_release(slot_key, Release::tick),
-                Some(SlotState::Notifying(calling)) if calling.is_over(&self.context.local_queues) => {
+                Some(SlotState::Notifying(calling)) if calling.is_obsolete(&self.context.local_queues) => {
                     self.free(slot_key);
                 }
                 Some(SlotState::Notifying(calling)) => calling.tick(&mut self.context.redlock, slot_key),
@@ -419,7 +419,7 @@ impl Engine {
         let step = if leads {
             attempt.start(&mut self.context.for_call(slot_key, platform))
         } else {
-            log_call!(slot_key, &attempt.call.keys, QueuedLocally);
+            log_call!(slot_key, &attempt.params.keys, QueuedLocally);
             NextAction::Wait(attempt.timer())
         };
         self.slots.insert(slot_key, SlotState::Acquiring(attempt));
@@ -432,7 +432,7 @@ impl Engine {
         match step {
             NextAction::Wait(at) => {
                 self.timers.set(call.slot, at);
-                if let Some(lock) = attempt.wanted_lock()
+                if let Some(lock) = attempt.requested_lock()
                     && self.slots.get(lock).is_none()
                 {
                     self.slots.insert(lock, SlotState::Voting(call));
@@ -444,20 +444,21 @@ impl Engine {
                 if self.admit(call, round, wait_end) {
                     self.step_acquisition(platform, call, Acquisition::begin_round);
                 } else if let Some(SlotState::Acquiring(attempt)) = self.slots.get(call) {
-                    log_call!(call, &attempt.call.keys, AwaitsAdmission);
+                    log_call!(call, &attempt.params.keys, AwaitsAdmission);
                 }
             }
             NextAction::Granted(mut hold) => {
                 let votes = || report_votes(&hold.lock().tally, self.context.now());
-                log_call!(call, &attempt.call.keys, Acquired { round: attempt.rounds, votes: &votes() });
+                log_call!(call, &attempt.params.keys, Acquired { round: attempt.rounds, votes: &votes() });
 
                 let slot = hold.lock().slot;
                 self.context.client(call).waiting -= 1;
-                let (is_queued, joined) = (attempt.is_queued(), attempt.queues.mode.is_shared() && !attempt.contended);
+                let (is_queued, joined) =
+                    (attempt.is_queued_remotely(), attempt.queues.mode.is_shared() && !attempt.contended);
                 hold.meta_mut().waiter = attempt.transfer_waiter_id(&self.context, call);
                 let EngineContext { local_queues: lines, redlock: RedlockContext { config, now, .. }, .. } =
                     &mut self.context;
-                let change = |turn: &mut TimeSlice| turn.grant(*now, config.time_slice, is_queued, joined);
+                let change = |turn: &mut TimeSlice| turn.on_granted(*now, config.time_slice, is_queued, joined);
                 lines.on_acquired(call, &attempt.queues, &mut self.runnable, change);
                 let lease = LocalLease::granted(hold, attempt, &mut self.context.for_call(call, platform));
                 attempt.on_granted(&mut self.context, call, slot);
@@ -468,9 +469,9 @@ impl Engine {
                 self.release_if_stalled(slot);
             }
             NextAction::Failed(verdict) => {
-                log_call!(call, &attempt.call.keys, GaveUp { failure: verdict, rounds: attempt.rounds });
+                log_call!(call, &attempt.params.keys, GaveUp { failure: verdict, rounds: attempt.rounds });
 
-                let failure = attempt.failure(&self.context);
+                let failure = attempt.failure_report(&self.context);
                 let failure = FailureReport { is_behind_pending_round: self.is_unanswered(call), ..failure };
                 let Some(attempt) = self.end_acquisition(call, SlotState::Failed(Box::new(failure))) else { return };
                 let client = self.context.client(call);
@@ -482,7 +483,7 @@ impl Engine {
             NextAction::TimedOut => {
                 let Some(SlotState::Acquiring(attempt)) = self.slots.get(call) else { return };
                 let known = self.last_known_tally(call, attempt);
-                self.step_acquisition(platform, call, |attempt, context| attempt.end_with(context.engine, known));
+                self.step_acquisition(platform, call, |attempt, context| attempt.fail_with(context.engine, known));
             }
         }
     }
@@ -507,8 +508,8 @@ impl Engine {
 
     fn cancel(&mut self, platform: &mut dyn Platform, call: SlotKey) {
         if let Some(mut attempt) = self.end_acquisition(call, SlotState::Finished) {
-            log_call!(call, &attempt.call.keys, Cancelled);
-            attempt.drop_lock(&mut self.context, call);
+            log_call!(call, &attempt.params.keys, Cancelled);
+            attempt.abort_round(&mut self.context, call);
             let counters = &mut self.context.client(call).counters;
             counters.aborted += 1;
             counters.contended += u64::from(attempt.contended);

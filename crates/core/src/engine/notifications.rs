@@ -40,7 +40,9 @@ impl Engine {
     /// Takes the calls with certain key prefixes out of their queues, and returns them.
     fn leave_all_queues(&mut self, has_prefix: impl Fn(&str) -> bool) -> Vec<SlotKey> {
         let queued = self.scan_slots(|entry| match entry {
-            SlotState::Acquiring(attempt) => attempt.is_queued() && has_prefix(self.context.key_prefix(attempt.client)),
+            SlotState::Acquiring(attempt) => {
+                attempt.is_queued_remotely() && has_prefix(self.context.key_prefix(attempt.client))
+            }
             _ => false,
         });
         for call in &queued {
@@ -59,7 +61,12 @@ impl Engine {
         {
             return self.apply_step(platform, call, step);
         }
-        self.context.pending_notifies.push(NotifyTask::first(self.context.now(), node, Keys::One(key), Some(waiter)));
+        self.context.pending_notifies.push(NotifyTask::notify_head(
+            self.context.now(),
+            node,
+            Keys::One(key),
+            Some(waiter),
+        ));
         // The call may still wait, for another place.
         self.step_acquisition(platform, call, Acquisition::delay_enqueue);
     }

@@ -47,10 +47,10 @@ impl Engine {
 
     fn start_or_enqueue(&mut self, platform: &mut dyn Platform, slot_key: SlotKey) {
         let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(slot_key) else { return };
-        if !self.context.local_queues.may_ask(slot_key, &attempt.queues) {
+        if !self.context.local_queues.is_eligible(slot_key, &attempt.queues) {
             return;
         }
-        if attempt.is_parked() {
+        if attempt.is_queued_locally() {
             self.start_waiter(platform, slot_key);
         } else {
             // Until now, the nodes called the call that was first in line. This one must enter the queue itself.
@@ -69,7 +69,7 @@ impl Engine {
         // A call may have left its queues because it enters them by another name.
         for entering in core::mem::take(&mut self.context.pending_enqueues) {
             let waiter = self.context.waiter_id(entering.node, entering.client, entering.call);
-            entering.enter(&mut self.context.redlock, waiter);
+            entering.send(&mut self.context.redlock, waiter);
         }
     }
 
@@ -81,14 +81,14 @@ impl Engine {
 
     fn next_admitted(&mut self) -> Option<SlotKey> {
         let slots = &self.slots;
-        self.context.admission.next(|round| is_busy(slots, round))
+        self.context.admission.admit_next(|round| is_busy(slots, round))
     }
 
     /// There is room for this call to ask the nodes, if it still wants that.
     fn begin_round(&mut self, platform: &mut dyn Platform, call: SlotKey) {
         let Some(SlotState::Acquiring(attempt)) = self.slots.get(call) else { return };
-        if attempt.is_ready() {
-            self.context.admission.begin((call, attempt.rounds + 1));
+        if attempt.is_awaiting_admission() {
+            self.context.admission.on_round_begun((call, attempt.rounds + 1));
             self.step_acquisition(platform, call, Acquisition::begin_round);
         }
     }
@@ -96,8 +96,8 @@ impl Engine {
     /// Lets a waiting call ask the nodes, if it still may.
     fn start_waiter(&mut self, platform: &mut dyn Platform, call: SlotKey) {
         let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(call) else { return };
-        let may_ask = !attempt.is_blocking() || self.context.local_queues.may_ask(call, &attempt.queues);
-        if !attempt.is_parked() || !may_ask {
+        let may_ask = !attempt.is_blocking() || self.context.local_queues.is_eligible(call, &attempt.queues);
+        if !attempt.is_queued_locally() || !may_ask {
             return;
         }
         let step = attempt.start(&mut self.context.for_call(call, platform));
@@ -117,5 +117,5 @@ impl Engine {
 
 /// Whether the round is under way, or JavaScript has not accepted its lock yet.
 fn is_busy(slots: &Slab<SlotState>, (call, round): RoundId) -> bool {
-    matches!(slots.get(call), Some(SlotState::Acquiring(attempt)) if attempt.is_busy(round))
+    matches!(slots.get(call), Some(SlotState::Acquiring(attempt)) if attempt.is_round_active(round))
 }

@@ -53,7 +53,7 @@ pub(crate) struct LocalLease {
 
 impl LocalLease {
     pub(crate) fn granted(mut hold: QuorumLease, attempt: &Acquisition, context: &mut CallContext<'_>) -> Self {
-        if attempt.call.keep_until_ttl {
+        if attempt.params.keep_until_ttl {
             hold.set_keep_until(Some(context.now() + hold.ttl()));
         }
         let mut lease = Self {
@@ -63,10 +63,10 @@ impl LocalLease {
             accept_by: (context.now() + attempt.time_to_accept(), attempt.time_to_accept()),
             is_kept: false,
             report_kept_by: None,
-            call_keys: attempt.call.keys.clone(),
+            call_keys: attempt.params.keys.clone(),
             queues: attempt.queues.clone(),
             rounds: attempt.rounds,
-            renewal: Renewal::new(&attempt.call, context.engine),
+            renewal: Renewal::new(&attempt.params, context.engine),
         };
         lease.renewal.schedule(lease.quorum_lease.deadline(), context);
         lease
@@ -272,8 +272,8 @@ impl LocalLease {
         (self.holder, self.is_accepted) = (context.call, false);
         self.accept_by = (context.now() + next.time_to_accept(), next.time_to_accept());
         self.rounds = next.rounds.max(1);
-        self.quorum_lease.hand_over(&context.engine.redlock, next.call.ttl);
-        self.renewal = Renewal::new(&next.call, context.engine);
+        self.quorum_lease.hand_over(&context.engine.redlock, next.params.ttl);
+        self.renewal = Renewal::new(&next.params, context.engine);
         self.quorum_lease.set_keep_until(None);
         if let Some(tokens) = &mut self.quorum_lease.meta_mut().tokens {
             tokens.first += 1;

@@ -71,14 +71,14 @@ impl Admission {
     }
 
     /// The next call that may ask now. The caller reports its round with `begin`.
-    pub(crate) fn next(&mut self, is_busy: impl Fn(RoundId) -> bool) -> Option<SlotKey> {
+    pub(crate) fn admit_next(&mut self, is_busy: impl Fn(RoundId) -> bool) -> Option<SlotKey> {
         if self.waiting.is_empty() || !self.has_room(is_busy) {
             return None;
         }
         self.waiting.pop_first().map(|(_, _, call)| call)
     }
 
-    pub(crate) fn begin(&mut self, round: RoundId) {
+    pub(crate) fn on_round_begun(&mut self, round: RoundId) {
         self.in_flight.push_back(round);
     }
 
@@ -134,10 +134,10 @@ mod tests {
             assert_eq!(is_in, slot < MAX_WINDOW);
         }
         admission.try_admit((call(9999), 1), at(1000), |_| true);
-        assert_eq!(admission.next(|_| true), None);
+        assert_eq!(admission.admit_next(|_| true), None);
         let next = (0..3).filter_map(|done| {
-            let next = admission.next(|(call, _)| call.slot > done)?;
-            admission.begin((next, 1));
+            let next = admission.admit_next(|(call, _)| call.slot > done)?;
+            admission.on_round_begun((next, 1));
             Some(next)
         });
         assert_eq!(next.collect::<Vec<_>>(), [9999, MAX_WINDOW, MAX_WINDOW + 1].map(call));

@@ -104,7 +104,7 @@ impl WaiterOrder {
 #[cfg(test)]
 std::thread_local! {
     /// How many waiting calls were looked at.
-    pub(crate) static LOOKS: core::cell::Cell<usize> = const { core::cell::Cell::new(0) };
+    pub(crate) static WAITERS_VISITED: core::cell::Cell<usize> = const { core::cell::Cell::new(0) };
 }
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -139,7 +139,7 @@ impl LocalQueue {
     fn range(&self, ranks: impl RangeBounds<WaiterOrder>) -> impl DoubleEndedIterator<Item = (WaiterOrder, SlotKey)> {
         let calls = self.calls.range(ranks).map(|(rank, call)| (*rank, *call));
         #[cfg(test)]
-        let calls = calls.inspect(|_| LOOKS.set(LOOKS.get() + 1));
+        let calls = calls.inspect(|_| WAITERS_VISITED.set(WAITERS_VISITED.get() + 1));
         calls
     }
 
@@ -323,7 +323,7 @@ impl LocalQueues {
     pub(crate) fn push_back(&mut self, call: SlotKey, spot: &QueueHandle) -> bool {
         self.joined.0 += 1;
         self.insert(call, spot, FIRST_NUMBER + self.joined.0);
-        self.may_ask(call, spot)
+        self.is_eligible(call, spot)
     }
 
     fn insert(&mut self, call: SlotKey, spot: &QueueHandle, number: u64) {
@@ -344,7 +344,7 @@ impl LocalQueues {
     }
 
     /// Whether a waiting call may ask the nodes.
-    pub(crate) fn may_ask(&self, call: SlotKey, spot: &QueueHandle) -> bool {
+    pub(crate) fn is_eligible(&self, call: SlotKey, spot: &QueueHandle) -> bool {
         let rank = self.rank(call);
         spot.lines().all(|line| self.list[line].is_eligible(rank))
     }
@@ -501,18 +501,18 @@ impl LocalQueues {
     }
 
     /// The turn of this process for these keys, taken together.
-    pub(crate) fn turn(&self, spot: &QueueHandle) -> TimeSlice {
+    pub(crate) fn time_slice(&self, spot: &QueueHandle) -> TimeSlice {
         let each = spot.lines().map(|line| self.list[line].turn);
         each.reduce(TimeSlice::merge).unwrap_or_default()
     }
 
     /// The nodes call no other process, so this one leaves the keys alone until then.
-    pub(crate) fn let_others_try(&mut self, spot: &QueueHandle, until: Instant) {
+    pub(crate) fn yield_until(&mut self, spot: &QueueHandle, until: Instant) {
         spot.lines().for_each(|line| self.list[line].turn.yield_until = Some(until));
     }
 
     /// The turn of this process for the key of a place, if it is remembered.
-    pub(crate) fn turn_of(&mut self, key: &str) -> Option<&mut TimeSlice> {
+    pub(crate) fn time_slice_mut(&mut self, key: &str) -> Option<&mut TimeSlice> {
         self.by_key.get(parse_permit_key(key).0).map(|line| &mut self.list[*line].turn)
     }
 

@@ -62,7 +62,7 @@ pub(crate) struct PendingEnqueue {
 }
 
 impl PendingEnqueue {
-    pub(crate) fn enter(self, context: &mut RedlockContext, waiter: WaiterId) {
+    pub(crate) fn send(self, context: &mut RedlockContext, waiter: WaiterId) {
         let command = Command::Enqueue { waiter, waited_us: self.waited.as_micros() as u64, shared: self.shared };
         let kind = RequestKind::Enqueue { round: self.round };
         context.send_control(self.node, self.call, kind, command, &self.keys);
@@ -85,7 +85,7 @@ pub(crate) struct NotifyTask {
 
 impl NotifyTask {
     /// The key may be free. `leaving` is a waiter that has stopped waiting, and is dequeued first.
-    pub(crate) fn first(now: Instant, node: usize, keys: Keys, leaving: Option<WaiterId>) -> Self {
+    pub(crate) fn notify_head(now: Instant, node: usize, keys: Keys, leaving: Option<WaiterId>) -> Self {
         Self { node, keys, waiter: leaving, may_be_late: false, since: now, at: Some(now) }
     }
 
@@ -100,7 +100,7 @@ impl NotifyTask {
     }
 
     /// Whether nothing is left to do: this process has had the lock again, so the one that was called has had it, too.
-    pub(crate) fn is_over(&self, local_queues: &LocalQueues) -> bool {
+    pub(crate) fn is_obsolete(&self, local_queues: &LocalQueues) -> bool {
         self.may_be_late && self.keys.iter().all(|key| local_queues.acquired_since(key, self.since))
     }
 
@@ -113,7 +113,7 @@ impl NotifyTask {
     }
 
     /// Returns false if nothing is left to do: the lock is taken, or nobody waits.
-    pub(crate) fn answer(&mut self, context: &RedlockContext, reply: &Reply) -> bool {
+    pub(crate) fn on_reply(&mut self, context: &RedlockContext, reply: &Reply) -> bool {
         let called = if let Reply::Notified { waiters, .. } = reply { waiters.first() } else { None };
         if let Some((_, waiter)) = called {
             self.waiter = Some(*waiter);

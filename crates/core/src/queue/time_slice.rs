@@ -29,10 +29,10 @@ impl TimeSlice {
     }
 
     /// The nodes have granted the key to a call of this process. That call may have stood in the queue, or shared the key at once.
-    pub(crate) fn grant(&mut self, now: Instant, limit: Duration, is_queued: bool, joined: bool) {
+    pub(crate) fn on_granted(&mut self, now: Instant, limit: Duration, is_queued: bool, joined: bool) {
         self.has_remote_waiters = (self.has_remote_waiters || is_queued) && !joined;
         self.granted_at = Some(now);
-        if self.is_over(now) {
+        if self.is_expired(now) {
             self.end = Some(now + limit);
         }
     }
@@ -46,7 +46,7 @@ impl TimeSlice {
     }
 
     /// Whether this process has to let others try.
-    pub(crate) fn is_over(&self, now: Instant) -> bool {
+    pub(crate) fn is_expired(&self, now: Instant) -> bool {
         self.end.is_none_or(|end| now >= end)
     }
 }

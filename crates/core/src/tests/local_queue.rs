@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::fixture::{Seeded, call, ms};
-use crate::queue::local::{LOOKS, LocalQueues, QueueHandle};
+use crate::queue::local::{LocalQueues, QueueHandle, WAITERS_VISITED};
 use crate::slab::SlotKey;
 use crate::{AcquireParams, LockMode, Platform};
 
@@ -114,7 +114,7 @@ fn the_calls_that_may_ask_are_those_of_the_rule_and_have_been_told() {
             }
             let asking = crowd.may_ask(places);
             for Caller { key, spot, .. } in &crowd.waiting {
-                assert_eq!(crowd.lines.may_ask(*key, spot), asking.contains(key), "seed {seed}: {key:?}");
+                assert_eq!(crowd.lines.is_eligible(*key, spot), asking.contains(key), "seed {seed}: {key:?}");
             }
             assert!(asking.iter().all(|key| crowd.told.contains(key)), "seed {seed}: a call waits for ever");
             crowd.told.retain(|key| asking.contains(key));
@@ -128,7 +128,7 @@ type Kind = fn(usize) -> AcquireParams;
 /// told that they may ask.
 fn crowd(count: usize, kind: Kind, gives_up: bool) -> usize {
     let (mut random, mut lines, mut steps) = (Seeded::new(1), LocalQueues::default(), 0);
-    LOOKS.set(0);
+    WAITERS_VISITED.set(0);
     let first = SlotKey { slot: count as u32, generation: 0 };
     let holder = lines.add_ref(&call("k", ms(1)));
     let mut told = Vec::new();
@@ -154,7 +154,9 @@ fn crowd(count: usize, kind: Kind, gives_up: bool) -> usize {
     while !holding.is_empty() || !told.is_empty() {
         if let Some(key) = told.pop() {
             steps += 1;
-            let Some(mut spot) = waiting[key.slot as usize].take_if(|spot| lines.may_ask(key, spot)) else { continue };
+            let Some(mut spot) = waiting[key.slot as usize].take_if(|spot| lines.is_eligible(key, spot)) else {
+                continue;
+            };
             let limit = kind(key.slot as usize).mode.permit_count();
             let place = if spot.mode.is_shared() { 0 } else { *free.range(..limit).next().unwrap() };
             spot.permit = place;
@@ -172,7 +174,7 @@ fn crowd(count: usize, kind: Kind, gives_up: bool) -> usize {
         }
     }
     assert_eq!((lines.len(), waiting.iter().flatten().count()), (0, 0));
-    steps + LOOKS.get()
+    steps + WAITERS_VISITED.get()
 }
 
 #[test]
