@@ -33,7 +33,7 @@ export type ReleaseResult = 'released' | 'expired' | 'unknown'
 /** How a lock ended. `'kept'` means that it stays taken for the rest of its TTL, because of `holdForTtl`. */
 export type ReleaseOutcome = ReleaseResult | 'kept'
 
-/** Indexed by the code of a RELEASED completion, so the order must match src/binding/record.rs. */
+/** Indexed by the code of a RELEASED completion, so the order must match src/binding/completion.rs. */
 const RELEASE_RESULTS: readonly ReleaseOutcome[] = ['released', 'expired', 'unknown', 'kept']
 
 /**

@@ -74,7 +74,8 @@ describe('the network loses large packets', { concurrency: true }, () => {
   const rule = `iptables -A INPUT -p tcp -m length --length ${SIZE + 1}:65535 -j DROP`
   const prepare = `ip link set lo up mtu 1500 gso_max_segs 1 && ${rule}`
   const noNamespace = spawnSync('unshare', [...APART, prepare]).status !== 0
-  const skip = noNamespace && 'this takes root, unshare, ip and iptables: socket.rs tests the size of the packets'
+  const skip =
+    noNamespace && 'this takes root, unshare, ip and iptables: transport/tcp.rs tests the size of the packets'
 
   test('a tunnel carries smaller packets than the network believes: calls succeed', { skip }, async (t) => {
     const words = [...APART, `${prepare} && exec "$@"`, 'sh', process.execPath, TUNNEL]

@@ -14,7 +14,9 @@ const { within } = require('../support/until')
 
 const scripts = join(__dirname, '..', '..', 'crates', 'redis', 'src', 'scripts')
 const read = (name) => readFileSync(join(scripts, `${name}.lua`), 'utf8')
-const [release, releaseMany, share] = ['release', 'release_many', 'share'].map((name) => read('queue') + read(name))
+const [release, releaseMany, share] = ['release', 'release_many', 'shared_lock'].map(
+  (name) => read('notify_head') + read(name),
+)
 
 const seat = (engine, call = 1) => `${engine}`.padStart(16, '0') + `${call}`.padStart(16, '0')
 const queueOf = (key) => `${key}:quorlock:queue`

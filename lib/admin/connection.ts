@@ -7,7 +7,7 @@ import { loadNative } from '../load-native'
 /** The name under which these connections appear in CLIENT LIST. */
 export const ADMIN_CLIENT_NAME = 'quorlock-admin'
 
-/** Clocks that differ by no more than this count as equal. `crates/client/src/system.rs` uses the same tolerance. */
+/** Clocks that differ by no more than this count as equal. `crates/client/src/platform.rs` uses the same tolerance. */
 const CLOCK_TOLERANCE_MS = 1000
 
 /** A connection that may have failed. `send` updates it when it does. */

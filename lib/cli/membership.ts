@@ -1,5 +1,5 @@
 // Reads the memberships that processes report to the nodes. For each key prefix, a membership says how many nodes a
-// process uses, with which quorum and `maxTtl`. `crates/redis/src/node_lists.rs` describes the stored format.
+// process uses, with which quorum and `maxTtl`. `crates/redis/src/codec/membership.rs` describes the stored format.
 
 import { type AdminNode, parseInfoFields, send } from '../admin/connection'
 

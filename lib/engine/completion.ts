@@ -1,6 +1,6 @@
 // The binary layout of a completion, which is how the native engine reports the result of a call or an event. Each
 // completion is a fixed number of int32 fields in the buffer of the completion queue, so that nothing has to be
-// allocated to pass it to JavaScript. src/binding/record.rs writes completions, and `Client.dispatch` reads them.
+// allocated to pass it to JavaScript. src/binding/completion.rs writes completions, and `Client.dispatch` reads them.
 //
 // src/build.rs turns the entries of this table into Rust constants, so both sides always agree on the numbers. It
 // parses the file line by line. Keep one entry on each line, and use no colon in an indented comment.
