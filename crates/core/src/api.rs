@@ -1,4 +1,9 @@
-//! See the items below.
+//! The engine's interface to its runtime: the events that drive it, and the results that it reports to clients.
+//!
+//! Every input is an [`Event`], whether it comes from the user, a node or a timer. A call begins when the client
+//! reserves a [`Slot`] and submits an event for it. The engine later emits a [`ClientEvent`] for that slot, which is
+//! small and `Copy`, so the client fetches larger results such as a [`FailureReport`] separately. The traffic with the
+//! nodes is described in [`protocol`](crate::protocol).
 
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -12,98 +17,75 @@ use crate::nodes::status::NodeStatus;
 use crate::prelude::*;
 use crate::protocol::{KeyState, NotALockReason, Notification, ReplyEnvelope};
 
-// Events and notices: everything else that goes in and out.
-
-/// Names a call of the user, a lock, or a task of the engine. Once that is over, the slot is free for the next.
+/// The index under which the engine stores a call, a lock or an internal task. It is reused once its occupant has
+/// ended.
 pub type Slot = u32;
 
+/// The arguments of an acquire call.
 #[derive(Clone, Debug, Hash)]
 pub struct AcquireParams {
     pub keys: Keys,
     pub ttl: Duration,
+    /// Whether the engine renews the lock automatically while it is held.
     pub renew: bool,
     pub retry: RetryPolicy,
-    /// For how long the lock may be renewed. `None`: as long as the configuration says.
+    /// For how long the lock may be renewed. `None` selects the limit in the configuration.
     pub max_hold: Option<Duration>,
-    /// The lock may be kept for its whole ttl after the user's function has ended.
+    /// `holdForTtl`: the lock may be kept for its whole ttl, even if the user's function ends earlier.
     pub keep_until_ttl: bool,
     /// For a semaphore, `keys` is a single key.
     pub mode: LockMode,
 }
 
 impl AcquireParams {
+    /// The arguments for an exclusive lock, without `maxHold` or `holdForTtl`.
     pub fn new(keys: Keys, ttl: Duration, renew: bool, retry: RetryPolicy) -> Self {
         Self { keys, ttl, renew, retry, max_hold: None, keep_until_ttl: false, mode: LockMode::Exclusive }
     }
 }
 
+/// An input to [`Engine::step`](crate::Engine::step).
+///
+/// The variants with a `slot` are calls of the user, and those with a `node` come from that node's connection.
 #[derive(Clone, Debug, Hash)]
 pub enum Event {
-    Acquire {
-        slot: Slot,
-        params: AcquireParams,
-    },
-    /// The user has stopped waiting, or does not want the lock that was granted.
-    Cancel {
-        slot: Slot,
-    },
-    Extend {
-        slot: Slot,
-        ttl: Duration,
-    },
-    Release {
-        slot: Slot,
-    },
-    /// The holder is done, or must stop. A lock with `holdForTtl: true` stays taken until its ttl has passed since the grant.
-    /// Any other lock is released.
-    Finish {
-        slot: Slot,
-    },
-    Connect {
-        slot: Slot,
-        timeout: Duration,
-    },
-    Inspect {
-        slot: Slot,
-        keys: Keys,
-    },
-    Reply {
-        node: usize,
-        envelope: ReplyEnvelope,
-    },
-    NodeStatusChanged {
-        node: usize,
-        status: NodeStatus,
-    },
+    /// Starts to acquire a lock, in a slot that the client has reserved.
+    Acquire { slot: Slot, params: AcquireParams },
+    /// The user has stopped waiting, or no longer wants a lock that was just granted.
+    Cancel { slot: Slot },
+    /// Extends a held lock at the user's request.
+    Extend { slot: Slot, ttl: Duration },
+    /// Releases a held lock.
+    Release { slot: Slot },
+    /// The holder is done, or must stop. A lock with `holdForTtl` is kept until its ttl has passed since the grant, and
+    /// any other lock is released.
+    Finish { slot: Slot },
+    /// Waits until a quorum of the nodes can vote, for at most `timeout`.
+    Connect { slot: Slot, timeout: Duration },
+    /// Reads who holds the keys on each node.
+    Inspect { slot: Slot, keys: Keys },
+    /// A node has replied to a request, or the request has failed.
+    Reply { node: usize, envelope: ReplyEnvelope },
+    /// The state of a node's connection has changed.
+    NodeStatusChanged { node: usize, status: NodeStatus },
     /// Sentinel has selected a replica to replace the node's server, or has aborted that failover.
-    Failover {
-        node: usize,
-        is_pending: bool,
-    },
-    Notified {
-        node: usize,
-        notification: Notification,
-    },
-    /// From now on, the node calls this process by this name, which no other connection has. `None` if it does not call.
-    Subscribed {
-        node: usize,
-        channel: Option<ChannelId>,
-    },
-    /// The node has refused the subscription for this key prefix. Its waiters poll until the next [`Event::Listening`].
-    SubscriptionRefused {
-        node: usize,
-        key_prefix: Arc<str>,
-    },
-    /// The client's JavaScript thread gives a sign of life.
-    Heartbeat {
-        client: ClientId,
-    },
-    /// Time has passed.
+    Failover { node: usize, is_pending: bool },
+    /// A node has published a notification for one of this engine's waiters.
+    Notified { node: usize, notification: Notification },
+    /// The node's connection now receives notifications on this channel, which no other connection uses. `None` means
+    /// that the node will send no notifications.
+    Subscribed { node: usize, channel: Option<ChannelId> },
+    /// The node has refused the subscription for this key prefix. Its waiters poll until the next
+    /// [`Event::Subscribed`].
+    SubscriptionRefused { node: usize, key_prefix: Arc<str> },
+    /// The client's JavaScript thread is alive.
+    Heartbeat { client: ClientId },
+    /// Time has passed, so timers may be due.
     Tick,
 }
 
 impl Event {
-    /// The slot, if the event is a call of the user. Such an event is a sign of life of the JavaScript thread.
+    /// The slot of the user's call, if the event is one. Such an event also counts as a heartbeat.
     pub(crate) fn slot(&self) -> Option<Slot> {
         match self {
             Self::Acquire { slot, .. }
@@ -118,18 +100,20 @@ impl Event {
     }
 }
 
-/// Tells JavaScript what has happened to a slot.
+/// Reports to a client what has happened to one of its calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ClientEvent {
     pub slot: Slot,
+    /// Distinguishes the call from earlier and later occupants of its slot.
     pub generation: u32,
     pub kind: ClientEventKind,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ClientEventKind {
+    /// The lock is ready, and the client must take it with [`Engine::accept`](crate::Engine::accept).
     Granted,
-    /// The call ended without the lock. Its [`Failure`] can be taken.
+    /// The call has ended without the lock. [`Engine::take_failure`](crate::Engine::take_failure) returns the details.
     Failed(AcquireFailure),
     Cancelled,
     /// The lock was extended, and has this ttl from now on.
@@ -141,11 +125,12 @@ pub enum ClientEventKind {
     Lost(LossReason),
     Connected,
     ConnectFailed,
+    /// [`Engine::take_inspection`](crate::Engine::take_inspection) now returns the result of the inspection.
     Inspected,
 }
 
 impl ClientEventKind {
-    /// Whether reading this notice frees the call's slot.
+    /// Whether the call's slot is freed as soon as the client takes this event.
     pub fn is_final(self) -> bool {
         matches!(self, Self::Cancelled | Self::Released(_) | Self::Connected)
     }
@@ -154,19 +139,22 @@ impl ClientEventKind {
 /// Why an acquire ended without the lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AcquireFailure {
+    /// The key is taken.
     Contended,
+    /// Too few nodes could vote.
     Unavailable,
 }
 
+/// How a release has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ReleaseResult {
-    /// The lock was held until its release. A quorum answered, or another call got the lease.
+    /// The lock was held until its release. Either a quorum has replied, or the lease was handed over to another call.
     Valid,
-    /// The lock was lost before. A notice has said why.
+    /// The lock had already been lost.
     Expired,
-    /// Fewer nodes answered. The client asks the others again in the background until the keys have expired.
+    /// Too few nodes have replied. The engine retries on the remaining nodes in the background, until the keys expire.
     Unknown,
-    /// The lock ends with its ttl.
+    /// The lock was not released but kept, and expires with its ttl (`holdForTtl`).
     Kept,
 }
 
@@ -175,49 +163,53 @@ pub enum ReleaseResult {
 pub enum LossReason {
     /// The validity ended before a quorum confirmed a renewal, or the lock was not renewed.
     Expired,
-    /// Too many nodes have lost the keys, or keep them for another holder.
+    /// Too many nodes have lost the keys, or have granted them to another holder.
     QuorumLost,
     /// Renewal stopped at `max_hold`.
     MaxHold,
-    /// Renewal stopped because the JavaScript thread was not seen for `stall_limit`.
+    /// Renewal stopped because the JavaScript thread sent no heartbeat for `stall_limit`.
     Stalled,
-    /// An operator has taken the lock away.
+    /// An operator has revoked the lock.
     Revoked,
 }
 
 /// One node's vote, as errors report it.
 #[derive(Clone, Debug, Hash)]
 pub enum VoteReport {
+    /// The node has not replied.
     Pending,
     Granted,
     Refused {
-        /// The value of a taken key: the id of the holder's lock, and the process that holds it.
+        /// The value of a held key, which consists of the holder's lock id and the name of its process.
         holder: Option<Box<str>>,
-        /// The position of that key among those of the call.
+        /// The index of that key among the call's keys.
         key: Option<usize>,
+        /// The time until the last of the held keys expires.
         remaining: Option<Duration>,
-        /// What the key holds, if it is no lock.
+        /// Set if the key holds something other than a lock.
         not_a_lock: Option<NotALockReason>,
     },
-    /// The node was asked to extend a lock, and has lost its key.
+    /// The node could not extend the lock, because it has lost the key.
     KeyMissing,
-    /// The node was asked to extend a lock, and may still answer.
+    /// An extension is in flight, and the node may still reply.
     InFlight,
     Error(NodeError),
 }
 
-/// How a call failed, for its error.
+/// The details from which the client builds the error of a failed call.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct FailureReport {
+    /// The number of rounds that the call has begun.
     pub rounds: u32,
-    /// When a quorum will vote again, if that is known.
+    /// The time until a quorum can vote again, if that is known.
     pub retry_after: Option<Duration>,
-    /// The call has ended before this process could know whether its nodes are there.
+    /// The call ended while the process was still making its first connections, so the nodes may well be healthy.
     pub is_connecting: bool,
-    /// The call has waited behind another one of this process, whose request no node has answered.
+    /// The call has spent its wait in the local queue, behind a call whose round no node has replied to.
     pub is_behind_pending_round: bool,
-    /// The call cannot get the keys because one of them holds something other than a lock.
+    /// The call cannot acquire its keys because one of them holds something other than a lock.
     pub is_not_a_lock: bool,
+    /// The vote of each node, in the order of the configuration.
     pub votes: Vec<VoteReport>,
 }
 

@@ -69,12 +69,13 @@ pub(crate) enum Step<'a> {
     ReleasedByHandover,
 }
 
-/// Calls are named by their slot and its generation, which together are unique within an engine.
+/// Writes the line for [`log_call!`]. A call is named by its slot and generation, which are unique within an engine.
 #[cold]
 pub(crate) fn write_step(call: SlotKey, keys: &Keys, step: Step<'_>) {
     log::debug!("{} (call {}.{}) {step}", QuotedKeys(keys), call.slot, call.generation);
 }
 
+/// Logs that a node's vote now counts, or why it does not.
 pub(crate) fn log_node(change: &NodeChange) {
     match &change.error {
         None => log::debug!("node {} is up", change.node),
@@ -158,6 +159,7 @@ impl Display for QuotedKeys<'_> {
     }
 }
 
+/// Writes the vote of each node, without the holder's value.
 struct Votes<'a>(&'a [VoteReport]);
 
 impl Display for Votes<'_> {

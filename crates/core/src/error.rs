@@ -1,29 +1,45 @@
-//! Plain values that all modules use: moments, ids, keys, tokens, faults and server identities.
+//! Errors of a single node, which explain why it cast no vote.
+//!
+//! Redlock tolerates the failure of a minority, so such an error does not fail a call by itself. Users see it among the
+//! details of a failed call, and in the reports of a node's state.
 
 use alloc::sync::Arc;
 use core::time::Duration;
 
 use crate::prelude::*;
 
-// Why a node cast no vote.
-
+/// The class of a [`NodeError`]. Code decides by the kind, and never by the text of the message.
+///
+/// There are more kinds than error codes that users see, so [`Self::name`] gives some kinds the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum NodeErrorKind {
+    /// The node has not replied in time.
     Timeout,
+    /// The connection could not be established, or was lost.
     Connect,
+    /// TLS could not be set up.
     Tls,
+    /// Authentication has failed.
     Auth,
+    /// The server's ACL denies a command.
     NoPerm,
+    /// The server is out of memory.
     Oom,
+    /// The server accepts no writes, for example because a snapshot has failed or it has too few replicas.
     ReadOnly,
+    /// The server is temporarily unable to serve, for example while it loads its data or its cluster is down.
     Loading,
+    /// Another node leads to the same server, which must not vote twice.
     Duplicate,
+    /// The server is not the primary for the locks.
     NotMaster,
+    /// The server may have forgotten locks that are still valid, so its vote is ignored for a while.
     Quarantined,
+    /// The reply was malformed or unexpected.
     Protocol,
-    /// Processes with a later version use the node, and this version must not lock beside them.
+    /// The node has a version barrier: processes with a newer protocol use it, so this version must not lock there.
     Outdated,
-    /// The user has no right to this key. Others may be open to it.
+    /// The server's ACL denies this key, but may allow others.
     KeyDenied,
     /// Sentinel is replacing the server. Users see this as a quarantine, since it means the same for them: wait.
     FailingOver,
@@ -52,6 +68,7 @@ impl NodeErrorKind {
         }
     }
 
+    /// The error code that users see. It is part of the public API.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Timeout => "TIMEOUT",
@@ -71,7 +88,8 @@ impl NodeErrorKind {
     }
 }
 
-/// A code for programs and a text for people. Cheap to clone, since many votes share one fault.
+/// A failure of one node, with a kind for programs and a message for people. It is cheap to clone, because one error
+/// often ends up in many votes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct NodeError {
     pub kind: NodeErrorKind,
@@ -83,25 +101,28 @@ impl NodeError {
         Self { kind, message: message.into() }
     }
 
-    /// The node was asked, and has not answered.
+    /// A request was sent, but its reply has not arrived in time.
     pub(crate) fn timeout() -> Self {
         Self::new(NodeErrorKind::Timeout, "no answer within the shortest of nodeTimeout, a quarter of the ttl and 1 s")
     }
 
-    /// A request to acquire was not sent, since it waited for the next connection.
+    /// An acquire was never sent, because the connection ended while the request was held back.
     pub(crate) fn connection_ended() -> Self {
         Self::new(NodeErrorKind::Connect, "the connection was closed")
     }
 
-    /// The node is in quarantine for this long.
-    pub(crate) fn quarantined(left: Duration) -> Self {
-        let seconds = left.as_nanos().div_ceil(1_000_000_000);
-        // New processes would not know that they have to wait. A short wait is over before they start.
+    /// The node stays in quarantine for the `remaining` time.
+    pub(crate) fn quarantined(remaining: Duration) -> Self {
+        let seconds = remaining.as_nanos().div_ceil(1_000_000_000);
+
+        // Restarted processes would not know that they have to wait. A short quarantine needs no such advice, because
+        // it ends before they are up.
         let advice = if seconds > 3 { ". Do not restart your services" } else { "" };
         let message = format!("it may lack locks that others hold, so its vote is ignored for {seconds} s{advice}");
         Self::new(NodeErrorKind::Quarantined, message)
     }
 
+    /// Sentinel is about to replace the node's server.
     pub(crate) fn failing_over() -> Self {
         Self::new(
             NodeErrorKind::FailingOver,
@@ -109,12 +130,12 @@ impl NodeError {
         )
     }
 
-    /// A later version locks on the node, and would not respect the locks of this one.
+    /// A newer version locks on the node, and would not respect the locks of this version.
     pub fn outdated() -> Self {
         Self::new(NodeErrorKind::Outdated, "a newer version of quorlock locks here, and this one must not: update it")
     }
 
-    /// Whether the server refuses all locks, and not only this one.
+    /// Whether the server would reject any lock, and not only the one that was requested.
     pub(crate) fn rejects_all_writes(&self) -> bool {
         use NodeErrorKind::{CommandFailed, Loading, NoPerm, Oom, ReadOnly};
 
@@ -123,14 +144,15 @@ impl NodeError {
         matches!(self.kind, NoPerm | Oom | Loading | ReadOnly | CommandFailed)
     }
 
-    /// Whether the next try to connect will fail too, unless the settings change, here or on the server.
+    /// Whether a retry will fail in the same way until somebody changes the settings of the client or the server.
     pub fn is_permanent(&self) -> bool {
         use NodeErrorKind::{Auth, KeyDenied, NoPerm, Protocol, Tls};
+
         matches!(self.kind.general(), Auth | KeyDenied | NoPerm | Protocol | Tls)
     }
 
-    /// Hides a text that contains the password, since servers may quote it. Cutting out the password alone would not be
-    /// enough: whoever knows the rest of the text could guess it.
+    /// Replaces the message if it contains the password, which a server may quote in an error. Cutting out only the
+    /// password would not be enough, because a reader who knows the original text could infer what was cut.
     pub fn redact(self, password: Option<&str>) -> Self {
         match password {
             Some(password) if !password.is_empty() && self.message.contains(password) => {

@@ -1,5 +1,4 @@
-//! The identifiers that are sent to the nodes: those of locks, of waiters, and of the channels on which waiters are
-//! notified.
+//! The identifiers of clients, locks and waiters, and of the channels on which waiters are notified.
 
 use core::fmt;
 
@@ -7,33 +6,36 @@ use uuid::{Builder, Uuid, Variant, Version};
 
 use crate::prelude::*;
 
-/// Names a client as long as it uses the engine.
+/// Identifies a client for as long as it uses an engine. Unlike the other ids, it is never sent to a node.
 pub type ClientId = u16;
 
 /// At most this many clients share an engine.
 pub const MAX_CLIENTS: usize = ClientId::MAX as usize + 1;
 
-// The id of a lock: a UUID of version 7, written as 32 lowercase hex characters. The first 12 are a time in milliseconds
-// since 1970.
-
+/// The unique value by which a node recognizes the owner of a key, which Redlock calls the lock's random value.
+///
+/// It is a version 7 UUID (RFC 9562), written as 32 lowercase hex digits. The first 12 digits are a time in
+/// milliseconds since 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LockId(Uuid);
 
-/// Length of an id on the wire, in bytes.
+/// The length of a lock id or a waiter id on the wire, in bytes.
 pub const LOCK_ID_HEX_LEN: usize = 32;
-/// The last word in the value of a shared lock.
+/// Ends the value of a key that is held in shared mode.
 pub const SHARED_VALUE_SUFFIX: &str = " shared";
 
 impl LockId {
-    /// For requests that need no id.
+    /// A placeholder for requests that concern no lock.
     pub const NIL: LockId = LockId(Uuid::nil());
 
-    /// `high` begins with the time. The other bits are random. The version and the variant replace six of them.
+    /// Builds an id from 128 bits, of which `high` begins with the time and the rest should be random. The UUID's
+    /// version and variant overwrite six of the bits.
     pub fn from_bits(high: u64, low: u64) -> Self {
         let builder = Builder::from_u128(u128::from(high) << 64 | u128::from(low));
         Self(builder.with_version(Version::SortRand).with_variant(Variant::RFC4122).into_uuid())
     }
 
+    /// Writes the id into `buffer`, without allocating.
     pub fn hex(self, buffer: &mut [u8; LOCK_ID_HEX_LEN]) -> &str {
         self.0.simple().encode_lower(buffer)
     }
@@ -42,8 +44,7 @@ impl LockId {
         self.0.as_bytes()
     }
 
-    /// What the lock's keys hold on a server, as in `0197a3…d4 orders@pod-7f9c:17`: the id, and the process that holds the
-    /// lock.
+    /// The value of the lock's keys on a server: the id and the holder's process, as in `0197a3…d4 orders@pod-7f9c:17`.
     pub fn to_redis_value(self, process: Option<&str>) -> String {
         let mut buffer = [0; LOCK_ID_HEX_LEN];
         let id = self.hex(&mut buffer);
@@ -67,6 +68,8 @@ impl ChannelId {
 
     /// The `bits` of a connection's id must not be 0, and must be less than 2^52.
     pub const fn new(bits: u64) -> Self {
+        debug_assert!(bits != 0, "the channel id 0 is reserved");
+        debug_assert!(bits >> CHANNEL_ID_BITS == 0, "a channel id must leave room for the length of a key prefix");
         Self(bits)
     }
 

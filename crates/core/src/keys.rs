@@ -1,4 +1,4 @@
-//! See the items below.
+//! The keys of a lock or a request, and subsets of them.
 
 use alloc::sync::Arc;
 use core::fmt;
@@ -6,11 +6,13 @@ use core::ops::{BitAnd, BitOr, Sub};
 
 use crate::prelude::*;
 
-// The keys of one call: with their prefix, sorted by bytes and without duplicates.
-
-/// One call may lock at most this many keys. A node's reply has one bit for each.
+/// One call may lock at most this many keys, because a [`KeyMask`] has one bit for each.
 pub const MAX_KEYS: usize = 64;
 
+/// The Redis keys of a lock or a request, including their key prefix. Cloning them does not allocate.
+///
+/// [`Self::many`] sorts the keys by their bytes and removes duplicates, so two calls for the same set of keys have
+/// equal `Keys`, and each key has the same index in both.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Keys {
     One(Arc<str>),
@@ -22,9 +24,11 @@ impl Keys {
         Self::One(key.into())
     }
 
+    /// Sorts and deduplicates the keys. If only one key remains, the result is [`Self::One`].
     pub fn many(mut keys: Vec<Box<str>>) -> Self {
         keys.sort_unstable();
         keys.dedup();
+
         match keys.as_slice() {
             [key] => Self::one(key),
             _ => Self::Many(keys.into()),
@@ -47,7 +51,7 @@ impl Keys {
         one.into_iter().chain(many.iter().map(AsRef::as_ref))
     }
 
-    /// Each key as a string that can be kept.
+    /// Like [`Self::iter`], but yields owned strings. This allocates only if there are several keys.
     pub fn iter_arcs(&self) -> impl Iterator<Item = Arc<str>> {
         let (one, many): (Option<&Arc<str>>, &[Box<str>]) = match self {
             Self::One(key) => (Some(key), &[]),
@@ -56,7 +60,7 @@ impl Keys {
         one.into_iter().cloned().chain(many.iter().map(|key| Arc::from(&**key)))
     }
 
-    /// The only key, if there is only one.
+    /// The key, if there is exactly one.
     pub fn single(&self) -> Option<&Arc<str>> {
         match self {
             Self::One(key) => Some(key),
@@ -100,6 +104,7 @@ impl KeyMask {
     }
 
     pub(crate) const fn insert(&mut self, index: usize) {
+        debug_assert!(index < MAX_KEYS, "a key's index must fit the mask");
         self.0 |= 1 << index;
     }
 
@@ -157,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_equal_keys_is_one_key() {
+    fn equal_keys_collapse_into_one_key() {
         assert_eq!(Keys::many(vec!["a".into(), "a".into()]), Keys::one("a"));
         assert_eq!(Keys::one("a").mask(), KeyMask::FIRST);
     }

@@ -1,5 +1,12 @@
-//! The model of a lock server: what a Redis node does with each request. Memory nodes are made of it, and so are the nodes
-//! in the tests and in the simulator. A test compares it with a real server.
+//! An in-memory model of a Redis node, which executes each [`Request`] as the real commands and Lua scripts would.
+//!
+//! It backs the in-memory nodes that users can test with, and the nodes of the unit tests, the simulator and the model
+//! checker. The simulator's differential test compares it with a real server, so it also reproduces details such as
+//! which commands fail when the server is out of memory.
+//!
+//! The server has no clock of its own. The caller passes `now_us`, the server's wall clock in microseconds since 1970,
+//! and every *expiry* is in milliseconds on that clock. As in Redis, a key exists until its last millisecond has
+//! passed.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -17,25 +24,27 @@ use crate::protocol::{
 };
 use crate::queue::local::parse_permit_key;
 
+/// The value under a lock's key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum StoredValue {
+    /// An exclusive lock, or one permit of a semaphore.
     Id(LockId),
-    /// Several holders share the lock. This one ends last.
+    /// A shared lock. The value names one of its holders.
     Shared(LockId),
-    /// Another program wrote this text.
+    /// A string that another program has written.
     Text(String),
-    /// Another program wrote a value of another type.
+    /// A value of another type that another program has written.
     List,
 }
 
-/// Times are in milliseconds since 1970, by the server's clock. A value is there until its last millisecond has passed.
 #[derive(Clone, Debug, Hash)]
 pub struct StoredKey {
     pub value: StoredValue,
-    /// `None`: the value never expires.
+    /// In milliseconds since 1970, by the server's clock. `None` if the key never expires.
     pub expiry: Option<u64>,
 }
 
+/// The map to which an entry of [`MemoryServer::expiries`] refers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum KeyKind {
     Lock,
@@ -43,75 +52,79 @@ enum KeyKind {
     Queue,
 }
 
-/// A queue ends this long after the last call has entered it.
+/// A remote queue expires this long after the last enqueue.
 const QUEUE_TTL_MS: u64 = 60_000;
 
-/// A shared lock lives at most this much longer than its holders, so that the next ones need not extend it.
+/// The key of a shared lock outlives its holders by at most this much, so that the next holders need not extend it.
 const SHARED_TTL_SLACK_MS: u64 = 50;
 
-/// The record of the lists of nodes ends this long after the last process has written to it: the longest possible ttl, and
-/// a minute. Until then a lock may still be held that was taken with a list of the record.
+/// The membership records under a key expire this long after the last write. That is the longest possible ttl plus a
+/// minute, because until then a lock that was acquired with one of those memberships may still be held.
 pub const MEMBERSHIP_TTL: Duration = Duration::from_secs(86_400 + 60);
 
-/// The holders of a shared lock.
+/// The holders of a shared lock, each with its own expiry. On Redis, this is a sorted set.
 #[derive(Clone, Debug, Default, Hash)]
 struct SharedHolders {
-    /// Until when each has it.
-    ends: BTreeMap<LockId, u64>,
-    /// The same in the order of the ends.
-    order: BTreeSet<(u64, LockId)>,
+    expiries: BTreeMap<LockId, u64>,
+    by_expiry: BTreeSet<(u64, LockId)>,
 }
 
 impl SharedHolders {
-    fn set(&mut self, id: LockId, end: u64) {
+    fn set(&mut self, id: LockId, expiry: u64) {
         self.remove(id);
-        self.ends.insert(id, end);
-        self.order.insert((end, id));
+        self.expiries.insert(id, expiry);
+        self.by_expiry.insert((expiry, id));
+        debug_assert_eq!(self.expiries.len(), self.by_expiry.len(), "both indexes must have the same holders");
     }
 
-    /// Returns whether it held the lock.
+    /// Returns whether `id` was a holder.
     fn remove(&mut self, id: LockId) -> bool {
-        self.ends.remove(&id).is_some_and(|end| self.order.remove(&(end, id)))
+        self.expiries.remove(&id).is_some_and(|expiry| self.by_expiry.remove(&(expiry, id)))
     }
 
-    /// Forgets those that have ended. Returns the one that ends last. Of those that end together, Redis has the largest text last.
-    fn last(&mut self, now: u64) -> Option<(u64, LockId)> {
-        while let Some((_, id)) = self.order.first().copied().filter(|(end, _)| *end <= now) {
+    /// Removes the expired holders, and returns the holder that expires last. Like Redis, it breaks ties by the id.
+    fn prune_and_find_last(&mut self, now_ms: u64) -> Option<(u64, LockId)> {
+        while let Some((_, id)) = self.by_expiry.first().copied().filter(|(expiry, _)| *expiry <= now_ms) {
             self.remove(id);
         }
-        self.order.last().copied()
+        self.by_expiry.last().copied()
     }
 }
 
-/// The calls of other engines that wait for a lock.
+/// The waiters for one lock. On Redis, this is a sorted set.
 #[derive(Clone, Debug, Default, Hash)]
 struct RemoteQueue {
-    /// Each with the time since when it has waited, in microseconds.
+    /// Ordered by the time at which each waiter began to wait, in microseconds.
     waiters: BTreeSet<(u64, WaiterId)>,
     expiry: u64,
 }
 
+/// The data of one server.
+///
+/// Redis derives a separate key for the fence, the shared holders and the queue of a lock. Here each of these has its
+/// own map, in which it is stored under the lock's key.
 #[derive(Clone, Debug, Hash)]
 pub struct MemoryServer {
     locks: BTreeMap<Arc<str>, StoredKey>,
-    /// For each key the last token that was recorded, and when the server forgets it.
+    /// The fence of each key, and its expiry.
     fences: BTreeMap<Arc<str>, (u64, u64)>,
-    /// For each key that is shared, its holders, and until when each has it.
-    sharers: BTreeMap<Arc<str>, SharedHolders>,
+    /// The holders of each key that is held in shared mode. They only count while the key itself exists.
+    shared_holders: BTreeMap<Arc<str>, SharedHolders>,
     queues: BTreeMap<Arc<str>, RemoteQueue>,
+    /// An index of the locks, fences and queues by their expiry. Records and marks are checked when they are read.
     expiries: BTreeSet<(u64, KeyKind, Arc<str>)>,
-    /// The records of the lists of nodes in use, and when each expires.
+    /// The expiry of each membership key, and its records.
     records: BTreeMap<Arc<str>, (u64, Vec<MembershipRecord>)>,
-    /// The value of each [`GrantMark`](crate::GrantMark), and when it expires.
+    /// The value of each [`GrantMark`](crate::GrantMark), and its expiry.
     marks: BTreeMap<Arc<str>, (Arc<str>, u64)>,
-    /// Until then a later version lets this one take no new locks. By the server's clock, in microseconds.
+    /// The end of the version barrier, by the server's clock.
     pub version_barrier_until_us: u64,
-    fence_life_ms: u64,
-    /// The names of the engines that hear when the server calls them.
+    fence_ttl_ms: u64,
+    /// The channels that have a subscriber. The owner of the server maintains this set.
     pub subscribers: BTreeSet<ChannelId>,
-    /// The seats that were called since this list was last taken, each with the key that is free.
+    /// The notifications that the owner of the server has yet to take and deliver, each with the key that is available.
     pub published: Vec<(WaiterId, Arc<str>)>,
-    /// The server has no memory for new values.
+    /// The server is out of memory, and rejects writes that may need more.
     pub is_oom: bool,
 }
 
@@ -122,85 +135,89 @@ impl Default for MemoryServer {
 }
 
 impl MemoryServer {
-    /// A Redis node keeps each fence for an hour.
-    pub fn new(fence_life_ms: u64) -> Self {
+    /// Creates an empty server that remembers each fence for `fence_ttl_ms`. The default is an hour, as on Redis.
+    pub fn new(fence_ttl_ms: u64) -> Self {
         Self {
             locks: BTreeMap::new(),
             fences: BTreeMap::new(),
-            sharers: BTreeMap::new(),
+            shared_holders: BTreeMap::new(),
             queues: BTreeMap::new(),
             expiries: BTreeSet::new(),
             records: BTreeMap::new(),
             marks: BTreeMap::new(),
             version_barrier_until_us: 0,
-            fence_life_ms,
+            fence_ttl_ms,
             subscribers: BTreeSet::new(),
             published: Vec::new(),
             is_oom: false,
         }
     }
 
-    /// Answers a request. `wall` is the server's clock, in microseconds since 1970.
-    pub fn execute(&mut self, wall: u64, request: &Request) -> Reply {
-        self.expire(wall);
-        if request.command == Command::GetHolder {
-            return Reply::Holders(request.keys.iter().map(|key| self.probe(wall, key)).collect());
+    /// Executes a request atomically. `now_us` is the server's clock, in microseconds since 1970.
+    pub fn execute(&mut self, now_us: u64, request: &Request) -> Reply {
+        self.expire(now_us);
+
+        match request.command {
+            Command::GetHolder => {
+                Reply::Holders(request.keys.iter().map(|key| self.read_holder(now_us, key)).collect())
+            }
+            Command::SyncMembership(ref record) => self.sync_membership(now_us, &request.keys, **record),
+            Command::ReadRecords => self.read_records(now_us, &request.keys),
+            Command::Enqueue { waiter, waited_us, shared } => self.enqueue(now_us, request, waiter, waited_us, shared),
+            Command::NotifyNext { waiter, evict_unresponsive } => {
+                core::iter::once(self.notify_next(&request.keys, waiter, evict_unresponsive)).collect()
+            }
+            _ => {
+                let execute = |key: Arc<str>| {
+                    let reply = self.execute_on_key(now_us, &key, request);
+                    if request.command.is_release() { self.notify_after_release(&key, request, reply) } else { reply }
+                };
+                request.keys.iter_arcs().map(execute).collect()
+            }
         }
-        if let Command::SyncMembership(entry) = &request.command {
-            return self.register(wall, &request.keys, **entry);
-        }
-        if request.command == Command::ReadRecords {
-            return self.read_records(wall, &request.keys);
-        }
-        if let Command::Enqueue { waiter, waited_us, shared } = request.command {
-            return self.enqueue(wall, request, waiter, waited_us, shared);
-        }
-        if let Command::NotifyNext { waiter, evict_unresponsive: may_be_late } = request.command {
-            return core::iter::once(self.notify_next(&request.keys, waiter, may_be_late)).collect();
-        }
-        let answer = |key: Arc<str>| {
-            let answer = self.answer_for(wall, &key, request);
-            if request.command.is_release() { self.after_release(&key, request, answer) } else { answer }
-        };
-        request.keys.iter_arcs().map(answer).collect()
     }
 
-    fn answer_for(&mut self, wall: u64, key: &Arc<str>, request: &Request) -> KeyReply {
-        let (id, is_own) = (request.id, self.is_own(key, request.id));
+    /// Executes a command that treats each of its keys separately.
+    fn execute_on_key(&mut self, now_us: u64, key: &Arc<str>, request: &Request) -> KeyReply {
+        let id = request.id;
+        let is_owner = self.is_owner(key, id);
+
         let has_key = || match request.command {
-            Command::Shared(_) => !is_own && self.held_until(key, id).is_some(),
-            _ => is_own,
+            Command::Shared(_) => !is_owner && self.held_until(key, id).is_some(),
+            _ => is_owner,
         };
-        if self.is_marked(wall, request) && !has_key() {
+        if self.is_marked(now_us, request) && !has_key() {
             return KeyReply::Superseded;
         }
+
         match request.command {
             Command::Mark(_) if self.is_oom => out_of_memory(),
             Command::Mark(ref incarnation) => {
-                let expiry = wall / 1000 + MEMBERSHIP_TTL.as_millis() as u64;
+                let expiry = now_us / 1000 + MEMBERSHIP_TTL.as_millis() as u64;
                 self.marks.insert(key.clone(), (incarnation.clone(), expiry));
                 KeyReply::Granted
             }
-            Command::Acquire { ttl_ms } => self.acquire(wall, key, id, ttl_ms, request.tokens),
+            Command::Acquire { ttl_ms } => self.acquire(now_us, key, id, ttl_ms, request.tokens),
             Command::Extend { ttl_ms } => {
-                if is_own {
-                    self.extend(wall, key, ttl_ms);
+                if is_owner {
+                    self.extend(now_us, key, ttl_ms);
                 }
-                verdict(is_own)
+                grant_if(is_owner)
             }
             Command::Shorten { ttl_ms } => {
-                let expiry = wall / 1000 + ttl_ms;
-                if is_own && self.held_until(key, id) > Some(expiry) {
+                let expiry = now_us / 1000 + ttl_ms;
+                if is_owner && self.held_until(key, id) > Some(expiry) {
                     self.set(key, StoredValue::Id(id), Some(expiry));
                 }
-                verdict(is_own)
+                grant_if(is_owner)
             }
-            Command::RecordTokens { ttl_ms } => self.record_tokens(wall, key, is_own, ttl_ms, request.tokens),
-            Command::Repair { ttl_ms } => self.repair(wall, key, id, ttl_ms, request.tokens),
+            Command::RecordTokens { ttl_ms } => self.record_tokens(now_us, key, is_owner, ttl_ms, request.tokens),
+            Command::Repair { ttl_ms } => self.repair(now_us, key, id, ttl_ms, request.tokens),
+
             // On Redis, too, this is the repair script with a ttl of 0.
-            Command::RaiseFence => self.repair(wall, key, id, 0, request.tokens),
-            Command::Shared(share) => {
-                self.share(wall / 1000, key, id, share, request.queue_action == QueueAction::BypassIntent)
+            Command::RaiseFence => self.repair(now_us, key, id, 0, request.tokens),
+            Command::Shared(command) => {
+                self.execute_shared(now_us / 1000, key, id, command, request.queue_action == QueueAction::BypassIntent)
             }
             Command::Release
             | Command::GetHolder
@@ -208,173 +225,228 @@ impl MemoryServer {
             | Command::ReadRecords
             | Command::Enqueue { .. }
             | Command::NotifyNext { .. } => {
-                if is_own {
+                debug_assert!(request.command.is_release(), "`execute` handles the other commands as a whole");
+                if is_owner {
                     self.delete(key);
                 }
-                verdict(is_own)
+                grant_if(is_owner)
             }
         }
     }
 
-    /// Whether the server has the mark that forbids this request to restore keys.
-    fn is_marked(&self, wall: u64, request: &Request) -> bool {
+    /// Whether the server has the grant mark that forbids this request to restore keys.
+    fn is_marked(&self, now_us: u64, request: &Request) -> bool {
         let Some(mark) = &request.unless_marked else { return false };
-        self.marks.get(&mark.key).is_some_and(|(value, expiry)| *value == mark.incarnation && *expiry >= wall / 1000)
+        self.marks.get(&mark.key).is_some_and(|(value, expiry)| *value == mark.incarnation && *expiry >= now_us / 1000)
     }
 
-    fn acquire(&mut self, wall: u64, key: &Arc<str>, id: LockId, ttl_ms: u64, tokens: Option<TokenRange>) -> KeyReply {
-        let present = self.locks.get(key).map(|entry| &entry.value);
-        // A script reads who has the lock before it writes. A plain `SET` needs memory in any case.
-        let is_read = tokens.is_some()
-            && matches!(present, Some(StoredValue::Id(_) | StoredValue::Shared(_) | StoredValue::Text(_)));
-        if self.is_oom && !is_read {
-            return out_of_memory();
-        }
-        if present.is_some() {
-            return KeyReply::Refused;
-        }
-        self.set(key, StoredValue::Id(id), Some(wall / 1000 + ttl_ms));
-        let Some(tokens) = tokens else { return KeyReply::Granted };
-        let is_near = tokens.first.abs_diff(wall) <= MAX_TOKEN_SKEW_US;
-        if !is_near || !self.is_above_fence(key, tokens) {
-            return KeyReply::TokensRejected(TokenRejection { fence: self.fence(key), clock: Some(wall) });
-        }
-        self.record(wall, key, tokens);
-        KeyReply::Granted
-    }
-
-    fn record_tokens(
+    /// Mirrors `SET NX PX`, or `acquire_fenced.lua` if there are tokens.
+    fn acquire(
         &mut self,
-        wall: u64,
+        now_us: u64,
         key: &Arc<str>,
-        is_own: bool,
+        id: LockId,
         ttl_ms: u64,
         tokens: Option<TokenRange>,
     ) -> KeyReply {
-        let Some(tokens) = tokens.filter(|_| is_own) else {
-            return KeyReply::Refused;
-        };
-        let has_written = is_own && self.extend(wall, key, ttl_ms);
-        if !self.is_above_fence(key, tokens) {
-            return KeyReply::TokensRejected(TokenRejection { fence: self.fence(key), clock: None });
-        }
-        // A script that has written once may write more, even if memory is full.
-        if self.is_oom && !has_written {
+        let current = self.locks.get(key).map(|entry| &entry.value);
+
+        // The script reads the key first, and attempts no write if it finds a string. A plain `SET` always needs
+        // memory.
+        let is_refused_by_read = tokens.is_some()
+            && matches!(current, Some(StoredValue::Id(_) | StoredValue::Shared(_) | StoredValue::Text(_)));
+        if self.is_oom && !is_refused_by_read {
             return out_of_memory();
         }
-        self.record(wall, key, tokens);
+        if current.is_some() {
+            return KeyReply::Refused;
+        }
+
+        self.set(key, StoredValue::Id(id), Some(now_us / 1000 + ttl_ms));
+
+        let Some(tokens) = tokens else { return KeyReply::Granted };
+        let is_near_clock = tokens.first.abs_diff(now_us) <= MAX_TOKEN_SKEW_US;
+        if !is_near_clock || !self.is_above_fence(key, tokens) {
+            return KeyReply::TokensRejected(TokenRejection { fence: self.fence(key), clock: Some(now_us) });
+        }
+
+        self.set_fence(now_us, key, tokens);
         KeyReply::Granted
     }
 
-    fn repair(&mut self, wall: u64, key: &Arc<str>, id: LockId, ttl_ms: u64, tokens: Option<TokenRange>) -> KeyReply {
-        let had_it = self.is_own(key, id);
-        // A script cannot read a list, and finds out when it writes.
-        let sets = ttl_ms > 0 && matches!(self.locks.get(key), None | Some(StoredKey { value: StoredValue::List, .. }));
-        if sets && self.is_oom {
+    /// Mirrors `record_tokens.lua`.
+    fn record_tokens(
+        &mut self,
+        now_us: u64,
+        key: &Arc<str>,
+        is_owner: bool,
+        ttl_ms: u64,
+        tokens: Option<TokenRange>,
+    ) -> KeyReply {
+        let Some(tokens) = tokens else { return KeyReply::Refused };
+        if !is_owner {
+            return KeyReply::Refused;
+        }
+
+        let has_written = self.extend(now_us, key, ttl_ms);
+        if !self.is_above_fence(key, tokens) {
+            return KeyReply::TokensRejected(TokenRejection { fence: self.fence(key), clock: None });
+        }
+
+        // Once a script has written, Redis lets it write more even if memory is full.
+        if self.is_oom && !has_written {
             return out_of_memory();
         }
-        let is_new = sets && !self.locks.contains_key(key);
-        if is_new {
-            self.set(key, StoredValue::Id(id), Some(wall / 1000 + ttl_ms));
-        }
-        if had_it {
-            self.extend(wall, key, ttl_ms);
-        }
-        if let Some(tokens) = tokens.filter(|tokens| tokens.last > self.fence(key)) {
-            if self.is_oom && !had_it && !is_new {
-                return out_of_memory();
-            }
-            self.record(wall, key, tokens);
-        }
-        verdict(had_it)
+
+        self.set_fence(now_us, key, tokens);
+        KeyReply::Granted
     }
 
-    /// As `shared_lock.lua`. `now` is in milliseconds.
-    fn share(&mut self, now: u64, key: &Arc<str>, id: LockId, share: SharedCommand, is_called: bool) -> KeyReply {
-        let present = self.locks.get(key).map(|entry| (entry.value.clone(), entry.expiry));
-        let mut sharers = self.sharers.remove(key).unwrap_or_default();
-        match &present {
-            None => sharers = SharedHolders::default(),
+    /// Mirrors `repair.lua`.
+    fn repair(&mut self, now_us: u64, key: &Arc<str>, id: LockId, ttl_ms: u64, tokens: Option<TokenRange>) -> KeyReply {
+        let was_owner = self.is_owner(key, id);
+
+        // The script's `MGET` reads a key of another type as missing, so it attempts a `SET NX`, which needs memory.
+        let tries_to_set =
+            ttl_ms > 0 && matches!(self.locks.get(key), None | Some(StoredKey { value: StoredValue::List, .. }));
+        if tries_to_set && self.is_oom {
+            return out_of_memory();
+        }
+
+        let is_restored = tries_to_set && !self.locks.contains_key(key);
+        if is_restored {
+            self.set(key, StoredValue::Id(id), Some(now_us / 1000 + ttl_ms));
+        }
+        if was_owner {
+            self.extend(now_us, key, ttl_ms);
+        }
+
+        if let Some(tokens) = tokens.filter(|tokens| tokens.last > self.fence(key)) {
+            if self.is_oom && !was_owner && !is_restored {
+                return out_of_memory();
+            }
+            self.set_fence(now_us, key, tokens);
+        }
+
+        grant_if(was_owner)
+    }
+
+    /// Mirrors `shared_lock.lua`.
+    fn execute_shared(
+        &mut self,
+        now_ms: u64,
+        key: &Arc<str>,
+        id: LockId,
+        command: SharedCommand,
+        bypasses_intent: bool,
+    ) -> KeyReply {
+        let current = self.locks.get(key).map(|entry| (entry.value.clone(), entry.expiry));
+        let mut shared_holders = self.shared_holders.remove(key).unwrap_or_default();
+        match &current {
+            // The key has expired or was deleted, so its earlier holders no longer count.
+            None => shared_holders = SharedHolders::default(),
             Some((StoredValue::Shared(_), _)) => {}
             Some(_) => return KeyReply::Refused,
         }
-        let meets_gate = matches!(share, SharedCommand::Acquire { .. }) && !is_called;
-        if meets_gate && self.locks.contains_key(&*format!("{key}{INTENT_KEY_SUFFIX}")) {
-            self.sharers.insert(key.clone(), sharers);
+
+        let respects_intent = matches!(command, SharedCommand::Acquire { .. }) && !bypasses_intent;
+        if respects_intent && self.locks.contains_key(&*format!("{key}{INTENT_KEY_SUFFIX}")) {
+            self.shared_holders.insert(key.clone(), shared_holders);
             return KeyReply::Refused;
         }
-        let needs_memory = if present.is_some() {
-            matches!(share, SharedCommand::Acquire { .. })
+
+        let needs_memory = if current.is_some() {
+            matches!(command, SharedCommand::Acquire { .. })
         } else {
-            share != SharedCommand::Release
+            command != SharedCommand::Release
         };
         if self.is_oom && needs_memory {
-            self.sharers.insert(key.clone(), sharers);
+            self.shared_holders.insert(key.clone(), shared_holders);
             return out_of_memory();
         }
-        let (had, is_done, ttl_ms) = match share {
+
+        // Update the holders. The key must outlive every holder, and its value must name one of them.
+        let (was_holder, is_key_up_to_date, ttl_ms) = match command {
             SharedCommand::Acquire { ttl_ms } | SharedCommand::Extend { ttl_ms } => {
-                let earlier = sharers.ends.get(&id).copied();
-                sharers.set(id, earlier.unwrap_or(0).max(now + ttl_ms));
-                let lasts =
-                    |(_, expiry): &(StoredValue, Option<u64>)| expiry.is_some_and(|expiry| expiry >= now + ttl_ms);
-                (earlier.is_some(), present.as_ref().is_some_and(lasts), ttl_ms)
+                let previous = shared_holders.expiries.get(&id).copied();
+                shared_holders.set(id, previous.unwrap_or(0).max(now_ms + ttl_ms));
+                let outlasts_holder =
+                    |(_, expiry): &(StoredValue, Option<u64>)| expiry.is_some_and(|expiry| expiry >= now_ms + ttl_ms);
+                (previous.is_some(), current.as_ref().is_some_and(outlasts_holder), ttl_ms)
             }
             SharedCommand::Release => {
-                let is_other = !matches!(present, Some((StoredValue::Shared(owner), _)) if owner == id);
-                (sharers.remove(id), is_other, 0)
+                let names_other_holder = !matches!(current, Some((StoredValue::Shared(owner), _)) if owner == id);
+                (shared_holders.remove(id), names_other_holder, 0)
             }
         };
-        if !is_done {
-            match sharers.last(now) {
-                Some((end, last)) => {
-                    self.set(key, StoredValue::Shared(last), Some(end + (ttl_ms / 8).min(SHARED_TTL_SLACK_MS)))
+
+        if !is_key_up_to_date {
+            match shared_holders.prune_and_find_last(now_ms) {
+                Some((expiry, last)) => {
+                    self.set(key, StoredValue::Shared(last), Some(expiry + (ttl_ms / 8).min(SHARED_TTL_SLACK_MS)))
                 }
                 None => self.delete(key),
             }
         }
-        if !sharers.ends.is_empty() {
-            self.sharers.insert(key.clone(), sharers);
+        if !shared_holders.expiries.is_empty() {
+            self.shared_holders.insert(key.clone(), shared_holders);
         }
-        match share {
+
+        match command {
             SharedCommand::Acquire { .. } => KeyReply::Granted,
-            SharedCommand::Extend { .. } | SharedCommand::Release => verdict(had),
+            SharedCommand::Extend { .. } | SharedCommand::Release => grant_if(was_holder),
         }
     }
 
-    fn enqueue(&mut self, wall: u64, request: &Request, waiter: WaiterId, waited_us: u64, shared: bool) -> Reply {
+    /// Mirrors `enqueue.lua`.
+    fn enqueue(&mut self, now_us: u64, request: &Request, waiter: WaiterId, waited_us: u64, shared: bool) -> Reply {
         if self.is_oom {
             return Reply::from_error(NodeError::new(NodeErrorKind::Oom, "out of memory"));
         }
-        // A call has at least one key.
+
+        // A request has at least one key, and all permits of a lock share one queue.
         let key: Arc<str> = parse_permit_key(request.keys.iter().next().unwrap_or_default()).0.into();
-        let expiry = wall / 1000 + QUEUE_TTL_MS;
-        let RemoteQueue { waiters, expiry: earlier } = self.queues.entry(key.clone()).or_default();
-        let since = wall.saturating_sub(waited_us);
-        let present = waiters.iter().find(|(_, other)| *other == waiter).copied();
-        if present.is_none_or(|(before, _)| since < before) {
-            present.iter().for_each(|entry| _ = waiters.remove(entry));
+        let expiry = now_us / 1000 + QUEUE_TTL_MS;
+        let RemoteQueue { waiters, expiry: queue_expiry } = self.queues.entry(key.clone()).or_default();
+
+        // Like `ZADD LT`, this can only move a waiter that is already enqueued towards the head.
+        let since = now_us.saturating_sub(waited_us);
+        let current = waiters.iter().find(|(_, other)| *other == waiter).copied();
+        if current.is_none_or(|(current_since, _)| since < current_since) {
+            if let Some(entry) = current {
+                waiters.remove(&entry);
+            }
             waiters.insert((since, waiter));
         }
         let ahead = waiters.iter().take_while(|(_, other)| *other != waiter).count();
-        self.expiries.remove(&(core::mem::replace(earlier, expiry), KeyKind::Queue, key.clone()));
-        let gate =
-            self.locks.get(&*format!("{key}{INTENT_KEY_SUFFIX}")).filter(|_| shared).and_then(|gate| gate.expiry);
-        self.expiries.insert((expiry, KeyKind::Queue, key));
-        // Whoever shares a held lock may do so at once, unless the gate is closed. A free one is for the first in the queue.
-        let mut before = ahead;
-        let is_left = |key: &str| match self.locks.get(key) {
-            None => before.checked_sub(1).map(|rest| before = rest).is_none(),
-            Some(entry) => shared && gate.is_none() && matches!(entry.value, StoredValue::Shared(_)),
+
+        let previous_expiry = core::mem::replace(queue_expiry, expiry);
+        self.expiries.remove(&(previous_expiry, KeyKind::Queue, key.clone()));
+        self.expiries.insert((expiry, KeyKind::Queue, key.clone()));
+
+        // Free permits go to the waiters in the order of the queue. A shared waiter may also join the holders of a
+        // shared lock at once, unless there is an intent lock.
+        let intent = if shared { self.locks.get(&*format!("{key}{INTENT_KEY_SUFFIX}")) } else { None };
+        let intent_expiry = intent.and_then(|intent| intent.expiry);
+        let mut unserved_ahead = ahead;
+        let is_available = |key: &str| match self.locks.get(key) {
+            None if unserved_ahead == 0 => true,
+            None => {
+                unserved_ahead -= 1;
+                false
+            }
+            Some(entry) => shared && intent_expiry.is_none() && matches!(entry.value, StoredValue::Shared(_)),
         };
-        let free = request.keys.iter().position(is_left);
-        let expiry = gate.or_else(|| request.keys.iter().filter_map(|key| self.locks.get(key)?.expiry).min());
-        let remaining = expiry.map_or(Duration::MAX, |expiry| left(wall, expiry));
-        let remaining = if free.is_some() { Duration::ZERO } else { remaining };
-        Reply::Enqueued(QueueStatus { ahead: u32::try_from(ahead).unwrap_or(u32::MAX), free_permit: free, remaining })
+        let free_permit = request.keys.iter().position(is_available);
+
+        let expiry = intent_expiry.or_else(|| request.keys.iter().filter_map(|key| self.locks.get(key)?.expiry).min());
+        let remaining = expiry.map_or(Duration::MAX, |expiry| time_until(now_us, expiry));
+        let remaining = if free_permit.is_some() { Duration::ZERO } else { remaining };
+        Reply::Enqueued(QueueStatus { ahead: u32::try_from(ahead).unwrap_or(u32::MAX), free_permit, remaining })
     }
 
-    fn leave_queue(&mut self, key: &str, waiter: WaiterId) {
+    /// Removes the waiter, and like Redis deletes the queue once it is empty.
+    fn dequeue(&mut self, key: &str, waiter: WaiterId) {
         let Some(queue) = self.queues.get_mut(key) else { return };
         queue.waiters.retain(|(_, other)| *other != waiter);
         if queue.waiters.is_empty()
@@ -384,153 +456,151 @@ impl MemoryServer {
         }
     }
 
-    fn first(&self, key: &str) -> Option<WaiterId> {
+    fn head(&self, key: &str) -> Option<WaiterId> {
         self.queues.get(key)?.waiters.first().map(|(_, waiter)| *waiter)
     }
 
-    /// Calls the first one in the queue, and leaves out engines that do not listen. Returns the seat that it has called.
+    /// Notifies the head of the queue and returns it, as `notify_head.lua` does. Waiters whose channel has no
+    /// subscriber are dequeued on the way.
     fn notify_head(&mut self, lock: &Arc<str>) -> Option<WaiterId> {
         let key = parse_permit_key(lock).0;
-        while let Some(waiter) = self.first(key) {
+        while let Some(waiter) = self.head(key) {
             if self.subscribers.contains(&waiter.channel()) {
                 self.published.push((waiter, lock.clone()));
                 return Some(waiter);
             }
-            self.leave_queue(key, waiter);
+            self.dequeue(key, waiter);
         }
         None
     }
 
-    /// Takes the holder out of the queue, and calls the next one if the lock is free.
-    fn after_release(&mut self, lock: &Arc<str>, request: &Request, answer: KeyReply) -> KeyReply {
+    /// Performs the [`QueueAction`] of a release, and adds the notified waiter to its `reply`.
+    fn notify_after_release(&mut self, lock: &Arc<str>, request: &Request, reply: KeyReply) -> KeyReply {
         if !request.queue_action.may_notify() {
-            return answer;
+            return reply;
         }
 
         if let Some(waiter) = request.queue_action.waiter_to_dequeue() {
-            self.leave_queue(parse_permit_key(lock).0, waiter);
+            self.dequeue(parse_permit_key(lock).0, waiter);
         }
-        // Others may still share the lock. Otherwise it has ended on a quorum, even if a process has left its key here.
-        let is_over = request.command == Command::Release || !self.locks.contains_key(lock);
-        let called = if is_over { self.notify_head(lock) } else { None };
-        called.filter(|_| answer == KeyReply::Granted).map_or(answer, KeyReply::Notified)
+
+        // A shared lock may have other holders left. An exclusive lock has ended on a quorum, even if another process
+        // has left its key on this node.
+        let has_ended = request.command == Command::Release || !self.locks.contains_key(lock);
+        let notified = if has_ended { self.notify_head(lock) } else { None };
+
+        match notified {
+            Some(waiter) if reply == KeyReply::Granted => KeyReply::Notified(waiter),
+            _ => reply,
+        }
     }
 
-    fn notify_next(&mut self, places: &Keys, waiter: Option<WaiterId>, may_be_late: bool) -> KeyReply {
-        let is_shared = |entry: &StoredKey| !may_be_late && matches!(entry.value, StoredValue::Shared(_));
-        let free = places.iter_arcs().find(|lock| self.locks.get(lock).is_none_or(is_shared));
-        // A call has at least one key.
-        let key = parse_permit_key(places.iter().next().unwrap_or_default()).0;
-        let is_head = waiter.is_some() && self.first(key) == waiter;
-        if may_be_late && !(is_head && free.is_some()) {
+    /// Mirrors `notify_next.lua`.
+    fn notify_next(&mut self, permit_keys: &Keys, waiter: Option<WaiterId>, evict_unresponsive: bool) -> KeyReply {
+        let is_shared = |entry: &StoredKey| !evict_unresponsive && matches!(entry.value, StoredValue::Shared(_));
+        let free = permit_keys.iter_arcs().find(|lock| self.locks.get(lock).is_none_or(is_shared));
+
+        // A request has at least one key, and all permits of a lock share one queue.
+        let key = parse_permit_key(permit_keys.iter().next().unwrap_or_default()).0;
+        let is_head = waiter.is_some() && self.head(key) == waiter;
+        if evict_unresponsive && !(is_head && free.is_some()) {
             return KeyReply::Refused;
         }
 
         if let Some(waiter) = waiter {
-            self.leave_queue(key, waiter);
+            self.dequeue(key, waiter);
         }
         free.and_then(|lock| self.notify_head(&lock)).map_or(KeyReply::Refused, KeyReply::Notified)
     }
 
-    fn register(&mut self, wall: u64, keys: &Keys, entry: MembershipRecord) -> Reply {
+    fn sync_membership(&mut self, now_us: u64, keys: &Keys, record: MembershipRecord) -> Reply {
         if self.is_oom {
             return Reply::from_error(NodeError::new(NodeErrorKind::Oom, "out of memory"));
         }
+
         for key in keys.iter_arcs() {
-            let (expiry, entries) = self.records.entry(key.clone()).or_default();
-            if *expiry < wall / 1000 {
-                entries.clear();
+            let (expiry, records) = self.records.entry(key.clone()).or_default();
+            if *expiry < now_us / 1000 {
+                records.clear();
             }
-            *expiry = wall / 1000 + MEMBERSHIP_TTL.as_millis() as u64;
-            match entries
+            *expiry = now_us / 1000 + MEMBERSHIP_TTL.as_millis() as u64;
+
+            match records
                 .iter_mut()
-                .find(|known| (known.membership, known.run_id_prefix) == (entry.membership, entry.run_id_prefix))
+                .find(|known| (known.membership, known.run_id_prefix) == (record.membership, record.run_id_prefix))
             {
-                Some(known) => known.last_seen_s = entry.last_seen_s,
-                None => entries.push(entry),
+                Some(known) => known.last_seen_s = record.last_seen_s,
+                None => records.push(record),
             }
-            entries.sort_unstable();
+            records.sort_unstable();
         }
-        self.read_records(wall, keys)
+
+        self.read_records(now_us, keys)
     }
 
-    fn read_records(&self, wall: u64, keys: &Keys) -> Reply {
+    fn read_records(&self, now_us: u64, keys: &Keys) -> Reply {
         let read = |key: Arc<str>| {
-            let record = self.records.get(&key).filter(|(expiry, _)| *expiry >= wall / 1000);
-            (key, record.map(|(_, entries)| entries.clone()).unwrap_or_default())
+            let stored = self.records.get(&key).filter(|(expiry, _)| *expiry >= now_us / 1000);
+            (key, stored.map(|(_, records)| records.clone()).unwrap_or_default())
         };
-        let lists = keys.iter_arcs().map(read).collect();
-        let closed_for = Duration::from_micros(self.version_barrier_until_us.saturating_sub(wall));
-        Reply::Membership(MembershipReply { records: lists, version_barrier_for: closed_for, clock: Some(wall) })
+        let records = keys.iter_arcs().map(read).collect();
+
+        let version_barrier_for = Duration::from_micros(self.version_barrier_until_us.saturating_sub(now_us));
+        Reply::Membership(MembershipReply { records, version_barrier_for, clock: Some(now_us) })
     }
 
     fn is_above_fence(&self, key: &str, tokens: TokenRange) -> bool {
         tokens.first > self.fence(key)
     }
 
-    fn record(&mut self, wall: u64, key: &Arc<str>, tokens: TokenRange) {
-        let expiry = wall / 1000 + self.fence_life_ms;
-        if let Some((_, earlier)) = self.fences.insert(key.clone(), (tokens.last, expiry)) {
-            self.expiries.remove(&(earlier, KeyKind::Fence, key.clone()));
+    fn set_fence(&mut self, now_us: u64, key: &Arc<str>, tokens: TokenRange) {
+        let expiry = now_us / 1000 + self.fence_ttl_ms;
+        if let Some((_, previous)) = self.fences.insert(key.clone(), (tokens.last, expiry)) {
+            self.expiries.remove(&(previous, KeyKind::Fence, key.clone()));
         }
         self.expiries.insert((expiry, KeyKind::Fence, key.clone()));
     }
 
-    /// Returns whether the key had less time left.
-    fn extend(&mut self, wall: u64, key: &Arc<str>, ttl_ms: u64) -> bool {
-        let expiry = wall / 1000 + ttl_ms;
+    /// Raises the key's remaining time to `ttl_ms`, and returns whether that was a change.
+    fn extend(&mut self, now_us: u64, key: &Arc<str>, ttl_ms: u64) -> bool {
+        let expiry = now_us / 1000 + ttl_ms;
         let Some(entry) = self.locks.get(key) else { return false };
-        let is_longer = entry.expiry.is_none_or(|present| present < expiry);
-        if is_longer {
+
+        let is_extended = entry.expiry.is_none_or(|current| current < expiry);
+        if is_extended {
             self.set(key, entry.value.clone(), Some(expiry));
         }
-        is_longer
+        is_extended
     }
 
-    fn probe(&self, wall: u64, key: &str) -> KeyState {
+    fn read_holder(&self, now_us: u64, key: &str) -> KeyState {
         let Some(StoredKey { value, expiry }) = self.locks.get(key) else { return KeyState::Free };
+
         let mut buffer = [0; LOCK_ID_HEX_LEN];
         let value = match value {
             StoredValue::Id(id) => id.hex(&mut buffer),
             StoredValue::Shared(id) => {
                 let value = shared_value(*id).into();
-                let remaining = expiry.map_or(Duration::MAX, |expiry| left(wall, expiry));
+                let remaining = expiry.map_or(Duration::MAX, |expiry| time_until(now_us, expiry));
                 return KeyState::Held { value, remaining };
             }
             StoredValue::Text(text) => text,
             StoredValue::List => return KeyState::NotALock(NotALockReason::WrongType),
         };
+
         match expiry {
             None => KeyState::NotALock(NotALockReason::NoExpiry),
-            Some(expiry) => KeyState::Held { value: value.into(), remaining: left(wall, *expiry) },
+            Some(expiry) => KeyState::Held { value: value.into(), remaining: time_until(now_us, *expiry) },
         }
     }
 }
 
-/// The value of a lock whose holders share it.
-fn shared_value(id: LockId) -> String {
-    id.to_redis_value(None) + SHARED_VALUE_SUFFIX
-}
-
-fn verdict(is_own: bool) -> KeyReply {
-    if is_own { KeyReply::Granted } else { KeyReply::Refused }
-}
-
-fn out_of_memory() -> KeyReply {
-    KeyReply::Error(NodeError::new(NodeErrorKind::Oom, "out of memory"))
-}
-
-fn left(wall: u64, expiry: u64) -> Duration {
-    Duration::from_millis(expiry.saturating_sub(wall / 1000))
-}
-
-// What other programs do to the server, and what a test looks at.
-
+/// Direct access to the data, with which tests inspect the server and imitate other programs.
 impl MemoryServer {
-    /// Forgets what has expired.
-    pub fn expire(&mut self, wall: u64) {
+    /// Deletes the locks, fences and queues that have expired.
+    pub fn expire(&mut self, now_us: u64) {
         while let Some((expiry, ..)) = self.expiries.first()
-            && *expiry < wall / 1000
+            && *expiry < now_us / 1000
         {
             match self.expiries.pop_first() {
                 Some((_, KeyKind::Lock, key)) => {
@@ -547,8 +617,9 @@ impl MemoryServer {
         }
     }
 
+    /// Overwrites a lock's key, like `SET`.
     pub fn set(&mut self, key: &Arc<str>, value: StoredValue, expiry: Option<u64>) {
-        self.forget_expiry(key);
+        self.unschedule_expiry(key);
         if let Some(expiry) = expiry {
             self.expiries.insert((expiry, KeyKind::Lock, key.clone()));
         }
@@ -556,11 +627,11 @@ impl MemoryServer {
     }
 
     pub fn delete(&mut self, key: &str) {
-        self.forget_expiry(key);
+        self.unschedule_expiry(key);
         self.locks.remove(key);
     }
 
-    fn forget_expiry(&mut self, key: &str) {
+    fn unschedule_expiry(&mut self, key: &str) {
         if let Some((key, StoredKey { expiry: Some(expiry), .. })) = self.locks.get_key_value(key) {
             self.expiries.remove(&(*expiry, KeyKind::Lock, key.clone()));
         }
@@ -577,8 +648,9 @@ impl MemoryServer {
         self.expiries.retain(|(_, kind, _)| *kind != KeyKind::Lock);
     }
 
+    /// Deletes all data, like `FLUSHALL`.
     pub fn delete_all(&mut self) {
-        self.sharers.clear();
+        self.shared_holders.clear();
         self.queues.clear();
         self.delete_locks();
         self.fences.clear();
@@ -591,24 +663,25 @@ impl MemoryServer {
         &self.locks
     }
 
-    /// How long the key is still held, or `None` if it is free. [`Duration::MAX`] if it never expires.
-    pub fn remaining(&self, wall: u64, key: &str) -> Option<Duration> {
-        self.locks.get(key).map(|entry| entry.expiry.map_or(Duration::MAX, |expiry| left(wall, expiry)))
+    /// The key's remaining time: `None` if it is free, and [`Duration::MAX`] if it never expires.
+    pub fn remaining(&self, now_us: u64, key: &str) -> Option<Duration> {
+        self.locks.get(key).map(|entry| entry.expiry.map_or(Duration::MAX, |expiry| time_until(now_us, expiry)))
     }
 
-    fn is_own(&self, key: &str, id: LockId) -> bool {
+    /// Whether `id` holds the key exclusively.
+    fn is_owner(&self, key: &str, id: LockId) -> bool {
         matches!(self.locks.get(key), Some(StoredKey { value: StoredValue::Id(owner), .. }) if *owner == id)
     }
 
-    /// Until when the server keeps the key for this id. `None` if the id does not have it.
+    /// The expiry of the key for this holder, in either mode. `None` if `id` does not hold the key.
     pub fn held_until(&self, key: &str, id: LockId) -> Option<u64> {
         match self.locks.get(key)? {
-            StoredKey { value: StoredValue::Shared(_), .. } => self.sharers.get(key)?.ends.get(&id).copied(),
+            StoredKey { value: StoredValue::Shared(_), .. } => self.shared_holders.get(key)?.expiries.get(&id).copied(),
             _ => self.holder(key).filter(|(owner, _)| *owner == id).map(|(_, expiry)| expiry),
         }
     }
 
-    /// The id that has the key, and when that expires.
+    /// The lock id in the key's value, and the key's expiry.
     pub fn holder(&self, key: &str) -> Option<(LockId, u64)> {
         match self.locks.get(key)? {
             StoredKey { value: StoredValue::Id(id) | StoredValue::Shared(id), expiry } => {
@@ -618,12 +691,12 @@ impl MemoryServer {
         }
     }
 
-    /// When the queue for a key expires. `None` if nobody waits there.
+    /// The expiry of the key's remote queue. `None` if it has no waiters.
     pub fn queue_expiry(&self, key: &str) -> Option<u64> {
         self.queues.get(key).map(|queue| queue.expiry)
     }
 
-    /// The last token that was recorded. 0 if there is none.
+    /// The highest token recorded for the key, or 0 if there is none.
     pub fn fence(&self, key: &str) -> u64 {
         self.fences.get(key).map_or(0, |(fence, _)| *fence)
     }
@@ -631,4 +704,21 @@ impl MemoryServer {
     pub fn fence_expiry(&self, key: &str) -> Option<u64> {
         self.fences.get(key).map(|(_, expiry)| *expiry)
     }
+}
+
+/// The value of a key that is held in shared mode.
+fn shared_value(id: LockId) -> String {
+    id.to_redis_value(None) + SHARED_VALUE_SUFFIX
+}
+
+fn grant_if(is_owner: bool) -> KeyReply {
+    if is_owner { KeyReply::Granted } else { KeyReply::Refused }
+}
+
+fn out_of_memory() -> KeyReply {
+    KeyReply::Error(NodeError::new(NodeErrorKind::Oom, "out of memory"))
+}
+
+fn time_until(now_us: u64, expiry: u64) -> Duration {
+    Duration::from_millis(expiry.saturating_sub(now_us / 1000))
 }

@@ -1,4 +1,4 @@
-//! Names that the standard library would import by itself.
+//! The parts of the standard prelude that a `no_std` crate has to import from `alloc`.
 
 pub(crate) use alloc::boxed::Box;
 pub(crate) use alloc::format;

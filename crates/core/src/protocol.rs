@@ -1,4 +1,9 @@
-//! What goes into the engine and what comes out of it: events, requests and replies, notices.
+//! The protocol between the engine and its nodes: requests, replies and notifications.
+//!
+//! The engine addresses each [`Request`] to one node, and later receives the [`Reply`] in a [`ReplyEnvelope`]. These
+//! types say what a node must do, but not how. The `quorlock-redis` crate encodes them as Redis commands and Lua
+//! scripts, and [`MemoryServer`](crate::MemoryServer) executes them directly. The other side of the engine, which faces
+//! the user's calls, is described in [`api`](crate::api).
 
 use alloc::sync::Arc;
 use core::fmt;
@@ -38,7 +43,8 @@ pub enum RequestKind {
     /// Acquires, extends, repairs or shortens the lock in the slot, or records its tokens. `seq` is the request's
     /// sequence number within that lock, and starts at 1.
     Lock { seq: u32 },
-    /// Releases the lock in the slot. Retries need no sequence number, because any successful reply confirms the release.
+    /// Releases the lock in the slot. Retries need no sequence number, because any successful reply confirms the
+    /// release.
     Release,
     /// Records the tokens of the lock in the slot on a node that missed them. Nothing waits for the reply.
     RaiseFence,
@@ -63,85 +69,96 @@ pub enum RequestKind {
     Untracked,
 }
 
+/// What a node does with each key of a [`Request`].
+///
+/// A key is *owned* if its value is the request's [`LockId`]. The node checks ownership and writes in one atomic step,
+/// so a late or repeated request cannot damage the lock of another holder.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command {
-    /// Set each key to the id, if the key is free. With tokens, also record them.
+    /// Sets each free key to the lock id, like `SET NX PX`. If the request has fencing tokens, also records them.
     Acquire { ttl_ms: u64 },
-    /// Record the tokens of each key that has the id, and extend it.
+    /// Extends each owned key, and records the request's tokens for it. Follows an acquire whose tokens were rejected.
     RecordTokens { ttl_ms: u64 },
-    /// Raise the remaining time of each key that has the id to this ttl. Never lowers it.
+    /// Raises the remaining time of each owned key to this ttl. Never lowers it.
     Extend { ttl_ms: u64 },
-    /// Extend each key that has the id. If a key is free, set it to the id, and answer that it did not have it. With tokens,
-    /// also record them, whoever has the key and whatever the node's clock says: a quorum has recorded them before.
+    /// Extends each owned key, and sets each free key to the lock id again.
+    ///
+    /// A key that had to be set again is reported as refused, because the node has not held it without interruption.
+    /// The request's tokens are recorded whoever holds the key and whatever the node's clock says, because a quorum has
+    /// recorded them before.
     Repair { ttl_ms: u64 },
-    /// Raise the fence of each key to the request's last token, without setting or extending the key.
+    /// Raises the fence of each key to the request's last token, without setting or extending the key.
     ///
     /// As with [`Self::Repair`], a quorum has recorded the tokens before, so the node accepts them whoever holds the
     /// key and whatever its clock says. The command is the same for exclusive and shared locks.
     RaiseFence,
-    /// Lower the remaining time of each key that has the id to this ttl. Never raises it.
+    /// Lowers the remaining time of each owned key to this ttl. Never raises it.
     Shorten { ttl_ms: u64 },
-    /// Delete each key that has the id.
+    /// Deletes each owned key.
     Release,
-    /// Leave the [`GrantMark`] under the key, with this value.
+    /// Writes the [`GrantMark`], with this incarnation as its value.
     Mark(Arc<str>),
-    /// Hold each key together with others.
+    /// Acquires, extends or releases each key in shared mode.
     Shared(SharedCommand),
-    /// Read who holds each key, and for how long.
+    /// Reads who holds each key, and for how long.
     GetHolder,
-    /// Add `waiter` to the remote queue of the keys, which are the permits of one lock, unless it is there already.
-    /// Waiters that have waited longer are ahead of it.
+    /// Adds `waiter` to the remote queue of a lock, unless it is there already, and reports its position.
+    ///
+    /// The request's keys are the permits of that lock. The queue is ordered by the time at which each waiter began to
+    /// wait, which the node computes from its own clock and `waited_us`.
     Enqueue { waiter: WaiterId, waited_us: u64, shared: bool },
-    /// Dequeue `waiter`, if there is one, and then notify the head of the queue if a key is free or held in shared mode.
+    /// Dequeues `waiter`, if there is one, and then notifies the head of the queue if a key is free or held in shared
+    /// mode.
     ///
     /// With `evict_unresponsive`, the waiter was notified earlier and may have failed to acquire. The node then acts
     /// only if that waiter is still the head and a key is free.
     NotifyNext { waiter: Option<WaiterId>, evict_unresponsive: bool },
-    /// Report the process' list of nodes to the record under each key, and read the record.
-    /// Boxed, since most requests are about locks, and must be small.
+    /// Writes this process's membership record under each key, and then reads all records there.
+    ///
+    /// The record is boxed to keep the other commands, which are far more frequent, small.
     SyncMembership(Box<MembershipRecord>),
-    /// Only read the record under each key. A process reports no list before a quorum votes for it.
+    /// Only reads the membership records under each key. A process writes no record until a quorum of its nodes votes.
     ReadRecords,
 }
 
-/// What the holder of a shared lock wants.
+/// The commands for a lock in shared mode. The node tracks the expiry of each shared holder separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SharedCommand {
-    /// Hold the key from now on, if it is free or others share it, and no call waits to have it alone.
-    Acquire {
-        ttl_ms: u64,
-    },
-    /// Go on holding it. The answer says whether the id held it before. Never lowers the remaining time.
-    Extend {
-        ttl_ms: u64,
-    },
+    /// Adds the lock id to the holders, if the key is free or held in shared mode, and has no intent lock.
+    Acquire { ttl_ms: u64 },
+    /// Raises the holder's remaining time to this ttl, and never lowers it. This also serves as the repair: a missing
+    /// holder is added again, but is reported as refused.
+    Extend { ttl_ms: u64 },
+    /// Removes the lock id from the holders. The key is deleted with its last holder.
     Release,
 }
 
 /// Evidence on a server that some process has asked it for locks since it last restarted or was promoted.
 ///
-/// A holder restores its keys on a server that has lost them, and then relies on the lock as if nothing had happened. That is only
-/// right if the server has not granted the keys to anybody in between, and the time since the restart cannot tell: other processes
-/// begin after a second, but there may be none. So each process leaves this mark before its first request for a lock on a connection,
-/// and a restore checks it atomically.
+/// A holder restores its keys on a server that has lost them, and then relies on the lock as if nothing had happened.
+/// That is only safe if the server has not granted the keys to anybody in between. The time since the restart cannot
+/// tell, because other processes begin to lock after a second, but there may be no other process. So each process
+/// leaves this mark before its first acquire on a connection, and a restore checks it atomically.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct GrantMark {
     /// `<keyPrefix>:quorlock:granting`
     pub key: Arc<str>,
-    /// See [`ServerIdentity::incarnation`]. A mark from a snapshot, or from the previous primary, has another value.
+    /// See [`ServerIdentity::incarnation`](crate::ServerIdentity::incarnation). A mark that comes from a snapshot, or
+    /// from the previous primary, has another value.
     pub incarnation: Arc<str>,
 }
 
-/// The key of the gate. As long as it is there, no call joins the holders of a shared lock.
+/// Appended to a lock's key to form the key of its intent lock. While an exclusive waiter holds the intent lock, the
+/// node admits no new shared holders, so that they cannot starve the waiter.
 pub const INTENT_KEY_SUFFIX: &str = ":quorlock:intent";
 
 impl Command {
-    /// Whether this asks for a lock that the id does not have yet.
+    /// Whether the command acquires a new lock, in either mode.
     pub fn is_acquire(&self) -> bool {
         matches!(self, Self::Acquire { .. } | Self::Shared(SharedCommand::Acquire { .. }))
     }
 
-    /// The same for a lock that several clients may hold together.
+    /// Translates a command to its counterpart for shared mode if `shared` is set.
     fn for_mode(self, shared: bool) -> Self {
         match self {
             Self::Acquire { ttl_ms } if shared => Self::Shared(SharedCommand::Acquire { ttl_ms }),
@@ -153,12 +170,13 @@ impl Command {
         }
     }
 
-    /// Whether this gives back a lock that the id may have.
+    /// Whether the command releases a lock, in either mode.
     pub fn is_release(&self) -> bool {
         matches!(self, Self::Release | Self::Shared(SharedCommand::Release))
     }
 }
 
+/// A command for one node, together with the lock that it applies to.
 #[derive(Clone, Debug, Hash)]
 pub struct Request {
     pub request_id: RequestId,
@@ -166,12 +184,13 @@ pub struct Request {
     pub keys: Keys,
     /// The lock that the command applies to. Commands that concern no lock of this engine ignore it.
     pub id: LockId,
-    /// The tokens that the client proposes with [`Command::RecordTokens`], and with [`Command::Acquire`] if the lock is fenced.
+    /// The fencing tokens to record, if the lock is fenced. An acquire and [`Command::RecordTokens`] propose them,
+    /// while [`Command::Repair`] and [`Command::RaiseFence`] pass on tokens that a quorum has already recorded.
     pub tokens: Option<TokenRange>,
     /// How a release or a shared acquire affects the waiters for its keys.
     pub queue_action: QueueAction,
-    /// With [`Command::Fill`] or [`Share::Stay`]: if the node has this mark, it restores no key, and answers [`KeyAnswer::Superseded`]
-    /// for those that the id lacks.
+    /// Makes [`Command::Repair`] or [`SharedCommand::Extend`] conditional. If the node has this mark, it restores no
+    /// key, and replies [`KeyReply::Superseded`] for each key that the lock no longer holds.
     pub unless_marked: Option<Arc<GrantMark>>,
 }
 
@@ -182,7 +201,7 @@ pub struct Request {
 /// server refuses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum QueueAction {
-    /// Nothing. A release has this action if the node has the remote queue of none of its keys.
+    /// Nothing. A release has this action if none of its keys has its remote queue on this node.
     None,
     /// With a release: notify the head of each key's remote queue, unless other shared holders remain.
     NotifyNext,
@@ -212,65 +231,58 @@ impl QueueAction {
     }
 }
 
-/// What the features beside Redlock send along with a request for a lock.
+/// What a lock's requests carry beyond plain Redlock: the lock mode, the fencing tokens and the queue data.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct RequestMeta {
-    /// Others may hold the keys too, if they say the same.
+    /// The lock is acquired in shared mode.
     pub(crate) shared: bool,
-    /// The present holder's token, and the tokens that are left for later holders.
+    /// The first token belongs to the present holder, and the rest are left for the holders after a handover.
     pub(crate) tokens: Option<TokenRange>,
-    /// The holder's entry in the remote queue, if that stays there until the release.
+    /// The holder's entry in the remote queue, if it stays enqueued until the release.
     pub(crate) waiter: Option<WaiterId>,
-    /// The nodes that call the next process when the lock ends.
+    /// The nodes that notify the next waiter when the lock is released.
     pub(crate) notify_nodes: NodeMask,
-    /// It is the turn of the call that wants the lock.
+    /// The acquiring call was notified as the head of the remote queue.
     pub(crate) was_notified: bool,
 }
 
 impl Request {
+    /// Builds the request for `node`, with the parts of `meta` that apply to this command on that node.
     pub(crate) fn new(
         request_id: RequestId,
         command: Command,
         keys: Keys,
         id: LockId,
-        extra: RequestMeta,
+        meta: RequestMeta,
         node: usize,
     ) -> Self {
-        let tokens = extra
-            .tokens
-            .filter(|_| !matches!(command, Command::Extend { .. } | Command::Shorten { .. } | Command::Release));
+        let ignores_tokens = matches!(command, Command::Extend { .. } | Command::Shorten { .. } | Command::Release);
+        let tokens = if ignores_tokens { None } else { meta.tokens };
 
-        let queue_action = if command == Command::Release && extra.notify_nodes.contains(node) {
-            extra.waiter.map_or(QueueAction::NotifyNext, QueueAction::DequeueAndNotifyNext)
-        } else if extra.was_notified && extra.shared && command.is_acquire() {
+        let queue_action = if command == Command::Release && meta.notify_nodes.contains(node) {
+            meta.waiter.map_or(QueueAction::NotifyNext, QueueAction::DequeueAndNotifyNext)
+        } else if meta.was_notified && meta.shared && command.is_acquire() {
             QueueAction::BypassIntent
         } else {
             QueueAction::None
         };
 
-        Self {
-            request_id,
-            command: command.for_mode(extra.shared),
-            keys,
-            id,
-            tokens,
-            queue_action,
-            unless_marked: None,
-        }
+        Self { request_id, command: command.for_mode(meta.shared), keys, id, tokens, queue_action, unless_marked: None }
     }
 }
 
-/// The state of one key, as a [`Command::Probe`] found it.
+/// The state of one key, as [`Command::GetHolder`] has read it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum KeyState {
     Free,
-    /// `value` is the whole text: for a lock, its id and the process that holds it.
+    /// `value` is the key's whole value. For a lock, that is the lock id followed by the name of the holder's process.
     Held {
         value: Box<str>,
         remaining: Duration,
     },
-    /// No lock client wrote this value.
+    /// The key holds a value that no lock client has written.
     NotALock(NotALockReason),
+    /// The key could not be read.
     Error(NodeError),
 }
 
@@ -295,97 +307,105 @@ impl fmt::Display for NotALockReason {
     }
 }
 
+/// A node's reply to one request.
+///
+/// Almost all replies are [`Self::Voted`]. The next four variants are votes with further details, and [`Self::votes`]
+/// reads all five alike. A request that fails as a whole also yields `Voted`, whatever its command: see
+/// [`Self::from_error`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {
-    /// The node's vote on each key. `granted` has the keys that it has acquired, extended or released, and `refused` those
-    /// that are taken or gone. A key in neither set has failed with `error`, or was released by a request that was sent twice.
-    Voted {
-        granted: KeyMask,
-        refused: KeyMask,
-        error: Option<NodeError>,
-    },
-    /// The same, but the node did not record the proposed tokens of some keys in `granted`.
+    /// The node's vote on each key. It has acquired, extended or released the keys in `granted`, and the keys in
+    /// `refused` are held by another lock or missing. A key in neither set has failed with `error`, or was released by
+    /// a request that was sent twice.
+    Voted { granted: KeyMask, refused: KeyMask, error: Option<NodeError> },
+    /// A vote in which the node has granted some keys without recording the proposed tokens for them.
     TokensRejected {
         granted: KeyMask,
         refused: KeyMask,
         error: Option<NodeError>,
-        /// The keys in `granted` whose tokens it did record.
+        /// The keys in `granted` whose tokens the node did record.
         recorded: KeyMask,
         rejection: TokenRejection,
     },
-    /// The same as [`Reply::Voted`] without a fault, but an operator has taken some keys in `refused` from their holder.
-    Revoked {
-        granted: KeyMask,
-        refused: KeyMask,
-    },
-    /// The same as [`Reply::Voted`] without a fault, but the node has not restored the keys in `refused`, since it has a [`GrantMark`].
-    Superseded {
-        granted: KeyMask,
-        refused: KeyMask,
-    },
-    /// The same, but the node has also called somebody in the queue for a key. With the position of each such key, and the seat.
+    /// A vote without an error, in which an operator has revoked some of the keys in `refused`.
+    Revoked { granted: KeyMask, refused: KeyMask },
+    /// A vote without an error, in which the node has not restored the keys in `refused` because it has a
+    /// [`GrantMark`].
+    Superseded { granted: KeyMask, refused: KeyMask },
+    /// A vote without an error, after which the node has notified the head of at least one remote queue.
     Notified {
         granted: KeyMask,
         refused: KeyMask,
+        /// The index of each such key, and the waiter that was notified for it.
         waiters: Vec<(usize, WaiterId)>,
     },
+    /// The reply to [`Command::GetHolder`], in the order of the request's keys.
     Holders(Vec<KeyState>),
+    /// The reply to [`Command::Enqueue`].
     Enqueued(QueueStatus),
+    /// The reply to [`Command::SyncMembership`] and [`Command::ReadRecords`].
     Membership(MembershipReply),
 }
 
-/// What a node tells a call in its queue.
+/// A waiter's position in a remote queue, and the state of the lock that it waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct QueueStatus {
-    /// How many stand before it. A holder that has waited in the queue stands there until it releases the lock.
+    /// The number of entries ahead of the waiter. This can include a holder that stays enqueued until it releases.
     pub ahead: u32,
-    /// Which of the keys is left for the call, if those before it take what is free. `None` if it has to wait.
+    /// The index of a key that remains free for the waiter after each waiter ahead has taken one, or that it may share
+    /// now. `None` if the waiter has to wait.
     pub free_permit: Option<usize>,
-    /// When the first of the keys expires.
+    /// The time until the first of the keys expires, or until the intent lock does if that blocks the waiter.
     pub remaining: Duration,
 }
 
-/// What a node answers to [`Command::Register`] and [`Command::ReadRecords`].
+/// A node's reply to [`Command::SyncMembership`] and [`Command::ReadRecords`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct MembershipReply {
-    /// The record of the lists of nodes under each key.
+    /// Each key of the request, with the membership records that are stored under it.
     pub records: Vec<(Arc<str>, Vec<MembershipRecord>)>,
-    /// For this long, the node must give this version no new locks, since processes with a later version would not respect them.
+    /// How long the version barrier lasts, or zero without one. Until it ends, this version must acquire no new locks
+    /// on the node, because processes with a newer protocol version would not respect them.
     pub version_barrier_for: Duration,
-    /// The node's clock in microseconds since 1970, if it tells it.
+    /// The node's clock in microseconds since 1970, if the node reveals it.
     pub clock: Option<u64>,
 }
 
-/// What a node tells when it has not recorded tokens.
+/// What a node reports when it rejects fencing tokens, so that the client can propose better ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TokenRejection {
-    /// The fence of the key. If there are several keys, the largest.
+    /// The fence of the key, or the largest fence if the tokens of several keys were rejected.
     pub fence: u64,
-    /// The node's clock in microseconds since 1970, if it matters.
+    /// The node's clock in microseconds since 1970, if the command has compared the tokens with it.
     pub clock: Option<u64>,
 }
 
-/// A node's answer for one key.
+/// A node's reply for a single key. Collecting these in the order of the request's keys yields a [`Reply`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum KeyReply {
+    /// The node has acquired, extended or released the key.
     Granted,
+    /// The key is held by another lock, or the request's lock did not hold it.
     Refused,
-    /// The key has the value that an operator gives it to take it from its holder.
+    /// Refused, because an operator has overwritten the key with the value that revokes a lock.
     Revoked,
-    /// The id lacks the key, and the node may have granted it to another client since its restart.
+    /// Refused, because the lock lacks the key, and the node may have granted it to another client since its restart.
     Superseded,
-    /// Yes, and this seat in the queue for the key was called.
+    /// Granted, and the node has notified this waiter in the key's remote queue.
     Notified(WaiterId),
+    /// Granted, but the node has not recorded the proposed tokens.
     TokensRejected(TokenRejection),
     Error(NodeError),
 }
 
 impl Reply {
-    pub fn from_error(fault: NodeError) -> Self {
-        Self::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(fault) }
+    /// The reply to a request that has failed as a whole. It neither grants nor refuses any key.
+    pub fn from_error(error: NodeError) -> Self {
+        Self::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(error) }
     }
 
-    /// The votes for the locks, whether tokens were recorded or not.
+    /// The granted keys, the refused keys and the error, or `None` if the reply is not a vote. A key counts as granted
+    /// even if its tokens were rejected.
     pub fn votes(&self) -> Option<(KeyMask, KeyMask, &Option<NodeError>)> {
         match self {
             Self::Voted { granted, refused, error } | Self::TokensRejected { granted, refused, error, .. } => {
@@ -398,7 +418,7 @@ impl Reply {
         }
     }
 
-    /// The keys that the node gave with the proposed tokens, or without any if none were proposed.
+    /// The granted keys whose tokens the node has recorded. If no tokens were proposed, these are all granted keys.
     pub fn recorded(&self) -> KeyMask {
         match self {
             Self::Voted { granted, .. }
@@ -451,8 +471,9 @@ impl FromIterator<KeyReply> for Reply {
             }
         }
 
+        // A reply has room for one kind of detail, so the first that applies wins.
         match rejection {
-            Some(told) => Self::TokensRejected { granted, refused, error, recorded, rejection: told },
+            Some(rejection) => Self::TokensRejected { granted, refused, error, recorded, rejection },
             None if is_revoked && error.is_none() => Self::Revoked { granted, refused },
             None if is_superseded && error.is_none() => Self::Superseded { granted, refused },
             None if !waiters.is_empty() && error.is_none() => Self::Notified { granted, refused, waiters },
@@ -461,13 +482,14 @@ impl FromIterator<KeyReply> for Reply {
     }
 }
 
+/// A reply together with the id of its request.
 #[derive(Clone, Debug, Hash)]
 pub struct ReplyEnvelope {
     pub request_id: RequestId,
     pub reply: Reply,
 }
 
-/// It is the turn of the call with this seat: the key is free, or others share it.
+/// A pub/sub message that tells a waiter to try now, because `key` is free or held in shared mode.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Notification {
     pub waiter: WaiterId,

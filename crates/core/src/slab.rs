@@ -1,21 +1,26 @@
-//! A slot for each call of the user and for each lock: what it has, and its timer.
+//! Storage for the engine's calls, locks and tasks, addressed by generational indexes as in the `slotmap` crate.
+//!
+//! Requests and client events refer to their subject by a [`SlotKey`], and may outlive that subject. Slots are reused,
+//! so each has a generation that increases when it is freed, and a stale key then finds nothing.
 
 use crate::api::Slot;
 use crate::id::ClientId;
 use crate::prelude::*;
 
-/// A slot and its generation. Each new tenant of a slot has a new generation, so late replies to an earlier one are recognized.
+/// A slot together with the generation of one of its occupants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct SlotKey {
     pub(crate) slot: Slot,
     pub(crate) generation: u32,
 }
 
-/// Hands out slots, and knows whose calls they are for. It is apart from what the slots have, since a call takes a slot for each
-/// of its rounds.
+/// Allocates slots, and remembers which client each call belongs to.
+///
+/// The allocator is separate from the [`Slab`] because a call, while it is borrowed from the slab, allocates a slot for
+/// the lock of each new round.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct SlotAllocator {
-    /// The generation of each slot, and its client. A lock has none.
+    /// The current generation of each slot, and the client if a call occupies it. Locks and tasks have no client.
     owners: Vec<(u32, Option<ClientId>)>,
     free: Vec<Slot>,
 }
@@ -26,29 +31,34 @@ impl SlotAllocator {
             self.owners.push((0, None));
             Slot::try_from(self.owners.len() - 1).expect("fewer than 2^32 calls at once fit in memory")
         });
+
         let (generation, owner) = &mut self.owners[slot as usize];
         *owner = client;
         SlotKey { slot, generation: *generation }
     }
 
+    /// Makes the slot available again, and thereby invalidates its key.
     pub(crate) fn free(&mut self, SlotKey { slot, generation }: SlotKey) {
+        debug_assert_eq!(self.owners[slot as usize].0, generation, "a slot must not be freed twice");
+
         self.owners[slot as usize] = (generation.wrapping_add(1), None);
         self.free.push(slot);
     }
 
-    /// The client whose call has the slot. `None` if the call has ended.
+    /// The client that the call belongs to. `None` if the call has ended, or if the slot holds no call.
     pub(crate) fn client(&self, SlotKey { slot, generation }: SlotKey) -> Option<ClientId> {
-        let (present, client) = self.owners.get(slot as usize)?;
-        client.filter(|_| *present == generation)
+        let (current, client) = self.owners.get(slot as usize)?;
+        if *current == generation { *client } else { None }
     }
 
+    /// The number of slots in use.
     #[cfg(any(test, feature = "simulator"))]
     pub(crate) fn len(&self) -> usize {
         self.owners.len() - self.free.len()
     }
 }
 
-/// What the slots have.
+/// The contents of the slots. Each value is stored with its generation, and only a key of that generation reaches it.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Slab<T> {
     cells: Vec<Option<(u32, T)>>,
@@ -61,29 +71,34 @@ impl<T> Default for Slab<T> {
 }
 
 impl<T> Slab<T> {
-    /// Puts something into the slot, in place of what it had.
+    /// Stores a value in the slot, replacing the occupant's previous state if there is one.
     pub(crate) fn insert(&mut self, SlotKey { slot, generation }: SlotKey, entry: T) {
         let index = slot as usize;
         if index >= self.cells.len() {
             self.cells.resize_with(index + 1, || None);
         }
+
+        debug_assert!(
+            self.cells[index].as_ref().is_none_or(|(current, _)| *current == generation),
+            "a stale key must not overwrite the slot's occupant"
+        );
         self.cells[index] = Some((generation, entry));
     }
 
-    /// The slot with its present generation.
+    /// The key of the slot's current occupant. For an empty slot, the key has generation 0 and finds nothing.
     pub(crate) fn key(&self, slot: Slot) -> SlotKey {
         let cell = self.cells.get(slot as usize).and_then(Option::as_ref);
         SlotKey { slot, generation: cell.map_or(0, |(generation, _)| *generation) }
     }
 
     pub(crate) fn get(&self, SlotKey { slot, generation }: SlotKey) -> Option<&T> {
-        let (present, entry) = self.cells.get(slot as usize)?.as_ref()?;
-        (*present == generation).then_some(entry)
+        let (current, entry) = self.cells.get(slot as usize)?.as_ref()?;
+        (*current == generation).then_some(entry)
     }
 
     pub(crate) fn get_mut(&mut self, SlotKey { slot, generation }: SlotKey) -> Option<&mut T> {
-        let (present, entry) = self.cells.get_mut(slot as usize)?.as_mut()?;
-        (*present == generation).then_some(entry)
+        let (current, entry) = self.cells.get_mut(slot as usize)?.as_mut()?;
+        (*current == generation).then_some(entry)
     }
 
     pub(crate) fn remove(&mut self, slot_key: SlotKey) -> Option<T> {
@@ -92,8 +107,8 @@ impl<T> Slab<T> {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (SlotKey, &T)> {
-        let filled = (0..).zip(&self.cells).filter_map(|(slot, cell)| Some((slot, cell.as_ref()?)));
-        filled.map(|(slot, (generation, entry))| (SlotKey { slot, generation: *generation }, entry))
+        let occupied = (0..).zip(&self.cells).filter_map(|(slot, cell)| Some((slot, cell.as_ref()?)));
+        occupied.map(|(slot, (generation, entry))| (SlotKey { slot, generation: *generation }, entry))
     }
 }
 
@@ -102,17 +117,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slot_that_is_used_again_has_a_new_generation() {
-        let (mut slots, mut slab) = (SlotAllocator::default(), Slab::default());
+    fn a_reused_slot_has_a_new_generation() {
+        let mut slots = SlotAllocator::default();
+        let mut slab = Slab::default();
+
         let first = slots.allocate(Some(7));
         slab.insert(first, 'a');
         assert_eq!((slots.client(first), slab.remove(first), slab.remove(first)), (Some(7), Some('a'), None));
         slots.free(first);
-        let again = slots.allocate(None);
-        slab.insert(again, 'b');
-        assert_eq!((again.slot, again.generation), (first.slot, first.generation + 1));
-        assert_eq!((slots.client(first), slab.get(first), slab.get(again)), (None, None, Some(&'b')));
-        assert_eq!(slab.iter().collect::<Vec<_>>(), [(again, &'b')]);
-        assert_eq!((slots.len(), slab.key(again.slot)), (1, again));
+
+        let second = slots.allocate(None);
+        slab.insert(second, 'b');
+        assert_eq!((second.slot, second.generation), (first.slot, first.generation + 1));
+        assert_eq!((slots.client(first), slab.get(first), slab.get(second)), (None, None, Some(&'b')));
+        assert_eq!(slab.iter().collect::<Vec<_>>(), [(second, &'b')]);
+        assert_eq!((slots.len(), slab.key(second.slot)), (1, second));
     }
 }

@@ -38,8 +38,8 @@ impl Instant {
 impl Add<Duration> for Instant {
     type Output = Instant;
 
-    fn add(self, span: Duration) -> Instant {
-        Instant(self.0.saturating_add(nanos(span)))
+    fn add(self, duration: Duration) -> Instant {
+        Instant(self.0.saturating_add(saturating_nanos(duration)))
     }
 }
 
@@ -53,6 +53,6 @@ pub(crate) fn is_due(deadline: Option<Instant>, now: Instant) -> bool {
     deadline.is_some_and(|deadline| deadline <= now)
 }
 
-fn nanos(span: Duration) -> u64 {
-    u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
+fn saturating_nanos(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

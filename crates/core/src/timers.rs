@@ -1,4 +1,8 @@
-//! See the items below.
+//! The engine's timers, of which each slot has at most one.
+//!
+//! A timer is postponed far more often than it fires: the timeout of a round becomes the time of the first renewal, and
+//! the release cancels that. So timers are rescheduled lazily. Postponing or cancelling a timer only records the new
+//! deadline, and leaves the earlier entry in the queue. When that entry comes due, it is requeued or dropped.
 
 use alloc::collections::BTreeSet;
 
@@ -6,17 +10,12 @@ use crate::api::Slot;
 use crate::prelude::*;
 use crate::time::{Instant, is_due};
 
-// Timers: at most one for each slot.
-//
-// A timer moves to a later moment far more often than it fires: the timeout of a round becomes the next renewal, and
-// the release ends both. So `set` only notes the later moment, and the queue keeps the earlier one. When that has come,
-// the timer goes back into the queue.
-
+/// Invariant: if `deadline` is set, then so is `queued`, and `queued` is not later.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 struct Timer {
-    /// `None` if the slot needs no timer.
-    wanted: Option<Instant>,
-    /// Never later than `wanted`. `None` if the slot is not in the queue.
+    /// When the timer should fire. `None` if it is not set.
+    deadline: Option<Instant>,
+    /// The instant of the slot's entry in the queue, if it has one.
     queued: Option<Instant>,
 }
 
@@ -34,11 +33,12 @@ impl Timers {
         if index >= self.slots.len() {
             self.slots.resize(index + 1, Timer::default());
         }
+
         let timer = &mut self.slots[index];
-        timer.wanted = at;
+        timer.deadline = at;
 
         let is_earlier = at.is_some_and(|at| timer.queued.is_none_or(|queued| at < queued));
-        // The search through all histories wants no timer that fires in vain.
+        // The model checker reschedules eagerly, so that it need not explore ticks in which no timer fires.
         if is_earlier || cfg!(feature = "every-history") {
             if let Some(queued) = timer.queued {
                 self.queue.remove(&(queued, slot));
@@ -48,6 +48,11 @@ impl Timers {
                 self.queue.insert((at, slot));
             }
         }
+
+        debug_assert!(
+            at.is_none_or(|at| timer.queued.is_some_and(|queued| queued <= at)),
+            "a timer must be queued no later than its deadline"
+        );
     }
 
     /// Removes the slot's timer.
@@ -55,27 +60,30 @@ impl Timers {
         self.set(slot, None);
     }
 
-    /// No slot's timer is due before this moment.
+    /// No timer is due before this instant. It may belong to a timer that has since been postponed or cancelled.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.queue.first().map(|(at, _)| *at)
     }
 
-    /// Takes one slot whose timer is due.
+    /// Clears one timer that is due, and returns its slot.
     pub(crate) fn pop_due(&mut self, now: Instant) -> Option<Slot> {
         loop {
             let (at, slot) = *self.queue.first()?;
             if at > now {
                 return None;
             }
+
             self.queue.pop_first();
             let timer = &mut self.slots[slot as usize];
-            timer.queued = timer.wanted;
-            if is_due(timer.wanted, now) {
+            debug_assert_eq!(timer.queued, Some(at), "a slot has exactly the queue entry that its timer names");
+
+            timer.queued = timer.deadline;
+            if is_due(timer.deadline, now) {
                 *timer = Timer::default();
                 return Some(slot);
             }
-            if let Some(wanted) = timer.wanted {
-                self.queue.insert((wanted, slot));
+            if let Some(deadline) = timer.deadline {
+                self.queue.insert((deadline, slot));
             }
         }
     }
@@ -105,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timer_that_was_moved_fires_at_the_later_moment() {
+    fn a_postponed_timer_fires_at_its_new_deadline() {
         let mut timers = Timers::default();
         timers.set(0, Some(at(10)));
         timers.set(0, Some(at(50)));

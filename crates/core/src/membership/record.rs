@@ -1,16 +1,19 @@
 //! What a process writes to the nodes about its membership, and reads from them about other processes.
+//!
+//! The wire format is described in `codec/membership.rs` of the `quorlock-redis` crate.
 
 use crate::nodes::mask::MAX_NODES;
 use crate::prelude::*;
 
-/// The list of nodes that a process uses.
+/// The nodes and the quorum with which a process locks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Membership {
     pub node_count: u8,
     pub quorum: u8,
+    /// The process's `maxTtl`, which bounds how long its locks can outlive it.
     pub max_ttl_ms: u32,
-    /// The servers whose votes count for the process: the first eight digits of each `run_id`, in ascending order. The
-    /// rest is 0.
+    /// The servers whose votes count for the process, each identified by the first eight hex digits of its `run_id`.
+    /// They are in ascending order, and padded with zeros.
     pub servers: [u32; MAX_NODES],
 }
 
@@ -20,29 +23,34 @@ impl Membership {
         (self.node_count, self.quorum)
     }
 
+    /// The servers without the padding.
     pub fn servers(&self) -> &[u32] {
         let end = self.servers.iter().position(|server| *server == 0);
         &self.servers[..end.unwrap_or(MAX_NODES)]
     }
 
-    /// The same list with these servers.
+    /// Returns this membership with its servers replaced.
     pub fn with_servers(mut self, servers: impl Iterator<Item = u32>) -> Self {
         let mut sorted: Vec<u32> = servers.take(MAX_NODES).collect();
         sorted.sort_unstable();
+
         self.servers = [0; MAX_NODES];
         self.servers[..sorted.len()].copy_from_slice(&sorted);
         self
     }
 }
 
-/// What a node's record says of a list. Times are in whole seconds of the node's uptime.
+/// A node's record that a membership is in use. All processes with the same membership refresh the same record.
+///
+/// Times are in whole seconds of the uptime of the server that stores the record, so they depend on no wall clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MembershipRecord {
     pub membership: Membership,
-    /// The first eight digits of the node's `run_id`. After a restart, the entry does not count any more.
+    /// The first eight hex digits of the `run_id` of the server that stores the record. A record that has survived a
+    /// restart is ignored, because its times refer to the earlier run.
     pub run_id_prefix: u32,
-    /// Since when processes with this list have been able to lock.
+    /// Since when processes with this membership have been able to lock.
     pub first_seen_s: u32,
-    /// When a process last reported the list.
+    /// When a process last reported this membership.
     pub last_seen_s: u32,
 }
