@@ -1,56 +1,66 @@
-//! The time between a grant and the moment when JavaScript accepts it.
+//! The time between a quorum's grant and the moment at which JavaScript accepts it. A busy event loop can make this gap
+//! longer than the lock's validity.
 
-use super::fixture::{Fixture, call, ms};
+use super::fixture::{Fixture, ms, params};
 use crate::{AcquireParams, ClientEventKind, Command, Event, Request};
 
 #[test]
-fn a_grant_that_was_not_taken_yet_can_be_cancelled() {
-    let mut script = Fixture::new(3);
-    let slot = script.acquire(call("k", ms(1000)));
-    script.settle();
-    script.step(Event::Cancel { slot });
-    assert_eq!(script.drain(), [(slot, ClientEventKind::Cancelled)]);
-    script.settle();
-    assert_eq!((script.holders("k"), script.core.held(0)), (0, 0));
+fn a_grant_that_is_not_accepted_yet_can_be_cancelled() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.acquire(params("k", ms(1000)));
+    fixture.settle();
+
+    fixture.step(Event::Cancel { slot });
+    assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Cancelled)]);
+
+    fixture.settle();
+    assert_eq!((fixture.count_nodes_with("k"), fixture.engine.held(0)), (0, 0));
 }
 
 #[test]
-fn a_grant_that_expired_before_it_was_taken_is_a_failed_round() {
-    let mut script = Fixture::new(3);
-    let slot = script.acquire(call("k", ms(100)));
-    script.settle();
-    script.advance(ms(150));
-    assert_eq!(script.drain(), [], "JavaScript does not hear of the expired grant");
-    assert_eq!(script.run(slot, ms(5000)), ClientEventKind::Granted);
-    assert_eq!(script.core.counters(0).lost, 0);
+fn a_grant_that_expires_before_it_is_accepted_counts_as_a_failed_round() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.acquire(params("k", ms(100)));
+    fixture.settle();
+
+    fixture.advance(ms(150));
+    assert_eq!(fixture.drain_events(), [], "JavaScript gets no event for the expired grant");
+    assert_eq!(fixture.run_until_event(slot, ms(5000)), ClientEventKind::Granted);
+    assert_eq!(fixture.engine.counters(0).lost, 0);
 }
 
 #[test]
 fn late_replies_to_renewals_do_not_count_as_grants() {
-    let mut script = Fixture::new(3);
-    let slot = script.acquire(AcquireParams { renew: true, ..call("k", ms(1000)) });
-    script.settle();
-    // The JavaScript thread is busy. The nodes receive the renewal, and their answers take long.
-    script.advance(ms(200));
-    script.step(Event::Heartbeat { client: 0 });
-    script.advance(ms(130));
-    let renewals: Vec<_> = (0..3).map(|node| script.take(node)).collect();
-    script.advance(ms(700));
-    assert_eq!(script.drain(), [], "the grant expired before it was taken");
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.acquire(AcquireParams { renew: true, ..params("k", ms(1000)) });
+    fixture.settle();
+
+    // The JavaScript thread is too busy to accept the grant. The engine sends a renewal, whose replies are delayed.
+    fixture.advance(ms(200));
+    fixture.step(Event::Heartbeat { client: 0 });
+    fixture.advance(ms(130));
+    let renewals: Vec<_> = (0..3).map(|node| fixture.take_requests(node)).collect();
+    fixture.advance(ms(700));
+    assert_eq!(fixture.drain_events(), [], "the grant expired before it was accepted");
+
     for (node, requests) in renewals.iter().enumerate() {
         assert!(matches!(requests[..], [Request { command: Command::Extend { .. }, .. }]), "{requests:?}");
-        script.execute(node, &requests[0]);
+        fixture.execute(node, &requests[0]);
     }
-    assert_eq!(script.drain(), []);
-    let ClientEventKind::Granted = script.run(slot, ms(5000)) else { panic!("the key is free") };
+    assert_eq!(fixture.drain_events(), []);
+
+    let ClientEventKind::Granted = fixture.run_until_event(slot, ms(5000)) else {
+        panic!("the call must acquire the free key")
+    };
 }
 
 #[test]
-fn a_grant_that_expires_at_a_blocked_thread_does_not_keep_the_others_waiting() {
-    let mut script = Fixture::new(3);
-    let other = script.core.add_client(script.now, "").unwrap();
-    let blocked = script.core.reserve(other);
-    script.step(Event::Acquire { slot: blocked, params: call("k", ms(100)) });
-    let slot = script.acquire(call("k", ms(1000)));
-    assert_eq!(script.run(slot, ms(500)), ClientEventKind::Granted);
+fn a_grant_that_expires_on_a_blocked_thread_does_not_hold_up_other_clients() {
+    let mut fixture = Fixture::new(3);
+    let other = fixture.engine.add_client(fixture.now, "").unwrap();
+    let blocked = fixture.engine.reserve(other);
+    fixture.step(Event::Acquire { slot: blocked, params: params("k", ms(100)) });
+
+    let slot = fixture.acquire(params("k", ms(1000)));
+    assert_eq!(fixture.run_until_event(slot, ms(500)), ClientEventKind::Granted);
 }

@@ -1,105 +1,107 @@
-//! How a lease is handed over.
+//! Handover: a holder passes its lease directly to the next local waiter, without releasing it on the nodes.
 
-use super::fixture::{Fixture, call, ms};
-use crate::{AcquireParams, ClientEventKind, Command, Event, Keys, LockId, LockMode, ReleaseResult, RetryPolicy, Slot};
-
-pub(super) const OTHER: LockId = LockId::NIL;
-
-pub(super) fn patient(key: &str) -> AcquireParams {
-    let retry = RetryPolicy::new(ms(60_000), ms(30_000), ms(30_000));
-    AcquireParams { retry, ..call(key, ms(5000)) }
-}
+use super::fixture::{Fixture, long_wait, ms, multi_key};
+use crate::{AcquireParams, ClientEventKind, Command, Event, LockMode, ReleaseResult, Slot};
 
 impl Fixture {
-    fn asked(&self) -> Vec<bool> {
-        (0..self.nodes.len()).map(|node| self.core.has_requests(node)).collect()
+    /// For each node, whether the engine has a request to send to it.
+    fn pending_requests(&self) -> Vec<bool> {
+        (0..self.nodes.len()).map(|node| self.engine.has_requests(node)).collect()
     }
 }
 
 #[test]
 fn a_lease_is_handed_over_without_a_request() {
-    let mut script = Fixture::new(3);
-    let first = script.grant(patient("k"));
-    script.settle();
-    let second = script.acquire(patient("k"));
-    script.step(Event::Release { slot: first });
-    assert_eq!(script.asked(), [false; 3]);
-    let kinds: Vec<ClientEventKind> = script.drain().into_iter().map(|(_, kind)| kind).collect();
+    let mut fixture = Fixture::new(3);
+    let first = fixture.hold_lock(long_wait("k"));
+    fixture.settle();
+    let second = fixture.acquire(long_wait("k"));
+
+    fixture.step(Event::Release { slot: first });
+    assert_eq!(fixture.pending_requests(), [false; 3]);
+
+    let kinds: Vec<ClientEventKind> = fixture.drain_events().into_iter().map(|(_, kind)| kind).collect();
     assert!(kinds.contains(&ClientEventKind::Granted) && kinds.len() == 2, "{kinds:?}");
-    assert!(script.remaining(second) > ms(4000));
-    assert_eq!(script.remaining(first), ms(0));
+    assert!(fixture.remaining(second) > ms(4000));
+    assert_eq!(fixture.remaining(first), ms(0));
 }
 
-/// So a crowd that shares a key need not ask for each call. Other processes may try after the turn of this one.
+/// This saves a round for each of many shared calls. Once the time slice has ended, the lease is released instead, so
+/// that other processes get a chance.
 #[test]
-fn a_shared_lease_is_handed_over_in_its_turn_if_a_call_waits_for_room_to_ask() {
-    let mut script = Fixture::new(3);
+fn a_shared_lease_is_handed_over_within_the_time_slice_to_a_call_that_waits_for_the_window() {
+    let mut fixture = Fixture::new(3);
     let slots: Vec<Slot> =
-        (0..3000).map(|_| script.acquire(AcquireParams { mode: LockMode::Shared, ..patient("k") })).collect();
-    script.settle();
-    assert_eq!(script.drain().len(), 1024);
-    script.step(Event::Release { slot: slots[0] });
+        (0..3000).map(|_| fixture.acquire(AcquireParams { mode: LockMode::Shared, ..long_wait("k") })).collect();
+    fixture.settle();
+    assert_eq!(fixture.drain_events().len(), 1024);
+
+    fixture.step(Event::Release { slot: slots[0] });
     let released = ClientEventKind::Released(ReleaseResult::Valid);
-    assert_eq!(script.drain(), [(slots[2999], ClientEventKind::Granted), (slots[0], released)]);
+    assert_eq!(fixture.drain_events(), [(slots[2999], ClientEventKind::Granted), (slots[0], released)]);
+
     let is_release = |command: &Command| command.is_release();
-    assert!(!script.commands(0).iter().any(is_release));
-    script.now = script.now + ms(60);
-    script.step(Event::Release { slot: slots[1] });
-    assert_eq!(script.drain(), []);
-    assert!(script.commands(0).iter().any(is_release));
+    assert!(!fixture.take_commands(0).iter().any(is_release));
+
+    fixture.now = fixture.now + ms(60);
+    fixture.step(Event::Release { slot: slots[1] });
+    assert_eq!(fixture.drain_events(), []);
+    assert!(fixture.take_commands(0).iter().any(is_release));
 }
 
-/// Otherwise others would wait for the ttl of the first call if the process dies.
+/// Otherwise, if the process died, other processes would have to wait for the first call's longer TTL.
 #[test]
-fn a_call_with_a_shorter_ttl_gets_a_key_that_lasts_no_longer() {
+fn a_call_with_a_shorter_ttl_does_not_inherit_a_longer_lived_key() {
     for extends in [false, true] {
-        let mut script = Fixture::new(3);
-        let first = script.grant(AcquireParams { ttl: if extends { ms(1000) } else { ms(10_000) }, ..patient("k") });
-        script.settle();
+        let mut fixture = Fixture::new(3);
+        let first =
+            fixture.hold_lock(AcquireParams { ttl: if extends { ms(1000) } else { ms(10_000) }, ..long_wait("k") });
+        fixture.settle();
         if extends {
-            // One node has confirmed that, and no quorum.
-            script.step(Event::Extend { slot: first, ttl: ms(10_000) });
-            script.deliver(0);
+            // Only one node acknowledges the extension, which is less than a quorum.
+            fixture.step(Event::Extend { slot: first, ttl: ms(10_000) });
+            fixture.deliver(0);
         }
-        let second = script.acquire(AcquireParams { ttl: ms(1000), ..patient("k") });
-        script.step(Event::Release { slot: first });
-        assert_eq!(script.run(second, ms(10)), ClientEventKind::Granted);
-        script.settle();
-        for node in &script.nodes {
-            assert!(node.remaining(script.now, "k") <= Some(ms(1050)), "{:?}", node.remaining(script.now, "k"));
+
+        let second = fixture.acquire(AcquireParams { ttl: ms(1000), ..long_wait("k") });
+        fixture.step(Event::Release { slot: first });
+        assert_eq!(fixture.run_until_event(second, ms(10)), ClientEventKind::Granted);
+
+        fixture.settle();
+        for node in &fixture.nodes {
+            assert!(node.remaining(fixture.now, "k") <= Some(ms(1050)), "{:?}", node.remaining(fixture.now, "k"));
         }
     }
 }
 
 #[test]
-fn a_lease_with_too_little_time_left_is_extended_before_its_hand_over() {
-    let mut script = Fixture::new(3);
-    let first = script.grant(patient("k"));
-    script.settle();
-    let second = script.acquire(patient("k"));
-    script.now = script.now + ms(3000);
-    script.step(Event::Release { slot: first });
-    assert_eq!(script.asked(), [true; 3], "two seconds are left, and the next call wants five");
-    assert_eq!(script.run(second, ms(10)), ClientEventKind::Granted);
-    assert!(script.remaining(second) > ms(4500));
-}
+fn a_lease_with_too_little_validity_left_is_extended_before_its_handover() {
+    let mut fixture = Fixture::new(3);
+    let first = fixture.hold_lock(long_wait("k"));
+    fixture.settle();
+    let second = fixture.acquire(long_wait("k"));
 
-pub(super) fn several(keys: &[&str]) -> AcquireParams {
-    AcquireParams { keys: Keys::many(keys.iter().map(|key| Box::from(*key)).collect()), ..patient("k") }
+    fixture.now = fixture.now + ms(3000);
+    fixture.step(Event::Release { slot: first });
+    assert_eq!(fixture.pending_requests(), [true; 3], "two seconds are left, but the next call needs five");
+    assert_eq!(fixture.run_until_event(second, ms(10)), ClientEventKind::Granted);
+    assert!(fixture.remaining(second) > ms(4500));
 }
 
 #[test]
 fn a_lease_is_handed_over_only_to_a_call_for_the_same_keys() {
     for (next, is_handed_over) in [(&["k", "l"][..], true), (&["k"], false), (&["k", "l", "m"], false)] {
-        let mut script = Fixture::new(3);
-        let first = script.grant(several(&["l", "k"]));
-        script.settle();
-        let slot = script.acquire(several(next));
-        script.drain();
-        script.step(Event::Release { slot: first });
-        let granted = script.drain().contains(&(slot, ClientEventKind::Granted));
-        assert_eq!((granted, script.core.has_requests(0)), (is_handed_over, !is_handed_over), "{next:?}");
-        script.settle();
-        assert!(is_handed_over || script.run(slot, ms(10)) == ClientEventKind::Granted);
+        let mut fixture = Fixture::new(3);
+        let first = fixture.hold_lock(multi_key(&["l", "k"]));
+        fixture.settle();
+        let slot = fixture.acquire(multi_key(next));
+        fixture.drain_events();
+
+        fixture.step(Event::Release { slot: first });
+        let granted = fixture.drain_events().contains(&(slot, ClientEventKind::Granted));
+        assert_eq!((granted, fixture.engine.has_requests(0)), (is_handed_over, !is_handed_over), "{next:?}");
+
+        fixture.settle();
+        assert!(is_handed_over || fixture.run_until_event(slot, ms(10)) == ClientEventKind::Granted);
     }
 }

@@ -1,30 +1,30 @@
-//! A process without locks leaves the nodes alone.
+//! How often a process syncs its membership record. A process without locks causes almost no traffic.
 
 use std::time::Duration;
 
-use super::fixture::{Fixture, call, config, ms};
+use super::fixture::{Fixture, config, ms, params};
 use crate::{Command, Config, Event, NodeStatus, ServerIdentity};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 impl Fixture {
-    fn connected_with_records() -> Self {
-        let mut script = Self::unconnected(Config { tracks_membership: true, ..config(3) });
+    fn with_membership() -> Self {
+        let mut fixture = Self::unconnected(Config { tracks_membership: true, ..config(3) });
         for node in 0..3 {
-            let run = Some(format!("{:08x}", node + 1).into());
-            let identity = ServerIdentity { run_id: run, uptime: Some(100 * SECOND), ..ServerIdentity::default() };
-            script.step(Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
+            let run_id = Some(format!("{:08x}", node + 1).into());
+            let identity = ServerIdentity { run_id, uptime: Some(100 * SECOND), ..ServerIdentity::default() };
+            fixture.step(Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
         }
-        script.settle();
-        script
+        fixture.settle();
+        fixture
     }
 
-    /// Lets so many seconds pass. Returns how many requests the first node got.
-    fn requests_in(&mut self, seconds: u32) -> usize {
+    /// Runs for this many seconds, and returns how many requests node 0 received.
+    fn count_requests_for(&mut self, seconds: u32) -> usize {
         let mut count = 0;
         for _ in 0..seconds {
             self.advance(SECOND);
-            for request in self.take(0) {
+            for request in self.take_requests(0) {
                 count += 1;
                 self.execute(0, &request);
             }
@@ -34,42 +34,46 @@ impl Fixture {
     }
 
     fn lock_once(&mut self) {
-        let slot = self.grant(call("k", ms(5000)));
+        let slot = self.hold_lock(params("k", ms(5000)));
         self.step(Event::Release { slot });
         self.settle();
-        self.drain();
+        self.drain_events();
     }
 }
 
 #[test]
-fn a_process_without_locks_reports_its_nodes_every_ten_minutes() {
-    let mut script = Fixture::connected_with_records();
-    script.lock_once();
-    script.requests_in(60);
-    assert_eq!(script.requests_in(3000), 5);
+fn an_idle_process_syncs_its_membership_every_ten_minutes() {
+    let mut fixture = Fixture::with_membership();
+    fixture.lock_once();
+    fixture.count_requests_for(60);
+    assert_eq!(fixture.count_requests_for(3000), 5);
 }
 
 #[test]
-fn a_process_that_locks_now_and_then_reports_its_nodes_every_20_seconds() {
-    let mut script = Fixture::connected_with_records();
-    let reports: usize = (0..40)
+fn a_process_that_uses_locks_syncs_its_membership_every_20_seconds() {
+    let mut fixture = Fixture::with_membership();
+
+    let syncs: usize = (0..40)
         .map(|_| {
-            script.lock_once();
-            script.requests_in(15)
+            fixture.lock_once();
+            fixture.count_requests_for(15)
         })
         .sum();
-    assert!((18..=40).contains(&reports), "{reports} reports in 600 s");
-    let slot = script.grant(call("k", ms(50_000_000)));
-    assert!(script.requests_in(600) >= 29, "while a lock is held");
-    script.step(Event::Release { slot });
+    assert!((18..=40).contains(&syncs), "{syncs} syncs in 600 s");
+
+    let slot = fixture.hold_lock(params("k", ms(50_000_000)));
+    assert!(fixture.count_requests_for(600) >= 29, "a held lock also counts as use");
+
+    fixture.step(Event::Release { slot });
 }
 
 #[test]
-fn the_first_lock_after_a_long_time_waits_for_the_records() {
-    let mut script = Fixture::connected_with_records();
-    script.lock_once();
-    script.requests_in(120);
-    script.acquire(call("k", ms(5000)));
-    let commands = script.commands(0);
+fn the_first_acquire_after_a_long_idle_period_waits_for_a_membership_sync() {
+    let mut fixture = Fixture::with_membership();
+    fixture.lock_once();
+    fixture.count_requests_for(120);
+
+    fixture.acquire(params("k", ms(5000)));
+    let commands = fixture.take_commands(0);
     assert!(matches!(commands[..], [Command::SyncMembership(_)]), "{commands:?}");
 }

@@ -1,26 +1,27 @@
-//! A lock that is kept: it ends when its ttl has passed since the grant, not with the user's function.
+//! Kept locks (`holdForTtl`), which stay taken until their TTL has passed since the grant, even if the user's function
+//! finishes earlier.
 
-use super::fixture::{Fixture, call, config, ms};
-use super::handover::patient;
+use super::fixture::{Fixture, config, long_wait, ms, params};
 use crate::{AcquireParams, ClientEventKind, Config, Event, LockId, ReleaseResult, RetryPolicy, Slot};
 
 const KEPT: ClientEventKind = ClientEventKind::Released(ReleaseResult::Kept);
 
-fn once(ttl: u64) -> AcquireParams {
-    AcquireParams { keep_until_ttl: true, ..call("k", ms(ttl)) }
+fn kept(ttl_ms: u64) -> AcquireParams {
+    AcquireParams { keep_until_ttl: true, ..params("k", ms(ttl_ms)) }
 }
 
 impl Fixture {
-    fn keep(&mut self, slot: Slot) {
+    /// Reports that the holder's function has finished, and delivers the resulting requests.
+    fn finish(&mut self, slot: Slot) {
         self.step(Event::Finish { slot });
         self.settle();
     }
 
-    /// Lets time pass. Each timer fires when it is due.
-    fn pass(&mut self, span: u64) {
-        let end = self.now + ms(span);
+    /// Lets `span_ms` milliseconds pass, firing each timer when it is due. Client events stay unread.
+    fn run_timers_for(&mut self, span_ms: u64) {
+        let end = self.now + ms(span_ms);
         while self.now < end {
-            self.now = self.core.next_timer().unwrap_or(end).min(end).max(self.now);
+            self.now = self.engine.next_timer().unwrap_or(end).min(end).max(self.now);
             self.step(Event::Tick);
             self.settle();
         }
@@ -28,182 +29,208 @@ impl Fixture {
 }
 
 #[test]
-fn a_kept_lock_is_not_held_but_nobody_gets_it_before_its_ttl_has_passed() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(once(1000));
-    script.pass(100);
-    script.keep(slot);
-    assert_eq!(script.drain(), [(slot, KEPT)]);
-    assert_eq!((script.remaining(slot), script.core.held(0)), (ms(0), 0));
-    script.pass(890);
-    assert_eq!(script.holders("k"), 3);
-    let other = script.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..call("k", ms(1000)) });
-    assert!(matches!(script.run(other, ms(500)), ClientEventKind::Failed(_)));
-    script.failure(other);
-    script.pass(20);
-    assert_eq!(script.holders("k"), 0);
-    assert_eq!(script.core.resource_counts(), (0, 0));
+fn a_kept_lock_has_no_holder_but_stays_taken_until_its_ttl_has_passed() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(kept(1000));
+    fixture.run_timers_for(100);
+
+    fixture.finish(slot);
+    assert_eq!(fixture.drain_events(), [(slot, KEPT)]);
+    assert_eq!((fixture.remaining(slot), fixture.engine.held(0)), (ms(0), 0));
+
+    fixture.run_timers_for(890);
+    assert_eq!(fixture.count_nodes_with("k"), 3);
+
+    let other = fixture.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..params("k", ms(1000)) });
+    assert!(matches!(fixture.run_until_event(other, ms(500)), ClientEventKind::Failed(_)));
+
+    fixture.take_failure(other);
+    fixture.run_timers_for(20);
+    assert_eq!(fixture.count_nodes_with("k"), 0);
+    assert_eq!(fixture.engine.resource_counts(), (0, 0));
 }
 
 #[test]
-fn the_ttl_of_a_kept_lock_begins_when_its_holder_hears_of_the_grant() {
-    // The nodes answer after 200 ms, or the event loop of the holder is busy for that long.
-    for (answered, heard) in [(200, 0), (0, 200)] {
-        let mut script = Fixture::new(3);
-        let slot = script.acquire(once(1000));
-        let requests: Vec<_> =
-            (0..3).flat_map(|node| script.take(node).into_iter().map(move |one| (node, one))).collect();
-        let answers: Vec<_> =
-            requests.iter().map(|(node, request)| (*node, script.nodes[*node].run(script.now, request))).collect();
-        script.pass(answered);
-        answers.into_iter().for_each(|(node, answer)| script.step(Event::Reply { node, envelope: answer }));
-        script.pass(heard);
-        assert_eq!(script.drain(), [(slot, ClientEventKind::Granted)]);
-        script.keep(slot);
-        script.drain();
-        script.pass(995);
-        assert_eq!(script.holders("k"), 3, "{answered} {heard}");
-        script.pass(10);
-        assert_eq!(script.holders("k"), 0);
+fn the_ttl_of_a_kept_lock_begins_when_its_holder_accepts_the_grant() {
+    // Either the replies take 200 ms, or the holder's event loop is busy for that long.
+    for (reply_delay, accept_delay) in [(200, 0), (0, 200)] {
+        let mut fixture = Fixture::new(3);
+        let slot = fixture.acquire(kept(1000));
+
+        let requests: Vec<_> = (0..3)
+            .flat_map(|node| fixture.take_requests(node).into_iter().map(move |request| (node, request)))
+            .collect();
+        let replies: Vec<_> = requests
+            .iter()
+            .map(|(node, request)| (*node, fixture.nodes[*node].execute(fixture.now, request)))
+            .collect();
+
+        fixture.run_timers_for(reply_delay);
+        replies.into_iter().for_each(|(node, envelope)| fixture.step(Event::Reply { node, envelope }));
+        fixture.run_timers_for(accept_delay);
+        assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Granted)]);
+
+        fixture.finish(slot);
+        fixture.drain_events();
+        fixture.run_timers_for(995);
+        assert_eq!(fixture.count_nodes_with("k"), 3, "{reply_delay} {accept_delay}");
+
+        fixture.run_timers_for(10);
+        assert_eq!(fixture.count_nodes_with("k"), 0);
     }
 }
 
 #[test]
-fn a_kept_lock_lasts_for_its_whole_ttl_however_late_its_holder_hears_of_the_grant() {
+fn a_kept_lock_lasts_its_whole_ttl_however_late_its_holder_accepts_the_grant() {
     const TTL: u64 = 4000;
-    for heard in (0..TTL).step_by(10) {
-        let mut script = Fixture::with(Config { node_timeout: ms(2000), ..config(3) });
-        let slot = script.acquire(AcquireParams { keep_until_ttl: true, ..call("k", ms(TTL)) });
-        script.settle();
-        script.pass(heard);
-        if script.drain() == [(slot, ClientEventKind::Granted)] {
-            script.keep(slot);
-            script.pass(TTL - 5);
-            assert_eq!(script.holders("k"), 3, "after {heard} ms");
+    for accept_delay in (0..TTL).step_by(10) {
+        let mut fixture = Fixture::with_config(Config { node_timeout: ms(2000), ..config(3) });
+        let slot = fixture.acquire(AcquireParams { keep_until_ttl: true, ..params("k", ms(TTL)) });
+        fixture.settle();
+        fixture.run_timers_for(accept_delay);
+
+        if fixture.drain_events() == [(slot, ClientEventKind::Granted)] {
+            fixture.finish(slot);
+            fixture.run_timers_for(TTL - 5);
+            assert_eq!(fixture.count_nodes_with("k"), 3, "after {accept_delay} ms");
         }
     }
 }
 
 #[test]
-fn a_lock_whose_ttl_has_passed_is_released_at_once() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(AcquireParams { renew: true, ..once(1000) });
-    script.pass(1500);
-    script.keep(slot);
-    assert_eq!(script.drain(), [(slot, ClientEventKind::Released(ReleaseResult::Valid))]);
-    assert_eq!(script.holders("k"), 0);
+fn a_lock_that_finishes_after_its_ttl_is_released_at_once() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(AcquireParams { renew: true, ..kept(1000) });
+    fixture.run_timers_for(1500);
+
+    fixture.finish(slot);
+    assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Released(ReleaseResult::Valid))]);
+    assert_eq!(fixture.count_nodes_with("k"), 0);
 }
 
 #[test]
-fn a_renewed_lock_is_released_at_its_first_end() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(AcquireParams { renew: true, ..once(1000) });
-    script.pass(900);
-    script.keep(slot);
-    script.drain();
-    script.pass(110);
-    assert_eq!(script.holders("k"), 0, "the renewals have moved the end of the keys");
+fn a_renewed_lock_is_kept_only_until_its_original_ttl_ends() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(AcquireParams { renew: true, ..kept(1000) });
+    fixture.run_timers_for(900);
+
+    fixture.finish(slot);
+    fixture.drain_events();
+    fixture.run_timers_for(110);
+    assert_eq!(fixture.count_nodes_with("k"), 0, "the keys must go although renewals have extended them");
 }
 
 #[test]
-fn the_key_of_a_kept_lock_is_deleted_and_the_next_call_of_the_process_acquires_it() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(once(100_000));
-    script.keep(slot);
-    script.drain();
-    script.nodes.iter_mut().for_each(|node| node.delete("k"));
-    script.grant(AcquireParams { retry: RetryPolicy::NO_WAIT, ..call("k", ms(1000)) });
+fn a_local_call_can_acquire_a_kept_lock_whose_key_was_deleted() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(kept(100_000));
+    fixture.finish(slot);
+    fixture.drain_events();
+
+    fixture.nodes.iter_mut().for_each(|node| node.delete("k"));
+    fixture.hold_lock(AcquireParams { retry: RetryPolicy::NO_WAIT, ..params("k", ms(1000)) });
 }
 
 #[test]
-fn the_key_of_a_kept_lock_is_deleted_and_its_next_holder_keeps_it() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(once(100_000));
-    script.keep(slot);
+fn a_kept_lock_does_not_take_its_key_back_from_a_later_holder() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(kept(100_000));
+    fixture.finish(slot);
+
     let next = LockId::from_bits(9, 9);
-    let until = script.now + ms(100_000);
-    script.nodes.iter_mut().for_each(|node| node.set("k", next, until));
+    let expiry = fixture.now + ms(100_000);
+    fixture.nodes.iter_mut().for_each(|node| node.set("k", next, expiry));
+
     for node in 0..3 {
-        script.down(node);
-        script.up(node);
-        script.pass(1000);
+        fixture.report_down(node);
+        fixture.report_up(node);
+        fixture.run_timers_for(1000);
     }
-    assert!(script.nodes.iter().all(|node| node.holder(script.now, "k") == Some(next)));
+
+    assert!(fixture.nodes.iter().all(|node| node.holder(fixture.now, "k") == Some(next)));
 }
 
 #[test]
-fn the_next_call_gets_a_kept_lock_for_a_whole_ttl() {
-    let mut script = Fixture::new(3);
-    let first = script.grant(once(1000));
-    let next = script.acquire(AcquireParams { keep_until_ttl: true, ..patient("k") });
-    script.keep(first);
-    assert_eq!(script.drain(), [(first, KEPT)]);
-    script.pass(990);
-    assert_eq!(script.drain(), []);
-    // Here no node reports that the key is free, and nodes keep it a little longer.
-    assert_eq!(script.run(next, ms(350)), ClientEventKind::Granted);
-    let since = script.now;
-    script.keep(next);
-    script.drain();
-    script.pass(4980);
-    assert_eq!(script.holders("k"), 3, "{:?} after {since:?}", script.now);
-    script.pass(40);
-    assert_eq!(script.holders("k"), 0);
+fn the_next_holder_of_a_kept_lock_also_keeps_it_for_a_whole_ttl() {
+    let mut fixture = Fixture::new(3);
+    let first = fixture.hold_lock(kept(1000));
+    let next = fixture.acquire(AcquireParams { keep_until_ttl: true, ..long_wait("k") });
+
+    fixture.finish(first);
+    assert_eq!(fixture.drain_events(), [(first, KEPT)]);
+
+    fixture.run_timers_for(990);
+    assert_eq!(fixture.drain_events(), []);
+
+    // No node sends notifications in this test, and the keys outlive the lock slightly, so allow some time.
+    assert_eq!(fixture.run_until_event(next, ms(350)), ClientEventKind::Granted);
+
+    let granted_at = fixture.now;
+    fixture.finish(next);
+    fixture.drain_events();
+    fixture.run_timers_for(4980);
+    assert_eq!(fixture.count_nodes_with("k"), 3, "{:?} after {granted_at:?}", fixture.now);
+
+    fixture.run_timers_for(40);
+    assert_eq!(fixture.count_nodes_with("k"), 0);
 }
 
 #[test]
-fn a_client_that_closes_leaves_its_kept_lock_to_its_ttl_even_if_the_job_still_runs() {
+fn closing_a_client_leaves_its_kept_lock_taken_even_if_the_job_is_still_running() {
     for is_done in [true, false] {
-        let mut script = Fixture::new(3);
-        let slot = script.grant(once(1000));
+        let mut fixture = Fixture::new(3);
+        let slot = fixture.hold_lock(kept(1000));
         if is_done {
-            script.keep(slot);
-            script.drain();
+            fixture.finish(slot);
+            fixture.drain_events();
         }
-        let now = script.now;
-        script.core.release_all(now, &mut script.entropy, 0);
-        script.settle();
-        assert_eq!(script.holders("k"), 3);
-        script.pass(1100);
-        assert_eq!((script.holders("k"), script.core.resource_counts()), (0, (0, 0)));
+
+        let now = fixture.now;
+        fixture.engine.release_all(now, &mut fixture.platform, 0);
+        fixture.settle();
+        assert_eq!(fixture.count_nodes_with("k"), 3);
+
+        fixture.run_timers_for(1100);
+        assert_eq!((fixture.count_nodes_with("k"), fixture.engine.resource_counts()), (0, (0, 0)));
     }
 }
 
 #[test]
-fn a_renewed_lock_is_shortened_before_its_call_ends_and_after_the_pending_renewal() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(AcquireParams { renew: true, ..once(5000) });
-    let first_end = script.now + ms(5000);
-    script.pass(1400);
-    script.advance(ms(300));
-    let renewal = script.take(0);
-    script.settle();
+fn a_renewed_key_is_shortened_after_the_renewal_in_flight_and_before_the_call_ends() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(AcquireParams { renew: true, ..kept(5000) });
+    let original_end = fixture.now + ms(5000);
+    fixture.run_timers_for(1400);
+    fixture.advance(ms(300));
+    let renewal = fixture.take_requests(0);
+    fixture.settle();
 
-    script.keep(slot);
-    assert_eq!(script.drain(), [], "node 0 has not shortened its key");
-    script.execute(0, &renewal[0]);
-    script.settle();
-    assert_eq!(script.drain(), [(slot, KEPT)]);
+    fixture.finish(slot);
+    assert_eq!(fixture.drain_events(), [], "node 0 has not shortened its key yet");
 
-    // The process may exit now, so the keys have to expire by themselves.
-    for node in &script.nodes {
+    fixture.execute(0, &renewal[0]);
+    fixture.settle();
+    assert_eq!(fixture.drain_events(), [(slot, KEPT)]);
+
+    // The process may exit now, so the keys must expire on time without a release.
+    for node in &fixture.nodes {
         let expiry = node.expiry("k").unwrap();
         assert!(
-            first_end < expiry && expiry < first_end + ms(100),
+            original_end < expiry && expiry < original_end + ms(100),
             "{:?}",
-            expiry.saturating_duration_since(first_end)
+            expiry.saturating_duration_since(original_end)
         );
     }
 }
 
 #[test]
-fn a_silent_node_delays_the_end_of_a_kept_lock_by_two_timeouts_at_most() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(AcquireParams { renew: true, ..once(5000) });
-    script.pass(2000);
+fn an_unresponsive_node_delays_the_call_of_a_kept_lock_by_at_most_two_timeouts() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(AcquireParams { renew: true, ..kept(5000) });
+    fixture.run_timers_for(2000);
 
-    script.step(Event::Finish { slot });
-    script.take(0);
-    script.pass(500);
-    assert_eq!(script.drain(), [(slot, KEPT)]);
+    fixture.step(Event::Finish { slot });
+    fixture.take_requests(0);
+    fixture.run_timers_for(500);
+    assert_eq!(fixture.drain_events(), [(slot, KEPT)]);
 }

@@ -1,203 +1,235 @@
-//! The order of waiting calls. Which ones may ask is compared with the plain rule, for calls of all kinds. And a crowd of any kind costs
-//! as much for each call as a few calls do.
+//! The local queue on its own, without an engine.
+//!
+//! One test compares the queue with a naive reference model of which waiters may start a round, over random mixes of
+//! lock modes. The other checks that the work per call does not grow with the length of the queue.
 
 use std::collections::BTreeSet;
 
-use super::fixture::{Seeded, call, ms};
+use super::fixture::{SeededPlatform, ms, params};
 use crate::queue::local::{LocalQueues, QueueHandle, WAITERS_VISITED};
 use crate::slab::SlotKey;
 use crate::{AcquireParams, LockMode, Platform};
 
 #[derive(Debug)]
-struct Caller {
+struct Call {
     key: SlotKey,
-    call: AcquireParams,
-    spot: QueueHandle,
+    params: AcquireParams,
+    handle: QueueHandle,
 }
 
-/// Calls of one line, and what the rule is about.
+/// The queue of one key, beside a naive model of its waiters and holders.
 #[derive(Default)]
-struct Crowd {
-    lines: LocalQueues,
-    slots: u32,
-    waiting: Vec<Caller>,
-    holding: Vec<Caller>,
-    /// The calls that were told that they may ask, and do not hold the key yet.
-    told: BTreeSet<SlotKey>,
+struct Model {
+    queues: LocalQueues,
+    slot_count: u32,
+    waiting: Vec<Call>,
+    holding: Vec<Call>,
+    /// The waiters that the queue has woken, and that do not hold the key yet.
+    woken: BTreeSet<SlotKey>,
 }
 
-impl Crowd {
-    fn join(&mut self, call: AcquireParams) {
-        self.slots += 1;
-        let (key, spot) = (SlotKey { slot: self.slots, generation: 0 }, self.lines.add_ref(&call));
-        if self.lines.push_back(key, &spot) {
-            self.told.insert(key);
+impl Model {
+    fn enqueue(&mut self, params: AcquireParams) {
+        self.slot_count += 1;
+        let key = SlotKey { slot: self.slot_count, generation: 0 };
+        let handle = self.queues.add_ref(&params);
+        if self.queues.push_back(key, &handle) {
+            self.woken.insert(key);
         }
-        self.waiting.push(Caller { key, call, spot });
+        self.waiting.push(Call { key, params, handle });
     }
 
-    fn leave(&mut self, index: usize) {
-        let caller = self.waiting.remove(index);
+    fn dequeue(&mut self, index: usize) {
+        let entry = self.waiting.remove(index);
         let mut next = Vec::new();
-        self.lines.remove(caller.key, &caller.spot, None, &mut next);
-        self.told.extend(next);
+        self.queues.remove(entry.key, &entry.handle, None, &mut next);
+        self.woken.extend(next);
     }
 
-    /// The nodes grant a call a place that is free.
-    fn hold(&mut self, index: usize, place: usize) {
-        let mut caller = self.waiting.remove(index);
-        caller.spot.permit = place;
+    /// Makes the waiter at `index` the holder of a free permit, as if the nodes had granted it.
+    fn acquire(&mut self, index: usize, permit: usize) {
+        let mut entry = self.waiting.remove(index);
+        entry.handle.permit = permit;
         let mut next = Vec::new();
-        self.lines.on_acquired(caller.key, &caller.spot, &mut next, |_| {});
-        self.told.extend(next);
-        self.holding.push(caller);
+        self.queues.on_acquired(entry.key, &entry.handle, &mut next, |_| {});
+        self.woken.extend(next);
+        self.holding.push(entry);
     }
 
-    fn end(&mut self, index: usize) {
-        let caller = self.holding.remove(index);
+    fn release(&mut self, index: usize) {
+        let entry = self.holding.remove(index);
         let mut next = Vec::new();
-        self.lines.on_released(caller.key, &caller.spot, None, &mut next);
-        self.told.extend(next);
+        self.queues.on_released(entry.key, &entry.handle, None, &mut next);
+        self.woken.extend(next);
     }
 
-    fn is_free(&self, place: usize, call: &AcquireParams) -> bool {
-        let excludes =
-            |holder: &Caller| holder.spot.permit == place && !(holder.call.mode.is_shared() && call.mode.is_shared());
+    /// Whether no holder excludes this call from the permit.
+    fn is_free(&self, permit: usize, params: &AcquireParams) -> bool {
+        let excludes = |holder: &Call| {
+            holder.handle.permit == permit && !(holder.params.mode.is_shared() && params.mode.is_shared())
+        };
         !self.holding.iter().any(excludes)
     }
 
-    /// The waiting calls that may ask: the first ones that share the key, if nobody holds it alone. Behind them one for each place that
-    /// is free, and that the call knows of.
-    fn may_ask(&self, places: usize) -> Vec<SlotKey> {
-        let shared = call("k", ms(1));
+    /// The reference rule for which waiters may start a round. The shared waiters at the head may, unless the key has
+    /// an exclusive holder. Any other waiter that is not shared may if its limit covers more free permits than there
+    /// are eligible waiters ahead of it.
+    fn eligible_waiters(&self, permits: usize) -> Vec<SlotKey> {
+        let shared = params("k", ms(1));
         let shared = AcquireParams { mode: LockMode::Shared, ..shared };
-        let mut joins = self.is_free(0, &shared);
-        let mut asking = Vec::new();
-        for Caller { key, call, .. } in &self.waiting {
-            joins &= call.mode.is_shared();
-            let room = (0..call.mode.permit_count().min(places))
-                .filter(|place| self.is_free(*place, &AcquireParams { mode: LockMode::Exclusive, ..call.clone() }));
-            if joins || !call.mode.is_shared() && asking.len() < room.count() {
-                asking.push(*key);
+        let mut may_share = self.is_free(0, &shared);
+
+        let mut eligible = Vec::new();
+        for Call { key, params, .. } in &self.waiting {
+            may_share &= params.mode.is_shared();
+            let free_permits = (0..params.mode.permit_count().min(permits))
+                .filter(|permit| self.is_free(*permit, &AcquireParams { mode: LockMode::Exclusive, ..params.clone() }));
+            if may_share || !params.mode.is_shared() && eligible.len() < free_permits.count() {
+                eligible.push(*key);
             }
         }
-        asking
+        eligible
     }
 }
 
 #[test]
-fn the_calls_that_may_ask_are_those_of_the_rule_and_have_been_told() {
+fn the_queue_admits_exactly_the_waiters_of_the_reference_model_and_wakes_them() {
     for seed in 0..300 {
-        let (mut random, mut crowd, mut places) = (Seeded::new(seed), Crowd::default(), 1);
-        let mut below = |limit: usize| (random.random_u64() % limit.max(1) as u64) as usize;
+        let mut random = SeededPlatform::new(seed);
+        let mut model = Model::default();
+        let mut permits = 1;
+        let mut draw_below = |limit: usize| (random.random_u64() % limit.max(1) as u64) as usize;
+
         for _ in 0..200 {
-            match below(5) {
+            match draw_below(5) {
                 0 | 1 => {
-                    let mode =
-                        if below(2) == 0 { LockMode::Shared } else { LockMode::with_limit([1, 1, 2, 5][below(4)]) };
-                    places = places.max(mode.permit_count());
-                    crowd.join(AcquireParams { mode, ..call("k", ms(1)) });
+                    let mode = if draw_below(2) == 0 {
+                        LockMode::Shared
+                    } else {
+                        LockMode::with_limit([1, 1, 2, 5][draw_below(4)])
+                    };
+                    permits = permits.max(mode.permit_count());
+                    model.enqueue(AcquireParams { mode, ..params("k", ms(1)) });
                 }
-                2 if !crowd.waiting.is_empty() => crowd.leave(below(crowd.waiting.len())),
-                3 if !crowd.holding.is_empty() => crowd.end(below(crowd.holding.len())),
+                2 if !model.waiting.is_empty() => model.dequeue(draw_below(model.waiting.len())),
+                3 if !model.holding.is_empty() => model.release(draw_below(model.holding.len())),
                 _ => {
-                    let asking = crowd.may_ask(places);
-                    let Some(key) = asking.get(below(asking.len())) else { continue };
-                    let index = crowd.waiting.iter().position(|caller| caller.key == *key).unwrap();
-                    let call = crowd.waiting[index].call.clone();
-                    let free = (0..call.mode.permit_count()).find(|place| crowd.is_free(*place, &call));
-                    crowd.hold(index, free.unwrap());
+                    let eligible = model.eligible_waiters(permits);
+                    let Some(key) = eligible.get(draw_below(eligible.len())) else { continue };
+                    let index = model.waiting.iter().position(|entry| entry.key == *key).unwrap();
+                    let params = model.waiting[index].params.clone();
+                    let free = (0..params.mode.permit_count()).find(|permit| model.is_free(*permit, &params));
+                    model.acquire(index, free.unwrap());
                 }
             }
-            if crowd.waiting.is_empty() && crowd.holding.is_empty() {
-                places = 1;
+
+            if model.waiting.is_empty() && model.holding.is_empty() {
+                permits = 1;
             }
-            let asking = crowd.may_ask(places);
-            for Caller { key, spot, .. } in &crowd.waiting {
-                assert_eq!(crowd.lines.is_eligible(*key, spot), asking.contains(key), "seed {seed}: {key:?}");
+
+            let eligible = model.eligible_waiters(permits);
+            for Call { key, handle, .. } in &model.waiting {
+                assert_eq!(model.queues.is_eligible(*key, handle), eligible.contains(key), "seed {seed}: {key:?}");
             }
-            assert!(asking.iter().all(|key| crowd.told.contains(key)), "seed {seed}: a call waits for ever");
-            crowd.told.retain(|key| asking.contains(key));
+            assert!(
+                eligible.iter().all(|key| model.woken.contains(key)),
+                "seed {seed}: an eligible waiter was not woken"
+            );
+            model.woken.retain(|key| eligible.contains(key));
         }
     }
 }
 
-type Kind = fn(usize) -> AcquireParams;
+/// Makes the parameters of the call with this index.
+type MakeParams = fn(usize) -> AcquireParams;
 
-/// Many calls come and wait for the key. Then each holds it as soon as it may, or all give up. Returns how many calls were looked at, or
-/// told that they may ask.
-fn crowd(count: usize, kind: Kind, gives_up: bool) -> usize {
-    let (mut random, mut lines, mut steps) = (Seeded::new(1), LocalQueues::default(), 0);
+/// Enqueues `count` waiters behind a holder. Then either each acquires as soon as it may, or all give up. Returns the
+/// work done: how often a waiter was visited or woken.
+fn measure_work(count: usize, make_params: MakeParams, gives_up: bool) -> usize {
+    let mut random = SeededPlatform::new(1);
+    let mut queues = LocalQueues::default();
+    let mut steps = 0;
     WAITERS_VISITED.set(0);
+
     let first = SlotKey { slot: count as u32, generation: 0 };
-    let holder = lines.add_ref(&call("k", ms(1)));
-    let mut told = Vec::new();
-    lines.on_acquired(first, &holder, &mut told, |_| {});
+    let holder = queues.add_ref(&params("k", ms(1)));
+    let mut woken = Vec::new();
+    queues.on_acquired(first, &holder, &mut woken, |_| {});
+
     let mut waiting: Vec<Option<QueueHandle>> = Vec::new();
     for slot in 0..count {
-        let (key, call) = (SlotKey { slot: slot as u32, generation: 0 }, kind(slot));
-        let spot = lines.add_ref(&call);
-        if lines.push_back(key, &spot) {
-            told.push(key);
+        let key = SlotKey { slot: slot as u32, generation: 0 };
+        let params = make_params(slot);
+        let handle = queues.add_ref(&params);
+        if queues.push_back(key, &handle) {
+            woken.push(key);
         }
-        waiting.push(Some(spot));
+        waiting.push(Some(handle));
     }
+
     let mut leaving: Vec<SlotKey> = (0..count as u32).map(|slot| SlotKey { slot, generation: 0 }).collect();
     if gives_up {
         while !leaving.is_empty() {
             let key = leaving.swap_remove(random.random_u64() as usize % leaving.len());
-            let spot = waiting[key.slot as usize].take().unwrap();
-            lines.remove(key, &spot, None, &mut told);
+            let handle = waiting[key.slot as usize].take().unwrap();
+            queues.remove(key, &handle, None, &mut woken);
         }
     }
-    let (mut holding, mut sharers, mut free) = (vec![(first, holder)], 0, (1..100).collect::<BTreeSet<usize>>());
-    while !holding.is_empty() || !told.is_empty() {
-        if let Some(key) = told.pop() {
+
+    let mut holding = vec![(first, holder)];
+    let mut shared_holders = 0;
+    let mut free: BTreeSet<usize> = (1..100).collect();
+    while !holding.is_empty() || !woken.is_empty() {
+        if let Some(key) = woken.pop() {
             steps += 1;
-            let Some(mut spot) = waiting[key.slot as usize].take_if(|spot| lines.is_eligible(key, spot)) else {
+            let Some(mut handle) = waiting[key.slot as usize].take_if(|handle| queues.is_eligible(key, handle)) else {
                 continue;
             };
-            let limit = kind(key.slot as usize).mode.permit_count();
-            let place = if spot.mode.is_shared() { 0 } else { *free.range(..limit).next().unwrap() };
-            spot.permit = place;
-            lines.on_acquired(key, &spot, &mut told, |_| {});
-            free.remove(&place);
-            sharers += usize::from(spot.mode.is_shared());
-            holding.push((key, spot));
+            let limit = make_params(key.slot as usize).mode.permit_count();
+            let permit = if handle.mode.is_shared() { 0 } else { *free.range(..limit).next().unwrap() };
+            handle.permit = permit;
+            queues.on_acquired(key, &handle, &mut woken, |_| {});
+            free.remove(&permit);
+            shared_holders += usize::from(handle.mode.is_shared());
+            holding.push((key, handle));
         } else {
-            let (key, spot) = holding.swap_remove(random.random_u64() as usize % holding.len());
-            lines.on_released(key, &spot, None, &mut told);
-            sharers -= usize::from(spot.mode.is_shared());
-            if sharers == 0 || !spot.mode.is_shared() {
-                free.insert(spot.permit);
+            let (key, handle) = holding.swap_remove(random.random_u64() as usize % holding.len());
+            queues.on_released(key, &handle, None, &mut woken);
+            shared_holders -= usize::from(handle.mode.is_shared());
+            if shared_holders == 0 || !handle.mode.is_shared() {
+                free.insert(handle.permit);
             }
         }
     }
-    assert_eq!((lines.len(), waiting.iter().flatten().count()), (0, 0));
+
+    assert_eq!((queues.len(), waiting.iter().flatten().count()), (0, 0));
     steps + WAITERS_VISITED.get()
 }
 
 #[test]
-fn a_crowd_costs_as_much_for_each_call_as_a_few_calls_do() {
+fn the_work_per_call_does_not_grow_with_the_length_of_the_queue() {
     const FEW: usize = 1000;
     const TIMES: usize = 16;
-    let kinds: [(&str, Kind); 5] = [
-        ("alone", |_| call("k", ms(1))),
-        ("shared", |_| AcquireParams { mode: LockMode::Shared, ..call("k", ms(1)) }),
-        ("mixed", |number| AcquireParams {
-            mode: if number % 2 == 0 { LockMode::Shared } else { LockMode::Exclusive },
-            ..call("k", ms(1))
+    let workloads: [(&str, MakeParams); 5] = [
+        ("exclusive", |_| params("k", ms(1))),
+        ("shared", |_| AcquireParams { mode: LockMode::Shared, ..params("k", ms(1)) }),
+        ("mixed", |index| AcquireParams {
+            mode: if index % 2 == 0 { LockMode::Shared } else { LockMode::Exclusive },
+            ..params("k", ms(1))
         }),
-        ("limited", |_| AcquireParams { mode: LockMode::Semaphore(100), ..call("k", ms(1)) }),
-        ("different limits", |number| AcquireParams {
-            mode: if number % 100 == 0 { LockMode::Semaphore(100) } else { LockMode::Exclusive },
-            ..call("k", ms(1))
+        ("semaphore", |_| AcquireParams { mode: LockMode::Semaphore(100), ..params("k", ms(1)) }),
+        ("different limits", |index| AcquireParams {
+            mode: if index % 100 == 0 { LockMode::Semaphore(100) } else { LockMode::Exclusive },
+            ..params("k", ms(1))
         }),
     ];
-    for (name, kind) in kinds {
+
+    for (name, make_params) in workloads {
         for gives_up in [false, true] {
-            let (few, many) = (crowd(FEW, kind, gives_up), crowd(FEW * TIMES, kind, gives_up));
-            // If each call looked at all others, it would be TIMES² as much.
+            let few = measure_work(FEW, make_params, gives_up);
+            let many = measure_work(FEW * TIMES, make_params, gives_up);
+
+            // If each call visited all the others, the work would grow by a factor of TIMES².
             assert!(many <= few * TIMES * 4, "{name}, gives up: {gives_up}: {few} and {many} steps");
         }
     }

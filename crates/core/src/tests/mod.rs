@@ -1,4 +1,7 @@
-//! Tests of the engine, with scripted nodes and a clock that the test moves.
+//! Unit tests of the engine as a whole, with one file per feature.
+//!
+//! The engine does no I/O, so each test decides when a request reaches a node, when its reply returns and when time
+//! passes. Start with [`fixture`], which provides these controls.
 
 mod accept;
 mod acquire;

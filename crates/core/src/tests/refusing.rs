@@ -1,99 +1,111 @@
-//! A node that answers, and refuses all locks.
+//! Nodes that are reachable but reject all writes, for example because they are out of memory or read-only.
 
-use super::fixture::{Fixture, call, config, ms};
+use super::fixture::{Fixture, config, ms, params};
 use crate::{
     ClientEventKind, Event, MembershipReply, NodeChange, NodeError, NodeErrorKind, NodeState, Reply, ReplyEnvelope,
     RequestId, RequestKind,
 };
 
 impl Fixture {
-    fn change(&mut self) -> Option<(usize, NodeState)> {
-        self.core.next_change(0).map(|NodeChange { node, state, .. }| (node, state))
+    fn next_change(&mut self) -> Option<(usize, NodeState)> {
+        self.engine.next_change(0).map(|NodeChange { node, state, .. }| (node, state))
     }
 
-    /// A script whose client has heard that all nodes are up.
-    fn heard() -> Self {
-        let mut script = Self::with(config(3));
-        while script.change().is_some() {}
-        script
+    /// A fixture whose client has already read the changes that report all nodes as up.
+    fn without_pending_changes() -> Self {
+        let mut fixture = Self::with_config(config(3));
+        while fixture.next_change().is_some() {}
+        fixture
     }
 
-    /// One lock, which node 2 refuses with this fault. It answers after the grant.
-    fn refused_by_one(&mut self, code: NodeErrorKind) {
-        let slot = self.acquire(call("k", ms(5000)));
+    /// Acquires a lock on nodes 0 and 1, lets node 2 reply with this error after the grant, and starts the release.
+    fn lock_with_error_on_last_node(&mut self, kind: NodeErrorKind) {
+        let slot = self.acquire(params("k", ms(5000)));
         self.deliver(0);
         self.deliver(1);
-        assert_eq!(self.drain(), [(slot, ClientEventKind::Granted)]);
-        self.fail(2, code);
+        assert_eq!(self.drain_events(), [(slot, ClientEventKind::Granted)]);
+        self.fail_requests(2, kind);
         self.step(Event::Release { slot });
     }
 }
 
 #[test]
-fn a_node_refuses_from_its_first_refusal_to_its_next_vote() {
-    let mut script = Fixture::heard();
-    script.refused_by_one(NodeErrorKind::Oom);
-    assert_eq!(script.change(), Some((2, NodeState::Refusing)));
-    script.settle();
-    script.drain();
-    assert_eq!(script.change(), None, "the release is no vote");
-    let (state, fault) = script.core.node_state(script.now, 2);
-    assert_eq!((state, fault.map(|fault| fault.kind)), (NodeState::Refusing, Some(NodeErrorKind::Oom)));
-    let slot = script.acquire(call("l", ms(5000)));
-    script.settle();
-    assert_eq!(script.drain(), [(slot, ClientEventKind::Granted)]);
-    assert_eq!(script.change(), Some((2, NodeState::Up)));
+fn a_node_is_refusing_from_its_first_rejected_write_until_its_next_vote() {
+    let mut fixture = Fixture::without_pending_changes();
+
+    fixture.lock_with_error_on_last_node(NodeErrorKind::Oom);
+    assert_eq!(fixture.next_change(), Some((2, NodeState::Refusing)));
+
+    fixture.settle();
+    fixture.drain_events();
+    assert_eq!(fixture.next_change(), None, "a successful release does not count as a vote");
+
+    let (state, error) = fixture.engine.node_state(fixture.now, 2);
+    assert_eq!((state, error.map(|error| error.kind)), (NodeState::Refusing, Some(NodeErrorKind::Oom)));
+
+    let slot = fixture.acquire(params("l", ms(5000)));
+    fixture.settle();
+    assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Granted)]);
+    assert_eq!(fixture.next_change(), Some((2, NodeState::Up)));
 }
 
 #[test]
-fn a_vote_counts_that_comes_after_the_release() {
-    let mut script = Fixture::heard();
-    script.refused_by_one(NodeErrorKind::Oom);
-    assert_eq!(script.change(), Some((2, NodeState::Refusing)));
-    script.settle();
-    script.drain();
-    let slot = script.acquire(call("l", ms(5000)));
-    script.deliver(0);
-    script.deliver(1);
-    assert_eq!(script.drain(), [(slot, ClientEventKind::Granted)]);
-    script.step(Event::Release { slot });
-    script.deliver(2);
-    assert_eq!(script.change(), Some((2, NodeState::Up)));
+fn a_vote_that_arrives_after_the_release_also_ends_the_refusing_state() {
+    let mut fixture = Fixture::without_pending_changes();
+    fixture.lock_with_error_on_last_node(NodeErrorKind::Oom);
+    assert_eq!(fixture.next_change(), Some((2, NodeState::Refusing)));
+
+    fixture.settle();
+    fixture.drain_events();
+
+    let slot = fixture.acquire(params("l", ms(5000)));
+    fixture.deliver(0);
+    fixture.deliver(1);
+    assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Granted)]);
+
+    fixture.step(Event::Release { slot });
+    fixture.deliver(2);
+    assert_eq!(fixture.next_change(), Some((2, NodeState::Up)));
 }
 
 #[test]
-fn only_a_refusal_of_all_locks_changes_the_state() {
-    for code in [NodeErrorKind::KeyDenied, NodeErrorKind::Timeout, NodeErrorKind::Connect] {
-        let mut script = Fixture::heard();
-        script.refused_by_one(code);
-        assert_eq!(script.change(), None, "{code:?}");
+fn only_an_error_that_rejects_all_writes_changes_the_node_state() {
+    for kind in [NodeErrorKind::KeyDenied, NodeErrorKind::Timeout, NodeErrorKind::Connect] {
+        let mut fixture = Fixture::without_pending_changes();
+        fixture.lock_with_error_on_last_node(kind);
+        assert_eq!(fixture.next_change(), None, "{kind:?}");
     }
 }
 
-/// So a process without calls hears of it, too.
+/// This lets a process that makes no calls notice the change as well.
 #[test]
-fn the_answer_to_the_list_of_nodes_counts_as_a_vote() {
-    let mut script = Fixture::heard();
-    let mut answer = |reply: Reply| {
+fn the_reply_to_a_membership_sync_updates_the_node_state_like_a_vote() {
+    let mut fixture = Fixture::without_pending_changes();
+    let mut reply_to_sync = |reply: Reply| {
         let request_id = RequestId { slot: u32::MAX, generation: 0, kind: RequestKind::SyncMembership };
-        script.step(Event::Reply { node: 1, envelope: ReplyEnvelope { request_id, reply } });
-        script.change()
+        fixture.step(Event::Reply { node: 1, envelope: ReplyEnvelope { request_id, reply } });
+        fixture.next_change()
     };
-    let refused = |code| Reply::from_error(NodeError::new(code, "no"));
-    assert_eq!(answer(refused(NodeErrorKind::NoPerm)), None, "the right to the record is not needed for locks");
-    assert_eq!(answer(refused(NodeErrorKind::ReadOnly)), Some((1, NodeState::Refusing)));
-    assert_eq!(answer(refused(NodeErrorKind::ReadOnly)), None);
-    assert_eq!(answer(Reply::Membership(MembershipReply::default())), Some((1, NodeState::Up)));
+    let error_reply = |kind| Reply::from_error(NodeError::new(kind, "no"));
+
+    assert_eq!(
+        reply_to_sync(error_reply(NodeErrorKind::NoPerm)),
+        None,
+        "locks do not need access to the membership records"
+    );
+    assert_eq!(reply_to_sync(error_reply(NodeErrorKind::ReadOnly)), Some((1, NodeState::Refusing)));
+    assert_eq!(reply_to_sync(error_reply(NodeErrorKind::ReadOnly)), None);
+    assert_eq!(reply_to_sync(Reply::Membership(MembershipReply::default())), Some((1, NodeState::Up)));
 }
 
 #[test]
-fn a_server_that_takes_the_list_of_nodes_may_still_deny_locks() {
-    let mut script = Fixture::heard();
-    script.refused_by_one(NodeErrorKind::NoPerm);
-    let change = script.change();
+fn a_successful_membership_sync_does_not_clear_an_acl_error_for_locks() {
+    let mut fixture = Fixture::without_pending_changes();
+    fixture.lock_with_error_on_last_node(NodeErrorKind::NoPerm);
+    let change = fixture.next_change();
     let Some((node, NodeState::Refusing)) = change else { panic!("{change:?}") };
     let request_id = RequestId { slot: u32::MAX, generation: 0, kind: RequestKind::SyncMembership };
-    let answer = ReplyEnvelope { request_id, reply: Reply::Membership(MembershipReply::default()) };
-    script.step(Event::Reply { node, envelope: answer });
-    assert_eq!(script.change(), None);
+    let envelope = ReplyEnvelope { request_id, reply: Reply::Membership(MembershipReply::default()) };
+    fixture.step(Event::Reply { node, envelope });
+    assert_eq!(fixture.next_change(), None);
 }

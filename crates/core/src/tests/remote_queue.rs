@@ -1,9 +1,9 @@
-//! The queue between processes: whose turn it is, and what happens if somebody does not react.
+//! The remote queue, which orders the waiters of different processes: who is notified next, and what happens if that
+//! waiter does not react.
 
 use std::time::Duration;
 
-use super::fixture::{Fixture, Seeded, ms};
-use super::handover::patient;
+use super::fixture::{Fixture, SeededPlatform, long_wait, ms};
 use super::node::TestNode;
 use crate::queue::remote::queue_node;
 use crate::{
@@ -11,760 +11,849 @@ use crate::{
     NodeErrorKind, Notification, Request, RetryPolicy, Slot,
 };
 
-/// Processes that use the same three nodes. Messages take no time.
+/// Several engines that share three nodes. Requests, replies and notifications take no time.
 struct Processes {
-    all: Vec<Fixture>,
+    fixtures: Vec<Fixture>,
     nodes: Vec<TestNode>,
-    /// These hear nothing, and do nothing.
+    /// The processes that are suspended or dead. They send nothing, receive nothing and fire no timers.
     frozen: Vec<usize>,
-    /// The event loops of these are blocked.
+    /// The processes whose event loop is blocked. Their engines run, but nothing reads the client events.
     blocked: Vec<usize>,
-    /// How many requests for a lock each call has sent to the first node.
-    asked: usize,
+    /// How many acquire requests node 0 has received from all processes. Tests reset this counter.
+    acquire_count: usize,
 }
 
 impl Processes {
     fn new(count: u64) -> Self {
-        Self::with(count, true)
+        Self::with_pubsub(count, true)
     }
 
-    fn with(count: u64, can_call: bool) -> Self {
+    /// Process `n` gets the notification channel `n + 1`, unless the nodes have no pub/sub.
+    fn with_pubsub(count: u64, has_pubsub: bool) -> Self {
         let nodes: Vec<TestNode> = (0..3).map(|_| TestNode::default()).collect();
-        let mut all = Self { all: Vec::new(), nodes, frozen: Vec::new(), blocked: Vec::new(), asked: 0 };
-        for name in 1..=count {
-            let mut script = Fixture::new(3);
-            script.entropy = Seeded::new(name);
+        let mut processes =
+            Self { fixtures: Vec::new(), nodes, frozen: Vec::new(), blocked: Vec::new(), acquire_count: 0 };
+
+        for channel_id in 1..=count {
+            let mut fixture = Fixture::new(3);
+            fixture.platform = SeededPlatform::new(channel_id);
             for node in 0..3 {
-                if can_call {
-                    all.nodes[node].listen(ChannelId::new(name));
+                if has_pubsub {
+                    processes.nodes[node].subscribe(ChannelId::new(channel_id));
                 }
-                script.step(Event::Subscribed { node, channel: can_call.then_some(ChannelId::new(name)) });
+                fixture.step(Event::Subscribed { node, channel: has_pubsub.then_some(ChannelId::new(channel_id)) });
             }
-            all.all.push(script);
+            processes.fixtures.push(fixture);
         }
-        all
+        processes
     }
 
-    /// Lets one process do something with the nodes.
+    /// Runs `act` on one process, and lends the shared nodes to its fixture meanwhile.
     fn on<T>(&mut self, process: usize, act: impl FnOnce(&mut Fixture) -> T) -> T {
-        let script = &mut self.all[process];
-        core::mem::swap(&mut script.nodes, &mut self.nodes);
-        let result = act(script);
-        core::mem::swap(&mut script.nodes, &mut self.nodes);
+        let fixture = &mut self.fixtures[process];
+        core::mem::swap(&mut fixture.nodes, &mut self.nodes);
+        let result = act(fixture);
+        core::mem::swap(&mut fixture.nodes, &mut self.nodes);
         result
     }
 
-    fn acquire(&mut self, process: usize, call: AcquireParams) -> Slot {
-        let slot = self.on(process, |script| script.acquire(call));
+    fn acquire(&mut self, process: usize, params: AcquireParams) -> Slot {
+        let slot = self.on(process, |fixture| fixture.acquire(params));
         self.settle();
         slot
     }
 
     fn release(&mut self, (process, slot): (usize, Slot)) {
-        self.on(process, |script| script.step(Event::Release { slot }));
+        self.on(process, |fixture| fixture.step(Event::Release { slot }));
         self.settle();
     }
 
-    /// Delivers all messages.
+    /// Delivers requests, replies and notifications until none is left.
     fn settle(&mut self) {
         for _ in 0..10_000 {
             let mut is_quiet = true;
-            for process in (0..self.all.len()).filter(|process| !self.frozen.contains(process)).collect::<Vec<_>>() {
+            for process in (0..self.fixtures.len()).filter(|process| !self.frozen.contains(process)).collect::<Vec<_>>()
+            {
                 for node in 0..3 {
-                    let requests = self.all[process].take(node);
+                    let requests = self.fixtures[process].take_requests(node);
                     is_quiet &= requests.is_empty();
-                    let is_new = |request: &&Request| request.command.is_acquire();
-                    self.asked += if node == 0 { requests.iter().filter(is_new).count() } else { 0 };
-                    self.on(process, |script| requests.iter().for_each(|request| script.execute(node, request)));
+                    let is_acquire = |request: &&Request| request.command.is_acquire();
+                    self.acquire_count += if node == 0 { requests.iter().filter(is_acquire).count() } else { 0 };
+                    self.on(process, |fixture| requests.iter().for_each(|request| fixture.execute(node, request)));
                 }
             }
+
             for node in 0..3 {
-                for (waiter, key) in self.nodes[node].take_called() {
+                for (waiter, key) in self.nodes[node].take_notifications() {
                     let process = waiter.channel().bits() as usize - 1;
                     if !self.frozen.contains(&process) {
                         is_quiet = false;
-                        self.on(process, |script| {
-                            script.step(Event::Notified { node, notification: Notification { waiter, key } })
+                        self.on(process, |fixture| {
+                            fixture.step(Event::Notified { node, notification: Notification { waiter, key } })
                         });
                     }
                 }
             }
+
             if is_quiet {
                 return;
             }
         }
-        panic!("the processes ask without end");
+        panic!("the processes never stop sending requests");
     }
 
+    /// Lets time pass for all processes, in steps of one millisecond.
     fn advance(&mut self, span: Duration) {
-        let end = self.all[0].now + span;
-        while self.all[0].now < end {
-            for process in 0..self.all.len() {
+        let end = self.fixtures[0].now + span;
+        while self.fixtures[0].now < end {
+            for process in 0..self.fixtures.len() {
                 let is_frozen = self.frozen.contains(&process);
-                let script = &mut self.all[process];
-                script.now = script.now + ms(1);
+                let fixture = &mut self.fixtures[process];
+                fixture.now = fixture.now + ms(1);
                 if !is_frozen {
-                    self.on(process, |script| script.step(Event::Tick));
+                    self.on(process, |fixture| fixture.step(Event::Tick));
                 }
             }
             self.settle();
         }
     }
 
-    /// The calls that have got a lock since the last time.
-    fn granted(&mut self) -> Vec<(usize, Slot)> {
+    /// Reads the events of every responsive process, and returns the process and slot of each new grant.
+    fn take_grants(&mut self) -> Vec<(usize, Slot)> {
         let mut granted = Vec::new();
-        for process in 0..self.all.len() {
+        for process in 0..self.fixtures.len() {
             if !self.frozen.contains(&process) && !self.blocked.contains(&process) {
-                self.on(process, |script| script.step(Event::Heartbeat { client: 0 }));
-                let news = self.on(process, Fixture::drain);
+                self.on(process, |fixture| fixture.step(Event::Heartbeat { client: 0 }));
+                let events = self.on(process, Fixture::drain_events);
                 let is_grant = |(_, kind): &(Slot, ClientEventKind)| *kind == ClientEventKind::Granted;
-                granted.extend(news.into_iter().filter(is_grant).map(|(slot, _)| (process, slot)));
+                granted.extend(events.into_iter().filter(is_grant).map(|(slot, _)| (process, slot)));
             }
         }
         self.settle();
         granted
     }
 
-    fn only_grant(&mut self) -> (usize, Slot) {
-        let granted = self.granted();
+    fn take_only_grant(&mut self) -> (usize, Slot) {
+        let granted = self.take_grants();
         assert_eq!(granted.len(), 1, "{granted:?}");
         granted[0]
     }
 
-    /// One process holds the key, and the others have come in their order.
-    fn waiting(count: u64, can_call: bool) -> (Self, (usize, Slot)) {
-        let mut all = Self::with(count, can_call);
-        all.acquire(0, patient("k"));
-        let holder = all.only_grant();
+    /// Process 0 holds the key, and all other processes wait for it in the order of their indices. Also returns the
+    /// holder.
+    fn with_waiters(count: u64, has_pubsub: bool) -> (Self, (usize, Slot)) {
+        let mut processes = Self::with_pubsub(count, has_pubsub);
+        processes.acquire(0, long_wait("k"));
+        let holder = processes.take_only_grant();
+
         for process in 1..count as usize {
-            all.advance(ms(1));
-            all.acquire(process, patient("k"));
+            processes.advance(ms(1));
+            processes.acquire(process, long_wait("k"));
         }
-        all.advance(ms(1));
-        assert_eq!(all.granted(), []);
-        (all, holder)
+        processes.advance(ms(1));
+        assert_eq!(processes.take_grants(), []);
+        (processes, holder)
     }
 }
 
 #[test]
-fn each_process_gets_the_key_in_its_turn_and_only_that_one_asks() {
-    let (mut all, mut holder) = Processes::waiting(5, true);
-    for turn in 1..20 {
-        all.asked = 0;
-        all.release(holder);
-        all.acquire(holder.0, patient("k"));
-        holder = all.only_grant();
-        assert_eq!(holder.0, turn % 5);
-        assert!(all.asked == 1 || turn == 1, "{} asked", all.asked);
-        all.advance(ms(5));
+fn processes_acquire_in_queue_order_and_only_the_notified_one_sends_an_acquire() {
+    let (mut processes, mut holder) = Processes::with_waiters(5, true);
+    for handoff in 1..20 {
+        processes.acquire_count = 0;
+        processes.release(holder);
+        processes.acquire(holder.0, long_wait("k"));
+        holder = processes.take_only_grant();
+        assert_eq!(holder.0, handoff % 5);
+        assert!(processes.acquire_count == 1 || handoff == 1, "{} acquire requests", processes.acquire_count);
+        processes.advance(ms(5));
     }
 }
 
 #[test]
-fn the_first_one_notices_within_200_ms_that_a_program_has_deleted_the_key() {
+fn the_head_notices_within_200_ms_that_the_key_was_deleted() {
     for count in [2, 4] {
-        let (mut all, _) = Processes::waiting(count, true);
-        all.advance(ms(700));
-        assert_eq!(all.granted(), []);
-        all.nodes.iter_mut().for_each(|node| node.delete("k"));
-        all.advance(ms(201));
-        assert_eq!(all.only_grant().0, 1);
+        let (mut processes, _) = Processes::with_waiters(count, true);
+        processes.advance(ms(700));
+        assert_eq!(processes.take_grants(), []);
+
+        processes.nodes.iter_mut().for_each(|node| node.delete("k"));
+        processes.advance(ms(201));
+        assert_eq!(processes.take_only_grant().0, 1);
     }
 }
 
 #[test]
 fn a_deleted_key_is_also_noticed_within_200_ms_if_its_holder_came_from_the_queue() {
     for held in [700, 900, 1100] {
-        let (mut all, first) = Processes::waiting(3, true);
-        all.release(first);
-        assert_eq!(all.only_grant().0, 1);
-        all.advance(ms(held));
+        let (mut processes, first) = Processes::with_waiters(3, true);
+        processes.release(first);
+        assert_eq!(processes.take_only_grant().0, 1);
 
-        all.nodes.iter_mut().for_each(|node| node.delete("k"));
-        all.advance(ms(201));
-        assert_eq!(all.only_grant().0, 2);
+        processes.advance(ms(held));
+
+        processes.nodes.iter_mut().for_each(|node| node.delete("k"));
+        processes.advance(ms(201));
+        assert_eq!(processes.take_only_grant().0, 2);
     }
 }
 
 #[test]
-fn processes_that_have_ended_are_left_out_at_once() {
-    let (mut all, holder) = Processes::waiting(6, true);
+fn waiters_of_processes_that_have_exited_are_skipped_at_once() {
+    let (mut processes, holder) = Processes::with_waiters(6, true);
     for dead in 1..5 {
-        all.frozen.push(dead);
-        all.nodes.iter_mut().for_each(|node| node.forget_listener(ChannelId::new(dead as u64 + 1)));
+        processes.frozen.push(dead);
+        processes.nodes.iter_mut().for_each(|node| node.unsubscribe(ChannelId::new(dead as u64 + 1)));
     }
-    all.release(holder);
-    assert_eq!(all.only_grant().0, 5);
+
+    processes.release(holder);
+    assert_eq!(processes.take_only_grant().0, 5);
 }
 
 #[test]
-fn a_frozen_process_holds_the_others_up_for_20_ms_and_four_for_80() {
+fn each_frozen_process_delays_the_queue_by_20_ms() {
     for frozen in [1, 4] {
-        let (mut all, holder) = Processes::waiting(frozen + 2, true);
-        all.frozen.extend(1..=frozen as usize);
-        all.release(holder);
-        all.advance(ms(frozen * 20 - 1));
-        assert_eq!(all.granted(), []);
-        all.advance(ms(1));
-        assert_eq!(all.only_grant().0, frozen as usize + 1);
+        let (mut processes, holder) = Processes::with_waiters(frozen + 2, true);
+        processes.frozen.extend(1..=frozen as usize);
+
+        processes.release(holder);
+        processes.advance(ms(frozen * 20 - 1));
+        assert_eq!(processes.take_grants(), []);
+
+        processes.advance(ms(1));
+        assert_eq!(processes.take_only_grant().0, frozen as usize + 1);
     }
 }
 
 #[test]
-fn a_blocked_event_loop_holds_the_others_up_for_300_ms_and_keeps_its_place() {
-    let (mut all, holder) = Processes::waiting(4, true);
-    all.blocked.push(1);
-    all.release(holder);
-    all.advance(ms(299));
-    assert_eq!(all.granted(), []);
-    all.advance(ms(1));
-    let second = all.only_grant();
+fn a_waiter_with_a_blocked_event_loop_delays_the_queue_by_300_ms_and_retains_its_position() {
+    let (mut processes, holder) = Processes::with_waiters(4, true);
+    processes.blocked.push(1);
+
+    processes.release(holder);
+    processes.advance(ms(299));
+    assert_eq!(processes.take_grants(), []);
+
+    processes.advance(ms(1));
+    let second = processes.take_only_grant();
     assert_eq!(second.0, 2);
-    all.advance(ms(4000));
-    all.blocked.clear();
-    assert_eq!(all.granted(), []);
-    all.release(second);
-    assert_eq!(all.only_grant().0, 1);
+
+    processes.advance(ms(4000));
+    processes.blocked.clear();
+    assert_eq!(processes.take_grants(), []);
+
+    processes.release(second);
+    assert_eq!(processes.take_only_grant().0, 1);
 }
 
 #[test]
-fn a_call_whose_event_loop_is_blocked_does_not_keep_a_free_key_for_long() {
-    let mut all = Processes::new(2);
-    all.blocked.push(0);
-    let slots = [(); 3].map(|()| all.acquire(0, patient("k")));
-    all.advance(ms(10));
-    let other = (1, all.acquire(1, patient("k")));
-    all.advance(ms(320));
-    assert_eq!(all.granted(), [other]);
-    all.on(0, |script| script.step(Event::Cancel { slot: slots[1] }));
-    all.blocked.clear();
-    all.release(other);
+fn a_call_whose_event_loop_is_blocked_does_not_occupy_a_free_key_for_long() {
+    let mut processes = Processes::new(2);
+    processes.blocked.push(0);
+    let slots = [(); 3].map(|()| processes.acquire(0, long_wait("k")));
+    processes.advance(ms(10));
+
+    let other = (1, processes.acquire(1, long_wait("k")));
+    processes.advance(ms(320));
+    assert_eq!(processes.take_grants(), [other]);
+
+    processes.on(0, |fixture| fixture.step(Event::Cancel { slot: slots[1] }));
+    processes.blocked.clear();
+    processes.release(other);
     for slot in [slots[0], slots[2]] {
-        all.advance(ms(100));
-        assert_eq!(all.granted(), [(0, slot)]);
-        all.release((0, slot));
+        processes.advance(ms(100));
+        assert_eq!(processes.take_grants(), [(0, slot)]);
+        processes.release((0, slot));
     }
 }
 
 #[test]
 fn an_event_loop_that_is_always_slow_misses_only_its_first_grant() {
-    let mut all = Processes::new(1);
-    let slot = all.acquire(0, patient("k"));
-    all.advance(ms(1500));
-    assert_eq!(all.granted(), []);
-    all.advance(ms(1500));
-    assert_eq!(all.granted(), [(0, slot)]);
+    let mut processes = Processes::new(1);
+    let slot = processes.acquire(0, long_wait("k"));
+    processes.advance(ms(1500));
+    assert_eq!(processes.take_grants(), []);
+    processes.advance(ms(1500));
+    assert_eq!(processes.take_grants(), [(0, slot)]);
 }
 
 #[test]
-fn a_call_that_never_waits_has_the_free_key_after_its_event_loop_was_blocked() {
-    let mut all = Processes::new(1);
-    all.blocked.push(0);
-    let slot = all.acquire(0, AcquireParams { retry: RetryPolicy::NO_WAIT, ..patient("k") });
-    all.advance(ms(5000));
-    all.blocked.clear();
-    assert_eq!(all.granted(), []);
-    assert_eq!(all.granted(), [(0, slot)]);
+fn a_call_that_never_waits_acquires_a_free_key_after_its_event_loop_was_blocked() {
+    let mut processes = Processes::new(1);
+    processes.blocked.push(0);
+    let slot = processes.acquire(0, AcquireParams { retry: RetryPolicy::NO_WAIT, ..long_wait("k") });
+
+    processes.advance(ms(5000));
+    processes.blocked.clear();
+    assert_eq!(processes.take_grants(), []);
+    assert_eq!(processes.take_grants(), [(0, slot)]);
 }
 
 #[test]
 fn a_blocked_event_loop_does_not_use_up_the_wait_of_a_call() {
-    let mut all = Processes::new(1);
-    all.blocked.push(0);
-    let slot = all.acquire(0, AcquireParams { retry: RetryPolicy::new(ms(100), ms(50), ms(1000)), ..patient("k") });
-    all.advance(ms(5000));
-    all.blocked.clear();
-    assert_eq!(all.granted(), []);
-    all.advance(ms(20));
-    assert_eq!(all.granted(), [(0, slot)]);
+    let mut processes = Processes::new(1);
+    processes.blocked.push(0);
+    let slot =
+        processes.acquire(0, AcquireParams { retry: RetryPolicy::new(ms(100), ms(50), ms(1000)), ..long_wait("k") });
+
+    processes.advance(ms(5000));
+    processes.blocked.clear();
+    assert_eq!(processes.take_grants(), []);
+
+    processes.advance(ms(20));
+    assert_eq!(processes.take_grants(), [(0, slot)]);
 }
 
 #[test]
-fn a_process_may_end_once_another_one_has_taken_its_lock() {
-    let (mut all, holder) = Processes::waiting(3, true);
-    all.frozen.push(1);
-    all.release(holder);
-    while !all.all[0].core.is_drained() {
-        all.advance(ms(1));
+fn a_process_is_drained_once_the_next_process_has_acquired_its_lock() {
+    let (mut processes, holder) = Processes::with_waiters(3, true);
+    processes.frozen.push(1);
+
+    processes.release(holder);
+    while !processes.fixtures[0].engine.is_drained() {
+        processes.advance(ms(1));
     }
-    assert_eq!(all.only_grant().0, 2);
+    assert_eq!(processes.take_only_grant().0, 2);
 }
 
 #[test]
-fn the_next_one_gets_the_lock_of_a_holder_that_has_died_once_it_expires() {
-    let (mut all, holder) = Processes::waiting(4, true);
-    all.release(holder);
-    let dead = all.only_grant().0;
-    all.frozen.push(dead);
-    all.advance(ms(5100));
-    assert_eq!(all.only_grant().0, 2);
+fn the_next_waiter_acquires_once_the_lock_of_a_dead_holder_expires() {
+    let (mut processes, holder) = Processes::with_waiters(4, true);
+    processes.release(holder);
+    let dead = processes.take_only_grant().0;
+
+    processes.frozen.push(dead);
+    processes.advance(ms(5100));
+    assert_eq!(processes.take_only_grant().0, 2);
 }
 
 #[test]
-fn a_process_that_has_passed_its_turn_on_notices_when_the_next_holder_dies() {
-    let mut all = Processes::new(2);
-    let short = AcquireParams { ttl: ms(300), ..patient("k") };
-    all.acquire(1, short.clone());
-    let first = all.only_grant();
-    all.acquire(0, short.clone());
-    all.release(first);
-    let holder = all.only_grant();
-    all.acquire(1, short.clone());
-    all.advance(ms(100));
-    all.acquire(0, short);
-    all.release(holder); // its next call enters the queue while the key is free
-    let dead = all.only_grant().0;
-    all.frozen.push(dead);
-    all.advance(ms(400));
-    assert_eq!((dead, all.only_grant().0), (1, 0));
+fn a_process_that_has_yielded_notices_when_the_next_holder_dies() {
+    let mut processes = Processes::new(2);
+    let short = AcquireParams { ttl: ms(300), ..long_wait("k") };
+    processes.acquire(1, short.clone());
+    let first = processes.take_only_grant();
+    processes.acquire(0, short.clone());
+    processes.release(first);
+    let holder = processes.take_only_grant();
+
+    processes.acquire(1, short.clone());
+    processes.advance(ms(100));
+    processes.acquire(0, short);
+
+    // The time slice is over, so the process's next call is enqueued while the key is free.
+    processes.release(holder);
+
+    let dead = processes.take_only_grant().0;
+    processes.frozen.push(dead);
+    processes.advance(ms(400));
+    assert_eq!((dead, processes.take_only_grant().0), (1, 0));
 }
 
 #[test]
-fn the_waiter_of_a_holder_whose_lock_has_expired_holds_nobody_up() {
-    let mut all = Processes::new(2);
-    let short = AcquireParams { ttl: ms(300), ..patient("k") };
-    all.acquire(0, short.clone());
-    let first = all.only_grant();
-    all.acquire(1, short);
-    all.release(first);
-    let dead = all.only_grant().0;
-    all.frozen.push(dead);
-    all.advance(ms(400));
-    all.acquire(0, patient("k"));
-    all.advance(ms(25));
-    assert_eq!(all.only_grant().0, 0);
+fn the_queue_entry_of_a_holder_whose_lock_has_expired_delays_nobody() {
+    let mut processes = Processes::new(2);
+    let short = AcquireParams { ttl: ms(300), ..long_wait("k") };
+    processes.acquire(0, short.clone());
+    let first = processes.take_only_grant();
+    processes.acquire(1, short);
+    processes.release(first);
+
+    let dead = processes.take_only_grant().0;
+    processes.frozen.push(dead);
+    processes.advance(ms(400));
+
+    processes.acquire(0, long_wait("k"));
+    processes.advance(ms(25));
+    assert_eq!(processes.take_only_grant().0, 0);
 }
 
 #[test]
-fn those_that_wait_keep_their_order_when_the_clocks_of_the_nodes_jump_back() {
-    let (mut all, holder) = Processes::waiting(3, true);
-    all.nodes.iter_mut().for_each(|node| node.ahead -= 60_000_000);
-    all.advance(ms(31_000));
-    all.release(holder);
-    let holder = all.only_grant();
-    all.acquire(0, patient("k"));
-    all.release(holder);
-    assert_eq!((holder.0, all.only_grant().0), (1, 2));
+fn waiters_stay_in_order_when_the_clocks_of_the_nodes_jump_back() {
+    let (mut processes, holder) = Processes::with_waiters(3, true);
+    processes.nodes.iter_mut().for_each(|node| node.clock_offset_us -= 60_000_000);
+    processes.advance(ms(31_000));
+
+    processes.release(holder);
+    let holder = processes.take_only_grant();
+    processes.acquire(0, long_wait("k"));
+    processes.release(holder);
+    assert_eq!((holder.0, processes.take_only_grant().0), (1, 2));
 }
 
 #[test]
-fn a_call_that_gives_up_when_it_is_called_passes_its_turn_on() {
-    let (mut all, holder) = Processes::waiting(3, true);
-    all.on(1, |script| script.step(Event::Cancel { slot: 0 }));
-    all.release(holder);
-    assert_eq!(all.only_grant().0, 2);
+fn a_waiter_that_gives_up_as_it_is_notified_passes_the_notification_on() {
+    let (mut processes, holder) = Processes::with_waiters(3, true);
+    processes.on(1, |fixture| fixture.step(Event::Cancel { slot: 0 }));
+    processes.release(holder);
+    assert_eq!(processes.take_only_grant().0, 2);
 }
 
 #[test]
-fn a_process_has_one_turn_even_if_more_of_its_calls_wait() {
-    let (mut all, mut holder) = Processes::waiting(3, true);
+fn a_process_gets_one_time_slice_at_a_time_however_many_of_its_calls_wait() {
+    let (mut processes, mut holder) = Processes::with_waiters(3, true);
     for process in [1, 1, 2, 2] {
-        all.acquire(process, patient("k"));
+        processes.acquire(process, long_wait("k"));
     }
-    for turn in [1, 2, 1, 2] {
-        all.release(holder);
-        holder = all.only_grant();
-        assert_eq!(holder.0, turn);
-        all.advance(ms(100));
+
+    for expected in [1, 2, 1, 2] {
+        processes.release(holder);
+        holder = processes.take_only_grant();
+        assert_eq!(holder.0, expected);
+        processes.advance(ms(100));
     }
 }
 
 #[test]
-fn a_process_that_uses_the_key_alone_asks_at_once() {
-    let mut all = Processes::new(2);
+fn the_only_process_that_uses_a_key_acquires_without_enqueueing() {
+    let mut processes = Processes::new(2);
     for _ in 0..3 {
-        let slot = all.on(0, |script| script.acquire(patient("k")));
-        let commands = all.on(0, |script| script.commands(0));
+        let slot = processes.on(0, |fixture| fixture.acquire(long_wait("k")));
+        let commands = processes.on(0, |fixture| fixture.take_commands(0));
         assert!(matches!(commands[..], [Command::Acquire { .. }]), "{commands:?}");
-        all.on(0, |script| script.step(Event::Cancel { slot }));
-        all.advance(ms(10));
-        let slot = all.acquire(0, patient("k"));
-        assert_eq!(all.granted(), [(0, slot)]);
-        all.release((0, slot));
+
+        processes.on(0, |fixture| fixture.step(Event::Cancel { slot }));
+        processes.advance(ms(10));
+        let slot = processes.acquire(0, long_wait("k"));
+        assert_eq!(processes.take_grants(), [(0, slot)]);
+        processes.release((0, slot));
     }
 }
 
 #[test]
-fn all_that_share_a_key_get_it_when_its_holder_is_done() {
-    let mut all = Processes::new(5);
-    let shared = AcquireParams { mode: LockMode::Shared, ..patient("k") };
-    let writer = (0, all.acquire(0, patient("k")));
-    assert_eq!(all.granted(), [writer]);
+fn all_shared_waiters_at_the_head_acquire_when_the_exclusive_holder_releases() {
+    let mut processes = Processes::new(5);
+    let shared = AcquireParams { mode: LockMode::Shared, ..long_wait("k") };
+    let writer = (0, processes.acquire(0, long_wait("k")));
+    assert_eq!(processes.take_grants(), [writer]);
+
     for process in 1..4 {
-        all.acquire(process, shared.clone());
+        processes.acquire(process, shared.clone());
     }
-    let next = (4, all.acquire(4, patient("k")));
-    all.release(writer);
-    let mut readers = all.granted();
+    let next = (4, processes.acquire(4, long_wait("k")));
+
+    processes.release(writer);
+    let mut readers = processes.take_grants();
     readers.sort_unstable();
     assert_eq!(readers.iter().map(|(process, _)| *process).collect::<Vec<_>>(), [1, 2, 3]);
-    all.advance(ms(1));
-    all.acquire(0, shared);
-    assert_eq!(all.granted(), [], "the writer came before");
-    readers.into_iter().for_each(|reader| all.release(reader));
-    assert_eq!(all.granted(), [next]);
-    all.release(next);
-    assert_eq!(all.only_grant().0, 0);
+
+    processes.advance(ms(1));
+    processes.acquire(0, shared);
+    assert_eq!(processes.take_grants(), [], "the exclusive waiter is ahead in the queue");
+
+    readers.into_iter().for_each(|reader| processes.release(reader));
+    assert_eq!(processes.take_grants(), [next]);
+
+    processes.release(next);
+    assert_eq!(processes.take_only_grant().0, 0);
 }
 
 #[test]
-fn one_of_many_calls_that_share_a_key_waits_in_the_queue_for_all_of_them() {
-    const SHARERS: usize = 3000;
-    let mut all = Processes::new(2);
-    all.acquire(0, AcquireParams { ttl: ms(60_000), ..patient("k") });
-    let writer = all.only_grant();
-    all.asked = 0;
-    let slots: Vec<Slot> =
-        (0..SHARERS).map(|_| all.acquire(1, AcquireParams { mode: LockMode::Shared, ..patient("k") })).collect();
-    all.advance(ms(100));
-    assert_eq!(all.asked, 1);
+fn one_delegate_waits_in_the_remote_queue_for_all_shared_waiters_of_its_process() {
+    const SHARED_WAITERS: usize = 3000;
+    let mut processes = Processes::new(2);
+    processes.acquire(0, AcquireParams { ttl: ms(60_000), ..long_wait("k") });
+    let writer = processes.take_only_grant();
 
-    // If the delegate gives up, only the next one takes its place.
-    all.on(1, |script| script.step(Event::Cancel { slot: slots[0] }));
-    all.advance(ms(100));
-    assert_eq!(all.asked, 2);
+    processes.acquire_count = 0;
+    let slots: Vec<Slot> = (0..SHARED_WAITERS)
+        .map(|_| processes.acquire(1, AcquireParams { mode: LockMode::Shared, ..long_wait("k") }))
+        .collect();
+    processes.advance(ms(100));
+    assert_eq!(processes.acquire_count, 1);
 
-    all.release(writer);
-    let granted: usize = (0..5).map(|_| all.granted().len()).sum();
-    assert_eq!((granted, all.asked), (SHARERS - 1, SHARERS + 1));
+    // If the delegate gives up, exactly one other waiter replaces it.
+    processes.on(1, |fixture| fixture.step(Event::Cancel { slot: slots[0] }));
+    processes.advance(ms(100));
+    assert_eq!(processes.acquire_count, 2);
+
+    processes.release(writer);
+    let granted: usize = (0..5).map(|_| processes.take_grants().len()).sum();
+    assert_eq!((granted, processes.acquire_count), (SHARED_WAITERS - 1, SHARED_WAITERS + 1));
 }
 
 #[test]
-fn each_free_place_goes_to_the_next_process() {
-    let mut all = Processes::new(8);
-    let limited = AcquireParams { mode: LockMode::Semaphore(3), ..patient("k") };
+fn each_free_permit_goes_to_the_next_process() {
+    let mut processes = Processes::new(8);
+    let semaphore = AcquireParams { mode: LockMode::Semaphore(3), ..long_wait("k") };
     for process in 0..8 {
-        all.acquire(process, limited.clone());
-        all.advance(ms(1));
+        processes.acquire(process, semaphore.clone());
+        processes.advance(ms(1));
     }
-    let mut holders = all.granted();
+
+    let mut holders = processes.take_grants();
     assert_eq!(holders.len(), 3);
+
     for _ in 0..5 {
-        all.release(holders.remove(0));
-        holders.push(all.only_grant());
+        processes.release(holders.remove(0));
+        holders.push(processes.take_only_grant());
     }
     assert!(holders.iter().any(|(process, _)| *process == 7));
 }
 
 #[test]
-fn a_call_that_is_called_for_a_place_beyond_its_limit_goes_on_waiting() {
-    let mut all = Processes::new(3);
-    let holder = (0, all.acquire(0, patient("k")));
-    assert_eq!(all.granted(), [holder]);
-    all.acquire(1, patient("k"));
-    all.release(holder);
-    let holder = all.only_grant();
-    let other = (2, all.acquire(2, AcquireParams { mode: LockMode::Semaphore(2), ..patient("k") }));
-    all.advance(ms(10));
-    assert_eq!(all.granted(), [other]);
-    let next = (0, all.acquire(0, patient("k")));
-    all.release(other);
-    all.advance(ms(100));
-    all.release(holder);
-    assert_eq!(all.granted(), [next]);
+fn a_waiter_that_is_notified_of_a_permit_beyond_its_limit_goes_on_waiting() {
+    let mut processes = Processes::new(3);
+    let holder = (0, processes.acquire(0, long_wait("k")));
+    assert_eq!(processes.take_grants(), [holder]);
+
+    processes.acquire(1, long_wait("k"));
+    processes.release(holder);
+    let holder = processes.take_only_grant();
+
+    let other = (2, processes.acquire(2, AcquireParams { mode: LockMode::Semaphore(2), ..long_wait("k") }));
+    processes.advance(ms(10));
+    assert_eq!(processes.take_grants(), [other]);
+
+    let next = (0, processes.acquire(0, long_wait("k")));
+    processes.release(other);
+    processes.advance(ms(100));
+    processes.release(holder);
+    assert_eq!(processes.take_grants(), [next]);
 }
 
-/// Others use the two keys all the time, and release them at different moments.
+/// Other processes contend for each of the two keys all the time, and release them at different moments.
 #[test]
-fn a_call_for_two_busy_keys_gets_both() {
-    let mut all = Processes::new(5);
-    let mut next = [(0, "a", 3), (1, "a", 3), (2, "b", 5), (3, "b", 5)].map(|(process, key, work)| {
-        all.acquire(process, patient(key));
-        (process, key, work)
+fn a_call_for_two_contended_keys_does_not_starve() {
+    let mut processes = Processes::new(5);
+    let mut next = [(0, "a", 3), (1, "a", 3), (2, "b", 5), (3, "b", 5)].map(|(process, key, hold_ms)| {
+        processes.acquire(process, long_wait(key));
+        (process, key, hold_ms)
     });
     next.sort_unstable();
+
     let keys = Keys::many(vec!["a".into(), "b".into()]);
-    all.acquire(4, AcquireParams { keys, ..patient("a") });
+    processes.acquire(4, AcquireParams { keys, ..long_wait("a") });
+
     let mut held: Vec<((usize, Slot), Instant)> = Vec::new();
     for _ in 0..300 {
-        for holder in all.granted() {
+        for holder in processes.take_grants() {
             if holder.0 == 4 {
                 return;
             }
-            held.push((holder, all.all[0].now + ms(next[holder.0].2)));
+            held.push((holder, processes.fixtures[0].now + ms(next[holder.0].2)));
         }
-        all.advance(ms(1));
-        for (holder, _) in held.extract_if(.., |(_, until)| *until <= all.all[0].now).collect::<Vec<_>>() {
-            all.release(holder);
-            all.acquire(holder.0, patient(next[holder.0].1));
+        processes.advance(ms(1));
+        for (holder, _) in
+            held.extract_if(.., |(_, release_at)| *release_at <= processes.fixtures[0].now).collect::<Vec<_>>()
+        {
+            processes.release(holder);
+            processes.acquire(holder.0, long_wait(next[holder.0].1));
         }
     }
-    panic!("the call for both keys starves");
+    panic!("the call for both keys has starved");
 }
 
 #[test]
 fn the_queue_moves_if_its_node_goes_down() {
-    let (mut all, holder) = Processes::waiting(4, true);
+    let (mut processes, holder) = Processes::with_waiters(4, true);
+
     for node in 0..3 {
-        (0..4).for_each(|process| all.on(process, |script| script.down(node)));
-        all.settle();
-        (0..4).for_each(|process| all.on(process, |script| script.up(node)));
-        all.settle();
+        (0..4).for_each(|process| processes.on(process, |fixture| fixture.report_down(node)));
+        processes.settle();
+        (0..4).for_each(|process| processes.on(process, |fixture| fixture.report_up(node)));
+        processes.settle();
     }
-    all.release(holder);
-    assert_eq!(all.only_grant().0, 1);
+
+    processes.release(holder);
+    assert_eq!(processes.take_only_grant().0, 1);
 }
 
 #[test]
-fn processes_with_many_calls_for_several_keys_take_turns() {
+fn processes_with_many_calls_for_the_same_keys_alternate() {
     for keys in [vec!["a"], vec!["a", "b", "c"]] {
-        let mut all = Processes::new(2);
+        let mut processes = Processes::new(2);
         let keys = Keys::many(keys.into_iter().map(Box::from).collect());
         for _ in 0..200 {
-            all.acquire(0, AcquireParams { keys: keys.clone(), ..patient("a") });
-            all.acquire(1, AcquireParams { keys: keys.clone(), ..patient("a") });
+            processes.acquire(0, AcquireParams { keys: keys.clone(), ..long_wait("a") });
+            processes.acquire(1, AcquireParams { keys: keys.clone(), ..long_wait("a") });
         }
+
         let mut counts = [0; 2];
         while counts.iter().sum::<u32>() < 100 {
-            for holder in all.granted() {
+            for holder in processes.take_grants() {
                 counts[holder.0] += 1;
-                all.advance(ms(5));
-                all.release(holder);
+                processes.advance(ms(5));
+                processes.release(holder);
             }
-            all.advance(ms(1));
+            processes.advance(ms(1));
         }
+
         assert!(counts.iter().all(|count| *count > 30), "{counts:?}");
     }
 }
 
 #[test]
-fn a_call_for_two_keys_seldom_asks_while_only_one_of_them_is_free() {
-    let mut all = Processes::new(2);
+fn a_call_for_two_keys_rarely_retries_while_only_one_of_them_is_free() {
+    let mut processes = Processes::new(2);
     for process in 0..2 {
-        all.acquire(process, patient(["a", "b"][process]));
+        processes.acquire(process, long_wait(["a", "b"][process]));
     }
-    let holders = all.granted();
+    let holders = processes.take_grants();
     let both = Keys::many(vec!["a".into(), "b".into()]);
-    all.acquire(0, AcquireParams { keys: both, ..patient("a") });
-    all.asked = 0;
-    all.release(holders[0]);
-    all.advance(ms(1000));
-    assert!(all.asked < 15, "{} asked", all.asked);
-    assert_eq!(all.granted(), []);
-    all.release(holders[1]);
-    assert_eq!(all.only_grant().0, 0);
+    processes.acquire(0, AcquireParams { keys: both, ..long_wait("a") });
+
+    processes.acquire_count = 0;
+    processes.release(holders[0]);
+    processes.advance(ms(1000));
+    assert!(processes.acquire_count < 15, "{} acquire requests", processes.acquire_count);
+    assert_eq!(processes.take_grants(), []);
+
+    processes.release(holders[1]);
+    assert_eq!(processes.take_only_grant().0, 0);
 }
 
 #[test]
-fn calls_without_a_limit_do_not_ask_while_only_another_place_is_free() {
-    let mut all = Processes::new(3);
-    all.acquire(0, patient("k"));
-    let first = all.only_grant();
-    all.acquire(0, AcquireParams { mode: LockMode::Semaphore(2), ..patient("k") });
-    all.advance(ms(10));
-    let second = all.only_grant();
+fn exclusive_waiters_do_not_retry_while_only_a_higher_permit_is_free() {
+    let mut processes = Processes::new(3);
+    processes.acquire(0, long_wait("k"));
+    let first = processes.take_only_grant();
+    processes.acquire(0, AcquireParams { mode: LockMode::Semaphore(2), ..long_wait("k") });
+    processes.advance(ms(10));
+    let second = processes.take_only_grant();
+
     for process in [1, 2] {
-        all.acquire(process, patient("k"));
+        processes.acquire(process, long_wait("k"));
     }
-    all.asked = 0;
-    all.release(second);
-    all.advance(ms(100));
-    assert!(all.asked < 3, "{} asked", all.asked);
-    assert_eq!(all.granted(), []);
-    all.release(first);
-    assert_eq!(all.granted().len(), 1);
+
+    processes.acquire_count = 0;
+    processes.release(second);
+    processes.advance(ms(100));
+    assert!(processes.acquire_count < 3, "{} acquire requests", processes.acquire_count);
+    assert_eq!(processes.take_grants(), []);
+
+    processes.release(first);
+    assert_eq!(processes.take_grants().len(), 1);
 }
 
 #[test]
-fn a_process_that_has_waited_to_share_a_key_asks_again_only_when_it_is_called() {
-    let shared = || AcquireParams { mode: LockMode::Shared, ..patient("k") };
-    let mut all = Processes::new(4);
-    all.acquire(0, patient("k"));
-    let first = all.only_grant();
-    for (process, call) in [(1, shared()), (2, shared()), (3, patient("k"))] {
-        all.advance(ms(1));
-        all.acquire(process, call);
+fn a_process_that_has_waited_for_a_shared_lock_starts_no_round_until_it_is_notified() {
+    let shared = || AcquireParams { mode: LockMode::Shared, ..long_wait("k") };
+    let mut processes = Processes::new(4);
+    processes.acquire(0, long_wait("k"));
+    let first = processes.take_only_grant();
+    for (process, params) in [(1, shared()), (2, shared()), (3, long_wait("k"))] {
+        processes.advance(ms(1));
+        processes.acquire(process, params);
     }
-    all.release(first);
-    let sharers = all.granted();
-    assert_eq!(sharers.len(), 2);
-    all.advance(ms(1)); // the last one closes the gate
-    all.release(sharers[0]);
-    all.asked = 0;
-    all.acquire(1, shared());
-    assert_eq!((all.asked, all.granted()), (0, vec![]), "another process waits for the key alone");
-    all.release(sharers[1]);
-    let alone = all.only_grant();
-    assert_eq!(alone.0, 3);
-    all.release(alone);
-    assert_eq!(all.only_grant().0, 1);
+
+    processes.release(first);
+    let shared_holders = processes.take_grants();
+    assert_eq!(shared_holders.len(), 2);
+
+    // The exclusive waiter takes the intent lock.
+    processes.advance(ms(1));
+    processes.release(shared_holders[0]);
+
+    processes.acquire_count = 0;
+    processes.acquire(1, shared());
+    assert_eq!(
+        (processes.acquire_count, processes.take_grants()),
+        (0, vec![]),
+        "another process has an exclusive waiter"
+    );
+
+    processes.release(shared_holders[1]);
+    let exclusive_holder = processes.take_only_grant();
+    assert_eq!(exclusive_holder.0, 3);
+
+    processes.release(exclusive_holder);
+    assert_eq!(processes.take_only_grant().0, 1);
 }
 
 #[test]
-fn nobody_else_comes_to_share_a_key_while_a_call_waits_to_have_it_alone() {
-    let mut all = Processes::new(2);
-    all.acquire(0, AcquireParams { mode: LockMode::Shared, renew: true, ..patient("k") });
-    all.only_grant();
+fn an_exclusive_waiter_holds_the_intent_lock_for_as_long_as_it_waits() {
+    let mut processes = Processes::new(2);
+    processes.acquire(0, AcquireParams { mode: LockMode::Shared, renew: true, ..long_wait("k") });
+    processes.take_only_grant();
+
     let retry = RetryPolicy::new(ms(60_000), ms(50), ms(1000));
-    all.acquire(1, AcquireParams { retry, ..patient("k") });
-    all.advance(ms(1));
+    processes.acquire(1, AcquireParams { retry, ..long_wait("k") });
+    processes.advance(ms(1));
+
     for second in 0..30 {
         for _ in 0..10 {
-            all.advance(ms(100));
-            let is_closed = |node: &TestNode| node.holder(all.all[0].now, &format!("k{INTENT_KEY_SUFFIX}")).is_some();
-            assert!(all.nodes.iter().all(is_closed), "after {second} s");
+            processes.advance(ms(100));
+            let has_intent_lock =
+                |node: &TestNode| node.holder(processes.fixtures[0].now, &format!("k{INTENT_KEY_SUFFIX}")).is_some();
+            assert!(processes.nodes.iter().all(has_intent_lock), "after {second} s");
         }
     }
 }
 
-/// The nodes cannot call it any more, and it has not noticed. One node has lost the key of the holder, and so grants each round.
+/// The process has lost its subscriptions without noticing. In addition, one node has lost the holder's key, and
+/// therefore grants every round.
 #[test]
-fn a_process_that_cannot_be_called_still_gets_the_free_key() {
+fn a_waiter_that_cannot_be_notified_still_acquires_the_free_key() {
     let retry = RetryPolicy::new(ms(60_000), ms(100), ms(1000));
-    let call = AcquireParams { retry, ..patient("k") };
+    let params = AcquireParams { retry, ..long_wait("k") };
     let both = Keys::many(vec!["k".into(), "l".into()]);
-    for (node, keys) in (0..3).flat_map(|node| [(node, call.keys.clone()), (node, both.clone())]) {
-        let mut all = Processes::new(3);
-        all.acquire(0, patient("k"));
-        let first = all.only_grant();
-        all.acquire(1, call.clone());
-        all.nodes[node].delete("k");
-        all.advance(ms(1));
-        all.acquire(2, AcquireParams { keys: keys.clone(), ..call.clone() });
-        all.nodes.iter_mut().for_each(|node| node.forget_listener(ChannelId::new(3)));
-        all.release(first);
+
+    for (node, keys) in (0..3).flat_map(|node| [(node, params.keys.clone()), (node, both.clone())]) {
+        let mut processes = Processes::new(3);
+        processes.acquire(0, long_wait("k"));
+        let first = processes.take_only_grant();
+        processes.acquire(1, params.clone());
+        processes.nodes[node].delete("k");
+        processes.advance(ms(1));
+
+        processes.acquire(2, AcquireParams { keys: keys.clone(), ..params.clone() });
+        processes.nodes.iter_mut().for_each(|node| node.unsubscribe(ChannelId::new(3)));
+        processes.release(first);
+
         let mut holders = Vec::new();
         for _ in 0..40 {
-            all.advance(ms(100));
-            for holder in all.granted() {
+            processes.advance(ms(100));
+            for holder in processes.take_grants() {
                 holders.push(holder.0);
-                all.release(holder);
+                processes.release(holder);
             }
         }
+
         assert_eq!(holders, [1, 2], "node {node}, {keys:?}");
     }
 }
 
-/// The first process holds the key. Also returns the node with the queue for it.
-fn with_a_holder(count: u64) -> (Processes, (usize, Slot), usize) {
-    let mut all = Processes::new(count);
-    let holder = (0, all.acquire(0, AcquireParams { ttl: ms(10_000), ..patient("k") }));
-    assert_eq!(all.granted(), [holder]);
-    let first = queue_node(&all.all[1].core.context.nodes(), "k").unwrap();
-    (all, holder, first)
+/// Lets process 0 acquire the key. Returns the processes, the holder, and the node that has the key's remote queue.
+fn start_with_holder(count: u64) -> (Processes, (usize, Slot), usize) {
+    let mut processes = Processes::new(count);
+    let holder = (0, processes.acquire(0, AcquireParams { ttl: ms(10_000), ..long_wait("k") }));
+    assert_eq!(processes.take_grants(), [holder]);
+    let queue_host = queue_node(processes.fixtures[1].engine.context.nodes(), "k").unwrap();
+    (processes, holder, queue_host)
 }
 
 fn polling() -> AcquireParams {
-    AcquireParams { retry: RetryPolicy::new(ms(60_000), ms(50), ms(1000)), ..patient("k") }
+    AcquireParams { retry: RetryPolicy::new(ms(60_000), ms(50), ms(1000)), ..long_wait("k") }
 }
 
 #[test]
-fn a_call_polls_at_once_when_its_queue_moves_to_a_node_that_calls_nobody() {
-    let (mut all, holder, first) = with_a_holder(3);
+fn a_waiter_starts_polling_when_its_queue_moves_to_a_node_without_notifications() {
+    let (mut processes, holder, queue_host) = start_with_holder(3);
     for process in [1, 2] {
-        all.acquire(process, polling());
-        all.advance(ms(1));
+        processes.acquire(process, polling());
+        processes.advance(ms(1));
     }
-    all.frozen.push(1);
-    for node in (0..3).filter(|node| *node != first) {
-        all.all[2].step(Event::Subscribed { node, channel: None });
+
+    processes.frozen.push(1);
+    for node in (0..3).filter(|node| *node != queue_host) {
+        processes.fixtures[2].step(Event::Subscribed { node, channel: None });
     }
-    all.settle();
-    [0, 2].into_iter().for_each(|process| all.on(process, |script| script.down(first)));
-    all.release(holder);
-    all.advance(ms(51));
-    assert_eq!(all.only_grant().0, 2);
+    processes.settle();
+
+    [0, 2].into_iter().for_each(|process| processes.on(process, |fixture| fixture.report_down(queue_host)));
+    processes.release(holder);
+    processes.advance(ms(51));
+    assert_eq!(processes.take_only_grant().0, 2);
 }
 
 #[test]
-fn a_call_enters_its_queue_as_soon_as_a_broken_connection_is_back() {
-    let (mut all, holder, first) = with_a_holder(2);
-    all.on(1, |script| {
-        script.acquire(patient("k"));
+fn a_waiter_enqueues_as_soon_as_a_broken_connection_is_restored() {
+    let (mut processes, holder, queue_host) = start_with_holder(2);
+
+    processes.on(1, |fixture| {
+        fixture.acquire(long_wait("k"));
         (0..3).rev().for_each(|node| {
-            if node != first {
-                script.deliver(node)
+            if node != queue_host {
+                fixture.deliver(node)
             }
         });
-        script.fail(first, NodeErrorKind::Connect);
-        script.step(Event::Subscribed { node: first, channel: Some(ChannelId::new(2)) });
+        fixture.fail_requests(queue_host, NodeErrorKind::Connect);
+        fixture.step(Event::Subscribed { node: queue_host, channel: Some(ChannelId::new(2)) });
     });
-    all.settle();
-    all.release(holder);
-    assert_eq!(all.only_grant().0, 1);
+
+    processes.settle();
+    processes.release(holder);
+    assert_eq!(processes.take_only_grant().0, 1);
 }
 
 #[test]
-fn a_release_that_reaches_the_node_with_the_queue_late_still_calls_the_next_process() {
-    let (mut all, holder, first) = with_a_holder(2);
-    all.acquire(1, patient("k"));
-    all.on(0, |script| {
-        script.down(first);
-        script.step(Event::Release { slot: holder.1 });
-        script.fail(first, NodeErrorKind::Connect);
-        script.settle();
-        script.up(first);
+fn a_release_that_reaches_the_queues_node_late_still_notifies_the_next_waiter() {
+    let (mut processes, holder, queue_host) = start_with_holder(2);
+    processes.acquire(1, long_wait("k"));
+
+    processes.on(0, |fixture| {
+        fixture.report_down(queue_host);
+        fixture.step(Event::Release { slot: holder.1 });
+        fixture.fail_requests(queue_host, NodeErrorKind::Connect);
+        fixture.settle();
+        fixture.report_up(queue_host);
     });
-    all.settle();
-    assert_eq!(all.only_grant().0, 1);
+
+    processes.settle();
+    assert_eq!(processes.take_only_grant().0, 1);
 }
 
-/// Thousands of calls may have failed with the node.
+/// Thousands of calls may have failed together with the node, and they must not flood it when it reconnects.
 #[test]
-fn calls_that_were_in_no_queue_enter_none_when_a_node_comes_back() {
-    let script = &mut Processes::new(1).all[0];
+fn calls_that_were_not_enqueued_do_not_enqueue_when_a_node_reconnects() {
+    let fixture = &mut Processes::new(1).fixtures[0];
     for key in 0..100 {
-        script.acquire(patient(&key.to_string()));
+        fixture.acquire(long_wait(&key.to_string()));
     }
-    (0..3).for_each(|node| script.fail(node, NodeErrorKind::Timeout));
-    (0..3).for_each(|node| script.down(node));
-    script.up(0);
-    script.step(Event::Subscribed { node: 0, channel: Some(ChannelId::new(2)) });
-    let is_entering = |command: &Command| matches!(command, Command::Enqueue { .. });
-    assert!((0..3).all(|node| !script.commands(node).iter().any(is_entering)));
+
+    (0..3).for_each(|node| fixture.fail_requests(node, NodeErrorKind::Timeout));
+    (0..3).for_each(|node| fixture.report_down(node));
+    fixture.report_up(0);
+    fixture.step(Event::Subscribed { node: 0, channel: Some(ChannelId::new(2)) });
+
+    let is_enqueue = |command: &Command| matches!(command, Command::Enqueue { .. });
+    assert!((0..3).all(|node| !fixture.take_commands(node).iter().any(is_enqueue)));
 }
 
-/// The holder has died while it released the lock.
+/// The holder died in the middle of its release.
 #[test]
-fn the_first_one_in_a_queue_gets_a_key_that_only_the_node_with_the_queue_still_has() {
-    let (mut all, _, first) = with_a_holder(2);
-    all.frozen.push(0);
-    all.acquire(1, polling());
-    (0..3).filter(|node| *node != first).for_each(|node| all.nodes[node].delete("k"));
-    all.advance(ms(2001));
-    assert_eq!(all.only_grant().0, 1);
+fn the_head_acquires_a_key_that_remains_only_on_the_queues_node() {
+    let (mut processes, _, queue_host) = start_with_holder(2);
+    processes.frozen.push(0);
+    processes.acquire(1, polling());
+
+    (0..3).filter(|node| *node != queue_host).for_each(|node| processes.nodes[node].delete("k"));
+    processes.advance(ms(2001));
+    assert_eq!(processes.take_only_grant().0, 1);
 }
 
-/// Found by the simulator. The call for both keys heads the queue of `a`, so the waiter behind it relies on a notification.
+/// The simulator found this case. The call for both keys is the head of the queue for `a`, so the waiter behind it
+/// relies on a notification.
 #[test]
-fn a_call_for_two_keys_that_gives_one_back_notifies_the_next_waiter() {
-    let mut all = Processes::new(3);
+fn a_call_for_two_keys_that_releases_a_partial_grant_notifies_the_next_waiter() {
+    let mut processes = Processes::new(3);
     let other = LockId::from_bits(9, 9);
-    let now = all.all[0].now;
-    for node in &mut all.nodes {
+    let now = processes.fixtures[0].now;
+    for node in &mut processes.nodes {
         node.set("a", other, now + ms(300));
         node.set("b", other, now + ms(30_000));
     }
-    all.acquire(1, AcquireParams { keys: Keys::many(vec!["a".into(), "b".into()]), ..patient("a") });
-    all.advance(ms(1));
-    let single = all.acquire(2, patient("a"));
 
-    // Stop the single-key waiter's timers, so that only a notification can wake it.
-    all.advance(ms(290));
+    processes.acquire(1, AcquireParams { keys: Keys::many(vec!["a".into(), "b".into()]), ..long_wait("a") });
+    processes.advance(ms(1));
+    let single = processes.acquire(2, long_wait("a"));
+
+    // Advance the clock of the single-key waiter without firing its timers, so that only a notification can wake it.
+    processes.advance(ms(290));
     for _ in 0..40 {
-        all.all[2].now = all.all[2].now + ms(1);
+        processes.fixtures[2].now = processes.fixtures[2].now + ms(1);
         for process in 0..2 {
-            all.on(process, |script| script.advance(ms(1)));
+            processes.on(process, |fixture| fixture.advance(ms(1)));
         }
-        all.settle();
+        processes.settle();
     }
 
-    assert_eq!(all.granted(), [(2, single)]);
+    assert_eq!(processes.take_grants(), [(2, single)]);
 }
 
 #[test]
 fn a_call_without_retries_left_still_waits_for_its_notification() {
-    let mut all = Processes::new(2);
-    all.acquire(0, patient("k"));
-    let holder = all.only_grant();
-    all.asked = 0;
+    let mut processes = Processes::new(2);
+    processes.acquire(0, long_wait("k"));
+    let holder = processes.take_only_grant();
+    processes.acquire_count = 0;
 
     let retry = RetryPolicy { max_retries: Some(0), ..RetryPolicy::new(ms(10_000), ms(50), ms(1000)) };
-    let slot = all.acquire(1, AcquireParams { retry, ..patient("k") });
-    all.advance(ms(4000));
-    assert_eq!(all.asked, 1);
+    let slot = processes.acquire(1, AcquireParams { retry, ..long_wait("k") });
+    processes.advance(ms(4000));
+    assert_eq!(processes.acquire_count, 1);
 
-    all.release(holder);
-    assert_eq!(all.granted(), [(1, slot)]);
+    processes.release(holder);
+    assert_eq!(processes.take_grants(), [(1, slot)]);
 }

@@ -1,324 +1,367 @@
-//! Keeping a lease, and losing it.
+//! Automatic renewal of a lease, and the ways in which a lease is lost.
 
-use super::fixture::{Fixture, call, config, ms};
+use super::fixture::{Fixture, config, ms, params};
 use crate::{
     AcquireFailure, AcquireParams, ClientEventKind, Command, Config, Event, KeyMask, LockId, LossReason, Reply,
     ReplyEnvelope, RetryPolicy, Slot,
 };
 
 fn renewed(ttl: u64) -> AcquireParams {
-    AcquireParams { renew: true, ..call("k", ms(ttl)) }
+    AcquireParams { renew: true, ..params("k", ms(ttl)) }
 }
 
-/// Lets time pass. All messages are delivered, and the JavaScript thread gives signs of life.
-fn live(script: &mut Fixture, span: u64) {
-    for _ in 0..span / 5 {
-        script.advance(ms(5));
-        script.step(Event::Heartbeat { client: 0 });
-        script.settle();
+/// Lets `span_ms` milliseconds pass in steps of 5 ms, with all requests delivered and a heartbeat in each step.
+fn run_with_heartbeats(fixture: &mut Fixture, span_ms: u64) {
+    for _ in 0..span_ms / 5 {
+        fixture.advance(ms(5));
+        fixture.step(Event::Heartbeat { client: 0 });
+        fixture.settle();
     }
 }
 
-fn lost(script: &mut Fixture, slot: Slot) -> Option<LossReason> {
-    let kinds = script.drain();
-    kinds.into_iter().find_map(|(of, kind)| match kind {
-        ClientEventKind::Lost(reason) if of == slot => Some(reason),
+/// Reads all client events, and returns the reason if they report the loss of this lock.
+fn take_loss(fixture: &mut Fixture, slot: Slot) -> Option<LossReason> {
+    let kinds = fixture.drain_events();
+    kinds.into_iter().find_map(|(event_slot, kind)| match kind {
+        ClientEventKind::Lost(reason) if event_slot == slot => Some(reason),
         _ => None,
     })
 }
 
 #[test]
 fn a_lock_without_renewal_is_lost_at_its_deadline() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(call("k", ms(1000)));
-    live(&mut script, 985);
-    assert_eq!(lost(&mut script, slot), None);
-    live(&mut script, 5);
-    assert_eq!(lost(&mut script, slot), Some(LossReason::Expired));
-    assert_eq!(script.remaining(slot), ms(0));
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(params("k", ms(1000)));
+
+    run_with_heartbeats(&mut fixture, 985);
+    assert_eq!(take_loss(&mut fixture, slot), None);
+
+    run_with_heartbeats(&mut fixture, 5);
+    assert_eq!(take_loss(&mut fixture, slot), Some(LossReason::Expired));
+    assert_eq!(fixture.remaining(slot), ms(0));
 }
 
 #[test]
 fn validity_ends_at_the_deadline_before_any_timer_fires() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(renewed(1000));
-    script.now = script.now + ms(988);
-    assert_eq!(script.remaining(slot), ms(0), "the process was stopped, and no timer has fired yet");
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(renewed(1000));
+    fixture.now = fixture.now + ms(988);
+    assert_eq!(
+        fixture.remaining(slot),
+        ms(0),
+        "validity must not depend on a timer, since the process may be suspended"
+    );
 }
 
 #[test]
-fn renewals_keep_a_lock() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(renewed(1000));
-    live(&mut script, 20_000);
-    assert_eq!(lost(&mut script, slot), None);
-    assert!(script.remaining(slot) > ms(500));
-    let renewals = script.core.counters(0).extended;
-    assert!((60..90).contains(&renewals), "one renewal after each third of the validity: {renewals}");
-    assert_eq!(script.core.counters(0).renewed_late, 0);
+fn renewals_sustain_a_lock_far_beyond_its_ttl() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(renewed(1000));
+
+    run_with_heartbeats(&mut fixture, 20_000);
+    assert_eq!(take_loss(&mut fixture, slot), None);
+    assert!(fixture.remaining(slot) > ms(500));
+
+    let renewals = fixture.engine.counters(0).extended;
+    assert!((60..90).contains(&renewals), "expected a renewal after each third of the validity, got {renewals}");
+    assert_eq!(fixture.engine.counters(0).renewed_late, 0);
 }
 
 #[test]
 fn a_renewal_counts_from_when_it_was_sent() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(renewed(1000));
-    script.advance(ms(330));
-    script.now = script.now + ms(200);
-    script.settle();
-    assert_eq!(script.remaining(slot), ms(988 - 200));
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(renewed(1000));
+
+    fixture.advance(ms(330));
+    fixture.now = fixture.now + ms(200);
+    fixture.settle();
+    assert_eq!(fixture.remaining(slot), ms(988 - 200));
 }
 
 #[test]
-fn one_confirmation_of_three_does_not_extend_a_lock() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(renewed(1000));
-    script.advance(ms(330));
-    script.deliver(0);
-    assert_eq!(script.remaining(slot), ms(988 - 330));
+fn one_acknowledgement_out_of_three_does_not_extend_a_lock() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(renewed(1000));
+
+    fixture.advance(ms(330));
+    fixture.deliver(0);
+    assert_eq!(fixture.remaining(slot), ms(988 - 330));
 }
 
 #[test]
-fn a_lock_is_lost_at_its_deadline_if_the_nodes_stay_silent() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(renewed(1000));
-    let mut asked = 0;
+fn a_lock_is_lost_at_its_deadline_if_no_node_replies() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(renewed(1000));
+
+    let mut renewals_sent = 0;
     for _ in 0..987 {
-        script.advance(ms(1));
-        asked += script.take(0).len();
-        script.take(1);
-        script.take(2);
-        assert_eq!(lost(&mut script, slot), None);
+        fixture.advance(ms(1));
+        renewals_sent += fixture.take_requests(0).len();
+        fixture.take_requests(1);
+        fixture.take_requests(2);
+        assert_eq!(take_loss(&mut fixture, slot), None);
     }
-    script.advance(ms(1));
-    assert_eq!(lost(&mut script, slot), Some(LossReason::Expired));
-    assert_eq!(asked, 1, "a node that has not answered is not asked again");
+    fixture.advance(ms(1));
+    assert_eq!(take_loss(&mut fixture, slot), Some(LossReason::Expired));
+    assert_eq!(renewals_sent, 1, "a node gets no further renewal while one is in flight");
 }
 
 #[test]
-fn renewals_make_no_hot_loop_while_the_nodes_are_down() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(renewed(5000));
-    (0..3).for_each(|node| script.down(node));
+fn renewal_does_not_busy_loop_while_the_nodes_are_down() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(renewed(5000));
+    (0..3).for_each(|node| fixture.report_down(node));
+
     let mut wakes = 0;
-    while lost(&mut script, slot).is_none() {
-        script.now = script.core.next_timer().unwrap();
-        script.step(Event::Tick);
+    while take_loss(&mut fixture, slot).is_none() {
+        fixture.now = fixture.engine.next_timer().unwrap();
+        fixture.step(Event::Tick);
         wakes += 1;
     }
     assert!(wakes < 400, "{wakes}");
 }
 
 #[test]
-fn an_uncertain_lock_is_kept_if_a_quorum_comes_back_in_time() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(renewed(1000));
-    script.down(0);
-    script.down(1);
-    live(&mut script, 800);
-    assert_eq!(lost(&mut script, slot), None);
-    script.up(0);
-    live(&mut script, 2000);
-    assert_eq!(lost(&mut script, slot), None);
-    assert!(script.remaining(slot) > ms(300));
-    assert_eq!(script.core.counters(0).renewed_late, 1);
+fn a_lock_survives_an_outage_if_a_quorum_returns_before_its_deadline() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(renewed(1000));
+
+    fixture.report_down(0);
+    fixture.report_down(1);
+    run_with_heartbeats(&mut fixture, 800);
+    assert_eq!(take_loss(&mut fixture, slot), None);
+
+    fixture.report_up(0);
+    run_with_heartbeats(&mut fixture, 2000);
+    assert_eq!(take_loss(&mut fixture, slot), None);
+    assert!(fixture.remaining(slot) > ms(300));
+    assert_eq!(fixture.engine.counters(0).renewed_late, 1);
 }
 
 #[test]
 fn a_lock_is_lost_only_if_a_majority_has_lost_its_key() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(renewed(1000));
-    script.nodes[0].restart_empty();
-    live(&mut script, 1500);
-    assert_eq!(lost(&mut script, slot), None);
-    script.nodes[0].restart_empty();
-    script.nodes[1].restart_empty();
-    live(&mut script, 400);
-    assert_eq!(lost(&mut script, slot), Some(LossReason::QuorumLost));
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(renewed(1000));
+
+    fixture.nodes[0].restart_empty();
+    run_with_heartbeats(&mut fixture, 1500);
+    assert_eq!(take_loss(&mut fixture, slot), None);
+
+    fixture.nodes[0].restart_empty();
+    fixture.nodes[1].restart_empty();
+    run_with_heartbeats(&mut fixture, 400);
+    assert_eq!(take_loss(&mut fixture, slot), Some(LossReason::QuorumLost));
 }
 
 #[test]
-fn a_node_that_lost_the_key_gets_it_back_and_counts_from_the_next_round_on() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(renewed(1000));
-    script.settle();
-    script.nodes[2].restart_empty();
-    script.advance(ms(330));
-    script.deliver(2);
-    script.advance(ms(1));
-    let fill = script.take(2).remove(0);
-    assert!(fill.command == Command::Repair { ttl_ms: 1050 }, "the repair is also the renewal: {fill:?}");
-    script.execute(2, &fill);
-    script.deliver(0);
-    assert!(script.remaining(slot) < ms(700), "only one node of three has confirmed the renewal");
-    script.deliver(1);
-    assert!(script.remaining(slot) > ms(900));
-    live(&mut script, 5);
-    assert_eq!(script.holders("k"), 3);
+fn a_node_that_lost_the_key_is_repaired_and_counts_from_the_next_renewal() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(renewed(1000));
+    fixture.settle();
+    fixture.nodes[2].restart_empty();
+
+    fixture.advance(ms(330));
+    fixture.deliver(2);
+    fixture.advance(ms(1));
+    let repair = fixture.take_requests(2).remove(0);
+    assert!(repair.command == Command::Repair { ttl_ms: 1050 }, "the repair must carry the renewal's TTL: {repair:?}");
+
+    fixture.execute(2, &repair);
+    fixture.deliver(0);
+    assert!(fixture.remaining(slot) < ms(700), "only one node out of three has acknowledged the renewal");
+
+    fixture.deliver(1);
+    assert!(fixture.remaining(slot) > ms(900));
+
+    run_with_heartbeats(&mut fixture, 5);
+    assert_eq!(fixture.count_nodes_with("k"), 3);
 }
 
 #[test]
-fn a_node_that_answers_the_acquire_late_is_asked_to_extend() {
-    let mut script = Fixture::new(3);
-    let slot = script.acquire(call("k", ms(1000)));
-    script.deliver(0);
-    script.deliver(1);
-    assert_eq!(script.drain(), [(slot, ClientEventKind::Granted)]);
-    script.step(Event::Extend { slot, ttl: ms(5000) });
-    script.deliver(2);
-    let next = script.take(2);
+fn a_node_that_replies_late_to_the_acquire_still_gets_the_extension() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.acquire(params("k", ms(1000)));
+    fixture.deliver(0);
+    fixture.deliver(1);
+    assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Granted)]);
+
+    fixture.step(Event::Extend { slot, ttl: ms(5000) });
+    fixture.deliver(2);
+    let next = fixture.take_requests(2);
     assert_eq!(next[0].command, Command::Extend { ttl_ms: 5050 });
-    script.execute(2, &next[0]);
-    script.deliver(0);
-    assert_eq!(script.drain(), [(slot, ClientEventKind::Extended { ttl_ms: 5000 })], "the late vote counts");
-    assert_eq!(script.nodes[2].expiry("k"), Some(script.now + ms(5050)));
+
+    fixture.execute(2, &next[0]);
+    fixture.deliver(0);
+    assert_eq!(
+        fixture.drain_events(),
+        [(slot, ClientEventKind::Extended { ttl_ms: 5000 })],
+        "the late node counts toward the quorum"
+    );
+    assert_eq!(fixture.nodes[2].expiry("k"), Some(fixture.now + ms(5050)));
 }
 
 #[test]
-fn a_node_that_got_the_key_later_replaces_one_that_went_down() {
-    let mut script = Fixture::new(3);
-    script.down(2);
-    let slot = script.grant(renewed(1000));
-    script.up(2);
-    live(&mut script, 700);
-    script.down(0);
-    live(&mut script, 5000);
-    assert_eq!(lost(&mut script, slot), None);
-    assert_eq!(script.holders("k"), 2, "the key has expired on node 0");
+fn a_repaired_node_replaces_one_that_goes_down() {
+    let mut fixture = Fixture::new(3);
+    fixture.report_down(2);
+    let slot = fixture.hold_lock(renewed(1000));
+    fixture.report_up(2);
+    run_with_heartbeats(&mut fixture, 700);
+
+    fixture.report_down(0);
+    run_with_heartbeats(&mut fixture, 5000);
+    assert_eq!(take_loss(&mut fixture, slot), None);
+    assert_eq!(fixture.count_nodes_with("k"), 2, "only node 0 has let the key expire");
 }
 
 #[test]
-fn a_late_answer_counts_from_when_its_request_was_sent() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(renewed(1000));
-    script.advance(ms(330));
-    let old: Vec<_> = (0..3).map(|node| script.take(node)).collect();
-    script.advance(ms(250));
+fn a_late_reply_counts_from_when_its_request_was_sent() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(renewed(1000));
+    fixture.advance(ms(330));
+    let old: Vec<_> = (0..3).map(|node| fixture.take_requests(node)).collect();
+
+    fixture.advance(ms(250));
     for (node, requests) in old.iter().enumerate() {
-        script.execute(node, &requests[0]);
+        fixture.execute(node, &requests[0]);
     }
-    assert_eq!(script.remaining(slot), ms(988 - 250));
+    assert_eq!(fixture.remaining(slot), ms(988 - 250));
 }
 
 #[test]
 fn a_lost_lock_stays_lost() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(renewed(1000));
-    script.advance(ms(330));
-    let late: Vec<_> = (0..3).map(|node| script.take(node)).collect();
-    script.advance(ms(700));
-    assert_eq!(lost(&mut script, slot), Some(LossReason::Expired));
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(renewed(1000));
+    fixture.advance(ms(330));
+    let late: Vec<_> = (0..3).map(|node| fixture.take_requests(node)).collect();
+
+    fixture.advance(ms(700));
+    assert_eq!(take_loss(&mut fixture, slot), Some(LossReason::Expired));
+
     for (node, requests) in late.iter().enumerate() {
-        script.execute(node, &requests[0]);
+        fixture.execute(node, &requests[0]);
     }
-    assert_eq!(script.remaining(slot), ms(0));
-    script.step(Event::Release { slot });
-    script.settle();
-    assert_eq!(script.holders("k"), 0, "a key that a late extension kept alive is released");
+    assert_eq!(fixture.remaining(slot), ms(0));
+
+    fixture.step(Event::Release { slot });
+    fixture.settle();
+    assert_eq!(fixture.count_nodes_with("k"), 0, "the release must delete keys that a late renewal has extended");
 }
 
 #[test]
-fn the_last_renewal_ends_at_max_hold_but_the_first_ttl_is_not_cut() {
-    // The lock is valid for its ttl less the drift.
+fn the_last_renewal_ends_at_max_hold_but_the_first_ttl_is_never_shortened() {
+    // In the last case the lock ends with its first validity, which is the TTL minus the drift.
     for (ttl, max_hold, end) in [(1000, 3000, 3000), (5000, 5000, 5000), (5000, 6000, 6000), (5000, 3000, 4940)] {
-        let mut script = Fixture::with(Config { max_hold: ms(max_hold), ..config(3) });
-        let slot = script.grant(renewed(ttl));
-        live(&mut script, end - 10);
-        assert_eq!(lost(&mut script, slot), None, "{ttl}, {max_hold}");
-        live(&mut script, 80);
-        assert_eq!(lost(&mut script, slot), Some(LossReason::MaxHold), "{ttl}, {max_hold}");
+        let mut fixture = Fixture::with_config(Config { max_hold: ms(max_hold), ..config(3) });
+        let slot = fixture.hold_lock(renewed(ttl));
+
+        run_with_heartbeats(&mut fixture, end - 10);
+        assert_eq!(take_loss(&mut fixture, slot), None, "{ttl}, {max_hold}");
+
+        run_with_heartbeats(&mut fixture, 80);
+        assert_eq!(take_loss(&mut fixture, slot), Some(LossReason::MaxHold), "{ttl}, {max_hold}");
     }
 }
 
 #[test]
 fn renewal_stops_when_the_javascript_thread_hangs() {
-    let mut script = Fixture::with(Config { stall_limit: ms(3000), ..config(3) });
-    let slot = script.grant(renewed(1000));
-    let mut asked = false;
-    let start = script.now;
-    while lost(&mut script, slot).is_none() {
-        script.advance(ms(5));
-        script.settle();
-        asked |= script.core.has_events(0);
-        assert!(script.now.saturating_duration_since(start) < ms(5000));
+    let mut fixture = Fixture::with_config(Config { stall_limit: ms(3000), ..config(3) });
+    let slot = fixture.hold_lock(renewed(1000));
+
+    let mut requested_heartbeat = false;
+    let start = fixture.now;
+    while take_loss(&mut fixture, slot).is_none() {
+        fixture.advance(ms(5));
+        fixture.settle();
+        requested_heartbeat |= fixture.engine.has_events(0);
+        assert!(fixture.now.saturating_duration_since(start) < ms(5000));
     }
-    assert!(asked, "the thread was asked for a sign of life");
-    assert!(script.now.saturating_duration_since(start) > ms(3000));
+    assert!(requested_heartbeat, "the engine must request a heartbeat");
+    assert!(fixture.now.saturating_duration_since(start) > ms(3000));
 }
 
 #[test]
-fn an_idle_javascript_thread_that_answers_keeps_its_lock() {
-    // The renewals are further apart than the stall limit.
-    let mut script = Fixture::with(Config { stall_limit: ms(300), ..config(3) });
-    let slot = script.grant(renewed(6000));
+fn an_idle_javascript_thread_retains_its_lock_by_sending_heartbeats_on_request() {
+    // The interval between renewals is longer than the stall limit.
+    let mut fixture = Fixture::with_config(Config { stall_limit: ms(300), ..config(3) });
+    let slot = fixture.hold_lock(renewed(6000));
+
     for _ in 0..60_000 / 5 {
-        script.advance(ms(5));
-        script.settle();
-        if script.core.has_events(0) {
-            script.step(Event::Heartbeat { client: 0 });
+        fixture.advance(ms(5));
+        fixture.settle();
+        if fixture.engine.has_events(0) {
+            fixture.step(Event::Heartbeat { client: 0 });
         }
-        assert_eq!(lost(&mut script, slot), None);
+        assert_eq!(take_loss(&mut fixture, slot), None);
     }
 }
 
 #[test]
 fn a_key_that_another_client_holds_is_not_extended() {
-    let mut script = Fixture::new(1);
-    let slot = script.grant(call("k", ms(1000)));
-    script.nodes[0].set_forever("k", LockId::from_bits(9, 9));
-    script.step(Event::Extend { slot, ttl: ms(1000) });
-    script.settle();
-    let kinds: Vec<_> = script.drain().into_iter().map(|(_, kind)| kind).collect();
+    let mut fixture = Fixture::new(1);
+    let slot = fixture.hold_lock(params("k", ms(1000)));
+    fixture.nodes[0].set_forever("k", LockId::from_bits(9, 9));
+
+    fixture.step(Event::Extend { slot, ttl: ms(1000) });
+    fixture.settle();
+    let kinds: Vec<_> = fixture.drain_events().into_iter().map(|(_, kind)| kind).collect();
     assert_eq!(kinds, [ClientEventKind::ExtendFailed, ClientEventKind::Lost(LossReason::QuorumLost)]);
 }
 
 #[test]
-fn a_renewal_finds_that_an_operator_has_taken_the_lock_away() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(renewed(1000));
-    script.settle();
-    script.advance(ms(330));
+fn a_renewal_detects_that_an_operator_has_revoked_the_lock() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(renewed(1000));
+    fixture.settle();
+    fixture.advance(ms(330));
+
     for node in 0..2 {
-        assert_eq!(lost(&mut script, slot), None);
+        assert_eq!(take_loss(&mut fixture, slot), None);
+
         let reply = Reply::Revoked { granted: KeyMask::NONE, refused: KeyMask::FIRST };
-        let request_id = script.take(node)[0].request_id;
-        script.step(Event::Reply { node, envelope: ReplyEnvelope { request_id, reply } });
+        let request_id = fixture.take_requests(node)[0].request_id;
+        fixture.step(Event::Reply { node, envelope: ReplyEnvelope { request_id, reply } });
     }
-    assert_eq!(lost(&mut script, slot), Some(LossReason::Revoked));
+    assert_eq!(take_loss(&mut fixture, slot), Some(LossReason::Revoked));
 }
 
 #[test]
-fn a_call_without_wait_that_took_its_grant_too_late_leaves_the_key_free() {
-    let mut script = Fixture::new(3);
-    let slot = script.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..call("k", ms(500)) });
-    script.settle();
-    live(&mut script, 1000);
+fn a_call_that_never_waits_and_accepts_its_grant_too_late_leaves_the_key_free() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..params("k", ms(500)) });
+    fixture.settle();
+    run_with_heartbeats(&mut fixture, 1000);
     assert_eq!(
-        script.drain(),
+        fixture.drain_events(),
         [(slot, ClientEventKind::Failed(AcquireFailure::Contended))],
-        "JavaScript took the grant too late"
+        "the grant expired before JavaScript accepted it"
     );
-    let next = script.acquire(call("k", ms(500)));
-    assert_eq!(script.run(next, ms(100)), ClientEventKind::Granted);
+
+    let next = fixture.acquire(params("k", ms(500)));
+    assert_eq!(fixture.run_until_event(next, ms(100)), ClientEventKind::Granted);
 }
 
 #[test]
-fn a_node_that_gets_the_key_during_a_renewal_does_not_confirm_it() {
-    let mut script = Fixture::new(3);
-    script.nodes[0].set("k", LockId::NIL, script.now + ms(300));
-    let slot = script.grant(renewed(1000));
-    script.settle();
-    script.advance(ms(340));
-    let fill = script.take(0);
-    assert!(matches!(fill[0].command, Command::Repair { .. }), "{fill:?}");
-    script.deliver(1);
-    let before = script.remaining(slot);
+fn a_node_that_is_repaired_during_a_renewal_does_not_acknowledge_that_renewal() {
+    let mut fixture = Fixture::new(3);
+    fixture.nodes[0].set("k", LockId::NIL, fixture.now + ms(300));
+    let slot = fixture.hold_lock(renewed(1000));
+    fixture.settle();
+
+    fixture.advance(ms(340));
+    let repair = fixture.take_requests(0);
+    assert!(matches!(repair[0].command, Command::Repair { .. }), "{repair:?}");
+
+    fixture.deliver(1);
+    let before = fixture.remaining(slot);
     for _ in 0..2 {
-        script.execute(0, &fill[0]);
+        fixture.execute(0, &repair[0]);
         let granted = Reply::Voted { granted: KeyMask::FIRST, refused: KeyMask::NONE, error: None };
-        let answer = ReplyEnvelope { request_id: fill[0].request_id, reply: granted };
-        script.step(Event::Reply { node: 0, envelope: answer });
+        let envelope = ReplyEnvelope { request_id: repair[0].request_id, reply: granted };
+        fixture.step(Event::Reply { node: 0, envelope });
     }
-    assert_eq!(script.remaining(slot), before, "only one node of three has confirmed the extension");
-    script.deliver(2);
-    assert!(script.remaining(slot) > before);
+    assert_eq!(fixture.remaining(slot), before, "only one node out of three has acknowledged the renewal");
+
+    fixture.deliver(2);
+    assert!(fixture.remaining(slot) > before);
 }

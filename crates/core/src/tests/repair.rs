@@ -1,192 +1,218 @@
-//! A lock comes to every node that is up.
+//! Repair: a holder sets its key on every reachable node that lacks it, so that the lock survives the loss of another
+//! node. The technique resembles Dynamo's read repair.
 
 use std::time::Duration;
 
-use super::fixture::{CONTENDED, Fixture, call, config, ms};
-use super::handover::OTHER;
+use super::fixture::{CONTENDED, Fixture, OTHER_LOCK, config, ms, params};
 use crate::{
     AcquireParams, ClientEventKind, Command, Config, Event, INTENT_KEY_SUFFIX, Keys, LockId, LockMode, LossReason,
     MAX_NODES, Membership, MembershipRecord, NodeStatus, QueueAction, Request, RequestId, RequestKind, RetryPolicy,
     ServerIdentity, Slot,
 };
 
-fn other() -> LockId {
+fn rival_lock() -> LockId {
     LockId::from_bits(9, 9)
 }
 
-/// Delivers all messages while time passes.
-fn live(script: &mut Fixture, span: u64) {
-    for _ in 0..span {
-        script.advance(ms(1));
-        script.settle();
+/// Lets `span_ms` milliseconds pass one at a time, with all requests delivered. Client events stay unread.
+fn run_in_ms_steps(fixture: &mut Fixture, span_ms: u64) {
+    for _ in 0..span_ms {
+        fixture.advance(ms(1));
+        fixture.settle();
     }
 }
 
-/// A lock on nodes 0 and 1. Node 2 keeps the key for a client of another kind.
-fn on_a_majority(ttl: Duration) -> (Fixture, Slot) {
-    let mut script = Fixture::new(3);
-    script.nodes[2].set("k", OTHER, script.now + ms(100_000));
-    let slot = script.grant(call("k", ttl));
-    script.settle();
-    (script, slot)
+/// Acquires a lock on nodes 0 and 1, while another client has the key on node 2.
+fn hold_on_a_majority(ttl: Duration) -> (Fixture, Slot) {
+    let mut fixture = Fixture::new(3);
+    fixture.nodes[2].set("k", OTHER_LOCK, fixture.now + ms(100_000));
+    let slot = fixture.hold_lock(params("k", ttl));
+    fixture.settle();
+    (fixture, slot)
 }
 
 #[test]
-fn a_lock_on_a_majority_comes_to_the_last_node_when_that_is_free_also_without_renewal() {
-    let (mut script, slot) = on_a_majority(ms(30_000));
-    live(&mut script, 1000);
-    assert_eq!(script.nodes[2].holder(script.now, "k"), Some(OTHER));
-    script.nodes[2].delete("k");
-    live(&mut script, 110);
-    assert_eq!(script.holders("k"), 3);
-    let left = script.nodes[2].expiry("k").unwrap().saturating_duration_since(script.now);
-    assert!(left > script.remaining(slot), "the node keeps the key for as long as the lock is valid");
-    script.nodes[0].delete("k");
-    let second = script.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..call("k", ms(1000)) });
-    assert_eq!(script.run(second, ms(1000)), CONTENDED, "one node has lost the key");
+fn a_lock_is_repaired_on_the_last_node_once_its_key_is_free_there_even_without_renewal() {
+    let (mut fixture, slot) = hold_on_a_majority(ms(30_000));
+
+    run_in_ms_steps(&mut fixture, 1000);
+    assert_eq!(fixture.nodes[2].holder(fixture.now, "k"), Some(OTHER_LOCK));
+
+    fixture.nodes[2].delete("k");
+    run_in_ms_steps(&mut fixture, 110);
+    assert_eq!(fixture.count_nodes_with("k"), 3);
+
+    let left = fixture.nodes[2].expiry("k").unwrap().saturating_duration_since(fixture.now);
+    assert!(left > fixture.remaining(slot), "the repaired key must outlive the lock's validity");
+
+    fixture.nodes[0].delete("k");
+    let second = fixture.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..params("k", ms(1000)) });
+    assert_eq!(
+        fixture.run_until_event(second, ms(1000)),
+        CONTENDED,
+        "the lock must survive the loss of its key on one node"
+    );
 }
 
 #[test]
-fn a_shared_lock_comes_to_a_node_where_a_dead_process_has_closed_the_gate() {
-    let mut script = Fixture::new(3);
-    script.nodes[2].set(&format!("k{INTENT_KEY_SUFFIX}"), other(), script.now + ms(5000));
-    script.grant(AcquireParams { mode: LockMode::Shared, ..call("k", ms(30_000)) });
-    live(&mut script, 50);
-    assert_eq!(script.holders("k"), 3);
+fn a_shared_lock_is_repaired_despite_the_intent_lock_of_a_dead_process() {
+    let mut fixture = Fixture::new(3);
+    fixture.nodes[2].set(&format!("k{INTENT_KEY_SUFFIX}"), rival_lock(), fixture.now + ms(5000));
+
+    fixture.hold_lock(AcquireParams { mode: LockMode::Shared, ..params("k", ms(30_000)) });
+    run_in_ms_steps(&mut fixture, 50);
+    assert_eq!(fixture.count_nodes_with("k"), 3);
 }
 
 #[test]
-fn a_node_that_keeps_the_key_for_another_client_is_asked_with_growing_pauses() {
-    let (mut script, _) = on_a_majority(ms(60_000));
-    let mut asked = 0;
+fn repairs_back_off_while_another_client_has_the_key_on_that_node() {
+    let (mut fixture, _) = hold_on_a_majority(ms(60_000));
+
+    let mut repairs = 0;
     for _ in 0..20_000 {
-        script.advance(ms(1));
-        for request in script.take(2) {
-            asked += u32::from(matches!(request.command, Command::Repair { .. } | Command::RaiseFence));
-            script.execute(2, &request);
+        fixture.advance(ms(1));
+        for request in fixture.take_requests(2) {
+            repairs += u32::from(matches!(request.command, Command::Repair { .. } | Command::RaiseFence));
+            fixture.execute(2, &request);
         }
     }
-    assert!((200..260).contains(&asked), "{asked}");
+    assert!((200..260).contains(&repairs), "{repairs}");
 }
 
 #[test]
 fn a_node_that_granted_one_of_two_keys_gets_the_other() {
-    let mut script = Fixture::new(3);
-    script.nodes[2].set("b", other(), script.now + ms(10));
+    let mut fixture = Fixture::new(3);
+    fixture.nodes[2].set("b", rival_lock(), fixture.now + ms(10));
+
     let keys = Keys::many(vec!["a".into(), "b".into()]);
-    script.grant(AcquireParams { keys, ..call("a", ms(30_000)) });
-    live(&mut script, 50);
-    assert_eq!((script.holders("a"), script.holders("b")), (3, 3));
-    assert_ne!(script.nodes[2].holder(script.now, "b"), Some(other()));
+    fixture.hold_lock(AcquireParams { keys, ..params("a", ms(30_000)) });
+    run_in_ms_steps(&mut fixture, 50);
+    assert_eq!((fixture.count_nodes_with("a"), fixture.count_nodes_with("b")), (3, 3));
+    assert_ne!(fixture.nodes[2].holder(fixture.now, "b"), Some(rival_lock()));
 }
 
 #[test]
-fn a_node_gets_the_tokens_too_however_far_its_clock_is() {
-    for ahead in [0, 3_600_000_000] {
-        let mut script = Fixture::with(Config { fencing: true, ..config(3) });
-        script.nodes[2].ahead = ahead;
-        script.nodes[2].set("k", other(), script.now + ms(3_600_000 + 10));
-        script.grant(call("k", ms(30_000)));
-        script.settle();
-        script.nodes[2].delete("k");
-        live(&mut script, 50);
-        assert_eq!(script.holders("k"), 3);
-        assert_eq!(script.nodes[2].fence("k"), script.nodes[0].fence("k"));
+fn a_repair_raises_the_fence_however_wrong_the_nodes_clock_is() {
+    for offset_us in [0, 3_600_000_000] {
+        let mut fixture = Fixture::with_config(Config { fencing: true, ..config(3) });
+        fixture.nodes[2].clock_offset_us = offset_us;
+        fixture.nodes[2].set("k", rival_lock(), fixture.now + ms(3_600_000 + 10));
+
+        fixture.hold_lock(params("k", ms(30_000)));
+        fixture.settle();
+
+        fixture.nodes[2].delete("k");
+        run_in_ms_steps(&mut fixture, 50);
+        assert_eq!(fixture.count_nodes_with("k"), 3);
+        assert_eq!(fixture.nodes[2].fence("k"), fixture.nodes[0].fence("k"));
     }
 }
 
 #[test]
-fn a_node_that_comes_back_gets_the_locks_that_were_granted_meanwhile() {
-    let mut script = Fixture::new(3);
-    script.down(2);
-    script.grant(call("k", ms(30_000)));
-    live(&mut script, 10);
-    assert_eq!(script.holders("k"), 2);
-    script.up(2);
-    script.settle();
-    assert_eq!(script.holders("k"), 3);
+fn a_node_that_reconnects_gets_the_locks_that_were_granted_meanwhile() {
+    let mut fixture = Fixture::new(3);
+    fixture.report_down(2);
+    fixture.hold_lock(params("k", ms(30_000)));
+    run_in_ms_steps(&mut fixture, 10);
+    assert_eq!(fixture.count_nodes_with("k"), 2);
+
+    fixture.report_up(2);
+    fixture.settle();
+    assert_eq!(fixture.count_nodes_with("k"), 3);
 }
 
 #[test]
-fn a_late_answer_ends_a_lock_only_if_the_node_has_lost_the_key_before_its_time() {
+fn a_late_reply_ends_a_lock_only_if_the_node_lost_the_key_before_its_expiry() {
     for (delay, is_deleted) in [(1500, false), (100, true)] {
-        let mut script = Fixture::new(3);
-        script.down(2);
-        let slot = script.grant(AcquireParams { renew: true, ..call("k", ms(1000)) });
-        script.advance(ms(340));
-        let late = script.take(0); // a renewal
-        script.up(2); // this node takes the place of the slow one
-        live(&mut script, delay);
+        let mut fixture = Fixture::new(3);
+        fixture.report_down(2);
+        let slot = fixture.hold_lock(AcquireParams { renew: true, ..params("k", ms(1000)) });
+        fixture.advance(ms(340));
+
+        // The renewal on node 0 is delayed, and node 2 replaces that node in the quorum.
+        let late = fixture.take_requests(0);
+        fixture.report_up(2);
+        run_in_ms_steps(&mut fixture, delay);
+
         if is_deleted {
-            script.nodes[0].delete("k");
+            fixture.nodes[0].delete("k");
         }
-        script.execute(0, &late[0]);
-        live(&mut script, 10);
+        fixture.execute(0, &late[0]);
+        run_in_ms_steps(&mut fixture, 10);
         let lost = is_deleted.then_some((slot, ClientEventKind::Lost(LossReason::QuorumLost)));
-        assert_eq!(script.drain().pop(), lost);
-        assert!(is_deleted || script.holders("k") == 3);
+        assert_eq!(fixture.drain_events().pop(), lost);
+        assert!(is_deleted || fixture.count_nodes_with("k") == 3);
     }
 }
 
 #[test]
-fn a_lock_is_lost_if_its_only_node_has_forgotten_it_while_it_was_away() {
+fn a_lock_is_lost_if_its_only_node_lost_the_key_while_disconnected() {
     for renew in [false, true] {
-        let mut script = Fixture::new(1);
-        let slot = script.grant(AcquireParams { renew, ..call("k", ms(1000)) });
-        live(&mut script, 200);
-        script.down(0);
-        live(&mut script, 200); // a renewal fails
-        script.nodes[0].delete("k"); // another client may have had it meanwhile
-        script.up(0);
-        live(&mut script, 2);
-        assert_eq!(script.drain(), [(slot, ClientEventKind::Lost(LossReason::QuorumLost))]);
+        let mut fixture = Fixture::new(1);
+        let slot = fixture.hold_lock(AcquireParams { renew, ..params("k", ms(1000)) });
+        run_in_ms_steps(&mut fixture, 200);
+
+        // Any renewal fails during the outage. Once the key is gone, another client may have held the lock.
+        fixture.report_down(0);
+        run_in_ms_steps(&mut fixture, 200);
+        fixture.nodes[0].delete("k");
+
+        fixture.report_up(0);
+        run_in_ms_steps(&mut fixture, 2);
+        assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Lost(LossReason::QuorumLost))]);
     }
 }
 
 #[test]
-fn a_kept_lock_comes_to_every_node_before_its_process_ends() {
-    let mut script = Fixture::new(3);
-    script.nodes[2].set("k", other(), script.now + ms(100_000));
-    let slot = script.grant(AcquireParams { keep_until_ttl: true, ..call("k", ms(30_000)) });
-    script.settle();
-    script.step(Event::Finish { slot });
-    script.settle();
-    assert!(!script.core.is_drained());
-    script.nodes[2].delete("k");
-    live(&mut script, 50);
-    assert!(script.core.is_drained());
-    assert_eq!(script.holders("k"), 3);
+fn a_kept_lock_is_repaired_on_every_node_before_the_engine_is_drained() {
+    let mut fixture = Fixture::new(3);
+    fixture.nodes[2].set("k", rival_lock(), fixture.now + ms(100_000));
+    let slot = fixture.hold_lock(AcquireParams { keep_until_ttl: true, ..params("k", ms(30_000)) });
+    fixture.settle();
+
+    fixture.step(Event::Finish { slot });
+    fixture.settle();
+    assert!(!fixture.engine.is_drained());
+
+    fixture.nodes[2].delete("k");
+    run_in_ms_steps(&mut fixture, 50);
+    assert!(fixture.engine.is_drained());
+    assert_eq!(fixture.count_nodes_with("k"), 3);
 }
 
 #[test]
-fn nothing_is_sent_after_the_release() {
-    let (mut script, slot) = on_a_majority(ms(30_000));
-    script.step(Event::Release { slot });
-    script.settle();
-    script.nodes[2].delete("k");
-    live(&mut script, 2000);
-    assert_eq!(script.holders("k"), 0);
+fn no_repair_is_sent_after_the_release() {
+    let (mut fixture, slot) = hold_on_a_majority(ms(30_000));
+    fixture.step(Event::Release { slot });
+    fixture.settle();
+
+    fixture.nodes[2].delete("k");
+    run_in_ms_steps(&mut fixture, 2000);
+    assert_eq!(fixture.count_nodes_with("k"), 0);
 }
 
 #[test]
-fn an_expired_lock_stays_on_the_nodes_for_50_ms_more() {
-    let mut script = Fixture::new(3);
-    let slot = script.grant(call("k", ms(1000)));
-    let start = script.now;
-    live(&mut script, 988);
-    assert!(script.drain().contains(&(slot, ClientEventKind::Lost(LossReason::Expired))));
-    live(&mut script, 61);
-    assert_eq!((script.now.saturating_duration_since(start), script.holders("k")), (ms(1049), 3));
-    live(&mut script, 2);
-    assert_eq!(script.holders("k"), 0);
+fn the_keys_of_an_expired_lock_outlive_its_ttl_by_50_ms() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(params("k", ms(1000)));
+    let start = fixture.now;
+
+    run_in_ms_steps(&mut fixture, 988);
+    assert!(fixture.drain_events().contains(&(slot, ClientEventKind::Lost(LossReason::Expired))));
+
+    run_in_ms_steps(&mut fixture, 61);
+    assert_eq!((fixture.now.saturating_duration_since(start), fixture.count_nodes_with("k")), (ms(1049), 3));
+
+    run_in_ms_steps(&mut fixture, 2);
+    assert_eq!(fixture.count_nodes_with("k"), 0);
 }
 
-/// Another process reports to node 2 that it uses these servers.
-fn report_other_list(script: &mut Fixture, (nodes, quorum): (u8, u8), runs: &[u32]) {
-    let list = Membership { node_count: nodes, quorum, max_ttl_ms: 60_000, servers: servers(runs) };
-    let entry = MembershipRecord { membership: list, run_id_prefix: 3, first_seen_s: 2, last_seen_s: 100 };
+/// Writes the membership record of another process to node 2. `run_ids` identifies that process's servers.
+fn write_other_membership(fixture: &mut Fixture, (node_count, quorum): (u8, u8), run_ids: &[u32]) {
+    let membership = Membership { node_count, quorum, max_ttl_ms: 60_000, servers: servers(run_ids) };
+    let record = MembershipRecord { membership, run_id_prefix: 3, first_seen_s: 2, last_seen_s: 100 };
     let request_id = RequestId { slot: 0, generation: 0, kind: RequestKind::Untracked };
-    let command = Command::SyncMembership(Box::new(entry));
+    let command = Command::SyncMembership(Box::new(record));
     let request = Request {
         request_id,
         command,
@@ -196,98 +222,104 @@ fn report_other_list(script: &mut Fixture, (nodes, quorum): (u8, u8), runs: &[u3
         queue_action: QueueAction::None,
         unless_marked: None,
     };
-    script.nodes[2].run(script.now, &request);
+    fixture.nodes[2].execute(fixture.now, &request);
 }
 
-fn servers(runs: &[u32]) -> [u32; MAX_NODES] {
-    core::array::from_fn(|index| runs.get(index).copied().unwrap_or_default())
+fn servers(run_ids: &[u32]) -> [u32; MAX_NODES] {
+    core::array::from_fn(|index| run_ids.get(index).copied().unwrap_or_default())
 }
 
-fn answers(script: &mut Fixture, node: usize) {
-    let run = Some(format!("{:08x}", node + 1).into());
-    let identity = ServerIdentity { run_id: run, uptime: Some(ms(100_000)), ..ServerIdentity::default() };
-    script.step(Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
+/// Connects the node to a long-running server whose `run_id` is `node + 1`.
+fn connect_to_old_server(fixture: &mut Fixture, node: usize) {
+    let run_id = Some(format!("{:08x}", node + 1).into());
+    let identity = ServerIdentity { run_id, uptime: Some(ms(100_000)), ..ServerIdentity::default() };
+    fixture.step(Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
 }
 
 #[test]
-fn a_lock_is_given_up_if_a_process_with_another_list_has_it_on_a_node_that_was_reached_late() {
-    for has_other_list in [false, true] {
-        let mut script = Fixture::unconnected(Config { tracks_membership: true, ..config(3) });
-        if has_other_list {
-            report_other_list(&mut script, (1, 1), &[3]);
+fn a_lock_is_lost_if_a_process_with_a_conflicting_membership_has_its_key_on_a_node_that_connects_late() {
+    for has_conflict in [false, true] {
+        let mut fixture = Fixture::unconnected(Config { tracks_membership: true, ..config(3) });
+        if has_conflict {
+            write_other_membership(&mut fixture, (1, 1), &[3]);
         }
-        script.nodes[2].set("k", other(), script.now + ms(100_000));
-        (0..2).for_each(|node| answers(&mut script, node));
-        script.down(2);
-        let slot = script.grant(call("k", ms(30_000)));
-        answers(&mut script, 2);
-        live(&mut script, 1000);
-        let lost = script.drain().contains(&(slot, ClientEventKind::Lost(LossReason::QuorumLost)));
-        assert_eq!(lost, has_other_list);
+        fixture.nodes[2].set("k", rival_lock(), fixture.now + ms(100_000));
+
+        (0..2).for_each(|node| connect_to_old_server(&mut fixture, node));
+        fixture.report_down(2);
+        let slot = fixture.hold_lock(params("k", ms(30_000)));
+
+        connect_to_old_server(&mut fixture, 2);
+        run_in_ms_steps(&mut fixture, 1000);
+        let lost = fixture.drain_events().contains(&(slot, ClientEventKind::Lost(LossReason::QuorumLost)));
+        assert_eq!(lost, has_conflict);
     }
 }
 
 #[test]
-fn a_node_that_goes_down_in_a_round_does_not_hide_a_process_with_another_list() {
-    let mut script = Fixture::unconnected(Config { tracks_membership: true, ..config(3) });
-    report_other_list(&mut script, (3, 2), &[1, 2, 9]);
-    (0..3).for_each(|node| answers(&mut script, node));
-    script.settle();
-    script.nodes[1].set("k", other(), script.now + ms(100_000));
-    let slot = script.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..call("k", ms(30_000)) });
-    script.deliver(0);
-    script.deliver(2);
-    assert_eq!(script.drain(), [], "a quorum is not enough");
-    script.down(2);
-    assert_eq!(script.run(slot, ms(1000)), CONTENDED);
+fn a_node_that_goes_down_during_a_round_does_not_hide_a_membership_conflict() {
+    let mut fixture = Fixture::unconnected(Config { tracks_membership: true, ..config(3) });
+    write_other_membership(&mut fixture, (3, 2), &[1, 2, 9]);
+    (0..3).for_each(|node| connect_to_old_server(&mut fixture, node));
+    fixture.settle();
+    fixture.nodes[1].set("k", rival_lock(), fixture.now + ms(100_000));
+
+    let slot = fixture.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..params("k", ms(30_000)) });
+    fixture.deliver(0);
+    fixture.deliver(2);
+    assert_eq!(fixture.drain_events(), [], "a quorum is not enough while memberships conflict");
+
+    fixture.report_down(2);
+    assert_eq!(fixture.run_until_event(slot, ms(1000)), CONTENDED);
 }
 
 #[test]
-fn a_node_that_was_only_slow_is_sent_nothing_but_one_with_a_new_connection_is_repaired() {
-    let mut script = Fixture::new(3);
-    script.grant(call("k", ms(30_000)));
-    script.settle();
+fn a_node_is_repaired_after_a_reconnect_but_not_after_a_mere_timeout() {
+    let mut fixture = Fixture::new(3);
+    fixture.hold_lock(params("k", ms(30_000)));
+    fixture.settle();
 
-    script.down(0);
-    script.step(Event::NodeStatusChanged { node: 0, status: NodeStatus::Recovered });
-    assert_eq!(script.commands(0), []);
+    fixture.report_down(0);
+    fixture.step(Event::NodeStatusChanged { node: 0, status: NodeStatus::Recovered });
+    assert_eq!(fixture.take_commands(0), []);
 
-    script.nodes[0].delete("k");
-    script.down(0);
-    script.up(0);
-    script.settle();
-    assert_eq!(script.holders("k"), 3);
+    fixture.nodes[0].delete("k");
+    fixture.report_down(0);
+    fixture.report_up(0);
+    fixture.settle();
+    assert_eq!(fixture.count_nodes_with("k"), 3);
 }
 
 #[test]
 fn a_lock_is_renewed_although_each_connection_breaks_after_one_request() {
-    let mut script = Fixture::new(1);
-    let slot = script.grant(AcquireParams { renew: true, ..call("k", ms(3000)) });
+    let mut fixture = Fixture::new(1);
+    let slot = fixture.hold_lock(AcquireParams { renew: true, ..params("k", ms(3000)) });
 
     for _ in 0..100 {
-        script.down(0);
-        script.advance(ms(100));
-        script.up(0);
-        script.deliver(0);
-        script.down(0);
-        script.fail(0, crate::NodeErrorKind::Connect);
+        fixture.report_down(0);
+        fixture.advance(ms(100));
+        fixture.report_up(0);
+        fixture.deliver(0);
+        fixture.report_down(0);
+        fixture.fail_requests(0, crate::NodeErrorKind::Connect);
     }
-    assert!(script.remaining(slot) > ms(1500));
+    assert!(fixture.remaining(slot) > ms(1500));
 }
 
 #[test]
 fn a_lock_whose_keys_are_on_different_quorums_is_renewed() {
-    let mut script = Fixture::new(3);
-    script.nodes[0].set("a", other(), script.now + ms(30_000));
-    script.nodes[2].set("b", other(), script.now + ms(30_000));
+    let mut fixture = Fixture::new(3);
+    fixture.nodes[0].set("a", rival_lock(), fixture.now + ms(30_000));
+    fixture.nodes[2].set("b", rival_lock(), fixture.now + ms(30_000));
     let keys = Keys::many(vec!["a".into(), "b".into()]);
-    let slot = script.grant(AcquireParams { keys, renew: true, ..call("a", ms(3000)) });
+    let slot = fixture.hold_lock(AcquireParams { keys, renew: true, ..params("a", ms(3000)) });
 
-    live(&mut script, 7000);
+    run_in_ms_steps(&mut fixture, 7000);
 
-    let left = script.remaining(slot);
+    let left = fixture.remaining(slot);
     assert!(left > ms(1500));
+
     for (key, node) in [("a", 1), ("a", 2), ("b", 0), ("b", 1)] {
-        assert!(script.nodes[node].remaining(script.now, key) > Some(left), "{key} on node {node}");
+        assert!(fixture.nodes[node].remaining(fixture.now, key) > Some(left), "{key} on node {node}");
     }
 }

@@ -1,63 +1,71 @@
-//! If the nodes cannot call waiting processes, one whose turn is over lets the others try first.
+//! Yielding without notifications. When its time slice ends, a process holds its own waiters back for a moment, so that
+//! processes that poll get a chance to acquire.
 
-use super::fixture::{CONTENDED, Fixture, call, config, ms};
-use super::handover::{patient, several};
+use super::fixture::{CONTENDED, Fixture, config, long_wait, ms, multi_key, params};
 use crate::{AcquireParams, ClientEventKind, Config, Event, RetryPolicy, Slot, VoteReport};
 
-const LIMIT: u64 = 20;
+const TIME_SLICE_MS: u64 = 20;
 
-/// A holder releases its lock after the process's turn has ended, while another call waits.
-fn released_after_its_turn(holder: AcquireParams, next: AcquireParams) -> (Fixture, Slot) {
-    let mut script = Fixture::with(Config { time_slice: ms(LIMIT), ..config(3) });
-    (0..3).for_each(|node| script.step(Event::Subscribed { node, channel: None }));
-    let first = script.grant(holder);
-    script.settle();
-    let slot = script.acquire(next);
-    script.advance(ms(LIMIT));
-    script.step(Event::Release { slot: first });
-    script.settle();
-    script.drain();
-    (script, slot)
+/// Releases `holder` after the process's time slice has ended, on nodes without pub/sub. Returns the slot of the call
+/// `next`, which began before the release.
+fn release_after_time_slice(holder: AcquireParams, next: AcquireParams) -> (Fixture, Slot) {
+    let mut fixture = Fixture::with_config(Config { time_slice: ms(TIME_SLICE_MS), ..config(3) });
+    (0..3).for_each(|node| fixture.step(Event::Subscribed { node, channel: None }));
+    let first = fixture.hold_lock(holder);
+    fixture.settle();
+    let slot = fixture.acquire(next);
+
+    fixture.advance(ms(TIME_SLICE_MS));
+    fixture.step(Event::Release { slot: first });
+    fixture.settle();
+    fixture.drain_events();
+    (fixture, slot)
 }
 
-fn is_free(script: &mut Fixture, key: &str) -> bool {
-    (0..3).all(|node| script.nodes[node].holder(script.now, key).is_none())
+fn is_free(fixture: &mut Fixture, key: &str) -> bool {
+    (0..3).all(|node| fixture.nodes[node].holder(fixture.now, key).is_none())
 }
 
 #[test]
-fn after_the_limit_other_processes_try_first() {
+fn a_process_yields_the_key_when_its_time_slice_has_ended() {
     for keys in [&["k"][..], &["k", "l"]] {
-        let (mut script, slot) = released_after_its_turn(several(keys), several(keys));
-        assert!(keys.iter().all(|key| is_free(&mut script, key)));
-        assert_eq!(script.run(slot, ms(100)), ClientEventKind::Granted, "no other process wants the keys");
+        let (mut fixture, slot) = release_after_time_slice(multi_key(keys), multi_key(keys));
+        assert!(keys.iter().all(|key| is_free(&mut fixture, key)));
+        assert_eq!(
+            fixture.run_until_event(slot, ms(100)),
+            ClientEventKind::Granted,
+            "the waiter acquires if no other process does"
+        );
     }
 }
 
 #[test]
-fn a_new_call_after_the_limit_lets_others_try_first() {
-    let (mut script, slot) = released_after_its_turn(patient("k"), patient("other"));
-    script.step(Event::Cancel { slot });
-    script.settle();
-    let again = script.acquire(patient("k"));
-    assert!((0..3).all(|node| !script.core.has_requests(node)));
-    assert_eq!(script.run(again, ms(100)), ClientEventKind::Granted);
+fn a_new_call_also_waits_while_its_process_yields() {
+    let (mut fixture, slot) = release_after_time_slice(long_wait("k"), long_wait("other"));
+    fixture.step(Event::Cancel { slot });
+    fixture.settle();
+
+    let again = fixture.acquire(long_wait("k"));
+    assert!((0..3).all(|node| !fixture.engine.has_requests(node)));
+    assert_eq!(fixture.run_until_event(again, ms(100)), ClientEventKind::Granted);
 }
 
 #[test]
-fn a_call_that_ends_while_others_try_reports_no_fault() {
-    let (mut script, _) = released_after_its_turn(patient("k"), patient("k"));
-    let behind = script.acquire(AcquireParams { retry: RetryPolicy::new(ms(2), ms(50), ms(50)), ..patient("k") });
-    assert_eq!(script.run(behind, ms(300)), CONTENDED);
-    assert!(!script.failure(behind).votes.iter().any(|vote| matches!(vote, VoteReport::Error(_))));
+fn a_call_that_times_out_while_its_process_yields_reports_no_node_error() {
+    let (mut fixture, _) = release_after_time_slice(long_wait("k"), long_wait("k"));
+    let behind = fixture.acquire(AcquireParams { retry: RetryPolicy::new(ms(2), ms(50), ms(50)), ..long_wait("k") });
+    assert_eq!(fixture.run_until_event(behind, ms(300)), CONTENDED);
+    assert!(!fixture.take_failure(behind).votes.iter().any(|vote| matches!(vote, VoteReport::Error(_))));
 }
 
 #[test]
-fn a_call_that_has_no_time_to_let_others_try_asks_at_once() {
-    let (mut script, slot) = released_after_its_turn(patient("k"), patient("other"));
-    script.step(Event::Cancel { slot });
-    script.settle();
-    let hasty = AcquireParams { retry: RetryPolicy::new(ms(1), ms(50), ms(50)), ..call("k", ms(5000)) };
-    let hasty = script.acquire(hasty);
-    script.settle();
-    assert!(script.drain().contains(&(hasty, ClientEventKind::Granted)));
+fn a_call_whose_wait_is_too_short_to_yield_acquires_at_once() {
+    let (mut fixture, slot) = release_after_time_slice(long_wait("k"), long_wait("other"));
+    fixture.step(Event::Cancel { slot });
+    fixture.settle();
+
+    let short_wait = AcquireParams { retry: RetryPolicy::new(ms(1), ms(50), ms(50)), ..params("k", ms(5000)) };
+    let short_wait = fixture.acquire(short_wait);
+    fixture.settle();
+    assert!(fixture.drain_events().contains(&(short_wait, ClientEventKind::Granted)));
 }
