@@ -1,5 +1,8 @@
-//! Writes one record: the result or event of one call, in 32-bit words. `lib/engine/completion.ts` has their places and the
-//! kinds. The codes are indices of `RELEASE_RESULTS` in `lib/lock.ts` and `LOST_REASONS` in `lib/errors/classes.ts`.
+//! Encodes a completion as a record of 32-bit words, which JavaScript reads without any allocation.
+//!
+//! `lib/engine/completion.ts` defines the offsets of the fields and the kinds. The codes of releases and losses are
+//! indices into `RELEASE_RESULTS` in `lib/lock.ts` and `LOST_REASONS` in `lib/errors/classes.ts`, and must match their
+//! order.
 
 #![forbid(unsafe_code)]
 
@@ -8,10 +11,12 @@ use quorlock_core::{AcquireFailure, ClientEventKind, LossReason, ReleaseResult};
 use super::table::*;
 use quorlock_client::{Completion, CompletionKind};
 
-pub(super) fn write(record: &mut [i32; WORDS], client: u32, completion: &Completion) {
+/// Overwrites `record` with a completion of the given client.
+pub(super) fn encode_completion(record: &mut [i32; WORDS], client_id: u32, completion: &Completion) {
     *record = [0; WORDS];
-    record[CLIENT] = client.cast_signed();
+    record[CLIENT] = client_id.cast_signed();
     record[SLOT] = completion.slot.cast_signed();
+
     let (kind, code) = match &completion.kind {
         CompletionKind::Granted(grant) => {
             for (word, bytes) in record[ID..].iter_mut().zip(grant.id.as_bytes().as_chunks().0) {
@@ -23,17 +28,19 @@ pub(super) fn write(record: &mut [i32; WORDS], client: u32, completion: &Complet
             record[PERMIT] = grant.permit as i32;
             (GRANTED, grant.rounds.cast_signed())
         }
-        CompletionKind::Notice(ClientEventKind::Extended { ttl_ms }) => {
+        CompletionKind::Event(ClientEventKind::Extended { ttl_ms }) => {
             record[TTL] = ttl_ms.cast_signed();
             (EXTENDED, 0)
         }
-        CompletionKind::Notice(kind) => kind_and_code(*kind),
+        CompletionKind::Event(kind) => encode_kind(*kind),
         CompletionKind::Reports => (REPORTS, 0),
     };
-    (record[KIND], record[CODE]) = (kind as i32, code);
+    record[KIND] = kind as i32;
+    record[CODE] = code;
 }
 
-fn kind_and_code(kind: ClientEventKind) -> (usize, i32) {
+/// Returns the values of the fields `KIND` and `CODE` for an event.
+fn encode_kind(kind: ClientEventKind) -> (usize, i32) {
     match kind {
         ClientEventKind::Granted => (GRANTED, 0),
         ClientEventKind::Failed(AcquireFailure::Contended) => (CONTENDED, 0),

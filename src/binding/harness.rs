@@ -1,5 +1,4 @@
-//! For `quorlock/testing`: nodes and a clock that JavaScript controls. After each call that changes something,
-//! JavaScript must take the records, since nothing wakes it.
+//! Exposes the test harness to `quorlock/testing`.
 
 use std::sync::Arc;
 
@@ -7,58 +6,61 @@ use napi::Result;
 use napi_derive::napi;
 use quorlock_core::Instant;
 
-use super::client::{NativeClient, check_count};
-use super::detail::ms;
+use super::client::{NativeClient, check_node_count};
+use super::detail::to_ms;
 use super::settings::{ClientConfig, duration_from_ms};
-use quorlock_client as client;
+use quorlock_client::TestHarness;
 
+/// Memory nodes and a clock that a test controls. The harness does not wake the event loop, so JavaScript must take the
+/// records after each method that changes something.
 #[napi]
 pub struct NativeTestHarness {
-    lab: Arc<client::TestHarness>,
+    harness: Arc<TestHarness>,
 }
 
 #[napi]
 impl NativeTestHarness {
     #[napi(constructor)]
     pub fn new(nodes: u32) -> Result<Self> {
-        check_count(nodes as usize)?;
-        Ok(Self { lab: client::TestHarness::new(nodes as usize) })
+        check_node_count(nodes as usize)?;
+        Ok(Self { harness: TestHarness::new(nodes as usize) })
     }
 
-    /// Starts a client on the nodes and the clock of this lab.
+    /// Starts a client on the nodes and the clock of this harness.
     #[napi]
     pub fn client(&self, config: ClientConfig, mailbox: u32) -> Result<NativeClient> {
-        NativeClient::start_in(&self.lab, &config, mailbox)
+        NativeClient::start_in_harness(&self.harness, &config, mailbox)
     }
 
-    /// Milliseconds since the lab was made, by its own clock.
+    /// The time on the harness's clock, in milliseconds since its creation.
     #[napi]
     pub fn now(&self) -> f64 {
-        ms(self.lab.now().saturating_duration_since(Instant::ZERO))
+        to_ms(self.harness.now().saturating_duration_since(Instant::ZERO))
     }
 
-    /// Moves the clock to the next timer, at most to `until`. Returns true if a timer was due: more may follow.
+    /// Advances the clock to the next timer, but not beyond `until`. Returns true if a timer was due, in which case the
+    /// caller should step again.
     #[napi]
     pub fn step(&self, until: f64) -> bool {
-        self.lab.step(Instant::ZERO + duration_from_ms(until))
+        self.harness.step(Instant::ZERO + duration_from_ms(until))
     }
 
-    /// Sets the first `nodes` nodes down, and all others up.
+    /// Takes the first `nodes` nodes down, and brings all others up.
     #[napi]
     pub fn fail(&self, nodes: u32) {
-        self.lab.set_nodes_down(nodes as usize);
+        self.harness.set_nodes_down(nodes as usize);
     }
 
-    /// Restarts a node: it loses its data, and is up again.
+    /// Restarts a node, which loses its data and comes back up immediately.
     #[napi]
     pub fn restart(&self, node: u32) {
-        self.lab.restart(node as usize);
+        self.harness.restart(node as usize);
     }
 
-    /// Deletes a key, given with its prefix, on all nodes. Its holder notices at once. Returns true if a client held
-    /// the key.
+    /// Deletes a key on all nodes, and makes its holders notice at once. The key must include its prefix. Returns true
+    /// if a client held the key.
     #[napi]
     pub fn forget(&self, key: String) -> bool {
-        self.lab.delete_key(&key)
+        self.harness.delete_key(&key)
     }
 }

@@ -1,21 +1,22 @@
-//! Reads a key from JavaScript into memory on the stack, so that a call needs no `String`.
+//! Copies a key from JavaScript into a buffer on the stack, which saves each acquire the allocation of a `String`.
 
-#![expect(unsafe_code, reason = "a string's text is read into memory of ours")]
+#![expect(unsafe_code, reason = "copying a string into our own buffer needs a raw N-API call")]
 
 use napi::bindgen_prelude::{FromNapiValue, TypeName, ValidateNapiValue, ValueType};
 use napi::{Error, Result, Status, sys};
 
-/// The longest key in bytes. `lib/` refuses longer ones with a better message.
-const LIMIT: usize = 512;
+/// The maximum length of a key. `lib/` rejects longer keys, which would be truncated here.
+const MAX_KEY_BYTES: usize = 512;
 
+/// A key in UTF-8. The buffer has one extra byte for the NUL that Node.js appends.
 pub struct KeyText {
-    bytes: [u8; LIMIT + 1],
+    bytes: [u8; MAX_KEY_BYTES + 1],
     length: usize,
 }
 
 impl KeyText {
     pub(super) fn as_str(&self) -> &str {
-        // Node.js writes whole characters only, so this never fails.
+        // Node.js writes only whole characters, so the bytes are always valid UTF-8.
         std::str::from_utf8(&self.bytes[..self.length]).unwrap_or_default()
     }
 }
@@ -34,9 +35,11 @@ impl ValidateNapiValue for KeyText {}
 
 impl FromNapiValue for KeyText {
     unsafe fn from_napi_value(env: sys::napi_env, value: sys::napi_value) -> Result<Self> {
-        let mut key = Self { bytes: [0; LIMIT + 1], length: 0 };
+        let mut key = Self { bytes: [0; MAX_KEY_BYTES + 1], length: 0 };
         let buffer = key.bytes.as_mut_ptr().cast();
-        // SAFETY: Node.js writes at most the given number of bytes, the last of which is a NUL.
+
+        // SAFETY: the caller guarantees that `env` and `value` are valid. `buffer` points to `key.bytes`, and Node.js
+        // writes at most `key.bytes.len()` bytes to it, including the final NUL.
         let status =
             unsafe { sys::napi_get_value_string_utf8(env, value, buffer, key.bytes.len(), &raw mut key.length) };
         if status != sys::Status::napi_ok {

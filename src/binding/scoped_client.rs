@@ -1,4 +1,4 @@
-//! One client of an environment, with its key prefix and its retry settings.
+//! A [`Client`] together with the settings that belong to one `Redlock` instance, and not to its shared engine.
 
 #![forbid(unsafe_code)]
 
@@ -11,6 +11,7 @@ use super::settings::{CallConfig, duration_from_ms};
 use super::table::{KEEP, NO_WAIT, RENEW, SHARED};
 use quorlock_client::Client;
 
+/// A client with its key prefix and its default retry policy.
 pub(super) struct ScopedClient {
     client: Client,
     prefix: String,
@@ -38,31 +39,34 @@ impl ScopedClient {
         self.retry
     }
 
-    pub(super) fn key(&self, key: &str) -> Keys {
+    /// Prepends the client's prefix to a key.
+    pub(super) fn prefixed_key(&self, key: &str) -> Keys {
         if self.prefix.is_empty() { Keys::one(key) } else { Keys::one(&[self.prefix.as_str(), key].concat()) }
     }
 
-    /// Queues an acquire, and returns its slot. The next flush sends the requests.
+    /// Submits an acquire, and returns its slot. The next flush sends the requests.
     pub(super) fn acquire(
         &self,
         keys: Keys,
-        ttl: f64,
+        ttl_ms: f64,
         flags: u32,
         retry: RetryPolicy,
         config: Option<CallConfig>,
     ) -> u32 {
-        let has = |flag: usize| flags & flag as u32 != 0;
-        let retry = if has(NO_WAIT) { RetryPolicy::NO_WAIT } else { retry };
-        let mut call = AcquireParams::new(keys, duration_from_ms(ttl), has(RENEW), retry);
-        call.keep_until_ttl = has(KEEP);
+        let has_flag = |flag: usize| flags & flag as u32 != 0;
+        let retry = if has_flag(NO_WAIT) { RetryPolicy::NO_WAIT } else { retry };
+
+        let mut params = AcquireParams::new(keys, duration_from_ms(ttl_ms), has_flag(RENEW), retry);
+        params.keep_until_ttl = has_flag(KEEP);
         if let Some(CallConfig { limit, max_hold }) = config {
-            call.mode = LockMode::with_limit(limit.map_or(1, |limit| limit as usize));
-            call.max_hold = max_hold.map(duration_from_ms);
+            params.mode = LockMode::with_limit(limit.map_or(1, |limit| limit as usize));
+            params.max_hold = max_hold.map(duration_from_ms);
         }
-        // JavaScript rejects a shared call that has a limit.
-        if has(SHARED) {
-            call.mode = LockMode::Shared;
+        // This overwrites no semaphore, because `lib/` rejects a shared call that has a limit.
+        if has_flag(SHARED) {
+            params.mode = LockMode::Shared;
         }
-        self.client.submit(|slot| Event::Acquire { slot, params: call })
+
+        self.client.submit(|slot| Event::Acquire { slot, params })
     }
 }

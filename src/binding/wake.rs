@@ -1,6 +1,8 @@
-//! Wakes the JavaScript thread of one environment from any thread.
+//! Wakes the event loop of a JavaScript environment from any thread, through an N-API thread-safe function.
+//!
+//! This uses the raw N-API calls, because Jest reports the thread-safe functions of napi-rs as open handles.
 
-#![expect(unsafe_code, reason = "with napi-rs, Jest takes such a function for an open handle")]
+#![expect(unsafe_code, reason = "the safe wrapper of napi-rs looks like an open handle to Jest")]
 
 use std::ffi::{CStr, c_void};
 use std::ptr;
@@ -8,94 +10,128 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use napi::{Error, Result, Status, sys};
 
-const NAME: &CStr = c"quorlock";
+/// The type under which async hooks see the thread-safe function.
+const RESOURCE_NAME: &CStr = c"quorlock";
+/// Zero means no limit, so a wake-up is never refused.
+const MAX_QUEUE_SIZE: usize = 0;
+/// The one reference is never released, so the function lives as long as its environment.
+const INITIAL_THREAD_COUNT: usize = 1;
 
-struct Raw(sys::napi_threadsafe_function);
+struct FunctionHandle(sys::napi_threadsafe_function);
 
-// SAFETY: Node.js lets every thread call such a function. The other calls say on which thread they are.
-unsafe impl Send for Raw {}
-// SAFETY: as above.
-unsafe impl Sync for Raw {}
+// SAFETY: Node.js allows any thread to call a thread-safe function. The operations that are tied to the environment's
+// thread (ref and unref) are `unsafe` methods that require the caller to be on it.
+unsafe impl Send for FunctionHandle {}
+// SAFETY: as for `Send`. Node.js also synchronizes concurrent calls of a thread-safe function.
+unsafe impl Sync for FunctionHandle {}
 
-/// It keeps the event loop alive only between `ref_event_loop` and `unref_event_loop`.
-pub(super) struct EventLoopWaker(RwLock<Option<Raw>>);
+/// Schedules a JavaScript callback from any thread. It keeps the event loop alive only between [`Self::ref_event_loop`]
+/// and [`Self::unref_event_loop`].
+///
+/// Node.js frees the thread-safe function when the environment ends, but an engine may hold on to the waker for longer.
+/// So every use of the handle holds the read lock, and [`finalize`] clears the handle under the write lock before it is
+/// freed.
+pub(super) struct EventLoopWaker(RwLock<Option<FunctionHandle>>);
 
 impl EventLoopWaker {
-    /// Tools that look for open handles see `resource`, and ask its method `hasRef`.
+    /// Creates a waker that calls `callback`. Tools that look for open handles see `resource`, and call its method
+    /// `hasRef`.
     ///
     /// # Safety
-    /// Must be called on the thread of `env`, with values that belong to it.
+    ///
+    /// Must be called on the thread of `env`, and `callback` and `resource` must be valid values of that environment.
     pub(super) unsafe fn new(
         env: sys::napi_env,
-        wake: sys::napi_value,
+        callback: sys::napi_value,
         resource: sys::napi_value,
     ) -> Result<Arc<Self>> {
-        let this = Arc::new(Self(RwLock::new(None)));
-        let (mut name, mut raw) = (ptr::null_mut(), ptr::null_mut());
-        // SAFETY: as promised by the caller. `ended` takes the pointer back.
+        let waker = Arc::new(Self(RwLock::new(None)));
+        let mut name = ptr::null_mut();
+        let mut raw = ptr::null_mut();
+
+        // SAFETY: the caller guarantees that this is the thread of `env`, and that the values belong to it.
+        // `finalize_data` owns one reference to the waker, which `finalize` takes back.
         unsafe {
-            check(sys::napi_create_string_utf8(env, NAME.as_ptr(), NAME.count_bytes() as isize, &raw mut name))?;
-            let own = Arc::into_raw(this.clone()).cast_mut().cast();
-            check(sys::napi_create_threadsafe_function(
+            check_status(sys::napi_create_string_utf8(
                 env,
-                wake,
+                RESOURCE_NAME.as_ptr(),
+                RESOURCE_NAME.count_bytes() as isize,
+                &raw mut name,
+            ))?;
+            let finalize_data = Arc::into_raw(waker.clone()).cast_mut().cast();
+            check_status(sys::napi_create_threadsafe_function(
+                env,
+                callback,
                 resource,
                 name,
-                0,
-                1,
-                own,
-                Some(ended),
+                MAX_QUEUE_SIZE,
+                INITIAL_THREAD_COUNT,
+                finalize_data,
+                Some(finalize),
                 ptr::null_mut(),
                 None,
                 &raw mut raw,
             ))?;
-            check(sys::napi_unref_threadsafe_function(env, raw))?;
+            check_status(sys::napi_unref_threadsafe_function(env, raw))?;
         }
-        *this.0.write().unwrap_or_else(PoisonError::into_inner) = Some(Raw(raw));
-        Ok(this)
+
+        *waker.0.write().unwrap_or_else(PoisonError::into_inner) = Some(FunctionHandle(raw));
+        Ok(waker)
     }
 
-    /// Does nothing after the environment has ended. Its JavaScript thread needs no wake-up then.
-    pub(super) fn call(&self) {
-        self.with(|raw| {
-            // SAFETY: `ended` waits for this call before Node.js frees the function.
+    /// Schedules the callback without blocking. Does nothing once the environment has ended.
+    pub(super) fn wake(&self) {
+        self.with_handle(|raw| {
+            // SAFETY: any thread may make this call. The handle is valid, because we hold the read lock, for which
+            // `finalize` waits before Node.js frees the function.
             unsafe {
                 sys::napi_call_threadsafe_function(raw, ptr::null_mut(), sys::ThreadsafeFunctionCallMode::nonblocking)
             }
         });
     }
 
+    /// Makes the waker keep the event loop alive.
+    ///
     /// # Safety
-    /// Must be called on the thread of `env`, for which this was made.
+    ///
+    /// `env` must be the environment for which the waker was created, and this must be its thread.
     pub(super) unsafe fn ref_event_loop(&self, env: sys::napi_env) {
-        // SAFETY: as promised by the caller.
-        self.with(|raw| unsafe { sys::napi_ref_threadsafe_function(env, raw) });
+        // SAFETY: the caller guarantees the environment and the thread, and the read lock keeps the handle valid.
+        self.with_handle(|raw| unsafe { sys::napi_ref_threadsafe_function(env, raw) });
     }
 
+    /// Lets the event loop exit although the waker exists.
+    ///
     /// # Safety
-    /// As `ref_event_loop`.
+    ///
+    /// `env` must be the environment for which the waker was created, and this must be its thread.
     pub(super) unsafe fn unref_event_loop(&self, env: sys::napi_env) {
-        // SAFETY: as promised by the caller.
-        self.with(|raw| unsafe { sys::napi_unref_threadsafe_function(env, raw) });
+        // SAFETY: the caller guarantees the environment and the thread, and the read lock keeps the handle valid.
+        self.with_handle(|raw| unsafe { sys::napi_unref_threadsafe_function(env, raw) });
     }
 
-    fn with(&self, call: impl FnOnce(sys::napi_threadsafe_function) -> sys::napi_status) {
-        if let Some(Raw(raw)) = &*self.0.read().unwrap_or_else(PoisonError::into_inner) {
-            call(*raw);
+    /// Runs `action` with the handle under the read lock, unless the environment has ended.
+    fn with_handle(&self, action: impl FnOnce(sys::napi_threadsafe_function) -> sys::napi_status) {
+        if let Some(FunctionHandle(raw)) = &*self.0.read().unwrap_or_else(PoisonError::into_inner) {
+            action(*raw);
         }
     }
 }
 
-fn check(status: sys::napi_status) -> Result<()> {
+fn check_status(status: sys::napi_status) -> Result<()> {
     match status {
         sys::Status::napi_ok => Ok(()),
         status => Err(Error::new(Status::from(status), "the environment does not let other threads wake it")),
     }
 }
 
-/// The environment ends. Node.js frees the function after this call.
-unsafe extern "C" fn ended(_env: sys::napi_env, own: *mut c_void, _hint: *mut c_void) {
-    // SAFETY: `new` has given this pointer, and Node.js calls this once.
-    let own = unsafe { Arc::from_raw(own.cast::<EventLoopWaker>().cast_const()) };
-    *own.0.write().unwrap_or_else(PoisonError::into_inner) = None;
+/// Called by Node.js when the environment ends, just before it frees the thread-safe function.
+///
+/// # Safety
+///
+/// `finalize_data` must be the pointer that [`EventLoopWaker::new`] has registered, and must not be used again.
+unsafe extern "C" fn finalize(_env: sys::napi_env, finalize_data: *mut c_void, _hint: *mut c_void) {
+    // SAFETY: `new` has created this pointer with `Arc::into_raw`, and Node.js calls the finalizer only once.
+    let waker = unsafe { Arc::from_raw(finalize_data.cast::<EventLoopWaker>().cast_const()) };
+    *waker.0.write().unwrap_or_else(PoisonError::into_inner) = None;
 }

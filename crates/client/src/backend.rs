@@ -1,4 +1,7 @@
-//! The nodes of one engine: stores in memory, or Redis servers. Some of them ask the user's functions for credentials.
+//! The nodes of one engine, behind a common interface for Redis servers and in-process stores.
+//!
+//! Nodes are addressed by their index, which is the same as in the engine. This module also holds the requests for
+//! credentials that wait for the user's callbacks.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -9,8 +12,9 @@ use tokio::sync::oneshot;
 use crate::credentials::{Credentials, ProvidedCredentials};
 use crate::memory::{MemoryNode, MemorySubscription};
 
+/// Where a node is, and how to log in to it.
 #[derive(Clone, PartialEq, Eq)]
-#[allow(clippy::large_enum_variant, reason = "there are few, and they live shortly")]
+#[allow(clippy::large_enum_variant, reason = "an engine has only a few nodes")]
 pub enum NodeSettings {
     Memory { name: String },
     Redis { options: Options, credentials: Credentials },
@@ -21,51 +25,53 @@ enum Backend {
     Redis(Arc<RedisNode>),
 }
 
+/// Delivers the result of the user's callbacks to one connection attempt.
 type CredentialsRequest = oneshot::Sender<Result<ProvidedCredentials, NodeError>>;
 
 pub(super) struct Backends {
     nodes: Vec<Backend>,
-    /// For each node, the connects that wait for credentials.
-    requests: Vec<Mutex<Vec<CredentialsRequest>>>,
+    /// For each node, the connection attempts that wait for credentials.
+    credentials_requests: Vec<Mutex<Vec<CredentialsRequest>>>,
 }
 
 impl Backends {
     pub(super) fn new(settings: &[NodeSettings]) -> Self {
-        let node = |settings: &NodeSettings| match settings {
+        let create_backend = |settings: &NodeSettings| match settings {
             NodeSettings::Memory { name } => Backend::Memory(MemoryNode::named(name)),
             NodeSettings::Redis { options, .. } => Backend::Redis(Arc::new(RedisNode::new(options))),
         };
-        Self::of(settings.iter().map(node).collect())
+        Self::from_nodes(settings.iter().map(create_backend).collect())
     }
 
-    /// A set of these nodes, which other engines may use too.
-    pub(super) fn memory(nodes: &[MemoryNode]) -> Self {
-        Self::of(nodes.iter().cloned().map(Backend::Memory).collect())
+    /// Uses existing memory nodes, which other engines may share.
+    pub(super) fn from_memory_nodes(nodes: &[MemoryNode]) -> Self {
+        Self::from_nodes(nodes.iter().cloned().map(Backend::Memory).collect())
     }
 
-    fn of(nodes: Vec<Backend>) -> Self {
-        Self { requests: nodes.iter().map(|_| Mutex::default()).collect(), nodes }
+    fn from_nodes(nodes: Vec<Backend>) -> Self {
+        Self { credentials_requests: nodes.iter().map(|_| Mutex::default()).collect(), nodes }
     }
 
     pub(super) fn len(&self) -> usize {
         self.nodes.len()
     }
 
-    /// Sends the requests that `take` yields to a node, and adds the replies that have arrived to `replies`.
+    /// Sends a node the requests that `take_requests` yields, and appends the replies that have already arrived to
+    /// `replies`. A memory node replies immediately.
     pub(super) fn pump(
         &self,
         node: usize,
         now: &dyn Fn() -> Instant,
-        take: &mut dyn FnMut(&mut Vec<Request>),
+        take_requests: &mut dyn FnMut(&mut Vec<Request>),
         replies: &mut Vec<ReplyEnvelope>,
     ) {
         match &self.nodes[node] {
-            Backend::Memory(memory) => memory.pump(now(), take, replies),
-            Backend::Redis(redis) => redis.pump(now, take, replies),
+            Backend::Memory(memory) => memory.pump(now(), take_requests, replies),
+            Backend::Redis(redis) => redis.pump(now, take_requests, replies),
         }
     }
 
-    /// The connection of a node that is a server.
+    /// Returns a node's connection, or `None` for a memory node.
     pub(super) fn redis(&self, node: usize) -> Option<&Arc<RedisNode>> {
         match &self.nodes[node] {
             Backend::Memory(_) => None,
@@ -73,34 +79,38 @@ impl Backends {
         }
     }
 
-    /// Those of all nodes that are servers, with their numbers.
-    pub(super) fn servers(&self) -> impl Iterator<Item = (usize, &Arc<RedisNode>)> {
+    /// Iterates over the Redis nodes, with their indices.
+    pub(super) fn redis_nodes(&self) -> impl Iterator<Item = (usize, &Arc<RedisNode>)> {
         (0..self.len()).filter_map(|node| Some((node, self.redis(node)?)))
     }
 
-    pub(super) fn listen_to_memory(&self, node: usize) -> Option<MemorySubscription> {
+    /// Subscribes to the notifications of a memory node. Returns `None` for a Redis node, whose connection subscribes
+    /// by itself.
+    pub(super) fn subscribe_to_memory(&self, node: usize) -> Option<MemorySubscription> {
         match &self.nodes[node] {
-            Backend::Memory(memory) => Some(memory.listen()),
+            Backend::Memory(memory) => Some(memory.subscribe()),
             Backend::Redis(_) => None,
         }
     }
 
-    /// Returns the channel for the answer of the user's functions.
-    pub(super) fn ask_credentials(&self, node: usize) -> oneshot::Receiver<Result<ProvidedCredentials, NodeError>> {
+    /// Registers a request for a node's credentials, which [`Self::provide_credentials`] completes.
+    pub(super) fn request_credentials(&self, node: usize) -> oneshot::Receiver<Result<ProvidedCredentials, NodeError>> {
+        debug_assert!(self.redis(node).is_some(), "only Redis nodes need credentials");
+
         let (sender, receiver) = oneshot::channel();
-        let mut requests = self.requests[node].lock().unwrap_or_else(PoisonError::into_inner);
-        // Drop earlier requests whose connect has timed out.
+        let mut requests = self.credentials_requests[node].lock().unwrap_or_else(PoisonError::into_inner);
+        // Drop the requests of earlier connection attempts that have timed out.
         requests.retain(|request| !request.is_closed());
         requests.push(sender);
         receiver
     }
 
-    /// Answers every connect that waits for this node's credentials.
-    pub(super) fn answer_credentials(&self, node: usize, answer: &Result<ProvidedCredentials, NodeError>) {
-        let Some(requests) = self.requests.get(node) else { return };
+    /// Passes the result of the user's callbacks to every connection attempt that waits for this node's credentials.
+    pub(super) fn provide_credentials(&self, node: usize, result: &Result<ProvidedCredentials, NodeError>) {
+        let Some(requests) = self.credentials_requests.get(node) else { return };
         for request in requests.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
-            // The connect may have timed out meanwhile.
-            let _ = request.send(answer.clone());
+            // The attempt may have timed out in the meantime.
+            let _ = request.send(result.clone());
         }
     }
 }

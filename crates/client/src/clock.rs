@@ -1,4 +1,8 @@
-//! The only place that reads a clock. Also the clock that a test moves by hand.
+//! The only module that reads the operating system's clocks. It also has the manual clock for tests.
+//!
+//! A key expires on the servers even while this machine is suspended, so a lock's validity must be measured with a
+//! monotonic clock that keeps running during a suspend. `std::time::Instant` does not do that on Linux and macOS, which
+//! is why [`RawInstant`] has an implementation for each platform.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -8,20 +12,19 @@ use quorlock_core::Instant;
 
 static START: LazyLock<RawInstant> = LazyLock::new(RawInstant::now);
 
-/// Time since the first reading. It includes the time that the computer was suspended, which counts against a lock's
-/// validity. On Linux this is the larger one of `CLOCK_BOOTTIME` and `CLOCK_MONOTONIC`.
+/// The monotonic time since the first reading in this process, including any time that the machine was suspended.
 pub(crate) fn now() -> Instant {
-    Instant::from_nanos(RawInstant::now().since(&START))
+    Instant::from_nanos(RawInstant::now().nanos_since(&START))
 }
 
-/// The wall clock in microseconds since 1970. `System::wall` says what depends on it. No lock's validity
-/// does.
+/// The wall clock, in microseconds since the Unix epoch. No lock's validity depends on it. See
+/// [`quorlock_core::Platform::unix_micros`] for what does.
 pub(crate) fn unix_micros() -> u64 {
-    micros(unix_epoch_now())
+    to_micros(unix_epoch_now())
 }
 
-fn micros(span: Duration) -> u64 {
-    u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
+fn to_micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
 /// The clock of one engine.
@@ -38,32 +41,32 @@ impl Clock {
         }
     }
 
-    /// Converts a moment to wall-clock time, only for people to read.
-    pub(super) fn unix_time(&self, moment: Instant) -> Duration {
+    /// Converts a past instant to Unix time, for display only.
+    pub(super) fn unix_time(&self, instant: Instant) -> Duration {
         match self {
-            Self::System => unix_epoch_now().saturating_sub(now().saturating_duration_since(moment)),
-            Self::Manual(clock) => clock.epoch + moment.saturating_duration_since(Instant::ZERO),
+            Self::System => unix_epoch_now().saturating_sub(now().saturating_duration_since(instant)),
+            Self::Manual(clock) => clock.epoch + instant.saturating_duration_since(Instant::ZERO),
         }
     }
 }
 
 fn unix_epoch_now() -> Duration {
-    #[expect(clippy::disallowed_methods, reason = "here it is read")]
+    #[expect(clippy::disallowed_methods, reason = "this is the one place that reads the wall clock")]
     let now = SystemTime::now();
     now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
 }
 
-/// A clock that a test moves forward by hand. Clones are the same clock.
+/// A clock that advances only when a test moves it. Clones share the same time.
 #[derive(Clone)]
 pub(super) struct ManualClock {
     nanos: Arc<AtomicU64>,
-    /// The wall clock at the time when this clock was made.
+    /// The Unix time that corresponds to `Instant::ZERO`.
     epoch: Duration,
 }
 
 impl ManualClock {
-    /// The wall clock begins at a whole millisecond. Servers tell remaining times in whole milliseconds, so the fraction would
-    /// change what a test sees.
+    /// Starts at the current Unix time, rounded down to a millisecond. Nodes report remaining times in whole
+    /// milliseconds, so a fraction would make the results of a test vary between runs.
     pub(super) fn new() -> Self {
         let millis = u64::try_from(unix_epoch_now().as_millis()).unwrap_or(u64::MAX);
         Self { nanos: Arc::default(), epoch: Duration::from_millis(millis) }
@@ -73,59 +76,62 @@ impl ManualClock {
         Instant::from_nanos(self.nanos.load(Ordering::SeqCst))
     }
 
-    /// The wall clock in microseconds since 1970. It moves with this clock.
-    pub(super) fn wall(&self) -> u64 {
-        micros(self.epoch + self.now().saturating_duration_since(Instant::ZERO))
+    /// The simulated wall clock, in microseconds since the Unix epoch.
+    pub(super) fn unix_micros(&self) -> u64 {
+        to_micros(self.epoch + self.now().saturating_duration_since(Instant::ZERO))
     }
 
-    pub(super) fn move_to(&self, moment: Instant) {
-        self.nanos.fetch_max(moment.as_nanos(), Ordering::SeqCst);
+    /// Advances the clock to `instant`. It never moves backwards.
+    pub(super) fn move_to(&self, instant: Instant) {
+        self.nanos.fetch_max(instant.as_nanos(), Ordering::SeqCst);
     }
 }
 
 #[cfg(any(target_os = "linux", target_vendor = "apple"))]
-fn nanos(clock: rustix::time::ClockId) -> u64 {
+fn read_nanos(clock: rustix::time::ClockId) -> u64 {
     let time = rustix::time::clock_gettime(clock);
     time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
 }
 
+/// On Linux, `CLOCK_BOOTTIME` keeps running during a suspend. `CLOCK_MONOTONIC` is read as well, and the clock that has
+/// advanced further counts.
 #[cfg(target_os = "linux")]
 struct RawInstant {
-    boot: u64,
-    monotonic: u64,
+    boottime_ns: u64,
+    monotonic_ns: u64,
 }
 
 #[cfg(target_os = "linux")]
 impl RawInstant {
     fn now() -> Self {
         use rustix::time::ClockId;
-        Self { boot: nanos(ClockId::Boottime), monotonic: nanos(ClockId::Monotonic) }
+        Self { boottime_ns: read_nanos(ClockId::Boottime), monotonic_ns: read_nanos(ClockId::Monotonic) }
     }
 
-    fn since(&self, start: &Self) -> u64 {
-        self.boot.saturating_sub(start.boot).max(self.monotonic.saturating_sub(start.monotonic))
+    fn nanos_since(&self, start: &Self) -> u64 {
+        self.boottime_ns.saturating_sub(start.boottime_ns).max(self.monotonic_ns.saturating_sub(start.monotonic_ns))
     }
 }
 
-/// On macOS `CLOCK_MONOTONIC` goes on during sleep, and the standard library's clock does not. It can step back by
-/// microseconds, which the core ignores.
+/// On macOS, `CLOCK_MONOTONIC` keeps running during a suspend, unlike the standard library's clock. It can step back by
+/// a few microseconds, which the engine ignores.
 #[cfg(target_vendor = "apple")]
-struct Reading(u64);
+struct RawInstant(u64);
 
 #[cfg(target_vendor = "apple")]
 impl RawInstant {
     fn now() -> Self {
-        Self(nanos(rustix::time::ClockId::Monotonic))
+        Self(read_nanos(rustix::time::ClockId::Monotonic))
     }
 
-    fn since(&self, start: &Self) -> u64 {
+    fn nanos_since(&self, start: &Self) -> u64 {
         self.0.saturating_sub(start.0)
     }
 }
 
-/// On Windows the standard library's clock goes on during sleep.
+/// On Windows, the standard library's clock keeps running during a suspend.
 #[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
-struct Reading(std::time::Instant);
+struct RawInstant(std::time::Instant);
 
 #[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
 impl RawInstant {
@@ -133,7 +139,7 @@ impl RawInstant {
         Self(std::time::Instant::now())
     }
 
-    fn since(&self, start: &Self) -> u64 {
+    fn nanos_since(&self, start: &Self) -> u64 {
         u64::try_from(self.0.saturating_duration_since(start.0).as_nanos()).unwrap_or(u64::MAX)
     }
 }
@@ -153,15 +159,17 @@ mod tests {
     }
 
     #[test]
-    fn the_manual_clock_moves_only_by_hand_and_only_forward() {
-        let hand = ManualClock::new();
-        let clock = Clock::Manual(hand.clone());
-        let born = clock.unix_time(clock.now());
+    fn the_manual_clock_moves_only_on_request_and_only_forward() {
+        let manual = ManualClock::new();
+        let clock = Clock::Manual(manual.clone());
+        let start_time = clock.unix_time(clock.now());
+
         std::thread::sleep(Duration::from_millis(2));
         assert_eq!(clock.now(), Instant::ZERO);
-        hand.move_to(Instant::from_nanos(5_000_000));
-        hand.move_to(Instant::from_nanos(4_000_000));
+
+        manual.move_to(Instant::from_nanos(5_000_000));
+        manual.move_to(Instant::from_nanos(4_000_000));
         assert_eq!(clock.now(), Instant::from_nanos(5_000_000));
-        assert_eq!(clock.unix_time(clock.now()), born + Duration::from_millis(5));
+        assert_eq!(clock.unix_time(clock.now()), start_time + Duration::from_millis(5));
     }
 }

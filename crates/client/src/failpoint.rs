@@ -1,23 +1,27 @@
-//! Lets `__test__/panics` choose a place that panics. Release builds ignore it.
+//! Failpoints, with which the tests in `__test__/panics` trigger a panic at a chosen point. They do nothing in release
+//! builds.
 
 use std::sync::{Mutex, PoisonError};
 
-static SET: Mutex<String> = Mutex::new(String::new());
+/// The name of the armed failpoint, or an empty string.
+static ARMED: Mutex<String> = Mutex::new(String::new());
 
-/// The next thread that reaches this place panics.
+/// Arms a failpoint, so that the next thread to reach it panics.
 #[cfg(debug_assertions)]
-pub fn set_fail_point(place: String) {
-    *SET.lock().unwrap_or_else(PoisonError::into_inner) = place;
+pub fn set_fail_point(name: String) {
+    *ARMED.lock().unwrap_or_else(PoisonError::into_inner) = name;
 }
 
-pub(super) fn fail_point(place: &str) {
+/// Panics if the failpoint with this name is armed, and disarms it.
+pub(super) fn fail_point(name: &str) {
     if !cfg!(debug_assertions) {
         return;
     }
-    let mut set = SET.lock().unwrap_or_else(PoisonError::into_inner);
-    if *set == place {
-        set.clear();
-        drop(set);
-        panic!("on purpose, in {place}");
+
+    let mut armed = ARMED.lock().unwrap_or_else(PoisonError::into_inner);
+    if *armed == name {
+        armed.clear();
+        drop(armed);
+        panic!("on purpose, in {name}");
     }
 }

@@ -1,4 +1,7 @@
-//! A panic ends its engine for good, since the engine's state may be inconsistent afterwards.
+//! Contains panics, so that a bug stops one engine instead of the whole process.
+//!
+//! A panic poisons its engine for good, because the engine's state may be inconsistent afterwards. That is also the
+//! justification for `AssertUnwindSafe` here.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -8,14 +11,15 @@ use futures::FutureExt;
 
 use crate::shared_engine::SharedEngine;
 
-/// Runs one of the engine's tasks. A panic in it breaks the engine.
+/// Runs one of the engine's tasks, and poisons the engine if the task panics.
 pub(super) async fn catch_task_panic(engine: Arc<SharedEngine>, task: impl Future<Output = ()>) {
     if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
         engine.poison(panic_message(&*panic));
     }
 }
 
-/// Runs `work` for a JavaScript thread. A panic breaks the engine and is caught here, since it would end the process.
+/// Runs `work` on a JavaScript thread, where an uncaught panic would abort the process. If it panics, this poisons the
+/// engine and returns `None`.
 pub(super) fn catch_panic<T>(engine: &SharedEngine, work: impl FnOnce() -> T) -> Option<T> {
     match catch_unwind(AssertUnwindSafe(work)) {
         Ok(result) => Some(result),

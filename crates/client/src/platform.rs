@@ -1,5 +1,7 @@
-//! Random bits and the wall clock, for the core. The bits come from the operating system, many at a time, so that an id
-//! needs no system call. In users' tests a seed decides them.
+//! The [`Platform`] that supplies the engine with random numbers and the wall clock.
+//!
+//! Random numbers come from the operating system in batches, so that creating a lock id rarely needs a system call. In
+//! a test harness, they come from a seeded generator instead. The wall clock is corrected to the servers' time.
 
 use quorlock_core::Platform;
 
@@ -8,81 +10,103 @@ use crate::clock::ManualClock;
 
 const RANDOM_BUFFER_WORDS: usize = 512;
 
-/// In microseconds. Clocks that are closer together count as equal: the network's delay makes a comparison inaccurate.
+/// Clocks that differ by no more than this count as equal, because network delay makes the comparison imprecise.
 const CLOCK_TOLERANCE_US: u64 = 1_000_000;
 
-/// How far the servers' clocks are ahead of this machine's, in microseconds. Ids begin with the time at which the lock was wanted, and
-/// other processes compute its age from that. So all use the servers' time.
+/// Estimates how far the servers' clocks are ahead of the local clock.
+///
+/// A lock id begins with the time at which the lock was requested, and other processes compute the lock's age from it.
+/// That works only if all processes use the same clock, so they use the servers' time. An offset counts only if a
+/// majority of the servers agree on it, so that a minority with wrong clocks has no effect.
 #[derive(Default)]
 pub(super) struct ClockOffsets {
-    /// `None` for a server that has not told its clock.
+    /// Each server's offset, or `None` if it has not reported its clock yet.
     offsets_us: Vec<Option<i64>>,
-    /// What a majority of the servers agree on.
-    agreed: Option<i64>,
+    /// The offset on which a majority agrees. It is zero if it lies within the tolerance.
+    agreed_us: Option<i64>,
 }
 
 impl ClockOffsets {
-    pub(super) fn new(servers: usize) -> Self {
-        Self { offsets_us: vec![None; servers], agreed: None }
+    pub(super) fn new(server_count: usize) -> Self {
+        Self { offsets_us: vec![None; server_count], agreed_us: None }
     }
 
-    pub(super) fn note(&mut self, server: usize, clock: u64, own: u64) {
-        self.offsets_us[server] = Some(clock.wrapping_sub(own).cast_signed());
+    /// Records a reading of a server's clock along with the local time, and recomputes the agreed offset.
+    pub(super) fn record(&mut self, server: usize, server_us: u64, local_us: u64) {
+        self.offsets_us[server] = Some(server_us.wrapping_sub(local_us).cast_signed());
+
         let mut known: Vec<i64> = self.offsets_us.iter().flatten().copied().collect();
         known.sort_unstable();
+
+        // Find a majority of offsets that lie within the tolerance of each other, and take their median.
         let majority = self.offsets_us.len() / 2 + 1;
         let is_close = |window: &&[i64]| window[majority - 1].abs_diff(window[0]) <= CLOCK_TOLERANCE_US;
-        let agreed = known.windows(majority).find(is_close).map(|window| window[majority / 2]);
-        self.agreed = agreed.map(|ahead| if ahead.unsigned_abs() <= CLOCK_TOLERANCE_US { 0 } else { ahead });
+        let agreed_us = known.windows(majority).find(is_close).map(|window| window[majority / 2]);
+        self.agreed_us = agreed_us.map(|offset| if offset.unsigned_abs() <= CLOCK_TOLERANCE_US { 0 } else { offset });
     }
 
-    /// The servers' time. `None` if it is unknown. Nodes in this process have its own clock.
-    fn time(&self, own: u64) -> Option<u64> {
-        if self.offsets_us.is_empty() { Some(own) } else { self.agreed.map(|ahead| own.saturating_add_signed(ahead)) }
+    /// Converts local time to the servers' time, if that is known. Memory nodes use the local clock.
+    fn to_server_time(&self, local_us: u64) -> Option<u64> {
+        if self.offsets_us.is_empty() {
+            Some(local_us)
+        } else {
+            self.agreed_us.map(|offset| local_us.saturating_add_signed(offset))
+        }
     }
 }
 
+/// The source of randomness and Unix time for one engine.
 pub(super) struct OsPlatform {
+    /// A batch of random numbers, of which the first `unused_words` are still available.
     words: [u64; RANDOM_BUFFER_WORDS],
-    left: usize,
-    /// The state of the generator, if a seed decides the numbers.
-    seed: Option<u64>,
-    /// Decides the wall clock, if there is one.
-    hand: Option<ManualClock>,
-    pub(super) servers: ClockOffsets,
+    unused_words: usize,
+    /// The state of the SplitMix64 generator, if it replaces the operating system's randomness.
+    generator_state: Option<u64>,
+    /// Replaces the operating system's wall clock in a test harness.
+    manual_clock: Option<ManualClock>,
+    pub(super) clock_offsets: ClockOffsets,
 }
 
 impl OsPlatform {
-    pub(super) fn new(servers: usize) -> Self {
-        Self { words: [0; RANDOM_BUFFER_WORDS], left: 0, seed: None, hand: None, servers: ClockOffsets::new(servers) }
+    pub(super) fn new(server_count: usize) -> Self {
+        Self {
+            words: [0; RANDOM_BUFFER_WORDS],
+            unused_words: 0,
+            generator_state: None,
+            manual_clock: None,
+            clock_offsets: ClockOffsets::new(server_count),
+        }
     }
 
-    /// Gives the same numbers for the same seed. The wall clock follows the one that is moved by hand.
-    pub(super) fn seeded(seed: u64, hand: ManualClock) -> Self {
-        Self { seed: Some(splitmix64(seed)), hand: Some(hand), ..Self::new(0) }
+    /// Creates a deterministic platform, whose numbers depend only on `seed` and whose time follows the manual clock.
+    pub(super) fn seeded(seed: u64, manual_clock: ManualClock) -> Self {
+        Self { generator_state: Some(splitmix64(seed)), manual_clock: Some(manual_clock), ..Self::new(0) }
     }
 
-    /// The clock of this machine, in microseconds since 1970.
+    /// The uncorrected local clock, in microseconds since the Unix epoch.
     pub(super) fn local_unix_micros(&self) -> u64 {
-        self.hand.as_ref().map_or_else(clock::unix_micros, ManualClock::wall)
+        self.manual_clock.as_ref().map_or_else(clock::unix_micros, ManualClock::unix_micros)
     }
 
-    /// The time with which ids begin now. `None` if other processes may use another one.
+    /// The servers' time, in microseconds since the Unix epoch. `None` until a majority of them agree.
     pub(super) fn server_unix_micros(&self) -> Option<u64> {
-        self.servers.time(self.local_unix_micros())
+        self.clock_offsets.to_server_time(self.local_unix_micros())
     }
 
-    fn fill(&mut self) {
-        self.left = RANDOM_BUFFER_WORDS;
-        if let Some(state) = &mut self.seed {
+    fn refill(&mut self) {
+        debug_assert_eq!(self.unused_words, 0, "the buffer is refilled only when it is used up");
+        self.unused_words = RANDOM_BUFFER_WORDS;
+
+        if let Some(state) = &mut self.generator_state {
             for word in &mut self.words {
-                *state = state.wrapping_add(GOLDEN);
+                *state = state.wrapping_add(GOLDEN_GAMMA);
                 *word = splitmix64(*state);
             }
             return;
         }
+
         let mut bytes = [0; RANDOM_BUFFER_WORDS * 8];
-        // Without random bits two holders could have the same id. So the engine must stop.
+        // Without randomness, two holders could get the same lock id, so the engine must not continue.
         getrandom::fill(&mut bytes).expect("the operating system gives random bytes");
         for (word, chunk) in self.words.iter_mut().zip(bytes.as_chunks().0) {
             *word = u64::from_ne_bytes(*chunk);
@@ -90,9 +114,10 @@ impl OsPlatform {
     }
 }
 
-// The constants of SplitMix64.
-const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
+/// The increment of SplitMix64 (Steele, Lea and Flood, "Fast Splittable Pseudorandom Number Generators").
+const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
 
+/// The output function of SplitMix64.
 const fn splitmix64(state: u64) -> u64 {
     let word = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -101,17 +126,18 @@ const fn splitmix64(state: u64) -> u64 {
 
 impl Platform for OsPlatform {
     fn random_u64(&mut self) -> u64 {
-        if self.left == 0 {
-            self.fill();
+        if self.unused_words == 0 {
+            self.refill();
         }
-        self.left -= 1;
-        // Erase each number when it is used, so that no copy of an id is left here.
-        std::mem::take(&mut self.words[self.left])
+
+        self.unused_words -= 1;
+        // Erase the number, so that no copy of a lock id remains in the buffer.
+        std::mem::take(&mut self.words[self.unused_words])
     }
 
     fn unix_micros(&mut self) -> u64 {
-        let own = self.local_unix_micros();
-        self.servers.time(own).unwrap_or(own)
+        let local_us = self.local_unix_micros();
+        self.clock_offsets.to_server_time(local_us).unwrap_or(local_us)
     }
 }
 
@@ -122,39 +148,46 @@ mod tests {
     use super::*;
 
     #[test]
-    fn never_gives_a_number_twice() {
-        let mut system = OsPlatform::new(0);
-        let words: BTreeSet<u64> = (0..RANDOM_BUFFER_WORDS * 3).map(|_| system.random_u64()).collect();
+    fn random_numbers_do_not_repeat_across_refills() {
+        let mut platform = OsPlatform::new(0);
+        let words: BTreeSet<u64> = (0..RANDOM_BUFFER_WORDS * 3).map(|_| platform.random_u64()).collect();
         assert_eq!(words.len(), RANDOM_BUFFER_WORDS * 3);
     }
 
     #[test]
     fn ids_begin_with_the_time_on_which_most_servers_agree() {
-        const OWN: u64 = 1_750_000_000_000_000;
-        const MINUTES: i64 = 900_000_000;
-        let ahead = |servers, clocks: &[i64]| {
-            let mut all = ClockOffsets::new(servers);
-            (0..).zip(clocks).for_each(|(server, ahead)| all.note(server, OWN.saturating_add_signed(*ahead), OWN));
-            all.time(OWN).map(|time| time.cast_signed() - OWN.cast_signed())
+        const LOCAL_US: u64 = 1_750_000_000_000_000;
+        const QUARTER_HOUR_US: i64 = 900_000_000;
+        let agreed_offset = |server_count, clocks: &[i64]| {
+            let mut offsets = ClockOffsets::new(server_count);
+            (0..)
+                .zip(clocks)
+                .for_each(|(server, offset)| offsets.record(server, LOCAL_US.saturating_add_signed(*offset), LOCAL_US));
+            offsets.to_server_time(LOCAL_US).map(|time| time.cast_signed() - LOCAL_US.cast_signed())
         };
-        assert_eq!(ahead(0, &[]), Some(0), "nodes in this process");
-        assert_eq!(ahead(1, &[]), None);
-        assert_eq!(ahead(1, &[MINUTES]), Some(MINUTES));
-        assert_eq!(ahead(1, &[-MINUTES]), Some(-MINUTES));
-        assert_eq!(ahead(1, &[900_000]), Some(0), "the network may have delayed the answer");
-        assert_eq!(ahead(3, &[MINUTES]), None, "a majority has to tell its clock");
-        assert_eq!(ahead(3, &[0, MINUTES]), None, "one of them is wrong");
-        assert_eq!(ahead(3, &[0, MINUTES, 7]), Some(0));
-        assert_eq!(ahead(3, &[MINUTES, -MINUTES, MINUTES + 7]), Some(MINUTES + 7));
+
+        assert_eq!(agreed_offset(0, &[]), Some(0), "memory nodes");
+        assert_eq!(agreed_offset(1, &[]), None);
+        assert_eq!(agreed_offset(1, &[QUARTER_HOUR_US]), Some(QUARTER_HOUR_US));
+        assert_eq!(agreed_offset(1, &[-QUARTER_HOUR_US]), Some(-QUARTER_HOUR_US));
+        assert_eq!(agreed_offset(1, &[900_000]), Some(0), "the network may have delayed the reply");
+        assert_eq!(agreed_offset(3, &[QUARTER_HOUR_US]), None, "a majority must report its clock");
+        assert_eq!(agreed_offset(3, &[0, QUARTER_HOUR_US]), None, "the two clocks disagree");
+        assert_eq!(agreed_offset(3, &[0, QUARTER_HOUR_US, 7]), Some(0));
+        assert_eq!(
+            agreed_offset(3, &[QUARTER_HOUR_US, -QUARTER_HOUR_US, QUARTER_HOUR_US + 7]),
+            Some(QUARTER_HOUR_US + 7)
+        );
     }
 
     #[test]
     fn only_the_same_seed_gives_the_same_numbers() {
         let words = |seed| {
-            let mut system = OsPlatform::seeded(seed, ManualClock::new());
-            (0..RANDOM_BUFFER_WORDS * 2).map(|_| system.random_u64()).collect::<Vec<_>>()
+            let mut platform = OsPlatform::seeded(seed, ManualClock::new());
+            (0..RANDOM_BUFFER_WORDS * 2).map(|_| platform.random_u64()).collect::<Vec<_>>()
         };
-        let (one, other) = (words(0), words(1));
+        let one = words(0);
+        let other = words(1);
         assert_eq!(one, words(0));
         assert_eq!(one.iter().chain(&other).collect::<BTreeSet<_>>().len(), RANDOM_BUFFER_WORDS * 4);
     }

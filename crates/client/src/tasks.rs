@@ -1,4 +1,4 @@
-//! Starts the tasks of an engine on the I/O thread.
+//! Spawns an engine's tasks on the I/O thread: one for its timers, and one for each node.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,20 +14,21 @@ use crate::registry::EngineKey;
 use crate::shared_engine::{SharedEngine, ThreadKind};
 use crate::{supervisor, timer};
 
-/// Starts the engine's tasks, which connect to the nodes. The first client must have joined before, to get their
-/// reports. `key_prefix` is that client's.
+/// Spawns the tasks, which begin by connecting to the nodes. The first client must already have joined, or it would
+/// miss their reports. `key_prefix` is that client's prefix.
 pub(super) fn start(engine: &Arc<SharedEngine>, key: &EngineKey, key_prefix: &str, handle: &Handle) {
-    let (connect_timeout, node_timeout) = (key.config.connect_timeout, key.config.node_timeout);
     let mut tasks = engine.tasks();
     tasks.push(handle.spawn(catch_task_panic(engine.clone(), timer::run(engine.clone()))).abort_handle());
+
     for (node, settings) in key.nodes.iter().cloned().enumerate() {
         match settings {
             NodeSettings::Memory { .. } => {
-                // Memory never restarts, so it needs no quarantine.
+                // A memory node never restarts, so it reports an uptime that rules out a quarantine.
                 let identity = ServerIdentity { uptime: Some(Duration::MAX), ..ServerIdentity::default() };
                 engine.step(Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
-                let Some(listener) = engine.nodes.listen_to_memory(node) else { continue };
-                let task = pass_calls_on(engine.clone(), node, listener);
+
+                let Some(subscription) = engine.backends.subscribe_to_memory(node) else { continue };
+                let task = forward_notifications(engine.clone(), node, subscription);
                 tasks.push(handle.spawn(catch_task_panic(engine.clone(), task)).abort_handle());
             }
             NodeSettings::Redis { options, credentials } => {
@@ -36,8 +37,8 @@ pub(super) fn start(engine: &Arc<SharedEngine>, key: &EngineKey, key_prefix: &st
                     node,
                     options: Options { key_prefix: key_prefix.to_owned(), ..options },
                     credentials,
-                    connect_timeout,
-                    node_timeout,
+                    connect_timeout: key.config.connect_timeout,
+                    node_timeout: key.config.node_timeout,
                     cached_credentials: Mutex::default(),
                 };
                 tasks.push(handle.spawn(catch_task_panic(engine.clone(), task.run())).abort_handle());
@@ -46,11 +47,13 @@ pub(super) fn start(engine: &Arc<SharedEngine>, key: &EngineKey, key_prefix: &st
     }
 }
 
-/// Passes the calls of a node in memory on to the core. Servers call on the connection for requests.
-async fn pass_calls_on(engine: Arc<SharedEngine>, node: usize, mut listener: MemorySubscription) {
-    engine.step(Event::Subscribed { node, channel: Some(listener.name) });
-    while let Some(called) = listener.next().await {
-        engine.step(Event::Notified { node, notification: called });
+/// Forwards the notifications of a memory node to the engine. A Redis node needs no such task, because its
+/// notifications arrive on the same connection as its replies.
+async fn forward_notifications(engine: Arc<SharedEngine>, node: usize, mut subscription: MemorySubscription) {
+    engine.step(Event::Subscribed { node, channel: Some(subscription.channel) });
+
+    while let Some(notification) = subscription.next().await {
+        engine.step(Event::Notified { node, notification });
         engine.flush(ThreadKind::IoThread);
         engine.wake_clients();
     }

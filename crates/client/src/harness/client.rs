@@ -1,4 +1,4 @@
-//! One client in a lab, with the work that the I/O thread does for other clients.
+//! One client of a test harness. It does the work that the I/O thread does for an ordinary client.
 
 use std::sync::Arc;
 
@@ -10,62 +10,66 @@ use crate::shared_engine::{SharedEngine, ThreadKind};
 pub(super) struct HarnessClient {
     pub(super) engine: Arc<SharedEngine>,
     client: ClientId,
-    /// The number of its event loop.
-    pub(super) event_loop: u32,
-    listeners: Vec<MemorySubscription>,
+    pub(super) event_loop_id: u32,
+    /// One subscription for each node.
+    subscriptions: Vec<MemorySubscription>,
 }
 
-/// Runs all clients until none has anything left to do. A release of one client can give the lock to another.
+/// Runs the clients until all of them are idle. This can take several passes, because a release by one client may
+/// notify a waiter of another.
 pub(super) fn run_pending(clients: &mut [HarnessClient]) {
-    let mut moved = true;
-    while moved {
-        moved = false;
+    let mut made_progress = true;
+    while made_progress {
+        made_progress = false;
         for client in clients.iter_mut() {
-            moved |= client.exchange();
+            made_progress |= client.run_once();
         }
     }
 }
 
 impl HarnessClient {
-    pub(super) fn new(engine: Arc<SharedEngine>, client: ClientId, event_loop: u32, nodes: &[MemoryNode]) -> Self {
-        Self { engine, client, event_loop, listeners: nodes.iter().map(MemoryNode::listen).collect() }
+    pub(super) fn new(engine: Arc<SharedEngine>, client: ClientId, event_loop_id: u32, nodes: &[MemoryNode]) -> Self {
+        Self { engine, client, event_loop_id, subscriptions: nodes.iter().map(MemoryNode::subscribe).collect() }
     }
 
     pub(super) fn is_open(&self) -> bool {
         !self.engine.is_closed()
     }
 
-    /// Reports a node's status to the client. When the node is back, it calls the client again.
-    pub(super) fn tell(&self, node: usize, status: NodeStatus) {
-        let up = matches!(status, NodeStatus::Up(_));
+    /// Reports a node's status to the engine. A node that comes up also confirms the subscription, as a new connection
+    /// would.
+    pub(super) fn report_status(&self, node: usize, status: NodeStatus) {
+        let is_up = matches!(status, NodeStatus::Up(_));
         self.engine.step(Event::NodeStatusChanged { node, status });
-        if up {
-            self.engine.step(Event::Subscribed { node, channel: Some(self.listeners[node].name) });
+        if is_up {
+            self.engine.step(Event::Subscribed { node, channel: Some(self.subscriptions[node].channel) });
         }
     }
 
-    /// Handles due timers. The test moves the clock on the JavaScript thread, so that thread counts as responsive.
+    /// Runs the timers that are due. The test advances the clock from the JavaScript thread, so this also counts as a
+    /// heartbeat of that thread.
     pub(super) fn tick(&self) {
         self.engine.step(Event::Heartbeat { client: self.client });
         self.engine.step(Event::Tick);
     }
 
-    /// If this client holds the key, asks the nodes whether they still have it. Returns false if it does not.
+    /// Makes the client verify with the nodes that it still has a key. Returns false if it does not hold the key.
     pub(super) fn recheck(&self, key: &str) -> bool {
         self.engine.recheck(key)
     }
 
-    /// Returns true if there was anything to do.
-    fn exchange(&mut self) -> bool {
+    /// Sends the queued requests and handles the notifications that have arrived. Returns true if there were any.
+    fn run_once(&mut self) -> bool {
         let engine = &self.engine;
-        let mut moved = engine.has_requests();
+        let mut made_progress = engine.has_requests();
         engine.flush(ThreadKind::IoThread);
-        for (node, listener) in self.listeners.iter_mut().enumerate() {
-            for called in listener.drain() {
-                engine.step(Event::Notified { node, notification: called });
-                moved = true;
+
+        for (node, subscription) in self.subscriptions.iter_mut().enumerate() {
+            for notification in subscription.drain() {
+                engine.step(Event::Notified { node, notification });
+                made_progress = true;
             }
         }
-        moved
+        made_progress
     }
 }

@@ -1,8 +1,14 @@
-//! The world of `quorlock/testing`: nodes in memory that fail on command, and a clock that the test moves. The calling
-//! thread does all the work of the lab's clients, without the I/O thread and without timers. Random numbers are the
-//! same in each run.
+//! The deterministic environment behind `quorlock/testing`: memory nodes that fail on command, and a clock that the
+//! test advances.
 //!
-//! Lock order: the lab, then an engine's `State`, then a node's store.
+//! The calling thread does all the work, without the I/O thread and without real timers. Random numbers are seeded, so
+//! a test behaves the same in every run. The harness's mutex comes before those of the nodes and the engines in the
+//! lock order.
+//!
+//! # Layout
+//!
+//! - This module has [`TestHarness`], which owns the nodes and the clock, and injects the faults.
+//! - `client` drives the engine of one client.
 
 mod client;
 #[cfg(test)]
@@ -20,6 +26,10 @@ use crate::memory::{MemoryNode, node_down_error};
 use crate::platform::OsPlatform;
 use crate::shared_engine::{EventLoop, SharedEngine};
 
+/// A set of memory nodes and a manual clock, shared by the clients of one test.
+///
+/// The methods that advance the clock or inject a fault run all clients until they are idle, but do not wake the event
+/// loop. The caller must drain the completions afterwards.
 pub struct TestHarness {
     clock: ManualClock,
     nodes: Vec<MemoryNode>,
@@ -28,27 +38,27 @@ pub struct TestHarness {
 
 struct State {
     clients: Vec<HarnessClient>,
-    /// How many clients have joined so far. It seeds the random numbers of the next one.
-    joined: u64,
+    /// The number of clients that have ever joined, which is the random seed of the next client.
+    join_count: u64,
     /// Indexed by node.
     runs: Vec<ServerRun>,
 }
 
-/// A node's current run. Each restart begins a new one.
+/// The time since a node's last restart, which Redis identifies by its `run_id`.
 #[derive(Clone, Copy)]
 struct ServerRun {
-    number: u32,
-    since: Instant,
+    restarts: u32,
+    started_at: Instant,
 }
 
 impl TestHarness {
-    pub fn new(nodes: usize) -> Arc<Self> {
-        let runs = vec![ServerRun { number: 0, since: Instant::ZERO }; nodes];
+    pub fn new(node_count: usize) -> Arc<Self> {
+        let runs = vec![ServerRun { restarts: 0, started_at: Instant::ZERO }; node_count];
         let clock = ManualClock::new();
         Arc::new(Self {
-            nodes: (0..nodes).map(|_| MemoryNode::anonymous(clock.wall())).collect(),
+            nodes: (0..node_count).map(|_| MemoryNode::anonymous(clock.unix_micros())).collect(),
             clock,
-            state: Mutex::new(State { clients: Vec::new(), joined: 0, runs }),
+            state: Mutex::new(State { clients: Vec::new(), join_count: 0, runs }),
         })
     }
 
@@ -67,21 +77,28 @@ impl TestHarness {
         state
     }
 
-    /// Adds a client, and tells it the status of each node.
-    pub(super) fn join(&self, config: Config, event_loop: EventLoop) -> (Arc<SharedEngine>, ClientId) {
+    /// Creates an engine with a single client, and reports each node's status to it.
+    pub(super) fn add_client(&self, config: Config, event_loop: EventLoop) -> (Arc<SharedEngine>, ClientId) {
         let mut state = self.state();
-        let system = OsPlatform::seeded(state.joined, self.clock.clone());
-        state.joined += 1;
-        let nodes = Backends::memory(&self.nodes);
-        let engine =
-            Arc::new(SharedEngine::with_clock(Clock::Manual(self.clock.clone()), system, Engine::new(config), nodes));
-        let number = event_loop.number;
-        // The client will have the first states of the nodes to collect.
+        let platform = OsPlatform::seeded(state.join_count, self.clock.clone());
+        state.join_count += 1;
+
+        let backends = Backends::from_memory_nodes(&self.nodes);
+        let engine = Arc::new(SharedEngine::with_clock(
+            Clock::Manual(self.clock.clone()),
+            platform,
+            Engine::new(config),
+            backends,
+        ));
+
+        let event_loop_id = event_loop.id;
+        // The client starts with reports to drain, namely the initial states of the nodes.
         (event_loop.mark_ready)();
-        let id = engine.join("", event_loop).expect("a new engine has room for a client");
-        let client = HarnessClient::new(engine.clone(), id, number, &self.nodes);
+        let id = engine.add_client("", event_loop).expect("a new engine has room for a client");
+        let client = HarnessClient::new(engine.clone(), id, event_loop_id, &self.nodes);
+
         for node in 0..self.nodes.len() {
-            client.tell(node, self.status(&state, node));
+            client.report_status(node, self.status(&state, node));
         }
         state.clients.push(client);
         (engine, id)
@@ -91,93 +108,103 @@ impl TestHarness {
         if self.nodes[node].is_down() {
             return NodeStatus::Down(node_down_error());
         }
-        let ServerRun { number, since } = state.runs[node];
-        // Before its first restart a node counts as always up, so that it needs no quarantine.
-        let uptime = if number == 0 { Duration::MAX } else { self.now().saturating_duration_since(since) };
-        let run = Some(format!("{node}.{number}").into());
-        NodeStatus::Up(ServerIdentity { run_id: run, uptime: Some(uptime), ..ServerIdentity::default() })
+
+        let ServerRun { restarts, started_at } = state.runs[node];
+        // Until its first restart, a node reports an uptime that rules out a quarantine.
+        let uptime = if restarts == 0 { Duration::MAX } else { self.now().saturating_duration_since(started_at) };
+        let run_id = Some(format!("{node}.{restarts}").into());
+        NodeStatus::Up(ServerIdentity { run_id, uptime: Some(uptime), ..ServerIdentity::default() })
     }
 
-    /// Does everything that is due at the present time.
+    /// Runs all clients until they are idle, without advancing the clock.
     pub(super) fn run_pending(&self) {
         client::run_pending(&mut self.state().clients);
     }
 
-    /// Returns true if the event loop `number` has news, which it must collect itself.
-    pub(super) fn claim_wakeup(&self, number: u32) -> bool {
-        let mut own = false;
+    /// Wakes the other event loops that have completions, and returns whether the given event loop has any.
+    pub(super) fn claim_wakeup(&self, event_loop_id: u32) -> bool {
+        let mut has_completions = false;
         for client in &self.state().clients {
-            own |= client.engine.claim_wakeup(Some(number));
+            has_completions |= client.engine.claim_wakeup(Some(event_loop_id));
         }
-        own
+        has_completions
     }
 
     pub(super) fn wake_clients(&self) {
         self.state().clients.iter().for_each(|client| client.engine.wake_clients());
     }
 
-    /// Marks the clients with news as ready. The caller must then collect their completions, on the event loop that they all share.
+    /// Marks the clients that have completions as ready, without waking the event loop that they all share.
     fn mark_ready(state: &State) {
-        state.clients.iter().for_each(|client| _ = client.engine.claim_wakeup(Some(client.event_loop)));
+        state.clients.iter().for_each(|client| _ = client.engine.claim_wakeup(Some(client.event_loop_id)));
     }
 
-    /// Moves the clock to the next timer, at most to `until`, and does what is due then. Returns true if a timer was
-    /// due: more may follow.
-    pub fn step(&self, until: Instant) -> bool {
+    /// Advances the clock to the next timer, but not beyond `deadline`, and runs what is due then. Returns true if a
+    /// timer was due, in which case the caller should step again.
+    pub fn step(&self, deadline: Instant) -> bool {
         let mut state = self.state();
         client::run_pending(&mut state.clients);
-        let next = state.clients.iter().filter_map(|client| client.engine.next_timer()).min();
-        let due = next.filter(|next| *next <= until);
-        self.clock.move_to(due.unwrap_or(until));
+
+        let next_timer = state.clients.iter().filter_map(|client| client.engine.next_timer()).min();
+        let due = next_timer.filter(|next_timer| *next_timer <= deadline);
+        self.clock.move_to(due.unwrap_or(deadline));
+
         state.clients.iter().for_each(HarnessClient::tick);
         client::run_pending(&mut state.clients);
         Self::mark_ready(&state);
         due.is_some()
     }
 
-    /// Sets the first `nodes` nodes down, and all others up.
-    pub fn set_nodes_down(&self, nodes: usize) {
+    /// Takes the first `count` nodes down, and brings all others up.
+    pub fn set_nodes_down(&self, count: usize) {
         let mut state = self.state();
         for (node, memory) in self.nodes.iter().enumerate() {
-            if memory.is_down() != (node < nodes) {
-                memory.set_down(node < nodes);
-                self.tell_all(&state, node);
+            let is_down = node < count;
+            if memory.is_down() != is_down {
+                memory.set_down(is_down);
+                self.broadcast_status(&state, node);
             }
         }
+
         client::run_pending(&mut state.clients);
         Self::mark_ready(&state);
     }
 
-    /// Restarts a node: it loses its data, and is up again.
+    /// Restarts a node, which loses its data and comes back up immediately. An unknown index is ignored.
     pub fn restart(&self, node: usize) {
         let mut state = self.state();
         let (Some(memory), Some(run)) = (self.nodes.get(node), state.runs.get_mut(node)) else {
             return;
         };
-        *run = ServerRun { number: run.number + 1, since: self.now() };
+
+        *run = ServerRun { restarts: run.restarts + 1, started_at: self.now() };
         memory.clear();
         memory.set_down(true);
-        self.tell_all(&state, node);
+        self.broadcast_status(&state, node);
+
         memory.set_down(false);
-        self.tell_all(&state, node);
+        self.broadcast_status(&state, node);
+
         client::run_pending(&mut state.clients);
         Self::mark_ready(&state);
     }
 
-    fn tell_all(&self, state: &State, node: usize) {
-        state.clients.iter().for_each(|client| client.tell(node, self.status(state, node)));
+    fn broadcast_status(&self, state: &State, node: usize) {
+        state.clients.iter().for_each(|client| client.report_status(node, self.status(state, node)));
     }
 
-    /// Deletes the key on all nodes, and has its holder ask them for it. Returns true if a client held it.
+    /// Deletes a key on all nodes, and makes its holders notice at once. Returns true if a client held the key.
     pub fn delete_key(&self, key: &str) -> bool {
         let mut state = self.state();
-        self.nodes.iter().for_each(|node| node.forget(key));
-        let mut held = false;
+        self.nodes.iter().for_each(|node| node.delete_key(key));
+
+        let mut was_held = false;
         for client in &state.clients {
-            held |= client.recheck(key);
+            was_held |= client.recheck(key);
         }
+
         client::run_pending(&mut state.clients);
         Self::mark_ready(&state);
-        held
+        was_held
     }
 }

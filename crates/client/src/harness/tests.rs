@@ -1,3 +1,5 @@
+//! Tests of [`Client`] and the engine together, in the virtual time of a harness.
+
 use quorlock_core::{AcquireFailure, AcquireParams, ClientEventKind, Event, Keys, LossReason, RetryPolicy, Slot};
 
 use super::*;
@@ -7,111 +9,126 @@ const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-fn client(lab: &Arc<TestHarness>) -> Client {
+fn start_client(harness: &Arc<TestHarness>) -> Client {
     Client::start_in_harness(
-        lab,
+        harness,
         Config::new(3),
-        crate::EventLoop { number: 0, mark_ready: Box::new(|| {}), wake: Arc::new(|| {}) },
+        crate::EventLoop { id: 0, mark_ready: Box::new(|| {}), wake: Arc::new(|| {}) },
     )
 }
 
-fn acquire(client: &Client, wait: u64, renew: bool) -> Slot {
-    let retry = RetryPolicy::new(ms(wait), ms(50), ms(1000));
-    let call = AcquireParams::new(Keys::one("k"), ms(1000), renew, retry);
-    let slot = client.submit(|slot| Event::Acquire { slot, params: call });
+fn acquire(client: &Client, wait_ms: u64, renew: bool) -> Slot {
+    let retry = RetryPolicy::new(ms(wait_ms), ms(50), ms(1000));
+    let params = AcquireParams::new(Keys::one("k"), ms(1000), renew, retry);
+    let slot = client.submit(|slot| Event::Acquire { slot, params });
     client.flush();
     slot
 }
 
-/// The completions of a client since the last call: `None` for a granted lock.
-fn news(client: &Client) -> Vec<(Slot, Option<ClientEventKind>)> {
-    let mut news = Vec::new();
+/// Drains a client's completions, apart from reports. A grant appears as `None`.
+fn drain(client: &Client) -> Vec<(Slot, Option<ClientEventKind>)> {
+    let mut events = Vec::new();
     client.drain_completions(|Completion { slot, kind }| {
         match kind {
-            CompletionKind::Granted(_) => news.push((slot, None)),
-            CompletionKind::Notice(kind) => news.push((slot, Some(kind))),
+            CompletionKind::Granted(_) => events.push((slot, None)),
+            CompletionKind::Event(kind) => events.push((slot, Some(kind))),
             CompletionKind::Reports => {}
         }
         true
     });
-    news
+    events
 }
 
-fn pass(lab: &TestHarness, span: u64) {
-    let until = lab.now() + ms(span);
-    while lab.step(until) {}
+fn advance(harness: &TestHarness, duration_ms: u64) {
+    let deadline = harness.now() + ms(duration_ms);
+    while harness.step(deadline) {}
 }
 
 #[test]
 fn a_lock_expires_exactly_when_its_validity_ends() {
-    let lab = TestHarness::new(3);
-    let client = client(&lab);
+    let harness = TestHarness::new(3);
+    let client = start_client(&harness);
     let slot = acquire(&client, 0, false);
-    assert_eq!(news(&client), [(slot, None)]);
+    assert_eq!(drain(&client), [(slot, None)]);
+
     std::thread::sleep(ms(2));
-    let whole = client.remaining(slot);
-    assert_eq!(whole, ms(1000 - 10 - 2));
-    pass(&lab, 987);
+    let validity = client.remaining(slot);
+    assert_eq!(validity, ms(1000 - 10 - 2));
+
+    advance(&harness, 987);
     assert_eq!(client.remaining(slot), ms(1));
-    assert_eq!(news(&client), []);
-    pass(&lab, 1);
+    assert_eq!(drain(&client), []);
+
+    advance(&harness, 1);
     assert_eq!(client.remaining(slot), Duration::ZERO);
-    assert_eq!(news(&client), [(slot, Some(ClientEventKind::Lost(LossReason::Expired)))]);
+    assert_eq!(drain(&client), [(slot, Some(ClientEventKind::Lost(LossReason::Expired)))]);
 }
 
 #[test]
-fn renewal_keeps_a_lock_until_max_hold() {
-    let lab = TestHarness::new(3);
-    let client = client(&lab);
+fn a_lock_is_renewed_until_max_hold() {
+    let harness = TestHarness::new(3);
+    let client = start_client(&harness);
     let slot = acquire(&client, 0, true);
-    assert_eq!(news(&client), [(slot, None)]);
-    pass(&lab, 599_000);
-    assert_eq!(news(&client), []);
+    assert_eq!(drain(&client), [(slot, None)]);
+
+    advance(&harness, 599_000);
+    assert_eq!(drain(&client), []);
     assert!(client.remaining(slot) > ms(600));
-    pass(&lab, 2000);
-    assert_eq!(news(&client), [(slot, Some(ClientEventKind::Lost(LossReason::MaxHold)))]);
+
+    advance(&harness, 2000);
+    assert_eq!(drain(&client), [(slot, Some(ClientEventKind::Lost(LossReason::MaxHold)))]);
 }
 
 #[test]
-fn a_waiting_call_gets_the_lock_when_another_client_releases_it() {
-    let lab = TestHarness::new(3);
-    let (one, other) = (client(&lab), client(&lab));
-    let slot = acquire(&one, 0, false);
-    assert_eq!(news(&one), [(slot, None)]);
-    let waiting = acquire(&other, 5000, false);
-    assert_eq!(news(&other), []);
-    one.send_event(Event::Release { slot });
-    assert!(one.flush());
-    assert_eq!(news(&other), [(waiting, None)]);
-    assert_eq!(lab.now(), Instant::ZERO);
+fn a_waiter_gets_the_lock_when_another_client_releases_it() {
+    let harness = TestHarness::new(3);
+    let first_client = start_client(&harness);
+    let second_client = start_client(&harness);
+
+    let slot = acquire(&first_client, 0, false);
+    assert_eq!(drain(&first_client), [(slot, None)]);
+    let waiter = acquire(&second_client, 5000, false);
+    assert_eq!(drain(&second_client), []);
+
+    first_client.send_event(Event::Release { slot });
+    assert!(first_client.flush());
+    assert_eq!(drain(&second_client), [(waiter, None)]);
+    assert_eq!(harness.now(), Instant::ZERO);
 }
 
 #[test]
-fn a_waiting_call_fails_as_contended_when_its_wait_is_over() {
-    let lab = TestHarness::new(3);
-    let (one, other) = (client(&lab), client(&lab));
-    acquire(&one, 0, true);
-    news(&one);
-    let waiting = acquire(&other, 5000, false);
-    pass(&lab, 4900);
-    assert_eq!(news(&other), []);
-    pass(&lab, 100);
-    assert_eq!(news(&other), [(waiting, Some(ClientEventKind::Failed(AcquireFailure::Contended)))]);
+fn a_waiter_fails_as_contended_at_its_deadline() {
+    let harness = TestHarness::new(3);
+    let first_client = start_client(&harness);
+    let second_client = start_client(&harness);
+
+    acquire(&first_client, 0, true);
+    drain(&first_client);
+    let waiter = acquire(&second_client, 5000, false);
+
+    advance(&harness, 4900);
+    assert_eq!(drain(&second_client), []);
+
+    advance(&harness, 100);
+    assert_eq!(drain(&second_client), [(waiter, Some(ClientEventKind::Failed(AcquireFailure::Contended)))]);
 }
 
 #[test]
-fn the_same_calls_give_the_same_history_in_each_lab() {
+fn the_same_calls_give_the_same_history_in_each_harness() {
     let history = || {
-        let lab = TestHarness::new(3);
-        let (one, other) = (client(&lab), client(&lab));
-        acquire(&one, 0, false);
-        acquire(&other, 5000, false);
-        let mut moments = Vec::new();
-        while lab.step(Instant::ZERO + ms(5000)) {
-            moments.push(lab.now());
+        let harness = TestHarness::new(3);
+        let first_client = start_client(&harness);
+        let second_client = start_client(&harness);
+
+        acquire(&first_client, 0, false);
+        acquire(&second_client, 5000, false);
+        let mut instants = Vec::new();
+        while harness.step(Instant::ZERO + ms(5000)) {
+            instants.push(harness.now());
         }
-        moments
+        instants
     };
+
     let first = history();
     assert!(first.len() > 2);
     assert_eq!(first, history());
@@ -119,55 +136,68 @@ fn the_same_calls_give_the_same_history_in_each_lab() {
 
 #[test]
 fn calls_fail_without_a_quorum_and_succeed_when_the_nodes_are_back() {
-    let lab = TestHarness::new(3);
-    let client = client(&lab);
-    lab.set_nodes_down(2);
+    let harness = TestHarness::new(3);
+    let client = start_client(&harness);
+
+    harness.set_nodes_down(2);
     let refused = acquire(&client, 0, false);
-    assert_eq!(news(&client), [(refused, Some(ClientEventKind::Failed(AcquireFailure::Unavailable)))]);
-    let waiting = acquire(&client, 5000, false);
-    assert_eq!(news(&client), []);
-    lab.set_nodes_down(0);
-    assert_eq!(news(&client), [(waiting, None)]);
-    assert_eq!(lab.now(), Instant::ZERO);
+    assert_eq!(drain(&client), [(refused, Some(ClientEventKind::Failed(AcquireFailure::Unavailable)))]);
+    let waiter = acquire(&client, 5000, false);
+    assert_eq!(drain(&client), []);
+
+    harness.set_nodes_down(0);
+    assert_eq!(drain(&client), [(waiter, None)]);
+    assert_eq!(harness.now(), Instant::ZERO);
 }
 
 #[test]
 fn a_lock_is_lost_at_once_when_its_key_is_deleted() {
-    let lab = TestHarness::new(3);
-    let (one, other) = (client(&lab), client(&lab));
-    let slot = acquire(&one, 0, false);
-    news(&one);
-    assert!(!lab.delete_key("another"));
-    assert_eq!(news(&one), []);
-    assert!(lab.delete_key("k"));
-    assert_eq!(news(&one), [(slot, Some(ClientEventKind::Lost(LossReason::QuorumLost)))]);
-    assert!(!lab.delete_key("k"));
-    let next = acquire(&other, 0, false);
-    assert_eq!(news(&other), [(next, None)]);
+    let harness = TestHarness::new(3);
+    let first_client = start_client(&harness);
+    let second_client = start_client(&harness);
+
+    let slot = acquire(&first_client, 0, false);
+    drain(&first_client);
+
+    assert!(!harness.delete_key("another"));
+    assert_eq!(drain(&first_client), []);
+
+    assert!(harness.delete_key("k"));
+    assert_eq!(drain(&first_client), [(slot, Some(ClientEventKind::Lost(LossReason::QuorumLost)))]);
+    assert!(!harness.delete_key("k"));
+
+    let next = acquire(&second_client, 0, false);
+    assert_eq!(drain(&second_client), [(next, None)]);
 }
 
 #[test]
 fn a_restarted_node_votes_only_after_its_quarantine() {
-    let lab = TestHarness::new(3);
-    let client = client(&lab);
-    lab.restart(0);
-    lab.restart(1);
+    let harness = TestHarness::new(3);
+    let client = start_client(&harness);
+
+    harness.restart(0);
+    harness.restart(1);
     let refused = acquire(&client, 0, false);
-    assert_eq!(news(&client), [(refused, Some(ClientEventKind::Failed(AcquireFailure::Unavailable)))]);
-    pass(&lab, 63_000);
+    assert_eq!(drain(&client), [(refused, Some(ClientEventKind::Failed(AcquireFailure::Unavailable)))]);
+
+    advance(&harness, 63_000);
     let slot = acquire(&client, 0, false);
-    assert_eq!(news(&client), [(slot, None)]);
-    lab.restart(99);
+    assert_eq!(drain(&client), [(slot, None)]);
+
+    harness.restart(99);
 }
 
 #[test]
 fn a_dropped_client_releases_its_locks() {
-    let lab = TestHarness::new(3);
-    let (one, other) = (client(&lab), client(&lab));
-    acquire(&one, 0, true);
-    news(&one);
-    let waiting = acquire(&other, 5000, false);
-    drop(one);
-    assert_eq!(news(&other), [(waiting, None)]);
-    assert_eq!(lab.state().clients.len(), 1);
+    let harness = TestHarness::new(3);
+    let first_client = start_client(&harness);
+    let second_client = start_client(&harness);
+
+    acquire(&first_client, 0, true);
+    drain(&first_client);
+    let waiter = acquire(&second_client, 5000, false);
+
+    drop(first_client);
+    assert_eq!(drain(&second_client), [(waiter, None)]);
+    assert_eq!(harness.state().clients.len(), 1);
 }
