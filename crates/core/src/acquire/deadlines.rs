@@ -1,4 +1,4 @@
-//! The deadlines of one acquisition.
+//! The deadlines at which an [`Acquisition`](super::Acquisition) gives up, and the rules that move them.
 
 use core::ops::Range;
 use core::time::Duration;
@@ -11,8 +11,8 @@ use crate::time::{Instant, earliest};
 /// does not wait for other holders, but it does wait for connections, and so it has two: the connect timeout limits
 /// the wait for connections, and the round timeout applies once a round has begun.
 ///
-/// The deadlines are postponed by time in which the call could not have acquired the lock: while servers that have just
-/// started do not vote yet, and while the call is suspended because its event loop is blocked.
+/// The deadlines are postponed by time in which the call could not have acquired the lock: by the reclaim period, in
+/// which servers that have just started do not vote, and while the call is suspended because its event loop is blocked.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Deadlines {
     is_blocking: bool,
@@ -22,8 +22,7 @@ pub(super) struct Deadlines {
     overall: Option<Instant>,
     /// A non-blocking call waits for connections until then, however often they break.
     connect: Instant,
-    /// The part of [`EngineContext::startup`](crate::context::EngineContext::startup) before this instant has already
-    /// been discounted.
+    /// The part of the reclaim period before this instant has already been discounted.
     discounted_until: Instant,
 }
 
@@ -51,6 +50,7 @@ impl Deadlines {
 
     /// When the `wait` of a blocking call ends. `None` for a non-blocking call.
     pub(super) fn wait_end(&self) -> Option<Instant> {
+        debug_assert!(!self.is_blocking || self.overall.is_some(), "a blocking call always has a deadline");
         if self.is_blocking { self.overall } else { None }
     }
 
@@ -78,22 +78,22 @@ impl Deadlines {
         }
     }
 
-    /// Postpones the deadlines by the part of the servers' startup period that has not been discounted yet. Returns the
+    /// Postpones the deadlines by the part of the reclaim period that has not been discounted yet. Returns the
     /// length of that part, if there is one.
-    pub(super) fn discount_startup(&mut self, startup: &Range<Instant>) -> Option<Duration> {
-        if startup.end <= self.discounted_until {
+    pub(super) fn discount_reclaim_period(&mut self, period: &Range<Instant>) -> Option<Duration> {
+        if period.end <= self.discounted_until {
             return None;
         }
 
-        let span = startup.end.saturating_duration_since(startup.start.max(self.discounted_until));
-        self.discounted_until = startup.end;
-        self.postpone(span);
-        Some(span)
+        let delay = period.end.saturating_duration_since(period.start.max(self.discounted_until));
+        self.discounted_until = period.end;
+        self.postpone(delay);
+        Some(delay)
     }
 
-    pub(super) fn postpone(&mut self, span: Duration) {
-        self.began = self.began + span;
-        self.overall = self.overall.map(|at| at + span);
-        self.connect = self.connect + span;
+    pub(super) fn postpone(&mut self, delay: Duration) {
+        self.began = self.began + delay;
+        self.overall = self.overall.map(|at| at + delay);
+        self.connect = self.connect + delay;
     }
 }

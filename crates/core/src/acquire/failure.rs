@@ -15,8 +15,8 @@ pub(crate) fn report_votes(tally: &Tally, now: Instant) -> Vec<VoteReport> {
 }
 
 fn report_vote(vote: &Vote, all_keys: KeyMask, now: Instant) -> VoteReport {
-    if let Some(fault) = &vote.error {
-        return VoteReport::Error(fault.clone());
+    if let Some(error) = &vote.error {
+        return VoteReport::Error(error.clone());
     }
     if !vote.replied {
         return VoteReport::Pending;
@@ -24,19 +24,32 @@ fn report_vote(vote: &Vote, all_keys: KeyMask, now: Instant) -> VoteReport {
     if vote.granted == all_keys {
         return VoteReport::Granted;
     }
-    let (mut holder, mut key, mut remaining, mut foreign) = (None, None, None::<Duration>, None);
-    if let Some((read, found)) = vote.holders.as_deref() {
-        for (index, holding) in found.iter().enumerate() {
-            match holding {
-                KeyState::Held { value, remaining: left } => {
+
+    // A refusal may concern several keys. The report names the first holder and the latest expiry. It points to the
+    // first held key, unless a key contains something that is not a lock.
+    let mut holder = None;
+    let mut key = None;
+    let mut remaining: Option<Duration> = None;
+    let mut not_a_lock = None;
+    if let Some((read_at, states)) = vote.holders.as_deref() {
+        for (index, state) in states.iter().enumerate() {
+            match state {
+                KeyState::Held { value, remaining: remaining_when_read } => {
                     key = key.or(Some(index));
-                    holder = holder.or_else(|| (!value.is_empty()).then(|| value.clone()));
-                    remaining = remaining.max(Some((*read + *left).saturating_duration_since(now)));
+                    if holder.is_none() && !value.is_empty() {
+                        holder = Some(value.clone());
+                    }
+                    let expiry = *read_at + *remaining_when_read;
+                    remaining = remaining.max(Some(expiry.saturating_duration_since(now)));
                 }
-                KeyState::NotALock(found) => (key, foreign) = (Some(index), Some(*found)),
+                KeyState::NotALock(reason) => {
+                    key = Some(index);
+                    not_a_lock = Some(*reason);
+                }
                 KeyState::Free | KeyState::Error(_) => {}
             }
         }
     }
-    VoteReport::Refused { holder, key, remaining, not_a_lock: foreign }
+
+    VoteReport::Refused { holder, key, remaining, not_a_lock }
 }

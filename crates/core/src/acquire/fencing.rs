@@ -1,8 +1,13 @@
-//! Fencing tokens: if a quorum has given the lock but has not recorded the first tokens, the client proposes others. It has
-//! the lock meanwhile.
+//! How a round agrees with the nodes on its fencing tokens.
 //!
-//! One node may have a wrong clock, or a fence that followed one. If tokens followed it, later ones would be smaller once the
-//! nodes have forgotten their fences. So the client follows the clocks of most nodes, and the fences of a quorum.
+//! A round proposes a range of tokens together with its request for the lock. A node records the range only if it is
+//! above the key's fence and close to the node's clock. If a quorum grants the lock but too few nodes record the
+//! tokens, the round proposes another range while it has the lock.
+//!
+//! Tokens follow the clock so that they keep increasing even after the nodes have forgotten their fences. A single node
+//! may have a wrong clock, however, or a fence that came from one. If the tokens followed that node into the future,
+//! later tokens would be smaller once the fences are gone. So a proposal follows the median of the clocks, and only has
+//! to exceed the fences of a quorum.
 
 use crate::fencing::{MAX_TOKEN_SKEW_US, TokenRange};
 use crate::prelude::*;
@@ -10,7 +15,7 @@ use crate::protocol::{Reply, TokenRejection};
 use crate::redlock::round::Round;
 use crate::redlock::tally::Tally;
 
-/// Clocks that are not wrong differ by less, and so do tokens that follow them.
+/// The largest plausible difference between two correct clocks, and so between tokens that follow them.
 const MAX_CLOCK_SPREAD_US: u64 = 2 * MAX_TOKEN_SKEW_US;
 
 /// The search for a range of fencing tokens that enough nodes accept, within one round.
@@ -35,13 +40,14 @@ pub(super) enum TokenDecision {
 
 impl TokenNegotiation {
     pub(super) fn on_reply(&mut self, node: usize, reply: &Reply) {
-        if let Reply::TokensRejected { rejection: told, .. } = reply {
-            self.record_rejection(node, *told);
+        if let Reply::TokensRejected { rejection, .. } = reply {
+            self.record_rejection(node, *rejection);
         }
     }
 
-    /// Decides what to do about a proposal that fewer than `recorders` nodes have recorded.
-    pub(super) fn decide(&mut self, round: &Round, recorders: usize) -> TokenDecision {
+    /// Decides what to do about a proposal that fewer than `token_quorum` nodes have recorded.
+    pub(super) fn decide(&mut self, round: &Round, token_quorum: usize) -> TokenDecision {
+        debug_assert!(token_quorum > 0, "a granted lock has at least one vote");
         let Some(proposed) = round.lock().and_then(|lock| lock.meta.tokens) else { return TokenDecision::Wait };
         let tally = round.tally();
 
@@ -50,58 +56,78 @@ impl TokenNegotiation {
             self.record_rejection(node, TokenRejection { fence: proposed.last, clock: Some(proposed.first) });
         }
 
-        let (next, is_sure) = self.next_tokens(tally, proposed, recorders);
-        if !is_sure && tally.has_pending() {
+        let (next, is_reliable) = self.next_tokens(tally, proposed, token_quorum);
+        if !is_reliable && tally.has_pending() {
             return TokenDecision::Wait;
         }
 
-        // A node that has granted the lock to another client may help in the next round, and so may an unreachable
-        // node. The tokens also stay the same if a program has written the largest possible token to a fence.
-        if !is_sure && tally.votes().iter().any(|vote| !vote.refused.is_empty()) || next == proposed {
+        // A node that has granted the lock to another client may settle the doubt in the next round, and so may an
+        // unreachable node. The tokens also stay the same if some program has set a fence to the largest token.
+        let was_refused = tally.votes().iter().any(|vote| !vote.refused.is_empty());
+        if (!is_reliable && was_refused) || next == proposed {
             return TokenDecision::FailRound;
         }
         TokenDecision::Propose(next)
     }
 
-    /// A node tells its clock only once in a round. If it has recorded the tokens of one key, the fence of another may be larger.
-    fn record_rejection(&mut self, node: usize, told: TokenRejection) {
-        match self.rejections.iter_mut().find(|(known, _)| *known == node) {
+    /// Merges a rejection into what is known about the node. The first clock stays, because a node reports its clock
+    /// only once in a round. The highest fence wins, because a node may have recorded the tokens for one key and have a
+    /// higher fence for another.
+    fn record_rejection(&mut self, node: usize, rejection: TokenRejection) {
+        match self.rejections.iter_mut().find(|(known_node, _)| *known_node == node) {
             Some((_, known)) => {
-                *known = TokenRejection { fence: known.fence.max(told.fence), clock: known.clock.or(told.clock) }
+                known.fence = known.fence.max(rejection.fence);
+                known.clock = known.clock.or(rejection.clock);
             }
-            None => self.rejections.push((node, told)),
+            None => self.rejections.push((node, rejection)),
         }
     }
 
-    /// The next tokens lie near the clocks of most nodes, and beyond the fences of `recorders` nodes. So a client whose clock is
-    /// wrong follows the nodes. Also returns whether they are right if one node tells nonsense.
-    fn next_tokens(&self, tally: &Tally, proposed: TokenRange, recorders: usize) -> (TokenRange, bool) {
-        let first = proposed.first;
-        let mut clocks: Vec<u64> = self.rejections.iter().filter_map(|(_, told)| told.clock).collect();
+    /// The highest fence that the node has reported, or 0.
+    fn known_fence(&self, node: usize) -> u64 {
+        let known = self.rejections.iter().find(|(known_node, _)| *known_node == node);
+        known.map_or(0, |(_, rejection)| rejection.fence)
+    }
+
+    /// Computes the next proposal, which is close to the median of the nodes' clocks and above the fences of
+    /// `token_quorum` nodes. A process whose own clock is wrong thus follows the nodes. Also returns whether the
+    /// proposal is reliable, which means that it is right even if one node has reported nonsense.
+    fn next_tokens(&self, tally: &Tally, proposed: TokenRange, token_quorum: usize) -> (TokenRange, bool) {
+        let own_clock = proposed.first;
+        let mut clocks: Vec<u64> = self.rejections.iter().filter_map(|(_, rejection)| rejection.clock).collect();
         clocks.sort_unstable();
-        let (earliest, latest) = (*clocks.first().unwrap_or(&first), *clocks.last().unwrap_or(&first));
-        let middle = |index: usize| clocks.get(index).copied().unwrap_or(first);
-        let clock = first.clamp(middle(clocks.len().saturating_sub(1) / 2), middle(clocks.len() / 2));
-        // If two clocks disagree, a third node decides. This client may be on the machine with the wrong clock.
-        let is_clear = latest - earliest <= MAX_CLOCK_SPREAD_US || clocks.len() > 2;
-        if !is_clear && clocks.iter().all(|clock| clock.abs_diff(first) > MAX_CLOCK_SPREAD_US) {
+
+        // An even number of clocks has two medians, and the previous proposal breaks the tie.
+        let clock_at = |index: usize| clocks.get(index).copied().unwrap_or(own_clock);
+        let last_index = clocks.len().saturating_sub(1);
+        let median_clock = own_clock.clamp(clock_at(last_index / 2), clock_at(clocks.len() / 2));
+
+        // If two clocks disagree, it takes a third node to be sure, because this process may run on the machine with
+        // the wrong clock.
+        let spread = clock_at(last_index) - clock_at(0);
+        let is_clock_reliable = spread <= MAX_CLOCK_SPREAD_US || clocks.len() > 2;
+        if !is_clock_reliable && clocks.iter().all(|clock| clock.abs_diff(own_clock) > MAX_CLOCK_SPREAD_US) {
             // No two clocks agree, so the right time is unknown.
             return (proposed, false);
         }
-        let fence_of =
-            |node| self.rejections.iter().find(|(known, _)| *known == node).map_or(0, |(_, told)| told.fence);
+
+        // Only the nodes that have granted the lock, or still may, can record tokens.
         let votes = tally.votes().iter().enumerate();
         let mut fences: Vec<u64> = votes
             .filter(|(_, vote)| !vote.replied || !vote.granted.is_empty())
-            .map(|(node, _)| fence_of(node))
+            .map(|(node, _)| self.known_fence(node))
             .collect();
         fences.sort_unstable();
-        let of_quorum = fences.get(recorders - 1).copied().unwrap_or(0);
-        // Any other fence that is not far ahead is followed, too. That saves a round trip.
-        let is_far = |fence: &u64| *fence > clock.saturating_add(MAX_CLOCK_SPREAD_US);
-        let near = fences.iter().copied().filter(|fence| !is_far(fence)).max().unwrap_or(0);
-        let has_proof = !is_far(&of_quorum) || fences.iter().filter(|fence| is_far(fence)).count() > 1;
-        let next = TokenRange::starting_at(clock.max(of_quorum.max(near).saturating_add(1)));
-        (next, is_clear && has_proof)
+        let quorum_fence = fences.get(token_quorum - 1).copied().unwrap_or(0);
+
+        // Exceeding all other plausible fences too saves a round trip. A fence far ahead of the clocks is reliable only
+        // if a second node has such a fence.
+        let is_far_ahead = |fence: &u64| *fence > median_clock.saturating_add(MAX_CLOCK_SPREAD_US);
+        let plausible_fence = fences.iter().copied().filter(|fence| !is_far_ahead(fence)).max().unwrap_or(0);
+        let is_fence_reliable =
+            !is_far_ahead(&quorum_fence) || fences.iter().filter(|fence| is_far_ahead(fence)).count() > 1;
+
+        let first = median_clock.max(quorum_fence.max(plausible_fence).saturating_add(1));
+        (TokenRange::starting_at(first), is_clock_reliable && is_fence_reliable)
     }
 }

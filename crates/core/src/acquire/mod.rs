@@ -1,5 +1,46 @@
-//! One acquire call, until JavaScript has the lock or the failure: its rounds, and the sleeps between them. Each round asks for a
-//! lock of its own. JavaScript's `attempts` are this call's rounds.
+//! Acquiring a lock: everything between the user's call and the moment when JavaScript has the lock or an error.
+//!
+//! # How a contended call gets its lock
+//!
+//! Suppose that a call wants an exclusive lock on a key, and that other calls want the same key, both in this process
+//! and in others. The engine creates an [`Acquisition`] for the call, which goes through these steps:
+//!
+//! 1. **It waits in the key's [local queue](crate::queue::local).** Only the head of that queue continues, and only
+//!    while this process does not hold the key, so a thousand local waiters cause no more traffic than one. A local
+//!    holder that releases the lock hands it over to the head without any request, which ends the acquisition right
+//!    here. To be fair to other processes, handovers stop when the [time slice](crate::queue::time_slice) expires.
+//! 2. **It lets other processes go first,** if they are known to be waiting. In that case it continues at step 5.
+//! 3. **It waits until it may send:** for the connections to the nodes, and then for
+//!    [admission](crate::queue::admission), which limits the rounds in flight. Usually neither takes any time.
+//! 4. **It runs a [round](crate::redlock::round) of Redlock,** which requests the key from all nodes under a new lock
+//!    id. If a quorum grants the key in time, the call continues at step 7. Otherwise it releases whatever it was
+//!    granted, and reads who holds the key and when it expires.
+//! 5. **It enqueues itself in the key's [remote queue](crate::queue::remote),** a sorted set on one of the nodes, and
+//!    sleeps.
+//! 6. **It is notified.** When the holder releases the key, the queue's node publishes a notification to the head of
+//!    the queue, which returns to step 3. A holder that has crashed releases nothing, so the waiter also wakes when the
+//!    key expires, and checks the queue from time to time. A waiter that cannot be notified at all, for example because
+//!    an ACL forbids pub/sub, polls with exponential backoff instead.
+//! 7. **JavaScript accepts the grant.** The lock now belongs to a [`LocalLease`](crate::held::LocalLease), and the
+//!    acquisition ends once JavaScript has taken it. If the event loop is blocked for too long, the lock is released
+//!    for others to use, and the call returns to the front of its local queue when the loop runs again.
+//!
+//! Only step 4 decides who holds the lock. The queues merely decide who tries next, so a lost queue or notification
+//! costs time and fairness, but never mutual exclusion.
+//!
+//! If the call's `wait` ends while it sleeps, it normally runs one last round, and then fails with a report of each
+//! node's vote ([`failure`]). What JavaScript calls `attempts` is the number of rounds.
+//!
+//! # Variations
+//!
+//! - A *non-blocking* call (`wait: 0`) uses neither queue, and fails if another holder has the key. It still waits for
+//!   connections, as [`deadlines`] explains.
+//! - A call for *several keys* waits in the local queue of each key, and requests all keys in the same round.
+//! - *Shared* calls at the head of a local queue all run their rounds at once. When one of them is refused, it becomes
+//!   the *delegate*, which waits in the remote queue on behalf of the others, its *followers*. The [`intent`] lock
+//!   keeps shared holders from starving an exclusive waiter.
+//! - A call for a *semaphore* first chooses the [`permit`] that its round requests.
+//! - With [`fencing`], a round succeeds only once a quorum has also recorded its tokens.
 
 mod deadlines;
 pub(crate) mod failure;
@@ -31,43 +72,68 @@ use crate::redlock::tally::{Tally, VoteResult};
 use crate::slab::SlotKey;
 use crate::time::{Instant, earliest, is_due};
 
-/// The shortest sleep, whatever the caller's settings are. It prevents a hot loop.
+/// The shortest sleep between two rounds, which prevents a busy loop whatever the retry policy says.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(1);
-/// If JavaScript gives no sign of life for this long after a grant, others get the lock.
+/// How long a grant waits for a heartbeat from JavaScript before the lock is released for others to use.
 const ACCEPT_TIMEOUT: Duration = Duration::from_millis(300);
-/// The call asks for an expired key after a random delay of at most this length.
+/// The longest random delay between a key's expiry and the retry, so that waiters do not all retry at the same instant.
 const EXPIRY_JITTER: Duration = Duration::from_millis(1);
 
-/// The result of one step of an attempt.
-#[expect(clippy::large_enum_variant, reason = "there is one at a time, and it is used at once")]
+/// What the engine has to do after a step of an [`Acquisition`].
+#[expect(clippy::large_enum_variant, reason = "only one value exists at a time, and it is consumed at once")]
 pub(crate) enum NextAction {
-    /// The call waits for an event, and at most until its timer, if it has one.
+    /// Set the call's timer to this instant, or cancel the timer if there is none.
     Wait(Option<Instant>),
-    /// The call wants to ask the nodes, once there is room.
+    /// Call [`Acquisition::begin_round`] as soon as the admission window allows.
     StartRound,
+    /// Turn the lease into a grant for JavaScript.
     Granted(QuorumLease),
+    /// End the call with an error.
     Failed(AcquireFailure),
-    /// The call may not ask any more. The engine looks up which votes to report.
+    /// The call has to give up, but has no current votes of its own to report. Find the best known tally, and pass it
+    /// to [`Acquisition::fail_with`].
     TimedOut,
 }
 
+/// What an acquisition is waiting for.
+///
+/// ```text
+/// QueuedLocally ──> AwaitingConnection ──> AwaitingAdmission ──> Voting ──> Granted ──> (accepted)
+///    ^     │                                  ^                   │  │         │
+///    │     └─ other processes go first ──> Sleeping <── retry ────┘  │         │ not accepted in time
+///    │                                                               v         │
+///    │                                 (failed) <── ReadingHolders <─┘         v
+///    └─────────────────────── JavaScript runs again ─────────────────────── Suspended
+/// ```
+///
+/// The diagram shows the common transitions. In addition, a handover leads directly to `Granted`, a shared waiter
+/// returns to `QueuedLocally` to follow a delegate, and a round that has lost its connections leads back to
+/// `AwaitingConnection`.
 #[derive(Clone, Debug, Hash)]
 enum Phase {
     /// The call waits behind another call of this process.
     QueuedLocally,
-    /// The call waits until each node has been reached, or has failed, for the first time.
-    AwaitingConnection { until: Instant },
-    /// The call would ask the nodes now, but waits until fewer others do.
+    /// The call waits for the nodes to connect or reconnect.
+    AwaitingConnection { deadline: Instant },
+    /// The call is ready for a round, but the admission window is full.
     AwaitingAdmission,
-    /// A round is under way.
+    /// A round is in flight.
     Voting,
-    /// The call sleeps until the next poll, the known expiry of the keys, or a wake-up, whichever is first.
-    Sleeping { poll: Option<Instant>, expiry: Option<Instant>, wakeup: Option<Instant> },
-    /// The last round failed. The client now asks the nodes who holds the keys.
-    ReadingHolders { until: Instant },
-    /// A quorum has granted the lock. JavaScript has not accepted it yet.
+    /// The call sleeps until it is notified or the earliest of its timers is due.
+    Sleeping {
+        /// The next regular poll.
+        poll: Option<Instant>,
+        /// When the holder's keys are expected to have expired.
+        expiry: Option<Instant>,
+        /// A retry or a check of the remote queue that has been scheduled apart from the regular polls.
+        wakeup: Option<Instant>,
+    },
+    /// The final round has failed, and the call waits for the nodes to report the holders, which the error will name.
+    ReadingHolders { deadline: Instant },
+    /// The call has the lock in this slot, but JavaScript has not accepted it yet.
     Granted { lock: SlotKey },
-    /// JavaScript did not accept the lock in time, since its event loop is blocked. Until it reacts, others go first.
+    /// JavaScript did not accept the lock that was granted at `since`, because its event loop is blocked. The call
+    /// stays out of all queues until the next heartbeat.
     Suspended { since: Instant },
 }
 
@@ -77,6 +143,10 @@ enum Phase {
 /// replies, notifications and ticks. Each of those steps returns the [`NextAction`]. After [`NextAction::Granted`], the
 /// lock belongs to a [`LocalLease`](crate::held::LocalLease). If that lease ends before JavaScript accepts it, the
 /// acquisition continues with [`on_grant_expired`](Self::on_grant_expired).
+///
+/// At most one round is in flight, and only in [`Phase::Voting`]. Every round has a lock id of its own, so a delayed
+/// request or release from an earlier round cannot affect a later one. The requests that follow a round carry its
+/// number, and their replies are ignored once another round has begun.
 ///
 /// Only this type changes the [`Phase`]. Each feature beyond plain Redlock keeps its state in a part of its own, which
 /// knows neither the phase nor the other parts: [`RemoteWait`], [`PermitSearch`], [`TokenNegotiation`] and
@@ -98,7 +168,7 @@ pub(crate) struct Acquisition {
     /// A membership conflict was seen during this round, so a quorum is not enough. This stays set even if a node fails
     /// meanwhile, because that node's vote may still count.
     needs_all_nodes: bool,
-    /// The votes of the last complete round that failed.
+    /// The tally of the last failed round, which may have been inherited from an earlier waiter in the local queue.
     last_failed: Option<Tally>,
     /// The call has found a key taken, by this process or another.
     pub(crate) contended: bool,
@@ -107,7 +177,7 @@ pub(crate) struct Acquisition {
     polls: u32,
     /// The rounds after the first that no notification caused. [`max_retries`](crate::RetryPolicy) limits them.
     retries: u32,
-    /// The call is a shared waiter that was parked behind the delegate of its local queue.
+    /// The call is a shared waiter that has been waiting behind the delegate of its local queue.
     is_follower: bool,
 
     /// How many grants JavaScript did not accept in time.
@@ -146,13 +216,8 @@ impl Acquisition {
         }
     }
 
-    /// Whether the call waits until the nodes have been reached.
-    pub(crate) fn is_awaiting_connection(&self) -> bool {
-        matches!(self.phase, Phase::AwaitingConnection { .. })
-    }
-
-    /// Whether the call waits for other holders. One that does not stands in no line, and ends when it is refused. But it waits for the
-    /// connections.
+    /// Whether the call waits for other holders. A non-blocking call enters no queue and fails when it is refused, but
+    /// it does wait for connections.
     pub(crate) fn is_blocking(&self) -> bool {
         !self.params.retry.wait.is_zero()
     }
@@ -161,82 +226,107 @@ impl Acquisition {
         matches!(self.phase, Phase::QueuedLocally)
     }
 
-    /// When the call's wait ends. A call that does not wait goes first.
-    pub(crate) fn admission_deadline(&self, now: Instant) -> Instant {
-        self.deadlines.wait_end().unwrap_or(now)
+    pub(crate) fn is_queued_remotely(&self) -> bool {
+        self.remote.is_queued()
+    }
+
+    pub(crate) fn is_awaiting_connection(&self) -> bool {
+        matches!(self.phase, Phase::AwaitingConnection { .. })
     }
 
     pub(crate) fn is_awaiting_admission(&self) -> bool {
         matches!(self.phase, Phase::AwaitingAdmission)
     }
 
-    /// Whether this round is under way, or has led to a lock that JavaScript has not accepted yet.
-    pub(crate) fn is_round_active(&self, round: u32) -> bool {
-        self.rounds == round && matches!(self.phase, Phase::Voting | Phase::Granted { .. })
-    }
-
-    /// Whether this call is still parked behind `first`, whose round has had no answer for most of the time that this call has waited.
-    /// A round that began later says nothing: the call may have waited for a holder until then.
-    pub(crate) fn is_behind_silent_round(&self, first: &Acquisition, now: Instant) -> bool {
-        let is_silent =
-            matches!(first.phase, Phase::Voting) && !first.round.tally().votes().iter().any(|vote| vote.replied);
-        let is_old = now.saturating_duration_since(first.round.sent_at())
-            > now.saturating_duration_since(self.deadlines.began()) * 9 / 10;
-        self.is_queued_locally() && self.is_blocking() && is_silent && is_old
-    }
-
-    /// The lock that the nodes are asked for now.
-    pub(crate) fn requested_lock(&self) -> Option<SlotKey> {
-        self.round.lock().map(|lock| lock.slot)
-    }
-
-    /// The lock that the call has got.
-    pub(crate) fn granted_lock(&self) -> Option<SlotKey> {
-        if let Phase::Granted { lock } = self.phase { Some(lock) } else { None }
-    }
-
-    pub(crate) fn is_queued_remotely(&self) -> bool {
-        self.remote.is_queued()
-    }
-
     pub(crate) fn is_asleep(&self) -> bool {
         matches!(self.phase, Phase::Sleeping { .. })
     }
 
-    /// The call is first in this process. It asks the nodes, or first lets other processes try.
+    fn is_between_rounds(&self) -> bool {
+        matches!(self.phase, Phase::Sleeping { .. } | Phase::ReadingHolders { .. })
+    }
+
+    /// Whether the round with this number still occupies the admission window: it is in flight, or has won a lock that
+    /// JavaScript has not accepted yet.
+    pub(crate) fn is_round_active(&self, round: u32) -> bool {
+        self.rounds == round && matches!(self.phase, Phase::Voting | Phase::Granted { .. })
+    }
+
+    /// Whether this call has spent at least 90 % of its wait behind a round of `head` to which no node has replied. A
+    /// more recent round proves nothing, because the call may have been waiting for a holder until then.
+    pub(crate) fn is_behind_silent_round(&self, head: &Acquisition, now: Instant) -> bool {
+        let has_reply = head.round.tally().votes().iter().any(|vote| vote.replied);
+        let is_silent = matches!(head.phase, Phase::Voting) && !has_reply;
+        let round_age = now.saturating_duration_since(head.round.sent_at());
+        let waited = now.saturating_duration_since(self.deadlines.began());
+
+        self.is_queued_locally() && self.is_blocking() && is_silent && round_age > waited * 9 / 10
+    }
+
+    /// The deadline by which the call is ordered while it waits for admission. For a non-blocking call this is `now`,
+    /// so it goes first.
+    pub(crate) fn admission_deadline(&self, now: Instant) -> Instant {
+        self.deadlines.wait_end().unwrap_or(now)
+    }
+
+    /// The slot of the lock that the round in flight requests.
+    pub(crate) fn requested_lock(&self) -> Option<SlotKey> {
+        self.round.lock().map(|lock| lock.slot)
+    }
+
+    /// The slot of the lock that waits for JavaScript to accept it.
+    pub(crate) fn granted_lock(&self) -> Option<SlotKey> {
+        if let Phase::Granted { lock } = self.phase { Some(lock) } else { None }
+    }
+
+    /// The tally of the last failed round, of this call or of an earlier waiter in its local queue.
+    pub(crate) fn failed_round(&self) -> Option<&Tally> {
+        self.last_failed.as_ref()
+    }
+
+    /// Starts a call that no other call of this process is ahead of. It heads for its first round, unless other
+    /// processes should go first.
     pub(crate) fn start(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        self.discount_startup(context.engine);
+        debug_assert!(self.is_queued_locally(), "an acquisition starts from its local queue");
+        let call = context.call;
+
+        self.discount_reclaim_period(context.engine);
         if self.missed_grants == 0 && !self.is_follower {
             self.remote.begin_waiting(context.now());
         }
         if self.params.mode.is_exclusive() && self.is_blocking() {
-            // The votes may come from the calls before this one.
+            // If the call gives up before its first round, it reports what an earlier waiter has found.
             self.last_failed = context.engine.local_queues.failed_round(&self.queues, context.now()).cloned();
         }
+
         if is_due(self.effective_deadline(), context.now()) {
-            return self.end(context.engine);
+            return self.fail(context.engine);
         }
-        if let Some(parked) = self.follow_delegate(context) {
-            return parked;
+        if let Some(next) = self.follow_delegate(context) {
+            return next;
         }
 
-        // A delegate that has got the lock has got the turn for its followers, too.
-        let call = context.call;
-        let has_turn =
-            core::mem::take(&mut self.is_follower) && !context.engine.local_queues.is_delegate(call, &self.queues);
-        if has_turn {
+        // A follower that starts without having become the delegate does so because the delegate has got the lock. The
+        // delegate has waited in the remote queue on its behalf, so the follower need not wait there again.
+        let was_follower = core::mem::take(&mut self.is_follower);
+        let skips_remote_queue = was_follower && !context.engine.local_queues.is_delegate(call, &self.queues);
+        if skips_remote_queue {
             self.remote.inherit_notification();
         }
-        let turn = context.engine.local_queues.time_slice(&self.queues);
-        let must_queue = self.is_blocking() && turn.has_remote_waiters && context.engine.is_ready_for_rounds();
-        if must_queue && !has_turn && self.enqueue_remote(context) {
+
+        // Queue up behind the other processes that are known to be waiting.
+        let time_slice = context.engine.local_queues.time_slice(&self.queues);
+        let must_enqueue = self.is_blocking() && time_slice.has_remote_waiters && context.engine.is_ready_for_rounds();
+        if must_enqueue && !skips_remote_queue && self.enqueue_remote(context) {
             context.engine.local_queues.offer_delegate(call, &self.queues);
             let next = self.sleep(context);
             self.log_sleep(context);
             return next;
         }
+
+        // Leave the key free for processes that poll, if the call has the time.
         if let Some(wait_end) = self.deadlines.wait_end()
-            && let Some(yield_until) = turn.yield_until
+            && let Some(yield_until) = time_slice.yield_until
             && context.now() < yield_until
             && yield_until < wait_end
         {
@@ -244,8 +334,9 @@ impl Acquisition {
             self.phase = Phase::Sleeping { poll: None, expiry: None, wakeup: Some(yield_until) };
             return NextAction::Wait(self.timer());
         }
-        let until = (context.now() + context.config().connect_timeout).min(self.deadlines.for_connections());
-        self.phase = Phase::AwaitingConnection { until };
+
+        let deadline = (context.now() + context.config().connect_timeout).min(self.deadlines.for_connections());
+        self.phase = Phase::AwaitingConnection { deadline };
         let next = self.begin_first_round(context);
         if self.is_awaiting_connection() {
             log_call!(call, &self.params.keys, AwaitsNodes);
@@ -253,141 +344,94 @@ impl Acquisition {
         next
     }
 
-    /// Servers that have just started grant no locks for a second. That time does not count against the call's deadlines.
-    fn discount_startup(&mut self, context: &EngineContext) {
-        if let Some(startup) = &context.reclaim_period
-            && let Some(span) = self.deadlines.discount_startup(startup)
-            && let Phase::AwaitingConnection { until } = &mut self.phase
+    /// Postpones the call's deadlines by the reclaim period, in which servers that have just started grant no locks.
+    fn discount_reclaim_period(&mut self, context: &EngineContext) {
+        if let Some(period) = &context.reclaim_period
+            && let Some(delay) = self.deadlines.discount_reclaim_period(period)
+            && let Phase::AwaitingConnection { deadline } = &mut self.phase
         {
-            *until = *until + span;
+            *deadline = *deadline + delay;
         }
     }
 
-    /// The wait has ended while the call was waiting for nodes. If a quorum votes by now, the call makes its last attempt, and waits
-    /// for the nodes' records as it would for their votes.
-    fn end_contact(&mut self, context: &mut CallContext<'_>, deadline: Instant) -> NextAction {
-        let until = deadline + context.config().round_timeout(self.params.ttl);
-        if context.nodes().voter_count() < context.quorum() || context.now() >= until {
-            return self.end(context.engine);
+    /// Requests admission for a call that awaits connections, once the nodes are ready or it can wait no longer.
+    pub(crate) fn begin_first_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        self.discount_reclaim_period(context.engine);
+        let Phase::AwaitingConnection { deadline } = self.phase else { return NextAction::Wait(self.timer()) };
+
+        if let Some(overall) = self.deadlines.overall()
+            && context.now() >= overall
+        {
+            return self.on_deadline_while_connecting(context, overall);
+        }
+        if context.engine.is_ready_for_rounds() || context.now() >= deadline {
+            return self.request_admission();
+        }
+
+        // No event marks the instant at which the engine stops waiting for the slowest nodes, so it needs a timer.
+        let straggler_deadline = context.engine.straggler_deadline().filter(|at| context.now() < *at);
+        NextAction::Wait(earliest([Some(deadline), straggler_deadline]))
+    }
+
+    /// The call's `overall` deadline has passed while it was awaiting connections. If a quorum can vote by now, the
+    /// call still gets one round, and waits for a pending membership sync for as long as it would wait for votes.
+    fn on_deadline_while_connecting(&mut self, context: &mut CallContext<'_>, overall: Instant) -> NextAction {
+        let deadline = overall + context.config().round_timeout(self.params.ttl);
+        if context.nodes().voter_count() < context.quorum() || context.now() >= deadline {
+            return self.fail(context.engine);
         }
         if !context.engine.membership.is_syncing() {
             return self.request_admission();
         }
-        self.phase = Phase::AwaitingConnection { until };
-        NextAction::Wait(Some(until))
+
+        self.phase = Phase::AwaitingConnection { deadline };
+        NextAction::Wait(Some(deadline))
     }
 
-    /// The last complete round that failed, of this call or of those before it.
-    pub(crate) fn failed_round(&self) -> Option<&Tally> {
-        self.last_failed.as_ref()
-    }
-
-    /// Begins the first round, once it is known which nodes can be asked.
-    pub(crate) fn begin_first_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        self.discount_startup(context.engine);
-        if matches!(self.phase, Phase::AwaitingConnection { .. })
-            && let Some(deadline) = self.deadlines.overall()
-            && context.now() >= deadline
-        {
-            return self.end_contact(context, deadline);
-        }
-
-        match self.phase {
-            Phase::AwaitingConnection { until } if !context.engine.is_ready_for_rounds() && context.now() < until => {
-                let patience_end =
-                    context.engine.straggler_deadline().filter(|at| context.now() < *at).unwrap_or(until);
-                NextAction::Wait(Some(until.min(patience_end)))
-            }
-            Phase::AwaitingConnection { .. } => self.request_admission(),
-            _ => NextAction::Wait(self.timer()),
-        }
-    }
-
-    /// A node has voted on the lock of the present round.
-    pub(crate) fn on_vote(
-        &mut self,
-        context: &mut CallContext<'_>,
-        node: usize,
-        kind: RequestKind,
-        reply: &Reply,
-    ) -> NextAction {
-        if !self.round.on_reply(&mut context.engine.redlock, node, kind, reply) {
-            return NextAction::Wait(self.timer());
-        }
-        self.tokens.on_reply(node, reply);
-        self.decide(context)
-    }
-
-    /// A node has voted on the lock of a round that has failed already. The vote still tells whether the node keeps the key for
-    /// another holder.
-    pub(crate) fn on_late_vote(&mut self, context: &mut CallContext<'_>, node: usize, round: u32, reply: &Reply) {
-        let Some((granted, refused, fault)) =
-            reply.votes().filter(|_| round == self.rounds && self.is_between_rounds())
-        else {
-            return;
-        };
-        self.round.on_late_reply(node, (granted, refused, fault.clone()));
-        let is_asked = self.permits.is_scanning();
-        if let Some(ballot) = &mut self.last_failed {
-            ballot.record(node, granted, refused, fault.clone());
-            if !refused.is_empty() && !is_asked {
-                let call = context.call;
-                context.engine.redlock.send_get_holder(
-                    node,
-                    call,
-                    RequestKind::GetHolder { round: self.rounds },
-                    &self.keys,
-                );
-            }
-        }
-    }
-
-    fn is_between_rounds(&self) -> bool {
-        matches!(self.phase, Phase::Sleeping { .. } | Phase::ReadingHolders { .. })
-    }
-
+    /// Handles the call's timer.
     pub(crate) fn tick(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        self.discount_startup(context.engine);
+        self.discount_reclaim_period(context.engine);
         if !is_due(self.timer(), context.now()) && !self.is_awaiting_connection() {
             return NextAction::Wait(self.timer());
         }
+
         match self.phase {
             Phase::AwaitingConnection { .. } => self.begin_first_round(context),
             Phase::Voting => {
                 self.round.time_out();
                 self.decide(context)
             }
-            // A delegate that has to poll may not have asked since the key became free.
+
+            // A delegate that has to poll may not have tried since the key became free, so its follower tries itself.
             Phase::QueuedLocally if self.is_follower && !self.may_be_notified(context.engine) => {
-                self.try_a_last_time(context)
+                self.try_final_round(context)
             }
-            // The engine looks up which votes to report, since this call has asked no node.
             Phase::QueuedLocally => NextAction::TimedOut,
             Phase::AwaitingAdmission if self.rounds == 0 => NextAction::TimedOut,
-            Phase::AwaitingAdmission => self.end(context.engine),
+            Phase::AwaitingAdmission => self.fail(context.engine),
+
             Phase::Sleeping { .. } if is_due(self.effective_deadline(), context.now()) => {
                 log_call!(context.call, &self.params.keys, WokenByDeadline);
-                self.try_a_last_time(context)
+                self.try_final_round(context)
             }
+            // The pending membership sync may reveal a conflict, so the next round has to wait for it.
             Phase::Sleeping { poll, expiry, wakeup } if context.engine.membership.is_syncing() => {
-                // A node will say in a moment which lists of nodes are in use.
                 let soon = context.now() + MIN_RETRY_DELAY;
                 let postpone = |timer: Option<Instant>| timer.map(|at| at.max(soon));
                 self.phase =
                     Phase::Sleeping { poll: postpone(poll), expiry: postpone(expiry), wakeup: postpone(wakeup) };
                 NextAction::Wait(self.timer())
             }
+            // The key's expiry or a scheduled wake-up has come before the next poll.
             Phase::Sleeping { poll, expiry, .. } if !is_due(poll, context.now()) => {
                 log_call!(context.call, &self.params.keys, WokenByTimer);
-
-                // Only the first one in a queue asks when the key has expired. The others look whether it does.
                 if self.remote.should_only_check_queue(is_due(expiry, context.now())) {
                     return self.poll_remote_queues(context);
                 }
                 if self.remote.was_notified() { self.request_admission() } else { self.retry(context) }
             }
-            // A waiter in a queue only checks that it is still there. The one at the head also asks for the lock, because the queue's node
-            // may be the only one that still has the key.
+            // The poll is due. A waiter behind the head only refreshes its entry. The head runs a round instead,
+            // because the queue's node may be the only one that still has the key.
             Phase::Sleeping { .. } if self.expects_notification() && self.rounds > 0 && !self.remote.is_head() => {
                 log_call!(context.call, &self.params.keys, WokenByTimer);
                 self.sleep(context);
@@ -396,28 +440,39 @@ impl Acquisition {
             Phase::Sleeping { .. } => {
                 log_call!(context.call, &self.params.keys, WokenByTimer);
                 self.polls = self.polls.saturating_add(1);
-                // Another place may be free before the one that is expected to expire.
+                // The hint names a permit that has yet to expire, and another permit may be free sooner.
                 self.permits.clear_hint();
                 self.retry(context)
             }
-            Phase::ReadingHolders { .. } => self.end(context.engine),
+
+            Phase::ReadingHolders { .. } => self.fail(context.engine),
             Phase::Granted { .. } | Phase::Suspended { .. } => NextAction::Wait(None),
         }
     }
 
+    /// When [`tick`](Self::tick) is due next.
     pub(crate) fn timer(&self) -> Option<Instant> {
         match self.phase {
             Phase::QueuedLocally => self.deadlines.overall(),
             Phase::AwaitingAdmission => self.effective_deadline(),
-            Phase::AwaitingConnection { until } | Phase::ReadingHolders { until } => Some(until),
+            Phase::AwaitingConnection { deadline } | Phase::ReadingHolders { deadline } => Some(deadline),
             Phase::Voting => Some(self.round.timer()),
             Phase::Sleeping { poll, expiry, wakeup } => earliest([poll, expiry, wakeup, self.effective_deadline()]),
             Phase::Granted { .. } | Phase::Suspended { .. } => None,
         }
     }
+
+    /// When the call gives up. During an outage this may be before the end of its `wait`, because a call may be willing
+    /// to wait longer for other holders than for nodes that cannot vote.
+    fn effective_deadline(&self) -> Option<Instant> {
+        match self.last_failed.as_ref().and_then(|tally| tally.unavailable_since) {
+            Some(since) => self.deadlines.for_outage(since, self.params.retry.outage_wait),
+            None => self.deadlines.overall(),
+        }
+    }
 }
 
-// One round of an attempt: which nodes it asks, when it is decided, and what follows when it fails.
+// A round: how it begins, when it is decided, and what follows if it fails.
 
 impl Acquisition {
     fn request_admission(&mut self) -> NextAction {
@@ -425,10 +480,13 @@ impl Acquisition {
         NextAction::StartRound
     }
 
-    /// There is room to ask the nodes.
+    /// Requests the keys from all nodes, now that the call has been admitted.
     pub(crate) fn begin_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        if let Some(parked) = self.follow_delegate(context) {
-            return parked;
+        debug_assert!(self.is_awaiting_admission(), "a round begins only after a request for admission");
+        debug_assert!(self.round.lock().is_none(), "the previous round must be over");
+
+        if let Some(next) = self.follow_delegate(context) {
+            return next;
         }
         self.deadlines.on_round_begun(context.now() + context.config().round_timeout(self.params.ttl));
 
@@ -443,10 +501,9 @@ impl Acquisition {
 
         let tokens = context.config().fencing.then(|| TokenRange::starting_at(context.platform.unix_micros()));
         let was_notified = self.remote.on_round_begun();
-        let extra =
-            RequestMeta { shared: self.params.mode.is_shared(), tokens, was_notified, ..RequestMeta::default() };
+        let meta = RequestMeta { shared: self.params.mode.is_shared(), tokens, was_notified, ..RequestMeta::default() };
         let key_ttl = self.key_ttl(context.engine);
-        let lock = context.new_lock(self.keys.clone(), extra, key_ttl);
+        let lock = context.new_lock(self.keys.clone(), meta, key_ttl);
         context.send_grant_marks();
 
         self.round = Round::begin(&mut context.engine.redlock, lock, self.params.ttl);
@@ -454,117 +511,170 @@ impl Acquisition {
         self.tokens = TokenNegotiation::default();
         self.needs_all_nodes = false;
         self.phase = Phase::Voting;
+
+        // The round is lost already if too few nodes can vote.
         self.decide(context)
     }
 
-    /// For how long the nodes are to keep the keys.
+    /// The TTL to request from the nodes. A kept lock has to last for its whole TTL counted from the grant, so it needs
+    /// a margin for the duration of the round and for clock drift.
     fn key_ttl(&self, context: &EngineContext) -> Duration {
-        let AcquireParams { ttl, keep_until_ttl: may_be_kept, .. } = self.params;
-        if may_be_kept { context.config().kept_ttl(ttl) + context.config().drift(ttl) } else { ttl }
+        let AcquireParams { ttl, keep_until_ttl, .. } = self.params;
+        if keep_until_ttl { context.config().kept_ttl(ttl) + context.config().drift(ttl) } else { ttl }
     }
 
+    /// Handles a node's reply to the round in flight.
+    pub(crate) fn on_vote(
+        &mut self,
+        context: &mut CallContext<'_>,
+        node: usize,
+        kind: RequestKind,
+        reply: &Reply,
+    ) -> NextAction {
+        if !self.round.on_reply(&mut context.engine.redlock, node, kind, reply) {
+            return NextAction::Wait(self.timer());
+        }
+
+        self.tokens.on_reply(node, reply);
+        self.decide(context)
+    }
+
+    /// Handles a vote that arrives after its round has failed. The vote cannot change the result, but it still shows
+    /// whether another holder has the key on that node.
+    pub(crate) fn on_late_vote(&mut self, context: &mut CallContext<'_>, node: usize, round: u32, reply: &Reply) {
+        if round != self.rounds || !self.is_between_rounds() {
+            return;
+        }
+        let Some((granted, refused, error)) = reply.votes() else { return };
+
+        self.round.on_late_reply(node, (granted, refused, error.clone()));
+        let Some(tally) = &mut self.last_failed else { return };
+        tally.record(node, granted, refused, error.clone());
+
+        // A scan of the permits has already sent its request to this node.
+        if !refused.is_empty() && !self.permits.is_scanning() {
+            let kind = RequestKind::GetHolder { round: self.rounds };
+            context.engine.redlock.send_get_holder(node, context.call, kind, &self.keys);
+        }
+    }
+
+    /// Evaluates the votes so far, and ends the round if they decide it.
     fn decide(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        let (mut count, mut recorders) = (self.round.result(&context.engine.redlock), context.quorum());
+        debug_assert!(matches!(self.phase, Phase::Voting), "only a round in flight can be decided");
+
+        let mut result = self.round.result(&context.engine.redlock);
+        let mut token_quorum = context.quorum();
         self.needs_all_nodes |= context.engine.membership.has_conflict();
         if self.needs_all_nodes {
-            // Each node may be the only one that processes with another list use too.
-            count = self.round.tally().unanimous_result(count, |node| context.nodes().error(node).is_some());
-            recorders = self.round.tally().min_grant_count();
+            // Any node may be the only one that this process has in common with the conflicting membership.
+            result = self.round.tally().unanimous_result(result, |node| context.nodes().error(node).is_some());
+            token_quorum = self.round.tally().min_grant_count();
         }
-        if count != VoteResult::Pending {
-            let (now, timeout) = (context.now(), context.config().node_timeout);
-            context.engine.admission.on_round_finished(now, self.round.sent_at(), timeout);
+
+        if result != VoteResult::Pending {
+            let now = context.now();
+            let node_timeout = context.config().node_timeout;
+            context.engine.admission.on_round_finished(now, self.round.sent_at(), node_timeout);
         }
-        match count {
+
+        match result {
             VoteResult::Pending => NextAction::Wait(self.timer()),
             VoteResult::Rejected => self.fail_round(context),
-            VoteResult::Granted if context.config().fencing && !self.round.tally().has_recorded_tokens(recorders) => {
-                self.negotiate_tokens(context, recorders)
+            VoteResult::Granted
+                if context.config().fencing && !self.round.tally().has_recorded_tokens(token_quorum) =>
+            {
+                self.negotiate_tokens(context, token_quorum)
             }
             VoteResult::Granted => match self.round.take_lease(&mut context.engine.redlock) {
-                Some(hold) => {
+                Some(lease) => {
                     context.engine.outage = None;
-                    NextAction::Granted(hold)
+                    NextAction::Granted(lease)
                 }
                 None => self.fail_round(context),
             },
         }
     }
 
-    /// A quorum has granted the lock, but fewer than `recorders` nodes have recorded its fencing tokens. Replies to
+    /// A quorum has granted the lock, but fewer than `token_quorum` nodes have recorded its fencing tokens. Replies to
     /// different proposals never count together.
-    fn negotiate_tokens(&mut self, context: &mut CallContext<'_>, recorders: usize) -> NextAction {
-        match self.tokens.decide(&self.round, recorders) {
+    fn negotiate_tokens(&mut self, context: &mut CallContext<'_>, token_quorum: usize) -> NextAction {
+        match self.tokens.decide(&self.round, token_quorum) {
             TokenDecision::Wait => NextAction::Wait(self.timer()),
             TokenDecision::FailRound => self.fail_round(context),
             TokenDecision::Propose(tokens) => {
-                let extra = RequestMeta {
-                    shared: self.params.mode.is_shared(),
-                    tokens: Some(tokens),
-                    ..RequestMeta::default()
-                };
-                self.round.resend_with_tokens(&mut context.engine.redlock, extra);
+                let shared = self.params.mode.is_shared();
+                let meta = RequestMeta { shared, tokens: Some(tokens), ..RequestMeta::default() };
+                self.round.resend_with_tokens(&mut context.engine.redlock, meta);
                 self.decide(context)
             }
         }
     }
 
-    /// Releases all that the round was granted. Then the call sleeps, or ends.
+    /// Releases whatever the round was granted, and decides whether the call waits for another round or fails.
     fn fail_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let call = context.call;
         let votes = || failure::report_votes(self.round.tally(), context.now());
         log_call!(call, &self.params.keys, RoundFailed { round: self.rounds, votes: &votes() });
 
         self.abort_round(context.engine, call);
-        let refused = self.round.tally().votes().iter().any(|vote| !vote.refused.is_empty());
-        self.contended |= refused;
+        let was_refused = self.round.tally().votes().iter().any(|vote| !vote.refused.is_empty());
+        self.contended |= was_refused;
         self.remote.yield_unused_keys(context, &self.keys, &self.round);
         if self.params.mode.is_semaphore() {
-            // Another call of this process may ask for the place.
             context.engine.local_queues.unreserve_permit(call, &self.queues);
         }
-        let return_end = context.engine.reconnect_deadline().map(|at| at.min(self.deadlines.for_connections()));
-        if let Some(return_end) = return_end
-            && context.now() < return_end
+
+        let reconnect_deadline = context.engine.reconnect_deadline().map(|at| at.min(self.deadlines.for_connections()));
+        if let Some(deadline) = reconnect_deadline
+            && context.now() < deadline
             && !is_due(self.deadlines.overall(), context.now())
         {
             log_call!(call, &self.params.keys, AwaitsNodes);
-            return self.wait_for_connections(return_end);
+            return self.await_reconnect(deadline);
         }
-        if refused && self.may_retry(context.engine) {
+
+        if was_refused && self.may_retry(context.engine) {
             context.engine.local_queues.offer_delegate(call, &self.queues);
-            if let Some(parked) = self.follow_delegate(context) {
-                return parked;
+            if let Some(next) = self.follow_delegate(context) {
+                return next;
             }
         }
 
         self.read_holders(context);
+        self.record_failed_round(context.engine);
 
-        let mut ballot = self.round.tally().clone();
-        if ballot.failure_kind(context.quorum()) == AcquireFailure::Unavailable {
-            let before = self.last_failed.as_ref().and_then(|before| before.unavailable_since);
-            ballot.unavailable_since = before.or(Some(self.note_outage(context.engine)));
-            ballot.lacked_votes_at = Some(context.now());
-        } else {
-            context.engine.outage = None;
-        }
-        self.last_failed = Some(ballot);
         if self.may_retry(context.engine) {
-            // If another call of this process has the lock meanwhile, it may still hand it over.
-            let step = self.sleep(context);
-            if refused && context.engine.local_queues.is_eligible(context.call, &self.queues) {
+            let next = self.sleep(context);
+            // A call that is no longer eligible stays out of the remote queue: another call of this process has got
+            // the lock meanwhile, and may hand it over.
+            if was_refused && context.engine.local_queues.is_eligible(call, &self.queues) {
                 self.await_notification(context)
             } else {
                 self.log_sleep(context);
-                step
+                next
             }
-        } else if refused {
-            let until = context.now() + context.config().round_timeout(self.params.ttl);
-            self.phase = Phase::ReadingHolders { until };
-            NextAction::Wait(Some(until))
+        } else if was_refused {
+            let deadline = context.now() + context.config().round_timeout(self.params.ttl);
+            self.phase = Phase::ReadingHolders { deadline };
+            NextAction::Wait(Some(deadline))
         } else {
-            self.end(context.engine)
+            self.fail(context.engine)
         }
+    }
+
+    /// Ends the round in flight, if there is one, and releases its lock on every node that may have granted a key.
+    pub(crate) fn abort_round(&mut self, context: &mut EngineContext, call: SlotKey) {
+        if let Some(lock) = self.round.abort() {
+            context.pending_releases.push(OrphanedLock { lock, origin_round: Some((call, self.rounds)) });
+        }
+    }
+
+    /// Waits for connections that a quorum needs and that are being restored. Afterwards even a non-blocking call gets
+    /// another round.
+    fn await_reconnect(&mut self, deadline: Instant) -> NextAction {
+        self.deadlines.allow_another_round();
+        self.phase = Phase::AwaitingConnection { deadline };
+        NextAction::Wait(Some(deadline))
     }
 
     /// After a failed round, reads from the nodes who holds the keys.
@@ -578,80 +688,53 @@ impl Acquisition {
         self.permits.on_round_failed(should_scan);
 
         let keys = if should_scan { context.engine.local_queues.permit_keys(&self.queues) } else { self.keys.clone() };
+        let kind = RequestKind::GetHolder { round: self.rounds };
         for (node, vote) in self.round.tally().votes().iter().enumerate() {
             // A node that granted one permit, or has not replied yet, still knows which other permits are free.
             let should_read = if should_scan { vote.error.is_none() } else { !vote.refused.is_empty() };
             if should_read {
-                context.engine.redlock.send_get_holder(
-                    node,
-                    context.call,
-                    RequestKind::GetHolder { round: self.rounds },
-                    &keys,
-                );
+                context.engine.redlock.send_get_holder(node, context.call, kind, &keys);
             }
         }
     }
 
-    /// The last round got too few votes. Returns when that began for any call, since this one may have waited for room to ask.
-    fn note_outage(&self, context: &mut EngineContext) -> Instant {
+    /// Saves the tally of the round that has just failed, and tracks whether the failure is part of an outage.
+    fn record_failed_round(&mut self, context: &mut EngineContext) {
+        let mut tally = self.round.tally().clone();
+        if tally.failure_kind(context.quorum()) == AcquireFailure::Unavailable {
+            let known_start = self.last_failed.as_ref().and_then(|previous| previous.unavailable_since);
+            let outage_start = self.record_outage(context);
+            tally.unavailable_since = known_start.or(Some(outage_start));
+            tally.lacked_votes_at = Some(context.now());
+        } else {
+            context.outage = None;
+        }
+
+        self.last_failed = Some(tally);
+    }
+
+    /// Records that too few nodes voted in the last round, and returns when the outage began. All calls track the
+    /// outage together, because this call may have spent the first part of it waiting for admission.
+    fn record_outage(&self, context: &mut EngineContext) -> Instant {
         let sent_at = self.round.sent_at();
-        let is_same =
-            |(_, last): &(Instant, Instant)| sent_at.saturating_duration_since(*last) < self.params.retry.outage_wait;
-        let (since, _) = context.outage.filter(is_same).unwrap_or((sent_at, sent_at));
+        let outage_wait = self.params.retry.outage_wait;
+        let since = match context.outage {
+            Some((since, latest)) if sent_at.saturating_duration_since(latest) < outage_wait => since,
+            _ => sent_at,
+        };
+
         context.outage = Some((since, sent_at));
         since
     }
-
-    /// When the call gives up. It waits longer for other holders than for nodes that cannot vote.
-    fn effective_deadline(&self) -> Option<Instant> {
-        match self.last_failed.as_ref().and_then(|tally| tally.unavailable_since) {
-            Some(since) => self.deadlines.for_outage(since, self.params.retry.outage_wait),
-            None => self.deadlines.overall(),
-        }
-    }
-
-    /// Connections have ended in this round, and this process connects again. Then the call makes another round, with a new
-    /// id, even if it does not wait for other holders.
-    fn wait_for_connections(&mut self, return_end: Instant) -> NextAction {
-        self.deadlines.allow_another_round();
-        self.phase = Phase::AwaitingConnection { until: return_end };
-        NextAction::Wait(Some(return_end))
-    }
 }
 
-// The end of an attempt.
+// The grant, until JavaScript accepts it.
 
 impl Acquisition {
-    /// The call may not ask any more. It reports these votes.
-    pub(crate) fn fail_with(&mut self, context: &EngineContext, known: Tally) -> NextAction {
-        self.rounds = self.rounds.max(1);
-        self.last_failed = Some(known);
-        self.end(context)
-    }
-
-    /// Ends the call, since its wait is over. If nodes are still to say who holds the keys, the call waits for their answers first.
-    fn fail_after_reading_holders(&mut self, context: &EngineContext) -> NextAction {
-        let until = self.round.sent_at() + context.config().round_timeout(self.params.ttl);
-        if context.now() >= until || self.knows_holders(context) {
-            return self.end(context);
-        }
-        self.phase = Phase::ReadingHolders { until };
-        NextAction::Wait(Some(until))
-    }
-
-    fn end(&mut self, context: &EngineContext) -> NextAction {
-        NextAction::Failed(self.outcome(context).failure_kind(context.quorum()))
-    }
-
-    /// The votes to report: those of the last round that failed. If the call has asked no node, they only say which nodes
-    /// cannot vote.
-    fn outcome(&self, context: &EngineContext) -> Cow<'_, Tally> {
-        let unasked = || Cow::Owned(context.tally_of_errors(&self.keys));
-        self.last_failed.as_ref().map_or_else(unasked, Cow::Borrowed)
-    }
-
-    /// The call has got this lock.
+    /// The call has got the lock in the slot `lock`, through its own round or a handover.
     pub(crate) fn on_granted(&mut self, context: &mut EngineContext, call: SlotKey, lock: SlotKey) {
+        debug_assert!(self.round.lock().is_none(), "a call that has its lock has no round in flight");
+
         self.phase = Phase::Granted { lock };
         self.release_intent(context);
         self.dequeue_remote(context, call);
@@ -672,59 +755,94 @@ impl Acquisition {
         self.intent_lock.release(context);
     }
 
-    /// How long JavaScript has to accept the lock. An event loop that has missed one will probably be as slow again, so after a miss
-    /// this is twice as long as the loop was blocked.
+    /// How long JavaScript has to accept a grant. An event loop that has missed a grant will probably be as slow again,
+    /// so after a miss this is at least twice as long as the loop was blocked.
     pub(crate) fn time_to_accept(&self) -> Duration {
         self.time_to_accept
     }
 
-    /// JavaScript did not accept the lock in time.
+    /// Suspends the call, because JavaScript did not accept its grant in time.
     pub(crate) fn suspend(&mut self, granted_at: Instant) {
+        debug_assert!(self.granted_lock().is_some(), "only a call with a grant can miss it");
+
         self.missed_grants += 1;
         self.phase = Phase::Suspended { since: granted_at };
     }
 
-    /// JavaScript reacts again. The call has as much time left as before. Returns false if it was not suspended.
+    /// Resumes the call after a heartbeat from JavaScript, with as much time left as it had at the missed grant.
+    /// Returns false if the call was not suspended.
     pub(crate) fn resume(&mut self, now: Instant) -> bool {
         let Phase::Suspended { since } = self.phase else { return false };
+        let blocked_for = now.saturating_duration_since(since);
+
         self.phase = Phase::QueuedLocally;
-        let missed = now.saturating_duration_since(since);
-        self.deadlines.postpone(missed);
+        self.deadlines.postpone(blocked_for);
         self.deadlines.allow_another_round();
-        self.time_to_accept = 2 * missed.max(self.time_to_accept);
+        self.time_to_accept = 2 * blocked_for.max(self.time_to_accept);
         true
     }
 
-    /// The lock ended before JavaScript accepted it, so this was a failed round.
-    pub(crate) fn on_grant_expired(&mut self, context: &mut CallContext<'_>, votes: Tally) -> NextAction {
-        // Another call may have handed its lock over before this call asked the nodes.
-        self.rounds = self.rounds.max(1);
+    /// The lease ended before JavaScript accepted it, which counts as a round that failed with this `tally`.
+    pub(crate) fn on_grant_expired(&mut self, context: &mut CallContext<'_>, tally: Tally) -> NextAction {
+        debug_assert!(self.granted_lock().is_some(), "only a call with a grant can lose it");
         log_call!(context.call, &self.params.keys, NotAccepted);
-        self.round.restore_tally(votes);
+
+        // After a handover, the call may not have run a round of its own.
+        self.rounds = self.rounds.max(1);
+        self.round.restore_tally(tally);
         self.phase = Phase::Voting;
         self.fail_round(context)
     }
+}
 
-    /// The present round is over, without a lock. Whatever nodes have granted is released. Nodes that refused all keys have nothing
-    /// to release.
-    pub(crate) fn abort_round(&mut self, context: &mut EngineContext, call: SlotKey) {
-        if let Some(lock) = self.round.abort() {
-            context.pending_releases.push(OrphanedLock { lock, origin_round: Some((call, self.rounds)) });
+// Giving up.
+
+impl Acquisition {
+    /// Fails the call after [`NextAction::TimedOut`], with the `tally` that the engine has found for it.
+    pub(crate) fn fail_with(&mut self, context: &EngineContext, tally: Tally) -> NextAction {
+        self.rounds = self.rounds.max(1);
+        self.last_failed = Some(tally);
+        self.fail(context)
+    }
+
+    /// Fails the call, but first waits for outstanding replies about the holders, so that the error can name them.
+    fn fail_after_reading_holders(&mut self, context: &EngineContext) -> NextAction {
+        let deadline = self.round.sent_at() + context.config().round_timeout(self.params.ttl);
+        if context.now() >= deadline || self.knows_holders(context) {
+            return self.fail(context);
+        }
+
+        self.phase = Phase::ReadingHolders { deadline };
+        NextAction::Wait(Some(deadline))
+    }
+
+    fn fail(&self, context: &EngineContext) -> NextAction {
+        NextAction::Failed(self.tally_to_report(context).failure_kind(context.quorum()))
+    }
+
+    /// The tally of the last failed round or, if there is none, a tally that only shows which nodes cannot vote.
+    fn tally_to_report(&self, context: &EngineContext) -> Cow<'_, Tally> {
+        match &self.last_failed {
+            Some(tally) => Cow::Borrowed(tally),
+            None => Cow::Owned(context.tally_of_errors(&self.keys)),
         }
     }
 
+    /// The details for the error of a call that has failed.
     pub(crate) fn failure_report(&self, context: &EngineContext) -> FailureReport {
-        let ballot = self.outcome(context);
-        let (quorum, now) = (context.quorum(), context.now());
-        let is_unavailable = ballot.failure_kind(quorum) == AcquireFailure::Unavailable;
-        let retry_at = context.nodes().quorum_expected_at(quorum).filter(|_| is_unavailable);
+        let tally = self.tally_to_report(context);
+        let quorum = context.quorum();
+        let now = context.now();
+        let is_unavailable = tally.failure_kind(quorum) == AcquireFailure::Unavailable;
+        let retry_at = if is_unavailable { context.nodes().quorum_expected_at(quorum) } else { None };
+
         FailureReport {
             rounds: self.rounds,
             retry_after: retry_at.map(|at| at.saturating_duration_since(now)),
             is_connecting: is_unavailable && context.is_first_connect_pending(),
             is_behind_pending_round: false,
-            is_not_a_lock: ballot.is_blocked_by_non_lock(quorum, self.needs_all_nodes),
-            votes: failure::report_votes(&ballot, now),
+            is_not_a_lock: tally.is_blocked_by_non_lock(quorum, self.needs_all_nodes),
+            votes: failure::report_votes(&tally, now),
         }
     }
 }

@@ -1,4 +1,22 @@
-//! How an acquisition of a semaphore finds a free permit.
+//! How a semaphore finds a free permit.
+//!
+//! The nodes have no counter for a semaphore. Counting would not be safe, because different holders can be granted by
+//! different quorums, so that every node stays within the limit while the total exceeds it. Instead, a semaphore with a
+//! limit of *n* consists of *n* ordinary locks, its permits. Permit 0 is the user's key, and permit *i* has the key
+//! `<key>:quorlock:permit:<i>`. Redlock allows one holder for each permit, and so at most *n* in all.
+//!
+//! A round requests exactly one permit, so the call has to choose that permit beforehand:
+//!
+//! 1. **It guesses.** The first round requests a random permit that no other call of this process uses, and reserves
+//!    that permit in the local queue for the duration of the round. While most permits are free, this usually succeeds.
+//! 2. **If the guess was wrong, the remote queue names a permit.** All permits of a key share one queue. Its node
+//!    checks every permit when the call enqueues itself, and replies with a free one if any is left over after the
+//!    waiters ahead. Otherwise the call sleeps, and the notification later names the permit that has been released.
+//! 3. **Without a remote queue, it scans.** A call that is non-blocking, or has to poll, reads all permits from the
+//!    nodes after a failed round. If some are free on a quorum, it retries at once with a random one of them. That
+//!    happens at most once for each poll, so a non-blocking call gets a second round, but no third.
+//!
+//! What steps 2 and 3 find is only a *hint*, because another process may take the permit first. The round decides.
 
 use crate::context::CallContext;
 use crate::keys::Keys;
@@ -7,19 +25,12 @@ use crate::prelude::*;
 use crate::protocol::KeyState;
 use crate::queue::local::QueueHandle;
 
-/// What an acquisition knows about which permits are free.
-///
-/// Each permit of a semaphore is an ordinary lock with a key of its own, and a round requests exactly one of them.
-/// Without a hint, the call picks a random permit that no other call of this process uses.
-///
-/// A waiter in a remote queue gets its hint from the queue's node. A call that cannot be in a remote queue, because it
-/// is non-blocking or has to poll, *scans* instead: after a failed round it reads all permits from the nodes, and
-/// retries at once if one of them is free on a quorum.
+/// What an acquisition knows about which permits are free: the hint for its next round, and the state of its scan.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct PermitSearch {
     /// The permit to request in the next round, because it is free or about to expire.
     hint: Option<usize>,
-    /// All permits are read after the last round, not only the requested one.
+    /// The read that followed the last round covers all permits, not only the requested one.
     is_scanning: bool,
     /// For each permit, the nodes on which the scan has found it free.
     free_on: Vec<NodeMask>,
@@ -43,6 +54,7 @@ impl PermitSearch {
         let random = context.platform.random_u64();
         let (permit, key) = context.engine.local_queues.reserve_permit(context.call, queues, hint, random)?;
 
+        debug_assert!(permit < queues.mode.permit_count(), "a hint beyond the call's limit must be ignored");
         queues.permit = permit;
         Some(key)
     }
@@ -78,6 +90,8 @@ impl PermitSearch {
     /// once. That is allowed only once between two polls. The choice is random, so that processes which scan at the
     /// same time do not all request the same permit.
     pub(super) fn pick_free_permit(&mut self, context: &mut CallContext<'_>, queues: &QueueHandle) -> bool {
+        debug_assert!(self.is_scanning || self.free_on.is_empty(), "only a scan finds free permits");
+
         let is_free = |permit: &usize| {
             self.free_on[*permit].len() >= context.quorum()
                 && !context.engine.local_queues.is_permit_used(queues, *permit)

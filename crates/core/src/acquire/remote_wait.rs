@@ -1,4 +1,4 @@
-//! One acquisition's entries in the remote queues, through which the nodes tell it when to try again.
+//! A waiter's side of the [remote queues](crate::queue::remote), through which the nodes notify it when to try again.
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
@@ -50,7 +50,7 @@ pub(super) struct RemoteWait {
     queued_on: NodeMask,
     /// How many waiters are ahead of the call, if a node has reported that since the last round or poll.
     ahead: Option<u32>,
-    /// Since the last round, a node has said that this call is next.
+    /// Since the last round, a node has reported that this call may take the key.
     was_notified: bool,
     /// How many times in a row the call was next but failed, because votes were split or another of its keys was taken.
     backoff_exponent: u32,
@@ -123,6 +123,8 @@ impl RemoteWait {
         round: &Round,
         round_number: u32,
     ) -> bool {
+        debug_assert!(!params.retry.wait.is_zero(), "a non-blocking call never enters a queue");
+
         let mut queues = self.list_queues(context.engine, params, handle);
         let refused = round.tally().votes().iter().fold(KeyMask::NONE, |refused, vote| refused | vote.refused);
         if queues.len() > 1 && !refused.is_empty() {
@@ -269,7 +271,7 @@ impl RemoteWait {
         self.ahead = Some(ahead);
     }
 
-    /// A node has replied to an enqueue request that the call may take the key. Returns the delay before the next round.
+    /// The reply to an enqueue request shows that the call may take the key. Returns the delay before the next round.
     ///
     /// If that node `had_granted` the key in the last round, the votes were probably split, so the call backs off.
     pub(super) fn on_key_free(&mut self, had_granted: bool) -> Duration {

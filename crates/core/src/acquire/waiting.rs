@@ -13,74 +13,80 @@ use crate::queue::local::parse_permit_key;
 use crate::redlock::tally::Tally;
 use crate::time::{Instant, earliest, is_due};
 
-/// A call in a queue looks at least this often whether it is still there. A node keeps a queue for a minute.
+/// A waiter refreshes its entry in a remote queue at least this often, in case the entry has been lost. Each refresh
+/// also renews the queue, which expires after a minute.
 const QUEUE_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// A call that was notified of a permit beyond its limit enqueues itself again after this time.
 const REENQUEUE_DELAY: Duration = Duration::from_millis(20);
 
 impl Acquisition {
-    /// A node has said who holds the keys, after the given round.
+    /// Handles a node's reply to the read of the holders that followed the given round.
     pub(crate) fn on_holders(
         &mut self,
         context: &mut CallContext<'_>,
         node: usize,
         round: u32,
-        found: Vec<KeyState>,
+        states: Vec<KeyState>,
     ) -> NextAction {
         if round != self.rounds || !self.is_between_rounds() {
             return NextAction::Wait(self.timer());
         }
+
         if let Some(wait_end) = self.deadlines.wait_end()
             && self.params.mode.is_exclusive()
         {
-            self.intent_lock.acquire_if_shared(context, node, &found, &self.params.keys, wait_end);
+            self.intent_lock.acquire_if_shared(context, node, &states, &self.params.keys, wait_end);
         }
-        let found = self.permits.record_scan(node, found, self.queues.permit);
-        let Some(ballot) = &mut self.last_failed else {
-            return NextAction::Wait(self.timer());
-        };
-        ballot.record_holders(node, context.now(), found);
+
+        let states = self.permits.record_scan(node, states, self.queues.permit);
+        let Some(tally) = &mut self.last_failed else { return NextAction::Wait(self.timer()) };
+        tally.record_holders(node, context.now(), states);
+
         if matches!(self.phase, Phase::ReadingHolders { .. }) && self.knows_holders(context.engine) {
-            return self.retry_free_permit(context).unwrap_or_else(|| self.end(context.engine));
+            return self.retry_free_permit(context).unwrap_or_else(|| self.fail(context.engine));
         }
         if self.is_asleep()
-            && let Some(step) = self.retry_free_permit(context)
+            && let Some(next) = self.retry_free_permit(context)
         {
-            return step;
+            return next;
         }
+
         self.update_expiry(context);
         NextAction::Wait(self.timer())
     }
 
-    /// Whether enough nodes have said who holds the keys, after the last round.
+    /// Whether enough nodes have reported the holders since the last round.
     pub(super) fn knows_holders(&self, context: &EngineContext) -> bool {
-        let is_enough = |ballot: &Tally| {
+        let is_enough = |tally: &Tally| {
             if self.params.mode.is_semaphore() {
-                ballot.has_quorum_of_holders(context.quorum())
+                tally.has_quorum_of_holders(context.quorum())
             } else {
-                ballot.has_all_holders()
+                tally.has_all_holders()
             }
         };
         self.last_failed.as_ref().is_none_or(is_enough)
     }
 
-    /// Computes when the holders' keys expire, as far as is known.
+    /// Schedules a retry for when the keys will have expired on a quorum, if that is known.
     fn update_expiry(&mut self, context: &mut CallContext<'_>) {
-        // A limited number of retries is spread over the whole wait, and not spent on the expiries of a holder that renews its lock.
+        // A limited number of retries has to last for the whole wait. A holder that renews its lock would use them up
+        // with expiries that never happen.
         if self.params.retry.max_retries.is_some() && !self.remote.is_queued() {
             return;
         }
-        if let Some(free) = self.last_failed.as_ref().and_then(|ballot| ballot.free_at(context.quorum())) {
-            let at = free + context.random_between(Duration::ZERO, EXPIRY_JITTER);
+
+        if let Some(free_at) = self.last_failed.as_ref().and_then(|tally| tally.free_at(context.quorum())) {
+            let at = free_at + context.random_between(Duration::ZERO, EXPIRY_JITTER);
             if self.set_expiry_hint(at.max(context.now() + MIN_RETRY_DELAY)) {
                 self.permits.set_hint(self.queues.permit);
             }
         }
     }
 
+    /// Whether the call may wait for another round, which takes time and either a retry or a notification.
     pub(super) fn may_retry(&self, context: &EngineContext) -> bool {
-        let has_chance = self.retries_left() > 0 || self.may_be_notified(context);
-        self.is_blocking() && !is_due(self.effective_deadline(), context.now()) && has_chance
+        let can_get_round = self.retries_left() > 0 || self.may_be_notified(context);
+        self.is_blocking() && !is_due(self.effective_deadline(), context.now()) && can_get_round
     }
 
     pub(super) fn may_be_notified(&self, context: &EngineContext) -> bool {
@@ -91,7 +97,7 @@ impl Acquisition {
         self.params.retry.max_retries.map_or(u32::MAX, |max| max.saturating_sub(self.retries))
     }
 
-    /// Begins a round that no notification has asked for, if the call may still retry.
+    /// Begins a round that no notification has caused, if the call may still retry.
     pub(super) fn retry(&mut self, context: &mut CallContext<'_>) -> NextAction {
         self.permits.on_poll();
         if self.rounds == 0 {
@@ -106,12 +112,14 @@ impl Acquisition {
         if self.retries_left() == 0 {
             return self.fail_after_reading_holders(context.engine);
         }
+
         self.retries += 1;
         self.request_admission()
     }
 
-    /// The wait is over. The call makes one last attempt, which also shows who has the keys, unless its process has slept through that.
-    pub(super) fn try_a_last_time(&mut self, context: &mut CallContext<'_>) -> NextAction {
+    /// Runs one last round at the deadline, which also provides current holders for the error. The call fails without
+    /// that round if its timer is too late, for example because the process was paused.
+    pub(super) fn try_final_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let grace = context.config().round_timeout(self.params.ttl);
         let is_on_time = self.effective_deadline().is_none_or(|deadline| context.now() <= deadline + grace);
         let may_retry = self.rounds == 0 || self.remote.was_notified() || self.retries_left() > 0;
@@ -123,14 +131,17 @@ impl Acquisition {
         self.request_admission()
     }
 
-    /// Whether nodes call this one when it is its turn. Then it only polls to keep its seat, and in case that the queue is lost. But only a
-    /// round tells whether others share the key, and closes the gate again.
+    /// Whether the call can rely on a notification, and so polls only to refresh its entry in the remote queue. A call
+    /// with an intent lock cannot, because only a round shows whether shared holders remain, and renews that lock.
     pub(super) fn expects_notification(&self) -> bool {
         self.remote.is_queued() && !self.intent_lock.is_requested()
     }
 
-    /// The last round has failed. The call sleeps until the next poll.
+    /// Puts the call to sleep until its next poll, and discards its other timers.
     pub(super) fn sleep(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        debug_assert!(self.is_blocking(), "a non-blocking call never sleeps");
+        debug_assert!(self.round.lock().is_none(), "a call does not sleep while its round is in flight");
+
         let poll = self.next_poll(context);
         self.phase = Phase::Sleeping { poll: Some(poll), expiry: None, wakeup: None };
         NextAction::Wait(self.timer())
@@ -141,18 +152,24 @@ impl Acquisition {
         log_call!(context.call, &self.params.keys, Sleeps { limit: limit(), is_queued: self.is_queued_remotely() });
     }
 
-    /// Exponential backoff with jitter: each delay is drawn from the upper half of its nominal value. No poll is later than the deadline.
+    /// When to poll next, which is never after the deadline. A call that has to poll backs off exponentially, whereas a
+    /// call that only refreshes its queue entry uses a fixed interval. Either delay is drawn from the upper half of its
+    /// nominal value ("equal jitter"), so that waiters do not poll in lockstep.
     fn next_poll(&self, context: &mut CallContext<'_>) -> Instant {
         let retry = &self.params.retry;
-        let only_listens = self.expects_notification() || self.remote.is_queued() && self.retries_left() <= 1;
+        let only_refreshes = self.expects_notification() || (self.remote.is_queued() && self.retries_left() <= 1);
         let delay =
-            if only_listens { (retry.delay_max * 2).min(QUEUE_REFRESH_INTERVAL) } else { retry.backoff(self.polls) };
+            if only_refreshes { (retry.delay_max * 2).min(QUEUE_REFRESH_INTERVAL) } else { retry.backoff(self.polls) };
         let mut poll = context.now() + context.random_between(delay / 2, delay).max(MIN_RETRY_DELAY);
 
         // The last of a limited number of retries makes up for the time that jitter has taken off the others.
-        if let Some(max) = retry.max_retries.filter(|_| !self.remote.is_queued() && self.retries_left() == 1) {
-            poll = poll.max(self.deadlines.began() + retry.total_delay(max));
+        if let Some(max_retries) = retry.max_retries
+            && !self.remote.is_queued()
+            && self.retries_left() == 1
+        {
+            poll = poll.max(self.deadlines.began() + retry.total_delay(max_retries));
         }
+
         self.effective_deadline().map_or(poll, |deadline| poll.min(deadline))
     }
 
@@ -165,7 +182,7 @@ impl Acquisition {
         Some(self.request_admission())
     }
 
-    /// Notes when a holder's lock should have expired. Returns whether that is the earliest known expiry.
+    /// Records when a holder's lock should have expired. Returns whether that is the earliest known expiry.
     fn set_expiry_hint(&mut self, at: Instant) -> bool {
         let Phase::Sleeping { expiry, .. } = &mut self.phase else { return false };
         let is_earliest = expiry.is_none_or(|known| at < known);
@@ -207,12 +224,12 @@ impl Acquisition {
 // Waiting in the remote queues.
 
 impl Acquisition {
-    /// Returns false if the call cannot be notified.
+    /// Enqueues the call in its remote queues, or refreshes its entries. Returns false if the call cannot be notified.
     pub(super) fn enqueue_remote(&mut self, context: &mut CallContext<'_>) -> bool {
         self.remote.enqueue(context, &self.params, &self.queues, &self.round, self.rounds)
     }
 
-    /// Enqueues a sleeping call that is at the front of its local queues. Until that is possible, the call polls.
+    /// Enqueues a sleeping call that is eligible in its local queues. Until that is possible, the call polls.
     pub(crate) fn await_notification(&mut self, context: &mut CallContext<'_>) -> NextAction {
         if !self.is_asleep() {
             return NextAction::Wait(self.timer());
@@ -223,9 +240,9 @@ impl Acquisition {
             return next;
         }
 
-        let next = self.next_poll(context);
+        let next_poll = self.next_poll(context);
         if let Phase::Sleeping { poll, .. } = &mut self.phase {
-            *poll = earliest([*poll, Some(next)]);
+            *poll = earliest([*poll, Some(next_poll)]);
         }
         self.log_sleep(context);
         NextAction::Wait(self.timer())
@@ -253,6 +270,7 @@ impl Acquisition {
         if round != self.rounds || !self.is_asleep() {
             return NextAction::Wait(self.timer());
         }
+
         let Reply::Enqueued(QueueStatus { ahead, free_permit, remaining }) = *reply else {
             if self.remote.on_enqueue_failed(context.engine, node, reply) {
                 return self.schedule_retry(context, *HEAD_POLL_INTERVAL.end());
@@ -305,8 +323,8 @@ impl Acquisition {
         NextAction::Wait(self.timer())
     }
 
-    /// A node has notified the call that `key` is free, or has only shared holders. Returns `None` if that is the key of
-    /// a permit beyond the call's limit.
+    /// A node has notified the call that `key` is free, or has only shared holders. Returns `None` if that is the key
+    /// of a permit beyond the call's limit.
     pub(crate) fn on_notified(&mut self, context: &mut CallContext<'_>, key: &str) -> Option<NextAction> {
         let (_, permit) = parse_permit_key(key);
         if permit >= self.params.mode.permit_count() {
@@ -342,14 +360,13 @@ impl Acquisition {
         NextAction::Wait(self.timer())
     }
 
-    /// Parks a shared waiter if another one already waits for the key on behalf of this process.
+    /// Makes a shared waiter a follower if a delegate already waits for the key on behalf of this process. Returns
+    /// `None` if the call has to continue by itself.
     pub(super) fn follow_delegate(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
         let call = context.call;
         let can_wait = self.deadlines.wait_end().is_some_and(|end| context.now() < end);
-        if !self.params.mode.is_shared()
-            || !can_wait
-            || !context.engine.local_queues.follow_delegate(call, &self.queues)
-        {
+        let may_follow = self.params.mode.is_shared() && can_wait;
+        if !may_follow || !context.engine.local_queues.follow_delegate(call, &self.queues) {
             return None;
         }
 

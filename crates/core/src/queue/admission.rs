@@ -1,8 +1,9 @@
-//! Room to ask the nodes.
+//! Admission control, which limits the number of rounds in flight.
 //!
-//! Nodes that receive too many requests answer too late, and no call acquires its lock. So the number of rounds under way is limited. The
-//! limit falls while rounds take long. The other calls wait here. The call with the earliest deadline goes first, so calls with the same
-//! `wait` keep their order.
+//! Nodes that receive too many requests at once reply after the rounds have timed out, so that no call gets its lock
+//! although the nodes are working at full speed. As with congestion collapse in a network, the remedy is a window that
+//! adapts by additive increase and multiplicative decrease (AIMD, as in TCP): each fast round widens the window by one,
+//! and a slow round halves it.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use core::time::Duration;
@@ -10,69 +11,79 @@ use core::time::Duration;
 use crate::slab::SlotKey;
 use crate::time::Instant;
 
-/// How many calls may ask at once. Few in the simulator, which makes few calls.
+/// The initial and largest window. It is small in the simulator, whose few calls would otherwise never fill it.
 const MAX_WINDOW: usize = if cfg!(feature = "simulator") { 4 } else { 1024 };
-/// How many may ask even if the nodes are slow.
+/// The smallest window, however slow the nodes are.
 const MIN_WINDOW: usize = MAX_WINDOW / 32 + 1;
 
-/// A round of a call: the call, and the number of its rounds.
+/// Identifies a round by its call and its number within that call.
 pub(crate) type RoundId = (SlotKey, u32);
 
+/// The window of an engine, and the calls that wait for it to open.
+///
+/// Waiting calls are admitted earliest deadline first, so calls with the same `wait` keep their order.
+///
+/// Neither collection is updated when a call ends. Finished rounds are removed lazily, with the help of an `is_active`
+/// callback, and the engine skips an admitted call that no longer wants a round.
 #[derive(Clone, Debug)]
 pub(crate) struct Admission {
-    /// The rounds that have begun, oldest first. Some may be over.
+    /// The admitted rounds, oldest first. Some of them may have finished.
     in_flight: VecDeque<RoundId>,
+    /// The waiting calls, ordered by deadline and then by arrival.
     waiting: BTreeSet<(Instant, u64, SlotKey)>,
+    /// How many rounds may be in flight, from [`MIN_WINDOW`] to [`MAX_WINDOW`].
     window: usize,
-    /// When the room was last halved. What rounds from before take says nothing of the smaller room.
+    /// When the window was last halved. Rounds that began earlier must not shrink it again, because their duration says
+    /// nothing about the smaller window.
     halved_at: Option<Instant>,
-    /// How long the shortest round has taken. Nodes may be far away.
+    /// The duration of the fastest round so far, which tells distant nodes from overloaded ones.
     min_rtt: Duration,
-    /// How many calls found no room since all rounds in `inside` were last checked.
+    /// Counts how often the window was found full. All of `in_flight` is swept whenever this is back at zero.
     sweep_counter: usize,
-    /// The number of the last call that began to wait.
-    number: u64,
+    /// The arrival number of the last call that had to wait.
+    last_arrival: u64,
 }
 
 impl Default for Admission {
     fn default() -> Self {
-        let (inside, waiting) = (VecDeque::new(), BTreeSet::new());
-
         Self {
-            in_flight: inside,
-            waiting,
+            in_flight: VecDeque::new(),
+            waiting: BTreeSet::new(),
             window: MAX_WINDOW,
             halved_at: None,
             min_rtt: Duration::MAX,
             sweep_counter: 0,
-            number: 0,
+            last_arrival: 0,
         }
     }
 }
 
 impl core::hash::Hash for Admission {
-    /// Without the times, which only change the room.
+    /// For the model checker. Omits the measured times, which only affect the size of the window.
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
-        (&self.in_flight, &self.waiting, self.window, self.sweep_counter, self.number).hash(state);
+        (&self.in_flight, &self.waiting, self.window, self.sweep_counter, self.last_arrival).hash(state);
     }
 }
 
 impl Admission {
-    /// Lets a call ask, or makes it wait. `is_busy` says which rounds are still under way.
-    pub(crate) fn try_admit(&mut self, round: RoundId, wait_end: Instant, is_busy: impl Fn(RoundId) -> bool) -> bool {
-        let is_free = self.waiting.is_empty() && self.has_room(is_busy);
-        if is_free {
+    /// Admits the round and returns true if the window is open and no call is waiting. Otherwise the round's call waits
+    /// until [`admit_next`](Self::admit_next) returns it.
+    pub(crate) fn try_admit(&mut self, round: RoundId, deadline: Instant, is_active: impl Fn(RoundId) -> bool) -> bool {
+        let is_admitted = self.waiting.is_empty() && self.has_capacity(is_active);
+        if is_admitted {
             self.in_flight.push_back(round);
         } else {
-            self.number += 1;
-            self.waiting.insert((wait_end, self.number, round.0));
+            let (call, _) = round;
+            self.last_arrival += 1;
+            self.waiting.insert((deadline, self.last_arrival, call));
         }
-        is_free
+        is_admitted
     }
 
-    /// The next call that may ask now. The caller reports its round with `begin`.
-    pub(crate) fn admit_next(&mut self, is_busy: impl Fn(RoundId) -> bool) -> Option<SlotKey> {
-        if self.waiting.is_empty() || !self.has_room(is_busy) {
+    /// Dequeues the most urgent waiting call if the window is open. If that call begins a round, the caller must report
+    /// it with [`on_round_begun`](Self::on_round_begun).
+    pub(crate) fn admit_next(&mut self, is_active: impl Fn(RoundId) -> bool) -> Option<SlotKey> {
+        if self.waiting.is_empty() || !self.has_capacity(is_active) {
             return None;
         }
         self.waiting.pop_first().map(|(_, _, call)| call)
@@ -82,14 +93,18 @@ impl Admission {
         self.in_flight.push_back(round);
     }
 
-    /// A round that began at this moment is over. The nodes have this time to answer.
-    pub(crate) fn on_round_finished(&mut self, now: Instant, began: Instant, timeout: Duration) {
-        let span = now.saturating_duration_since(began);
-        if span.is_zero() {
-            return; // no node could be asked
+    /// Adapts the window to the duration of a round. A round is fast if it took at most half of `node_timeout` or, for
+    /// distant nodes, at most twice as long as the fastest round. A round that reached the timeout is never fast.
+    pub(crate) fn on_round_finished(&mut self, now: Instant, began: Instant, node_timeout: Duration) {
+        let duration = now.saturating_duration_since(began);
+        if duration.is_zero() {
+            // No request could be sent, so the round has measured nothing.
+            return;
         }
-        self.min_rtt = self.min_rtt.min(span);
-        if span < timeout && span <= (timeout / 2).max(self.min_rtt * 2) {
+        self.min_rtt = self.min_rtt.min(duration);
+
+        let is_fast = duration < node_timeout && duration <= (node_timeout / 2).max(self.min_rtt * 2);
+        if is_fast {
             self.window = MAX_WINDOW.min(self.window + 1);
         } else if self.halved_at.is_none_or(|at| began >= at) {
             self.window = MIN_WINDOW.max(self.window / 2);
@@ -97,19 +112,25 @@ impl Admission {
         }
     }
 
-    fn has_room(&mut self, is_busy: impl Fn(RoundId) -> bool) -> bool {
-        while self.in_flight.front().is_some_and(|round| !is_busy(*round)) {
+    /// Forgets finished rounds, and returns whether another round fits into the window.
+    fn has_capacity(&mut self, is_active: impl Fn(RoundId) -> bool) -> bool {
+        debug_assert!((MIN_WINDOW..=MAX_WINDOW).contains(&self.window), "the window has left its bounds");
+
+        while self.in_flight.front().is_some_and(|round| !is_active(*round)) {
             self.in_flight.pop_front();
         }
+
+        // A slow round at the front may hide many finished ones. A sweep finds them, but takes linear time, so its cost
+        // is amortized: unless a sweep frees a quarter of the window, the next one waits for as many checks.
         if self.in_flight.len() >= self.window {
-            // A slow round may stand before many that are over. Checking all of them takes time, so it is done now and then.
             if self.sweep_counter == 0 {
-                self.in_flight.retain(|round| is_busy(*round));
+                self.in_flight.retain(|round| is_active(*round));
             }
-            let few = (self.window / 4).max(1);
-            self.sweep_counter =
-                if self.in_flight.len() + few <= self.window { 0 } else { (self.sweep_counter + 1) % few };
+            let quarter = (self.window / 4).max(1);
+            let has_freed_enough = self.in_flight.len() + quarter <= self.window;
+            self.sweep_counter = if has_freed_enough { 0 } else { (self.sweep_counter + 1) % quarter };
         }
+
         self.in_flight.len() < self.window
     }
 }
@@ -117,6 +138,8 @@ impl Admission {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const NODE_TIMEOUT: Duration = Duration::from_millis(250);
 
     fn call(slot: usize) -> SlotKey {
         SlotKey { slot: slot as u32, generation: 0 }
@@ -127,49 +150,54 @@ mod tests {
     }
 
     #[test]
-    fn calls_may_ask_in_the_order_of_their_deadlines() {
+    fn calls_are_admitted_in_the_order_of_their_deadlines() {
         let mut admission = Admission::default();
         for slot in 0..MAX_WINDOW + 3 {
-            let is_in = admission.try_admit((call(slot), 1), at(5000), |_| true);
-            assert_eq!(is_in, slot < MAX_WINDOW);
+            let is_admitted = admission.try_admit((call(slot), 1), at(5000), |_| true);
+            assert_eq!(is_admitted, slot < MAX_WINDOW);
         }
         admission.try_admit((call(9999), 1), at(1000), |_| true);
         assert_eq!(admission.admit_next(|_| true), None);
-        let next = (0..3).filter_map(|done| {
-            let next = admission.admit_next(|(call, _)| call.slot > done)?;
+
+        let admitted = (0..3).filter_map(|last_finished| {
+            let next = admission.admit_next(|(call, _)| call.slot > last_finished)?;
             admission.on_round_begun((next, 1));
             Some(next)
         });
-        assert_eq!(next.collect::<Vec<_>>(), [9999, MAX_WINDOW, MAX_WINDOW + 1].map(call));
+        assert_eq!(admitted.collect::<Vec<_>>(), [9999, MAX_WINDOW, MAX_WINDOW + 1].map(call));
     }
 
     #[test]
-    fn a_slow_call_does_not_block_the_room_of_finished_ones() {
+    fn finished_rounds_behind_a_slow_round_do_not_fill_the_window() {
         let mut admission = Admission::default();
         for slot in 0..10 * MAX_WINDOW {
-            let is_in = admission.try_admit((call(slot), 1), at(5000), |(call, _)| call.slot == 0);
-            assert!(is_in, "call {slot}");
+            let is_admitted = admission.try_admit((call(slot), 1), at(5000), |(call, _)| call.slot == 0);
+            assert!(is_admitted, "call {slot}");
         }
     }
 
     #[test]
-    fn fewer_calls_ask_while_the_nodes_are_slow() {
+    fn the_window_shrinks_while_the_nodes_are_slow() {
         let mut admission = Admission::default();
-        let mut pass = |began, span, rounds| {
-            (0..rounds)
-                .for_each(|_| admission.on_round_finished(at(began + span), at(began), Duration::from_millis(250)));
+        let mut finish_rounds = |began_ms, duration_ms, count| {
+            for _ in 0..count {
+                admission.on_round_finished(at(began_ms + duration_ms), at(began_ms), NODE_TIMEOUT);
+            }
             admission.window
         };
-        assert_eq!(pass(0, 10, 1), MAX_WINDOW);
-        assert_eq!(pass(100, 200, 2), MAX_WINDOW / 2, "both rounds began in the same burst");
-        assert_eq!((0..99).map(|n| pass(1000 * n + 1000, 200, 1)).last(), Some(MIN_WINDOW));
-        assert_eq!(pass(200_000, 120, MAX_WINDOW), MAX_WINDOW);
+
+        assert_eq!(finish_rounds(0, 10, 1), MAX_WINDOW);
+        assert_eq!(finish_rounds(100, 200, 2), MAX_WINDOW / 2, "both rounds began in the same burst");
+        assert_eq!((0..99).map(|n| finish_rounds(1000 * n + 1000, 200, 1)).last(), Some(MIN_WINDOW));
+        assert_eq!(finish_rounds(200_000, 120, MAX_WINDOW), MAX_WINDOW);
     }
 
     #[test]
-    fn nodes_that_are_far_away_are_not_slow() {
+    fn distant_nodes_do_not_shrink_the_window() {
         let mut admission = Admission::default();
-        (0..99).for_each(|n| admission.on_round_finished(at(1000 * n + 150), at(1000 * n), Duration::from_millis(250)));
+        for n in 0..99 {
+            admission.on_round_finished(at(1000 * n + 150), at(1000 * n), NODE_TIMEOUT);
+        }
         assert_eq!(admission.window, MAX_WINDOW);
     }
 }

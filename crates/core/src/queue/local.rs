@@ -1,10 +1,17 @@
-//! The lines of calls that wait inside this process, and the places of each key.
+//! The local queues, which order the waiters for each key within this process.
 //!
-//! A key has one line, and one place, or several if calls have a limit. Each place is an ordinary lock with a key of its own on the
-//! nodes. If this process does not hold n of the places, the first n calls that know of them may ask the nodes. A call for
-//! several keys stands in several lines, and asks when it is first in each.
+//! A local queue knows which calls of this process hold its key and which wait for it, and decides from that which
+//! waiters are *eligible* to go to the nodes. All other waiters send nothing. The rule is first come, first served:
 //!
-//! Which places other processes have is not known here. A call has a place once a quorum has granted its lock.
+//! - An exclusive waiter is eligible if it is the head, and this process does not hold the key.
+//! - A shared waiter is eligible if only shared waiters are ahead of it, and this process holds the key in shared mode
+//!   or not at all. Once a writer is waiting, new readers therefore queue behind it, so writers do not starve.
+//! - A semaphore has one eligible waiter for each permit that this process does not hold. A waiter whose limit covers
+//!   no such permit is skipped, and does not hold up the waiters with a larger limit behind it.
+//! - A call for several keys waits in the queue of each, and has to be eligible in all of them. Any two calls have the
+//!   same order in all their queues, so they cannot deadlock here.
+//!
+//! The local queues know nothing about other processes. An eligible waiter still has to win a round.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -13,7 +20,7 @@ use core::time::Duration;
 
 use crate::api::AcquireParams;
 use crate::keys::Keys;
-use crate::mode::LockMode;
+use crate::mode::{LockMode, MAX_PERMITS};
 use crate::prelude::*;
 use crate::queue::time_slice::TimeSlice;
 use crate::redlock::tally::Tally;
@@ -21,37 +28,40 @@ use crate::slab::SlotKey;
 use crate::time::Instant;
 
 const PERMIT_KEY_INFIX: &str = ":quorlock:permit";
-/// How many keys are remembered that no call wants or holds. The next call for such a key continues this process's turn.
+/// How many queues are cached after their last call has ended, so that the next call for the same key continues the
+/// time slice instead of getting a new one.
 const IDLE_QUEUE_CACHE_LEN: usize = if cfg!(feature = "every-history") { 0 } else { 64 };
+/// For how long later waiters inherit a round that failed because of an outage. After this time the outage may be over,
+/// and the round's own call would have retried.
+const OUTAGE_TALLY_MAX_AGE: Duration = Duration::from_secs(1);
 
-/// For how long a round without a quorum speaks for the next call. Its own call would have retried by then.
-const OUTAGE_LIFE: Duration = Duration::from_secs(1);
-
-/// The key of a place. The first place is the key itself, so calls without a limit exclude its holder.
-fn permit_key(base: &Arc<str>, place: usize) -> Arc<str> {
-    if place == 0 { base.clone() } else { format!("{base}{PERMIT_KEY_INFIX}:{place}").into() }
+/// The Redis key of a permit. Permit 0 is the user's key itself, so it conflicts with exclusive and shared locks.
+fn permit_key(base: &Arc<str>, permit: usize) -> Arc<str> {
+    if permit == 0 { base.clone() } else { format!("{base}{PERMIT_KEY_INFIX}:{permit}").into() }
 }
 
-/// The key that the user has given, and the number of the place.
+/// Splits a Redis key into the user's key and the index of the permit, which is 0 for an ordinary key.
 pub fn parse_permit_key(key: &str) -> (&str, usize) {
-    // This runs for each grant, and a search for the whole infix takes longer.
-    let place = key
+    // This runs for each grant, and finding the last colon is faster than searching for the whole infix.
+    let parsed = key
         .rsplit_once(':')
-        .and_then(|(rest, place)| Some((rest.strip_suffix(PERMIT_KEY_INFIX)?, place.parse().ok()?)));
-    place.unwrap_or((key, 0))
+        .and_then(|(rest, permit)| Some((rest.strip_suffix(PERMIT_KEY_INFIX)?, permit.parse().ok()?)));
+    parsed.unwrap_or((key, 0))
 }
 
+/// How this process uses one permit of a key. Shared holders are tracked apart, in [`LocalQueue::shared_holders`].
 #[derive(Clone, Debug, Hash)]
 struct Permit {
     key: Arc<str>,
-    /// The call of this process that has the place. Or it asks for the place, if there are several.
-    user: Option<SlotKey>,
+    /// The call that holds the permit or, for a semaphore, has reserved it for a round.
+    owner: Option<SlotKey>,
+    /// Whether `owner` holds the permit, rather than having reserved it.
     is_held: bool,
 }
 
 impl Permit {
     fn new(key: Arc<str>) -> Self {
-        Self { key, user: None, is_held: false }
+        Self { key, owner: None, is_held: false }
     }
 }
 
@@ -62,33 +72,38 @@ impl Permit {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct WaiterOrder(u64);
 
-const NUMBER_BITS: u32 = 56;
+const ARRIVAL_BITS: u32 = 56;
 /// Arrival numbers count up from here for the back of a queue, and down for its front. No process lives long enough to
 /// exhaust either direction.
-const FIRST_NUMBER: u64 = 1 << (NUMBER_BITS - 1);
+const ARRIVAL_ORIGIN: u64 = 1 << (ARRIVAL_BITS - 1);
 
 impl WaiterOrder {
-    const fn new(mode: LockMode, number: u64) -> Self {
+    const fn new(mode: LockMode, arrival: u64) -> Self {
+        debug_assert!(arrival < 1 << ARRIVAL_BITS, "the arrival number overflows into the mode");
+
         let group = match mode {
             LockMode::Shared => 0,
             LockMode::Exclusive => 1,
-            LockMode::Semaphore(limit) => limit as u64,
+            LockMode::Semaphore(limit) => {
+                debug_assert!(limit >= 2 && limit <= MAX_PERMITS, "a semaphore's limit is out of range");
+                limit as u64
+            }
         };
-        Self(group << NUMBER_BITS | number)
+        Self(group << ARRIVAL_BITS | arrival)
     }
 
     /// The inclusive lower bound of all waiters with this mode.
-    const fn start_of(mode: LockMode) -> Self {
+    const fn lower_bound(mode: LockMode) -> Self {
         Self::new(mode, 0)
     }
 
     /// The exclusive upper bound of all waiters with this mode.
-    const fn end_of(mode: LockMode) -> Self {
-        Self(Self::start_of(mode).0 + (1 << NUMBER_BITS))
+    const fn upper_bound(mode: LockMode) -> Self {
+        Self(Self::lower_bound(mode).0 + (1 << ARRIVAL_BITS))
     }
 
     const fn mode(self) -> LockMode {
-        match self.0 >> NUMBER_BITS {
+        match self.0 >> ARRIVAL_BITS {
             0 => LockMode::Shared,
             1 => LockMode::Exclusive,
             limit => LockMode::Semaphore(limit as usize),
@@ -96,138 +111,163 @@ impl WaiterOrder {
     }
 
     /// The arrival number, which is smaller for waiters that go first.
-    const fn number(self) -> u64 {
-        self.0 & ((1 << NUMBER_BITS) - 1)
+    const fn arrival(self) -> u64 {
+        self.0 & ((1 << ARRIVAL_BITS) - 1)
     }
 }
 
 #[cfg(test)]
 std::thread_local! {
-    /// How many waiting calls were looked at.
+    /// How many waiters the queues have iterated over. Tests use it to check the cost of an operation.
     pub(crate) static WAITERS_VISITED: core::cell::Cell<usize> = const { core::cell::Cell::new(0) };
 }
 
+/// The waiters and holders of one key in this process.
+///
+/// A waiter stays in `waiters` until it has the lock or gives up, so it keeps its position during its rounds and while
+/// it waits in the remote queue. Followers stay there too, and exist only while there is a delegate.
 #[derive(Clone, Debug, Default, Hash)]
 struct LocalQueue {
-    /// The calls that want or hold the key.
+    /// The number of calls that want or hold the key, including non-blocking and suspended calls, which do not wait.
     ref_count: usize,
-    /// The calls that wait.
-    calls: BTreeMap<WaiterOrder, SlotKey>,
+    waiters: BTreeMap<WaiterOrder, SlotKey>,
+    /// As many permits as the largest limit since the queue was last unused, and always at least one.
     permits: Vec<Permit>,
-    turn: TimeSlice,
-    /// The calls that hold the first place together.
-    sharers: BTreeSet<SlotKey>,
-    /// The shared waiter that has been refused, and now waits in the remote queue for all of them.
+    time_slice: TimeSlice,
+    /// The calls that hold permit 0 in shared mode.
+    shared_holders: BTreeSet<SlotKey>,
+    /// The shared waiter that waits in the remote queue on behalf of all shared waiters.
     delegate: Option<SlotKey>,
     /// The shared waiters that send nothing until the delegate has got the lock.
     followers: BTreeMap<WaiterOrder, SlotKey>,
-    /// The last complete round that failed.
+    /// The tally of the last failed round, for the error of a waiter that gives up without a round of its own.
     failed_round: Option<Tally>,
-    /// The line is in `resting`.
-    is_idle: bool,
+    /// The queue is listed in [`LocalQueues::idle`]. It may have come into use again since.
+    is_listed_idle: bool,
 }
 
 impl LocalQueue {
-    fn grow(&mut self, limit: usize) {
+    fn grow_permits(&mut self, limit: usize) {
         while self.permits.len() < limit {
             let key = permit_key(&self.permits[0].key, self.permits.len());
             self.permits.push(Permit::new(key));
         }
     }
 
-    /// The waiting calls with these ranks.
-    fn range(&self, ranks: impl RangeBounds<WaiterOrder>) -> impl DoubleEndedIterator<Item = (WaiterOrder, SlotKey)> {
-        let calls = self.calls.range(ranks).map(|(rank, call)| (*rank, *call));
+    fn range(&self, orders: impl RangeBounds<WaiterOrder>) -> impl DoubleEndedIterator<Item = (WaiterOrder, SlotKey)> {
+        let waiters = self.waiters.range(orders).map(|(order, call)| (*order, *call));
         #[cfg(test)]
-        let calls = calls.inspect(|_| WAITERS_VISITED.set(WAITERS_VISITED.get() + 1));
-        calls
+        let waiters = waiters.inspect(|_| WAITERS_VISITED.set(WAITERS_VISITED.get() + 1));
+        waiters
     }
 
-    /// The first waiting call of each kind.
+    /// The first waiter of each lock mode. Semaphores with different limits count as different modes.
     fn heads(&self) -> impl Iterator<Item = (WaiterOrder, SlotKey)> {
-        let last = self.calls.last_key_value().map(|(rank, _)| rank.mode());
-        let next = move |(rank, _): &(WaiterOrder, _)| {
-            let rest = WaiterOrder::end_of(rank.mode())..;
-            if Some(rank.mode()) == last { None } else { self.range(rest).next() }
+        let last_mode = self.waiters.last_key_value().map(|(order, _)| order.mode());
+        let next_head = move |(order, _): &(WaiterOrder, _)| {
+            let later_modes = WaiterOrder::upper_bound(order.mode())..;
+            if Some(order.mode()) == last_mode { None } else { self.range(later_modes).next() }
         };
-        core::iter::successors(self.range(..).next(), next)
+        core::iter::successors(self.range(..).next(), next_head)
     }
 
-    /// The first waiting call that knows of this place.
-    fn head(&self, place: usize) -> Option<(WaiterOrder, SlotKey)> {
-        self.heads().filter(|(rank, _)| place < rank.mode().permit_count()).min_by_key(|(rank, _)| rank.number())
+    /// The first waiter whose limit covers this permit.
+    fn head(&self, permit: usize) -> Option<(WaiterOrder, SlotKey)> {
+        self.heads().filter(|(order, _)| permit < order.mode().permit_count()).min_by_key(|(order, _)| order.arrival())
     }
 
-    /// The waiting calls that share the key, and came after `since` and before all that want it alone.
-    fn leading_shared(&self, since: u64) -> impl DoubleEndedIterator<Item = SlotKey> {
-        let alone = self.heads().filter(|(rank, _)| !rank.mode().is_shared()).map(|(rank, _)| rank.number()).min();
-        let end = alone.map_or(WaiterOrder::end_of(LockMode::Shared), |alone| {
-            WaiterOrder::new(LockMode::Shared, alone.max(since))
-        });
-        self.range(WaiterOrder::new(LockMode::Shared, since)..end).map(|(_, call)| call)
+    /// The call that all others wait for: a holder, or else the delegate, or else the head.
+    fn foremost_call(&self) -> Option<SlotKey> {
+        let holder = self.permits.iter().find(|permit| permit.is_held).and_then(|permit| permit.owner);
+        holder
+            .or_else(|| self.shared_holders.first().copied())
+            .or(self.delegate)
+            .or_else(|| self.head(0).map(|(_, call)| call))
     }
 
-    /// Those of them that may ask the nodes. They ask together.
-    fn eligible_shared(&self, since: u64) -> impl DoubleEndedIterator<Item = SlotKey> {
-        let is_free = !self.permits[0].is_held;
-        is_free.then(|| self.leading_shared(since)).into_iter().flatten()
+    /// The shared waiters that no waiter of another mode is ahead of, beginning at the arrival number `from`.
+    fn leading_shared(&self, from: u64) -> impl DoubleEndedIterator<Item = SlotKey> {
+        let other_heads = self.heads().filter(|(order, _)| !order.mode().is_shared());
+        let end = match other_heads.map(|(order, _)| order.arrival()).min() {
+            Some(arrival) => WaiterOrder::new(LockMode::Shared, arrival.max(from)),
+            None => WaiterOrder::upper_bound(LockMode::Shared),
+        };
+        self.range(WaiterOrder::new(LockMode::Shared, from)..end).map(|(_, call)| call)
     }
 
-    /// How many of the first places this process does not hold.
+    /// The eligible shared waiters, beginning at the arrival number `from`.
+    fn eligible_shared(&self, from: u64) -> impl DoubleEndedIterator<Item = SlotKey> {
+        let can_share = !self.permits[0].is_held;
+        can_share.then(|| self.leading_shared(from)).into_iter().flatten()
+    }
+
+    /// How many of the first `limit` permits this process does not hold.
     fn available_permits(&self, limit: usize) -> usize {
-        let is_free = |(number, place): &(usize, &Permit)| !place.is_held && (*number > 0 || self.sharers.is_empty());
-        self.permits.iter().enumerate().take(limit).filter(is_free).count()
+        let is_available =
+            |(index, permit): &(usize, &Permit)| !permit.is_held && (*index > 0 || self.shared_holders.is_empty());
+        self.permits.iter().enumerate().take(limit).filter(is_available).count()
     }
 
-    /// The other waiting calls that may ask the nodes: one for each place that this process does not hold, and that the call knows
-    /// of. A call that knows of no such place keeps no call waiting.
+    /// The eligible waiters that want a permit for themselves, that is, exclusive and semaphore waiters. A waiter is
+    /// eligible if its limit covers more available permits than there are eligible waiters ahead of it.
     fn eligible_exclusive(&self) -> Vec<(WaiterOrder, SlotKey)> {
-        let all = if self.calls.is_empty() { 0 } else { self.available_permits(self.permits.len()) };
-        if all == 0 {
+        let available = if self.waiters.is_empty() { 0 } else { self.available_permits(self.permits.len()) };
+        if available == 0 {
             return Vec::new();
         }
-        let mut asking = self.eligible_shared(0).take(all).count();
-        let kinds = self.heads().filter(|(rank, _)| !rank.mode().is_shared());
-        let first = kinds.flat_map(|(rank, _)| self.range(rank..WaiterOrder::end_of(rank.mode())).take(all));
-        let mut first: Vec<_> = first.collect();
-        first.sort_unstable_by_key(|(rank, _)| rank.number());
-        first.retain(|(rank, _)| {
-            let limit = rank.mode().permit_count();
-            let may_ask = asking < if limit < self.permits.len() { self.available_permits(limit) } else { all };
-            asking += usize::from(may_ask);
-            may_ask
+        let mut eligible_ahead = self.eligible_shared(0).take(available).count();
+
+        // At most `available` waiters of each mode can be eligible, so the rest of a long queue is never visited.
+        let mut candidates: Vec<_> = self
+            .heads()
+            .filter(|(order, _)| !order.mode().is_shared())
+            .flat_map(|(order, _)| self.range(order..WaiterOrder::upper_bound(order.mode())).take(available))
+            .collect();
+        candidates.sort_unstable_by_key(|(order, _)| order.arrival());
+
+        candidates.retain(|(order, _)| {
+            let limit = order.mode().permit_count();
+            let within_limit = if limit < self.permits.len() { self.available_permits(limit) } else { available };
+            let is_eligible = eligible_ahead < within_limit;
+            eligible_ahead += usize::from(is_eligible);
+            is_eligible
         });
-        first
+        candidates
     }
 
-    /// Whether the call with this rank may ask. Usually all calls are of one kind, and then none of them has to be looked at.
-    fn is_eligible(&self, rank: WaiterOrder) -> bool {
-        if rank.mode().is_shared() {
-            let is_free = !self.permits[0].is_held && self.calls.contains_key(&rank);
-            return is_free && self.leading_shared(rank.number()).next().is_some();
+    /// Whether this waiter is in the queue and eligible. Usually all waiters have the same mode, and then it is enough
+    /// to count those ahead, without building the list of all eligible waiters.
+    fn is_eligible(&self, order: WaiterOrder) -> bool {
+        if order.mode().is_shared() {
+            return !self.permits[0].is_held
+                && self.waiters.contains_key(&order)
+                && self.leading_shared(order.arrival()).next().is_some();
         }
-        let room = self.available_permits(rank.mode().permit_count());
-        if room == 0 || !self.calls.contains_key(&rank) {
+
+        let available = self.available_permits(order.mode().permit_count());
+        if available == 0 || !self.waiters.contains_key(&order) {
             return false;
         }
-        let before = self.range(WaiterOrder::start_of(rank.mode())..rank).take(room).count();
-        let is_only_kind = || self.heads().nth(1).is_none();
-        before < room && (is_only_kind() || self.eligible_exclusive().iter().any(|(asking, _)| *asking == rank))
+
+        let ahead = self.range(WaiterOrder::lower_bound(order.mode())..order).take(available).count();
+        let has_single_mode = || self.heads().nth(1).is_none();
+        ahead < available && (has_single_mode() || self.eligible_exclusive().iter().any(|(other, _)| *other == order))
     }
 
-    /// The call waits no longer. If it wanted the key alone, others that came later may share the key since then. They are added to
-    /// `next`.
-    fn remove(&mut self, rank: WaiterOrder, next: &mut Vec<SlotKey>) {
-        if self.calls.remove(&rank).is_some() && !rank.mode().is_shared() {
-            next.extend(self.eligible_shared(rank.number()));
+    /// Removes a waiter, and adds the shared waiters that only it was holding up to `runnable`.
+    fn remove(&mut self, order: WaiterOrder, runnable: &mut Vec<SlotKey>) {
+        if self.waiters.remove(&order).is_some() && !order.mode().is_shared() {
+            runnable.extend(self.eligible_shared(order.arrival()));
         }
     }
 
-    /// A shared waiter waits no longer. If it was the delegate, the followers that go on are added to `next`: all of them if it has got
-    /// the lock, and otherwise the first one, as the new delegate.
-    fn remove_sharer(&mut self, (rank, call): (WaiterOrder, SlotKey), has_lock: bool, next: &mut Vec<SlotKey>) {
-        if self.followers.get(&rank) == Some(&call) {
-            self.followers.remove(&rank);
+    /// Ends a waiter's role as a follower or as the delegate, if it has one. If the delegate has got the lock, all its
+    /// followers become runnable. If it has given up, the first follower becomes runnable as the new delegate.
+    fn end_delegation(&mut self, order: WaiterOrder, call: SlotKey, has_lock: bool, runnable: &mut Vec<SlotKey>) {
+        debug_assert!(self.delegate.is_some() || self.followers.is_empty(), "followers need a delegate to wake them");
+
+        if self.followers.get(&order) == Some(&call) {
+            self.followers.remove(&order);
         }
         if self.delegate != Some(call) {
             return;
@@ -235,49 +275,46 @@ impl LocalQueue {
 
         if has_lock {
             self.delegate = None;
-            // The engine takes calls from the end of `next`.
-            next.extend(core::mem::take(&mut self.followers).into_values().rev());
+            // The engine takes calls from the end of `runnable`.
+            runnable.extend(core::mem::take(&mut self.followers).into_values().rev());
         } else {
             self.delegate = self.followers.pop_first().map(|(_, follower)| follower);
-            next.extend(self.delegate);
+            runnable.extend(self.delegate);
         }
     }
 
-    /// Adds the calls that may ask since a call has given up this spot to `next`.
-    fn collect_successors(&self, left: &QueueHandle, next: &mut Vec<SlotKey>) {
-        if !left.mode.is_shared() && left.permit == 0 {
-            next.extend(self.eligible_shared(0));
+    /// Adds the waiters to `runnable` that may have become eligible because the permit of `released` is free again.
+    fn collect_successors(&self, released: &QueueHandle, runnable: &mut Vec<SlotKey>) {
+        if !released.mode.is_shared() && released.permit == 0 {
+            runnable.extend(self.eligible_shared(0));
         }
-        next.extend(self.eligible_exclusive().iter().map(|(_, call)| call));
+        runnable.extend(self.eligible_exclusive().iter().map(|(_, call)| call));
+    }
+
+    fn free_permit(&mut self, holder: SlotKey, handle: &QueueHandle) {
+        if handle.mode.is_shared() {
+            self.shared_holders.remove(&holder);
+            return;
+        }
+
+        let permit = &mut self.permits[handle.permit];
+        if permit.owner == Some(holder) {
+            permit.owner = None;
+            permit.is_held = false;
+        }
     }
 }
 
-/// All lines of an engine.
-///
-/// A new call gets its lines from `open`, and stands in them after `join`. With its lock it leaves them by `hold`, and is done with
-/// `end`. A call without a lock ends with `leave`.
-#[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct LocalQueues {
-    by_key: BTreeMap<Arc<str>, usize>,
-    list: Vec<LocalQueue>,
-    free: Vec<usize>,
-    /// Lines that no call uses, the latest last.
-    idle: VecDeque<usize>,
-    /// For each slot, the rank of its last call that waited. It is the same in all lines of the call.
-    ranks: Vec<WaiterOrder>,
-    /// How many calls have joined the end of their lines, and how many the front.
-    joined: (u64, u64),
-}
-
-/// The lines in which a call stands, one for each of its keys, and the place that it has or asks for. With it, a key need not be
-/// looked up again.
+/// A call's reference to its local queues, one for each of its keys. It saves looking up the keys again.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct QueueHandle {
-    lines: QueueIds,
+    ids: QueueIds,
+    /// The permit that the call holds or last requested. It is always 0 unless the call is for a semaphore.
     pub(crate) permit: usize,
     pub(crate) mode: LockMode,
 }
 
+/// Indexes into [`LocalQueues::queues`]. The common case of a single key needs no allocation.
 #[derive(Clone, Debug, Hash)]
 enum QueueIds {
     One([usize; 1]),
@@ -285,359 +322,404 @@ enum QueueIds {
 }
 
 impl QueueHandle {
-    fn lines(&self) -> impl Iterator<Item = usize> {
-        let lines: &[usize] = match &self.lines {
-            QueueIds::One(line) => line,
-            QueueIds::Many(lines) => lines,
+    fn ids(&self) -> impl Iterator<Item = usize> {
+        let ids: &[usize] = match &self.ids {
+            QueueIds::One(id) => id,
+            QueueIds::Many(ids) => ids,
         };
-        lines.iter().copied()
+        ids.iter().copied()
     }
 }
 
-// Waiting, holding, and the order of the calls.
+/// All local queues of an engine.
+///
+/// Every call gets a [`QueueHandle`] from [`add_ref`](Self::add_ref), and a blocking call then waits with
+/// [`push_back`](Self::push_back). [`on_acquired`](Self::on_acquired) turns the call into a holder. The call gives its
+/// reference back exactly once: with [`on_released`](Self::on_released) or [`on_handed_over`](Self::on_handed_over) if
+/// it holds the lock, and with [`remove`](Self::remove) if it does not.
+///
+/// The queues never start a waiter themselves. Instead, each method that can make waiters eligible adds them to
+/// `runnable`. That list may also contain waiters that have started already, or are not eligible for another of their
+/// keys, so the engine checks [`is_eligible`](Self::is_eligible) before it starts one.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct LocalQueues {
+    id_by_key: BTreeMap<Arc<str>, usize>,
+    queues: Vec<LocalQueue>,
+    /// The entries of `queues` that belong to no key, and can be reused.
+    free_ids: Vec<usize>,
+    /// The cache of queues that have fallen idle, oldest first.
+    idle: VecDeque<usize>,
+    /// For each slot, the order of the last call that waited in it. A call has the same order in all its queues.
+    order_by_slot: Vec<WaiterOrder>,
+    /// How many waiters have ever been added at the back of their queues.
+    pushed_back: u64,
+    /// How many waiters have ever been added at the front of their queues.
+    pushed_front: u64,
+}
+
+// Waiting and holding.
 
 impl LocalQueues {
-    /// The lines for a call's keys. The call uses them until `leave` or `end`.
+    /// Returns a handle on the queues for a call's keys, and creates the queues that do not exist yet.
     pub(crate) fn add_ref(&mut self, AcquireParams { keys, mode, .. }: &AcquireParams) -> QueueHandle {
-        let mut open = |key: Arc<str>| {
-            let line = *self.by_key.entry(key).or_insert_with_key(|key| {
-                let line = self.free.pop().unwrap_or_else(|| {
-                    self.list.push(LocalQueue::default());
-                    self.list.len() - 1
+        let mut add_ref = |key: Arc<str>| {
+            let id = *self.id_by_key.entry(key).or_insert_with_key(|key| {
+                let id = self.free_ids.pop().unwrap_or_else(|| {
+                    self.queues.push(LocalQueue::default());
+                    self.queues.len() - 1
                 });
-                self.list[line] = LocalQueue { permits: vec![Permit::new(key.clone())], ..LocalQueue::default() };
-                line
+                debug_assert_eq!(self.queues[id].ref_count, 0, "a queue in use must not be reused for another key");
+                self.queues[id] = LocalQueue { permits: vec![Permit::new(key.clone())], ..LocalQueue::default() };
+                id
             });
-            self.list[line].ref_count += 1;
-            self.list[line].grow(mode.permit_count());
-            line
+
+            self.queues[id].ref_count += 1;
+            self.queues[id].grow_permits(mode.permit_count());
+            id
         };
-        let lines = match keys {
-            Keys::One(key) => QueueIds::One([open(key.clone())]),
-            Keys::Many(_) => QueueIds::Many(keys.iter_arcs().map(open).collect()),
+
+        let ids = match keys {
+            Keys::One(key) => QueueIds::One([add_ref(key.clone())]),
+            Keys::Many(_) => QueueIds::Many(keys.iter_arcs().map(add_ref).collect()),
         };
-        QueueHandle { lines, permit: 0, mode: *mode }
+        QueueHandle { ids, permit: 0, mode: *mode }
     }
 
-    /// Adds a call to its lines. Returns whether it may ask the nodes now.
-    pub(crate) fn push_back(&mut self, call: SlotKey, spot: &QueueHandle) -> bool {
-        self.joined.0 += 1;
-        self.insert(call, spot, FIRST_NUMBER + self.joined.0);
-        self.is_eligible(call, spot)
-    }
-
-    fn insert(&mut self, call: SlotKey, spot: &QueueHandle, number: u64) {
-        let index = call.slot as usize;
-        let rank = WaiterOrder::new(spot.mode, number);
-        if index >= self.ranks.len() {
-            self.ranks.resize(index + 1, WaiterOrder::default());
-        }
-        self.ranks[index] = rank;
-        for line in spot.lines() {
-            self.list[line].calls.insert(rank, call);
-        }
-    }
-
-    /// Where the call stands, if it waits.
-    fn rank(&self, call: SlotKey) -> WaiterOrder {
-        self.ranks.get(call.slot as usize).copied().unwrap_or_default()
-    }
-
-    /// Whether a waiting call may ask the nodes.
-    pub(crate) fn is_eligible(&self, call: SlotKey, spot: &QueueHandle) -> bool {
-        let rank = self.rank(call);
-        spot.lines().all(|line| self.list[line].is_eligible(rank))
-    }
-
-    /// The call has ended without a lock. Adds the calls that may ask instead to `next`.
-    pub(crate) fn remove(
-        &mut self,
-        call: SlotKey,
-        spot: &QueueHandle,
-        failed_round: Option<&Tally>,
-        next: &mut Vec<SlotKey>,
-    ) {
-        let rank = self.rank(call);
-        for index in spot.lines() {
-            let line = &mut self.list[index];
-            let led = line.is_eligible(rank);
-            line.remove(rank, next);
-            line.remove_sharer((rank, call), false, next);
-            if led {
-                line.failed_round = failed_round.cloned().or(line.failed_round.take());
-                next.extend(line.eligible_exclusive().iter().map(|(_, call)| call));
-            }
-            self.drop_ref(index);
-        }
-    }
-
-    /// A quorum has granted the lock to a call, or another call has handed it over. `change` notes that in the turn of each key. There
-    /// is one call less in the line, so another one may know of a free place. Such calls are added to `next`.
-    pub(crate) fn on_acquired(
-        &mut self,
-        call: SlotKey,
-        spot: &QueueHandle,
-        next: &mut Vec<SlotKey>,
-        change: impl Fn(&mut TimeSlice),
-    ) {
-        let rank = self.rank(call);
-        for index in spot.lines() {
-            let line = &mut self.list[index];
-            let place = &mut line.permits[spot.permit];
-            if spot.mode.is_shared() {
-                line.sharers.insert(call);
-            } else {
-                // If a program deleted the key on the nodes, another call may hold it, too. Only the later holder counts here.
-                (place.user, place.is_held) = (Some(call), true);
-            }
-            change(&mut line.turn);
-            line.failed_round = None;
-            line.remove(rank, next);
-            line.remove_sharer((rank, call), true, next);
-            next.extend(line.eligible_exclusive().iter().map(|(_, call)| call));
-        }
-    }
-
-    /// Whether this call is the last one that has got the lock, or shares it.
-    pub(crate) fn is_held_by(&self, call: SlotKey, spot: &QueueHandle) -> bool {
-        if spot.mode.is_shared() {
-            return spot.lines().all(|line| self.list[line].sharers.contains(&call));
-        }
-        let is_holder = |place: &Permit| place.is_held && place.user == Some(call);
-        spot.lines().all(|line| is_holder(&self.list[line].permits[spot.permit]))
-    }
-
-    /// The first waiting call that may have this lock after its holder. `None` if another call comes first for one of the keys. If
-    /// the lock is shared, the first ones ask the nodes already, so it is the last one.
-    pub(crate) fn handover_target(&self, spot: &QueueHandle) -> Option<SlotKey> {
-        let alone = |line: &LocalQueue| {
-            line.head(spot.permit).filter(|(rank, _)| !rank.mode().is_shared()).map(|(_, call)| call)
-        };
-        let in_line =
-            |line: &LocalQueue| if spot.mode.is_shared() { line.eligible_shared(0).next_back() } else { alone(line) };
-        let mut next = spot.lines().map(|line| in_line(&self.list[line]));
-        let first = next.next()??;
-        next.all(|call| call == Some(first)).then_some(first)
-    }
-
-    /// The holder is done, and its lock ends. Adds the calls that may ask the nodes now to `next`.
-    pub(crate) fn on_released(
-        &mut self,
-        holder: SlotKey,
-        spot: &QueueHandle,
-        failed_round: Option<&Tally>,
-        next: &mut Vec<SlotKey>,
-    ) {
-        for index in spot.lines() {
-            self.free_permit(holder, index, spot);
-            let line = &mut self.list[index];
-            line.failed_round = failed_round.cloned().or(line.failed_round.take());
-            line.collect_successors(spot, next);
-            self.drop_ref(index);
-        }
-    }
-
-    /// The call's lock has ended before JavaScript accepted it, and the call returns to the front of its queues.
-    pub(crate) fn push_front(&mut self, call: SlotKey, spot: &QueueHandle) {
-        for line in spot.lines() {
-            self.free_permit(call, line, spot);
-        }
-
-        self.joined.1 += 1;
-        self.insert(call, spot, FIRST_NUMBER - self.joined.1);
-    }
-
-    /// The call's lock has ended before JavaScript accepted it, and the call does not return to its queues, because it
-    /// is non-blocking or suspended. Adds the waiters that may now begin a round to `next`.
-    pub(crate) fn forfeit_permit(&mut self, call: SlotKey, spot: &QueueHandle, next: &mut Vec<SlotKey>) {
-        for line in spot.lines() {
-            self.free_permit(call, line, spot);
-            self.list[line].collect_successors(spot, next);
-        }
-    }
-
-    /// A holder has handed its lease over, and uses its lines no more.
-    pub(crate) fn on_handed_over(&mut self, holder: SlotKey, spot: &QueueHandle) {
-        for line in spot.lines() {
-            self.list[line].sharers.remove(&holder);
-            self.drop_ref(line);
-        }
-    }
-
-    fn free_permit(&mut self, holder: SlotKey, line: usize, spot: &QueueHandle) {
-        let line = &mut self.list[line];
-        if spot.mode.is_shared() {
-            line.sharers.remove(&holder);
+    /// Gives back one reference to a queue. An unused queue stays cached for a while, because it has the time slice.
+    fn drop_ref(&mut self, id: usize) {
+        let queue = &mut self.queues[id];
+        debug_assert!(queue.ref_count > 0, "a call has given back its reference twice");
+        queue.ref_count -= 1;
+        if queue.ref_count != 0 {
             return;
         }
-        let place = &mut line.permits[spot.permit];
-        if place.user == Some(holder) {
-            (place.user, place.is_held) = (None, false);
-        }
-    }
 
-    /// A call does not use the line any more. An unused line is remembered for some time, since it has the turn of this process.
-    fn drop_ref(&mut self, index: usize) {
-        let line = &mut self.list[index];
-        line.ref_count -= 1;
-        if line.ref_count != 0 {
+        debug_assert!(queue.waiters.is_empty(), "every waiter has a reference to its queue");
+        queue.failed_round = None;
+        queue.permits.truncate(1);
+        if core::mem::replace(&mut queue.is_listed_idle, true) {
             return;
         }
-        line.failed_round = None;
-        line.permits.truncate(1);
-        if core::mem::replace(&mut line.is_idle, true) {
-            return;
-        }
-        self.idle.push_back(index);
+
+        self.idle.push_back(id);
         if self.idle.len() > IDLE_QUEUE_CACHE_LEN
             && let Some(oldest) = self.idle.pop_front()
         {
-            self.list[oldest].is_idle = false;
-            if self.list[oldest].ref_count == 0 {
-                self.by_key.remove(&self.list[oldest].permits[0].key);
-                self.free.push(oldest);
+            self.queues[oldest].is_listed_idle = false;
+            if self.queues[oldest].ref_count == 0 {
+                self.id_by_key.remove(&self.queues[oldest].permits[0].key);
+                self.free_ids.push(oldest);
             }
         }
     }
 
-    /// The turn of this process for these keys, taken together.
-    pub(crate) fn time_slice(&self, spot: &QueueHandle) -> TimeSlice {
-        let each = spot.lines().map(|line| self.list[line].turn);
-        each.reduce(TimeSlice::merge).unwrap_or_default()
+    /// Adds a waiter at the back of its queues, and returns whether it is eligible at once.
+    pub(crate) fn push_back(&mut self, call: SlotKey, handle: &QueueHandle) -> bool {
+        self.pushed_back += 1;
+        self.insert(call, handle, ARRIVAL_ORIGIN + self.pushed_back);
+        self.is_eligible(call, handle)
     }
 
-    /// The nodes call no other process, so this one leaves the keys alone until then.
-    pub(crate) fn yield_until(&mut self, spot: &QueueHandle, until: Instant) {
-        spot.lines().for_each(|line| self.list[line].turn.yield_until = Some(until));
+    /// The call's lock has ended before JavaScript accepted it, and the call returns to the front of its queues.
+    pub(crate) fn push_front(&mut self, call: SlotKey, handle: &QueueHandle) {
+        for id in handle.ids() {
+            self.queues[id].free_permit(call, handle);
+        }
+
+        self.pushed_front += 1;
+        self.insert(call, handle, ARRIVAL_ORIGIN - self.pushed_front);
     }
 
-    /// The turn of this process for the key of a place, if it is remembered.
-    pub(crate) fn time_slice_mut(&mut self, key: &str) -> Option<&mut TimeSlice> {
-        self.by_key.get(parse_permit_key(key).0).map(|line| &mut self.list[*line].turn)
+    fn insert(&mut self, call: SlotKey, handle: &QueueHandle, arrival: u64) {
+        let slot = call.slot as usize;
+        let order = WaiterOrder::new(handle.mode, arrival);
+        if slot >= self.order_by_slot.len() {
+            self.order_by_slot.resize(slot + 1, WaiterOrder::default());
+        }
+        self.order_by_slot[slot] = order;
+
+        for id in handle.ids() {
+            self.queues[id].waiters.insert(order, call);
+        }
     }
 
-    /// Whether a call of this process has got the only place of this key since then.
-    pub(crate) fn acquired_since(&self, key: &str, since: Instant) -> bool {
-        let line = self.by_key.get(key).map(|line| &self.list[*line]);
-        line.is_some_and(|line| line.permits.len() == 1 && line.turn.granted_at.is_some_and(|at| at > since))
+    /// The call's order in its queues. For a call that is not waiting, this is an order that no waiter has.
+    fn order(&self, call: SlotKey) -> WaiterOrder {
+        self.order_by_slot.get(call.slot as usize).copied().unwrap_or_default()
     }
 
-    /// The last complete round for one of the keys that failed, unless it tells of an outage that may be over by now.
-    pub(crate) fn failed_round(&self, spot: &QueueHandle, now: Instant) -> Option<&Tally> {
-        let is_current =
-            |round: &&Tally| round.lacked_votes_at.is_none_or(|at| now.saturating_duration_since(at) <= OUTAGE_LIFE);
-        spot.lines().find_map(|line| self.list[line].failed_round.as_ref().filter(is_current))
+    /// Whether the call is a waiter that may go to the nodes.
+    pub(crate) fn is_eligible(&self, call: SlotKey, handle: &QueueHandle) -> bool {
+        let order = self.order(call);
+        handle.ids().all(|id| self.queues[id].is_eligible(order))
     }
 
-    /// The other call that holds one of the keys, or is the first that waits for it.
-    pub(crate) fn blocker(&self, call: SlotKey, spot: &QueueHandle) -> Option<SlotKey> {
-        spot.lines().find_map(|line| self.list[line].first().filter(|first| *first != call))
+    /// Removes a call that has ended without a lock. If it was eligible, its successors inherit its `failed_round`.
+    pub(crate) fn remove(
+        &mut self,
+        call: SlotKey,
+        handle: &QueueHandle,
+        failed_round: Option<&Tally>,
+        runnable: &mut Vec<SlotKey>,
+    ) {
+        let order = self.order(call);
+        for id in handle.ids() {
+            let queue = &mut self.queues[id];
+            let was_eligible = queue.is_eligible(order);
+            queue.remove(order, runnable);
+            queue.end_delegation(order, call, false, runnable);
+
+            if was_eligible {
+                queue.failed_round = failed_round.cloned().or(queue.failed_round.take());
+                runnable.extend(queue.eligible_exclusive().iter().map(|(_, call)| call));
+            }
+            self.drop_ref(id);
+        }
     }
 
-    /// The calls that hold the key. `shared` says whether only those that share it are meant, or only the others.
+    /// Makes the call a holder, after a round or a handover, and applies `update_time_slice` to each of its keys. The
+    /// waiters behind the call move up, which may make one of them eligible for another permit.
+    pub(crate) fn on_acquired(
+        &mut self,
+        call: SlotKey,
+        handle: &QueueHandle,
+        runnable: &mut Vec<SlotKey>,
+        update_time_slice: impl Fn(&mut TimeSlice),
+    ) {
+        debug_assert!(handle.permit < handle.mode.permit_count(), "a holder's permit must be within its limit");
+
+        let order = self.order(call);
+        for id in handle.ids() {
+            let queue = &mut self.queues[id];
+            if handle.mode.is_shared() {
+                queue.shared_holders.insert(call);
+            } else {
+                // The permit may still have a holder if some program has deleted its key on the nodes. From now on,
+                // only the later holder counts.
+                let permit = &mut queue.permits[handle.permit];
+                permit.owner = Some(call);
+                permit.is_held = true;
+            }
+            update_time_slice(&mut queue.time_slice);
+            queue.failed_round = None;
+
+            queue.remove(order, runnable);
+            queue.end_delegation(order, call, true, runnable);
+            runnable.extend(queue.eligible_exclusive().iter().map(|(_, call)| call));
+        }
+    }
+
+    /// Whether the call is a shared holder of all its keys, or the latest holder of its permit of each.
+    pub(crate) fn is_held_by(&self, call: SlotKey, handle: &QueueHandle) -> bool {
+        if handle.mode.is_shared() {
+            return handle.ids().all(|id| self.queues[id].shared_holders.contains(&call));
+        }
+
+        let is_holder = |permit: &Permit| permit.is_held && permit.owner == Some(call);
+        handle.ids().all(|id| is_holder(&self.queues[id].permits[handle.permit]))
+    }
+
+    /// The waiter to which the holder with this handle could hand its lock over, provided that all its queues agree.
+    ///
+    /// That is normally the head. A shared lock goes to the last eligible shared waiter instead, because the first ones
+    /// are already running their own rounds.
+    pub(crate) fn handover_target(&self, handle: &QueueHandle) -> Option<SlotKey> {
+        let mut targets = handle.ids().map(|id| {
+            let queue = &self.queues[id];
+            if handle.mode.is_shared() {
+                queue.eligible_shared(0).next_back()
+            } else {
+                queue.head(handle.permit).filter(|(order, _)| !order.mode().is_shared()).map(|(_, call)| call)
+            }
+        });
+
+        let target = targets.next()??;
+        targets.all(|other| other == Some(target)).then_some(target)
+    }
+
+    /// Removes a holder that has handed its lock over. Its successor takes the permit in
+    /// [`on_acquired`](Self::on_acquired).
+    pub(crate) fn on_handed_over(&mut self, holder: SlotKey, handle: &QueueHandle) {
+        for id in handle.ids() {
+            self.queues[id].shared_holders.remove(&holder);
+            self.drop_ref(id);
+        }
+    }
+
+    /// Removes a holder that is done without a handover, or has lost its lock. Its successors inherit `failed_round`.
+    pub(crate) fn on_released(
+        &mut self,
+        holder: SlotKey,
+        handle: &QueueHandle,
+        failed_round: Option<&Tally>,
+        runnable: &mut Vec<SlotKey>,
+    ) {
+        for id in handle.ids() {
+            let queue = &mut self.queues[id];
+            queue.free_permit(holder, handle);
+            queue.failed_round = failed_round.cloned().or(queue.failed_round.take());
+            queue.collect_successors(handle, runnable);
+            self.drop_ref(id);
+        }
+    }
+
+    /// The call's lock has ended before JavaScript accepted it, and the call does not return to its queues, because it
+    /// is non-blocking or suspended. It keeps its reference.
+    pub(crate) fn forfeit_permit(&mut self, call: SlotKey, handle: &QueueHandle, runnable: &mut Vec<SlotKey>) {
+        for id in handle.ids() {
+            let queue = &mut self.queues[id];
+            queue.free_permit(call, handle);
+            queue.collect_successors(handle, runnable);
+        }
+    }
+
+    /// The tally of the last failed round for one of the keys, unless it shows an outage that may be over by now.
+    pub(crate) fn failed_round(&self, handle: &QueueHandle, now: Instant) -> Option<&Tally> {
+        let is_current = |tally: &&Tally| {
+            tally.lacked_votes_at.is_none_or(|at| now.saturating_duration_since(at) <= OUTAGE_TALLY_MAX_AGE)
+        };
+        handle.ids().find_map(|id| self.queues[id].failed_round.as_ref().filter(is_current))
+    }
+
+    /// Another call of this process that holds one of the call's keys, or is the foremost waiter for it.
+    pub(crate) fn blocker(&self, call: SlotKey, handle: &QueueHandle) -> Option<SlotKey> {
+        handle.ids().find_map(|id| self.queues[id].foremost_call().filter(|foremost| *foremost != call))
+    }
+
+    /// The calls that hold the key: the shared holders if `shared` is `Some(true)`, all others if it is `Some(false)`,
+    /// and both if it is `None`.
     pub(crate) fn holders(&self, key: &str, shared: Option<bool>) -> impl Iterator<Item = SlotKey> {
-        let line = || self.by_key.get(key).map(|line| &self.list[*line]).into_iter();
-        let alone = line().filter(move |_| shared != Some(true)).flat_map(|line| &line.permits);
-        let together = line().filter(move |_| shared != Some(false)).flat_map(|line| &line.sharers);
-        alone.filter(|place| place.is_held).filter_map(|place| place.user).chain(together.copied())
+        let queue = self.id_by_key.get(key).map(|id| &self.queues[*id]);
+        let for_exclusive = if shared == Some(true) { None } else { queue };
+        let for_shared = if shared == Some(false) { None } else { queue };
+
+        let permits = for_exclusive.into_iter().flat_map(|queue| &queue.permits);
+        let shared_holders = for_shared.into_iter().flat_map(|queue| &queue.shared_holders);
+        permits.filter(|permit| permit.is_held).filter_map(|permit| permit.owner).chain(shared_holders.copied())
     }
 
+    /// The number of queues in use.
     #[cfg(any(test, feature = "simulator"))]
     pub(crate) fn len(&self) -> usize {
-        self.list.iter().filter(|line| line.ref_count != 0).count()
+        self.queues.iter().filter(|queue| queue.ref_count != 0).count()
     }
 }
 
-impl LocalQueue {
-    fn first(&self) -> Option<SlotKey> {
-        let holder = self.permits.iter().find(|place| place.is_held).and_then(|place| place.user);
-        holder
-            .or_else(|| self.sharers.first().copied())
-            .or(self.delegate)
-            .or_else(|| self.head(0).map(|(_, call)| call))
-    }
-}
-
-// Waiters that share a single key. While the key is taken, one of them waits on behalf of all. Otherwise each would enter the remote
-// queue, poll it and be notified, and thousands of them would overload the nodes and their own process.
+// Time slices.
 
 impl LocalQueues {
-    /// Makes the call a follower if another one is the delegate of its line. Returns whether it is one now.
-    pub(crate) fn follow_delegate(&mut self, call: SlotKey, spot: &QueueHandle) -> bool {
-        let rank = self.rank(call);
-        let Some(line) = self.shared_line(spot) else { return false };
-        let follows = line.delegate.is_some_and(|delegate| delegate != call);
-        if follows {
-            line.followers.insert(rank, call);
+    /// The combined time slice of all the call's keys.
+    pub(crate) fn time_slice(&self, handle: &QueueHandle) -> TimeSlice {
+        let slices = handle.ids().map(|id| self.queues[id].time_slice);
+        slices.reduce(TimeSlice::merge).unwrap_or_default()
+    }
+
+    /// The time slice for a key or one of its permits, if its queue is in use or still cached.
+    pub(crate) fn time_slice_mut(&mut self, key: &str) -> Option<&mut TimeSlice> {
+        let (base, _) = parse_permit_key(key);
+        self.id_by_key.get(base).map(|id| &mut self.queues[*id].time_slice)
+    }
+
+    /// Leaves the keys free until `deadline`, to give processes that poll a chance.
+    pub(crate) fn yield_until(&mut self, handle: &QueueHandle, deadline: Instant) {
+        for id in handle.ids() {
+            self.queues[id].time_slice.yield_until = Some(deadline);
         }
-        follows
     }
 
-    /// The call has to wait for another process. It becomes the delegate, unless there is one.
-    pub(crate) fn offer_delegate(&mut self, call: SlotKey, spot: &QueueHandle) {
-        if let Some(line) = self.shared_line(spot) {
-            line.delegate.get_or_insert(call);
+    /// Whether the nodes have granted the key to this process after `since`. Always false for a semaphore.
+    pub(crate) fn acquired_since(&self, key: &str, since: Instant) -> bool {
+        let queue = self.id_by_key.get(key).map(|id| &self.queues[*id]);
+        queue.is_some_and(|queue| queue.permits.len() == 1 && queue.time_slice.granted_at.is_some_and(|at| at > since))
+    }
+}
+
+// Delegation among the shared waiters for a single key. While another process holds the key, one of them waits on
+// behalf of all. Otherwise each would enter the remote queue, poll it and be notified, and thousands of them would
+// overload the nodes and their own process.
+
+impl LocalQueues {
+    /// Makes the call a follower if another call is the delegate of its queue, and returns whether it did.
+    pub(crate) fn follow_delegate(&mut self, call: SlotKey, handle: &QueueHandle) -> bool {
+        let order = self.order(call);
+        let Some(queue) = self.delegation_queue(handle) else { return false };
+
+        let has_other_delegate = queue.delegate.is_some_and(|delegate| delegate != call);
+        if has_other_delegate {
+            queue.followers.insert(order, call);
+        }
+        has_other_delegate
+    }
+
+    /// Makes a call that has to wait for another process the delegate, unless its queue has one already.
+    pub(crate) fn offer_delegate(&mut self, call: SlotKey, handle: &QueueHandle) {
+        if let Some(queue) = self.delegation_queue(handle) {
+            queue.delegate.get_or_insert(call);
         }
     }
 
-    pub(crate) fn is_delegate(&self, call: SlotKey, spot: &QueueHandle) -> bool {
-        spot.lines().any(|line| self.list[line].delegate == Some(call))
+    pub(crate) fn is_delegate(&self, call: SlotKey, handle: &QueueHandle) -> bool {
+        handle.ids().any(|id| self.queues[id].delegate == Some(call))
     }
 
-    fn shared_line(&mut self, spot: &QueueHandle) -> Option<&mut LocalQueue> {
-        match spot.lines {
-            QueueIds::One([line]) if spot.mode.is_shared() => Some(&mut self.list[line]),
+    /// The call's queue if it takes part in delegation, which only shared calls for a single key do.
+    fn delegation_queue(&mut self, handle: &QueueHandle) -> Option<&mut LocalQueue> {
+        match handle.ids {
+            QueueIds::One([id]) if handle.mode.is_shared() => Some(&mut self.queues[id]),
             _ => None,
         }
     }
 }
 
-// Keys with several places.
+// The permits of a semaphore, which always has a single key.
 
 impl LocalQueues {
-    fn permits(&self, spot: &QueueHandle) -> &[Permit] {
-        spot.lines().next().map_or(&[], |line| &self.list[line].permits)
+    fn permits(&self, handle: &QueueHandle) -> &[Permit] {
+        handle.ids().next().map_or(&[], |id| &self.queues[id].permits)
     }
 
-    /// Chooses a place to ask for: the one that a node has named, or any that no call of this process uses. `bits` are random, so that
-    /// processes choose different ones. Returns its key, too.
+    /// Reserves a permit within the call's limit that no call of this process uses, and returns its index and key. The
+    /// `hint` is preferred. Otherwise `random` decides, so that different processes tend to choose different permits.
     pub(crate) fn reserve_permit(
         &mut self,
         call: SlotKey,
-        spot: &QueueHandle,
-        named: Option<usize>,
-        bits: u64,
+        handle: &QueueHandle,
+        hint: Option<usize>,
+        random: u64,
     ) -> Option<(usize, Keys)> {
-        let line = &mut self.list[spot.lines().next()?];
-        let is_open = |place: &usize| line.permits[*place].user.is_none();
-        let open: Vec<usize> = (0..spot.mode.permit_count()).filter(is_open).collect();
-        let any = open.get((bits % open.len().max(1) as u64) as usize).copied();
-        let chosen = named.filter(|named| open.contains(named)).or(any)?;
-        line.permits[chosen].user = Some(call);
-        Some((chosen, Keys::One(line.permits[chosen].key.clone())))
+        debug_assert!(handle.mode.is_semaphore(), "only a semaphore has a choice of permits");
+        let queue = &mut self.queues[handle.ids().next()?];
+
+        let is_unused = |permit: &usize| queue.permits[*permit].owner.is_none();
+        let unused: Vec<usize> = (0..handle.mode.permit_count()).filter(is_unused).collect();
+        let random_choice = unused.get((random % unused.len().max(1) as u64) as usize).copied();
+        let chosen = hint.filter(|hint| unused.contains(hint)).or(random_choice)?;
+
+        queue.permits[chosen].owner = Some(call);
+        Some((chosen, Keys::One(queue.permits[chosen].key.clone())))
     }
 
-    /// Whether a call of this process holds the place, or is asking for it.
-    pub(crate) fn is_permit_used(&self, spot: &QueueHandle, place: usize) -> bool {
-        self.permits(spot)[place].user.is_some()
-    }
-
-    /// The call does not ask for its place any more, and has not got it.
-    pub(crate) fn unreserve_permit(&mut self, call: SlotKey, spot: &QueueHandle) {
-        for line in spot.lines() {
-            let place = &mut self.list[line].permits[spot.permit];
-            if place.user == Some(call) && !place.is_held {
-                place.user = None;
+    /// Cancels the call's reservation, if it has one, so that another call of this process can request the permit.
+    pub(crate) fn unreserve_permit(&mut self, call: SlotKey, handle: &QueueHandle) {
+        for id in handle.ids() {
+            let permit = &mut self.queues[id].permits[handle.permit];
+            if permit.owner == Some(call) && !permit.is_held {
+                permit.owner = None;
             }
         }
     }
 
-    /// The keys of all permits that the call may choose from.
-    pub(crate) fn permit_keys(&self, spot: &QueueHandle) -> Keys {
-        let limit = spot.mode.permit_count();
-        match self.permits(spot) {
+    /// Whether a call of this process holds the permit or has reserved it.
+    pub(crate) fn is_permit_used(&self, handle: &QueueHandle, permit: usize) -> bool {
+        self.permits(handle)[permit].owner.is_some()
+    }
+
+    /// The keys of all permits that the call may choose from, in the order of their indexes.
+    pub(crate) fn permit_keys(&self, handle: &QueueHandle) -> Keys {
+        let limit = handle.mode.permit_count();
+        match self.permits(handle) {
             [only] => Keys::One(only.key.clone()),
-            places => Keys::Many(places.iter().take(limit).map(|place| Box::from(&*place.key)).collect()),
+            permits => Keys::Many(permits.iter().take(limit).map(|permit| Box::from(&*permit.key)).collect()),
         }
     }
 }

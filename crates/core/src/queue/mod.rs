@@ -1,21 +1,30 @@
-//! How a call gets its lock. Other calls may want the same key, in this process and in others.
+//! The queues that decide which waiter tries for a lock next. [`acquire`](crate::acquire) follows one call through
+//! them.
 //!
-//! 1. The engine makes an [`attempt`] of the call, which joins the [line](lines) for its key. Only the first call in a line goes on.
-//! 2. If it is another process's [`turn`], the call goes to the queue (6).
-//! 3. It waits until the nodes have been reached.
-//! 4. It waits for [room](admission), so that the nodes do not get too many requests at once.
-//! 5. It makes a [round](crate::redlock::round): all nodes are asked for a lock with a new id. If a quorum grants it, the call has a
-//!    [`lease`](crate::held).
-//! 6. Otherwise it enters the [`queue`] on one node, and sleeps. When the lock ends, that node calls the first one in the queue, which goes
-//!    on with 4. If nodes cannot call this process, the call polls.
+//! Redlock by itself has no notion of waiting. Its clients retry after random delays, which wastes requests, leaves a
+//! released key idle until somebody happens to retry, and can starve a client. To avoid that, each key has two levels
+//! of queues, as in a cohort lock (Dice, Marathe and Shavit, "Lock Cohorting", 2012):
 //!
-//! Calls of one process wait in a *line*. Processes wait in a *queue*, where each call has a *seat*. A key with a `limit` has several
-//! *places*.
+//! - The [`local`] queue orders the waiters *within this process*, by arrival. It lives in memory and costs no
+//!   requests. Only as many waiters proceed to the nodes as could hold the key together, which for an exclusive lock is
+//!   just the head. A holder can hand its lock over to the next local waiter without releasing it on the nodes.
+//! - The [`remote`] queue orders the waiters *of all processes* that have proceeded from their local queues, by how
+//!   long they have waited. It is a sorted set on one of the nodes, which notifies the head through pub/sub when the
+//!   key is released.
 //!
-//! Calls that share a key all ask at once. But once one of them has been refused, it waits in the queue as the *delegate* of the others.
+//! ```text
+//! process A:  a3 → a2 → a1 ──┐
+//!                            ├──>  b1 → a1  ──>  a round on all nodes
+//! process B:       b2 → b1 ──┘
+//!             local queues       remote queue
+//! ```
 //!
-//! When a call releases its lock, the next one in line gets it without a request, until the turn of this process is over. A call with
-//! `wait: 0` skips 1, 2 and 6: it does not wait for other holders.
+//! The [`time_slice`] connects the two levels. Handovers are fast, but a busy process could go on with them forever, so
+//! when its time slice expires it releases the key, and its next waiter goes to the back of the remote queue.
+//!
+//! [`admission`] is a third queue, which is independent of keys: it limits how many rounds the engine has in flight.
+//!
+//! Mutual exclusion between processes depends on none of these queues, because only a quorum of nodes can grant a lock.
 
 pub(crate) mod admission;
 pub(crate) mod local;

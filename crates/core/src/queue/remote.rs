@@ -1,10 +1,16 @@
-//! The queue between processes. It decides who asks for a key when several want it.
+//! The remote queues, which order the waiters for each key across processes.
 //!
-//! Each key has a queue on one node, which the hash of the key chooses. A call that was refused enters it, and sleeps. When the lock ends,
-//! that node calls the first one, and only the first one asks. If it does not take the lock soon, the next one is called.
+//! The queue of a key is a sorted set on a single node, which all processes derive from the key's hash
+//! ([`queue_node`]). A waiter that has been refused enqueues itself there and sleeps. When the key is released, that
+//! node notifies only the head of the queue through pub/sub, which avoids a thundering herd. If the head does not
+//! acquire the lock soon, a [`NotifyTask`] evicts it and notifies the next waiter. Redisson's fair lock is similar.
 //!
-//! The votes decide who gets the lock, as if there were no queue. A call that stands in no queue, or in a wrong one, may ask as well. So a
-//! queue that is lost costs time, and nothing else.
+//! The queue is only advisory: the votes decide who gets the lock, as if there were no queue, and a call that is in no
+//! queue, or in the wrong one, may run a round as well. That is why one node is enough, and why losing a queue costs
+//! only time.
+//!
+//! This module has the parts that outlive a call or belong to none. A waiter's own side of the protocol is in
+//! `acquire/remote_wait.rs`.
 
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -18,9 +24,10 @@ use crate::redlock::context::RedlockContext;
 use crate::slab::SlotKey;
 use crate::time::{Instant, is_due};
 
-/// A process that was called has at least this long to take the lock. A busy machine may need some of it.
+/// The least time that a notified waiter has to acquire the lock. It allows for scheduling delays on a busy machine.
 const MIN_NOTIFY_TIMEOUT: Duration = Duration::from_millis(20);
-/// The call and the request for the lock take about one round trip, if both machines are as far from the node.
+/// How many round trips a notified waiter has to acquire the lock. The notification and the waiter's request take about
+/// one round trip together, if the waiter is as far from the node as this process.
 const NOTIFY_TIMEOUT_RTTS: u32 = 4;
 
 /// Whether a node can send pub/sub notifications to this engine.
@@ -47,17 +54,19 @@ impl Subscription {
     }
 }
 
-/// A call that enters the queue for some keys on a node.
+/// An enqueue request that is held back until the releases of the current step have been sent. Otherwise the waiter
+/// would find the key taken by its own failed round.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct PendingEnqueue {
     pub(crate) call: SlotKey,
     pub(crate) client: ClientId,
     pub(crate) node: usize,
-    /// The places of one lock.
+    /// The key, or the keys of all permits of a semaphore.
     pub(crate) keys: Keys,
+    /// How long the call has been waiting, which determines its position in the queue.
     pub(crate) waited: Duration,
     pub(crate) shared: bool,
-    /// The call's last round.
+    /// The number of the call's last round, by which it recognizes an outdated reply.
     pub(crate) round: u32,
 }
 
@@ -69,78 +78,96 @@ impl PendingEnqueue {
     }
 }
 
-/// Has a node call the first one in a queue, and sees to it that this one takes the lock.
+/// Notifies the waiter at the head of a remote queue, and skips it if it does not acquire in time.
+///
+/// A notified waiter may never react, for example because its process is paused, and would then block the whole queue.
+/// So the process that caused the notification checks back after [`notify_timeout`]. If the key is still free and the
+/// waiter is still the head, the node evicts that waiter and notifies the next, which the task watches in the same way.
+/// The task has a slot of its own, and ends when the node has nobody to notify.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct NotifyTask {
     node: usize,
-    /// The lock, or all of its places.
+    /// The key, or the keys of all permits of a semaphore.
     keys: Keys,
     /// The waiter to dequeue before the head is notified.
     waiter: Option<WaiterId>,
-    /// Whether `waiter` was notified and may fail to acquire in time. Otherwise it has stopped waiting.
-    may_be_late: bool,
-    since: Instant,
-    at: Option<Instant>,
+    /// Whether `waiter` has been notified, and is to be evicted only if it has not reacted. Otherwise it has stopped
+    /// waiting, and is dequeued in any case.
+    is_watching: bool,
+    /// When `waiter` was notified, if the task is watching it.
+    notified_at: Instant,
+    /// When the next request is due. `None` while a request is in flight.
+    send_at: Option<Instant>,
 }
 
 impl NotifyTask {
-    /// The key may be free. `leaving` is a waiter that has stopped waiting, and is dequeued first.
+    /// A task that notifies the head at once, if the key is free. `leaving` is a waiter that has stopped waiting, and
+    /// is dequeued first.
     pub(crate) fn notify_head(now: Instant, node: usize, keys: Keys, leaving: Option<WaiterId>) -> Self {
-        Self { node, keys, waiter: leaving, may_be_late: false, since: now, at: Some(now) }
+        Self { node, keys, waiter: leaving, is_watching: false, notified_at: now, send_at: Some(now) }
     }
 
-    /// `waiter` was notified at `since`. The task skips that waiter if it does not acquire in time.
-    pub(crate) fn watch(nodes: &NodeTable, node: usize, key: Arc<str>, waiter: WaiterId, since: Instant) -> Self {
-        let at = Some(since + notify_timeout(nodes));
-        Self { node, keys: Keys::One(key), waiter: Some(waiter), may_be_late: true, since, at }
+    /// A task that skips a `waiter` that has been notified already, unless it acquires in time.
+    pub(crate) fn watch(nodes: &NodeTable, node: usize, key: Arc<str>, waiter: WaiterId, notified_at: Instant) -> Self {
+        let send_at = Some(notified_at + notify_timeout(nodes));
+        Self { node, keys: Keys::One(key), waiter: Some(waiter), is_watching: true, notified_at, send_at }
     }
 
     pub(crate) fn timer(&self) -> Option<Instant> {
-        self.at
+        self.send_at
     }
 
-    /// Whether nothing is left to do: this process has had the lock again, so the one that was called has had it, too.
+    /// Whether the check can be saved: this process has acquired the key again since the notification, so the watched
+    /// waiter is not blocking the queue.
     pub(crate) fn is_obsolete(&self, local_queues: &LocalQueues) -> bool {
-        self.may_be_late && self.keys.iter().all(|key| local_queues.acquired_since(key, self.since))
+        self.is_watching && self.keys.iter().all(|key| local_queues.acquired_since(key, self.notified_at))
     }
 
-    pub(crate) fn tick(&mut self, context: &mut RedlockContext, own: SlotKey) {
-        if is_due(self.at, context.now) {
-            self.at = None;
-            let command = Command::NotifyNext { waiter: self.waiter, evict_unresponsive: self.may_be_late };
-            context.send_control(self.node, own, RequestKind::NotifyNext, command, &self.keys);
+    /// Sends the request if it is due. The reply is addressed to `task_slot`.
+    pub(crate) fn tick(&mut self, context: &mut RedlockContext, task_slot: SlotKey) {
+        debug_assert!(!self.is_watching || self.waiter.is_some(), "a task that watches must know whom");
+
+        if is_due(self.send_at, context.now) {
+            self.send_at = None;
+            let command = Command::NotifyNext { waiter: self.waiter, evict_unresponsive: self.is_watching };
+            context.send_control(self.node, task_slot, RequestKind::NotifyNext, command, &self.keys);
         }
     }
 
-    /// Returns false if nothing is left to do: the lock is taken, or nobody waits.
+    /// Begins to watch the waiter that the node has notified. Returns false if there is none, for example because the
+    /// key is taken or the queue is empty, which ends the task.
     pub(crate) fn on_reply(&mut self, context: &RedlockContext, reply: &Reply) -> bool {
-        let called = if let Reply::Notified { waiters, .. } = reply { waiters.first() } else { None };
-        if let Some((_, waiter)) = called {
-            self.waiter = Some(*waiter);
-            self.may_be_late = true;
-            self.since = context.now;
-            self.at = Some(context.now + notify_timeout(&context.nodes));
-        }
-        called.is_some()
+        let Reply::Notified { waiters, .. } = reply else { return false };
+        let Some((_, waiter)) = waiters.first() else { return false };
+
+        self.waiter = Some(*waiter);
+        self.is_watching = true;
+        self.notified_at = context.now;
+        self.send_at = Some(context.now + notify_timeout(&context.nodes));
+        true
     }
 }
 
+// The parameters of the 64-bit FNV-1a hash, on which all processes must agree.
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
 
-/// The node with the queue for a key, or for one of its places. All clients that list the same nodes in the same order get the same one.
-/// The FNV-1a hash of the key chooses it. Nodes that do not vote are skipped, and so are those far away, if they can be. `None` if no node
-/// votes.
+/// The node that has the remote queue for a key, or `None` if no node can vote. All permits of a key share one queue.
+///
+/// The key's hash selects a node, so processes that list the same nodes in the same order agree without coordination.
+/// If that node cannot vote, the queue moves to the next node that can. Slow nodes are skipped as well, unless there is
+/// no other choice.
 pub(crate) fn queue_node(nodes: &NodeTable, key: &str) -> Option<usize> {
-    let hash =
-        parse_permit_key(key).0.bytes().fold(FNV_OFFSET, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME));
+    let (base, _) = parse_permit_key(key);
+    let hash = base.bytes().fold(FNV_OFFSET, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME));
     let start = (hash % nodes.len() as u64) as usize;
-    let mut order = (start..nodes.len()).chain(0..start).filter(|node| nodes.error(*node).is_none());
-    let first = order.clone().next();
-    order.find(|node| !nodes.is_slow(*node)).or(first)
+
+    let mut voters = (start..nodes.len()).chain(0..start).filter(|node| nodes.error(*node).is_none());
+    let first_voter = voters.clone().next();
+    voters.find(|node| !nodes.is_slow(*node)).or(first_voter)
 }
 
-/// How long a notified waiter has to take the lock.
+/// How long a notified waiter has to acquire the lock.
 fn notify_timeout(nodes: &NodeTable) -> Duration {
     MIN_NOTIFY_TIMEOUT.max(nodes.quorum_rtt() * NOTIFY_TIMEOUT_RTTS)
 }
