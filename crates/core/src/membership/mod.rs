@@ -491,7 +491,7 @@ impl MembershipTracker {
                 // A restarted voter and the unknown server that it may have been count as one.
                 let replaceable = other_servers.clone().filter(|run| !known_foreign.contains(run)).count();
                 let union_size = voters.len() + other_servers.count() - restarted.min(replaceable);
-                self.has_conflict |= usize::from(own.quorum + membership.quorum) <= union_size;
+                self.has_conflict |= usize::from(own.quorum) + usize::from(membership.quorum) <= union_size;
             }
         }
 
@@ -597,6 +597,7 @@ mod tests {
             (THREE_NODES, &[1, 2, 4], false),
             (THREE_NODES, &[1, 4], false),
             (Membership { quorum: 3, ..THREE_NODES }, &[1, 2, 4], true),
+            (Membership { quorum: u8::MAX, ..THREE_NODES }, &[1, 2, 3], true), // a corrupt record
             (ONE_NODE, &[1], false),
             (five, &[1, 2, 3], true),
             (five, &[1, 2, 3, 4, 5], false),
