@@ -1,70 +1,48 @@
-//! The settings of an engine.
+//! The settings of an engine, and the retry policy of a call.
+//!
+//! Most fields correspond to an option of the npm package, which `index.d.ts` documents for users. The durations that
+//! are derived from the settings are in [`timing`] and in [`nodes::quarantine`](crate::nodes::quarantine).
 
 pub(crate) mod timing;
 
 use alloc::sync::Arc;
 use core::time::Duration;
 
+/// The settings of an engine, which are constant for its lifetime.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     pub node_count: usize,
+    /// How many nodes must grant a lock. It must be a majority at least, so that any two quorums intersect.
     pub quorum: usize,
+    /// By how much clocks may differ in speed, as a fraction. See [`Self::drift`].
     pub drift_factor: f64,
+    /// How long to wait for a node's reply. See also [`Self::round_timeout`].
     pub node_timeout: Duration,
+    /// How long to wait for a connection to a node.
     pub connect_timeout: Duration,
+    /// For how long a lock is renewed automatically, unless its call sets another limit.
     pub max_hold: Duration,
+    /// Renewal stops once the JavaScript thread has sent no heartbeat for this long.
     pub stall_limit: Duration,
-    /// How long the calls of this process may have a key, one after the other, before other processes may try.
+    /// For how long this process may hand a key from call to call before it yields to other processes.
     pub time_slice: Duration,
-    /// Whether each holder gets a token that is larger than all earlier ones.
+    /// Whether each holder gets a fencing token, which is larger than those of all earlier holders.
     pub fencing: bool,
-    /// The longest ttl that any client asks for.
+    /// The longest TTL that any process requests. It determines the length of a [quarantine](Self::quarantine).
     pub max_ttl: Duration,
     pub restart_guard: RestartGuard,
-    /// Whether the nodes keep records of the lists of nodes in use.
+    /// Whether membership records are written to the nodes and read from them.
     pub tracks_membership: bool,
-    /// How the values of locks name this process. `None` if the nodes are in its memory.
+    /// The name of this process in the values of its locks. `None` if the nodes are in the process's own memory.
     pub process_name: Option<Arc<str>>,
-}
-
-impl core::hash::Hash for Config {
-    /// It never changes.
-    fn hash<H: core::hash::Hasher>(&self, _: &mut H) {}
-}
-
-/// Which restarts keep a node from voting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum RestartGuard {
-    Off,
-    /// All restarts and promotions, but only until the holders have brought their keys back. It suits a single server, which no
-    /// others can replace meanwhile.
-    Reclaim,
-    /// Restarts that this process has noticed: another server answers at a node's address, or the server started while
-    /// the others voted.
-    Observed,
-    /// Also restarts before the first contact, as far as the server's uptime shows them.
-    Strict,
-}
-
-/// How long an acquire waits, and how often it polls meanwhile.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct RetryPolicy {
-    /// How long the call waits for other holders. Zero: it does not wait for them.
-    pub wait: Duration,
-    pub delay: Duration,
-    pub delay_max: Duration,
-    /// How much of `wait` the call spends on nodes that cannot vote.
-    pub outage_wait: Duration,
-    /// How many times the call may retry by polling. Attempts after a notification do not count. `None`: until `wait` ends.
-    pub max_retries: Option<u32>,
 }
 
 impl Config {
     /// The defaults of the npm package, for nodes in the memory of the process.
-    pub fn new(nodes: usize) -> Self {
+    pub fn new(node_count: usize) -> Self {
         Self {
-            node_count: nodes,
-            quorum: nodes / 2 + 1,
+            node_count,
+            quorum: node_count / 2 + 1,
             drift_factor: 0.01,
             node_timeout: Duration::from_millis(250),
             connect_timeout: Duration::from_secs(2),
@@ -73,15 +51,52 @@ impl Config {
             time_slice: Duration::from_millis(50),
             fencing: false,
             max_ttl: Duration::from_secs(60),
-            restart_guard: if nodes > 2 { RestartGuard::Observed } else { RestartGuard::Reclaim },
+            restart_guard: if node_count > 2 { RestartGuard::Observed } else { RestartGuard::Reclaim },
             tracks_membership: false,
             process_name: None,
         }
     }
 }
 
+impl core::hash::Hash for Config {
+    /// Hashes nothing, because the model checker hashes states to compare them, and the configuration is constant.
+    fn hash<H: core::hash::Hasher>(&self, _: &mut H) {}
+}
+
+/// Which restarts put a node into quarantine, and for how long.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum RestartGuard {
+    /// A restarted node votes at once.
+    Off,
+    /// Every restart and promotion, but only for the short reclaim period in which holders restore their keys. This
+    /// suits a single server, for which no other node can stand in during a full quarantine.
+    Reclaim,
+    /// A full quarantine for the restarts that this process has evidence of: a different server appears at a node's
+    /// address, or a server started while the other nodes were already voting.
+    Observed,
+    /// Like [`Self::Observed`], but also for every server whose uptime at the first connection is so short that it may
+    /// have forgotten a valid lock.
+    Strict,
+}
+
+/// How long an acquire waits, and how often it polls meanwhile. Polling uses exponential backoff.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct RetryPolicy {
+    /// How long the call waits for other holders. Zero means that it does not wait for them.
+    pub wait: Duration,
+    /// The delay before the first poll.
+    pub delay: Duration,
+    /// The longest delay between two polls.
+    pub delay_max: Duration,
+    /// How much of `wait` the call may spend while no quorum can vote.
+    pub outage_wait: Duration,
+    /// How many times the call may retry by polling. Attempts after a notification do not count. With `None`, it
+    /// retries until `wait` ends.
+    pub max_retries: Option<u32>,
+}
+
 impl RetryPolicy {
-    /// Without waiting for other holders.
+    /// The policy of a call that does not wait for other holders.
     pub const NO_WAIT: RetryPolicy = RetryPolicy {
         wait: Duration::ZERO,
         delay: Duration::ZERO,
@@ -94,34 +109,34 @@ impl RetryPolicy {
         Self { wait, delay, delay_max, outage_wait: wait, max_retries: None }
     }
 
-    /// Limits the time that the call spends on nodes that cannot vote.
-    pub fn with_outage(self, outage: Option<Duration>) -> Self {
-        Self { outage_wait: outage.map_or(self.wait, |outage| outage.min(self.wait)), ..self }
+    /// Limits the time that the call waits while no quorum can vote. `None` allows the whole `wait`.
+    pub fn with_outage(self, outage_wait: Option<Duration>) -> Self {
+        Self { outage_wait: outage_wait.map_or(self.wait, |limit| limit.min(self.wait)), ..self }
     }
 
-    /// The delay after this many polls. It doubles each time, up to the limit.
+    /// The delay after this many polls, before jitter. It doubles with each poll, up to `delay_max`.
     pub fn backoff(&self, polls: u32) -> Duration {
         let factor = 1u32.checked_shl(polls).unwrap_or(u32::MAX);
         self.delay.saturating_mul(factor).min(self.delay_max)
     }
 
-    /// The sum of the first `polls` nominal delays.
+    /// The sum of the first `polls` delays, before jitter.
     pub fn total_delay(&self, polls: u32) -> Duration {
-        // After this many doublings, every delay has reached the limit.
-        let growing = polls.min(u32::BITS);
-        let sum: Duration = (0..growing).map(|poll| self.backoff(poll)).sum();
-        sum.saturating_add(self.delay_max.saturating_mul(polls - growing))
+        // After 32 doublings, every delay has reached the limit.
+        let doublings = polls.min(u32::BITS);
+        let sum: Duration = (0..doublings).map(|poll| self.backoff(poll)).sum();
+        sum.saturating_add(self.delay_max.saturating_mul(polls - doublings))
     }
 }
 
 #[cfg(test)]
-mod config_tests {
+mod tests {
     use super::*;
 
     #[test]
     fn delays_double_up_to_the_limit() {
         let retry = RetryPolicy::new(Duration::ZERO, Duration::from_millis(50), Duration::from_secs(1));
-        let delays: Vec<_> = [0, 1, 4, 5, 31, 32, 99].map(|n| retry.backoff(n).as_millis()).to_vec();
+        let delays: Vec<_> = [0, 1, 4, 5, 31, 32, 99].map(|polls| retry.backoff(polls).as_millis()).to_vec();
         assert_eq!(delays, [50, 100, 800, 1000, 1000, 1000, 1000]);
     }
 }

@@ -1,60 +1,64 @@
-//! How long a lock lasts.
+//! The durations that are derived from a lock's TTL.
+//!
+//! The holder and the nodes measure the TTL on different clocks. To be safe, the holder relies on the lock for somewhat
+//! less than the TTL, and the nodes store the keys for somewhat longer:
 //!
 //! ```text
 //! the request is sent
-//! |-- patience --|                            if the nodes have not answered by then, the round has failed
-//! |-- validity ----------------|              the holder relies on the lock
-//! |-- ttl ------------------------|           what the call has asked for: longer by the drift
-//! |-- life_ms -----------------------|        the nodes keep the keys
-//! |-- life -----------------------------|     the keys have expired by any clock: longer by the drift
-//! |-- kept_ttl ----------------------------|  as the ttl, if that begins with the grant, since the lock may be kept
+//! |-- round_timeout --|                           without a quorum by then, the round has failed
+//! |-- validity ----------------|                  the holder relies on the lock: the TTL minus the drift
+//! |-- ttl ------------------------|               what the call has requested
+//! |-- server_ttl_ms -----------------|            the nodes store the keys: the TTL plus a grace period
+//! |-- max_key_lifetime -----------------|         the keys have expired by any clock: longer by the drift
+//! |-- kept_ttl -------------------------------|   with `holdForTtl`: the TTL plus the round's timeout
 //! ```
 
 use core::time::Duration;
 
 use crate::config::Config;
 
-/// The nodes keep keys this much longer than the ttl. The holder's event loop may be busy when its lock ends, and has to hear of
-/// that before the next process gets the lock.
+/// The nodes store keys this much longer than the TTL. The holder's event loop may be busy when the lock ends, and the
+/// holder should learn of the end before the next process acquires the lock.
 const EXPIRY_GRACE: Duration = Duration::from_millis(50);
-/// Added to the drift allowance, since clocks and the expiry of keys are not exact.
+/// The constant part of the drift allowance, since neither clocks nor the expiry of keys are exact.
 const DRIFT_FLOOR: Duration = Duration::from_millis(2);
-/// No process counts a vote later than this after its round began, whatever its settings. So a process that has noticed a restart
-/// knows when the votes from before it are worthless to all others.
+/// No process counts a vote later than this after its round began, whatever its settings. So a process that notices a
+/// restart knows when the votes from before the restart have become worthless to all other processes.
 pub(crate) const MAX_ROUND_DURATION: Duration = Duration::from_secs(1);
 
 impl Config {
-    /// How far the client's clock and a node's clock may drift apart during one ttl.
+    /// How far this process's clock and a node's clock may drift apart during `ttl`.
     pub fn drift(&self, ttl: Duration) -> Duration {
         ttl.mul_f64(self.drift_factor) + DRIFT_FLOOR
     }
 
-    /// How long the holder may rely on a lock, counted from when the request is sent.
+    /// How long the holder may rely on a lock, counted from when the request was sent.
     pub fn validity(&self, ttl: Duration) -> Duration {
         ttl.saturating_sub(self.drift(ttl))
     }
 
-    /// For how long the nodes are to keep the keys of a lock, in milliseconds.
+    /// The TTL that is sent to the nodes.
     pub fn server_ttl_ms(&self, ttl: Duration) -> u64 {
         (ttl + EXPIRY_GRACE).as_millis() as u64
     }
 
-    /// The ttl in milliseconds with which a key outlasts `span`, by any clock.
-    pub(crate) fn outlasting_ms(&self, span: Duration) -> u64 {
-        self.server_ttl_ms(span + self.drift(span)) + 1
+    /// The TTL to send so that a key outlasts `duration` by any clock, rounded up to whole milliseconds.
+    pub(crate) fn outlasting_ms(&self, duration: Duration) -> u64 {
+        self.server_ttl_ms(duration + self.drift(duration)) + 1
     }
 
-    /// After this time the keys have expired on all nodes, by any clock.
+    /// The time after which a key with this TTL has expired on every node, by any clock.
     pub fn max_key_lifetime(&self, ttl: Duration) -> Duration {
         ttl + self.drift(ttl) + EXPIRY_GRACE
     }
 
-    /// For how long a lock that `may_be_kept` is taken. Its ttl begins with the grant, which comes within one round.
+    /// How long a lock with `holdForTtl` must last, counted from the request. Its TTL begins only with the grant, which
+    /// may take a whole round.
     pub fn kept_ttl(&self, ttl: Duration) -> Duration {
         ttl + self.round_timeout(ttl)
     }
 
-    /// How long one round waits for silent nodes.
+    /// How long a round waits for replies.
     pub fn round_timeout(&self, ttl: Duration) -> Duration {
         self.node_timeout.min(ttl / 4).min(MAX_ROUND_DURATION)
     }

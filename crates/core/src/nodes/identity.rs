@@ -1,52 +1,54 @@
-//! See the items below.
+//! Identifies the server behind a node's address, so that the engine can notice restarts, failovers and duplicates.
 
 use alloc::sync::Arc;
 use core::time::Duration;
 
 use crate::prelude::*;
 
-// Which server answers at an address.
-
-/// What a server says about itself when the client connects.
+/// What a server reports about itself in the handshake.
+///
+/// A server may withhold any of this, for example if an ACL denies `INFO`. Comparing two identities therefore has three
+/// outcomes: if either lacks a `run_id`, both [`Self::is_same_as`] and [`Self::is_other_than`] are false.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ServerIdentity {
-    /// The server's `run_id`, which changes with each restart. `None` if the server does not tell it.
+    /// The server's `run_id`, which changes with each restart.
     pub run_id: Option<Arc<str>>,
-    /// The server's `master_replid`, if it has been a replica since its start. It changes with each promotion. After a
-    /// long time the server forgets that it was a replica.
+    /// The server's `master_replid`, if it has been a replica at some time since its start. It changes with each
+    /// promotion. After a long time, the server forgets that it was a replica.
     pub promoted_replid: Option<Arc<str>>,
     /// How long the server has been running, in whole seconds.
     pub uptime: Option<Duration>,
-    /// Differs for each connection to any server. `None` if the server does not number its connections.
+    /// Differs for each connection to any server. `None` if the server does not report a client id.
     pub connection_id: Option<u64>,
-    /// The server is one of a Redis Cluster, whose every address leads to the one server that has the locks.
+    /// The server is part of a Redis Cluster. All addresses of a cluster resolve to the one server that has the locks.
     pub is_in_cluster: bool,
 }
 
 impl ServerIdentity {
-    /// Whether the server's data may differ from that of the server `before`: it is another server, has restarted, or
-    /// was a replica meanwhile. `None` if one of them does not tell its `run_id`.
-    fn differs_from(&self, before: &Self) -> Option<bool> {
-        let is_promoted = self.promoted_replid.is_some() && self.promoted_replid != before.promoted_replid;
-        Some(self.run_id.as_ref()? != before.run_id.as_ref()? || is_promoted)
+    /// Whether this server's data may differ from that of `previous`, because it is another server, has restarted, or
+    /// has been a replica meanwhile. `None` if either hides its `run_id`.
+    fn differs_from(&self, previous: &Self) -> Option<bool> {
+        let was_promoted = self.promoted_replid.is_some() && self.promoted_replid != previous.promoted_replid;
+        Some(self.run_id.as_ref()? != previous.run_id.as_ref()? || was_promoted)
     }
 
-    /// A text that changes whenever the server may have lost data: with each restart, and with each promotion. `None` if the server
-    /// hides its `run_id`.
+    /// A string that changes whenever the server may have lost data, which is with each restart and each promotion.
+    /// `None` if the server hides its `run_id`.
     pub fn incarnation(&self) -> Option<Arc<str>> {
-        let run = self.run_id.clone()?;
+        let run_id = self.run_id.clone()?;
         Some(match &self.promoted_replid {
-            Some(promotion) => format!("{run}/{promotion}").into(),
-            None => run,
+            Some(replid) => format!("{run_id}/{replid}").into(),
+            None => run_id,
         })
     }
 
-    /// An unknown server is neither the same nor another one.
-    pub fn is_other_than(&self, before: &Self) -> bool {
-        self.differs_from(before) == Some(true)
+    /// Whether the server is known to have been restarted, promoted or replaced since `previous`.
+    pub fn is_other_than(&self, previous: &Self) -> bool {
+        self.differs_from(previous) == Some(true)
     }
 
-    pub fn is_same_as(&self, before: &Self) -> bool {
-        self.differs_from(before) == Some(false)
+    /// Whether the server is known to be `previous`, with no restart or promotion in between.
+    pub fn is_same_as(&self, previous: &Self) -> bool {
+        self.differs_from(previous) == Some(false)
     }
 }

@@ -1,20 +1,22 @@
-//! A set of nodes, by their positions in the configuration.
+//! A bit set of nodes, which locks use to track nodes without allocating.
 
 use core::iter::FusedIterator;
 use core::ops::{BitOr, BitOrAssign, Sub, SubAssign};
 
-/// One lock may span at most this many nodes. They must fit the 16 bits of a [`NodeMask`].
+/// The largest number of nodes in a configuration. They must fit the 16 bits of a [`NodeMask`].
 pub const MAX_NODES: usize = 15;
 
+/// A set of nodes, in which bit `n` stands for the node with index `n` in the configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct NodeMask(u16);
 
 impl NodeMask {
-    /// The first `nodes` nodes.
-    pub(crate) fn all(nodes: usize) -> Self {
-        Self(((1u32 << nodes) - 1) as u16)
+    /// All nodes of a configuration with `node_count` nodes.
+    pub(crate) fn all(node_count: usize) -> Self {
+        Self(((1u32 << node_count) - 1) as u16)
     }
 
+    /// The set that contains only `node`.
     pub(crate) fn one(node: usize) -> Self {
         Self(1 << node)
     }
@@ -29,9 +31,9 @@ impl NodeMask {
 
     /// Returns whether the node was in the set.
     pub(crate) fn remove(&mut self, node: usize) -> bool {
-        let had = self.contains(node);
+        let was_present = self.contains(node);
         *self -= Self::one(node);
-        had
+        was_present
     }
 
     pub(crate) fn len(self) -> usize {
@@ -42,11 +44,13 @@ impl NodeMask {
         self.0 == 0
     }
 
+    /// The nodes in ascending order.
     pub fn iter(self) -> impl FusedIterator<Item = usize> {
-        let mut rest = self.0;
+        let mut remaining = self.0;
         core::iter::from_fn(move || {
-            let node = rest.trailing_zeros() as usize;
-            rest &= rest.wrapping_sub(1);
+            let node = remaining.trailing_zeros() as usize;
+            // Clears the lowest set bit.
+            remaining &= remaining.wrapping_sub(1);
             (node < 16).then_some(node)
         })
         .fuse()
@@ -67,7 +71,7 @@ impl BitOrAssign for NodeMask {
     }
 }
 
-/// The nodes that are not in the other set.
+/// Set difference.
 impl Sub for NodeMask {
     type Output = Self;
 
@@ -93,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_set_has_the_nodes_that_were_put_into_it() {
+    fn a_mask_contains_the_nodes_that_were_inserted() {
         let mut set: NodeMask = [0, 14, 3].into_iter().collect();
         assert_eq!(set.iter().collect::<Vec<_>>(), [0, 3, 14]);
         assert!(set.remove(3) && !set.remove(3));

@@ -1,4 +1,11 @@
-//! What the engine knows about each node.
+//! What the engine knows about each node, and whether the node may vote.
+//!
+//! A *node* is an entry in the configuration, and is identified by its index there. A *server* is the Redis process
+//! that is currently found at the node's address. The distinction matters because a server can restart or be replaced,
+//! and so forget locks, while the node stays the same.
+//!
+//! The runtime reports each connection's [`status`], which includes the server's [`identity`]. From these reports, the
+//! [`table`] works out which nodes vote, using the rules in [`quarantine`]. A [`mask`] is a set of nodes.
 
 pub(crate) mod identity;
 pub(crate) mod mask;

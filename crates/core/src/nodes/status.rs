@@ -6,12 +6,14 @@ use crate::nodes::identity::ServerIdentity;
 /// The state of the connection to a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum NodeStatus {
-    /// This process connects for the first time, or at once again after the connection has ended. Calls wait for the next status, which is
-    /// `Up` or `Down`.
+    /// The first connection is being made, or an immediate reconnect after a connection has ended. Calls wait for the
+    /// next status, which is `Up` or `Down`.
     Connecting,
+    /// A new connection to this server has completed its handshake.
     Up(ServerIdentity),
-    /// The same server answers again after a silence.
+    /// The same connection replies again after a timeout.
     Recovered,
+    /// The node cannot be connected, or has stopped replying.
     Down(NodeError),
 }
 
@@ -33,12 +35,12 @@ pub enum NodeState {
     Down,
 }
 
-/// A change of one node's state.
+/// The event that tells clients of a node's new state.
 #[derive(Clone, Debug, Hash)]
 pub struct NodeChange {
     pub node: usize,
-    /// The new state, as [`Engine::node_state`](crate::Engine::node_state) has it.
+    /// The new state, as [`Engine::node_state`](crate::Engine::node_state) returns it.
     pub state: NodeState,
-    /// `None` if the node votes again.
+    /// Why the node grants no locks, or `None` if it votes.
     pub error: Option<NodeError>,
 }

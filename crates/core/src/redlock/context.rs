@@ -1,4 +1,7 @@
-//! What a lock needs of the world around it: the settings, the time, the nodes, and a way to send requests.
+//! The state that all locks of an engine share: the configuration, the time, the nodes and the outgoing requests.
+//!
+//! The core does no I/O, so to "send" a request is to append it to the node's buffer here. The engine's caller
+//! collects the buffers with [`RedlockContext::take_requests`], and writes them to the connections.
 
 use alloc::sync::Arc;
 
@@ -11,55 +14,49 @@ use crate::nodes::table::NodeTable;
 use crate::platform::Platform;
 use crate::prelude::*;
 use crate::protocol::{Command, GrantMark, Request, RequestId, RequestKind, RequestMeta};
-use crate::redlock::release_log::{ReleaseLog, Released};
+use crate::redlock::release_log::{ReleaseLog, ReleasedLock};
 use crate::slab::{SlotAllocator, SlotKey};
 use crate::time::Instant;
 
-/// For requests that belong to no call.
+/// A placeholder slot for requests that belong to no lock or call, such as those for the membership records.
 pub(crate) const MEMBERSHIP_SLOT: SlotKey = SlotKey { slot: Slot::MAX, generation: 0 };
 
+/// The multiplier of Fibonacci hashing. It is odd, so the multiplication maps different inputs to different hashes.
+const HASH_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// The part of the engine's state that the Redlock algorithm needs.
+///
+/// The methods that can send a command with a lock's id are private to `redlock`, so that the safety argument depends
+/// on this module alone. Other modules use [`Self::send_control`] and [`Self::send_get_holder`].
 #[derive(Clone, Debug)]
 pub(crate) struct RedlockContext {
     pub(crate) config: Config,
     pub(crate) nodes: NodeTable,
     pub(crate) slots: SlotAllocator,
-    /// The requests for each node, in the order in which they must be sent.
+    /// The outgoing requests for each node, in the order in which they must be sent.
     requests: Vec<Vec<Request>>,
     pub(super) release_log: ReleaseLog,
+    /// The time of the engine's current step.
     pub(crate) now: Instant,
-    /// A hash of all connections that this engine has had. Only ids depend on it.
+    /// A hash of all connections that this engine has had. See [`Self::generate_lock_id`], which is its only use.
     id_entropy: u64,
 }
 
 impl core::hash::Hash for RedlockContext {
-    /// Without the time, which each step sets, and the release log, which stays empty in the model checker.
+    /// For the model checker. Omits the constant configuration, the time, which each step sets anew, and the release
+    /// log, which stays empty there.
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
         (&self.nodes, &self.slots, &self.requests, self.id_entropy).hash(state);
     }
 }
 
-/// The keys that a request is about, and what goes with them.
-#[derive(Clone, Copy, Debug, Hash)]
-pub(crate) struct RequestBody<'a> {
-    pub(crate) keys: &'a Keys,
-    pub(crate) id: LockId,
-    pub(crate) extra: RequestMeta,
-}
-
-impl<'a> RequestBody<'a> {
-    /// For requests that are about no lock of this client.
-    pub(crate) fn for_keys(keys: &'a Keys) -> Self {
-        Self { keys, id: LockId::NIL, extra: RequestMeta::default() }
-    }
-}
-
 impl RedlockContext {
     pub(crate) fn new(config: Config) -> Self {
-        let nodes = config.node_count;
+        let node_count = config.node_count;
         Self {
-            nodes: NodeTable::new(nodes, config.quorum),
+            nodes: NodeTable::new(node_count, config.quorum),
             slots: SlotAllocator::default(),
-            requests: vec![Vec::new(); nodes],
+            requests: vec![Vec::new(); node_count],
             release_log: ReleaseLog::default(),
             config,
             now: Instant::ZERO,
@@ -71,7 +68,7 @@ impl RedlockContext {
         self.config.quorum
     }
 
-    /// Only these files may send requests that change a lock.
+    /// Sends a request whatever the node's state. The reply is routed to `slot_key`.
     pub(super) fn send(
         &mut self,
         node: usize,
@@ -81,10 +78,10 @@ impl RedlockContext {
         body: RequestBody<'_>,
     ) {
         let request_id = RequestId { slot: slot_key.slot, generation: slot_key.generation, kind };
-        self.requests[node].push(Request::new(request_id, command, body.keys.clone(), body.id, body.extra, node));
+        self.requests[node].push(Request::new(request_id, command, body.keys.clone(), body.id, body.meta, node));
     }
 
-    /// Sends a request that restores keys, unless the node has this mark.
+    /// Like [`Self::send`], but a node that has the given `mark` will not restore any key for this request.
     pub(super) fn send_unless_marked(
         &mut self,
         node: usize,
@@ -95,16 +92,16 @@ impl RedlockContext {
         mark: Option<GrantMark>,
     ) {
         let request_id = RequestId { slot: slot_key.slot, generation: slot_key.generation, kind };
-        let request = Request::new(request_id, command, body.keys.clone(), body.id, body.extra, node);
+        let request = Request::new(request_id, command, body.keys.clone(), body.id, body.meta, node);
         self.requests[node].push(Request { unless_marked: mark.map(Arc::new), ..request });
     }
 
-    /// Asks a node who holds the keys.
+    /// Requests the holder and the remaining TTL of each key.
     pub(crate) fn send_get_holder(&mut self, node: usize, slot_key: SlotKey, kind: RequestKind, keys: &Keys) {
         self.send(node, slot_key, kind, Command::GetHolder, RequestBody::for_keys(keys));
     }
 
-    /// Sends a request that changes no lock.
+    /// Sends a request that changes no lock, for example one about a remote queue or the membership records.
     pub(crate) fn send_control(
         &mut self,
         node: usize,
@@ -113,11 +110,15 @@ impl RedlockContext {
         command: Command,
         keys: &Keys,
     ) {
+        debug_assert!(!command.is_acquire(), "only `redlock` may acquire a lock");
+
         self.send(node, slot_key, kind, command, RequestBody::for_keys(keys));
     }
 
-    /// Sends a request, if the node can be reached. A node in quarantine is not asked for a new lock: a holder may be bringing its
-    /// keys there. Returns why the node does not vote, if it does not.
+    /// Sends a request if the node is reachable. Returns the error that keeps the node from voting, if there is one.
+    ///
+    /// A quarantined node gets no acquire, because the new key could be in the way of a holder that is restoring its
+    /// own key there.
     pub(super) fn try_send(
         &mut self,
         node: usize,
@@ -126,38 +127,35 @@ impl RedlockContext {
         command: Command,
         body: RequestBody<'_>,
     ) -> Option<NodeError> {
-        let fault = self.nodes.error_at(node, self.now);
+        let error = self.nodes.error_at(node, self.now);
         if command.is_acquire() && self.nodes.is_connecting(node) {
-            // The next connection must get no id that was made before it.
-            return fault.or_else(|| Some(NodeError::connection_ended()));
+            // A new connection must not carry an id that was generated before it existed. See `generate_lock_id`.
+            return error.or_else(|| Some(NodeError::connection_ended()));
         }
-        let is_refused = command.is_acquire() && self.nodes.is_quarantined(node);
-        if self.nodes.is_reachable(node) && !is_refused {
+
+        let is_barred = command.is_acquire() && self.nodes.is_quarantined(node);
+        if self.nodes.is_reachable(node) && !is_barred {
             self.send(node, slot_key, kind, command, body);
         }
-        fault
+        error
     }
 
-    /// Sends the recent releases to a node whose server may have missed them. The newest come first, since their keys would
-    /// block others for longest.
+    /// Sends the recent releases to a node whose server may have missed them. The newest come first, since their keys
+    /// would block waiters for longest.
     pub(crate) fn repeat_releases(&mut self, node: usize) {
         let log = core::mem::take(&mut self.release_log);
         let now = self.now;
 
-        for Released { keys, id, shared, .. } in log.iter_unexpired(now) {
-            let extra = RequestMeta { shared: *shared, ..RequestMeta::default() };
-            self.send(
-                node,
-                MEMBERSHIP_SLOT,
-                RequestKind::Untracked,
-                Command::Release,
-                RequestBody { keys, id: *id, extra },
-            );
+        for ReleasedLock { keys, id, shared, .. } in log.iter_unexpired(now) {
+            let meta = RequestMeta { shared: *shared, ..RequestMeta::default() };
+            let body = RequestBody { keys, id: *id, meta };
+            self.send(node, MEMBERSHIP_SLOT, RequestKind::Untracked, Command::Release, body);
         }
+
         self.release_log = log;
     }
 
-    /// Takes the requests for a node, and leaves the empty `buffer` in their place.
+    /// Swaps the node's outgoing requests with `buffer`, which must be empty. This lets both sides reuse their memory.
     pub(crate) fn take_requests(&mut self, node: usize, buffer: &mut Vec<Request>) {
         core::mem::swap(buffer, &mut self.requests[node]);
     }
@@ -166,39 +164,51 @@ impl RedlockContext {
         !self.requests[node].is_empty()
     }
 
-    /// The node's connection has ended. Returns the ids of the requests to acquire that were not sent on it.
+    /// Withdraws the acquires that were still buffered when the node's connection ended, and returns their request ids
+    /// so that the caller can fail them. All other requests stay in the buffer.
     pub(crate) fn take_unsent(&mut self, node: usize) -> Vec<RequestId> {
         let is_acquire = |request: &mut Request| request.command.is_acquire();
         self.requests[node].extract_if(.., is_acquire).map(|request| request.request_id).collect()
     }
 
-    /// A node has answered a request that was sent at this moment. If it was silent for longer, that says nothing of the network.
+    /// Takes an RTT sample from the reply to a request that was sent at `sent_at`. A reply that took longer than the
+    /// node timeout is ignored, because it measures a stall and not the network.
     pub(crate) fn note_round_trip(&mut self, node: usize, sent_at: Instant) {
-        let span = self.now.saturating_duration_since(sent_at);
-        if span <= self.config.node_timeout {
-            self.nodes.observe_round_trip(node, span);
+        let rtt = self.now.saturating_duration_since(sent_at);
+        if rtt <= self.config.node_timeout {
+            self.nodes.observe_round_trip(node, rtt);
         }
+    }
+
+    /// Mixes the id of a new connection into all lock ids that are generated from now on.
+    pub(crate) fn note_connection(&mut self, connection_id: u64) {
+        self.id_entropy = (self.id_entropy.rotate_left(5) ^ connection_id).wrapping_mul(HASH_MULTIPLIER);
+    }
+
+    /// Generates the id of a new lock from the wall clock and random bits.
+    ///
+    /// Random numbers alone are not enough. A snapshot of a virtual machine may be restored several times, and its
+    /// copies have equal memory, so they may draw equal numbers. But each copy has its own connections and runs at its
+    /// own time, so both are mixed into the id.
+    pub(super) fn generate_lock_id(&self, platform: &mut dyn Platform) -> LockId {
+        let entropy = self.id_entropy ^ self.now.as_nanos();
+        let high_bits = (platform.unix_micros() / 1000) << 16 | platform.random_u64() >> 48;
+        let low_bits = platform.random_u64() ^ entropy;
+        LockId::from_bits(high_bits, low_bits)
     }
 }
 
-/// Odd, so that different connections give different hashes.
-const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
+/// The parts of a request that are the same for every node and every command.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) struct RequestBody<'a> {
+    pub(crate) keys: &'a Keys,
+    pub(crate) id: LockId,
+    pub(crate) meta: RequestMeta,
+}
 
-// Ids. A virtual machine may be saved once and restored several times. Its copies have equal memory, and may get equal
-// random numbers. But each copy has connections of its own, and runs at its own time.
-
-impl RedlockContext {
-    /// A node has accepted a connection.
-    pub(crate) fn note_connection(&mut self, connection: u64) {
-        self.id_entropy = (self.id_entropy.rotate_left(5) ^ connection).wrapping_mul(MIX);
-    }
-
-    /// An id for a round.
-    pub(super) fn new_id(&self, platform: &mut dyn Platform) -> LockId {
-        let own = self.id_entropy ^ self.now.as_nanos();
-        LockId::from_bits(
-            (platform.unix_micros() / 1000) << 16 | platform.random_u64() >> 48,
-            platform.random_u64() ^ own,
-        )
+impl<'a> RequestBody<'a> {
+    /// The body of a request that concerns no lock of this engine.
+    pub(crate) fn for_keys(keys: &'a Keys) -> Self {
+        Self { keys, id: LockId::NIL, meta: RequestMeta::default() }
     }
 }

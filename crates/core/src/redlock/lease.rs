@@ -1,57 +1,73 @@
-//! A lock that a quorum has granted, and until when its holder may rely on it.
+//! A lock that a quorum has granted, and the deadline until which its holder may rely on it.
 //!
-//! The deadline never passes what a quorum has promised. If no quorum confirms an extension in time, the lock is lost for good.
+//! This is a lease in the sense of Gray and Cheriton (1989): a right that ends by itself unless it is extended. The
+//! [`held`](crate::held) module decides when to renew a lease and reports to the holder. This module only makes sure
+//! that the deadline is safe.
 
 use core::time::Duration;
 
 use crate::api::LossReason;
 use crate::protocol::{Reply, ReplyEnvelope, RequestMeta};
 use crate::redlock::context::RedlockContext;
-use crate::redlock::replication::{Comeback, ReplicatedLock, ReplyEffect};
+use crate::redlock::replication::{ANY_SEQ, Comeback, ReplicatedLock, ReplyEffect};
 use crate::time::Instant;
 
-/// An extension that no quorum has confirmed yet.
-#[derive(Clone, Debug, Hash)]
-struct Extension {
-    /// The number of its first requests.
-    seq: u32,
-    ttl: Duration,
-    sent_at: Instant,
-    /// The user waits for it.
-    is_manual: bool,
-}
-
+/// A granted lock with its deadline.
+///
+/// A lease starts out *valid*, and stops being valid in one of three ways. It is *lost* if its deadline passes before a
+/// quorum has acknowledged an extension, or if too many nodes lose its keys. It is *kept* if the holder is done but the
+/// keys must stay until their TTL ends (`holdForTtl`). Or the holder releases it, which consumes the lease through
+/// [`Self::into_lock`]. A lease that is lost or kept never becomes valid again, whatever replies arrive later.
+///
+/// The central invariant is that the deadline never exceeds [`ReplicatedLock::quorum_valid_until`], the time until
+/// which a quorum is known to have the keys. Only a kept lease is exempt, because nobody relies on it.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct QuorumLease {
     lock: ReplicatedLock,
+    /// The TTL of the current holder, as set by its acquire or its last manual extension.
     ttl: Duration,
+    /// When the current holder got the lease, from a round or by handover.
     granted_at: Instant,
-    /// The lock is valid until then. An extension moves this only when a quorum has confirmed it.
+    /// The end of the holder's validity.
     deadline: Instant,
     lost: Option<LossReason>,
-    /// The holder is done, and the keys stay taken for some time.
     is_kept: bool,
-    extension: Option<Extension>,
+    extension: Option<PendingExtension>,
 }
 
-/// An extension has succeeded.
+/// An extension that no quorum has acknowledged yet.
+#[derive(Clone, Debug, Hash)]
+struct PendingExtension {
+    /// The sequence number of the extension's first requests. Retries have higher numbers, and count as well.
+    seq: u32,
+    ttl: Duration,
+    sent_at: Instant,
+    /// The holder has called `extend()` and waits for the result. Otherwise this is an automatic renewal.
+    is_manual: bool,
+}
+
+/// The outcome of a successful extension.
 pub(crate) struct Extended {
-    /// The user has waited for it.
+    /// The holder has called `extend()` and waits for the result.
     pub(crate) is_manual: bool,
-    /// It was a renewal, and less than a third of the ttl was left.
+    /// The extension was a renewal, and succeeded with less than a third of the TTL left.
     pub(crate) is_late: bool,
 }
 
 impl QuorumLease {
     pub(super) fn new(lock: ReplicatedLock, ttl: Duration, granted_at: Instant, deadline: Instant) -> Self {
-        Self { lock, ttl, granted_at, deadline, lost: None, is_kept: false, extension: None }
+        let lease = Self { lock, ttl, granted_at, deadline, lost: None, is_kept: false, extension: None };
+        lease.assert_invariants();
+        lease
     }
 
+    /// Whether the holder may rely on the lock.
     pub(crate) fn is_valid(&self, now: Instant) -> bool {
+        self.assert_invariants();
         self.lost.is_none() && !self.is_kept && now < self.deadline
     }
 
-    /// The lock may be read, and its requests sent. To delete it, the holder has to give up first, see [`Hold::end`].
+    /// Gives read-only access to the lock. Releasing it requires ending the lease first, with [`Self::into_lock`].
     pub(crate) fn lock(&self) -> &ReplicatedLock {
         &self.lock
     }
@@ -65,6 +81,7 @@ impl QuorumLease {
     }
 
     pub(crate) fn deadline(&self) -> Instant {
+        self.assert_invariants();
         self.deadline
     }
 
@@ -72,109 +89,135 @@ impl QuorumLease {
         self.lost
     }
 
-    /// Sends each node that is due its next request.
+    /// See [`ReplicatedLock::send_due`].
     pub(crate) fn send_due(&mut self, context: &mut RedlockContext) {
         self.lock.send_due(context);
     }
 
+    /// See [`ReplicatedLock::on_node_ready`].
     pub(crate) fn on_node_ready(&mut self, context: &RedlockContext, node: usize, comeback: Comeback) {
         self.lock.on_node_ready(context, node, comeback);
     }
 
-    /// Nobody else is to get the keys before that, even if the holder is done earlier.
-    pub(crate) fn set_keep_until(&mut self, until: Option<Instant>) {
-        self.lock.keep_until = until;
+    /// Sets the time until which the keys must stay on the nodes, even if the holder is done earlier.
+    pub(crate) fn set_keep_until(&mut self, keep_until: Option<Instant>) {
+        self.lock.keep_until = keep_until;
     }
 
     pub(crate) fn meta_mut(&mut self) -> &mut RequestMeta {
         &mut self.lock.meta
     }
 
-    /// The holder is done, but the keys stay taken. Nobody may rely on the lock any more.
+    /// Ends the holder's validity, but leaves the keys on the nodes until the time given to [`Self::set_keep_until`].
     pub(crate) fn keep_until_ttl(&mut self, context: &RedlockContext) {
         self.is_kept = true;
         self.lock.keep_until_ttl(context, self.ttl);
     }
 
-    /// The holder is done. Only now can the nodes be asked to delete the keys. All that can be reached are asked, since the result of a
-    /// release needs the answers of a quorum.
+    /// Ends the lease, and returns the lock so that it can be released.
+    ///
+    /// The release will go to every reachable node, including those that never had the keys, because its result needs
+    /// the replies of a quorum.
     pub(crate) fn into_lock(mut self, context: &RedlockContext) -> ReplicatedLock {
         self.lock.maybe_held_on |= (0..context.nodes.len()).filter(|node| context.nodes.is_reachable(*node)).collect();
         self.lock
     }
 
-    /// Ends the lock for good: no later reply makes it valid again. The nodes keep the keys until these expire, or until the holder
-    /// releases them: it may still be working, since it has not heard of the loss yet.
+    /// Ends the validity for good.
+    ///
+    /// The keys stay on the nodes until they expire or the holder releases them, because the holder may not know of the
+    /// loss yet, and may still be working.
     pub(crate) fn mark_lost(&mut self, reason: LossReason) {
         self.lost = Some(reason);
         self.lock.abandon();
     }
 
-    /// A node has answered. If it has lost keys, too few nodes may have them now.
+    /// Handles a node's reply. If the node has lost keys, the lease is shortened to what the remaining nodes cover, or
+    /// lost if they are no quorum. Returns `None` if the lock ignores the reply.
     pub(crate) fn on_reply(
         &mut self,
         context: &mut RedlockContext,
         node: usize,
-        answer: &ReplyEnvelope,
+        envelope: &ReplyEnvelope,
     ) -> Option<ReplyEffect> {
-        let heard = self.lock.on_reply(context, node, answer)?;
-        if heard.has_lost_keys && self.lost.is_none() && !self.is_kept {
-            if self.lock.quorum_expiry(context, heard.seq) <= context.now {
-                let is_revoked = matches!(answer.reply, Reply::Revoked { .. });
+        let effect = self.lock.on_reply(context, node, envelope)?;
+
+        if effect.has_lost_keys && self.lost.is_none() && !self.is_kept {
+            // Nodes that were repaired since this request do not count. See rule 4 in `replication`.
+            if self.lock.quorum_expiry(context, effect.seq) <= context.now {
+                let is_revoked = matches!(envelope.reply, Reply::Revoked { .. });
                 self.mark_lost(if is_revoked { LossReason::Revoked } else { LossReason::QuorumLost });
             } else {
-                self.lock.quorum_valid_until = self.lock.quorum_expiry(context, u32::MAX);
+                self.lock.quorum_valid_until = self.lock.quorum_expiry(context, ANY_SEQ);
                 self.deadline = self.deadline.min(self.lock.quorum_valid_until);
             }
         }
-        Some(heard)
+
+        Some(effect)
     }
 
     pub(crate) fn is_extending(&self) -> bool {
         self.extension.is_some()
     }
 
-    /// Whether the user waits for an extension.
+    /// Whether the holder waits for the result of `extend()`.
     pub(crate) fn has_manual_extension(&self) -> bool {
         self.extension.as_ref().is_some_and(|extension| extension.is_manual)
     }
 
-    pub(crate) fn extend(&mut self, context: &RedlockContext, ttl: Duration, asked_for: bool) {
+    /// Begins an extension, which replaces any pending one. The next [`Self::send_due`] sends its requests.
+    pub(crate) fn extend(&mut self, context: &RedlockContext, ttl: Duration, is_manual: bool) {
         let seq = self.lock.extend(context, ttl);
-        self.extension = Some(Extension { seq, ttl, sent_at: context.now, is_manual: asked_for });
+        self.extension = Some(PendingExtension { seq, ttl, sent_at: context.now, is_manual });
     }
 
-    /// Ends an extension that a quorum has confirmed. After the deadline, that is too late.
+    /// Completes the pending extension and moves the deadline, if a quorum has acknowledged the extension. If the old
+    /// deadline has passed by then, the lease is lost instead.
     pub(crate) fn check_extension(&mut self, context: &RedlockContext) -> Option<Extended> {
-        let is_confirmed = |extension: &Extension| self.lock.is_extended(context, extension.seq);
-        if self.lost.is_some() || !self.extension.as_ref().is_some_and(is_confirmed) {
+        let is_acked = |extension: &PendingExtension| self.lock.is_extended(context, extension.seq);
+        if self.lost.is_some() || !self.extension.as_ref().is_some_and(is_acked) {
             return None;
         }
         if context.now >= self.deadline {
             self.mark_lost(LossReason::Expired);
             return None;
         }
+
         let extension = self.extension.take()?;
         self.lock.readmit_nodes(context, extension.seq);
-        self.lock.quorum_valid_until = self.lock.quorum_expiry(context, u32::MAX);
+        self.lock.quorum_valid_until = self.lock.quorum_expiry(context, ANY_SEQ);
         if extension.is_manual {
             self.ttl = extension.ttl;
         }
+
         let is_renewal = !extension.is_manual && extension.sent_at >= self.granted_at;
         let is_late = is_renewal && self.deadline.saturating_duration_since(context.now) < self.ttl / 3;
-        // The nodes may have been asked for an earlier holder. Then this one's validity counts from its own grant.
-        let since = extension.sent_at.max(self.granted_at);
-        self.deadline = self.lock.quorum_valid_until.min(since + context.config.validity(self.ttl));
+
+        // If the extension began before a handover, the current holder's validity counts from its own grant.
+        let valid_from = extension.sent_at.max(self.granted_at);
+        self.deadline = self.lock.quorum_valid_until.min(valid_from + context.config.validity(self.ttl));
+
         Some(Extended { is_manual: extension.is_manual, is_late })
     }
 
-    /// Another call of this process has the lock now. An extension under way goes on, but no call waits for its result.
+    /// Passes the lease to another call of this process, without any request. A pending extension continues, but no
+    /// call waits for its result any more.
     pub(crate) fn hand_over(&mut self, context: &RedlockContext, ttl: Duration) {
-        (self.ttl, self.granted_at) = (ttl, context.now);
+        self.ttl = ttl;
+        self.granted_at = context.now;
         self.lock.hand_over(ttl);
         self.deadline = self.lock.quorum_valid_until.min(context.now + context.config.validity(ttl));
+
         if let Some(extension) = &mut self.extension {
             extension.is_manual = false;
         }
+    }
+
+    fn assert_invariants(&self) {
+        debug_assert!(
+            self.is_kept || self.deadline <= self.lock.quorum_valid_until,
+            "a lease's deadline must not exceed the quorum's validity"
+        );
+        debug_assert_eq!(self.lost.is_none(), self.lock.is_held(), "a lock is replicated until its lease is lost");
     }
 }

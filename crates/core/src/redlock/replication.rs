@@ -1,21 +1,25 @@
-//! One lock under one id, on all nodes: what each node has promised, what it was asked, and when it is asked next.
+//! Replicates one lock to all nodes: what each node has acknowledged, what is in flight to it, and what to send next.
 //!
-//! A call wants the lock, then holds it, then gives it up. All that time there is one record. Only its `wish` changes, and with it
-//! what the nodes are asked for.
+//! A quorum is enough for a grant, but while a lock exists on a bare quorum, a single node that loses the key can let a
+//! second holder in. So the holder keeps repairing the lock until every reachable node has it, much like read repair in
+//! Dynamo. The state per node, [`Progress`], is modelled on what a Raft leader tracks for each follower.
 //!
-//! A quorum is enough for a grant. But then a fault at a single node can let a second holder in, so the lock is soon on every
-//! node that is up. The rules:
+//! # Rules
 //!
-//! 1. A node has one request at a time. It promises a new lock or an extension for the validity, counted from when the request was
-//!    sent. A node that gets the keys later promises them until the lock's present end.
-//! 2. The lock is valid for as long as a quorum has promised each of its keys. That need not be the same quorum for all keys.
-//! 3. A node that has refused or failed is asked again after a pause, and at once when it comes back. An extension asks all nodes. If a
-//!    node may lack keys, the request that repairs them is also its extension, so that repairs can never crowd renewals out.
-//! 4. When a node says that it has lost the keys before its promise ends, only nodes count that have had them since before that request.
-//!    If these are no quorum, the lock is lost. Otherwise it would survive if a program deleted the keys on one node after the other.
-//! 5. A node that has restarted is exempt from rule 4 if it restores the keys before any process has asked it for new locks, which a
-//!    [`GrantMark`] tells. Otherwise it is excluded from the lock, until a quorum of the other nodes has confirmed an extension.
-//! 6. A lock that was given up is deleted on each node that may have it, until the keys have expired.
+//! 1. At most one request is in flight to each node. A node that acknowledges an acquire or an extension counts for the
+//!    lock's validity, measured from when the request was sent. A node that gets the keys by a plain repair counts
+//!    until the lock's current end.
+//! 2. The lock is valid for as long as each of its keys is on a quorum. Different keys may have different quorums.
+//! 3. A request that was refused or has failed is retried with backoff, and at once when the node becomes available
+//!    again. An extension goes to all nodes. If a node may lack keys, its repair doubles as its extension, so that
+//!    repairs can never starve renewals.
+//! 4. When a node reports that it has lost a key before the key was due to expire, the quorum is recounted without the
+//!    nodes that were repaired since that request. If there is no such quorum, the lock is lost. Without this rule, the
+//!    lock would survive a program that deletes its key from one node after the other.
+//! 5. A node that has restarted is exempt from rule 4 if the keys are restored before any process has requested a new
+//!    lock from it, which the absence of a [`GrantMark`] proves. Otherwise the node is excluded from the lock until a
+//!    quorum of the other nodes has acknowledged an extension.
+//! 6. A release is retried on each node that may have the keys, until it succeeds or the keys have expired.
 
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -23,179 +27,90 @@ use core::time::Duration;
 use crate::error::{NodeError, NodeErrorKind};
 use crate::id::LockId;
 use crate::keys::{KeyMask, Keys};
-use crate::nodes::mask::MAX_NODES;
-use crate::nodes::mask::NodeMask;
+use crate::nodes::mask::{MAX_NODES, NodeMask};
 use crate::platform::Platform;
 use crate::prelude::*;
 use crate::protocol::{Command, GrantMark, Reply, ReplyEnvelope, RequestKind, RequestMeta};
 use crate::redlock::context::{RedlockContext, RequestBody};
-use crate::redlock::release_log::Released;
-use crate::redlock::tally::Tally;
+use crate::redlock::release_log::ReleasedLock;
+use crate::redlock::tally::{Tally, VoteResult};
 use crate::slab::SlotKey;
 use crate::time::{Instant, earliest, is_due};
 
-/// How long this process pauses before it asks a node again that has refused or failed.
-struct Backoff {
-    first: Duration,
-    longest: Duration,
-    /// Each pause is longer than the one before by this many quarters.
-    factor: u32,
-}
-
-/// Another client may have the keys on the node. If its round has failed, it gives them back within some round trips. So the first
-/// pauses are short.
-const REPAIR_BACKOFF: Backoff =
-    Backoff { first: Duration::from_millis(1), longest: Duration::from_millis(100), factor: 1 };
-const RELEASE_BACKOFF: Backoff =
-    Backoff { first: Duration::from_millis(100), longest: Duration::from_secs(1), factor: 4 };
-
-/// The number of the first request to each node, which is for the lock.
+/// The sequence number of a lock's first request to each node, which is the acquire.
 pub(crate) const ACQUIRE_SEQ: u32 = 1;
+/// Later than every sequence number, so that [`ReplicatedLock::quorum_expiry`] counts nodes whenever they got the keys.
+pub(super) const ANY_SEQ: u32 = u32::MAX;
+/// The value of `extension_seq` once a lock is kept, and so is never extended again.
+const NO_EXTENSION: u32 = 0;
 
-/// What is wanted of the nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Target {
-    /// They are to keep the keys.
-    Held,
-    /// Nothing. The lock is lost, and its keys expire, unless its holder releases them.
-    Abandoned,
-    /// They are to delete the keys. By then, the keys have expired in any case.
-    Released { until: Instant },
-}
+/// A repair is often refused because another process has the key from a failed round. That process releases the key
+/// within a few round trips, so the first retries come quickly.
+const REPAIR_BACKOFF: Backoff =
+    Backoff { initial: Duration::from_millis(1), max: Duration::from_millis(100), growth_quarters: 1 };
+const RELEASE_BACKOFF: Backoff =
+    Backoff { initial: Duration::from_millis(100), max: Duration::from_secs(1), growth_quarters: 4 };
 
-/// What one node has promised. `Lock::tally` says which keys it has.
-#[derive(Clone, Debug, Hash)]
-pub(crate) struct Progress {
-    /// The node keeps the keys until then. `None` if it has promised nothing.
-    valid_until: Option<Instant>,
-    /// The number of the request since which it has had them without a gap.
-    held_since_seq: u32,
-    /// The number of the last extension that it has confirmed.
-    acked_seq: u32,
-    /// The request that it has not answered yet.
-    in_flight: Option<InFlight>,
-    /// When it is asked next. `None` if there is nothing to ask for or the node is away.
-    next_send_at: Option<Instant>,
-    /// The last pause before a request. Zero once the node has confirmed what it was asked.
-    backoff: Duration,
-    /// The node may lack keys or tokens. It is sent all of them, and not only asked to extend the keys.
-    needs_repair: bool,
-    /// The node may keep the keys for longer than `taken_until`, because the lock was extended before its holder was done.
-    must_shorten: bool,
-    continuity: Continuity,
-    /// The node has lost a key.
-    pub(crate) lost_key: bool,
-}
-
-/// Whether a node's promise holds across its restarts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Continuity {
-    /// The node has not restarted, or has restored the keys in time.
-    Intact,
-    /// The node has restarted, and has not confirmed since that it has the keys.
-    Restoring {
-        /// False if an ACL denies the mark. Then no process with these rights can leave it either.
-        checks_mark: bool,
-    },
-    /// The node may have granted the keys to another client after its restart. It is asked for nothing, and does not count.
-    Excluded {
-        /// The number of the last request before that was known. Only a later extension proves that the lock has survived.
-        after: u32,
-    },
-}
-
-#[derive(Clone, Copy, Debug, Hash)]
-struct InFlight {
-    kind: RequestKind,
-    at: Instant,
-    /// Until when a "yes" promises the keys. `None` if the node cannot promise anything yet, since it has just restarted.
-    until: Option<Instant>,
-    is_extension: bool,
-    is_shortening: bool,
-    /// The request sets keys that the node lacks, so it needs what a grant needs, such as free memory.
-    may_set_keys: bool,
-}
-
-/// How a node has become available again. It decides what the node may have lost meanwhile.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Comeback {
-    /// The node was only slow, or its quarantine has ended. Its connection never broke, so it has all that it has confirmed.
-    Resumed,
-    /// There is a new connection. The server may have restarted unnoticed, for example if it hides its `run_id`.
-    Reconnected,
-    /// Another run of the server answers, or a promoted replica.
-    Restarted,
-}
-
-/// What a node has said about a lock that is wanted.
-pub(crate) struct ReplyEffect {
-    /// The number of the request that it has answered.
-    pub(crate) seq: u32,
-    pub(crate) has_refused: bool,
-    /// How long the pause is before it is asked again. Zero if it has promised all that it was asked for.
-    pub(crate) backoff: Duration,
-    pub(crate) has_lost_keys: bool,
-}
-
-impl Progress {
-    /// Whether the node has said that it lacks keys or tokens.
-    pub(crate) fn is_awaiting_repair(&self) -> bool {
-        self.needs_repair && self.in_flight.is_none()
-    }
-
-    /// Since when this process has been waiting for an answer of the node.
-    pub(crate) fn in_flight_since(&self) -> Option<Instant> {
-        self.in_flight.map(|asked| asked.at)
-    }
-
-    fn schedule_retry(&mut self, context: &RedlockContext, Backoff { first, longest, factor: quarters }: Backoff) {
-        let is_first = self.backoff.is_zero();
-        let pause = if is_first { first.max(context.nodes.quorum_rtt()) } else { self.backoff * (4 + quarters) / 4 };
-        self.backoff = pause.min(longest);
-        self.next_send_at = Some(context.now + self.backoff);
-    }
-}
-
+/// The state of one lock id on all nodes, from the first acquire until the last node has released it.
+///
+/// The same value passes through three owners. During the vote it belongs to a [`Round`](super::round::Round), which
+/// counts the replies itself, so `tally` and `progress` are still empty. After [`Self::on_granted`] it belongs to a
+/// [`QuorumLease`](super::lease::QuorumLease), and has one vote and one [`Progress`] for each node. Finally, whether it
+/// was granted or not, [`Self::release`] changes its [`Target`], and it lives on until no node can have the keys.
+///
+/// After the vote, the type works as a reconciliation loop. Events such as an extension, a reply or a reconnect only
+/// mark a node as due. [`Self::send_due`] then compares each due node with the target, and picks the command.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct ReplicatedLock {
-    /// Its own slot, to which the nodes' answers are addressed.
+    /// The lock's own slot, to which the replies are routed.
     pub(crate) slot: SlotKey,
-    /// No other lock ever has the same, so a request that arrives late cannot concern another one.
+    /// Unique among all locks, so that a delayed request cannot affect another lock.
     id: LockId,
     pub(crate) keys: Keys,
     /// The key of the [`GrantMark`] for the prefix of these keys.
     mark_key: Arc<str>,
-    /// Fencing tokens, the queue seat and whether the lock is shared, sent with requests.
+    /// The lock mode, fencing tokens and queue data that are sent with the requests.
     pub(crate) meta: RequestMeta,
-    wish: Target,
-    /// The nodes that may have the id. Those that have deleted the keys leave it.
+    target: Target,
+    /// The nodes that may have a key with this id. A node is removed once it has acknowledged the release.
     pub(super) maybe_held_on: NodeMask,
-    /// The release of this lock is in the log.
-    is_logged: bool,
-    /// The keys that each node has, as far as it has said.
+    is_in_release_log: bool,
+    /// Which keys each node has, according to its replies so far.
     pub(crate) tally: Tally,
     pub(crate) progress: Vec<Progress>,
-    /// A quorum keeps the keys at least until then, whichever call of this process holds them.
+    /// A quorum has the keys at least until then, whichever call of this process holds the lock.
     pub(crate) quorum_valid_until: Instant,
-    /// The lock must stay taken until then, even if its holder is done earlier.
+    /// With `holdForTtl`, the keys must stay on the nodes until then, even if the holder is done earlier.
     pub(crate) keep_until: Option<Instant>,
-    /// The number of the last request. The nodes name it in their answers.
+    /// The sequence number of the latest requests. A reply carries the number of its request.
     pub(crate) seq: u32,
-    /// The number of the last extension, or 0 once the holder is done. A node that has not confirmed it is asked again.
-    last_extension: u32,
-    /// Whether the nodes were ever asked to extend the lock.
+    /// The sequence number of the latest extension, or of the grant before the first extension. A node whose
+    /// `acked_seq` is lower still has to be extended. [`NO_EXTENSION`] once the lock is kept.
+    extension_seq: u32,
+    /// Whether any extension was ever begun.
     was_extended: bool,
-    /// For how long the nodes are to keep the keys, counted from a request.
+    /// The TTL that acquires and extensions request.
     ttl: Duration,
-    /// If this process dies, the nodes keep the keys until then, at most. An answer does not shorten this, since nodes never shorten a
-    /// key's life.
+    /// The latest end of any TTL that was requested, which bounds how long the keys outlive this process if it dies.
+    /// Replies do not lower it, because an extension never shortens a key's life.
     pub(crate) max_expiry: Instant,
 }
 
-// A call wants the lock: it asks the nodes one by one, and counts their votes in a round.
+/// The state that the lock should reach on the nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Target {
+    /// Every node should have the keys.
+    Held,
+    /// The lock is lost, so nothing is sent. The keys expire, unless the holder releases them first.
+    Abandoned,
+    /// No node should have the keys. Retries end at `expiry`, when the keys have expired in any case.
+    Released { expiry: Instant },
+}
+
+// Acquiring.
 
 impl ReplicatedLock {
-    /// No node has the lock yet.
+    /// Creates a lock with a new id and a slot of its own. Nothing is sent yet.
     pub(crate) fn new(
         context: &mut RedlockContext,
         platform: &mut dyn Platform,
@@ -205,28 +120,30 @@ impl ReplicatedLock {
         ttl: Duration,
     ) -> Self {
         Self {
-            id: context.new_id(platform),
+            id: context.generate_lock_id(platform),
             slot: context.slots.allocate(None),
             keys,
             mark_key,
             meta,
-            wish: Target::Held,
+            target: Target::Held,
             maybe_held_on: NodeMask::default(),
-            is_logged: false,
+            is_in_release_log: false,
             tally: Tally::new(0, KeyMask::NONE),
             progress: Vec::new(),
             quorum_valid_until: Instant::ZERO,
             keep_until: None,
             seq: ACQUIRE_SEQ,
-            last_extension: ACQUIRE_SEQ,
+            extension_seq: ACQUIRE_SEQ,
             was_extended: false,
             ttl,
             max_expiry: Instant::ZERO,
         }
     }
 
-    /// Asks a node for the lock. Returns why it does not vote, if it does not.
+    /// Requests the lock from one node. Returns the error that keeps the node from voting, if there is one.
     pub(crate) fn acquire(&mut self, context: &mut RedlockContext, node: usize) -> Option<NodeError> {
+        debug_assert!(self.progress.is_empty(), "a lock must not be acquired again after its grant or release");
+
         let ttl_ms = context.config.server_ttl_ms(self.ttl);
         let command = if !self.maybe_held_on.contains(node) {
             Command::Acquire { ttl_ms }
@@ -234,49 +151,61 @@ impl ReplicatedLock {
             // The node may have the keys from an earlier request, and lack only the new tokens.
             Command::RecordTokens { ttl_ms }
         } else {
-            // It is asked for the same once more: it keeps the keys for longer, or gets them again.
+            // An intent lock is requested repeatedly. The node extends the keys, or sets them again if they are gone.
             Command::Repair { ttl_ms }
         };
-        let fault = context.try_send(node, self.slot, self.request_kind(), command, self.body());
-        if fault.is_none() {
+
+        let error = context.try_send(node, self.slot, self.request_kind(), command, self.request_body());
+        if error.is_none() {
             self.maybe_held_on.insert(node);
         }
         self.max_expiry = context.now + self.ttl;
-        fault
+        error
     }
 
-    /// A quorum has granted the lock, after a request that was sent at that moment.
-    pub(super) fn granted(
+    /// Takes over the tally of a successful round that began at `sent_at`, and schedules repairs for the nodes that
+    /// refused or failed. Acquires that are still in flight are tracked from here on, so that late grants count, too.
+    pub(super) fn on_granted(
         &mut self,
         context: &mut RedlockContext,
         tally: Tally,
-        (asked_at, until): (Instant, Instant),
+        sent_at: Instant,
+        valid_until: Instant,
     ) {
-        (self.quorum_valid_until, self.last_extension) = (until, self.seq);
-        let lacking = tally.nodes_to_repair();
+        debug_assert!(self.progress.is_empty(), "a lock is granted only once");
+        debug_assert_eq!(tally.result(context.quorum()), VoteResult::Granted, "a grant needs a quorum for each key");
+
+        self.quorum_valid_until = valid_until;
+        self.extension_seq = self.seq;
+
+        let acquire = InFlight {
+            kind: self.request_kind(),
+            sent_at,
+            valid_until: Some(valid_until),
+            is_extension: false,
+            is_shortening: false,
+            may_set_keys: true,
+        };
+        let nodes_to_repair = tally.nodes_to_repair();
+
         for (node, vote) in tally.votes().iter().enumerate() {
-            let asked = InFlight {
-                kind: self.request_kind(),
-                at: asked_at,
-                until: Some(until),
-                is_extension: false,
-                is_shortening: false,
-                may_set_keys: true,
-            };
-            let mut promise = Progress {
-                valid_until: (!vote.granted.is_empty()).then_some(until),
-                in_flight: Some(asked).filter(|_| !vote.replied && self.maybe_held_on.contains(node)),
-                needs_repair: lacking.contains(node),
+            let is_in_flight = !vote.replied && self.maybe_held_on.contains(node);
+            let mut progress = Progress {
+                valid_until: (!vote.granted.is_empty()).then_some(valid_until),
+                in_flight: is_in_flight.then_some(acquire),
+                needs_repair: nodes_to_repair.contains(node),
                 ..self.empty_progress()
             };
-            if promise.needs_repair {
-                promise.schedule_retry(context, REPAIR_BACKOFF);
+            if progress.needs_repair {
+                progress.schedule_retry(context, REPAIR_BACKOFF);
             }
-            self.progress.push(promise);
+            self.progress.push(progress);
         }
+
         self.tally = tally;
     }
 
+    /// The progress of a node that has acknowledged nothing and is not due.
     fn empty_progress(&self) -> Progress {
         Progress {
             valid_until: None,
@@ -296,229 +225,223 @@ impl ReplicatedLock {
         self.id
     }
 
-    /// The kind of the requests that the lock sends now.
+    /// Whether the lock has been neither abandoned nor released.
+    pub(super) fn is_held(&self) -> bool {
+        self.target == Target::Held
+    }
+
     fn request_kind(&self) -> RequestKind {
-        match self.wish {
+        match self.target {
             Target::Held | Target::Abandoned => RequestKind::Lock { seq: self.seq },
             Target::Released { .. } => RequestKind::Release,
         }
     }
 
-    fn body(&self) -> RequestBody<'_> {
-        RequestBody { keys: &self.keys, id: self.id, extra: self.meta }
+    fn request_body(&self) -> RequestBody<'_> {
+        RequestBody { keys: &self.keys, id: self.id, meta: self.meta }
     }
 }
 
-// From the grant on, each node is asked to keep the keys, and at the end to delete them.
+// Events that change what the nodes should have.
 
 impl ReplicatedLock {
-    /// No call of this process wants the lock any more. The requests to delete it follow those that they undo.
-    pub(crate) fn release(&mut self, context: &mut RedlockContext) {
-        self.wish = Target::Released {
-            until: context.now
-                + context
-                    .config
-                    .max_key_lifetime(self.ttl.max(self.quorum_valid_until.saturating_duration_since(context.now))),
-        };
-        // Releases have no sequence number. Resetting it lets the model checker merge states that differ only in it.
-        self.seq = 0;
-        self.progress.resize(context.nodes.len(), self.empty_progress());
-        for node in self.maybe_held_on.iter() {
-            let promise = &mut self.progress[node];
-            promise.in_flight = None;
-            promise.next_send_at = Some(context.now);
-            promise.backoff = Duration::ZERO;
-        }
-        self.send_due(context);
-    }
-
-    /// When the next node is due that has answered its last request, or the keys to delete have expired.
-    pub(crate) fn timer(&self) -> Option<Instant> {
-        let ready = self.progress.iter().filter(|promise| promise.in_flight.is_none());
-        let due = earliest(ready.map(|promise| promise.next_send_at));
-        match self.wish {
-            Target::Released { until } if !self.maybe_held_on.is_empty() => earliest([due, Some(until)]),
-            _ => due,
-        }
-    }
-
-    /// Whether a node that can be reached may still lack the lock, or has not answered yet.
-    pub(crate) fn has_pending_work(&self, context: &RedlockContext) -> bool {
-        let is_open = |(node, promise): (usize, &Progress)| {
-            (promise.in_flight.is_some() || promise.next_send_at.is_some()) && context.nodes.is_reachable(node)
-        };
-        self.progress.iter().enumerate().any(is_open)
-    }
-
-    /// Whether the node was asked for the lock by this request. Otherwise it was asked to extend it.
-    pub(crate) fn is_setting_keys(&self, node: usize, kind: RequestKind) -> bool {
-        self.progress[node].in_flight.is_some_and(|asked| asked.kind == kind && asked.may_set_keys)
-    }
-
-    /// The node is available again, so it gets at once whatever it has missed.
+    /// Marks a node that is available again as due, if it has missed anything.
     ///
-    /// A node that was only slow is not asked to verify its keys. With thousands of locks, those requests would make it slow again.
+    /// A node that was only slow does not have its keys verified. With thousands of locks, those requests would make it
+    /// slow again.
     pub(crate) fn on_node_ready(&mut self, context: &RedlockContext, node: usize, comeback: Comeback) {
         let has_all_keys = self.tally.votes().get(node).is_some_and(|vote| vote.granted == self.keys.mask());
-        let promise = &mut self.progress[node];
-        if comeback == Comeback::Restarted && promise.continuity == Continuity::Intact {
-            promise.continuity = Continuity::Restoring { checks_mark: true };
+        let progress = &mut self.progress[node];
+        if comeback == Comeback::Restarted && progress.continuity == Continuity::Intact {
+            progress.continuity = Continuity::Restoring { checks_mark: true };
         }
-        promise.needs_repair |= comeback != Comeback::Resumed || !has_all_keys;
+        progress.needs_repair |= comeback != Comeback::Resumed || !has_all_keys;
 
-        let is_behind = promise.needs_repair || promise.must_shorten || promise.acked_seq < self.last_extension;
-        if is_behind || self.wish != Target::Held {
-            promise.next_send_at = Some(context.now);
+        if progress.is_behind(self.extension_seq) || self.target != Target::Held {
+            progress.next_send_at = Some(context.now);
         }
     }
 
-    /// The nodes are to keep the keys for this ttl from now on. Returns the number of the extension.
+    /// Marks all nodes as due for an extension to `ttl`. Returns the sequence number for [`Self::is_extended`].
     pub(crate) fn extend(&mut self, context: &RedlockContext, ttl: Duration) -> u32 {
-        (self.last_extension, self.ttl) = (self.seq + 1, ttl);
+        self.extension_seq = self.seq + 1;
+        self.ttl = ttl;
         self.was_extended = true;
-        self.progress.iter_mut().for_each(|promise| promise.next_send_at = Some(context.now));
-        self.last_extension
+
+        for progress in &mut self.progress {
+            progress.next_send_at = Some(context.now);
+        }
+        self.extension_seq
     }
 
-    /// Another call of this process has the lock. An extension that a node has not confirmed yet is only to last for this ttl.
+    /// Adopts the TTL of the next holder in this process. It also applies to the retries of a pending extension.
     pub(crate) fn hand_over(&mut self, ttl: Duration) {
         self.ttl = ttl;
     }
 
-    /// The lock is extended no more. The nodes are to keep the keys until `taken_until`, and no longer: this process may exit before it
-    /// can delete them. Each node has one request at a time, so it shortens the keys only after it has answered a pending renewal.
+    /// Stops extending the lock, and makes the keys expire at `keep_until`.
+    ///
+    /// The keys must not last longer either, because this process may exit before it can release them. A pending
+    /// renewal cannot undo the shortening, since a node gets its next request only after it has replied to the last.
     pub(crate) fn keep_until_ttl(&mut self, context: &RedlockContext, ttl: Duration) {
         debug_assert!(self.keep_until.is_some(), "only a lock with `keep_until` can be kept");
         let Some(keep_until) = self.keep_until else { return };
 
-        self.last_extension = 0;
-        let promised = self.quorum_valid_until + context.config.drift(ttl) + context.config.round_timeout(ttl);
-        if keep_until > promised {
-            for promise in &mut self.progress {
-                promise.needs_repair = true;
-                promise.next_send_at = Some(context.now);
+        self.extension_seq = NO_EXTENSION;
+
+        // If the keys would expire too early, a repair makes them last until `keep_until`.
+        let covered_until = self.quorum_valid_until + context.config.drift(ttl) + context.config.round_timeout(ttl);
+        if keep_until > covered_until {
+            for progress in &mut self.progress {
+                progress.needs_repair = true;
+                progress.next_send_at = Some(context.now);
             }
         }
 
-        // Nobody relies on the lock any more, so this is the only place where promises get shorter.
+        // This is the only case in which a key's life is shortened. It is safe because nobody relies on a kept lock.
         if self.was_extended {
             self.quorum_valid_until = self.quorum_valid_until.min(keep_until);
-            for promise in &mut self.progress {
-                promise.valid_until = promise.valid_until.map(|until| until.min(keep_until));
-                if let Some(asked) = &mut promise.in_flight {
-                    asked.until = asked.until.map(|until| until.min(keep_until));
+            for progress in &mut self.progress {
+                progress.valid_until = progress.valid_until.map(|until| until.min(keep_until));
+                if let Some(request) = &mut progress.in_flight {
+                    request.valid_until = request.valid_until.map(|until| until.min(keep_until));
                 }
-                promise.must_shorten = !matches!(promise.continuity, Continuity::Excluded { .. });
-                promise.next_send_at = Some(context.now);
+                progress.must_shorten = !progress.is_excluded();
+                progress.next_send_at = Some(context.now);
             }
         }
     }
 
-    /// Whether a node that can be reached has yet to shorten the keys.
-    pub(crate) fn is_shortening(&self, context: &RedlockContext) -> bool {
-        let is_pending = |(node, promise): (usize, &Progress)| promise.must_shorten && context.nodes.is_reachable(node);
-        self.progress.iter().enumerate().any(is_pending)
-    }
-
-    /// The lock is lost. The nodes are asked for nothing any more.
+    /// Stops all requests for a lock that is lost.
     pub(crate) fn abandon(&mut self) {
-        self.wish = Target::Abandoned;
+        self.target = Target::Abandoned;
     }
 
-    /// Asks each node that is due for what is wanted of it.
+    /// Skips the backoff on each node where the lock [is being restored](Self::is_restoring).
+    pub(crate) fn restore_now(&mut self, context: &mut RedlockContext) {
+        let restoring: NodeMask = (0..self.progress.len()).filter(|node| self.is_restoring(context, *node)).collect();
+        if restoring.is_empty() {
+            return;
+        }
+
+        for node in restoring.iter() {
+            self.progress[node].next_send_at = Some(context.now);
+        }
+        self.send_due(context);
+    }
+
+    /// Readmits the nodes that were excluded before the extension `extension_seq`, which a quorum has now acknowledged.
+    ///
+    /// That quorum did not include them, so it proves that nobody else has held the lock. They can therefore be
+    /// repaired like any other node that lacks the keys.
+    pub(crate) fn readmit_nodes(&mut self, context: &RedlockContext, extension_seq: u32) {
+        debug_assert!(self.is_extended(context, extension_seq), "only a successful extension readmits nodes");
+
+        for (node, progress) in self.progress.iter_mut().enumerate() {
+            if matches!(progress.continuity, Continuity::Excluded { after_seq } if after_seq < extension_seq) {
+                debug_assert!(self.tally.votes()[node].granted.is_empty(), "an excluded node must not count");
+
+                progress.continuity = Continuity::Intact;
+                progress.needs_repair = true;
+                progress.next_send_at = Some(context.now);
+            }
+        }
+    }
+}
+
+// Sending requests.
+
+impl ReplicatedLock {
+    /// When [`Self::send_due`] next has something to do: a node without a request in flight becomes due, or the keys of
+    /// an unfinished release expire.
+    pub(crate) fn timer(&self) -> Option<Instant> {
+        let idle_nodes = self.progress.iter().filter(|progress| progress.in_flight.is_none());
+        let next_send_at = earliest(idle_nodes.map(|progress| progress.next_send_at));
+
+        match self.target {
+            Target::Released { expiry } if !self.maybe_held_on.is_empty() => earliest([next_send_at, Some(expiry)]),
+            _ => next_send_at,
+        }
+    }
+
+    /// Sends the next request to each node that is due and has no request in flight.
     pub(crate) fn send_due(&mut self, context: &mut RedlockContext) {
-        let end =
-            if self.last_extension == 0 { self.keep_until } else { self.keep_until.max(Some(self.quorum_valid_until)) };
-        let left = end.map_or(Duration::ZERO, |end| end.saturating_duration_since(context.now));
-        match self.wish {
-            Target::Held if !left.is_zero() => self.seq += 1,
-            Target::Released { until } if context.now < until => {}
+        let needed_until = if self.extension_seq == NO_EXTENSION {
+            self.keep_until
+        } else {
+            self.keep_until.max(Some(self.quorum_valid_until))
+        };
+        let remaining = needed_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(context.now));
+
+        match self.target {
+            Target::Held if !remaining.is_zero() => self.seq += 1,
+            Target::Released { expiry } if context.now < expiry => {}
             Target::Released { .. } => {
-                // The keys have expired on all nodes.
-                let nothing = self.empty_progress();
-                self.progress.fill(nothing);
-                return self.maybe_held_on = NodeMask::default();
+                // The keys have expired on all nodes, which completes the release.
+                let empty = self.empty_progress();
+                self.progress.fill(empty);
+                self.maybe_held_on = NodeMask::default();
+                return;
             }
             Target::Held | Target::Abandoned => return,
         }
+
         for node in 0..self.progress.len() {
-            if !is_due(self.progress[node].next_send_at, context.now) || self.progress[node].in_flight.is_some() {
-                continue;
-            }
-            self.progress[node].next_send_at = None;
-            let Some((command, until)) = self.next_request(context, node, left) else { continue };
-            let until = until.filter(|_| context.nodes.may_extend(node, context.now));
-            let is_shortening = matches!(command, Command::Shorten { .. });
-            let may_set_keys = matches!(command, Command::Repair { .. });
-            let is_extension = matches!(command, Command::Extend { .. }) || may_set_keys && self.awaits_extension(node);
-            if is_extension {
-                self.max_expiry = self.max_expiry.max(context.now + self.ttl);
-            }
-            let kind = self.request_kind();
-            self.progress[node].in_flight =
-                Some(InFlight { kind, at: context.now, until, is_extension, is_shortening, may_set_keys });
-            self.maybe_held_on.insert(node);
-            let mark = if may_set_keys { self.mark_to_check(context, node) } else { None };
-            context.send_unless_marked(node, self.slot, kind, command, self.body(), mark);
-        }
-    }
-
-    fn mark_to_check(&self, context: &RedlockContext, node: usize) -> Option<GrantMark> {
-        if self.progress[node].continuity != (Continuity::Restoring { checks_mark: true }) {
-            return None;
-        }
-        Some(GrantMark { key: self.mark_key.clone(), incarnation: context.nodes.incarnation(node)? })
-    }
-
-    /// Whether the lock is being restored on the node, at a time when the key of an earlier holder may still be in its way.
-    pub(crate) fn is_restoring(&self, context: &RedlockContext, node: usize) -> bool {
-        let is_checked = |promise: &Progress| promise.continuity == (Continuity::Restoring { checks_mark: true });
-        self.progress.get(node).is_some_and(is_checked)
-            && context.nodes.restore_end(node).is_some_and(|end| context.now < end)
-    }
-
-    /// Makes the next attempt to restore the keys now, on each node where one is only waiting for its pause to end.
-    pub(crate) fn restore_now(&mut self, context: &mut RedlockContext) {
-        let restoring: NodeMask = (0..self.progress.len()).filter(|node| self.is_restoring(context, *node)).collect();
-        if !restoring.is_empty() {
-            restoring.iter().for_each(|node| self.progress[node].next_send_at = Some(context.now));
-            self.send_due(context);
-        }
-    }
-
-    /// A quorum has confirmed the extension with this number, without the excluded nodes. So no other client has had the lock, and these
-    /// nodes may get the keys like any node that lacks them.
-    pub(crate) fn readmit_nodes(&mut self, context: &RedlockContext, extension: u32) {
-        for promise in &mut self.progress {
-            if matches!(promise.continuity, Continuity::Excluded { after } if after < extension) {
-                promise.continuity = Continuity::Intact;
-                promise.needs_repair = true;
-                promise.next_send_at = Some(context.now);
+            let progress = &mut self.progress[node];
+            if is_due(progress.next_send_at, context.now) && progress.in_flight.is_none() {
+                progress.next_send_at = None;
+                self.send_next(context, node, remaining);
             }
         }
     }
 
-    /// What the node is asked for, and until when a "yes" promises the keys. `left`: how long the lock lasts.
-    fn next_request(
+    /// Sends the request that the node needs, if any. `remaining` is how much longer the keys are needed.
+    fn send_next(&mut self, context: &mut RedlockContext, node: usize, remaining: Duration) {
+        let Some((command, valid_until)) = self.choose_command(context, node, remaining) else { return };
+        debug_assert_eq!(command.is_release(), !self.is_held(), "a held lock must not be released, nor the reverse");
+
+        let valid_until = if context.nodes.may_extend(node, context.now) { valid_until } else { None };
+        let is_shortening = matches!(command, Command::Shorten { .. });
+        let may_set_keys = matches!(command, Command::Repair { .. });
+        let is_extension = matches!(command, Command::Extend { .. }) || (may_set_keys && self.needs_extension(node));
+        if is_extension {
+            self.max_expiry = self.max_expiry.max(context.now + self.ttl);
+        }
+
+        let kind = self.request_kind();
+        self.progress[node].in_flight =
+            Some(InFlight { kind, sent_at: context.now, valid_until, is_extension, is_shortening, may_set_keys });
+        self.maybe_held_on.insert(node);
+
+        let mark = if may_set_keys { self.mark_to_check(context, node) } else { None };
+        context.send_unless_marked(node, self.slot, kind, command, self.request_body(), mark);
+    }
+
+    /// Returns the command that brings the node closer to the target, and until when the node counts if it succeeds.
+    fn choose_command(
         &self,
         context: &RedlockContext,
         node: usize,
-        left: Duration,
+        remaining: Duration,
     ) -> Option<(Command, Option<Instant>)> {
-        let (config, promise, is_reachable) = (&context.config, &self.progress[node], context.nodes.is_reachable(node));
-        match self.wish {
-            // The first request goes to a node that is down, too, since it may have the key. Then a fault comes back.
+        let config = &context.config;
+        let progress = &self.progress[node];
+        let is_reachable = context.nodes.is_reachable(node);
+
+        match self.target {
+            // The first release is sent even to a node that is down, since it may have the keys. If the request cannot
+            // be delivered, an error comes back.
             Target::Released { .. }
-                if self.maybe_held_on.contains(node) && (is_reachable || promise.backoff.is_zero()) =>
+                if self.maybe_held_on.contains(node) && (is_reachable || progress.backoff.is_zero()) =>
             {
                 Some((Command::Release, None))
             }
-            Target::Held if matches!(promise.continuity, Continuity::Excluded { .. }) => None,
-            Target::Held if is_reachable && promise.must_shorten && promise.continuity == Continuity::Intact => {
-                Some((Command::Shorten { ttl_ms: config.outlasting_ms(left) }, Some(self.quorum_valid_until)))
+            Target::Held if progress.is_excluded() => None,
+            Target::Held if is_reachable && progress.must_shorten && progress.continuity == Continuity::Intact => {
+                Some((Command::Shorten { ttl_ms: config.outlasting_ms(remaining) }, Some(self.quorum_valid_until)))
             }
-            Target::Held if is_reachable && promise.needs_repair => Some(self.repair(context, node, left)),
-            Target::Held if is_reachable && self.last_extension != 0 => {
+            Target::Held if is_reachable && progress.needs_repair => Some(self.build_repair(context, node, remaining)),
+            Target::Held if is_reachable && self.extension_seq != NO_EXTENSION => {
                 let ttl_ms = config.server_ttl_ms(self.ttl);
                 Some((Command::Extend { ttl_ms }, Some(context.now + config.validity(self.ttl))))
             }
@@ -526,182 +449,278 @@ impl ReplicatedLock {
         }
     }
 
-    /// The request that sets free keys again, and extends the others. The node still answers "no" for a key that it has just set.
-    fn repair(&self, context: &RedlockContext, node: usize, left: Duration) -> (Command, Option<Instant>) {
+    /// Builds the command that sets the missing keys and extends the others. The node reports a key that it had to set
+    /// as refused, so only the next request confirms that key.
+    fn build_repair(&self, context: &RedlockContext, node: usize, remaining: Duration) -> (Command, Option<Instant>) {
         let config = &context.config;
-        // The keys must outlast the lock by any clock, and also an extension that this node has confirmed but no quorum yet.
-        let promised = self.progress[node].valid_until;
-        let left = promised.map_or(left, |until| left.max(until.saturating_duration_since(context.now)));
-        let mut ttl_ms = config.outlasting_ms(left);
-        let mut until = self.quorum_valid_until;
 
-        if self.awaits_extension(node) {
+        // The keys must outlast the lock by any clock. They must also outlast an extension that this node has already
+        // acknowledged, because that extension may still reach a quorum.
+        let acked_until = self.progress[node].valid_until;
+        let remaining =
+            acked_until.map_or(remaining, |until| remaining.max(until.saturating_duration_since(context.now)));
+        let mut ttl_ms = config.outlasting_ms(remaining);
+        let mut valid_until = self.quorum_valid_until;
+
+        if self.needs_extension(node) {
             ttl_ms = ttl_ms.max(config.server_ttl_ms(self.ttl));
-            until = until.max(context.now + config.validity(self.ttl));
+            valid_until = valid_until.max(context.now + config.validity(self.ttl));
         }
-        (Command::Repair { ttl_ms }, Some(until))
+
+        (Command::Repair { ttl_ms }, Some(valid_until))
     }
 
-    /// Whether the node has yet to confirm the last extension.
-    fn awaits_extension(&self, node: usize) -> bool {
-        self.progress[node].acked_seq < self.last_extension
+    /// The mark that must be absent from a restarted node for a repair to restore the keys there.
+    fn mark_to_check(&self, context: &RedlockContext, node: usize) -> Option<GrantMark> {
+        if !self.progress[node].checks_mark() {
+            return None;
+        }
+        Some(GrantMark { key: self.mark_key.clone(), incarnation: context.nodes.incarnation(node)? })
     }
 
-    /// A node has answered. Returns what has changed, if the lock is still wanted.
+    /// Whether the node has yet to acknowledge the latest extension.
+    fn needs_extension(&self, node: usize) -> bool {
+        self.progress[node].acked_seq < self.extension_seq
+    }
+}
+
+// Handling replies.
+
+impl ReplicatedLock {
+    /// Updates a node's progress with its reply, and schedules its next request. Returns `None` if the reply is stale
+    /// or no vote, or if the lock is no longer held.
     pub(crate) fn on_reply(
         &mut self,
         context: &mut RedlockContext,
         node: usize,
-        answer: &ReplyEnvelope,
+        envelope: &ReplyEnvelope,
     ) -> Option<ReplyEffect> {
-        let promise = &mut self.progress[node];
-        let asked = promise.in_flight.take_if(|asked| asked.kind == answer.request_id.kind)?;
-        let (granted, refused, fault) = answer.reply.votes()?;
-        let seq = match (self.wish, asked.kind) {
+        let progress = &mut self.progress[node];
+        let request = progress.in_flight.take_if(|request| request.kind == envelope.request_id.kind)?;
+        let (granted, refused, error) = envelope.reply.votes()?;
+        let seq = match (self.target, request.kind) {
             (Target::Held, RequestKind::Lock { seq }) => seq,
             (Target::Released { .. }, _) => {
-                self.answer_deletion(context, node, fault.is_none());
+                self.on_release_reply(context, node, error.is_none());
                 return None;
             }
             (Target::Held | Target::Abandoned, _) => return None,
         };
+        debug_assert!(seq <= self.seq, "a request in flight cannot be newer than the lock's sequence number");
 
-        let all = self.keys.mask();
-        let had = self.tally.votes()[node].granted;
-        let has = match (promise.continuity, fault) {
-            _ if matches!(answer.reply, Reply::Superseded { .. }) => {
-                promise.continuity = Continuity::Excluded { after: self.seq };
-                promise.must_shorten = false;
+        // Work out which keys count as being on the node now.
+        let all_keys = self.keys.mask();
+        let held_before = self.tally.votes()[node].granted;
+        let held_now = match (progress.continuity, error) {
+            _ if matches!(envelope.reply, Reply::Superseded { .. }) => {
+                progress.continuity = Continuity::Excluded { after_seq: self.seq };
+                progress.must_shorten = false;
                 KeyMask::NONE
             }
-            // After a restart, a "no" means that the node had lost the keys, or has those of an earlier holder, whose release it
-            // has missed. That holder soon repeats its release, and until then the mark shows that nobody else has been granted the
-            // keys. After `restore_end`, or without a mark, the next "no" means that another process has them.
+            // After a restart, a refusal is no loss. Either the repair has just set the key again, or the node has the
+            // stale key of an earlier holder, whose release it missed. That holder soon repeats its release, and
+            // meanwhile the missing mark proves that nobody else was granted the key. After `restore_end`, or if the
+            // mark cannot be checked, this is the last excused refusal: the next means that the key is taken.
             (Continuity::Restoring { checks_mark }, None) => {
-                let may_be_stale =
-                    checks_mark && granted != all && context.nodes.restore_end(node).is_some_and(|end| asked.at < end);
-                if !may_be_stale {
-                    promise.continuity = Continuity::Intact;
-                    // The deciding request must not wait, since the server will soon grant locks again.
-                    promise.backoff = Duration::ZERO;
+                let may_have_stale_key = checks_mark
+                    && granted != all_keys
+                    && context.nodes.restore_end(node).is_some_and(|end| request.sent_at < end);
+                if !may_have_stale_key {
+                    progress.continuity = Continuity::Intact;
+                    // The next request decides, and must not be delayed, since the node will soon grant locks again.
+                    progress.backoff = Duration::ZERO;
                 }
-                had | granted
+                held_before | granted
             }
+            // The ACL may deny access to the mark, so the next attempt goes without the check.
             (
                 Continuity::Restoring { .. },
                 Some(NodeError { kind: NodeErrorKind::NoPerm | NodeErrorKind::KeyDenied, .. }),
             ) => {
-                promise.continuity = Continuity::Restoring { checks_mark: false };
-                (had | granted) - refused
+                progress.continuity = Continuity::Restoring { checks_mark: false };
+                (held_before | granted) - refused
             }
-            _ => (had | granted) - refused,
+            _ => (held_before | granted) - refused,
         };
-        self.tally.record(node, has, all - has, fault.clone());
-        if !(has - had).is_empty() {
-            promise.held_since_seq = seq;
+        self.tally.record(node, held_now, all_keys - held_now, error.clone());
+        if !(held_now - held_before).is_empty() {
+            progress.held_since_seq = seq;
         }
-        if fault.is_none() && asked.is_shortening {
-            promise.must_shorten = false;
-            promise.needs_repair |= granted != all;
-        } else if fault.is_none() {
-            promise.needs_repair = answer.reply.recorded() != all || asked.until.is_none();
+
+        // Note what the node still needs.
+        if error.is_none() && request.is_shortening {
+            progress.must_shorten = false;
+            progress.needs_repair |= granted != all_keys;
+        } else if error.is_none() {
+            progress.needs_repair = envelope.reply.recorded() != all_keys || request.valid_until.is_none();
         }
-        // A promise covers the keys that the node has, which may be only some if other clients have left theirs there.
-        if let Some(until) = asked.until.filter(|_| !granted.is_empty() && granted == has) {
-            // A later request never shortens a key's life while the lock is held.
-            promise.valid_until = promise.valid_until.max(Some(until));
-            promise.acked_seq = if asked.is_extension { seq } else { promise.acked_seq };
+
+        // A node has one validity for all keys that it has, so the reply must cover each of them. These may be only
+        // some of the lock's keys, if other processes have left theirs on the node.
+        if let Some(valid_until) = request.valid_until
+            && !granted.is_empty()
+            && granted == held_now
+        {
+            // While the lock is held, a later request never shortens a key's life.
+            progress.valid_until = progress.valid_until.max(Some(valid_until));
+            if request.is_extension {
+                progress.acked_seq = seq;
+            }
         }
-        if granted != all || asked.until.is_none() {
-            promise.schedule_retry(context, REPAIR_BACKOFF);
-            if matches!(promise.continuity, Continuity::Restoring { .. })
+
+        // Schedule the next request.
+        if granted != all_keys || request.valid_until.is_none() {
+            progress.schedule_retry(context, REPAIR_BACKOFF);
+
+            // The backoff must not postpone the last attempt to restore the keys beyond `restore_end`.
+            if matches!(progress.continuity, Continuity::Restoring { .. })
                 && let Some(restore_end) = context.nodes.restore_end(node)
-                && asked.at < restore_end
+                && request.sent_at < restore_end
             {
-                promise.next_send_at = earliest([promise.next_send_at, Some(restore_end.max(context.now))]);
+                progress.next_send_at = earliest([progress.next_send_at, Some(restore_end.max(context.now))]);
             }
         } else {
-            promise.backoff = Duration::ZERO;
-            if promise.needs_repair || promise.must_shorten || promise.acked_seq < self.last_extension {
-                promise.next_send_at = Some(context.now);
+            progress.backoff = Duration::ZERO;
+            if progress.is_behind(self.extension_seq) {
+                progress.next_send_at = Some(context.now);
             }
         }
-        let is_broken = !(had - has).is_empty();
-        promise.lost_key |= is_broken;
-        context.note_round_trip(node, asked.at);
-        // After the end of the promise, the keys may simply have expired.
-        let has_lost_keys = is_broken && promise.valid_until.is_some_and(|until| context.now < until);
-        Some(ReplyEffect { seq, has_refused: !refused.is_empty(), backoff: promise.backoff, has_lost_keys })
-    }
 
-    /// Until when a quorum keeps each key. Only nodes count that have had them since before this request.
-    ///
-    /// The result is a lower bound, so it is the origin of the clock if some key has no quorum at all.
-    pub(crate) fn quorum_expiry(&self, context: &RedlockContext, before: u32) -> Instant {
-        let until = |key: usize| {
-            let mut ends = [None; MAX_NODES];
-            for (node, (promise, vote)) in self.progress.iter().zip(self.tally.votes()).enumerate() {
-                if vote.granted.contains(key) && promise.held_since_seq < before && !context.nodes.is_duplicate(node) {
-                    ends[node] = promise.valid_until;
-                }
-            }
-            ends.sort_unstable();
-            ends[MAX_NODES - context.quorum()]
-        };
-        (0..self.keys.len()).map(until).min().flatten().unwrap_or(Instant::ZERO)
-    }
+        let is_key_missing = !(held_before - held_now).is_empty();
+        progress.lost_key |= is_key_missing;
+        context.note_round_trip(node, request.sent_at);
 
-    /// Whether, for each key, a quorum has confirmed the extension with this number.
-    pub(crate) fn is_extended(&self, context: &RedlockContext, seq: u32) -> bool {
-        let has_quorum = |key: usize| {
-            let has_confirmed = |node: &usize| {
-                let has_key = self.tally.votes()[*node].granted.contains(key);
-                has_key && self.progress[*node].acked_seq >= seq && !context.nodes.is_duplicate(*node)
-            };
-            (0..self.progress.len()).filter(has_confirmed).count() >= context.quorum()
-        };
-        (0..self.keys.len()).all(has_quorum)
+        // Once the node's validity has ended, a missing key may simply have expired.
+        let has_lost_keys = is_key_missing && progress.valid_until.is_some_and(|until| context.now < until);
+        Some(ReplyEffect { seq, has_refused: !refused.is_empty(), backoff: progress.backoff, has_lost_keys })
     }
 }
 
-// The lock was given up.
+// Queries.
 
 impl ReplicatedLock {
-    /// If the node is down, it is asked again when it comes back.
-    fn answer_deletion(&mut self, context: &mut RedlockContext, node: usize, is_done: bool) {
-        self.progress[node].schedule_retry(context, RELEASE_BACKOFF);
-        if is_done {
-            self.maybe_held_on.remove(node);
-            self.log_release(context);
+    /// Until when each key is on a quorum, counting only the nodes that have had their keys since before `before_seq`.
+    ///
+    /// The result is a lower bound, so it is the origin of the clock if some key has no quorum at all.
+    pub(crate) fn quorum_expiry(&self, context: &RedlockContext, before_seq: u32) -> Instant {
+        let key_expiry = |key: usize| {
+            let mut expiries = [None; MAX_NODES];
+            for (node, (progress, vote)) in self.progress.iter().zip(self.tally.votes()).enumerate() {
+                let has_key = vote.granted.contains(key) && progress.held_since_seq < before_seq;
+                if has_key && !context.nodes.is_duplicate(node) {
+                    expiries[node] = progress.valid_until;
+                }
+            }
+
+            // A quorum lasts until the quorum-th latest expiry. `None` sorts first.
+            expiries.sort_unstable();
+            expiries[MAX_NODES - context.quorum()]
+        };
+
+        (0..self.keys.len()).map(key_expiry).min().flatten().unwrap_or(Instant::ZERO)
+    }
+
+    /// Whether, for each key, a quorum has acknowledged the extension `seq` or a later one.
+    pub(crate) fn is_extended(&self, context: &RedlockContext, seq: u32) -> bool {
+        let has_quorum = |key: usize| {
+            let has_acked = |node: &usize| {
+                let has_key = self.tally.votes()[*node].granted.contains(key);
+                has_key && self.progress[*node].acked_seq >= seq && !context.nodes.is_duplicate(*node)
+            };
+            (0..self.progress.len()).filter(has_acked).count() >= context.quorum()
+        };
+
+        (0..self.keys.len()).all(has_quorum)
+    }
+
+    /// Whether a request to a reachable node is in flight or scheduled.
+    pub(crate) fn has_pending_work(&self, context: &RedlockContext) -> bool {
+        let is_pending = |(node, progress): (usize, &Progress)| {
+            (progress.in_flight.is_some() || progress.next_send_at.is_some()) && context.nodes.is_reachable(node)
+        };
+        self.progress.iter().enumerate().any(is_pending)
+    }
+
+    /// Whether the request `kind` is in flight to the node and may set keys there, as an acquire or a repair does.
+    pub(crate) fn is_setting_keys(&self, node: usize, kind: RequestKind) -> bool {
+        self.progress[node].in_flight.is_some_and(|request| request.kind == kind && request.may_set_keys)
+    }
+
+    /// Whether a reachable node has yet to shorten the keys of a kept lock.
+    pub(crate) fn is_shortening(&self, context: &RedlockContext) -> bool {
+        let is_pending =
+            |(node, progress): (usize, &Progress)| progress.must_shorten && context.nodes.is_reachable(node);
+        self.progress.iter().enumerate().any(is_pending)
+    }
+
+    /// Whether the lock is being restored on the node, and an earlier holder's stale key may still be in its way.
+    pub(crate) fn is_restoring(&self, context: &RedlockContext, node: usize) -> bool {
+        self.progress.get(node).is_some_and(Progress::checks_mark)
+            && context.nodes.restore_end(node).is_some_and(|end| context.now < end)
+    }
+
+    pub(crate) fn nodes_in_flight(&self) -> NodeMask {
+        (0..self.progress.len()).filter(|node| self.progress[*node].in_flight.is_some()).collect()
+    }
+}
+
+// Releasing.
+
+impl ReplicatedLock {
+    /// Sends a release to each node that may have the keys.
+    ///
+    /// The release does not wait for a request in flight. Requests to one node stay in order, so it follows the
+    /// requests that it undoes.
+    pub(crate) fn release(&mut self, context: &mut RedlockContext) {
+        let longest_ttl = self.ttl.max(self.quorum_valid_until.saturating_duration_since(context.now));
+        self.target = Target::Released { expiry: context.now + context.config.max_key_lifetime(longest_ttl) };
+        // Releases have no sequence number. Resetting it lets the model checker merge states that differ only in it.
+        self.seq = 0;
+
+        // A lock that was never granted has no progress yet.
+        self.progress.resize(context.nodes.len(), self.empty_progress());
+        for node in self.maybe_held_on.iter() {
+            let progress = &mut self.progress[node];
+            progress.in_flight = None;
+            progress.next_send_at = Some(context.now);
+            progress.backoff = Duration::ZERO;
         }
-        if is_done || !context.nodes.is_reachable(node) {
+
+        self.send_due(context);
+    }
+
+    /// A failed release is retried with backoff. If the node is down, the retry waits for [`Self::on_node_ready`].
+    fn on_release_reply(&mut self, context: &mut RedlockContext, node: usize, has_succeeded: bool) {
+        self.progress[node].schedule_retry(context, RELEASE_BACKOFF);
+
+        if has_succeeded {
+            self.maybe_held_on.remove(node);
+            self.add_to_release_log(context);
+        }
+        if has_succeeded || !context.nodes.is_reachable(node) {
             self.progress[node].next_send_at = None;
         }
     }
 
-    fn log_release(&mut self, context: &mut RedlockContext) {
-        // The servers of the model checker restart empty, so repeats would only multiply its states.
-        if cfg!(feature = "every-history") || self.is_logged {
+    fn add_to_release_log(&mut self, context: &mut RedlockContext) {
+        // The model checker's servers restart empty, so repeated releases would only multiply its states.
+        if cfg!(feature = "every-history") || self.is_in_release_log {
             return;
         }
-        if let Target::Released { until } = self.wish {
-            self.is_logged = true;
-            let released = Released { keys: self.keys.clone(), id: self.id, shared: self.meta.shared, expiry: until };
+
+        if let Target::Released { expiry } = self.target {
+            self.is_in_release_log = true;
+            let released = ReleasedLock { keys: self.keys.clone(), id: self.id, shared: self.meta.shared, expiry };
             context.release_log.push(context.now, released);
         }
     }
 
-    /// Asks a node to record the tokens, even if another lock has the keys there.
+    /// Has a node record this lock's fencing tokens, even if another lock has the keys there.
     pub(crate) fn raise_fence(&self, context: &mut RedlockContext, node: usize) {
-        context.send(node, self.slot, RequestKind::RaiseFence, Command::RaiseFence, self.body());
+        context.send(node, self.slot, RequestKind::RaiseFence, Command::RaiseFence, self.request_body());
     }
 
-    /// The nodes that were asked, and have not answered yet.
-    pub(crate) fn nodes_in_flight(&self) -> NodeMask {
-        (0..self.progress.len()).filter(|node| self.progress[*node].in_flight.is_some()).collect()
-    }
-
-    /// Whether the node was asked to delete the keys before. The first request may have done it.
+    /// Whether the release was sent to the node before. If so, the earlier request may have deleted the keys.
     pub(crate) fn is_retry(&self, node: usize) -> bool {
         !self.progress[node].backoff.is_zero()
     }
@@ -710,4 +729,131 @@ impl ReplicatedLock {
     pub(crate) fn is_released(&self) -> bool {
         self.maybe_held_on.is_empty()
     }
+}
+
+/// How far one node has followed the lock. Which keys the node has is recorded in [`ReplicatedLock::tally`].
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Progress {
+    /// The node's keys do not expire before then. `None` if it has acknowledged nothing.
+    valid_until: Option<Instant>,
+    /// The request with which the node last gained a key. It has had its keys without a gap since then.
+    held_since_seq: u32,
+    /// The latest extension that the node has acknowledged.
+    acked_seq: u32,
+    in_flight: Option<InFlight>,
+    /// When the next request is due. `None` if there is nothing to send, or if the node is unreachable.
+    next_send_at: Option<Instant>,
+    /// The latest delay before a retry. It is reset to zero when an extension or a repair succeeds in full.
+    backoff: Duration,
+    /// The node may lack keys or tokens, so it gets a repair instead of a plain extension.
+    needs_repair: bool,
+    /// The keys may outlast `keep_until` on this node, because the lock was extended before its holder was done.
+    must_shorten: bool,
+    continuity: Continuity,
+    /// The node has at some time lacked a key that it had before.
+    pub(crate) lost_key: bool,
+}
+
+impl Progress {
+    /// Whether the node needs a repair, and no request that could provide it is in flight.
+    pub(crate) fn is_awaiting_repair(&self) -> bool {
+        self.needs_repair && self.in_flight.is_none()
+    }
+
+    /// When the request in flight was sent, if there is one.
+    pub(crate) fn in_flight_since(&self) -> Option<Instant> {
+        self.in_flight.map(|request| request.sent_at)
+    }
+
+    /// Whether the node needs another request, given the sequence number of the lock's latest extension.
+    fn is_behind(&self, extension_seq: u32) -> bool {
+        self.needs_repair || self.must_shorten || self.acked_seq < extension_seq
+    }
+
+    fn is_excluded(&self) -> bool {
+        matches!(self.continuity, Continuity::Excluded { .. })
+    }
+
+    /// Whether the keys are being restored with a check of the [`GrantMark`].
+    fn checks_mark(&self) -> bool {
+        self.continuity == Continuity::Restoring { checks_mark: true }
+    }
+
+    /// Increases the backoff and schedules the next request after it. Up to the policy's maximum, the first delay is at
+    /// least the quorum's RTT.
+    fn schedule_retry(&mut self, context: &RedlockContext, policy: Backoff) {
+        let delay = if self.backoff.is_zero() {
+            policy.initial.max(context.nodes.quorum_rtt())
+        } else {
+            self.backoff * (4 + policy.growth_quarters) / 4
+        };
+
+        self.backoff = delay.min(policy.max);
+        self.next_send_at = Some(context.now + self.backoff);
+    }
+}
+
+/// Whether a node's acknowledgements still count after a restart. See rule 5 in the module's documentation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Continuity {
+    /// The node has not restarted, or the keys were restored in time.
+    Intact,
+    /// The node has restarted, and has not confirmed since that it has the keys.
+    Restoring {
+        /// False if an ACL denies access to the mark. Then no process with the same rights can leave a mark either.
+        checks_mark: bool,
+    },
+    /// The node may have granted the keys to another process since its restart. It does not count, and gets no request
+    /// except the release.
+    Excluded {
+        /// The lock's sequence number when this was found out. Only a later extension proves that the lock survived.
+        after_seq: u32,
+    },
+}
+
+/// A request that a node has not replied to yet.
+#[derive(Clone, Copy, Debug, Hash)]
+struct InFlight {
+    kind: RequestKind,
+    sent_at: Instant,
+    /// Until when the node counts if it grants the request. `None` for a release, and if the node has restarted too
+    /// recently for its acknowledgements to count.
+    valid_until: Option<Instant>,
+    is_extension: bool,
+    is_shortening: bool,
+    /// The request sets the keys that the node lacks, so it needs what an acquire needs, such as free memory.
+    may_set_keys: bool,
+}
+
+/// The parameters of an exponential backoff.
+#[derive(Clone, Copy)]
+struct Backoff {
+    initial: Duration,
+    max: Duration,
+    /// Each delay exceeds the previous one by this many quarters, so 1 means a factor of 1.25, and 4 a factor of 2.
+    growth_quarters: u32,
+}
+
+/// How a node has become available again, which determines what it may have lost meanwhile.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Comeback {
+    /// The node was only slow, or its quarantine has ended. Its connection never broke, so it still has everything that
+    /// it acknowledged.
+    Resumed,
+    /// There is a new connection. The server may have restarted unnoticed, for example if it hides its `run_id`.
+    Reconnected,
+    /// The server has restarted, or a promoted replica has replaced it.
+    Restarted,
+}
+
+/// What a node's reply means for a held lock.
+pub(crate) struct ReplyEffect {
+    /// The sequence number of the request.
+    pub(crate) seq: u32,
+    /// The node refused at least one key.
+    pub(crate) has_refused: bool,
+    /// The delay before the retry, or zero if the request succeeded in full.
+    pub(crate) backoff: Duration,
+    /// The node lacks a key that it had acknowledged, and that cannot have expired yet.
+    pub(crate) has_lost_keys: bool,
 }

@@ -1,4 +1,8 @@
-//! The votes of the nodes for one lock, and the count of the quorum.
+//! The votes of all nodes on one lock, and what follows from them.
+//!
+//! A lock may have several keys, and a node may grant some and refuse others. So the votes are counted per key, and
+//! each key needs a quorum of its own. Besides the result, the tally of a failed round tells the call why it failed,
+//! and when a retry may succeed.
 
 use core::time::Duration;
 
@@ -10,17 +14,231 @@ use crate::prelude::*;
 use crate::protocol::KeyState;
 use crate::time::Instant;
 
+/// One [`Vote`] for each node.
+///
+/// A round fills the tally as the replies arrive. If the round succeeds, the tally moves to the lock, and from then on
+/// records which keys each node still has. If the round fails, the call adds who holds the keys on each node.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Tally {
+    /// All keys of the lock.
+    pub(crate) all_keys: KeyMask,
+    /// Indexed by node.
+    pub(crate) votes: Box<[Vote]>,
+    /// If the round failed because too few nodes voted: when the first round of this outage began.
+    pub(crate) unavailable_since: Option<Instant>,
+    /// If the round failed because too few nodes voted: when it ended.
+    pub(crate) lacked_votes_at: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum VoteResult {
+    /// The outstanding votes can still decide either way.
+    Pending,
+    /// A quorum has granted each key.
+    Granted,
+    /// At least one key can no longer reach a quorum.
+    Rejected,
+}
+
+impl Tally {
+    pub(crate) fn new(node_count: usize, all_keys: KeyMask) -> Self {
+        Self { all_keys, votes: vec![Vote::default(); node_count].into(), ..Self::default() }
+    }
+
+    /// Records a node's vote in place of any earlier one. Keys that the lock does not have are ignored.
+    pub(crate) fn record(&mut self, node: usize, granted: KeyMask, refused: KeyMask, error: Option<NodeError>) {
+        let vote = &mut self.votes[node];
+        vote.granted = granted & self.all_keys;
+        vote.refused = (refused & self.all_keys) - granted;
+        vote.replied = true;
+        vote.error = error;
+    }
+
+    /// Replaces the grants of each node for which `node_error` returns an error with that error.
+    pub(crate) fn revoke_grants<'a>(&mut self, node_error: impl Fn(usize) -> Option<&'a NodeError>) {
+        for (node, vote) in self.votes.iter_mut().enumerate().filter(|(_, vote)| !vote.granted.is_empty()) {
+            if let Some(error) = node_error(node) {
+                vote.granted = KeyMask::NONE;
+                vote.error = Some(error.clone());
+            }
+        }
+    }
+
+    /// A copy with only the votes of the nodes that granted nothing. All other nodes count as not having replied.
+    pub(crate) fn refusals_only(&self) -> Self {
+        let copy_refusal =
+            |vote: &Vote| if vote.replied && vote.granted.is_empty() { vote.clone() } else { Vote::default() };
+        Self { all_keys: self.all_keys, votes: self.votes.iter().map(copy_refusal).collect(), ..Self::default() }
+    }
+
+    pub(crate) fn votes(&self) -> &[Vote] {
+        &self.votes
+    }
+
+    /// The nodes whose vote satisfies `predicate`.
+    pub(crate) fn nodes(&self, predicate: impl Fn(&Vote) -> bool) -> NodeMask {
+        self.votes.iter().enumerate().filter(|(_, vote)| predicate(vote)).map(|(node, _)| node).collect()
+    }
+
+    /// The nodes that have failed, or have replied without granting every key and recording its tokens.
+    pub(crate) fn nodes_to_repair(&self) -> NodeMask {
+        self.nodes(|vote| vote.replied && (vote.granted != self.all_keys || vote.tokens_recorded != self.all_keys))
+    }
+
+    /// Records a timeout error for each node that has not replied.
+    pub(crate) fn time_out(&mut self) {
+        for vote in self.votes.iter_mut().filter(|vote| !vote.replied) {
+            vote.replied = true;
+            vote.error = Some(NodeError::timeout());
+        }
+    }
+
+    /// Decides the vote as soon as the outstanding replies can no longer change its result.
+    pub(crate) fn result(&self, quorum: usize) -> VoteResult {
+        let spare_nodes = self.votes.len() - quorum;
+        let mut is_granted = true;
+
+        for key in self.all_keys.iter() {
+            let votes_for = self.count_votes(|vote| vote.granted.contains(key));
+            let votes_against = self.count_votes(|vote| vote.replied && !vote.granted.contains(key));
+            if votes_against > spare_nodes {
+                return VoteResult::Rejected;
+            }
+            is_granted &= votes_for >= quorum;
+        }
+
+        if is_granted { VoteResult::Granted } else { VoteResult::Pending }
+    }
+
+    /// Tightens `quorum_result` for a membership conflict, in which another process's quorum may not intersect ours.
+    /// A single refusal then rejects the lock, and a grant needs a reply from every node that is not down.
+    pub(crate) fn unanimous_result(&self, quorum_result: VoteResult, is_down: impl Fn(usize) -> bool) -> VoteResult {
+        let is_unresponsive = |(node, vote): &(usize, &Vote)| match &vote.error {
+            Some(error) => error.kind == NodeErrorKind::Timeout && !is_down(*node),
+            None => !vote.replied && !is_down(*node),
+        };
+        let first_unresponsive = self.votes.iter().enumerate().find(is_unresponsive);
+
+        match (quorum_result, first_unresponsive) {
+            _ if self.votes.iter().any(|vote| !vote.refused.is_empty()) => VoteResult::Rejected,
+            // The node has timed out.
+            (VoteResult::Granted, Some((_, vote))) if vote.replied => VoteResult::Rejected,
+            (VoteResult::Granted, Some(_)) => VoteResult::Pending,
+            (result, _) => result,
+        }
+    }
+
+    /// The nodes that recorded the tokens of at least one key.
+    pub(crate) fn nodes_with_tokens(&self) -> NodeMask {
+        self.nodes(|vote| !vote.tokens_recorded.is_empty())
+    }
+
+    /// Whether any node has yet to reply.
+    pub(crate) fn has_pending(&self) -> bool {
+        self.votes.iter().any(|vote| !vote.replied)
+    }
+
+    /// Whether at least `quorum` nodes have recorded the tokens of each key.
+    pub(crate) fn has_recorded_tokens(&self, quorum: usize) -> bool {
+        self.min_count_per_key(|vote| vote.tokens_recorded) >= quorum
+    }
+
+    /// The number of grants for the key that has the fewest.
+    pub(crate) fn min_grant_count(&self) -> usize {
+        self.min_count_per_key(|vote| vote.granted)
+    }
+
+    /// Counts for each key the votes in whose `select_keys` it appears, and returns the smallest count.
+    fn min_count_per_key(&self, select_keys: impl Fn(&Vote) -> KeyMask) -> usize {
+        let mut min_count = self.votes.len();
+        for key in self.all_keys.iter() {
+            min_count = min_count.min(self.count_votes(|vote| select_keys(vote).contains(key)));
+        }
+        min_count
+    }
+
+    fn count_votes(&self, predicate: impl Fn(&Vote) -> bool) -> usize {
+        self.votes.iter().filter(|vote| predicate(vote)).count()
+    }
+
+    /// Classifies a failed round: the quorum was unavailable if errors alone prevented a grant, and otherwise the lock
+    /// was contended.
+    pub(crate) fn failure_kind(&self, quorum: usize) -> AcquireFailure {
+        let error_count = self.count_votes(|vote| vote.error.is_some());
+        if error_count > self.votes.len() - quorum { AcquireFailure::Unavailable } else { AcquireFailure::Contended }
+    }
+
+    /// Whether the call cannot get the lock because a key holds something that is not a lock. With `needs_all_nodes`,
+    /// as during a membership conflict, one node with such a key is enough.
+    pub(crate) fn is_blocked_by_non_lock(&self, quorum: usize, needs_all_nodes: bool) -> bool {
+        let spare_nodes = if needs_all_nodes { 0 } else { self.votes.len() - quorum };
+        let error_count = self.count_votes(|vote| vote.error.is_some());
+        let is_blocked = |key| {
+            let non_lock_count = self.count_votes(|vote| vote.has_non_lock(key));
+            non_lock_count > 0 && non_lock_count + error_count > spare_nodes
+        };
+
+        self.failure_kind(quorum) == AcquireFailure::Contended && self.all_keys.iter().any(is_blocked)
+    }
+
+    /// Records who holds the keys on a node. The keys that the node granted in this round count as free, because the
+    /// call releases them.
+    pub(crate) fn record_holders(&mut self, node: usize, now: Instant, mut states: Vec<KeyState>) {
+        let granted = self.votes[node].granted;
+        for (key, state) in states.iter_mut().enumerate() {
+            if granted.contains(key) {
+                *state = KeyState::Free;
+            }
+        }
+
+        self.votes[node].holders = Some(Box::new((now, states)));
+    }
+
+    /// Records that a lock of this process holds the key with index `key` on a node, with `value` as its value.
+    pub(crate) fn record_local_holder(
+        &mut self,
+        node: usize,
+        now: Instant,
+        (key, value): (usize, &str),
+        remaining: Duration,
+    ) {
+        let mut states = vec![KeyState::Free; key];
+        states.push(KeyState::Held { value: value.into(), remaining });
+        self.votes[node].holders = Some(Box::new((now, states)));
+    }
+
+    /// Whether a quorum has reported who holds the keys. If fewer nodes are without an error, that many are enough.
+    pub(crate) fn has_quorum_of_holders(&self, quorum: usize) -> bool {
+        let working_count = self.count_votes(|vote| vote.error.is_none());
+        self.count_votes(|vote| vote.holders.is_some()) >= quorum.min(working_count)
+    }
+
+    /// Whether each node that refused a key has also reported who holds the keys.
+    pub(crate) fn has_all_holders(&self) -> bool {
+        self.votes.iter().all(|vote| vote.refused.is_empty() || vote.holders.is_some())
+    }
+
+    /// When the keys will have expired on a quorum, which is the quorum-th earliest expiry. `None` if that is unknown,
+    /// if they never expire, or if they are free already.
+    pub(crate) fn free_at(&self, quorum: usize) -> Option<Instant> {
+        let mut expiries: Vec<Instant> = self.votes.iter().filter_map(Vote::free_at).collect();
+        expiries.sort_unstable();
+        expiries.get(quorum - 1).copied().filter(|expiry| *expiry > Instant::ZERO)
+    }
+}
+
+/// One node's vote on each key of a lock. No key is both granted and refused.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Vote {
-    /// The keys that the node granted, or still keeps for this lease.
+    /// The keys that the node granted or, for a held lock, still has.
     pub(crate) granted: KeyMask,
-    /// The keys that the node refused.
     pub(crate) refused: KeyMask,
-    /// The keys that the node granted, and whose tokens it recorded if there were any.
+    /// The keys that the node granted, and whose fencing tokens it recorded if there were any.
     pub(crate) tokens_recorded: KeyMask,
+    /// The vote is no longer outstanding. This includes a node that has timed out or was not sent the request.
     pub(crate) replied: bool,
     pub(crate) error: Option<NodeError>,
-    /// What the node said about the keys after its refusal, and when. Boxed, since the votes of a lease have none.
+    /// When the keys were read after a refusal, and their states. Boxed, because most votes have none.
     pub(crate) holders: Option<Box<(Instant, Vec<KeyState>)>>,
 }
 
@@ -48,203 +266,10 @@ impl Vote {
         latest
     }
 
-    /// Whether the key at this index holds something else than a lock.
-    fn is_foreign(&self, key: usize) -> bool {
-        let found = self.holders.as_ref().and_then(|found| found.1.get(key));
-        matches!(found, Some(KeyState::NotALock(_)))
-    }
-}
-
-#[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Tally {
-    /// All keys of the lock.
-    pub(crate) all_keys: KeyMask,
-    pub(crate) votes: Box<[Vote]>,
-    /// If too few nodes have voted, in this round and those before it: when the first of them began.
-    pub(crate) unavailable_since: Option<Instant>,
-    /// If too few nodes have voted: when this round ended.
-    pub(crate) lacked_votes_at: Option<Instant>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum VoteResult {
-    Pending,
-    Granted,
-    /// One of the keys cannot reach its quorum any more.
-    Rejected,
-}
-
-impl Tally {
-    pub(crate) fn new(nodes: usize, all: KeyMask) -> Self {
-        Self { all_keys: all, votes: vec![Vote::default(); nodes].into(), ..Self::default() }
-    }
-
-    pub(crate) fn record(&mut self, node: usize, granted: KeyMask, refused: KeyMask, error: Option<NodeError>) {
-        let vote = &mut self.votes[node];
-        vote.granted = granted & self.all_keys;
-        vote.refused = (refused & self.all_keys) - granted;
-        vote.replied = true;
-        vote.error = error;
-    }
-
-    /// Takes the votes of these nodes away. `fault` says why a node does not vote.
-    pub(crate) fn exclude<'a>(&mut self, fault: impl Fn(usize) -> Option<&'a NodeError>) {
-        for (node, vote) in self.votes.iter_mut().enumerate().filter(|(_, vote)| !vote.granted.is_empty()) {
-            if let Some(fault) = fault(node) {
-                vote.granted = KeyMask::NONE;
-                vote.error = Some(fault.clone());
-            }
-        }
-    }
-
-    /// Keeps the votes of nodes that refused the lock or failed. The others are asked again.
-    pub(crate) fn refusals_only(&self) -> Self {
-        let against =
-            |vote: &Vote| if vote.replied && vote.granted.is_empty() { vote.clone() } else { Vote::default() };
-        Self { all_keys: self.all_keys, votes: self.votes.iter().map(against).collect(), ..Self::default() }
-    }
-
-    pub(crate) fn votes(&self) -> &[Vote] {
-        &self.votes
-    }
-
-    /// The nodes whose vote is as asked for.
-    pub(crate) fn nodes(&self, is_wanted: impl Fn(&Vote) -> bool) -> NodeMask {
-        self.votes.iter().enumerate().filter(|(_, vote)| is_wanted(vote)).map(|(node, _)| node).collect()
-    }
-
-    /// The nodes that have said that they lack a key or what went along, or have failed.
-    pub(crate) fn nodes_to_repair(&self) -> NodeMask {
-        self.nodes(|vote| vote.replied && (vote.granted != self.all_keys || vote.tokens_recorded != self.all_keys))
-    }
-
-    /// Counts every node that has not answered as faulted.
-    pub(crate) fn time_out(&mut self) {
-        for vote in self.votes.iter_mut().filter(|vote| !vote.replied) {
-            vote.replied = true;
-            vote.error = Some(NodeError::timeout());
-        }
-    }
-
-    /// Decides as soon as a quorum has granted each key, or cannot grant one of them any more.
-    pub(crate) fn result(&self, quorum: usize) -> VoteResult {
-        let spare = self.votes.len() - quorum;
-        let mut granted = true;
-        for key in self.all_keys.iter() {
-            let yes = self.votes.iter().filter(|vote| vote.granted.contains(key)).count();
-            let against = self.votes.iter().filter(|vote| vote.replied && !vote.granted.contains(key)).count();
-            if against > spare {
-                return VoteResult::Rejected;
-            }
-            granted &= yes >= quorum;
-        }
-        if granted { VoteResult::Granted } else { VoteResult::Pending }
-    }
-
-    /// What the count means while processes with another list of nodes hold locks: one refusal decides, and every node that
-    /// is up must have answered.
-    pub(crate) fn unanimous_result(&self, count: VoteResult, is_down: impl Fn(usize) -> bool) -> VoteResult {
-        let is_silent = |(node, vote): &(usize, &Vote)| match &vote.error {
-            Some(fault) => fault.kind == NodeErrorKind::Timeout && !is_down(*node),
-            None => !vote.replied && !is_down(*node),
-        };
-        let mut silent = self.votes.iter().enumerate().filter(is_silent);
-        match (count, silent.next()) {
-            _ if self.votes.iter().any(|vote| !vote.refused.is_empty()) => VoteResult::Rejected,
-            (VoteResult::Granted, Some((_, vote))) if vote.replied => VoteResult::Rejected,
-            (VoteResult::Granted, Some(_)) => VoteResult::Pending,
-            (count, _) => count,
-        }
-    }
-
-    /// The nodes that recorded the tokens of a key.
-    pub(crate) fn nodes_with_tokens(&self) -> NodeMask {
-        self.nodes(|vote| !vote.tokens_recorded.is_empty())
-    }
-
-    /// Whether a node has not answered yet.
-    pub(crate) fn has_pending(&self) -> bool {
-        self.votes.iter().any(|vote| !vote.replied)
-    }
-
-    /// Whether a quorum recorded the tokens of each key.
-    pub(crate) fn has_recorded_tokens(&self, quorum: usize) -> bool {
-        self.fewest(|vote| vote.tokens_recorded) >= quorum
-    }
-
-    /// The number of nodes that say yes to the key with the fewest such nodes.
-    pub(crate) fn min_grant_count(&self) -> usize {
-        self.fewest(|vote| vote.granted)
-    }
-
-    fn fewest(&self, keys_of: impl Fn(&Vote) -> KeyMask) -> usize {
-        let mut fewest = self.votes.len();
-        for key in self.all_keys.iter() {
-            fewest = fewest.min(self.votes.iter().filter(|vote| keys_of(vote).contains(key)).count());
-        }
-        fewest
-    }
-
-    /// Whether too many nodes had faults, or other holders had the keys.
-    pub(crate) fn failure_kind(&self, quorum: usize) -> AcquireFailure {
-        let faulted = self.votes.iter().filter(|vote| vote.error.is_some()).count();
-        if faulted > self.votes.len() - quorum { AcquireFailure::Unavailable } else { AcquireFailure::Contended }
-    }
-
-    /// Whether the call cannot get the keys because one of them holds something other than a lock. If the call `gives_way`, it is
-    /// enough that one node has such a key.
-    pub(crate) fn is_blocked_by_non_lock(&self, quorum: usize, gives_way: bool) -> bool {
-        let spare = if gives_way { 0 } else { self.votes.len() - quorum };
-        let faulted = self.votes.iter().filter(|vote| vote.error.is_some()).count();
-        let is_foreign = |key| {
-            let foreign = self.votes.iter().filter(|vote| vote.is_foreign(key)).count();
-            foreign > 0 && foreign + faulted > spare
-        };
-        self.failure_kind(quorum) == AcquireFailure::Contended && self.all_keys.iter().any(is_foreign)
-    }
-
-    /// Notes who holds the keys on a node. Keys that the node granted to this call count as free: the call gives them
-    /// back.
-    pub(crate) fn record_holders(&mut self, node: usize, now: Instant, mut found: Vec<KeyState>) {
-        let granted = self.votes[node].granted;
-        for (index, holding) in found.iter_mut().enumerate() {
-            if granted.contains(index) {
-                *holding = KeyState::Free;
-            }
-        }
-        self.votes[node].holders = Some(Box::new((now, found)));
-    }
-
-    /// A lock of this process, with this value, holds the key at this index on the node for the remaining time.
-    pub(crate) fn record_local_holder(
-        &mut self,
-        node: usize,
-        now: Instant,
-        (key, value): (usize, &str),
-        remaining: Duration,
-    ) {
-        let mut found = vec![KeyState::Free; key];
-        found.push(KeyState::Held { value: value.into(), remaining });
-        self.votes[node].holders = Some(Box::new((now, found)));
-    }
-
-    /// Whether a quorum of nodes has said who holds the keys. If fewer nodes can answer, whether all of these have.
-    pub(crate) fn has_quorum_of_holders(&self, quorum: usize) -> bool {
-        let able = self.votes.iter().filter(|vote| vote.error.is_none()).count();
-        self.votes.iter().filter(|vote| vote.holders.is_some()).count() >= quorum.min(able)
-    }
-
-    /// Whether each node that refused has also said who holds the keys.
-    pub(crate) fn has_all_holders(&self) -> bool {
-        self.votes.iter().all(|vote| vote.refused.is_empty() || vote.holders.is_some())
-    }
-
-    /// When the keys will have expired on a quorum: the quorum-th smallest expiry. `None` if that is unknown, never or
-    /// already so.
-    pub(crate) fn free_at(&self, quorum: usize) -> Option<Instant> {
-        let mut expiries: Vec<Instant> = self.votes.iter().filter_map(Vote::free_at).collect();
-        expiries.sort_unstable();
-        expiries.get(quorum - 1).copied().filter(|at| *at > Instant::ZERO)
+    /// Whether the key with this index holds something that is not a lock.
+    fn has_non_lock(&self, key: usize) -> bool {
+        let state = self.holders.as_deref().and_then(|(_, states)| states.get(key));
+        matches!(state, Some(KeyState::NotALock(_)))
     }
 }
 
@@ -252,39 +277,43 @@ impl Tally {
 mod tests {
     use super::*;
 
-    fn fault() -> Option<NodeError> {
+    fn node_error() -> Option<NodeError> {
         Some(NodeError::new(NodeErrorKind::Connect, "down"))
     }
 
-    /// All outcomes of n nodes, for each quorum from the majority up.
+    /// Each node is one base-4 digit of `outcome`: 0 is pending, 1 granted, 2 refused and 3 failed. Every quorum from
+    /// the majority up is tested.
     #[test]
-    fn the_count_is_right_for_every_outcome_of_one_to_nine_nodes() {
+    fn the_result_is_right_for_every_outcome_of_one_to_nine_nodes() {
         for nodes in 1..=9usize {
             for quorum in nodes / 2 + 1..=nodes {
                 for outcome in 0..4usize.pow(u32::try_from(nodes).unwrap()) {
                     let digits: Vec<usize> = (0..nodes).map(|node| outcome >> (2 * node) & 3).collect();
-                    let mut ballot = Tally::new(nodes, KeyMask::FIRST);
+                    let mut tally = Tally::new(nodes, KeyMask::FIRST);
                     for (node, digit) in digits.iter().enumerate() {
                         match digit {
                             0 => {}
-                            1 => ballot.record(node, KeyMask::FIRST, KeyMask::NONE, None),
-                            2 => ballot.record(node, KeyMask::NONE, KeyMask::FIRST, None),
-                            _ => ballot.record(node, KeyMask::NONE, KeyMask::NONE, fault()),
+                            1 => tally.record(node, KeyMask::FIRST, KeyMask::NONE, None),
+                            2 => tally.record(node, KeyMask::NONE, KeyMask::FIRST, None),
+                            _ => tally.record(node, KeyMask::NONE, KeyMask::NONE, node_error()),
                         }
                     }
-                    let of = |kind: usize| digits.iter().filter(|digit| **digit == kind).count();
-                    let expected = if of(1) >= quorum {
+
+                    let count = |kind: usize| digits.iter().filter(|digit| **digit == kind).count();
+                    let expected = if count(1) >= quorum {
                         VoteResult::Granted
-                    } else if of(1) + of(0) < quorum {
+                    } else if count(1) + count(0) < quorum {
                         VoteResult::Rejected
                     } else {
                         VoteResult::Pending
                     };
-                    assert_eq!(ballot.result(quorum), expected, "{nodes} nodes, quorum {quorum}, {digits:?}");
-                    let unavailable = of(3) > nodes - quorum;
-                    assert_eq!(ballot.failure_kind(quorum) == AcquireFailure::Unavailable, unavailable, "{digits:?}");
-                    ballot.time_out();
-                    assert_ne!(ballot.result(quorum), VoteResult::Pending, "{digits:?}");
+                    assert_eq!(tally.result(quorum), expected, "{nodes} nodes, quorum {quorum}, {digits:?}");
+
+                    let unavailable = count(3) > nodes - quorum;
+                    assert_eq!(tally.failure_kind(quorum) == AcquireFailure::Unavailable, unavailable, "{digits:?}");
+
+                    tally.time_out();
+                    assert_ne!(tally.result(quorum), VoteResult::Pending, "{digits:?}");
                 }
             }
         }
@@ -292,25 +321,28 @@ mod tests {
 
     #[test]
     fn each_key_needs_its_own_quorum() {
-        let mut ballot = Tally::new(3, KeyMask::from_bits(0b11));
-        ballot.record(0, KeyMask::from_bits(0b11), KeyMask::NONE, None);
-        ballot.record(1, KeyMask::FIRST, KeyMask::from_bits(0b10), None);
-        assert_eq!(ballot.result(2), VoteResult::Pending);
-        assert_eq!(ballot.min_grant_count(), 1);
-        ballot.record(2, KeyMask::from_bits(0b10), KeyMask::FIRST, None);
-        assert_eq!(ballot.result(2), VoteResult::Granted);
-        ballot.record(2, KeyMask::FIRST, KeyMask::from_bits(0b10), None);
-        assert_eq!(ballot.result(2), VoteResult::Rejected);
+        let mut tally = Tally::new(3, KeyMask::from_bits(0b11));
+        tally.record(0, KeyMask::from_bits(0b11), KeyMask::NONE, None);
+        tally.record(1, KeyMask::FIRST, KeyMask::from_bits(0b10), None);
+        assert_eq!(tally.result(2), VoteResult::Pending);
+        assert_eq!(tally.min_grant_count(), 1);
+
+        tally.record(2, KeyMask::from_bits(0b10), KeyMask::FIRST, None);
+        assert_eq!(tally.result(2), VoteResult::Granted);
+
+        tally.record(2, KeyMask::FIRST, KeyMask::from_bits(0b10), None);
+        assert_eq!(tally.result(2), VoteResult::Rejected);
     }
 
-    fn foreign() -> KeyState {
+    fn not_a_lock() -> KeyState {
         KeyState::NotALock(crate::NotALockReason::WrongType)
     }
 
-    /// Each character is one node: `f` has something else than a lock under the second key, `x` faulted, `.` refused.
+    /// Each character is one node: `f` has a value that is not a lock under the second key, `x` has failed, and `.` has
+    /// refused.
     #[test]
-    fn a_ballot_is_foreign_if_other_values_keep_a_quorum_from_granting() {
-        for (nodes, gives_way, expected) in [
+    fn values_that_are_not_locks_block_a_call_if_they_prevent_a_quorum() {
+        for (nodes, needs_all_nodes, expected) in [
             ("f..", false, false),
             ("f..", true, true),
             ("ff.", false, true),
@@ -320,56 +352,61 @@ mod tests {
             ("fxx", true, false),
             ("...", true, false),
         ] {
-            let mut ballot = Tally::new(3, KeyMask::from_bits(0b11));
-            for (node, word) in nodes.chars().enumerate() {
-                ballot.record(
+            let mut tally = Tally::new(3, KeyMask::from_bits(0b11));
+            for (node, symbol) in nodes.chars().enumerate() {
+                tally.record(
                     node,
                     KeyMask::NONE,
-                    if word == 'x' { KeyMask::NONE } else { KeyMask::from_bits(0b11) },
-                    fault().filter(|_| word == 'x'),
+                    if symbol == 'x' { KeyMask::NONE } else { KeyMask::from_bits(0b11) },
+                    if symbol == 'x' { node_error() } else { None },
                 );
-                if word == 'f' {
-                    ballot.record_holders(node, Instant::ZERO, vec![KeyState::Free, foreign()]);
+                if symbol == 'f' {
+                    tally.record_holders(node, Instant::ZERO, vec![KeyState::Free, not_a_lock()]);
                 }
             }
-            assert_eq!(ballot.is_blocked_by_non_lock(2, gives_way), expected, "{nodes}");
+            assert_eq!(tally.is_blocked_by_non_lock(2, needs_all_nodes), expected, "{nodes}");
         }
-        let mut ballot = Tally::new(3, KeyMask::from_bits(0b11));
-        for (node, found) in [vec![KeyState::Free, foreign()], vec![foreign(), KeyState::Free]].into_iter().enumerate()
+
+        let mut tally = Tally::new(3, KeyMask::from_bits(0b11));
+        for (node, states) in
+            [vec![KeyState::Free, not_a_lock()], vec![not_a_lock(), KeyState::Free]].into_iter().enumerate()
         {
-            ballot.record(node, KeyMask::NONE, KeyMask::from_bits(0b11), None);
-            ballot.record_holders(node, Instant::ZERO, found);
+            tally.record(node, KeyMask::NONE, KeyMask::from_bits(0b11), None);
+            tally.record_holders(node, Instant::ZERO, states);
         }
-        assert!(!ballot.is_blocked_by_non_lock(2, false), "each key has two nodes left");
+        assert!(!tally.is_blocked_by_non_lock(2, false), "each key has two nodes left");
     }
 
     #[test]
-    fn free_at_is_the_quorum_th_smallest_expiry() {
+    fn free_at_is_the_quorum_th_earliest_expiry() {
         let now = Instant::from_nanos(1_000);
         let held = |ms| vec![KeyState::Held { value: "x".into(), remaining: Duration::from_millis(ms) }];
-        let mut ballot = Tally::new(3, KeyMask::FIRST);
+        let mut tally = Tally::new(3, KeyMask::FIRST);
         for node in 0..3 {
-            ballot.record(node, KeyMask::NONE, KeyMask::FIRST, None);
+            tally.record(node, KeyMask::NONE, KeyMask::FIRST, None);
         }
-        assert_eq!(ballot.free_at(2), None);
-        ballot.record_holders(0, now, held(90));
-        ballot.record_holders(1, now, held(30));
-        ballot.record_holders(2, now, held(60));
-        assert_eq!(ballot.free_at(2), Some(now + Duration::from_millis(60)));
-        ballot.record_holders(1, now, vec![foreign()]);
-        assert_eq!(ballot.free_at(2), Some(now + Duration::from_millis(90)));
-        ballot.record(2, KeyMask::NONE, KeyMask::NONE, fault());
-        assert_eq!(ballot.free_at(2), None);
-        assert_eq!(ballot.free_at(1), Some(now + Duration::from_millis(90)));
+        assert_eq!(tally.free_at(2), None);
+
+        tally.record_holders(0, now, held(90));
+        tally.record_holders(1, now, held(30));
+        tally.record_holders(2, now, held(60));
+        assert_eq!(tally.free_at(2), Some(now + Duration::from_millis(60)));
+
+        tally.record_holders(1, now, vec![not_a_lock()]);
+        assert_eq!(tally.free_at(2), Some(now + Duration::from_millis(90)));
+
+        tally.record(2, KeyMask::NONE, KeyMask::NONE, node_error());
+        assert_eq!(tally.free_at(2), None);
+        assert_eq!(tally.free_at(1), Some(now + Duration::from_millis(90)));
     }
 
     #[test]
     fn a_split_vote_has_no_expiry_to_wait_for() {
-        let mut ballot = Tally::new(3, KeyMask::FIRST);
-        ballot.record(0, KeyMask::FIRST, KeyMask::NONE, None);
-        ballot.record(1, KeyMask::NONE, KeyMask::FIRST, None);
-        ballot.record_holders(1, Instant::from_nanos(5), vec![KeyState::Free]);
-        assert_eq!(ballot.free_at(2), None);
-        assert_eq!(ballot.failure_kind(2), AcquireFailure::Contended);
+        let mut tally = Tally::new(3, KeyMask::FIRST);
+        tally.record(0, KeyMask::FIRST, KeyMask::NONE, None);
+        tally.record(1, KeyMask::NONE, KeyMask::FIRST, None);
+        tally.record_holders(1, Instant::from_nanos(5), vec![KeyState::Free]);
+        assert_eq!(tally.free_at(2), None);
+        assert_eq!(tally.failure_kind(2), AcquireFailure::Contended);
     }
 }
