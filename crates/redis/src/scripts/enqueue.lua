@@ -1,25 +1,40 @@
--- KEYS[1] the queue of a lock; KEYS[2] its gate; behind them the lock, or all of its places
--- ARGV[1] the seat; ARGV[2] for how long its call has waited, in microseconds; ARGV[3] 1 if it would share the lock, else 0
--- returns how many stand before it; the number of the place that is left for it now, or 0; and when the first one expires, in ms, or -1
-local QUEUE_LIFE_MS = 60000
+-- Adds a waiter to a lock's queue, unless it is there already, and reports whether it may try to acquire.
+--
+-- KEYS   the queue; the intent lock; then the lock, or all permits of a semaphore
+-- ARGV   the waiter id; how long the waiter has waited, in us; 1 for shared mode, otherwise 0
+-- Reply  an array of three integers:
+--        the number of waiters ahead of this one;
+--        the permit that is free for this waiter, counted from 1, or 0 if there is none;
+--        without such a permit, the ms until the first key expires or, if the intent lock blocks the waiter, until
+--        that does; -1 if no expiry is known
+
+local QUEUE_TTL_MS = 60000
+
+-- The score is the time at which the wait began. With LT, a waiter that polls never loses its position, and moves
+-- forward if the server's clock has jumped back since it was enqueued.
 local time = redis.call('TIME')
--- LT: if the clock has jumped back since the call came, its seat moves to where the present clock puts it.
 redis.call('ZADD', KEYS[1], 'LT', time[1] * 1000000 + time[2] - ARGV[2], ARGV[1])
-redis.call('PEXPIRE', KEYS[1], QUEUE_LIFE_MS)
-local ahead, first = redis.call('ZRANK', KEYS[1], ARGV[1]), -1
-local shared = ARGV[3] == '1' and ' shared'
-local gate = shared and redis.call('PTTL', KEYS[2]) or -2
--- Those who may share a held lock join it at once, unless the gate is closed. A free lock is for the first one in the queue.
-local before = ahead
+redis.call('PEXPIRE', KEYS[1], QUEUE_TTL_MS)
+
+local ahead, min_ttl_ms = redis.call('ZRANK', KEYS[1], ARGV[1]), -1
+local shared_suffix = ARGV[3] == '1' and ' shared'
+-- A PTTL of -2 means that the key does not exist, and -1 that it never expires.
+local intent_ttl_ms = shared_suffix and redis.call('PTTL', KEYS[2]) or -2
+
+-- Free permits go to the waiters in queue order. But a shared waiter may acquire a lock that is held in shared mode
+-- from any position, unless there is an intent lock.
+local unserved_ahead = ahead
 for i = 3, #KEYS do
-  local left = redis.call('PTTL', KEYS[i])
-  local joins = shared and gate == -2 and string.sub(tostring(redis.pcall('GET', KEYS[i])), -7) == shared
-  if joins or left == -2 and before == 0 then
+  local ttl_ms = redis.call('PTTL', KEYS[i])
+  local may_share = shared_suffix and intent_ttl_ms == -2
+    and string.sub(tostring(redis.pcall('GET', KEYS[i])), -7) == shared_suffix
+
+  if may_share or ttl_ms == -2 and unserved_ahead == 0 then
     return {ahead, i - 2, 0}
-  elseif left == -2 then
-    before = before - 1
-  elseif left ~= -1 and (first == -1 or left < first) then
-    first = left
+  elseif ttl_ms == -2 then
+    unserved_ahead = unserved_ahead - 1
+  elseif ttl_ms ~= -1 and (min_ttl_ms == -1 or ttl_ms < min_ttl_ms) then
+    min_ttl_ms = ttl_ms
   end
 end
-return {ahead, 0, gate == -2 and first or gate}
+return {ahead, 0, intent_ttl_ms == -2 and min_ttl_ms or intent_ttl_ms}

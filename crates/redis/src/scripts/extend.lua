@@ -1,8 +1,14 @@
--- KEYS[1] the lock
--- ARGV[1] the id with its process, ARGV[2] the time to live in ms
--- returns 1 when the id holds the lock, which then lives at least that long; -1 when an operator has taken the lock away;
--- otherwise 0, whatever type of value the key holds
+-- Extends one exclusive lock. Never lowers its TTL.
+--
+-- KEYS   the lock
+-- ARGV   the lock's value; the TTL in ms
+-- Reply  1   the key has that value, and now has at least that TTL
+--        -1  an operator has revoked the lock
+--        0   the key is missing, or holds anything else
+
 local REVOKED = string.rep('f', 32)
+
+-- A key of another type is simply not our lock. Any other error is passed on.
 local value = redis.pcall('GET', KEYS[1])
 if type(value) == 'table' and not string.find(value.err, 'WRONGTYPE', 1, true) then
   return value
@@ -10,6 +16,7 @@ end
 if value ~= ARGV[1] then
   return value == REVOKED and -1 or 0
 end
+
 if redis.call('PTTL', KEYS[1]) < tonumber(ARGV[2]) then
   redis.call('PEXPIRE', KEYS[1], ARGV[2])
 end

@@ -1,20 +1,27 @@
--- KEYS[1] the queue of a lock; behind it the lock, or all of its places
--- ARGV[1] a seat, or nothing; ARGV[2] 1 if that seat was called before and may be late, or 0 if it does not wait any more
--- returns the seat that was called, or 0 if nothing is free or nobody waits
-local queue, seat, may_be_late = KEYS[1], ARGV[1], ARGV[2] == '1'
-if not may_be_late and seat ~= '' then
-  redis.call('ZREM', queue, seat)
+-- Dequeues a waiter, and notifies the head of the queue if a key is free or held in shared mode.
+--
+-- To evict a waiter that was notified but has not acquired in time, the script acts only if that waiter is still the
+-- head and a key is free.
+--
+-- KEYS   the queue; then the lock, or all permits of a semaphore
+-- ARGV   the id of the waiter to dequeue, or an empty string; 1 to evict that waiter, or 0 if it has stopped waiting
+-- Reply  the id of the notified waiter, or 0 if nobody was notified
+
+local queue, waiter, evict_unresponsive = KEYS[1], ARGV[1], ARGV[2] == '1'
+if not evict_unresponsive and waiter ~= '' then
+  redis.call('ZREM', queue, waiter)
 end
+
 for i = 2, #KEYS do
   local value = redis.pcall('GET', KEYS[i])
-  if not value or not may_be_late and string.sub(tostring(value), -7) == ' shared' then
-    if may_be_late then
-      if redis.call('ZRANGE', queue, 0, 0)[1] ~= seat then
+  if not value or not evict_unresponsive and string.sub(tostring(value), -7) == ' shared' then
+    if evict_unresponsive then
+      if redis.call('ZRANGE', queue, 0, 0)[1] ~= waiter then
         return 0
       end
-      redis.call('ZREM', queue, seat)
+      redis.call('ZREM', queue, waiter)
     end
-    return call_first(KEYS[i], queue) or 0
+    return notify_head(KEYS[i], queue) or 0
   end
 end
 return 0

@@ -1,35 +1,43 @@
--- KEYS the locks, of one holder or many; behind them the queues in which the next one is to be called
--- ARGV the id with its process for each lock, in the same order; for each queue the number of its lock, and the holder's seat, if it has
--- one; if there are queues, the number of locks
--- deletes each lock that its id holds
--- returns 1 if each id held its lock, and nobody was called; otherwise a list, with the answer of release.lua for each lock
-local keys, ids = KEYS, ARGV
-local count = tonumber(ids[#keys + 1]) or #keys
-local values = redis.call('MGET', unpack(keys, 1, count))
-local answers, held = {}, {}
-for i = 1, count do
-  if values[i] == ids[i] then
+-- Releases several exclusive locks, which may have different holders, and notifies the next waiters.
+--
+-- KEYS   the locks; then the queues in which a waiter is to be notified
+-- ARGV   the value of each lock;
+--        then for each queue: the index of its lock, followed by a space and the holder's waiter id if it has one;
+--        then, if there are queues, the number of locks
+-- Reply  1 if every key had its value and nobody was notified;
+--        otherwise an array with the reply of release.lua for each lock
+
+local keys, args = KEYS, ARGV
+local lock_count = tonumber(args[#keys + 1]) or #keys
+
+local values = redis.call('MGET', unpack(keys, 1, lock_count))
+local replies, held = {}, {}
+for i = 1, lock_count do
+  if values[i] == args[i] then
     held[#held + 1] = keys[i]
-    answers[i] = 1
+    replies[i] = 1
   else
-    answers[i] = 0
+    replies[i] = 0
   end
 end
 if #held > 0 then
   redis.call('DEL', unpack(held))
 end
-local is_called = false
-if count < #keys and redis.pcall('EXISTS', unpack(keys, count + 1)) ~= 0 then
-  for i = count + 1, #keys do
-    local lock, seat = string.match(ids[i], '^(%d+) ?(.*)$')
-    lock = tonumber(lock)
-    if seat ~= '' then
-      redis.pcall('ZREM', keys[i], seat)
+
+-- One EXISTS skips all queues if nobody waits.
+local has_notified = false
+if lock_count < #keys and redis.pcall('EXISTS', unpack(keys, lock_count + 1)) ~= 0 then
+  for i = lock_count + 1, #keys do
+    local lock_index, waiter = string.match(args[i], '^(%d+) ?(.*)$')
+    lock_index = tonumber(lock_index)
+    if waiter ~= '' then
+      redis.pcall('ZREM', keys[i], waiter)
     end
-    local called = call_first(keys[lock], keys[i])
-    if called and answers[lock] == 1 then
-      answers[lock], is_called = called, true
+
+    local notified = notify_head(keys[lock_index], keys[i])
+    if notified and replies[lock_index] == 1 then
+      replies[lock_index], has_notified = notified, true
     end
   end
 end
-return #held == count and not is_called and 1 or answers
+return #held == lock_count and not has_notified and 1 or replies

@@ -1,31 +1,44 @@
--- KEYS each lock, followed by its fence: the last token that was recorded for it
--- ARGV[1] the last token of a block minus the first; for each lock the id with its process, the time to live in ms and the last token
--- that a quorum has recorded, or 0 without fencing
--- returns for each lock 1 if the id had it, and 0 if another id has it or nobody had it. If nobody had it and the time is not 0, the
--- id has it now. Its lock lives at least that long. The fence is not smaller than the token, whoever has the lock.
--- To restore locks after a restart, KEYS ends with the key of the grant mark, and ARGV with the server's incarnation. If the mark has
--- that value, another client may have held the lock meanwhile. Then a lock that the id lacks is left alone, and its answer is -2.
-local FENCE_LIFE_MS = 3600000
+-- Repairs held locks: sets each key that is missing, extends each that is there, and raises its fence to a token that
+-- a quorum has recorded, whoever holds the key. With a TTL of 0, only raises the fence.
+--
+-- A repair after a restart also passes the grant mark. If the mark holds the server's incarnation, another client may
+-- have held the lock since the restart, so a key that lacks the lock's value is left alone, and so is its fence.
+--
+-- KEYS   for each lock: its key, then the key of its fence; optionally the key of the grant mark
+-- ARGV   one unused argument, for the same layout as in acquire_fenced.lua;
+--        then for each lock: its value, the TTL in ms, and its last token, or 0 without fencing;
+--        with a grant mark, the server's incarnation
+-- Reply  an array with one entry for each lock:
+--        1   the key already had the lock's value
+--        0   the key holds anything else, or was missing and is now set
+--        -2  not repaired, because of the grant mark
+
+local FENCE_TTL_MS = 3600000
+
 local values = redis.call('MGET', unpack(KEYS))
 local is_marked = #KEYS % 2 == 1 and values[#KEYS] == ARGV[#ARGV]
-local answers, recorded = {}, {}
+
+local replies, raised_fences = {}, {}
 for i = 1, #KEYS / 2 do
-  local lock, own = KEYS[2 * i - 1], values[2 * i - 1]
-  local id, ttl, last = unpack(ARGV, 3 * i - 1, 3 * i + 1)
-  answers[i] = own == id and 1 or 0
-  if is_marked and own ~= id then
-    answers[i], last = -2, 0
-  elseif not own and ttl ~= '0' then
-    redis.call('SET', lock, id, 'NX', 'PX', ttl) -- NX, because MGET reads a key of another type as missing
-  elseif own == id then
-    -- Writes in any case: after that, the server records the token even if memory is full.
-    redis.call('PEXPIRE', lock, math.max(ttl, redis.call('PTTL', lock)))
+  local lock, stored_value = KEYS[2 * i - 1], values[2 * i - 1]
+  local lock_value, ttl_ms, last_token = unpack(ARGV, 3 * i - 1, 3 * i + 1)
+
+  replies[i] = stored_value == lock_value and 1 or 0
+  if is_marked and stored_value ~= lock_value then
+    replies[i], last_token = -2, 0
+  elseif not stored_value and ttl_ms ~= '0' then
+    -- NX is needed because MGET reports a key of another type as missing.
+    redis.call('SET', lock, lock_value, 'NX', 'PX', ttl_ms)
+  elseif stored_value == lock_value then
+    -- Write even if the TTL is long enough. After a first write, a server that is out of memory still sets the fence.
+    redis.call('PEXPIRE', lock, math.max(ttl_ms, redis.call('PTTL', lock)))
   end
-  -- One call can name the same lock twice.
-  local fence = recorded[lock] or tonumber(values[2 * i]) or 0
-  if tonumber(last) > fence then
-    redis.call('SET', KEYS[2 * i], last, 'PX', FENCE_LIFE_MS)
-    recorded[lock] = tonumber(last)
+
+  -- A lock may be listed twice, and then the fence from MGET is stale.
+  local fence = raised_fences[lock] or tonumber(values[2 * i]) or 0
+  if tonumber(last_token) > fence then
+    redis.call('SET', KEYS[2 * i], last_token, 'PX', FENCE_TTL_MS)
+    raised_fences[lock] = tonumber(last_token)
   end
 end
-return answers
+return replies
