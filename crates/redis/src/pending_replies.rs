@@ -1,4 +1,8 @@
-//! Sends a pipeline through redis-rs without a task that awaits it. Requests and subscriptions are both sent this way.
+//! Sends a pipeline through redis-rs without a task that awaits its replies.
+//!
+//! redis-rs offers only a future, which does nothing until it is polled. But a connection is driven by hand, from
+//! whichever thread pumps it, so it stores the future and polls it itself. Requests and subscriptions are both sent
+//! this way.
 
 use std::task::{Context, Poll};
 
@@ -12,13 +16,16 @@ use tokio::task::coop::unconstrained;
 pub(super) struct PendingReplies(BoxFuture<'static, RedisResult<Vec<Value>>>);
 
 impl PendingReplies {
-    /// Queues the pipeline behind all earlier pipelines. The server replies to it with `count` values.
-    pub(super) fn send(connection: &MultiplexedConnection, pipeline: Pipeline, count: usize) -> Self {
+    /// Queues the pipeline behind all earlier pipelines. The server replies to it with `value_count` values.
+    pub(super) fn send(connection: &MultiplexedConnection, pipeline: Pipeline, value_count: usize) -> Self {
         let mut connection = connection.clone();
         let mut pending =
-            Self(Box::pin(unconstrained(async move { connection.send_packed_commands(&pipeline, 0, count).await })));
+            Self(Box::pin(unconstrained(
+                async move { connection.send_packed_commands(&pipeline, 0, value_count).await },
+            )));
 
-        // The first poll encodes the commands and hands them to the driver.
+        // The first poll encodes the commands and hands them to the driver. If the future completes at once, it must
+        // not be polled again, so its result is stored for the next poll.
         match pending.poll() {
             Some(result) => Self(Box::pin(futures::future::ready(result))),
             None => pending,

@@ -1,52 +1,66 @@
-//! Lets several threads use one connection. One thread pumps at a time, and no work is left behind.
+//! Lets several threads drive one connection, without blocking each other and without losing a wake-up.
 //!
-//! The locks and atomics in `sync` come from the standard library and tokio. `crates/shuttle-tests` replaces them: its
-//! scheduler tries every order of the threads' steps.
+//! To *pump* is to send the queued requests and read the replies that have arrived. One thread pumps at a time. A
+//! thread that finds the connection locked does not wait, but sets a flag and leaves its work to the thread that holds
+//! the mutex, much as in flat combining.
+//!
+//! The primitives in `crate::sync` come from the standard library and tokio. `crates/shuttle-tests` compiles this file
+//! with replacements for them, and checks every interleaving of two threads.
 
 use std::sync::TryLockError;
 
 use crate::sync::{AtomicBool, Mutex, Notify, Ordering};
 
-/// Wakes the I/O thread's task when a connection has work, unless a thread is pumping already.
+/// Tracks whether a connection has pending work, and ensures that some thread does it.
+///
+/// The invariant is that whenever `pump_requested` or `driver_woken` is set, either a thread is going to check these
+/// flags, or the I/O task has been woken. It holds because a thread with new work first sets its flag and then looks
+/// for an active thread, whereas the active thread first stops being active and then looks at the flags. With
+/// sequentially consistent ordering, at least one of the two sees what the other has written.
 #[derive(Default)]
 pub(super) struct PumpSignal {
+    /// Wakes the I/O task, which pumps when no other thread does.
     io_task: Notify,
-    /// A thread has asked for a pump since the last one began.
-    asked: AtomicBool,
-    /// The driver was woken since it was last polled.
-    woken: AtomicBool,
-    pumping: AtomicBool,
+    /// A thread has called `pump` since the latest pass began.
+    pump_requested: AtomicBool,
+    /// The connection's driver has been woken since it was last polled.
+    driver_woken: AtomicBool,
+    /// A thread is in a pass of `pump`, and will check both flags afterwards.
+    is_pumping: AtomicBool,
 }
 
 impl PumpSignal {
     fn has_work(&self) -> bool {
-        self.asked.load(Ordering::SeqCst) || self.woken.load(Ordering::SeqCst)
+        self.pump_requested.load(Ordering::SeqCst) || self.driver_woken.load(Ordering::SeqCst)
     }
 
-    /// Calls `work`, which must do everything that is due, until nothing is left. If another thread has locked the
-    /// state, that thread does the work instead.
+    /// Runs passes of `work`, which must do everything that is due, until no new work has arrived during a pass.
+    /// Returns at once if another thread has locked `state`, because that thread then takes care of the work.
     pub(super) fn pump<S>(&self, state: &Mutex<S>, mut work: impl FnMut(&mut S)) {
-        self.asked.store(true, Ordering::SeqCst);
+        self.pump_requested.store(true, Ordering::SeqCst);
+
         while self.has_work() {
-            // The thread that has the lock looks for work after unlocking, and so sees `asked`.
             let mut state = match state.try_lock() {
                 Ok(state) => state,
+                // The thread that holds the mutex checks for work after unlocking, and so sees `pump_requested`.
                 Err(TryLockError::WouldBlock) => return,
                 Err(TryLockError::Poisoned(_)) => panic!("a panic has left the connection half done"),
             };
-            self.pumping.store(true, Ordering::SeqCst);
-            self.asked.store(false, Ordering::SeqCst);
+
+            self.is_pumping.store(true, Ordering::SeqCst);
+            self.pump_requested.store(false, Ordering::SeqCst);
             work(&mut state);
-            self.pumping.store(false, Ordering::SeqCst);
+            self.is_pumping.store(false, Ordering::SeqCst);
         }
     }
 
-    /// `work` must call this before it polls the driver, which then does everything it was woken for.
+    /// Clears the driver's wake-up. `work` must call this just before it polls the driver, so that the poll covers
+    /// every earlier wake-up, and any later one causes another pass.
     pub(super) fn before_poll(&self) {
-        self.woken.store(false, Ordering::SeqCst);
+        self.driver_woken.store(false, Ordering::SeqCst);
     }
 
-    /// Must be called after the state was locked for anything but `pump`.
+    /// Must be called after unlocking the state, if it was locked for anything but [`Self::pump`].
     pub(super) fn after_unlock(&self) {
         // `pump` on another thread may have found the state locked, and left its work to this thread.
         if self.has_work() {
@@ -54,12 +68,13 @@ impl PumpSignal {
         }
     }
 
-    /// The driver has something to do.
+    /// Records that the driver can make progress, for example because the socket has become readable.
     pub(super) fn wake(&self) {
-        self.woken.store(true, Ordering::SeqCst);
-        // `pump` clears `pumping` before it reads `woken` for the last time. So either `pump` sees `woken`, or this
-        // thread sees that `pump` has ended, and notifies the I/O thread.
-        if !self.pumping.load(Ordering::SeqCst) {
+        self.driver_woken.store(true, Ordering::SeqCst);
+
+        // `pump` clears `is_pumping` before it reads `driver_woken` for the last time. So either `pump` sees the flag,
+        // or this thread sees that the pump has ended, and wakes the I/O task.
+        if !self.is_pumping.load(Ordering::SeqCst) {
             self.io_task.notify_one();
         }
     }

@@ -1,8 +1,9 @@
 //! The pub/sub subscriptions of one connection: one channel for each key prefix that uses it.
 //!
-//! A release drops a waiter from its queue if nobody listens on the waiter's channel, so the subscription must reach the server
-//! first. It does, because it is sent on the same connection as the requests: before any request of a client that joins, and
-//! before all requests on a new connection. Nothing has to wait for the confirmation.
+//! A release evicts a waiter from its queue if nobody is subscribed to the waiter's channel, so the subscription must
+//! reach the server before the waiter is enqueued. This is guaranteed by sending both on the same connection: the
+//! subscription precedes the first request of a new client, and all requests on a new connection. So nothing has to
+//! wait for the server's confirmation.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -15,71 +16,83 @@ use crate::codec::pubsub::{channel, is_sharded};
 use crate::error;
 use crate::pending_replies::PendingReplies;
 
-/// The server does not notify the waiters with this key prefix. Other prefixes on the connection are not affected.
+/// The server has permanently refused pub/sub for one key prefix, so the waiters with that prefix are not notified.
+/// Other prefixes on the connection are not affected.
 #[derive(Debug)]
 pub struct Refusal {
     pub key_prefix: Arc<str>,
     pub error: NodeError,
 }
 
+/// Sends a connection's subscriptions, and tracks them until the server has replied. Confirmed subscriptions need no
+/// state here, because the node knows its prefixes and subscribes to them again on each new connection.
 pub(super) struct Subscriptions {
-    /// The name of the connection. `None` if the server cannot send notifications on it.
-    name: Option<ChannelId>,
-    /// The commands that the server has not answered yet, oldest first. Those that subscribe have their prefix.
-    unconfirmed: VecDeque<(Option<Arc<str>>, PendingReplies)>,
-    /// Prefixes whose subscription has failed for a passing reason, such as a script that kept the server busy.
+    /// `None` if the server cannot send notifications on this connection. Nothing is subscribed to then.
+    channel_id: Option<ChannelId>,
+    /// The pipelines that await their replies, oldest first. Each has the prefix that it subscribes for, or `None` if
+    /// it unsubscribes.
+    in_flight: VecDeque<(Option<Arc<str>>, PendingReplies)>,
+    /// The prefixes whose subscription has failed with a transient error, for example while a script blocked the
+    /// server.
     to_retry: BTreeSet<Arc<str>>,
 }
 
 impl Subscriptions {
-    pub(super) fn new(name: Option<ChannelId>) -> Self {
-        Self { name, unconfirmed: VecDeque::new(), to_retry: BTreeSet::new() }
+    pub(super) fn new(channel_id: Option<ChannelId>) -> Self {
+        Self { channel_id, in_flight: VecDeque::new(), to_retry: BTreeSet::new() }
     }
 
     pub(super) fn subscribe(&mut self, connection: &MultiplexedConnection, key_prefix: Arc<str>) {
-        let Some(name) = self.name else { return };
-        let channel = channel(name, &key_prefix);
-        let (subscribe, publish) = if is_sharded(name) { ("SSUBSCRIBE", "SPUBLISH") } else { ("SUBSCRIBE", "PUBLISH") };
+        let Some(channel_id) = self.channel_id else { return };
+        let channel = channel(channel_id, &key_prefix);
+        let subscribe = if is_sharded(channel_id) { "SSUBSCRIBE" } else { "SUBSCRIBE" };
+        let publish = if is_sharded(channel_id) { "SPUBLISH" } else { "PUBLISH" };
 
         let mut pipeline = Pipeline::new();
         pipeline.cmd(subscribe).arg(&channel);
-        // An empty notification means nothing. It shows whether this user may notify others.
+        // An empty message is ignored on arrival. It tests whether the ACL lets this user notify other waiters.
         pipeline.cmd(publish).arg(&channel).arg("");
-        self.unconfirmed.push_back((Some(key_prefix), PendingReplies::send(connection, pipeline, 2)));
+        self.in_flight.push_back((Some(key_prefix), PendingReplies::send(connection, pipeline, 2)));
     }
 
     /// Ends the subscription of a prefix that no client uses any more.
     ///
-    /// A sharded subscription stays until the connection ends. The server confirms `SUNSUBSCRIBE` with the same message that
-    /// announces a moved slot, so the two could not be told apart, and a reply might be matched with the wrong request.
+    /// A sharded subscription stays until the connection ends. The server confirms `SUNSUBSCRIBE` with the same push
+    /// that announces a moved hash slot, so the two would be indistinguishable, and a reply might be matched with the
+    /// wrong request.
     pub(super) fn unsubscribe(&mut self, connection: &MultiplexedConnection, key_prefix: &Arc<str>) {
         self.to_retry.remove(key_prefix);
-        if let Some(name) = self.name.filter(|name| !is_sharded(*name)) {
+
+        if let Some(channel_id) = self.channel_id
+            && !is_sharded(channel_id)
+        {
             let mut pipeline = Pipeline::new();
-            pipeline.cmd("UNSUBSCRIBE").arg(channel(name, key_prefix));
-            self.unconfirmed.push_back((None, PendingReplies::send(connection, pipeline, 1)));
+            pipeline.cmd("UNSUBSCRIBE").arg(channel(channel_id, key_prefix));
+            self.in_flight.push_back((None, PendingReplies::send(connection, pipeline, 1)));
         }
     }
 
-    /// Must be called before requests are sent, since they may enter a queue.
-    pub(super) fn retry(&mut self, connection: &MultiplexedConnection) {
+    /// Resends the subscriptions that have failed with a transient error. Must be called before each batch of requests,
+    /// because the batch may enqueue a waiter.
+    pub(super) fn retry_failed(&mut self, connection: &MultiplexedConnection) {
         while let Some(key_prefix) = self.to_retry.pop_first() {
             self.subscribe(connection, key_prefix);
         }
     }
 
-    /// Reads the answers that have arrived, and adds the subscriptions that the server will never accept to `refusals`.
-    pub(super) fn read_answers(&mut self, refusals: &mut Vec<Refusal>) {
-        while let Some(answer) = self.unconfirmed.front_mut().and_then(|(_, replies)| replies.poll()) {
-            let Some((Some(key_prefix), _)) = self.unconfirmed.pop_front() else { continue };
-            // If the connection has ended, the next one subscribes again.
-            let fault = answer.unwrap_or_default().iter().find_map(|value| match value {
+    /// Handles the replies that have arrived, and appends the permanently refused subscriptions to `refusals`.
+    pub(super) fn poll_replies(&mut self, refusals: &mut Vec<Refusal>) {
+        while let Some(result) = self.in_flight.front_mut().and_then(|(_, replies)| replies.poll()) {
+            let Some((Some(key_prefix), _)) = self.in_flight.pop_front() else { continue };
+
+            // An error of the whole connection needs no handling, because the next connection subscribes again.
+            let error = result.unwrap_or_default().iter().find_map(|value| match value {
                 Value::ServerError(error) => Some(error::from_server(error)),
                 _ => None,
             });
 
-            match fault {
-                Some(fault) if fault.is_permanent() => refusals.push(Refusal { key_prefix, error: fault }),
+            match error {
+                Some(error) if error.is_permanent() => refusals.push(Refusal { key_prefix, error }),
                 Some(_) => _ = self.to_retry.insert(key_prefix),
                 None => {}
             }

@@ -1,17 +1,20 @@
-//! Runs the real `pump_signal.rs` in every order of two threads' steps. No request may stay unsent and no reply unread,
-//! unless the I/O thread's task was notified.
+//! Checks that `pump_signal.rs` of `quorlock-redis` loses no wake-up, in every interleaving of two threads.
+//!
+//! The real source file is compiled against the mutex and atomics of [shuttle](https://docs.rs/shuttle), whose
+//! scheduler can switch threads at each of their operations, and explores all schedules depth-first. Once both threads
+//! have finished and the I/O task has handled its wake-ups, every request must have been sent and every reply read.
 
 #![cfg(test)]
 
-use shuttle::sync::Arc;
-use shuttle::thread;
+#[path = "../../redis/src/pump_signal.rs"]
+mod pump_signal;
 
-/// The locks and atomics that `pump_signal.rs` uses in this test.
+/// Replaces the synchronization primitives that `pump_signal.rs` imports.
 mod sync {
     pub(super) use shuttle::sync::Mutex;
     pub(super) use shuttle::sync::atomic::{AtomicBool, Ordering};
 
-    /// As tokio's `Notify`: several notifications count as one.
+    /// A model of tokio's `Notify`, in which several wake-ups merge into one.
     #[derive(Default)]
     pub(super) struct Notify(AtomicBool);
 
@@ -20,86 +23,96 @@ mod sync {
             self.0.store(true, Ordering::SeqCst);
         }
 
-        pub(super) fn was_notified(&self) -> bool {
+        /// Consumes the pending wake-up, and returns whether there was one.
+        pub(super) fn take_wake_up(&self) -> bool {
             self.0.swap(false, Ordering::SeqCst)
         }
     }
 }
 
-#[path = "../../redis/src/pump_signal.rs"]
-mod pump_signal;
-
 use std::sync::atomic::AtomicBool;
 
 use pump_signal::PumpSignal;
+use shuttle::sync::Arc;
+use shuttle::thread;
 use sync::{Mutex, Ordering};
 
+/// A model of `RedisNode`, reduced to the work that could be left undone.
+///
+/// The two flags are atomics of the standard library, so the scheduler does not switch threads at them. Each access
+/// counts as part of the step before or after it.
 #[derive(Default)]
 struct Node {
     pump_signal: PumpSignal,
     state: Mutex<()>,
-    // The scheduler does not switch threads at these two. Each belongs to the step before or after it.
-    /// A request waits to be sent.
-    request: AtomicBool,
-    /// The socket can be read.
-    readable: AtomicBool,
+    has_unsent_request: AtomicBool,
+    has_unread_reply: AtomicBool,
 }
 
 impl Node {
     fn pump(&self) {
         self.pump_signal.pump(&self.state, |()| {
-            self.request.store(false, Ordering::SeqCst);
+            self.has_unsent_request.store(false, Ordering::SeqCst);
             self.pump_signal.before_poll();
-            self.readable.store(false, Ordering::SeqCst);
+            self.has_unread_reply.store(false, Ordering::SeqCst);
         });
     }
 
-    fn send(&self) {
-        self.request.store(true, Ordering::SeqCst);
+    /// A thread queues a request, and pumps.
+    fn send_request(&self) {
+        self.has_unsent_request.store(true, Ordering::SeqCst);
         self.pump();
     }
 
-    fn receive(&self) {
-        self.readable.store(true, Ordering::SeqCst);
+    /// The socket becomes readable, which wakes the driver.
+    fn receive_reply(&self) {
+        self.has_unread_reply.store(true, Ordering::SeqCst);
         self.pump_signal.wake();
     }
 
-    fn access(&self) {
+    /// A thread locks the state without pumping, as `RedisNode::with_state` does.
+    fn lock_state(&self) {
         drop(self.state.lock());
         self.pump_signal.after_unlock();
     }
 }
 
-/// Runs the steps in every order. Afterwards the I/O thread's task pumps if it was notified.
-fn in_every_order(steps: &'static [fn(&Node)]) {
-    let history = || {
+/// Runs each action on its own thread, in every interleaving, and checks that no work is left undone.
+fn check_all_interleavings(actions: &'static [fn(&Node)]) {
+    let run_once = || {
         let node = Arc::new(Node::default());
-        let threads = steps.iter().map(|step| {
+        let spawn = |action: &'static fn(&Node)| {
             let node = node.clone();
-            thread::spawn(move || step(&node))
-        });
-        threads.collect::<Vec<_>>().into_iter().for_each(|thread| thread.join().expect("it comes to its end"));
-        while node.pump_signal.io_task().was_notified() {
+            thread::spawn(move || action(&node))
+        };
+        let threads: Vec<_> = actions.iter().map(spawn).collect();
+        for thread in threads {
+            thread.join().expect("no action panics");
+        }
+
+        // The I/O task pumps only if it has been woken.
+        while node.pump_signal.io_task().take_wake_up() {
             node.pump();
         }
-        assert!(!node.request.load(Ordering::SeqCst), "a request was left behind");
-        assert!(!node.readable.load(Ordering::SeqCst), "a reply was not read");
+
+        assert!(!node.has_unsent_request.load(Ordering::SeqCst), "a request was not sent");
+        assert!(!node.has_unread_reply.load(Ordering::SeqCst), "a reply was not read");
     };
-    shuttle::check_dfs(history, None);
+    shuttle::check_dfs(run_once, None);
 }
 
 #[test]
-fn requests_of_two_threads_at_once_are_both_sent() {
-    in_every_order(&[Node::send, Node::send]);
+fn concurrent_requests_of_two_threads_are_both_sent() {
+    check_all_interleavings(&[Node::send_request, Node::send_request]);
 }
 
 #[test]
 fn a_reply_that_arrives_during_a_pump_is_read() {
-    in_every_order(&[Node::send, Node::receive]);
+    check_all_interleavings(&[Node::send_request, Node::receive_reply]);
 }
 
 #[test]
 fn locking_the_state_without_a_pump_leaves_no_work_behind() {
-    in_every_order(&[Node::send, Node::access]);
-    in_every_order(&[Node::receive, Node::access]);
+    check_all_interleavings(&[Node::send_request, Node::lock_state]);
+    check_all_interleavings(&[Node::receive_reply, Node::lock_state]);
 }

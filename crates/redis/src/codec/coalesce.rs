@@ -1,74 +1,84 @@
-//! Groups requests that share a command. Calling a script costs a server more than its work for one key.
+//! Coalesces adjacent requests into one eval, and chooses how each group of requests is encoded.
+//!
+//! Starting a script costs the server more than the script's work for one key. Under load, a batch has long runs of
+//! releases or extensions, so serving each run with one `EVALSHA` saves much of that cost.
+//!
+//! A *group* is either a single request, or a run of requests that one eval serves. The grouping depends only on the
+//! requests and the [`SendMode`], so the connection need not store it, and computes it again when the values arrive.
 
+use quorlock_core::{Command, LOCK_ID_HEX_LEN, Request, SharedCommand};
 use redis::{Cmd, Pipeline};
 
 use super::args::LockValue;
 use super::script::{EXTEND_MANY, RELEASE_MANY, SendMode};
 use super::{command, fencing, membership};
-use quorlock_core::{Command, LOCK_ID_HEX_LEN, Request, SharedCommand};
 
-/// For fewer keys than this, separate calls cost a server less than a shared one.
+/// For fewer keys, one eval per key costs the server less than a script that loops over them.
 const MIN_KEYS_TO_COALESCE: usize = 3;
-/// A script call serves at most this many keys. The server answers no other client meanwhile, which takes some
-/// microseconds.
+/// A script blocks all other clients of the server. With this many keys, it does so for some microseconds.
 const MAX_KEYS_PER_EVAL: usize = 64;
 
-/// Splits requests into groups. Each group becomes one command, or one script call, or one call for each key. Only
-/// neighbours share a call, so the order of the requests stays.
+/// Splits requests into groups. Only adjacent requests are coalesced, so the server sees them in their original order.
 pub(crate) fn coalesce(requests: &[Request], mode: SendMode) -> impl Iterator<Item = &[Request]> {
-    let mut rest = requests;
+    let mut remaining = requests;
     std::iter::from_fn(move || {
-        let first = rest.first()?;
-        let mut keys = 0;
+        let first = remaining.first()?;
+        let mut total_keys = 0;
         let fits = |request: &&Request| {
-            keys += request.keys.len();
-            keys <= MAX_KEYS_PER_EVAL && can_coalesce(first, request)
+            total_keys += request.keys.len();
+            total_keys <= MAX_KEYS_PER_EVAL && can_coalesce(first, request)
         };
-        let length = if mode.unbatched { 1 } else { rest.iter().take_while(fits).count().max(1) };
-        // Requests with calls of their own succeed or fail on their own, so one must not be repeated because another has failed.
-        let length = if is_single_eval(&rest[..length], mode) { length } else { 1 };
-        let (group, others) = rest.split_at(length);
-        rest = others;
+        let run_len = if mode.unbatched { 1 } else { remaining.iter().take_while(fits).count().max(1) };
+
+        // A group is resent as a whole. Requests with separate commands succeed or fail separately, so they must not
+        // form a group, or the failure of one would repeat the others.
+        let group_len = if is_single_eval(&remaining[..run_len], mode) { run_len } else { 1 };
+
+        let (group, rest) = remaining.split_at(group_len);
+        remaining = rest;
         Some(group)
     })
 }
 
-fn can_coalesce(one: &Request, other: &Request) -> bool {
-    if one.unless_marked != other.unless_marked {
+/// Whether one eval can serve both requests.
+fn can_coalesce(first: &Request, other: &Request) -> bool {
+    if first.unless_marked != other.unless_marked {
         return false;
     }
-    match (&one.command, &other.command) {
-        (Command::Acquire { .. }, Command::Acquire { .. }) => one.tokens.is_some() && other.tokens.is_some(),
+
+    match (&first.command, &other.command) {
+        // An acquire without fencing is a plain `SET`, and needs no script.
+        (Command::Acquire { .. }, Command::Acquire { .. }) => first.tokens.is_some() && other.tokens.is_some(),
         (Command::RecordTokens { .. }, Command::RecordTokens { .. })
         | (Command::Repair { .. } | Command::RaiseFence, Command::Repair { .. } | Command::RaiseFence)
         | (Command::Extend { .. }, Command::Extend { .. })
         | (Command::Release, Command::Release) => true,
-        (Command::Shared(share), Command::Shared(also)) => {
-            let is_same_key = one.keys == other.keys && one.keys.single().is_some();
-            // The script that restores a shared lock takes one id.
+        (Command::Shared(first_command), Command::Shared(other_command)) => {
+            // `shared_lock.lua` serves many holders, but only one key. With a grant mark, it serves only one holder.
+            let is_same_key = first.keys == other.keys && first.keys.single().is_some();
             is_same_key
-                && one.unless_marked.is_none()
-                && share == also
-                && one.queue_action.is_none() == other.queue_action.is_none()
+                && first.unless_marked.is_none()
+                && first_command == other_command
+                && first.queue_action.is_none() == other.queue_action.is_none()
         }
         _ => false,
     }
 }
 
-/// What the requests want of a key that they share.
-pub(super) fn share_of(group: &[Request]) -> Option<SharedCommand> {
+/// The command of all requests in the group, if they are for a shared lock.
+pub(super) fn shared_command(group: &[Request]) -> Option<SharedCommand> {
     match group {
-        [Request { command: Command::Shared(share), .. }, ..] => Some(*share),
+        [Request { command: Command::Shared(command), .. }, ..] => Some(*command),
         _ => None,
     }
 }
 
-/// Whether the script answers with a list, also for a single key.
+/// Whether the group's script returns an array even for a single key.
 pub(super) fn replies_with_array(group: &[Request]) -> bool {
-    is_fenced(group) || share_of(group).is_some()
+    is_fenced(group) || shared_command(group).is_some()
 }
 
-/// Whether the script also gets the fence of each key.
+/// Whether the group's script takes the fence of each key. The repair script does so even for a lock without fencing.
 fn is_fenced(group: &[Request]) -> bool {
     let Some(first) = group.first() else { return false };
     first.tokens.is_some() || matches!(first.command, Command::Repair { .. } | Command::RaiseFence)
@@ -78,87 +88,99 @@ pub(super) fn key_count(group: &[Request]) -> usize {
     group.iter().map(|request| request.keys.len()).sum()
 }
 
-/// True if one script call serves all keys of the group.
+/// Whether the group is sent as one coalesced eval for all of its keys.
 pub(super) fn is_single_eval(group: &[Request], mode: SendMode) -> bool {
-    let scripted = matches!(group, [first, ..] if can_coalesce(first, first));
-    scripted && !mode.unbatched && (replies_with_array(group) || key_count(group) >= MIN_KEYS_TO_COALESCE)
+    let is_coalescable = matches!(group, [first, ..] if can_coalesce(first, first));
+    is_coalescable && !mode.unbatched && (replies_with_array(group) || key_count(group) >= MIN_KEYS_TO_COALESCE)
 }
 
-/// How many values the server sends back for one group.
+/// The number of values that the server returns for a group, which is the number of commands from [`encode_group`].
 pub(crate) fn value_count(group: &[Request], mode: SendMode) -> usize {
     match group {
         _ if is_single_eval(group, mode) => 1,
         [Request { command: Command::GetHolder, .. }, ..] => key_count(group) * 2,
-        [request, ..] if membership::is_about_records(request) => membership::value_count(request),
+        [request, ..] if membership::is_membership_request(request) => membership::value_count(request),
         [Request { command: Command::Enqueue { .. } | Command::NotifyNext { .. }, .. }] => 1,
         _ => key_count(group),
     }
 }
 
-/// `process` names the holder in the values of locks.
-pub(crate) fn pack(group: &[Request], mode: SendMode, process: &str, pipeline: &mut Pipeline) {
+/// Appends the commands for one group to the pipeline. `process_name` becomes part of each [`LockValue`].
+pub(crate) fn encode_group(group: &[Request], mode: SendMode, process_name: &str, pipeline: &mut Pipeline) {
+    debug_assert!(group.len() == 1 || is_single_eval(group, mode), "only an eval serves several requests");
+
     if let [request] = group
-        && membership::is_about_records(request)
+        && membership::is_membership_request(request)
     {
-        membership::pack(request, pipeline);
+        membership::encode(request, pipeline);
     } else if let [request @ Request { command: Command::Enqueue { waiter, waited_us, shared }, .. }] = group {
         pipeline.add_command(command::encode_enqueue(request, *waiter, *waited_us, *shared, mode));
     } else if let [request @ Request { command: Command::NotifyNext { waiter, evict_unresponsive }, .. }] = group {
         pipeline.add_command(command::encode_notify_next(request, *waiter, *evict_unresponsive, mode));
-    } else if let Some(share) = share_of(group) {
+    } else if let Some(shared) = shared_command(group) {
         for key in group[0].keys.iter() {
-            pipeline.add_command(command::encode_shared(group, key, share, mode, process));
+            pipeline.add_command(command::encode_shared(group, key, shared, mode, process_name));
         }
     } else if is_fenced(group) {
-        let parts = fencing::parts(group);
-        let size = if is_single_eval(group, mode) { parts.len() } else { 1 };
-        for cmd in parts.chunks(size.max(1)).filter_map(|parts| fencing::pack(parts, mode, process)) {
+        let keys = fencing::flatten_keys(group);
+        let keys_per_eval = if is_single_eval(group, mode) { keys.len() } else { 1 };
+        for cmd in keys.chunks(keys_per_eval.max(1)).filter_map(|keys| fencing::encode(keys, mode, process_name)) {
             pipeline.add_command(cmd);
         }
     } else if is_single_eval(group, mode) {
-        pipeline.add_command(pack_many(group, mode, process));
+        pipeline.add_command(encode_extend_or_release_many(group, mode, process_name));
     } else {
-        group.iter().for_each(|request| command::encode(request, mode, process, pipeline));
+        for request in group {
+            command::encode(request, mode, process_name, pipeline);
+        }
     }
 }
 
-fn pack_many(group: &[Request], mode: SendMode, process: &str) -> Cmd {
-    let parts = || group.iter().flat_map(|request| request.keys.iter().map(move |key| (key, request.queue_action)));
-    let queued = || (1..).zip(parts()).filter(|(_, (_, action))| action.may_notify());
-    let (locks, queues) = (key_count(group), queued().count());
-    let value = LOCK_ID_HEX_LEN + 1 + process.len();
-    let bytes = parts()
-        .map(|(key, action)| key.len() + value + 8 + if action.may_notify() { key.len() + 32 } else { 0 })
+/// Encodes a group of extensions or releases as one eval of `extend_many.lua` or `release_many.lua`.
+fn encode_extend_or_release_many(group: &[Request], mode: SendMode, process_name: &str) -> Cmd {
+    let locks = || group.iter().flat_map(|request| request.keys.iter().map(move |key| (key, request.queue_action)));
+    // Each comes with its index among all locks, counted from 1 as in Lua.
+    let locks_with_queue = || (1..).zip(locks()).filter(|(_, (_, action))| action.may_notify());
+    let lock_count = key_count(group);
+    let queue_count = locks_with_queue().count();
+
+    let value_len = LOCK_ID_HEX_LEN + 1 + process_name.len();
+    let capacity = locks()
+        .map(|(key, action)| key.len() + value_len + 8 + if action.may_notify() { key.len() + 32 } else { 0 })
         .sum::<usize>();
-    let extends = matches!(group, [Request { command: Command::Extend { .. }, .. }, ..]);
-    let script = if extends { &EXTEND_MANY } else { &RELEASE_MANY };
-    let mut cmd = script.eval(mode, locks + queues, bytes + 64);
-    parts().for_each(|(key, _)| {
+    let is_extension = matches!(group, [Request { command: Command::Extend { .. }, .. }, ..]);
+    let script = if is_extension { &EXTEND_MANY } else { &RELEASE_MANY };
+    let mut cmd = script.eval(mode, lock_count + queue_count, capacity + 64);
+
+    // KEYS: the locks, then the queues.
+    for (key, _) in locks() {
         cmd.arg(key);
-    });
-    queued().for_each(|(_, (key, _))| {
+    }
+    for (_, (key, _)) in locks_with_queue() {
         cmd.arg(command::queue_key(key));
-    });
+    }
+
+    // ARGV: the values, then either the TTLs of an extension or the queue arguments of a release.
     for request in group {
-        request.keys.iter().for_each(|_| {
-            cmd.arg(LockValue { id: request.id, process, shared: false });
-        });
+        for _ in request.keys.iter() {
+            cmd.arg(LockValue { id: request.id, process_name, shared: false });
+        }
     }
     for request in group {
         if let Command::Extend { ttl_ms } = request.command {
-            request.keys.iter().for_each(|_| {
+            for _ in request.keys.iter() {
                 cmd.arg(ttl_ms);
-            });
+            }
         }
     }
-    for (lock, (_, action)) in queued() {
+    for (lock_index, (_, action)) in locks_with_queue() {
         match action.waiter_to_dequeue() {
-            Some(waiter) => cmd.arg(format!("{lock} {waiter}")),
-            None => cmd.arg(lock),
+            Some(waiter) => cmd.arg(format!("{lock_index} {waiter}")),
+            None => cmd.arg(lock_index),
         };
     }
-    if queues > 0 {
-        cmd.arg(locks);
+    if queue_count > 0 {
+        cmd.arg(lock_count);
     }
     cmd
 }
@@ -181,25 +203,25 @@ pub(super) mod tests {
         }
     }
 
-    pub(crate) const HASH: SendMode = SendMode { send_source: false, unbatched: false, is_resend: false };
+    pub(crate) const BY_HASH: SendMode = SendMode { send_source: false, unbatched: false, is_resend: false };
     pub(crate) const WAITER: WaiterId = WaiterId::new(ChannelId::new(1), "", 0, 2);
     pub(crate) const ACQUIRE: Command = Command::Acquire { ttl_ms: 5000 };
-    pub(crate) const PROLONG: Command = Command::Extend { ttl_ms: 5000 };
+    pub(crate) const EXTEND: Command = Command::Extend { ttl_ms: 5000 };
 
-    fn packed(group: &[Request], mode: SendMode) -> String {
+    fn encode_to_text(group: &[Request], mode: SendMode) -> String {
         let mut pipeline = Pipeline::new();
-        pack(group, mode, "", &mut pipeline);
+        encode_group(group, mode, "", &mut pipeline);
         String::from_utf8(pipeline.get_packed_pipeline()).unwrap()
     }
 
-    fn words(group: &[Request], mode: SendMode) -> Vec<String> {
-        let text = packed(group, mode);
-        text.split("\r\n").filter(|word| !word.starts_with(['*', '$'])).map(str::to_owned).collect()
+    fn encode_to_args(group: &[Request], mode: SendMode) -> Vec<String> {
+        let text = encode_to_text(group, mode);
+        text.split("\r\n").filter(|line| !line.starts_with(['*', '$'])).map(str::to_owned).collect()
     }
 
     #[test]
     fn an_acquire_is_a_plain_set() {
-        let text = packed(&[request(ACQUIRE, Keys::one("k"))], HASH);
+        let text = encode_to_text(&[request(ACQUIRE, Keys::one("k"))], BY_HASH);
         let id = "0".repeat(32);
         assert_eq!(
             text,
@@ -208,89 +230,108 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_script_is_called_by_its_hash_or_sent_as_text() {
+    fn a_script_is_sent_as_its_hash_or_as_its_source() {
         let release = [request(Command::Release, Keys::one("k"))];
-        assert!(packed(&release, HASH).contains(RELEASE.hash()));
-        let source = SendMode { send_source: true, ..HASH };
-        assert!(packed(&release, source).contains("redis.call('DEL', KEYS[1])"));
+        assert!(encode_to_text(&release, BY_HASH).contains(RELEASE.hash()));
+        let source = SendMode { send_source: true, ..BY_HASH };
+        assert!(encode_to_text(&release, source).contains("redis.call('DEL', KEYS[1])"));
     }
 
     #[test]
-    fn two_keys_get_separate_calls() {
+    fn two_keys_get_separate_evals() {
         let group = ["k", "l"].map(|key| request(Command::Release, Keys::one(key)));
-        assert_eq!(value_count(&group, HASH), 2);
-        assert_eq!(packed(&group, HASH).matches(RELEASE.hash()).count(), 2);
+        assert_eq!(value_count(&group, BY_HASH), 2);
+        assert_eq!(encode_to_text(&group, BY_HASH).matches(RELEASE.hash()).count(), 2);
     }
 
     #[test]
     fn a_plain_acquire_has_a_value_for_each_key() {
         let keys = Keys::many(vec!["a".into(), "b".into(), "c".into()]);
-        assert_eq!(value_count(&[request(ACQUIRE, keys)], HASH), 3);
+        assert_eq!(value_count(&[request(ACQUIRE, keys)], BY_HASH), 3);
     }
 
     #[test]
-    fn neighbours_of_the_same_kind_share_a_call_and_keep_their_order() {
+    fn adjacent_requests_of_the_same_kind_are_coalesced_and_keep_their_order() {
         const RELEASE: Command = Command::Release;
-        let kinds = [ACQUIRE, ACQUIRE, RELEASE, RELEASE, RELEASE, ACQUIRE, RELEASE, RELEASE, PROLONG, PROLONG, PROLONG];
+        let kinds = [ACQUIRE, ACQUIRE, RELEASE, RELEASE, RELEASE, ACQUIRE, RELEASE, RELEASE, EXTEND, EXTEND, EXTEND];
         let requests = kinds.map(|command| request(command, Keys::one("k")));
+
         let lengths = |mode| coalesce(&requests, mode).map(<[Request]>::len).collect::<Vec<_>>();
-        assert_eq!(lengths(HASH), [1, 1, 3, 1, 1, 1, 3]);
-        assert_eq!(lengths(SendMode { unbatched: true, ..HASH }), [1; 11]);
+        assert_eq!(lengths(BY_HASH), [1, 1, 3, 1, 1, 1, 3]);
+        assert_eq!(lengths(SendMode { unbatched: true, ..BY_HASH }), [1; 11]);
     }
 
     #[test]
-    fn requests_that_share_one_key_share_a_call() {
-        const JOIN: Command = Command::Shared(SharedCommand::Acquire { ttl_ms: 5000 });
-        const LEAVE: Command = Command::Shared(SharedCommand::Release);
-        let pair = request(JOIN, Keys::many(vec!["k".into(), "l".into()]));
+    fn shared_requests_for_the_same_key_are_coalesced() {
+        const ACQUIRE_SHARED: Command = Command::Shared(SharedCommand::Acquire { ttl_ms: 5000 });
+        const RELEASE_SHARED: Command = Command::Shared(SharedCommand::Release);
+        let pair = request(ACQUIRE_SHARED, Keys::many(vec!["k".into(), "l".into()]));
         let one = |command, key| request(command, Keys::one(key));
-        let requests = [one(JOIN, "k"), one(JOIN, "k"), one(JOIN, "l"), one(LEAVE, "l"), pair.clone(), pair];
-        let lengths: Vec<_> = coalesce(&requests, HASH).map(<[Request]>::len).collect();
+        let requests = [
+            one(ACQUIRE_SHARED, "k"),
+            one(ACQUIRE_SHARED, "k"),
+            one(ACQUIRE_SHARED, "l"),
+            one(RELEASE_SHARED, "l"),
+            pair.clone(),
+            pair,
+        ];
+        let lengths: Vec<_> = coalesce(&requests, BY_HASH).map(<[Request]>::len).collect();
         assert_eq!(lengths, [2, 1, 1, 1, 1]);
-        assert_eq!([&requests[..2], &requests[4..5]].map(|group| value_count(group, HASH)), [1, 2]);
-        let words = words(&requests[..2], HASH);
+        assert_eq!([&requests[..2], &requests[4..5]].map(|group| value_count(group, BY_HASH)), [1, 2]);
+
+        let args = encode_to_args(&requests[..2], BY_HASH);
         let id = format!("{} shared", "0".repeat(32));
         let keys = ["k", "k:quorlock:shared", "k:quorlock:intent"];
-        assert_eq!(words[2..], ["3", keys[0], keys[1], keys[2], "5000", &id, &id, ""]);
+        assert_eq!(args[2..], ["3", keys[0], keys[1], keys[2], "5000", &id, &id, ""]);
     }
 
     #[test]
-    fn a_call_serves_a_limited_number_of_keys_and_at_least_one_request() {
+    fn an_eval_serves_a_limited_number_of_keys_and_at_least_one_request() {
         let many = |count: usize| Keys::many((0..count).map(|key| key.to_string().into()).collect());
         let requests = [40, 30, 64, 1].map(|count| request(Command::Release, many(count)));
-        let lengths: Vec<_> = coalesce(&requests, HASH).map(<[Request]>::len).collect();
+        let lengths: Vec<_> = coalesce(&requests, BY_HASH).map(<[Request]>::len).collect();
         assert_eq!(lengths, [1, 1, 1, 1]);
+
         let small = vec![request(Command::Release, Keys::one("k")); MAX_KEYS_PER_EVAL + 1];
-        let lengths: Vec<_> = coalesce(&small, HASH).map(<[Request]>::len).collect();
+        let lengths: Vec<_> = coalesce(&small, BY_HASH).map(<[Request]>::len).collect();
         assert_eq!(lengths, [MAX_KEYS_PER_EVAL, 1]);
     }
 
     #[test]
     fn a_release_names_the_queue_and_the_waiter_of_its_holder() {
-        let (id, place) = ("0".repeat(32), "a:quorlock:permit:1");
+        let id = "0".repeat(32);
+        let permit = "a:quorlock:permit:1";
         let release = |queue_action, key| Request { queue_action, ..request(Command::Release, Keys::one(key)) };
         let group = [
-            release(QueueAction::NotifyNext, place),
+            release(QueueAction::NotifyNext, permit),
             release(QueueAction::None, "b"),
             release(QueueAction::DequeueAndNotifyNext(WAITER), "c"),
         ];
+
         let waiter = "00000000000000010000000000000002";
-        assert_eq!(words(&group[..1], HASH)[2..], ["2", place, "a:quorlock:queue", &id, ""]);
-        assert_eq!(words(&group[1..2], HASH)[2..], ["1", "b", &id, ""]);
-        assert_eq!(words(&group[2..], HASH)[2..], ["2", "c", "c:quorlock:queue", &id, waiter, ""]);
-        let keys = ["5", place, "b", "c", "a:quorlock:queue", "c:quorlock:queue"];
+        assert_eq!(encode_to_args(&group[..1], BY_HASH)[2..], ["2", permit, "a:quorlock:queue", &id, ""]);
+        assert_eq!(encode_to_args(&group[1..2], BY_HASH)[2..], ["1", "b", &id, ""]);
+        assert_eq!(encode_to_args(&group[2..], BY_HASH)[2..], ["2", "c", "c:quorlock:queue", &id, waiter, ""]);
+
+        let keys = ["5", permit, "b", "c", "a:quorlock:queue", "c:quorlock:queue"];
         let arguments = [&id, &id, &id, "1", &format!("3 {waiter}"), "3", ""];
-        assert_eq!(words(&group, HASH)[2..], [&keys[..], &arguments].concat());
-        let alone = SendMode { unbatched: true, ..HASH };
-        assert_eq!(words(&group[2..], alone)[2..], ["1", "c", &id, ""], "the server has refused the queue");
+        assert_eq!(encode_to_args(&group, BY_HASH)[2..], [&keys[..], &arguments].concat());
+
+        let unbatched = SendMode { unbatched: true, ..BY_HASH };
+        assert_eq!(
+            encode_to_args(&group[2..], unbatched)[2..],
+            ["1", "c", &id, ""],
+            "the server has refused the queue"
+        );
     }
 
     #[test]
-    fn a_shared_call_has_all_keys_then_all_ids_then_all_ttls() {
+    fn a_coalesced_extension_has_all_keys_then_all_ids_then_all_ttls() {
         let pair = Keys::many(vec!["b".into(), "c".into()]);
-        let group = [request(PROLONG, Keys::one("a")), request(Command::Extend { ttl_ms: 70 }, pair)];
-        assert_eq!(value_count(&group, HASH), 1);
-        let (words, id) = (words(&group, HASH), "0".repeat(32));
-        assert_eq!(words, ["EVALSHA", EXTEND_MANY.hash(), "3", "a", "b", "c", &id, &id, &id, "5000", "70", "70", ""]);
+        let group = [request(EXTEND, Keys::one("a")), request(Command::Extend { ttl_ms: 70 }, pair)];
+        assert_eq!(value_count(&group, BY_HASH), 1);
+        let args = encode_to_args(&group, BY_HASH);
+        let id = "0".repeat(32);
+        assert_eq!(args, ["EVALSHA", EXTEND_MANY.hash(), "3", "a", "b", "c", &id, &id, &id, "5000", "70", "70", ""]);
     }
 }

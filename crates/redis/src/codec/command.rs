@@ -1,4 +1,7 @@
-//! Turns one request into Redis commands, and the server's values into a reply.
+//! Encodes the commands for locks and remote queues, and decodes the values of a single request into its reply.
+//!
+//! The header of each script in `scripts/` specifies the keys, arguments and return values that are used here. The
+//! `capacity` of a command is only an estimate of its size, which avoids growing the buffer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,19 +12,19 @@ use quorlock_core::{
 };
 use redis::{Cmd, Pipeline, Value};
 
-use super::args::{LockValue, SuffixedKey, VALUE_MAX, WaiterIdArg};
+use super::args::{LockValue, MAX_LOCK_VALUE_LEN, SuffixedKey, WaiterIdArg};
 use super::fencing;
 use super::script::{ENQUEUE, EXTEND, NOTIFY_NEXT, RELEASE, SHARED_LOCK, SHORTEN, SendMode};
 use crate::error;
 
-/// Stands in place of the gate for a call whose turn it is. There never is such a key.
+/// Names a key that never exists. A notified waiter passes it instead of the intent lock, and so bypasses that lock.
 const NO_INTENT_KEY_SUFFIX: &str = ":quorlock:no-intent";
-/// The key of the set that has all holders of a shared lock.
+/// Names the sorted set of a shared lock's holders.
 const HOLDERS_KEY_SUFFIX: &str = ":quorlock:shared";
 /// The id of all zeros, which stands for "no waiter" in the arguments of a script.
 const NO_WAITER: WaiterId = WaiterId::new(ChannelId::UNUSED, "", 0, 0);
 
-/// The key of the queue for a lock. All of its places have the same one.
+/// The key of a lock's remote queue. All permits of a semaphore have the same queue.
 pub(crate) fn queue_key(key: &str) -> SuffixedKey<'_> {
     SuffixedKey(parse_permit_key(key).0, ":quorlock:queue")
 }
@@ -32,11 +35,13 @@ pub(crate) fn effective_queue_action(request: &Request, mode: SendMode) -> Queue
     if mode.unbatched { QueueAction::None } else { request.queue_action }
 }
 
-pub(crate) fn encode(request: &Request, mode: SendMode, process: &str, pipeline: &mut Pipeline) {
-    let value = LockValue { id: request.id, process, shared: false };
+/// Encodes a request without fencing tokens that is not coalesced, with separate commands for each key.
+pub(crate) fn encode(request: &Request, mode: SendMode, process_name: &str, pipeline: &mut Pipeline) {
+    let value = LockValue { id: request.id, process_name, shared: false };
+
     for key in request.keys.iter() {
         match request.command {
-            // These are packed elsewhere.
+            // `encode_group` passes these commands to their own encoders.
             Command::RecordTokens { .. }
             | Command::Repair { .. }
             | Command::RaiseFence
@@ -46,7 +51,7 @@ pub(crate) fn encode(request: &Request, mode: SendMode, process: &str, pipeline:
             | Command::Enqueue { .. }
             | Command::NotifyNext { .. } => {}
             Command::Acquire { ttl_ms } => {
-                let mut cmd = Cmd::with_capacity(6, key.len() + process.len() + 64);
+                let mut cmd = Cmd::with_capacity(6, key.len() + process_name.len() + 64);
                 cmd.arg("SET").arg(key).arg(value).arg("NX").arg("PX").arg(ttl_ms);
                 pipeline.add_command(cmd);
             }
@@ -55,18 +60,20 @@ pub(crate) fn encode(request: &Request, mode: SendMode, process: &str, pipeline:
             }
             Command::Extend { ttl_ms } | Command::Shorten { ttl_ms } => {
                 let script = if matches!(request.command, Command::Extend { .. }) { &EXTEND } else { &SHORTEN };
-                let mut cmd = script.eval(mode, 1, key.len() + process.len() + 128);
+                let mut cmd = script.eval(mode, 1, key.len() + process_name.len() + 128);
                 cmd.arg(key).arg(value).arg(ttl_ms);
                 pipeline.add_command(cmd);
             }
             Command::Release => {
                 let action = effective_queue_action(request, mode);
-                let mut cmd =
-                    RELEASE.eval(mode, 1 + usize::from(action.may_notify()), 2 * key.len() + process.len() + 192);
+                let capacity = 2 * key.len() + process_name.len() + 192;
+                let mut cmd = RELEASE.eval(mode, 1 + usize::from(action.may_notify()), capacity);
+
                 cmd.arg(key);
                 if action.may_notify() {
                     cmd.arg(queue_key(key));
                 }
+
                 cmd.arg(value);
                 if let Some(waiter) = action.waiter_to_dequeue() {
                     cmd.arg(WaiterIdArg(waiter));
@@ -74,74 +81,95 @@ pub(crate) fn encode(request: &Request, mode: SendMode, process: &str, pipeline:
                 pipeline.add_command(cmd);
             }
             Command::GetHolder => {
-                pipeline.cmd("GETRANGE").arg(key).arg(0).arg(VALUE_MAX - 1).cmd("PTTL").arg(key);
+                // `GETRANGE` bounds the reply in case the key holds a large value that is no lock.
+                pipeline.cmd("GETRANGE").arg(key).arg(0).arg(MAX_LOCK_VALUE_LEN - 1).cmd("PTTL").arg(key);
             }
         }
     }
 }
 
-/// One call for the places of a lock.
+/// Encodes one eval of `enqueue.lua`. The request's keys are one lock, or the permits of one semaphore.
 pub(crate) fn encode_enqueue(request: &Request, waiter: WaiterId, waited_us: u64, shared: bool, mode: SendMode) -> Cmd {
-    let bytes = request.keys.iter().map(|key| 3 * key.len()).sum::<usize>() + 192;
-    let mut cmd = ENQUEUE.eval(mode, 2 + request.keys.len(), bytes);
-    // A call has at least one key.
-    let key = request.keys.iter().next().unwrap_or_default();
-    cmd.arg(queue_key(key)).arg(SuffixedKey(parse_permit_key(key).0, INTENT_KEY_SUFFIX));
-    request.keys.iter().for_each(|key| {
+    let capacity = request.keys.iter().map(|key| 3 * key.len()).sum::<usize>() + 192;
+    let mut cmd = ENQUEUE.eval(mode, 2 + request.keys.len(), capacity);
+
+    // A request has at least one key.
+    let first_key = request.keys.iter().next().unwrap_or_default();
+    cmd.arg(queue_key(first_key)).arg(SuffixedKey(parse_permit_key(first_key).0, INTENT_KEY_SUFFIX));
+    for key in request.keys.iter() {
         cmd.arg(key);
-    });
+    }
+
     cmd.arg(WaiterIdArg(waiter)).arg(waited_us).arg(u8::from(shared));
     cmd
 }
 
-/// One call for the places of a lock.
+/// Encodes one eval of `notify_next.lua`. The request's keys are one lock, or the permits of one semaphore.
 pub(crate) fn encode_notify_next(
     request: &Request,
     waiter: Option<WaiterId>,
-    may_be_late: bool,
+    evict_unresponsive: bool,
     mode: SendMode,
 ) -> Cmd {
-    let bytes = request.keys.iter().map(|key| 2 * key.len()).sum::<usize>() + 192;
-    let mut cmd = NOTIFY_NEXT.eval(mode, 1 + request.keys.len(), bytes);
-    // A call has at least one key.
+    let capacity = request.keys.iter().map(|key| 2 * key.len()).sum::<usize>() + 192;
+    let mut cmd = NOTIFY_NEXT.eval(mode, 1 + request.keys.len(), capacity);
+
+    // A request has at least one key.
     cmd.arg(queue_key(request.keys.iter().next().unwrap_or_default()));
-    request.keys.iter().for_each(|key| {
+    for key in request.keys.iter() {
         cmd.arg(key);
-    });
+    }
+
     match waiter {
         None | Some(NO_WAITER) => cmd.arg(""),
         Some(waiter) => cmd.arg(WaiterIdArg(waiter)),
     };
-    cmd.arg(u8::from(may_be_late));
+    cmd.arg(u8::from(evict_unresponsive));
     cmd
 }
 
-/// One call for all requests of a group, which want the same of the same key.
-pub(crate) fn encode_shared(group: &[Request], key: &str, share: SharedCommand, mode: SendMode, process: &str) -> Cmd {
-    let (ttl_ms, joins) = match share {
-        SharedCommand::Acquire { ttl_ms } => (ttl_ms, true),
-        SharedCommand::Extend { ttl_ms } => (ttl_ms, false),
-        SharedCommand::Release => (0, false),
+/// Encodes one eval of `shared_lock.lua`, which applies `command` to `key` for every request of the group.
+pub(crate) fn encode_shared(
+    group: &[Request],
+    key: &str,
+    command: SharedCommand,
+    mode: SendMode,
+    process_name: &str,
+) -> Cmd {
+    let ttl_ms = match command {
+        SharedCommand::Acquire { ttl_ms } | SharedCommand::Extend { ttl_ms } => ttl_ms,
+        SharedCommand::Release => 0,
     };
-    let calls = group.iter().any(|request| !effective_queue_action(request, mode).is_none());
-    let bytes = 3 * key.len() + group.len() * (process.len() + 128) + 128;
+    let is_acquire = matches!(command, SharedCommand::Acquire { .. });
+    // The action of an acquire bypasses the intent lock, and that of a release notifies the next waiter.
+    let has_queue_action = group.iter().any(|request| !effective_queue_action(request, mode).is_none());
     let mark = group.first().and_then(|request| request.unless_marked.as_deref());
-    let keys = if mark.is_some() { 4 } else { 2 + usize::from(joins || calls) };
-    let mut cmd = SHARED_LOCK.eval(mode, keys, bytes);
+    debug_assert!(mark.is_none() || group.len() == 1, "with a grant mark, the script serves only one holder");
+
+    let key_count = if mark.is_some() { 4 } else { 2 + usize::from(is_acquire || has_queue_action) };
+    let capacity = 3 * key.len() + group.len() * (process_name.len() + 128) + 128;
+    let mut cmd = SHARED_LOCK.eval(mode, key_count, capacity);
+
+    // KEYS
     cmd.arg(key).arg(SuffixedKey(key, HOLDERS_KEY_SUFFIX));
-    if joins {
-        cmd.arg(SuffixedKey(key, if calls { NO_INTENT_KEY_SUFFIX } else { INTENT_KEY_SUFFIX }));
-    } else if calls {
+    if is_acquire {
+        cmd.arg(SuffixedKey(key, if has_queue_action { NO_INTENT_KEY_SUFFIX } else { INTENT_KEY_SUFFIX }));
+    } else if has_queue_action {
         cmd.arg(queue_key(key));
     } else if let Some(mark) = mark {
+        // The script expects the mark as its fourth key, so the third is a placeholder.
         cmd.arg(SuffixedKey(key, NO_INTENT_KEY_SUFFIX)).arg(&*mark.key);
     }
+
+    // ARGV
     cmd.arg(ttl_ms);
     for request in group {
-        cmd.arg(LockValue { id: request.id, process, shared: true });
+        cmd.arg(LockValue { id: request.id, process_name, shared: true });
     }
-    for request in group.iter().filter(|_| calls && !joins) {
-        cmd.arg(WaiterIdArg(request.queue_action.waiter_to_dequeue().unwrap_or(NO_WAITER)));
+    if has_queue_action && !is_acquire {
+        for request in group {
+            cmd.arg(WaiterIdArg(request.queue_action.waiter_to_dequeue().unwrap_or(NO_WAITER)));
+        }
     }
     if let Some(mark) = mark {
         cmd.arg(&*mark.incarnation);
@@ -149,34 +177,35 @@ pub(crate) fn encode_shared(group: &[Request], key: &str, share: SharedCommand, 
     cmd
 }
 
-/// Reads the values of one request. A value that does not fit the command never counts as a vote.
+/// Decodes the values of one request. A value that the command cannot produce becomes an error, and never a vote.
 pub(crate) fn decode(request: &Request, values: &[Value]) -> Reply {
     if request.command == Command::GetHolder {
         return Reply::Holders(values.chunks(2).take(request.keys.len()).map(decode_key_state).collect());
     }
     if values.is_empty() {
-        return Reply::from_error(unexpected(&request.command));
+        return Reply::from_error(unexpected_value_error(&request.command));
     }
-    if let (Command::Enqueue { .. }, [Value::Array(told)]) = (&request.command, values) {
-        return decode_queue_status(request.keys.len(), told)
-            .map_or_else(|| Reply::from_error(unexpected(&request.command)), Reply::Enqueued);
+    if let (Command::Enqueue { .. }, [Value::Array(status)]) = (&request.command, values) {
+        return decode_queue_status(request.keys.len(), status)
+            .map_or_else(|| Reply::from_error(unexpected_value_error(&request.command)), Reply::Enqueued);
     }
+
     values.iter().map(|value| decode_key_reply(request, value)).collect()
 }
 
 fn decode_key_reply(request: &Request, value: &Value) -> KeyReply {
-    let answer = match (&request.command, value) {
+    let reply = match (&request.command, value) {
         (_, Value::ServerError(error)) => Some(KeyReply::Error(error::from_server(error))),
         (_, Value::Int(-2)) if request.unless_marked.is_some() => Some(KeyReply::Superseded),
         (Command::Repair { .. } | Command::RaiseFence, Value::Int(1)) => Some(KeyReply::Granted),
         (Command::Repair { .. } | Command::RaiseFence, Value::Int(0)) => Some(KeyReply::Refused),
-        (command, value) if request.tokens.is_some() => fencing::read(command, value),
+        (command, value) if request.tokens.is_some() => fencing::decode(command, value),
         (Command::Acquire { .. } | Command::Mark(_), Value::Okay) => Some(KeyReply::Granted),
         (Command::Acquire { .. }, Value::Nil) => Some(KeyReply::Refused),
         (
             Command::Extend { .. } | Command::Shorten { .. } | Command::Release | Command::NotifyNext { .. },
-            Value::Int(answer @ 0..=1),
-        ) => Some(if *answer == 1 { KeyReply::Granted } else { KeyReply::Refused }),
+            Value::Int(result @ 0..=1),
+        ) => Some(if *result == 1 { KeyReply::Granted } else { KeyReply::Refused }),
         (command, Value::BulkString(waiter))
             if !request.queue_action.is_none() || matches!(command, Command::NotifyNext { .. }) =>
         {
@@ -187,41 +216,45 @@ fn decode_key_reply(request: &Request, value: &Value) -> KeyReply {
         (Command::Shared(_), Value::Int(1)) | (Command::Shared(SharedCommand::Acquire { .. }), Value::Int(2)) => {
             Some(KeyReply::Granted)
         }
-        // The id shares the key now, but has not had it since its last request.
+        // 2 means that the holder was added. For an extension, the node had therefore lost it in the meantime.
         (Command::Shared(SharedCommand::Extend { .. }), Value::Int(2)) | (Command::Shared(_), Value::Int(0)) => {
             Some(KeyReply::Refused)
         }
         _ => None,
     };
-    answer.unwrap_or_else(|| KeyReply::Error(unexpected(&request.command)))
+
+    reply.unwrap_or_else(|| KeyReply::Error(unexpected_value_error(&request.command)))
 }
 
-/// `None` if the answer does not fit a lock with so many places.
-fn decode_queue_status(places: usize, told: &[Value]) -> Option<QueueStatus> {
-    let [Value::Int(ahead), Value::Int(free), Value::Int(left)] = told else { return None };
-    let free = usize::try_from(*free).ok().filter(|free| *free <= places)?;
+/// Decodes the array from `enqueue.lua`. Returns `None` if it is malformed, or names a permit that does not exist.
+fn decode_queue_status(permit_count: usize, status: &[Value]) -> Option<QueueStatus> {
+    let [Value::Int(ahead), Value::Int(free_permit), Value::Int(remaining_ms)] = status else { return None };
+    // The script counts permits from 1, and returns 0 if none is free.
+    let free_permit = usize::try_from(*free_permit).ok().filter(|permit| *permit <= permit_count)?;
+
     Some(QueueStatus {
         ahead: u32::try_from(*ahead).ok()?,
-        free_permit: free.checked_sub(1),
-        remaining: u64::try_from(*left).map_or(Duration::MAX, Duration::from_millis),
+        free_permit: free_permit.checked_sub(1),
+        remaining: u64::try_from(*remaining_ms).map_or(Duration::MAX, Duration::from_millis),
     })
 }
 
+/// Decodes the values of `GETRANGE` and `PTTL` for one key. `PTTL` is -2 for a missing key, and -1 without an expiry.
 fn decode_key_state(values: &[Value]) -> KeyState {
     match values {
         [Value::ServerError(error), _] if error.code() == "WRONGTYPE" => KeyState::NotALock(NotALockReason::WrongType),
         [Value::ServerError(error), _] | [_, Value::ServerError(error)] => KeyState::Error(error::from_server(error)),
         [_, Value::Int(-2)] => KeyState::Free,
         [Value::BulkString(_), Value::Int(-1)] => KeyState::NotALock(NotALockReason::NoExpiry),
-        [Value::BulkString(value), Value::Int(ms @ 0..)] => KeyState::Held {
+        [Value::BulkString(value), Value::Int(remaining_ms @ 0..)] => KeyState::Held {
             value: String::from_utf8_lossy(value).into(),
-            remaining: Duration::from_millis(ms.unsigned_abs()),
+            remaining: Duration::from_millis(remaining_ms.unsigned_abs()),
         },
-        _ => KeyState::Error(unexpected(&Command::GetHolder)),
+        _ => KeyState::Error(unexpected_value_error(&Command::GetHolder)),
     }
 }
 
-fn unexpected(command: &Command) -> NodeError {
+fn unexpected_value_error(command: &Command) -> NodeError {
     // Users see this message, and a waiter's id would mean nothing to them.
     let command = match command {
         Command::Enqueue { waited_us, shared, .. } => format!("Enqueue {{ waited_us: {waited_us}, shared: {shared} }}"),
@@ -240,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_probe_recognises_keys_that_are_not_locks() {
+    fn reading_a_holder_recognises_keys_that_are_not_locks() {
         let bulk = Value::BulkString(b"id".to_vec());
         let held = KeyState::Held { value: "id".into(), remaining: Duration::from_millis(7) };
         assert_eq!(decode_key_state(&[bulk.clone(), Value::Int(7)]), held);

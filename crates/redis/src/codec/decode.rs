@@ -1,94 +1,110 @@
-//! Reads what a server answers to a group, for each of its requests.
+//! Distributes the values of a group among its requests, or decides that the group must be resent.
+//!
+//! Two kinds of error are worth another try in a different [`SendMode`]: the server lacks the script, or it has refused
+//! an eval that did more than one key strictly needs. Each resend sets a flag of the mode that is never cleared, so a
+//! request is resent at most twice on one connection.
 
 use quorlock_core::{Command, KeyMask, Reply, ReplyEnvelope, Request};
-use redis::Value;
+use redis::{ServerError, Value};
 
-use super::coalesce::{is_single_eval, key_count, replies_with_array, share_of};
-use crate::codec::script::SendMode;
-use crate::codec::{command, membership};
+use super::coalesce::{is_single_eval, key_count, replies_with_array, shared_command};
+use super::script::SendMode;
+use super::{command, membership};
 
-/// Reads the values of one group. A value that does not fit the command never counts as a vote. If the group must be
-/// sent again, returns the mode for that.
-pub(crate) fn read(
+/// Decodes the values of one group, and appends a reply for each of its requests to `replies`.
+///
+/// If the group must be resent instead, appends nothing and returns the mode in which to resend it.
+pub(crate) fn decode_group(
     group: &[Request],
     mode: SendMode,
     values: &[Value],
-    answers: &mut Vec<ReplyEnvelope>,
+    replies: &mut Vec<ReplyEnvelope>,
 ) -> Option<SendMode> {
     if let [request] = group
-        && membership::is_about_records(request)
+        && membership::is_membership_request(request)
     {
-        answers.push(ReplyEnvelope { request_id: request.request_id, reply: membership::read(request, values) });
+        replies.push(ReplyEnvelope { request_id: request.request_id, reply: membership::decode(request, values) });
         return None;
     }
-    let errors = || values.iter().filter_map(server_error);
-    // Whatever has succeeded beside an error must not be taken for lost when it is repeated. The script for shared locks may also fail
-    // after it has removed a holder.
-    let has_run_in_part =
-        errors().count() < values.len() || share_of(group).is_some_and(|_| !errors().all(is_refused_unrun));
-    let repeat = SendMode { is_resend: mode.is_resend || has_run_in_part, ..mode };
-    // A server cannot lack a script that was sent as text.
+
+    // If part of a release has taken effect, the resend will find those keys missing, and must not report them as lost.
+    // `shared_lock.lua` can fail after it has removed a holder, so even its error does not prove that nothing happened.
+    let errors = || values.iter().filter_map(as_server_error);
+    let may_have_run = errors().count() < values.len()
+        || (shared_command(group).is_some() && !errors().all(is_rejected_before_running));
+    let resend = SendMode { is_resend: mode.is_resend || may_have_run, ..mode };
+
+    // `NOSCRIPT` makes no sense once the source has been sent, so it then counts as an ordinary error.
     if !mode.send_source && errors().any(|error| error.code() == "NOSCRIPT") {
-        return Some(SendMode { send_source: true, ..repeat });
+        return Some(SendMode { send_source: true, ..resend });
     }
-    // A server may refuse the queue. Then the lock ends without it.
+
+    // The server may have refused only the queue action, without which the lock still works.
     if group.iter().any(|request| !command::effective_queue_action(request, mode).is_none())
         && errors().next().is_some()
     {
-        return Some(SendMode { unbatched: true, ..repeat });
+        return Some(SendMode { unbatched: true, ..resend });
     }
+
+    // Bring the values into the form that they have without coalescing, with separate values for each key.
     let is_release = matches!(group, [first, ..] if first.command == Command::Release);
-    let single: Vec<Value>;
-    let mut rest = values;
+    let normalized: Vec<Value>;
+    let mut remaining = values;
     if is_single_eval(group, mode) {
+        // A single key may have caused the error, and must not fail the other keys.
         if errors().next().is_some() {
-            return Some(SendMode { unbatched: true, ..repeat });
+            return Some(SendMode { unbatched: true, ..resend });
         }
-        rest = match values {
-            [Value::Array(answers)] if answers.len() == key_count(group) => answers,
-            // The script for releases says so if each id held its lock.
-            [all @ Value::Int(1)] if is_release => {
-                single = vec![all.clone(); key_count(group)];
-                &single
+        remaining = match values {
+            [Value::Array(entries)] if entries.len() == key_count(group) => entries,
+            // `release_many.lua` abbreviates an array of all 1s.
+            [released @ Value::Int(1)] if is_release => {
+                normalized = vec![released.clone(); key_count(group)];
+                &normalized
             }
             _ => &[],
         };
     } else if replies_with_array(group) {
-        // The script was called once for each key, and returns a list of one value each time.
-        single = values.iter().map(only).collect();
-        rest = &single;
+        // The script ran once for each key, and has returned an array with one entry each time.
+        normalized = values.iter().map(unwrap_single_entry).collect();
+        remaining = &normalized;
     }
+
     for request in group {
-        let count = if request.command == Command::GetHolder { rest.len() } else { request.keys.len() };
-        let (own, others) = rest.split_at(count.min(rest.len()));
-        rest = others;
-        let mut reply = command::decode(request, own);
-        if let (true, Reply::Voted { refused, .. } | Reply::Notified { refused, .. }) =
-            (mode.is_resend && request.command.is_release(), &mut reply)
+        // `GetHolder` has two values for each key, and is always the only request of its group.
+        let value_count = if request.command == Command::GetHolder { remaining.len() } else { request.keys.len() };
+        let (request_values, rest) = remaining.split_at(value_count.min(remaining.len()));
+        remaining = rest;
+
+        // A resent release may find keys missing because it has deleted them itself, so it casts no vote on those.
+        let mut reply = command::decode(request, request_values);
+        if mode.is_resend
+            && request.command.is_release()
+            && let Reply::Voted { refused, .. } | Reply::Notified { refused, .. } = &mut reply
         {
             *refused = KeyMask::NONE;
         }
-        answers.push(ReplyEnvelope { request_id: request.request_id, reply });
+        replies.push(ReplyEnvelope { request_id: request.request_id, reply });
     }
     None
 }
 
-/// The only entry of a script's list, or the script's error. Anything else becomes an empty list, which fits no
-/// command.
-fn only(value: &Value) -> Value {
+/// Returns the only entry of a script's array, or the script's error. Anything else becomes an empty array, which no
+/// decoder accepts.
+fn unwrap_single_entry(value: &Value) -> Value {
     match value {
-        Value::Array(list) if list.len() == 1 => list[0].clone(),
+        Value::Array(entries) if entries.len() == 1 => entries[0].clone(),
         Value::ServerError(error) => Value::ServerError(error.clone()),
         _ => Value::Array(Vec::new()),
     }
 }
 
-/// Whether the server has refused a script before running any of it.
-fn is_refused_unrun(error: &redis::ServerError) -> bool {
+/// Whether the server has rejected a script without running any of it.
+fn is_rejected_before_running(error: &ServerError) -> bool {
     matches!(error.code(), "NOSCRIPT" | "NOPERM")
 }
 
-fn server_error(value: &Value) -> Option<&redis::ServerError> {
+fn as_server_error(value: &Value) -> Option<&ServerError> {
     match value {
         Value::ServerError(error) => Some(error),
         _ => None,
@@ -97,18 +113,20 @@ fn server_error(value: &Value) -> Option<&redis::ServerError> {
 
 #[cfg(test)]
 mod tests {
-    use crate::codec::coalesce::tests::{ACQUIRE, HASH, PROLONG, WAITER, request};
-
-    const NUMBER: Command = Command::RecordTokens { ttl_ms: 5000 };
-    use super::*;
-    use quorlock_core::{Keys, NodeErrorKind, QueueAction, QueueStatus};
     use std::time::Duration;
 
-    fn read_all(group: &[Request], mode: SendMode, values: &[Value]) -> Result<Vec<Reply>, SendMode> {
-        let mut answers = Vec::new();
-        match read(group, mode, values, &mut answers) {
+    use quorlock_core::{Keys, NodeErrorKind, QueueAction, QueueStatus};
+
+    use super::*;
+    use crate::codec::coalesce::tests::{ACQUIRE, BY_HASH, EXTEND, WAITER, request};
+
+    const RECORD_TOKENS: Command = Command::RecordTokens { ttl_ms: 5000 };
+
+    fn decode_replies(group: &[Request], mode: SendMode, values: &[Value]) -> Result<Vec<Reply>, SendMode> {
+        let mut envelopes = Vec::new();
+        match decode_group(group, mode, values, &mut envelopes) {
             Some(mode) => Err(mode),
-            None => Ok(answers.into_iter().map(|answer| answer.reply).collect()),
+            None => Ok(envelopes.into_iter().map(|envelope| envelope.reply).collect()),
         }
     }
 
@@ -116,29 +134,30 @@ mod tests {
         redis::parse_redis_value(format!("-{line}\r\n").as_bytes()).unwrap()
     }
 
-    const YES: Reply = Reply::Voted { granted: KeyMask::FIRST, refused: KeyMask::NONE, error: None };
-    const NO: Reply = Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::FIRST, error: None };
+    const GRANTED: Reply = Reply::Voted { granted: KeyMask::FIRST, refused: KeyMask::NONE, error: None };
+    const REFUSED: Reply = Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::FIRST, error: None };
 
     #[test]
-    fn requests_with_separate_calls_have_one_value_each() {
+    fn requests_with_separate_evals_have_one_value_each() {
         let group = ["k", "l"].map(|key| request(Command::Release, Keys::one(key)));
-        assert_eq!(read_all(&group, HASH, &[Value::Int(1), Value::Int(0)]), Ok(vec![YES, NO]));
+        assert_eq!(decode_replies(&group, BY_HASH, &[Value::Int(1), Value::Int(0)]), Ok(vec![GRANTED, REFUSED]));
     }
 
     #[test]
-    fn a_release_that_was_sent_before_does_not_tell_that_the_key_was_gone() {
-        let again = SendMode { is_resend: true, ..HASH };
+    fn a_resent_release_does_not_report_that_the_key_was_gone() {
+        let resend = SendMode { is_resend: true, ..BY_HASH };
         let group = ["k", "l"].map(|key| request(Command::Release, Keys::one(key)));
-        let nothing = Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: None };
-        assert_eq!(read_all(&group, again, &[Value::Int(1), Value::Int(0)]), Ok(vec![YES, nothing]));
-        let extension = [request(PROLONG, Keys::one("k"))];
-        assert_eq!(read_all(&extension, again, &[Value::Int(0)]), Ok(vec![NO]));
+        let no_vote = Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: None };
+        assert_eq!(decode_replies(&group, resend, &[Value::Int(1), Value::Int(0)]), Ok(vec![GRANTED, no_vote]));
+
+        let extension = [request(EXTEND, Keys::one("k"))];
+        assert_eq!(decode_replies(&extension, resend, &[Value::Int(0)]), Ok(vec![REFUSED]));
     }
 
     #[test]
     fn every_key_has_its_own_bit() {
         let keys = Keys::many(vec!["a".into(), "b".into(), "c".into()]);
-        let replies = read_all(&[request(ACQUIRE, keys)], HASH, &[Value::Okay, Value::Nil, Value::Okay]);
+        let replies = decode_replies(&[request(ACQUIRE, keys)], BY_HASH, &[Value::Okay, Value::Nil, Value::Okay]);
         assert_eq!(
             replies,
             Ok(vec![Reply::Voted {
@@ -150,95 +169,116 @@ mod tests {
     }
 
     #[test]
-    fn each_request_of_a_shared_call_gets_its_own_reply() {
+    fn each_request_of_a_coalesced_eval_gets_its_own_reply() {
         let pair = Keys::many(vec!["a".into(), "b".into()]);
-        let group = [request(PROLONG, Keys::one("k")), request(PROLONG, pair), request(PROLONG, Keys::one("l"))];
+        let group = [request(EXTEND, Keys::one("k")), request(EXTEND, pair), request(EXTEND, Keys::one("l"))];
         let values = [Value::Array([1, 0, 1, 0].map(Value::Int).to_vec())];
         let two = Reply::Voted { granted: KeyMask::from_bits(0b10), refused: KeyMask::FIRST, error: None };
-        assert_eq!(read_all(&group, HASH, &values), Ok(vec![YES, two, NO]));
+        assert_eq!(decode_replies(&group, BY_HASH, &values), Ok(vec![GRANTED, two, REFUSED]));
     }
 
     #[test]
-    fn an_extension_says_that_an_operator_has_taken_the_lock_away() {
+    fn an_extension_reports_that_an_operator_has_revoked_the_lock() {
         let revoked = Reply::Revoked { granted: KeyMask::NONE, refused: KeyMask::FIRST };
-        assert_eq!(read_all(&[request(PROLONG, Keys::one("k"))], HASH, &[Value::Int(-1)]), Ok(vec![revoked.clone()]));
-        let numbered =
-            Request { tokens: Some(quorlock_core::TokenRange::starting_at(1000)), ..request(NUMBER, Keys::one("k")) };
-        assert_eq!(read_all(&[numbered], HASH, &[Value::Array(vec![Value::Int(-1)])]), Ok(vec![revoked]));
-        let pair = [request(PROLONG, Keys::many(vec!["a".into(), "b".into()]))];
-        let fault = read_all(&pair, HASH, &[Value::Int(-1), error("NOPERM no")]).unwrap();
+        assert_eq!(
+            decode_replies(&[request(EXTEND, Keys::one("k"))], BY_HASH, &[Value::Int(-1)]),
+            Ok(vec![revoked.clone()])
+        );
+
+        let fenced = Request {
+            tokens: Some(quorlock_core::TokenRange::starting_at(1000)),
+            ..request(RECORD_TOKENS, Keys::one("k"))
+        };
+        assert_eq!(decode_replies(&[fenced], BY_HASH, &[Value::Array(vec![Value::Int(-1)])]), Ok(vec![revoked]));
+
+        let pair = [request(EXTEND, Keys::many(vec!["a".into(), "b".into()]))];
+        let replies = decode_replies(&pair, BY_HASH, &[Value::Int(-1), error("NOPERM no")]).unwrap();
         assert!(
-            matches!(fault[..], [Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::FIRST, error: Some(_) }]),
-            "{fault:?}"
+            matches!(replies[..], [Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::FIRST, error: Some(_) }]),
+            "{replies:?}"
         );
     }
 
     #[test]
-    fn one_number_says_that_each_id_held_its_lock() {
+    fn a_single_1_means_that_every_lock_was_released() {
         let group = ["k", "l", "m"].map(|key| request(Command::Release, Keys::one(key)));
-        assert_eq!(read_all(&group, HASH, &[Value::Int(1)]), Ok(vec![YES, YES, YES]));
+        assert_eq!(decode_replies(&group, BY_HASH, &[Value::Int(1)]), Ok(vec![GRANTED, GRANTED, GRANTED]));
     }
 
     #[test]
-    fn a_release_says_whether_the_next_one_was_called() {
-        let [text, called] = [Value::BulkString(WAITER.to_string().into()), Value::Int(1)];
+    fn a_release_reports_which_waiter_was_notified() {
+        let waiter_id = Value::BulkString(WAITER.to_string().into());
         let reply = Reply::Notified { granted: KeyMask::FIRST, refused: KeyMask::NONE, waiters: vec![(0, WAITER)] };
         let group = ["k", "l", "m"]
             .map(|key| Request { queue_action: QueueAction::NotifyNext, ..request(Command::Release, Keys::one(key)) });
-        assert_eq!(read_all(&group[..1], HASH, std::slice::from_ref(&text)), Ok(vec![reply.clone()]));
-        let values = [Value::Array(vec![called, text.clone(), Value::Int(0)])];
-        assert_eq!(read_all(&group, HASH, &values), Ok(vec![YES, reply, NO]));
+        assert_eq!(decode_replies(&group[..1], BY_HASH, std::slice::from_ref(&waiter_id)), Ok(vec![reply.clone()]));
+
+        let values = [Value::Array(vec![Value::Int(1), waiter_id.clone(), Value::Int(0)])];
+        assert_eq!(decode_replies(&group, BY_HASH, &values), Ok(vec![GRANTED, reply, REFUSED]));
+
         let plain = [request(Command::Release, Keys::one("k"))];
-        assert!(matches!(read_all(&plain, HASH, &[text]).as_deref(), Ok([Reply::Voted { error: Some(_), .. }])));
+        assert!(matches!(
+            decode_replies(&plain, BY_HASH, &[waiter_id]).as_deref(),
+            Ok([Reply::Voted { error: Some(_), .. }])
+        ));
     }
 
     #[test]
-    fn a_release_is_repeated_without_the_queue_if_the_server_refuses_that() {
+    fn a_release_is_resent_without_the_queue_if_the_server_refuses_that() {
         let group = [Request { queue_action: QueueAction::NotifyNext, ..request(Command::Release, Keys::one("k")) }];
-        let alone = SendMode { unbatched: true, ..HASH };
-        assert_eq!(read_all(&group, HASH, &[error("NOPERM No permissions to access a key")]), Err(alone));
-        assert_eq!(read_all(&group, alone, &[Value::Int(1)]), Ok(vec![YES]));
+        let unbatched = SendMode { unbatched: true, ..BY_HASH };
+        assert_eq!(decode_replies(&group, BY_HASH, &[error("NOPERM No permissions to access a key")]), Err(unbatched));
+        assert_eq!(decode_replies(&group, unbatched, &[Value::Int(1)]), Ok(vec![GRANTED]));
     }
 
     #[test]
-    fn a_release_that_has_succeeded_for_one_of_its_keys_does_not_report_that_key_as_gone_when_it_is_repeated() {
+    fn a_release_that_has_succeeded_for_one_of_its_keys_does_not_report_that_key_as_gone_when_it_is_resent() {
         let keys = Keys::many(vec!["a".into(), "b".into()]);
         let group = [Request { queue_action: QueueAction::NotifyNext, ..request(Command::Release, keys) }];
-        let repeat = read_all(&group, HASH, &[Value::Int(1), error("NOPERM no")]).unwrap_err();
+        let resend = decode_replies(&group, BY_HASH, &[Value::Int(1), error("NOPERM no")]).unwrap_err();
         let reply = Reply::Voted { granted: KeyMask::from_bits(0b10), refused: KeyMask::NONE, error: None };
-        assert_eq!(read_all(&group, repeat, &[Value::Int(0), Value::Int(1)]), Ok(vec![reply]));
+        assert_eq!(decode_replies(&group, resend, &[Value::Int(0), Value::Int(1)]), Ok(vec![reply]));
     }
 
     #[test]
-    fn a_node_tells_who_stands_before_a_call_and_which_place_is_free() {
-        let places = Keys::many(vec!["k".into(), "k:quorlock:permit:1".into()]);
-        let group = [request(Command::Enqueue { waiter: WAITER, waited_us: 0, shared: false }, places)];
-        let read = |numbers: &[i64]| {
+    fn an_enqueue_reports_the_waiters_ahead_and_the_free_permit() {
+        let permits = Keys::many(vec!["k".into(), "k:quorlock:permit:1".into()]);
+        let group = [request(Command::Enqueue { waiter: WAITER, waited_us: 0, shared: false }, permits)];
+        let decode_status = |numbers: &[i64]| {
             let values = [Value::Array(numbers.iter().copied().map(Value::Int).collect())];
-            read_all(&group, HASH, &values).unwrap().remove(0)
+            decode_replies(&group, BY_HASH, &values).unwrap().remove(0)
         };
-        let entered = |free, remaining| Reply::Enqueued(QueueStatus { ahead: 3, free_permit: free, remaining });
-        assert_eq!(read(&[3, 2, 0]), entered(Some(1), Duration::ZERO));
-        assert_eq!(read(&[3, 0, 70]), entered(None, Duration::from_millis(70)));
-        assert_eq!(read(&[3, 0, -1]), entered(None, Duration::MAX));
-        for wrong in [&[-1, 0, 0][..], &[3, 3, 0], &[3, -1, 0], &[3, 0]] {
+        let enqueued = |free_permit, remaining| Reply::Enqueued(QueueStatus { ahead: 3, free_permit, remaining });
+        assert_eq!(decode_status(&[3, 2, 0]), enqueued(Some(1), Duration::ZERO));
+        assert_eq!(decode_status(&[3, 0, 70]), enqueued(None, Duration::from_millis(70)));
+        assert_eq!(decode_status(&[3, 0, -1]), enqueued(None, Duration::MAX));
+
+        for invalid in [&[-1, 0, 0][..], &[3, 3, 0], &[3, -1, 0], &[3, 0]] {
             assert!(
-                matches!(read(wrong), Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_) }),
-                "{wrong:?}"
+                matches!(
+                    decode_status(invalid),
+                    Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_) }
+                ),
+                "{invalid:?}"
             );
         }
     }
 
     #[test]
-    fn a_shared_call_that_fails_is_repeated_for_each_key() {
+    fn a_coalesced_eval_that_fails_is_resent_for_each_key() {
         let group = ["k", "l", "m"].map(|key| request(Command::Release, Keys::one(key)));
-        let alone = SendMode { unbatched: true, ..HASH };
-        assert_eq!(read_all(&group, HASH, &[error("NOPERM no")]), Err(alone));
-        let unknown = [error("NOSCRIPT no")];
-        assert_eq!(read_all(&group, HASH, &unknown), Err(SendMode { send_source: true, ..HASH }));
-        assert_eq!(read_all(&group[..1], alone, &unknown), Err(SendMode { send_source: true, ..alone }));
-        // The call is not repeated a third time, whatever the server answers.
-        let last = read_all(&group[..1], SendMode { send_source: true, ..alone }, &unknown);
+        let unbatched = SendMode { unbatched: true, ..BY_HASH };
+        assert_eq!(decode_replies(&group, BY_HASH, &[error("NOPERM no")]), Err(unbatched));
+
+        let no_script = [error("NOSCRIPT no")];
+        assert_eq!(decode_replies(&group, BY_HASH, &no_script), Err(SendMode { send_source: true, ..BY_HASH }));
+        assert_eq!(
+            decode_replies(&group[..1], unbatched, &no_script),
+            Err(SendMode { send_source: true, ..unbatched })
+        );
+
+        // The request is not resent a third time, whatever the server replies.
+        let last = decode_replies(&group[..1], SendMode { send_source: true, ..unbatched }, &no_script);
         assert!(matches!(
             last.as_deref(),
             Ok([Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_) }])
@@ -246,10 +286,10 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_the_wrong_length_is_a_fault_of_every_request() {
+    fn an_array_of_the_wrong_length_is_an_error_for_every_request() {
         let group = ["k", "l", "m"].map(|key| request(Command::Release, Keys::one(key)));
         for values in [&[Value::Array(vec![Value::Int(1)])][..], &[Value::Int(0)], &[]] {
-            for reply in read_all(&group, HASH, values).unwrap() {
+            for reply in decode_replies(&group, BY_HASH, values).unwrap() {
                 assert!(
                     matches!(reply, Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_) }),
                     "{reply:?}"
@@ -259,44 +299,49 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_fits_another_command_is_a_fault() {
+    fn a_value_that_fits_another_command_is_an_error() {
         let fenced = |command| {
             let tokens = Some(quorlock_core::TokenRange::starting_at(1000));
             [Request { tokens, ..request(command, Keys::one("k")) }]
         };
-        let list = |value: Value| [Value::Array(vec![value])];
-        let alone = SendMode { unbatched: true, ..HASH };
-        let is_fault = |group: &[Request], mode, values: &[Value]| {
-            let replies = read_all(group, mode, values).unwrap();
-            matches!(&replies[..], [Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(fault) }] if fault.kind == NodeErrorKind::Protocol)
+        let array = |value: Value| [Value::Array(vec![value])];
+        let unbatched = SendMode { unbatched: true, ..BY_HASH };
+        let is_error = |group: &[Request], mode, values: &[Value]| {
+            let replies = decode_replies(group, mode, values).unwrap();
+            matches!(
+                &replies[..],
+                [Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(error) }]
+                    if error.kind == NodeErrorKind::Protocol
+            )
         };
-        for mode in [HASH, alone] {
-            assert_eq!(read_all(&fenced(ACQUIRE), mode, &list(Value::Int(1))), Ok(vec![YES]));
-            assert_eq!(read_all(&fenced(ACQUIRE), mode, &list(Value::Int(0))), Ok(vec![NO]));
-            for wrong in
+        for mode in [BY_HASH, unbatched] {
+            assert_eq!(decode_replies(&fenced(ACQUIRE), mode, &array(Value::Int(1))), Ok(vec![GRANTED]));
+            assert_eq!(decode_replies(&fenced(ACQUIRE), mode, &array(Value::Int(0))), Ok(vec![REFUSED]));
+            for invalid in
                 [Value::Okay, Value::Nil, Value::Int(2), Value::Boolean(true), Value::Array(vec![Value::Int(1)])]
             {
-                assert!(is_fault(&fenced(ACQUIRE), mode, &list(wrong.clone())), "{wrong:?}");
+                assert!(is_error(&fenced(ACQUIRE), mode, &array(invalid.clone())), "{invalid:?}");
             }
-            for wrong in [Value::Okay, Value::Nil, Value::Int(1), Value::Array(vec![Value::Int(1), Value::Int(1)])] {
-                assert!(is_fault(&fenced(ACQUIRE), mode, std::slice::from_ref(&wrong)), "{wrong:?}");
-                assert!(is_fault(&fenced(NUMBER), mode, std::slice::from_ref(&wrong)), "{wrong:?}");
+            for invalid in [Value::Okay, Value::Nil, Value::Int(1), Value::Array(vec![Value::Int(1), Value::Int(1)])] {
+                assert!(is_error(&fenced(ACQUIRE), mode, std::slice::from_ref(&invalid)), "{invalid:?}");
+                assert!(is_error(&fenced(RECORD_TOKENS), mode, std::slice::from_ref(&invalid)), "{invalid:?}");
             }
         }
-        for wrong in [Value::Int(1), Value::BulkString(b"OK".to_vec()), Value::SimpleString("ok".into())] {
-            assert!(is_fault(&[request(ACQUIRE, Keys::one("k"))], HASH, &[wrong]));
+
+        for invalid in [Value::Int(1), Value::BulkString(b"OK".to_vec()), Value::SimpleString("ok".into())] {
+            assert!(is_error(&[request(ACQUIRE, Keys::one("k"))], BY_HASH, &[invalid]));
         }
     }
 
     #[test]
-    fn a_value_that_does_not_fit_is_a_fault_and_never_a_vote() {
+    fn a_value_that_does_not_fit_is_an_error_and_never_a_vote() {
         let fit = |command, value: &Value| matches!(command, Command::Release) && matches!(value, Value::Int(0 | 1));
         let values = [Value::Int(7), Value::SimpleString("yes".into()), Value::Array(vec![]), Value::Double(1.0)];
-        for command in [ACQUIRE, PROLONG, Command::Release] {
+        for command in [ACQUIRE, EXTEND, Command::Release] {
             for value in &values {
                 assert!(!fit(command.clone(), value));
                 let group = [request(command.clone(), Keys::one("k"))];
-                let replies = read_all(&group, HASH, std::slice::from_ref(value)).unwrap();
+                let replies = decode_replies(&group, BY_HASH, std::slice::from_ref(value)).unwrap();
                 let [Reply::Voted { granted, refused, error }] = &replies[..] else { panic!("a vote was expected") };
                 assert_eq!(
                     (*granted, *refused, error.as_ref().map(|error| error.kind)),

@@ -1,22 +1,36 @@
-//! What processes tell each other through a server. Versions that were published read these keys for ever, so their
-//! meaning must not change.
+//! The wire format of the keys through which processes learn about each other: membership records, the grant mark and
+//! the version barrier. Published versions will read these keys for ever, so their meaning must not change.
 //!
-//! `<keyPrefix>:quorlock:nodes` is a hash of the lists of nodes in use. Each list has two fields: when a process last
-//! reported it, and since when it is in use, in seconds of the server's uptime. `3/2/60000/9f3c01aa,b41d77e0/b41d77e0`
-//! stands for 3 nodes, quorum 2, `maxTtl` 60000, the starts of the `run_id`s of the two servers whose votes count, and that
-//! of the server that keeps the record. Later versions may add fields of any other form, which this one skips. It also
-//! skips a list with more than [`MAX_NODES`] servers.
+//! # Membership records
 //!
-//! `<keyPrefix>:quorlock:granting` is the [`GrantMark`](quorlock_core::GrantMark). It holds the server's `run_id`, followed by a slash and
-//! its `master_replid` if it has been promoted, and expires a day after a process has last connected and asked for a lock.
+//! `<keyPrefix>:quorlock:nodes` is a hash with one record for each membership in use. A record has two fields, whose
+//! values are in seconds of the server's uptime:
 //!
-//! `<keyPrefix>:quorlock:newer-than:1` closes the server to protocol 1, which is that of this version: while the key exists, whatever it
-//! holds, this version asks the server for no new locks, and keeps those that it holds. It reads the key before the first lock, and
-//! then every 20 s while it wants or holds locks.
+//! ```text
+//! 3/2/60000/9f3c01aa,b41d77e0/b41d77e0          when a process last reported the membership
+//! 3/2/60000/9f3c01aa,b41d77e0/b41d77e0/since    since when it has been in use
+//! ```
 //!
-//! A version with locks that an earlier one would not respect raises [`PROTOCOL`], and closes each server to all earlier protocols that
-//! it must not meet. It writes the keys with an expiry of 60 s, renews them every 20 s, and asks a server for its first lock only when
-//! the keys have been there for 30 s. After a rollback, the earlier version locks again when the keys have expired.
+//! This name stands for 3 nodes, a quorum of 2 and a `maxTtl` of 60000 ms. Then come the first digits of the `run_id`s
+//! of the two servers whose votes count, and those of the server that stores the record. Later versions may add fields
+//! of any other form, which this version skips. It also skips a membership with more than [`MAX_NODES`] servers.
+//!
+//! # The grant mark
+//!
+//! `<keyPrefix>:quorlock:granting` is the [`GrantMark`](quorlock_core::GrantMark). It holds the server's `run_id`,
+//! followed by a slash and its `master_replid` if the server has been promoted. It expires a day after a process last
+//! connected and requested a lock.
+//!
+//! # The version barrier
+//!
+//! `<keyPrefix>:quorlock:newer-than:1` keeps out protocol 1, which is the protocol of this version. While the key
+//! exists, whatever its value, this version acquires no new locks on that server, but goes on holding those it has. It
+//! reads the key before its first lock, and then every 20 s while it holds or waits for locks.
+//!
+//! A future version whose locks an earlier version would not respect must raise [`PROTOCOL_VERSION`], and set the
+//! barrier on each server for every incompatible protocol. It writes those keys with a TTL of 60 s, renews them every
+//! 20 s, and requests its first lock from a server only once they have been there for 30 s. After a rollback, the
+//! earlier version resumes locking when the keys have expired.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,38 +43,44 @@ use redis::{Pipeline, Value};
 
 use crate::error;
 
-/// What this version writes, and what it respects.
+/// The version of the keys and values that this code writes and respects.
 const PROTOCOL_VERSION: u32 = 1;
-/// How many values the server sends back for each key: for writing its record, and for reading it.
-const WRITE_VALUES: usize = 3;
-const READ_VALUES: usize = 2;
-const SINCE: &str = "/since";
-/// How long a server stays closed after each reading if the key does not expire.
+/// The number of commands for each key that write this process's record.
+const WRITES_PER_KEY: usize = 3;
+/// The number of commands for each key that read the records and the version barrier.
+const READS_PER_KEY: usize = 2;
+/// Ends the name of the field that holds [`MembershipRecord::first_seen_s`].
+const FIRST_SEEN_SUFFIX: &str = "/since";
+/// How long a version barrier without an expiry is taken to last, each time it is read.
 const DEFAULT_VERSION_BARRIER: Duration = Duration::from_secs(60);
 
-/// Whether the request writes or reads records.
-pub(crate) fn is_about_records(request: &Request) -> bool {
+pub(crate) fn is_membership_request(request: &Request) -> bool {
     matches!(request.command, Command::SyncMembership(_) | Command::ReadRecords)
 }
 
-/// How many values the server sends back.
+/// The number of values that the server returns for the request: those for each key, and one for `TIME`.
 pub(crate) fn value_count(request: &Request) -> usize {
     request.keys.len() * values_per_key(request) + 1
 }
 
 fn values_per_key(request: &Request) -> usize {
-    if request.command == Command::ReadRecords { READ_VALUES } else { WRITE_VALUES + READ_VALUES }
+    if request.command == Command::ReadRecords { READS_PER_KEY } else { WRITES_PER_KEY + READS_PER_KEY }
 }
 
-pub(crate) fn pack(request: &Request, pipeline: &mut Pipeline) {
-    let report =
-        if let Command::SyncMembership(entry) = &request.command { Some((field_of(entry), entry)) } else { None };
+/// Appends the commands of a membership request. Each of its keys is the hash of one key prefix.
+pub(crate) fn encode(request: &Request, pipeline: &mut Pipeline) {
+    let own_record = match &request.command {
+        Command::SyncMembership(record) => Some((encode_field_name(record), record)),
+        _ => None,
+    };
+
     for key in request.keys.iter() {
-        if let Some((field, entry)) = &report {
-            pipeline.cmd("HSETNX").arg(key).arg(format!("{field}{SINCE}")).arg(entry.first_seen_s);
-            pipeline.cmd("HSET").arg(key).arg(field).arg(entry.last_seen_s);
+        if let Some((field, record)) = &own_record {
+            pipeline.cmd("HSETNX").arg(key).arg(format!("{field}{FIRST_SEEN_SUFFIX}")).arg(record.first_seen_s);
+            pipeline.cmd("HSET").arg(key).arg(field).arg(record.last_seen_s);
             pipeline.cmd("EXPIRE").arg(key).arg(MEMBERSHIP_TTL.as_secs());
         }
+
         pipeline.cmd("HGETALL").arg(key);
         let prefix = key.strip_suffix("nodes").unwrap_or(key);
         pipeline.cmd("PTTL").arg(format!("{prefix}newer-than:{PROTOCOL_VERSION}"));
@@ -68,85 +88,100 @@ pub(crate) fn pack(request: &Request, pipeline: &mut Pipeline) {
     pipeline.cmd("TIME");
 }
 
-fn field_of(MembershipRecord { membership: list, run_id_prefix: run, .. }: &MembershipRecord) -> String {
-    let servers: Vec<String> = list.servers().iter().map(|server| format!("{server:08x}")).collect();
-    format!("{}/{}/{}/{}/{run:08x}", list.node_count, list.quorum, list.max_ttl_ms, servers.join(","))
+fn encode_field_name(MembershipRecord { membership, run_id_prefix, .. }: &MembershipRecord) -> String {
+    let Membership { node_count, quorum, max_ttl_ms, .. } = membership;
+    let servers: Vec<String> = membership.servers().iter().map(|server| format!("{server:08x}")).collect();
+    format!("{node_count}/{quorum}/{max_ttl_ms}/{}/{run_id_prefix:08x}", servers.join(","))
 }
 
-pub(crate) fn read(request: &Request, values: &[Value]) -> Reply {
-    let text = "the server gave an answer that does not fit the commands for its record";
-    let unexpected = || Reply::from_error(NodeError::new(NodeErrorKind::Protocol, text));
+/// Decodes the values of the commands from [`encode`]. An error of any command except `TIME` fails the request.
+pub(crate) fn decode(request: &Request, values: &[Value]) -> Reply {
+    let message = "the server gave an answer that does not fit the commands for its record";
+    let unexpected = || Reply::from_error(NodeError::new(NodeErrorKind::Protocol, message));
     let Some((time, values)) = values.split_last() else { return unexpected() };
-    let refusal = values.iter().find_map(|value| match value {
+
+    let server_error = values.iter().find_map(|value| match value {
         Value::ServerError(error) => Some(error::from_server(error)),
         _ => None,
     });
-    if let Some(fault) = refusal {
-        return Reply::from_error(fault);
+    if let Some(error) = server_error {
+        return Reply::from_error(error);
     }
-    let mut registry = MembershipReply { clock: clock(time), ..MembershipReply::default() };
+
+    let mut reply = MembershipReply { clock: decode_time(time), ..MembershipReply::default() };
     for (key, values) in request.keys.iter_arcs().zip(values.chunks(values_per_key(request))) {
-        let (fields, left) = match (&request.command, values) {
-            (Command::ReadRecords, [fields, Value::Int(left)])
-            | (Command::SyncMembership(_), [Value::Int(_), Value::Int(_), Value::Int(1), fields, Value::Int(left)]) => {
-                (fields, left)
+        let (fields, barrier_ttl_ms) = match (&request.command, values) {
+            (Command::ReadRecords, [fields, Value::Int(ttl)])
+            | (Command::SyncMembership(_), [Value::Int(_), Value::Int(_), Value::Int(1), fields, Value::Int(ttl)]) => {
+                (fields, *ttl)
             }
             _ => return unexpected(),
         };
         let Some(fields) = fields.as_map_iter() else { return unexpected() };
-        registry.records.push((key, entries(fields)));
-        registry.version_barrier_for = registry.version_barrier_for.max(match left {
+        reply.records.push((key, decode_records(fields)));
+
+        // `PTTL` is -1 for a key without an expiry, and -2 for a missing key.
+        let barrier = match barrier_ttl_ms {
             -1 => DEFAULT_VERSION_BARRIER,
-            left => Duration::from_millis(u64::try_from(*left).unwrap_or(0)),
-        });
+            ttl_ms => Duration::from_millis(u64::try_from(ttl_ms).unwrap_or(0)),
+        };
+        reply.version_barrier_for = reply.version_barrier_for.max(barrier);
     }
-    if registry.records.len() == request.keys.len() { Reply::Membership(registry) } else { unexpected() }
+
+    if reply.records.len() == request.keys.len() { Reply::Membership(reply) } else { unexpected() }
 }
 
-/// The answer to TIME in microseconds. `None` if the user has no right to ask.
-fn clock(answer: &Value) -> Option<u64> {
-    let Value::Array(parts) = answer else { return None };
+/// Decodes the reply to `TIME` into microseconds since 1970. Returns `None` if, for example, an ACL denies the command.
+fn decode_time(value: &Value) -> Option<u64> {
+    let Value::Array(parts) = value else { return None };
     let [seconds, micros] = parts.as_slice() else { return None };
-    let number = |value| text(value)?.parse::<u64>().ok();
-    number(seconds)?.checked_mul(1_000_000)?.checked_add(number(micros)?)
+
+    let parse = |value| as_str(value)?.parse::<u64>().ok();
+    parse(seconds)?.checked_mul(1_000_000)?.checked_add(parse(micros)?)
 }
 
-fn text(value: &Value) -> Option<&str> {
+fn as_str(value: &Value) -> Option<&str> {
     match value {
         Value::BulkString(bytes) => std::str::from_utf8(bytes).ok(),
         _ => None,
     }
 }
 
-/// Leaves out what no process of this version has written. A strange program can write any number of fields, so the cost
-/// grows no faster than that number.
-fn entries<'a>(fields: impl Iterator<Item = (&'a Value, &'a Value)>) -> Vec<MembershipRecord> {
-    let pairs: BTreeMap<&str, u32> =
-        fields.filter_map(|(name, value)| Some((text(name)?, text(value)?.parse().ok()?))).collect();
-    let entry = |(name, since): (&&str, &u32)| {
-        let name = name.strip_suffix(SINCE)?;
-        let (list, run) = parse(name)?;
-        Some(MembershipRecord {
-            membership: list,
-            run_id_prefix: run,
-            first_seen_s: *since,
-            last_seen_s: *pairs.get(name)?,
-        })
+/// Decodes the fields of the hash into sorted records, and skips every field that is not part of a complete record.
+///
+/// Another program may have written any number of fields, so they are paired through a map, to avoid quadratic cost.
+fn decode_records<'a>(fields: impl Iterator<Item = (&'a Value, &'a Value)>) -> Vec<MembershipRecord> {
+    let seconds_by_field: BTreeMap<&str, u32> =
+        fields.filter_map(|(name, value)| Some((as_str(name)?, as_str(value)?.parse().ok()?))).collect();
+
+    let decode_record = |(name, &first_seen_s): (&&str, &u32)| {
+        let name = name.strip_suffix(FIRST_SEEN_SUFFIX)?;
+        let (membership, run_id_prefix) = decode_field_name(name)?;
+        let last_seen_s = *seconds_by_field.get(name)?;
+        Some(MembershipRecord { membership, run_id_prefix, first_seen_s, last_seen_s })
     };
-    let mut entries: Vec<MembershipRecord> = pairs.iter().filter_map(entry).collect();
-    entries.sort_unstable();
-    entries
+
+    let mut records: Vec<MembershipRecord> = seconds_by_field.iter().filter_map(decode_record).collect();
+    records.sort_unstable();
+    records
 }
 
-fn parse(name: &str) -> Option<(Membership, u32)> {
-    let words: Vec<&str> = name.split('/').collect();
-    let [nodes, quorum, max_ttl, servers, run] = words[..] else { return None };
-    let hex = |word| u32::from_str_radix(word, 16).ok();
-    let servers: Option<Vec<u32>> = servers.split_terminator(',').map(hex).collect();
+/// The inverse of [`encode_field_name`]. Returns the membership and the prefix of the storing server's `run_id`.
+fn decode_field_name(name: &str) -> Option<(Membership, u32)> {
+    let parts: Vec<&str> = name.split('/').collect();
+    let [node_count, quorum, max_ttl_ms, servers, run_id_prefix] = parts[..] else { return None };
+
+    let parse_hex = |digits| u32::from_str_radix(digits, 16).ok();
+    let servers: Option<Vec<u32>> = servers.split_terminator(',').map(parse_hex).collect();
     let servers = servers.filter(|servers| servers.len() <= MAX_NODES)?;
-    let (nodes, quorum, max_ttl_ms) = (nodes.parse().ok()?, quorum.parse().ok()?, max_ttl.parse().ok()?);
-    let list = Membership { node_count: nodes, quorum, max_ttl_ms, ..Membership::default() };
-    Some((list.with_servers(servers.into_iter()), hex(run)?))
+
+    let membership = Membership {
+        node_count: node_count.parse().ok()?,
+        quorum: quorum.parse().ok()?,
+        max_ttl_ms: max_ttl_ms.parse().ok()?,
+        ..Membership::default()
+    };
+    Some((membership.with_servers(servers.into_iter()), parse_hex(run_id_prefix)?))
 }
 
 #[cfg(test)]
@@ -156,17 +191,17 @@ mod tests {
 
     const FIELD: &str = "3/2/60000/9f3c01aa,b41d77e0/b41d77e0";
 
-    fn entry() -> MembershipRecord {
-        let list = Membership { node_count: 3, quorum: 2, max_ttl_ms: 60_000, ..Membership::default() };
-        let list = list.with_servers([0xb41d_77e0, 0x9f3c_01aa].into_iter());
-        MembershipRecord { membership: list, run_id_prefix: 0xb41d_77e0, first_seen_s: 12, last_seen_s: 5031 }
+    fn record() -> MembershipRecord {
+        let membership = Membership { node_count: 3, quorum: 2, max_ttl_ms: 60_000, ..Membership::default() };
+        let membership = membership.with_servers([0xb41d_77e0, 0x9f3c_01aa].into_iter());
+        MembershipRecord { membership, run_id_prefix: 0xb41d_77e0, first_seen_s: 12, last_seen_s: 5031 }
     }
 
     fn request() -> Request {
         let request_id = RequestId { slot: 0, generation: 0, kind: RequestKind::Untracked };
         Request {
             request_id,
-            command: Command::SyncMembership(Box::new(entry())),
+            command: Command::SyncMembership(Box::new(record())),
             keys: Keys::one("a:quorlock:nodes"),
             id: LockId::NIL,
             tokens: None,
@@ -179,66 +214,77 @@ mod tests {
         Value::BulkString(text.as_bytes().to_vec())
     }
 
-    fn registry(fields: Value, left: i64, time: Value) -> MembershipReply {
-        match read(&request(), &[Value::Int(1), Value::Int(1), Value::Int(1), fields, Value::Int(left), time]) {
-            Reply::Membership(registry) => registry,
+    fn decode_reply(fields: Value, barrier_ttl_ms: i64, time: Value) -> MembershipReply {
+        match decode(
+            &request(),
+            &[Value::Int(1), Value::Int(1), Value::Int(1), fields, Value::Int(barrier_ttl_ms), time],
+        ) {
+            Reply::Membership(reply) => reply,
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
-    fn a_list_is_written_and_the_record_is_read() {
+    fn a_sync_writes_its_own_record_and_reads_all_records() {
         let mut pipeline = Pipeline::new();
-        pack(&request(), &mut pipeline);
+        encode(&request(), &mut pipeline);
         let text = String::from_utf8(pipeline.get_packed_pipeline()).unwrap();
-        let words: Vec<_> = text.split("\r\n").filter(|word| !word.starts_with(['*', '$'])).collect();
-        let (key, since) = ("a:quorlock:nodes", format!("{FIELD}/since"));
-        let report = ["HSETNX", key, &since, "12", "HSET", key, FIELD, "5031", "EXPIRE", key, "86460"];
-        let questions = ["HGETALL", key, "PTTL", "a:quorlock:newer-than:1", "TIME", ""];
-        assert_eq!(words, [&report[..], &questions].concat());
-    }
+        let args: Vec<_> = text.split("\r\n").filter(|line| !line.starts_with(['*', '$'])).collect();
 
-    #[test]
-    fn only_complete_entries_are_read() {
+        let key = "a:quorlock:nodes";
         let since = format!("{FIELD}/since");
-        let record = |fields: &[&str]| {
+        let writes = ["HSETNX", key, &since, "12", "HSET", key, FIELD, "5031", "EXPIRE", key, "86460"];
+        let reads = ["HGETALL", key, "PTTL", "a:quorlock:newer-than:1", "TIME", ""];
+        assert_eq!(args, [&writes[..], &reads].concat());
+    }
+
+    #[test]
+    fn only_complete_records_are_decoded() {
+        let since = format!("{FIELD}/since");
+        let decode_fields = |fields: &[&str]| {
             let fields = Value::Array(fields.iter().map(|text| bulk(text)).collect());
-            registry(fields, -2, Value::Nil).records.swap_remove(0)
+            decode_reply(fields, -2, Value::Nil).records.swap_remove(0)
         };
-        let found = |entries: &[MembershipRecord]| ("a:quorlock:nodes".into(), entries.to_vec());
-        assert_eq!(record(&[&since, "12", FIELD, "5031", "other", "1"]), found(&[entry()]));
-        let later = [format!("{FIELD}/more"), format!("{FIELD}/more{SINCE}")];
-        assert_eq!(record(&[&since, "12", FIELD, "5031", &later[0], "1", &later[1], "1"]), found(&[entry()]));
-        assert_eq!(record(&[FIELD, "5031"]), found(&[]));
-        assert_eq!(record(&[FIELD, "soon", &since, "12"]), found(&[]));
+        let found = |records: &[MembershipRecord]| ("a:quorlock:nodes".into(), records.to_vec());
+        assert_eq!(decode_fields(&[&since, "12", FIELD, "5031", "other", "1"]), found(&[record()]));
+
+        let future_fields = [format!("{FIELD}/more"), format!("{FIELD}/more{FIRST_SEEN_SUFFIX}")];
+        assert_eq!(
+            decode_fields(&[&since, "12", FIELD, "5031", &future_fields[0], "1", &future_fields[1], "1"]),
+            found(&[record()])
+        );
+        assert_eq!(decode_fields(&[FIELD, "5031"]), found(&[]));
+        assert_eq!(decode_fields(&[FIELD, "soon", &since, "12"]), found(&[]));
+
         let many = format!("3/2/60000/{}/b41d77e0", ["9f3c01aa"; MAX_NODES + 1].join(","));
-        assert_eq!(record(&[&many, "5031", &format!("{many}/since"), "12"]), found(&[]));
+        assert_eq!(decode_fields(&[&many, "5031", &format!("{many}/since"), "12"]), found(&[]));
     }
 
     #[test]
-    fn a_server_is_closed_while_the_key_of_a_later_version_exists() {
-        let closed_for = |left| registry(Value::Array(vec![]), left, Value::Nil).version_barrier_for;
-        assert_eq!([-2, 7, -1].map(closed_for), [Duration::ZERO, Duration::from_millis(7), DEFAULT_VERSION_BARRIER]);
+    fn the_version_barrier_lasts_as_long_as_its_key() {
+        let barrier_for =
+            |barrier_ttl_ms| decode_reply(Value::Array(vec![]), barrier_ttl_ms, Value::Nil).version_barrier_for;
+        assert_eq!([-2, 7, -1].map(barrier_for), [Duration::ZERO, Duration::from_millis(7), DEFAULT_VERSION_BARRIER]);
     }
 
     #[test]
-    fn the_clock_is_unknown_if_the_server_does_not_tell_it() {
-        let clock = |time| registry(Value::Array(vec![]), -2, time).clock;
+    fn the_clock_is_unknown_if_the_server_does_not_report_it() {
+        let clock = |time| decode_reply(Value::Array(vec![]), -2, time).clock;
         assert_eq!(clock(Value::Array(vec![bulk("1750000000"), bulk("12")])), Some(1_750_000_000_000_012));
         assert_eq!(clock(redis::parse_redis_value(b"-NOPERM no\r\n").unwrap()), None);
         assert_eq!(clock(Value::Array(vec![bulk("soon"), bulk("12")])), None);
     }
 
     #[test]
-    fn an_error_or_a_strange_answer_is_a_fault() {
+    fn a_server_error_or_an_unexpected_value_fails_the_request() {
         let refused = redis::parse_redis_value(b"-NOPERM no\r\n").unwrap();
-        let code = |values: &[Value]| match read(&request(), values) {
-            Reply::Voted { error: Some(fault), .. } => fault.kind,
+        let error_kind = |values: &[Value]| match decode(&request(), values) {
+            Reply::Voted { error: Some(error), .. } => error.kind,
             other => panic!("{other:?}"),
         };
         let others = [Value::Int(1), Value::Int(1), Value::Array(vec![]), Value::Int(-2), Value::Nil];
-        assert_eq!(code(&[vec![refused], others.to_vec()].concat()), NodeErrorKind::NoPerm);
-        assert_eq!(code(&[Value::Okay]), NodeErrorKind::Protocol);
-        assert_eq!(code(&[]), NodeErrorKind::Protocol);
+        assert_eq!(error_kind(&[vec![refused], others.to_vec()].concat()), NodeErrorKind::NoPerm);
+        assert_eq!(error_kind(&[Value::Okay]), NodeErrorKind::Protocol);
+        assert_eq!(error_kind(&[]), NodeErrorKind::Protocol);
     }
 }

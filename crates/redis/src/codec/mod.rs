@@ -1,4 +1,19 @@
-//! Encodes requests as Redis commands, and decodes their replies.
+//! Encodes the engine's requests as Redis commands, and decodes the server's values into replies, without any I/O.
+//!
+//! A connection passes each batch of requests through these steps:
+//!
+//! 1. [`coalesce::coalesce`] splits the batch into *groups*: runs of requests that one script can serve together.
+//! 2. [`coalesce::encode_group`] appends the commands of each group to a pipeline.
+//! 3. Once the server has replied, the connection forms the same groups again, and [`coalesce::value_count`] tells how
+//!    many of the values belong to each.
+//! 4. [`decode::decode_group`] turns those values into one reply per request, or asks for the group to be resent.
+//!
+//! A *value* is what the server sends back for one command, and a *reply* is what the engine gets for one request. The
+//! decoders accept only the values that a command can produce. Anything else becomes an error, and never a vote.
+//!
+//! The other modules know the individual commands: [`command`] those for locks and queues, [`fencing`] those that carry
+//! fencing tokens, [`membership`] the membership records, and [`pubsub`] the notifications. [`script`] embeds the Lua
+//! scripts, and [`args`] writes composite arguments.
 
 pub(crate) mod args;
 pub(crate) mod coalesce;

@@ -1,18 +1,24 @@
-//! The scripts that servers run for the client, and how it calls them.
+//! Embeds the Lua scripts from `scripts/`, and starts the commands that run them.
+//!
+//! The handshake loads every script, so a request normally names its script by hash, with `EVALSHA`. The source is sent
+//! as it is, with its comments, on every new connection, which is a reason to keep the comments in scripts short.
 
 use std::sync::LazyLock;
 
 use redis::{Cmd, Script};
 
-/// How scripts are called.
+/// How a batch of requests is encoded and decoded.
+///
+/// Requests are first sent in the default mode. The flags are set when they have to be resent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SendMode {
-    /// Send the script's text, since the server does not know its hash. Afterwards the server knows it.
+    /// Use `EVAL` instead of `EVALSHA`, because the server lacks the script. This also loads the script.
     pub(crate) send_source: bool,
-    /// Call the script once for each key. A shared call has failed, perhaps because of a single key.
+    /// Use a separate eval for each key, without the queue action. An earlier eval has failed, perhaps only because of
+    /// one of its keys, or because of the queue.
     pub(crate) unbatched: bool,
-    /// The server may have carried out these requests before, on a connection that has ended. Then it has deleted the keys
-    /// of a release already.
+    /// The server may have executed these requests before: on a connection that has since closed, or in an attempt that
+    /// failed in part. If a release then finds its key missing, that does not mean that the lock was lost.
     pub(crate) is_resend: bool,
 }
 
@@ -21,6 +27,27 @@ pub(crate) struct LuaScript {
     hash: LazyLock<String>,
 }
 
+impl LuaScript {
+    /// The SHA-1 of the source in hex, by which the server knows the script.
+    pub(crate) fn hash(&self) -> &str {
+        &self.hash
+    }
+
+    /// Starts an `EVALSHA` or `EVAL` command with room for `capacity` bytes of arguments. The caller must append
+    /// exactly `key_count` keys, and then the script's arguments.
+    pub(crate) fn eval(&self, mode: SendMode, key_count: usize, capacity: usize) -> Cmd {
+        let mut cmd = Cmd::with_capacity(2 * key_count + 4, capacity);
+        if mode.send_source {
+            cmd.arg("EVAL").arg(self.source);
+        } else {
+            cmd.arg("EVALSHA").arg(self.hash());
+        }
+        cmd.arg(key_count);
+        cmd
+    }
+}
+
+/// Concatenates files into one script. Redis scripts cannot import each other, so common functions are prepended.
 macro_rules! lua_script {
     ($($file:literal),+) => {{
         const SOURCE: &str = concat!($(include_str!(concat!("../scripts/", $file))),+);
@@ -44,6 +71,7 @@ pub(crate) static SHARED_LOCK: LuaScript = lua_script!("notify_head.lua", "share
 pub(crate) static ENQUEUE: LuaScript = lua_script!("enqueue.lua");
 pub(crate) static NOTIFY_NEXT: LuaScript = lua_script!("notify_head.lua", "notify_next.lua");
 
+/// The scripts that the handshake loads.
 pub(crate) static SCRIPTS: [&LuaScript; 11] = [
     &EXTEND,
     &EXTEND_MANY,
@@ -57,21 +85,3 @@ pub(crate) static SCRIPTS: [&LuaScript; 11] = [
     &ENQUEUE,
     &NOTIFY_NEXT,
 ];
-
-impl LuaScript {
-    pub(crate) fn hash(&self) -> &str {
-        &self.hash
-    }
-
-    /// Starts a call. The caller then adds this many keys, and the arguments.
-    pub(crate) fn eval(&self, mode: SendMode, keys: usize, bytes: usize) -> Cmd {
-        let mut cmd = Cmd::with_capacity(2 * keys + 4, bytes);
-        if mode.send_source {
-            cmd.arg("EVAL").arg(self.source);
-        } else {
-            cmd.arg("EVALSHA").arg(self.hash());
-        }
-        cmd.arg(keys);
-        cmd
-    }
-}

@@ -1,68 +1,73 @@
-//! The right replies of a server whose keys are in any state.
+//! Chooses the fake server's reply to each command.
+//!
+//! The server stores nothing. It picks at random among replies of the right shape, as if the keys were in an arbitrary
+//! state, and sometimes returns an error.
 
-use super::rng::Source;
+use super::rng::Rng;
 use crate::codec::script::{
     ACQUIRE_FENCED, ENQUEUE, EXTEND, EXTEND_MANY, LuaScript, NOTIFY_NEXT, RECORD_TOKENS, RELEASE, RELEASE_MANY, REPAIR,
 };
 
-/// The purpose of a script call.
+/// What a script does, regardless of whether it serves one key or many.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Call {
+pub(super) enum ScriptKind {
     Extend,
     Release,
     AcquireFenced,
     RecordTokens,
-    Fill,
-    Enter,
-    Next,
+    Repair,
+    Enqueue,
+    NotifyNext,
 }
 
-pub(super) fn call_of(script: &[u8]) -> Option<Call> {
-    let is = |own: &LuaScript| script == own.hash().as_bytes() || script == own.source.as_bytes();
-    let calls: [(&LuaScript, Call); 9] = [
-        (&EXTEND, Call::Extend),
-        (&EXTEND_MANY, Call::Extend),
-        (&RELEASE, Call::Release),
-        (&RELEASE_MANY, Call::Release),
-        (&ACQUIRE_FENCED, Call::AcquireFenced),
-        (&RECORD_TOKENS, Call::RecordTokens),
-        (&REPAIR, Call::Fill),
-        (&ENQUEUE, Call::Enter),
-        (&NOTIFY_NEXT, Call::Next),
+/// Identifies a script by its hash or its source.
+pub(super) fn identify_script(script: &[u8]) -> Option<ScriptKind> {
+    let is_same = |known: &LuaScript| script == known.hash().as_bytes() || script == known.source.as_bytes();
+    let kinds: [(&LuaScript, ScriptKind); 9] = [
+        (&EXTEND, ScriptKind::Extend),
+        (&EXTEND_MANY, ScriptKind::Extend),
+        (&RELEASE, ScriptKind::Release),
+        (&RELEASE_MANY, ScriptKind::Release),
+        (&ACQUIRE_FENCED, ScriptKind::AcquireFenced),
+        (&RECORD_TOKENS, ScriptKind::RecordTokens),
+        (&REPAIR, ScriptKind::Repair),
+        (&ENQUEUE, ScriptKind::Enqueue),
+        (&NOTIFY_NEXT, ScriptKind::NotifyNext),
     ];
-    calls.into_iter().find(|(own, _)| is(own)).map(|(_, call)| call)
+    kinds.into_iter().find(|(known, _)| is_same(known)).map(|(_, kind)| kind)
 }
 
-/// True if the script returns a list, however many keys it gets.
-pub(super) fn answers_in_a_list(script: &[u8]) -> bool {
+/// Whether the script with this hash or source returns an array, however many keys it gets.
+pub(super) fn returns_array(script: &[u8]) -> bool {
     [&EXTEND, &RELEASE, &NOTIFY_NEXT]
         .into_iter()
-        .all(|own| script != own.hash().as_bytes() && script != own.source.as_bytes())
+        .all(|known| script != known.hash().as_bytes() && script != known.source.as_bytes())
 }
 
-/// The locks in a script call, and their fences. The queues are left out.
-pub(super) fn keys_of(words: &[Vec<u8>]) -> Vec<&[u8]> {
-    let count = str::from_utf8(&words[2]).ok().and_then(|count| count.parse::<usize>().ok()).unwrap_or(0);
-    let keys = words[3..3 + count].iter().map(Vec::as_slice);
+/// The keys of an `EVAL` or `EVALSHA` command, without those of queues.
+pub(super) fn script_keys(args: &[Vec<u8>]) -> Vec<&[u8]> {
+    let count = str::from_utf8(&args[2]).ok().and_then(|count| count.parse::<usize>().ok()).unwrap_or(0);
+    let keys = args[3..3 + count].iter().map(Vec::as_slice);
     keys.filter(|key| !key.ends_with(b":quorlock:queue")).collect()
 }
 
-pub(super) fn answer(source: &mut Source, words: &[Vec<u8>]) -> Vec<u8> {
-    let word = |index: usize| words.get(index).map(|word| String::from_utf8_lossy(word)).unwrap_or_default();
+pub(super) fn random_reply(rng: &mut Rng, args: &[Vec<u8>]) -> Vec<u8> {
+    let arg = |index: usize| args.get(index).map(|arg| String::from_utf8_lossy(arg)).unwrap_or_default();
     let error = |text: &str| format!("-{text}\r\n");
-    let text = match &*word(0).to_uppercase() {
+
+    let text = match &*arg(0).to_uppercase() {
         "HELLO" => "%2\r\n+server\r\n+redis\r\n+proto\r\n:3\r\n".to_owned(),
-        "INFO" => info(source, &word(1)),
+        "INFO" => info_reply(rng, &arg(1)),
         "SCRIPT" => bulk(&"0".repeat(40)),
-        "SET" if source.percent(5) => error(source.pick(&["OOM command not allowed", "READONLY no", "NOPERM no"])),
-        "SET" => (*source.pick(&["+OK\r\n", "$-1\r\n"])).to_owned(),
-        "GETRANGE" => bulk(source.pick(&["", "0123456789abcdef0123456789abcdef"])),
-        "PTTL" => format!(":{}\r\n", source.pick(&["-2", "-1", "5000"])),
-        "EVAL" if word(1).contains("'INFO'") && source.percent(20) => error("ERR not allowed from script"),
-        "EVAL" if word(1).contains("'INFO'") => bulk("\nrun_id:abc\nrole:master\nmaxmemory:0"),
-        // The handshake asks whether the server runs scripts.
-        "EVAL" if word(1) == "return 0" => ":0\r\n".to_owned(),
-        "EVALSHA" | "EVAL" => script(source, words),
+        "SET" if rng.percent(5) => error(rng.pick(&["OOM command not allowed", "READONLY no", "NOPERM no"])),
+        "SET" => (*rng.pick(&["+OK\r\n", "$-1\r\n"])).to_owned(),
+        "GETRANGE" => bulk(rng.pick(&["", "0123456789abcdef0123456789abcdef"])),
+        "PTTL" => format!(":{}\r\n", rng.pick(&["-2", "-1", "5000"])),
+        "EVAL" if arg(1).contains("'INFO'") && rng.percent(20) => error("ERR not allowed from script"),
+        "EVAL" if arg(1).contains("'INFO'") => bulk("\nrun_id:abc\nrole:master\nmaxmemory:0"),
+        // The handshake tests whether the server runs scripts.
+        "EVAL" if arg(1) == "return 0" => ":0\r\n".to_owned(),
+        "EVALSHA" | "EVAL" => script_reply(rng, args),
         // AUTH, SELECT, CLIENT
         _ => "+OK\r\n".to_owned(),
     };
@@ -73,39 +78,43 @@ fn bulk(text: &str) -> String {
     format!("${}\r\n{text}\r\n", text.len())
 }
 
-fn info(source: &mut Source, section: &str) -> String {
+fn info_reply(rng: &mut Rng, section: &str) -> String {
     match section {
         "server" => bulk("# Server\r\nrun_id:abc\r\nuptime_in_seconds:7\r\n"),
         "replication" => bulk("role:master\r\nmaster_replid:ab\r\nmaster_replid2:00\r\n"),
-        _ if source.percent(10) => "-NOPERM no\r\n".to_owned(),
+        _ if rng.percent(10) => "-NOPERM no\r\n".to_owned(),
         _ => bulk("maxmemory:0\r\nmaxmemory_policy:noeviction\r\n"),
     }
 }
 
-fn script(source: &mut Source, words: &[Vec<u8>]) -> String {
-    if words[0] == b"EVALSHA" && source.percent(5) {
+fn script_reply(rng: &mut Rng, args: &[Vec<u8>]) -> String {
+    if args[0] == b"EVALSHA" && rng.percent(5) {
         return "-NOSCRIPT No matching script. Please use EVAL.\r\n".to_owned();
     }
-    let keys = keys_of(words).len();
-    let has_queues = words.iter().any(|word| word.ends_with(b":quorlock:queue"));
-    let call = call_of(&words[1]).expect("we call our own scripts only");
-    let is_fenced = !matches!(call, Call::Extend | Call::Release);
-    if call == Call::Enter {
-        return format!("*3\r\n:{}\r\n:{}\r\n:{}\r\n", source.below(3), source.below(3), source.below(3));
+
+    let key_count = script_keys(args).len();
+    let has_queues = args.iter().any(|arg| arg.ends_with(b":quorlock:queue"));
+    let kind = identify_script(&args[1]).expect("the client evaluates only its own scripts");
+    let is_fenced = !matches!(kind, ScriptKind::Extend | ScriptKind::Release);
+
+    if kind == ScriptKind::Enqueue {
+        return format!("*3\r\n:{}\r\n:{}\r\n:{}\r\n", rng.below(3), rng.below(3), rng.below(3));
     }
-    if call == Call::Release && source.percent(20) {
+    if kind == ScriptKind::Release && rng.percent(20) {
         return ":1\r\n".to_owned();
     }
-    let mut one = || match call {
-        Call::AcquireFenced if source.percent(20) => format!("*2\r\n{}{}", bulk("0"), bulk("1750000000000000")),
-        Call::RecordTokens if source.percent(20) => bulk("1750000000000000"),
-        Call::Extend | Call::RecordTokens if source.percent(10) => ":-1\r\n".to_owned(),
-        Call::Release if has_queues && source.percent(20) => ":2\r\n".to_owned(),
-        _ => format!(":{}\r\n", source.below(2)),
+
+    let mut key_reply = || match kind {
+        ScriptKind::AcquireFenced if rng.percent(20) => format!("*2\r\n{}{}", bulk("0"), bulk("1750000000000000")),
+        ScriptKind::RecordTokens if rng.percent(20) => bulk("1750000000000000"),
+        ScriptKind::Extend | ScriptKind::RecordTokens if rng.percent(10) => ":-1\r\n".to_owned(),
+        ScriptKind::Release if has_queues && rng.percent(20) => ":2\r\n".to_owned(),
+        _ => format!(":{}\r\n", rng.below(2)),
     };
-    if !answers_in_a_list(&words[1]) {
-        return one();
+    if !returns_array(&args[1]) {
+        return key_reply();
     }
-    let count = if is_fenced { keys / 2 } else { keys };
-    (0..count).fold(format!("*{count}\r\n"), |list, _| list + &one())
+
+    let count = if is_fenced { key_count / 2 } else { key_count };
+    (0..count).fold(format!("*{count}\r\n"), |array, _| array + &key_reply())
 }
