@@ -174,11 +174,11 @@ impl Simulation {
         for process in 0..self.processes.len() {
             for node in self.plan.nodes_used_by(process) {
                 let server = self.plan.addresses[node];
-                let identity = self.servers[server].greet(0, server);
+                let identity = self.servers[server].accept_connection(0, server);
 
                 self.link(process, node).is_up = true;
                 self.step(process, Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
-                self.report_name(process, node);
+                self.report_subscription(process, node);
             }
         }
     }
@@ -224,7 +224,7 @@ impl Simulation {
         self.is_healed
             && !self.plan.memberships.is_empty()
             && self.calls.open.is_empty()
-            && self.processes.iter().all(|process| process.core.resource_counts() == (0, 0))
+            && self.processes.iter().all(|process| process.engine.resource_counts() == (0, 0))
     }
 
     pub(crate) fn schedule(&mut self, at: Time, event: SimEvent) {
@@ -262,7 +262,7 @@ impl Simulation {
 
     /// Records a violation, which ends the history after the current event.
     pub(crate) fn violate(&mut self, invariant: &'static str, message: String) {
-        self.trace.note(self.now, [99, 0, 0], || format!("{invariant}: {message}"));
+        self.trace.record(self.now, [99, 0, 0], || format!("{invariant}: {message}"));
         self.violation.get_or_insert(Violation { invariant, message });
     }
 
@@ -279,43 +279,41 @@ impl Simulation {
         if let Some((process, needs_js_thread)) = recipient {
             let process = &mut self.processes[process];
             if process.is_paused {
-                process.stash.push(event);
+                process.buffered_events.push(event);
                 return;
             }
             if needs_js_thread && process.is_stalled {
-                process.thread_stash.push(event);
+                process.buffered_js_events.push(event);
                 return;
             }
         }
 
         match event {
-            SimEvent::StartCall(call) => self.begin_call(call),
+            SimEvent::StartCall(call) => self.start_call(call),
             SimEvent::FinishCall(call) => self.finish_call(call),
             SimEvent::ExtendCall(call) => self.extend_call(call),
             SimEvent::CancelCall(call) => self.cancel_call(call),
             SimEvent::Timer { process, incarnation, at } => self.fire_timer(process, incarnation, at),
-            SimEvent::DrainEvents { process, incarnation } => self.collect(process, incarnation),
-            SimEvent::StartFault(index) => self.inject(index),
-            SimEvent::EndFault(index) => self.mend(index),
+            SimEvent::DrainEvents { process, incarnation } => self.drain_events(process, incarnation),
+            SimEvent::StartFault(index) => self.start_fault(index),
+            SimEvent::EndFault(index) => self.end_fault(index),
             SimEvent::Heal => self.heal(),
-            SimEvent::RestoreServers => self.bring_back(),
+            SimEvent::RestoreServers => self.end_minority_outage(),
             SimEvent::Request { process, node, epoch, run, sent, request } => {
                 self.deliver_request(process, node, epoch, (run, sent), request);
             }
             SimEvent::OrphanRequest { node, run, request } => self.deliver_orphan(node, run, &request),
-            SimEvent::Reply { process, node, epoch, envelope: answer } => {
-                self.deliver_reply(process, node, epoch, answer)
-            }
-            SimEvent::Disconnected { process, node, epoch } => self.lose_link(process, node, epoch),
+            SimEvent::Reply { process, node, epoch, envelope } => self.deliver_reply(process, node, epoch, envelope),
+            SimEvent::Disconnected { process, node, epoch } => self.on_disconnected(process, node, epoch),
             SimEvent::Connect { process, node, incarnation } => self.connect(process, node, incarnation),
             SimEvent::Connected { process, node, epoch, incarnation, identity } => {
-                self.greet(process, node, (epoch, incarnation), identity);
+                self.on_connected(process, node, (epoch, incarnation), identity);
             }
-            SimEvent::CheckTimeout { process, node, epoch } => self.look_for_silence(process, node, epoch),
-            SimEvent::Notification { process, node, epoch, notification: called } => {
-                self.deliver_notification(process, node, epoch, called)
+            SimEvent::CheckTimeout { process, node, epoch } => self.check_timeout(process, node, epoch),
+            SimEvent::Notification { process, node, epoch, notification } => {
+                self.deliver_notification(process, node, epoch, notification)
             }
-            SimEvent::StartServer { server, data_loss } => self.start(server, data_loss),
+            SimEvent::StartServer { server, data_loss } => self.start_server(server, data_loss),
         }
     }
 }

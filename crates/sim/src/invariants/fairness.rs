@@ -9,7 +9,7 @@ use super::key_indices;
 use crate::clock::{MS, Time};
 use crate::plan::{FaultKind, Trigger};
 use crate::simulation::Simulation;
-use crate::world::call::{Call, KEYS, place_key};
+use crate::world::call::{Call, KEYS, permit_key};
 use crate::world::link::Link;
 use crate::world::process::Process;
 
@@ -49,7 +49,7 @@ impl Simulation {
             ("starvation", rival_count * MAX_OVERTAKES_PER_PROCESS)
         };
 
-        self.processes[process].passed[usize::from(key_mask)] = 0;
+        self.processes[process].overtake_counts[usize::from(key_mask)] = 0;
         let is_excused = self.is_overtaking_excused();
         for rival in (0..self.processes.len()).filter(|rival| *rival != process) {
             for mask in (1..8).filter(|mask| mask & key_mask != 0) {
@@ -57,7 +57,7 @@ impl Simulation {
                 let is_overtaken =
                     !is_excused && self.waiters_for(mask).any(|call| call.op.process == rival && !call.is_probe);
 
-                let counter = &mut self.processes[rival].passed[usize::from(mask)];
+                let counter = &mut self.processes[rival].overtake_counts[usize::from(mask)];
                 *counter = if is_overtaken { *counter + 1 } else { 0 };
                 let count = *counter;
                 if count > limit {
@@ -71,7 +71,7 @@ impl Simulation {
     /// without memory has no queue, and it takes time to notice that the server with the queue has failed.
     fn is_overtaking_excused(&self) -> bool {
         self.processes.iter().any(|process| process.is_paused || process.is_stalled)
-            || self.servers.iter().any(|server| server.server.is_oom)
+            || self.servers.iter().any(|server| server.store.is_oom)
             || self.last_server_failure().is_some_and(|at| self.now < at + self.failure_detection_time())
     }
 
@@ -129,8 +129,8 @@ impl Simulation {
         // has released it. Each process that may miss its notification costs one more.
         let is_unresponsive = |(index, process): &(usize, &Process)| {
             process.is_paused
-                || process.disturbed.max(process.connected) + notify_timeout > free_since
-                || process.is_alive && !self.links_from(*index).iter().all(Link::works)
+                || process.disrupted_at.max(process.connected_at) + notify_timeout > free_since
+                || process.is_alive && !self.links_from(*index).iter().all(Link::is_working)
         };
         let unresponsive_count = self.processes.iter().enumerate().filter(is_unresponsive).count() as Time;
 
@@ -138,7 +138,9 @@ impl Simulation {
         // notifies nobody. And an unresponsive waiter is skipped by the process that notified it, which may be
         // unresponsive too.
         let has_just_resumed = |process: &Process| {
-            !process.is_paused && process.disturbed > 0 && free_since < process.disturbed + self.longest_poll_interval()
+            !process.is_paused
+                && process.disrupted_at > 0
+                && free_since < process.disrupted_at + self.longest_poll_interval()
         };
         let recovery_time = if self.last_server_failure().is_some() {
             self.failure_detection_time()
@@ -180,9 +182,9 @@ impl Simulation {
     fn notifiable_since(&self, call: &Call) -> Option<Time> {
         let process = &self.processes[call.op.process];
         let is_running = process.is_alive && !process.is_paused && !process.is_stalled;
-        let is_connected = self.links_from(call.op.process).iter().all(Link::works);
+        let is_connected = self.links_from(call.op.process).iter().all(Link::is_working);
 
-        (is_running && is_connected).then(|| call.began.max(process.disturbed).max(process.connected))
+        (is_running && is_connected).then(|| call.started_at.max(process.disrupted_at).max(process.connected_at))
     }
 
     /// Whether the key's intent lock or any of its permits is taken. Permits change hands all the time, so one of them
@@ -190,14 +192,14 @@ impl Simulation {
     fn is_in_use(&self, key: usize, permit_count: usize) -> bool {
         let has_intent_lock =
             self.plan.has_shared_locks && self.exists_on_any_server(&format!("{}{INTENT_KEY_SUFFIX}", KEYS[key]));
-        has_intent_lock || (0..permit_count).any(|permit| self.exists_on_any_server(&place_key(key, permit)))
+        has_intent_lock || (0..permit_count).any(|permit| self.exists_on_any_server(&permit_key(key, permit)))
     }
 
     /// Whether any server has an unexpired lock under this name. A crashed process may have left it on just one server.
     fn exists_on_any_server(&self, name: &str) -> bool {
         self.servers.iter().any(|server| {
             let now_ms = server.wall(self.now) / 1000;
-            server.server.holder(name).is_some_and(|(_, expiry_ms)| expiry_ms >= now_ms)
+            server.store.holder(name).is_some_and(|(_, expiry_ms)| expiry_ms >= now_ms)
         })
     }
 }

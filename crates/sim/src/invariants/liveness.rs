@@ -9,12 +9,12 @@ use quorlock_core::{Command, Instant};
 
 use crate::clock::{MS, SECOND, Time};
 use crate::simulation::Simulation;
-use crate::world::call::{KEYS, place_key};
-use crate::world::link::Sent;
+use crate::world::call::{KEYS, permit_key};
+use crate::world::link::InFlightRequest;
 
 impl Simulation {
     pub(super) fn check_progress(&mut self) {
-        if self.calls.have_many() || self.now < self.plan.version_barrier_until + SECOND {
+        if self.calls.has_multi_key_call() || self.now < self.plan.version_barrier_until + SECOND {
             return;
         }
 
@@ -55,11 +55,11 @@ impl Simulation {
     fn is_idle(&self, key: usize) -> bool {
         let permit_count = self.waiters_for(1 << key).map(|call| call.op.mode.permit_count()).min().unwrap_or(1);
         let is_free = (0..permit_count)
-            .map(|permit| place_key(key, permit))
-            .any(|name| self.servers.iter().all(|server| !server.server.locks().contains_key(&*name)));
+            .map(|permit| permit_key(key, permit))
+            .any(|name| self.servers.iter().all(|server| !server.store.locks().contains_key(&*name)));
 
         // A waiter whose ttl is too short for the network may never win a round.
-        is_free && self.is_wanted(1 << key) && self.waiters().all(|call| call.op.ttl >= self.min_viable_ttl())
+        is_free && self.has_running_waiter(1 << key) && self.waiters().all(|call| call.op.ttl >= self.min_viable_ttl())
     }
 
     /// Returns for how long a key may be idle, not counting the poll interval.
@@ -80,7 +80,7 @@ impl Simulation {
     }
 
     /// Restarts the measurement of idle time after a late reply, which can make a round fail although the key is free.
-    pub(crate) fn excuse_late_reply(&mut self, elapsed: Duration, request: &Sent) {
+    pub(crate) fn excuse_late_reply(&mut self, elapsed: Duration, request: &InFlightRequest) {
         if self.is_overdue_acquire(elapsed, request) {
             self.idle_since = [None; 3];
         }
@@ -91,12 +91,12 @@ impl Simulation {
         let clocks: Vec<Instant> = self.processes.iter_mut().map(|process| process.read_clock(self.now)).collect();
 
         clocks.iter().enumerate().any(|(process, now)| {
-            let mut in_flight = self.links_from(process).iter().flat_map(|link| &link.outstanding);
-            in_flight.any(|request| self.is_overdue_acquire(now.saturating_duration_since(request.at), request))
+            let mut in_flight = self.links_from(process).iter().flat_map(|link| &link.in_flight);
+            in_flight.any(|request| self.is_overdue_acquire(now.saturating_duration_since(request.sent_at), request))
         })
     }
 
-    fn is_overdue_acquire(&self, elapsed: Duration, request: &Sent) -> bool {
+    fn is_overdue_acquire(&self, elapsed: Duration, request: &InFlightRequest) -> bool {
         let Command::Acquire { ttl_ms } = request.command else { return false };
         elapsed > self.plan.config.round_timeout(Duration::from_millis(ttl_ms))
     }

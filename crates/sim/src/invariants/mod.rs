@@ -27,8 +27,8 @@ impl Simulation {
 
     /// Returns the calls that wait for a lock.
     fn waiters(&self) -> impl Iterator<Item = &Call> {
-        let open_calls = self.calls.open.iter().map(|index| &self.calls.list[*index]);
-        open_calls.filter(|call| call.stage == CallState::Waiting)
+        let open_calls = self.calls.open.iter().map(|index| &self.calls.all[*index]);
+        open_calls.filter(|call| call.state == CallState::Waiting)
     }
 
     /// Returns the calls that wait for exactly this set of keys.

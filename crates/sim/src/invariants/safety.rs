@@ -16,8 +16,8 @@ use crate::clock::{MS, SECOND, Time};
 use crate::plan::{FaultKind, FaultModel, Op};
 use crate::scenarios::flaky_server::settling_time;
 use crate::simulation::Simulation;
-use crate::world::call::{CallState, KEYS, permit_index, place_key};
-use crate::world::link::Sent;
+use crate::world::call::{CallState, KEYS, permit_index, permit_key};
+use crate::world::link::InFlightRequest;
 
 impl Simulation {
     /// Checks `mutual_exclusion` and `quorum_holds_key` for all valid locks.
@@ -33,8 +33,8 @@ impl Simulation {
                 continue;
             }
 
-            for key in key_indices(self.calls.list[index].op.keys) {
-                let is_shared = |call: usize| self.calls.list[call].op.mode.is_shared();
+            for key in key_indices(self.calls.all[index].op.keys) {
+                let is_shared = |call: usize| self.calls.all[call].op.mode.is_shared();
                 if let Some(other) = holder_by_permit.insert(permit_index(key, permit), index)
                     && !(is_shared(other) && is_shared(index))
                 {
@@ -42,24 +42,24 @@ impl Simulation {
                     return;
                 }
 
-                self.check_quorum_holds_key(index, &place_key(key, permit));
+                self.check_quorum_holds_key(index, &permit_key(key, permit));
             }
         }
     }
 
     /// Checks that a quorum of servers protects a valid lock until its validity ends.
     fn check_quorum_holds_key(&mut self, index: usize, key: &str) {
-        let call = &self.calls.list[index];
+        let call = &self.calls.all[index];
         let Some(hold) = &call.hold else { return };
         let process = call.op.process;
         let id = hold.id;
 
         // The last server may receive a grant or an extension a little later than the quorum. Until then, the flaky
         // server does not fail, and so it may count.
-        let is_settling = self.now < hold.since.max(hold.extended_at) + settling_time(&self.plan);
+        let is_settling = self.now < hold.granted_at.max(hold.extended_at) + settling_time(&self.plan);
 
         // After a DNS change, the lock is still on the previous server, and is about to be repaired on the new one.
-        let dns_changed_at = self.processes[process].moved;
+        let dns_changed_at = self.processes[process].dns_changed_at;
         if dns_changed_at > 0 && self.now < dns_changed_at + settling_time(&self.plan) {
             return;
         }
@@ -72,7 +72,7 @@ impl Simulation {
         let valid_until = self.validity_end(index);
         let protects = |server: &&usize| match self.plan.flaky_server {
             Some(flaky) if flaky == **server => is_settling,
-            _ => self.servers[**server].keeps(key, id, valid_until) || self.is_ignored_after_restart(**server),
+            _ => self.servers[**server].holds_until(key, id, valid_until) || self.is_ignored_after_restart(**server),
         };
         let protecting = servers.iter().filter(protects).count();
 
@@ -94,7 +94,7 @@ impl Simulation {
         let ignores = |process: usize, node: usize| {
             let link = &self.links_from(process)[node];
             let is_connected = state.is_up && link.is_up && link.run == state.run;
-            let engine = &self.processes[process].core;
+            let engine = &self.processes[process].engine;
             let now = self.processes[process].clock.monotonic(self.now);
 
             !is_connected
@@ -108,10 +108,10 @@ impl Simulation {
 
     /// Returns the true time until which a holder believes its lock to be valid.
     fn validity_end(&self, index: usize) -> Time {
-        let call = &self.calls.list[index];
+        let call = &self.calls.all[index];
         let process = &self.processes[call.op.process];
         let now = process.clock.monotonic(self.now);
-        process.clock.time_of(now + process.core.remaining(now, call.slot))
+        process.clock.time_of(now + process.engine.remaining(now, call.slot))
     }
 
     /// Checks `tokens_increase` and `tokens_unique` for a new holder.
@@ -120,7 +120,7 @@ impl Simulation {
             return;
         }
 
-        let call = &self.calls.list[index];
+        let call = &self.calls.all[index];
         let permit = call.hold.as_ref().map_or(0, |hold| hold.permit);
         for key in key_indices(call.op.keys) {
             let earlier_tokens = self.tokens.entry(permit_index(key, permit)).or_default();
@@ -138,10 +138,10 @@ impl Simulation {
 
     /// Checks one half of `local_fairness` for a new holder: no earlier call of its process still waits for the key.
     pub(crate) fn check_local_order(&mut self, index: usize) {
-        let call = &self.calls.list[index];
+        let call = &self.calls.all[index];
         let uses_local_queue = |op: &Op| !op.retry.wait.is_zero() && op.keys.count_ones() == 1;
         if !uses_local_queue(&call.op)
-            || self.calls.have_many()
+            || self.calls.has_multi_key_call()
             || self.plan.has_semaphores
             || self.plan.has_shared_locks
         {
@@ -159,8 +159,8 @@ impl Simulation {
         }
 
         let overtaken = self.calls.open.iter().find(|other| {
-            let other = &self.calls.list[**other];
-            other.stage == CallState::Waiting
+            let other = &self.calls.all[**other];
+            other.state == CallState::Waiting
                 && other.op.process == call.op.process
                 && other.op.keys == call.op.keys
                 && other.order < call.order
@@ -173,13 +173,13 @@ impl Simulation {
 
     /// Checks `bounded_wait` for a call that has just been granted its lock, or has failed.
     pub(crate) fn check_bounded_wait(&mut self, index: usize) {
-        let call = &self.calls.list[index];
+        let call = &self.calls.all[index];
         let process = &self.processes[call.op.process];
-        if process.disturbed >= call.began && process.disturbed > 0 {
+        if process.disrupted_at >= call.started_at && process.disrupted_at > 0 {
             return;
         }
 
-        let elapsed = process.clock.monotonic(self.now).saturating_duration_since(call.since);
+        let elapsed = process.clock.monotonic(self.now).saturating_duration_since(call.local_started_at);
         let limit = self.max_call_duration(&call.op);
         if elapsed > limit {
             self.violate("bounded_wait", format!("call {index} took {elapsed:?}, but had to end within {limit:?}"));
@@ -243,7 +243,7 @@ impl Simulation {
     /// Checks `expires_after_crash` for a new holder: if its process died now, the keys would expire within the
     /// holder's own ttl, even if the lock was handed over by a call with a longer ttl.
     pub(crate) fn check_expires_after_crash(&mut self, index: usize) {
-        let call = &self.calls.list[index];
+        let call = &self.calls.all[index];
         let Some(hold) = &call.hold else { return };
         let op = &call.op;
         if !self.plan.faults.is_empty() || self.plan.latency.slow_per_mille > 0 || op.is_kept || op.mode.is_shared() {
@@ -255,7 +255,7 @@ impl Simulation {
         let limit = Duration::from_millis(server_ttl_ms + self.plan.latency.round_trip_ms());
 
         for key in key_indices(op.keys) {
-            if let Some(remaining) = self.longest_remaining_ttl(&place_key(key, hold.permit), hold.id)
+            if let Some(remaining) = self.longest_remaining_ttl(&permit_key(key, hold.permit), hold.id)
                 && remaining > limit
             {
                 let message = format!("call {index} holds {}, which expires only in {remaining:?}", KEYS[key]);
@@ -269,15 +269,15 @@ impl Simulation {
     fn longest_remaining_ttl(&self, key: &str, id: LockId) -> Option<Duration> {
         self.servers
             .iter()
-            .filter(|server| server.server.holder(key).is_some_and(|(holder, _)| holder == id))
-            .filter_map(|server| server.server.remaining(server.wall(self.now), key))
+            .filter(|server| server.store.holder(key).is_some_and(|(holder, _)| holder == id))
+            .filter_map(|server| server.store.remaining(server.wall(self.now), key))
             .max()
     }
 
     /// Records for `keep_honoured` until when nobody else may acquire a lock that its holder now keeps. Locks that may
     /// have been extended are not checked.
     pub(crate) fn note_kept(&mut self, index: usize) {
-        let call = &self.calls.list[index];
+        let call = &self.calls.all[index];
         let Some(hold) = &call.hold else { return };
         if call.op.renew || call.op.extend.is_some() {
             return;
@@ -286,7 +286,7 @@ impl Simulation {
         // After a handover, the lease may have a later end that an earlier holder needed. This holder is owed at most
         // one ttl from its own grant.
         let clock = &self.processes[call.op.process].clock;
-        let ttl_end = clock.time_of(clock.monotonic(hold.since) + call.op.ttl);
+        let ttl_end = clock.time_of(clock.monotonic(hold.granted_at) + call.op.ttl);
         let permit = permit_index(call.op.keys.trailing_zeros() as usize, hold.permit);
 
         if self.is_valid(index) {
@@ -296,7 +296,7 @@ impl Simulation {
 
     /// Checks `keep_honoured` for a new holder: none of its keys is still kept by an earlier holder.
     pub(crate) fn check_keep_honoured(&mut self, index: usize) {
-        let call = &self.calls.list[index];
+        let call = &self.calls.all[index];
         let permit = call.hold.as_ref().map_or(0, |hold| hold.permit);
         let is_kept = |key| self.kept_until.get(&permit_index(key, permit)).is_some_and(|end| self.now < *end);
 
@@ -307,19 +307,25 @@ impl Simulation {
 
     /// Checks `loss_detected` after a reply: once so many nodes have refused the latest extension that no quorum can
     /// hold the key, the lock must be invalid at once.
-    pub(crate) fn check_loss_detected(&mut self, process: usize, node: usize, request: &Sent, reply: &Reply) {
+    pub(crate) fn check_loss_detected(
+        &mut self,
+        process: usize,
+        node: usize,
+        request: &InFlightRequest,
+        reply: &Reply,
+    ) {
         let Reply::Voted { refused: KeyMask::FIRST, .. } = reply else { return };
         let (Command::Extend { .. } | Command::RecordTokens { .. }) = request.command else { return };
         let Some((index, hold)) = self.calls.holder(request.id) else { return };
-        if request.request_id.kind != (RequestKind::Lock { seq: hold.round }) {
+        if request.request_id.kind != (RequestKind::Lock { seq: hold.extension_seq }) {
             return;
         }
 
-        hold.gone |= 1 << node;
-        let refusals = hold.gone.count_ones() as usize;
+        hold.refused_by |= 1 << node;
+        let refusals = hold.refused_by.count_ones() as usize;
 
         let Config { node_count, quorum, .. } = self.plan.process_config(process);
-        let op = &self.calls.list[index].op;
+        let op = &self.calls.all[index].op;
         let is_own_single_key = op.process == process && op.keys.count_ones() == 1;
         if refusals > node_count - quorum && is_own_single_key && self.is_valid(index) {
             self.violate("loss_detected", format!("call {index} is valid, although {refusals} nodes lack its key"));
@@ -331,16 +337,16 @@ impl Simulation {
         self.now += self.plan.config.max_ttl.as_nanos() as Time * 2 + 10 * SECOND;
 
         if let Some(call) = self.calls.open.first() {
-            let message = format!("call {call} never ended: {:?}", self.calls.list[*call].stage);
+            let message = format!("call {call} never ended: {:?}", self.calls.all[*call].state);
             self.violate("no_leaks", message);
         }
 
         for index in 0..self.processes.len() {
             let process = &self.processes[index];
-            let resources = process.core.resource_counts();
-            let calls = (process.core.held(process.client), process.core.waiting(process.client));
+            let resources = process.engine.resource_counts();
+            let calls = (process.engine.held(process.client), process.engine.waiting(process.client));
             // A process that tracks membership always has a timer for its next refresh.
-            let leaks_timer = self.plan.memberships.is_empty() && process.core.next_timer().is_some();
+            let leaks_timer = self.plan.memberships.is_empty() && process.engine.next_timer().is_some();
 
             if resources != (0, 0) || calls != (0, 0) || leaks_timer {
                 let message =
@@ -357,7 +363,7 @@ impl Simulation {
     fn check_no_keys_left(&mut self) {
         for index in 0..self.servers.len() {
             self.servers[index].expire(self.now);
-            if let Some(key) = self.servers[index].server.locks().keys().next() {
+            if let Some(key) = self.servers[index].store.locks().keys().next() {
                 let message = format!("server {index} still has the key {key} at the end");
                 self.violate("no_leaks", message);
                 return;

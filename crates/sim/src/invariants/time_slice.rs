@@ -20,7 +20,7 @@ pub(crate) struct TimeSlice {
 impl Simulation {
     /// Checks a grant, which either comes from the nodes and starts a time slice, or is a handover within a time slice.
     pub(crate) fn check_time_slice(&mut self, call: usize, id: LockId) {
-        let op = &self.calls.list[call].op;
+        let op = &self.calls.all[call].op;
         let current = self.processes[op.process].time_slices.get(&op.keys);
         let Some(slice) = current.filter(|slice| slice.id == id) else {
             self.start_time_slice(op.process, op.keys, id);
@@ -51,7 +51,7 @@ impl Simulation {
     /// Records a grant that its call did not accept. For a semaphore, that grant has still restarted the time slice
     /// that all permits share.
     pub(crate) fn note_unused_grant(&mut self, call: usize) {
-        let op = &self.calls.list[call].op;
+        let op = &self.calls.all[call].op;
         if op.mode.is_semaphore() {
             self.processes[op.process].time_slices.remove(&op.keys);
         }
@@ -59,7 +59,7 @@ impl Simulation {
 
     /// Records that a holder releases its lock.
     pub(crate) fn note_release(&mut self, call: usize) {
-        let call = &self.calls.list[call];
+        let call = &self.calls.all[call];
         if let Some(hold) = &call.hold
             && let Some(slice) = self.processes[call.op.process].time_slices.get_mut(&call.op.keys)
             && slice.id == hold.id

@@ -213,7 +213,7 @@ impl Fault {
 
 /// What starts a fault. A random time seldom falls on a critical step of the protocol, so a fault can also be tied to
 /// such a step.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Trigger {
     /// The true time reaches this value.
     At(Time),

@@ -156,8 +156,8 @@ impl Simulation {
         let flaky = &self.servers[self.plan.flaky_server?];
 
         // With fencing, a grant matters even after its release, because its token must not be lost.
-        let still_matters = |key: &str| self.plan.config.fencing || flaky.server.locks().contains_key(key);
-        let grants = flaky.granted.iter().filter(|(key, _)| still_matters(key));
+        let still_matters = |key: &str| self.plan.config.fencing || flaky.store.locks().contains_key(key);
+        let grants = flaky.granted_at.iter().filter(|(key, _)| still_matters(key));
         let settled_at = grants.map(|(_, granted_at)| granted_at + settling_time(&self.plan)).max()?;
 
         (self.now < settled_at).then_some(settled_at)

@@ -285,9 +285,9 @@ impl Simulation {
         }
 
         let incarnation = state.incarnation;
-        let epoch = self.link(process, from).own_epoch;
-        self.cut(process, from, Some(0));
-        self.lose_link(process, from, epoch);
+        let epoch = self.link(process, from).client_epoch;
+        self.reset_connection(process, from, Some(0));
+        self.on_disconnected(process, from, epoch);
 
         self.plan.memberships[process][index] = to;
         self.schedule(self.now, SimEvent::Connect { process, node: to, incarnation });

@@ -1,4 +1,7 @@
-//! The calls of the users, and the locks that they hold.
+//! The application's calls and the locks that they hold, as the application sees them.
+//!
+//! This record is independent of the engine's own state, so the invariants can compare the two. [`super::workload`]
+//! updates it.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +10,59 @@ use quorlock_core::{Instant, Keys, LockId, Slot};
 use crate::clock::Time;
 use crate::plan::Op;
 
+/// The keys that calls can lock. In a *key mask*, bit `n` stands for `KEYS[n]`.
+pub(crate) const KEYS: [&str; 3] = ["a", "b", "c"];
+
+/// Returns the Redis key of a semaphore's permit. Permit 0 uses the key itself, as an exclusive lock does.
+///
+/// The documented format is repeated here, so the checks do not depend on the code that they check.
+pub(crate) fn permit_key(key: usize, permit: usize) -> String {
+    let name = KEYS[key];
+    if permit == 0 { name.to_owned() } else { format!("{name}:quorlock:permit:{permit}") }
+}
+
+/// Returns an index that is unique to this permit of this key.
+pub(crate) fn permit_index(key: usize, permit: usize) -> usize {
+    key + KEYS.len() * permit
+}
+
+fn keys_from_mask(key_mask: u8) -> Keys {
+    Keys::many((0..KEYS.len()).filter(|key| key_mask >> key & 1 == 1).map(|key| KEYS[key].into()).collect())
+}
+
+/// The stages of a call. A successful call passes through all of them in order, except `Cancelling`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallState {
-    Idle,
+    NotStarted,
     Waiting,
-    /// The call was cancelled, and the core has not yet confirmed it.
-    Leaving,
+    /// The application has cancelled the call, and the engine has not confirmed that yet.
+    Cancelling,
+    /// The application has accepted the lock and has not released it. The lock may have been lost since.
     Held,
+    /// The application has released the lock, and the engine has not confirmed that yet.
     Releasing,
-    Over,
+    /// The call has failed, was cancelled, has released its lock, or has died with its process.
+    Ended,
+}
+
+/// The execution of one [`Op`].
+pub(crate) struct Call {
+    pub(crate) op: Op,
+    pub(crate) keys: Keys,
+    pub(crate) state: CallState,
+    /// The call's slot in the engine of its process.
+    pub(crate) slot: Slot,
+    /// When the call started, in true time.
+    pub(crate) started_at: Time,
+    /// When the call started, by the monotonic clock of its process.
+    pub(crate) local_started_at: Instant,
+    /// The order in which calls have started, which also distinguishes calls that start at the same time.
+    pub(crate) order: u64,
+    /// How many steps the engine had made when the call started.
+    pub(crate) first_step: u32,
+    pub(crate) hold: Option<Hold>,
+    /// Whether this is one of the [final calls](super::heal) that must succeed.
+    pub(crate) is_probe: bool,
 }
 
 /// The lock that a call holds.
@@ -23,139 +70,122 @@ pub(crate) enum CallState {
 pub(crate) struct Hold {
     pub(crate) id: LockId,
     pub(crate) permit: usize,
-    pub(crate) since: Time,
-    /// When the client began the latest extension.
-    pub(crate) extended_at: Time,
-    /// The holder has been told that the lock is lost.
+    /// When the application accepted the lock.
+    pub(crate) granted_at: Time,
+    /// Whether the holder has received the event that the lock is lost.
     pub(crate) is_lost: bool,
-    /// The round of the latest extension. `gone` has a bit for each node that no longer has the lock.
-    pub(crate) round: u32,
-    pub(crate) gone: u16,
+    /// When the engine sent the first request of the latest extension, or 0 if there has been none.
+    pub(crate) extended_at: Time,
+    /// The sequence number of the latest extension.
+    pub(crate) extension_seq: u32,
+    /// A bit for each node that has refused the latest extension, because it no longer has the key.
+    pub(crate) refused_by: u16,
 }
 
-pub(crate) struct Call {
-    pub(crate) op: Op,
-    pub(crate) keys: Keys,
-    pub(crate) stage: CallState,
-    pub(crate) slot: Slot,
-    pub(crate) since: Instant,
-    pub(crate) began: Time,
-    /// Grows with each call that begins.
-    pub(crate) order: u64,
-    pub(crate) first_step: u32,
-    pub(crate) hold: Option<Hold>,
-    /// The call must be granted.
-    pub(crate) is_probe: bool,
-}
-
+/// All calls of a history. A call is identified by its index in [`Self::all`], and is never removed.
 #[derive(Default)]
 pub(crate) struct Calls {
-    pub(crate) list: Vec<Call>,
-    /// The calls that have begun and not ended.
+    pub(crate) all: Vec<Call>,
+    /// The calls that have started and not ended, oldest first.
     pub(crate) open: Vec<usize>,
-    order: u64,
-    /// The call that holds the lock with this id.
-    by_id: BTreeMap<[u8; 16], usize>,
-    has_many: bool,
-}
-
-pub(crate) const KEYS: [&str; 3] = ["a", "b", "c"];
-
-pub(crate) fn keys(mask: u8) -> Keys {
-    Keys::many((0..KEYS.len()).filter(|key| mask >> key & 1 == 1).map(|key| KEYS[key].into()).collect())
-}
-
-/// The name of the key of a place, as documented.
-pub(crate) fn place_key(key: usize, place: usize) -> String {
-    let base = KEYS[key];
-    if place == 0 { base.to_owned() } else { format!("{base}:quorlock:permit:{place}") }
-}
-
-/// A number for each place of each key.
-pub(crate) fn permit_index(key: usize, place: usize) -> usize {
-    key + KEYS.len() * place
+    started_count: u64,
+    /// The latest call that holds each lock id. A handover passes the id on from call to call.
+    holder_by_id: BTreeMap<[u8; 16], usize>,
+    has_multi_key_call: bool,
 }
 
 impl Calls {
     pub(crate) fn new(ops: &[Op]) -> Self {
         let mut calls = Self::default();
-        ops.iter().for_each(|op| {
+        for op in ops {
             calls.add(op.clone(), false);
-        });
+        }
         calls
     }
 
+    /// Adds a call that has not started yet, and returns its index.
     pub(crate) fn add(&mut self, op: Op, is_probe: bool) -> usize {
-        self.has_many |= op.keys.count_ones() > 1;
-        self.list.push(Call {
-            keys: keys(op.keys),
+        self.has_multi_key_call |= op.keys.count_ones() > 1;
+
+        self.all.push(Call {
+            keys: keys_from_mask(op.keys),
             op,
-            stage: CallState::Idle,
+            state: CallState::NotStarted,
             slot: 0,
-            since: Instant::ZERO,
-            began: 0,
+            started_at: 0,
+            local_started_at: Instant::ZERO,
             order: 0,
             first_step: 0,
             hold: None,
             is_probe,
         });
-        self.list.len() - 1
+        self.all.len() - 1
     }
 
+    /// Returns the process that makes a call.
     pub(crate) fn process(&self, call: usize) -> usize {
-        self.list[call].op.process
+        self.all[call].op.process
     }
 
-    /// Whether any call is for several keys.
-    pub(crate) fn have_many(&self) -> bool {
-        self.has_many
+    /// Whether any call locks several keys at once.
+    pub(crate) fn has_multi_key_call(&self) -> bool {
+        self.has_multi_key_call
     }
 
+    /// Records that a call has started, and returns its [`Call::order`].
     pub(crate) fn open(&mut self, call: usize) -> u64 {
         self.open.push(call);
-        self.order += 1;
-        self.order
+        self.started_count += 1;
+        self.started_count
     }
 
+    /// Records that a call has ended.
     pub(crate) fn close(&mut self, call: usize) {
-        self.list[call].stage = CallState::Over;
+        self.all[call].state = CallState::Ended;
         self.open.retain(|other| *other != call);
-        self.forget(call);
+        self.clear_hold(call);
     }
 
-    /// The call no longer holds a lock.
-    pub(crate) fn forget(&mut self, call: usize) {
-        if let Some(hold) = self.list[call].hold.take() {
-            let owner = self.by_id.get(hold.id.as_bytes());
-            if owner == Some(&call) {
-                self.by_id.remove(hold.id.as_bytes());
-            }
+    pub(crate) fn set_hold(&mut self, call: usize, hold: Hold) {
+        self.holder_by_id.insert(*hold.id.as_bytes(), call);
+        self.all[call].hold = Some(hold);
+    }
+
+    pub(crate) fn clear_hold(&mut self, call: usize) {
+        let Some(hold) = self.all[call].hold.take() else { return };
+
+        // Another call may have been granted the same id since.
+        if self.holder_by_id.get(hold.id.as_bytes()) == Some(&call) {
+            self.holder_by_id.remove(hold.id.as_bytes());
         }
     }
 
-    pub(crate) fn hold(&mut self, call: usize, hold: Hold) {
-        self.by_id.insert(*hold.id.as_bytes(), call);
-        self.list[call].hold = Some(hold);
-    }
-
+    /// Returns the call that holds the lock with this id.
     pub(crate) fn holder(&mut self, id: LockId) -> Option<(usize, &mut Hold)> {
-        let call = *self.by_id.get(id.as_bytes())?;
-        self.list[call].hold.as_mut().map(|hold| (call, hold))
+        let call = *self.holder_by_id.get(id.as_bytes())?;
+        self.all[call].hold.as_mut().map(|hold| (call, hold))
     }
 
-    pub(crate) fn note_extension(&mut self, now: Time, id: LockId, round: u32) {
+    /// Records that the engine sends an extension request. The requests of one extension share their `seq`, and only
+    /// the first of them counts.
+    pub(crate) fn note_extension(&mut self, now: Time, id: LockId, seq: u32) {
         if let Some((_, hold)) = self.holder(id)
-            && hold.round != round
+            && hold.extension_seq != seq
         {
-            (hold.round, hold.extended_at, hold.gone) = (round, now, 0);
+            hold.extension_seq = seq;
+            hold.extended_at = now;
+            hold.refused_by = 0;
         }
     }
 
+    /// Returns the calls in the state [`CallState::Held`], each with its index and its lock.
     pub(crate) fn held(&self) -> impl Iterator<Item = (usize, &Call, &Hold)> {
         self.open.iter().filter_map(|index| {
-            let call = &self.list[*index];
-            let hold = call.hold.as_ref().filter(|_| call.stage == CallState::Held)?;
-            Some((*index, call, hold))
+            let call = &self.all[*index];
+            if call.state != CallState::Held {
+                return None;
+            }
+            Some((*index, call, call.hold.as_ref()?))
         })
     }
 }

@@ -1,4 +1,4 @@
-//! What the servers do: they carry out requests, and call waiting processes.
+//! What the servers do: they execute requests, publish notifications to waiters, and are killed and started again.
 
 use quorlock_core::{ChannelId, Command, Event, Notification, Reply, Request, SharedCommand};
 
@@ -6,128 +6,141 @@ use crate::clock::Time;
 use crate::event::SimEvent;
 use crate::plan::{DataLoss, Trigger};
 use crate::simulation::Simulation;
-use crate::trace::{encode_request_kind, told};
+use crate::trace::{describe_request, encode_request_kind};
 
-/// The name by which a server calls a process. Each connection has another one.
-fn name_of(process: usize, epoch: u32) -> ChannelId {
+/// Returns the pub/sub channel on which a process receives notifications. It changes with each new connection.
+fn channel_id(process: usize, epoch: u32) -> ChannelId {
     ChannelId::new((process as u64 + 1) << 32 | u64::from(epoch))
 }
 
 impl Simulation {
-    /// Carries out a request. Returns `None` if the server is down, or has restarted since the process connected.
+    /// Executes a request. Returns `None` if the server is down, or has restarted since the process connected to it.
     pub(crate) fn execute(&mut self, server: usize, run: u32, request: &Request) -> Option<Reply> {
         let now = self.now;
         if !self.servers[server].is_up || self.servers[server].run != run {
             return None;
         }
+
+        // To notify a waiter, the server must know which channels have a subscriber.
         if !request.queue_action.is_none() || matches!(request.command, Command::NotifyNext { .. }) {
-            self.servers[server].server.subscribers = self.listeners(server).map(|(name, ..)| name).collect();
+            self.servers[server].store.listeners = self.subscribers(server).map(|(channel, ..)| channel).collect();
         }
-        let site = &mut self.servers[server];
-        site.requests += 1;
-        let wall = site.wall(now);
-        let reply = site.server.execute(wall, request);
-        site.remember(now);
-        self.trace.note(now, [5, server as u64, encode_request_kind(request.request_id.kind)], || {
-            format!("server {server} does {}: {reply:?}", told(request))
+
+        let reply = self.servers[server].execute(now, request);
+        self.trace.record(now, [5, server as u64, encode_request_kind(request.request_id.kind)], || {
+            format!("server {server} executes {}: {reply:?}", describe_request(request))
         });
-        match request.command {
-            Command::Acquire { .. } | Command::Shared(SharedCommand::Acquire { .. })
-                if reply.votes().is_some_and(|(granted, ..)| !granted.is_empty()) =>
-            {
-                self.servers[server].granted.extend(request.keys.iter_arcs().map(|key| (key.clone(), now)));
-                self.servers[server].sets += 1;
-                let nth = self.servers[server].sets;
-                self.trigger(
-                    |trigger| matches!(trigger, Trigger::KeySet { server: of, nth: n } if of == server && n == nth),
-                );
-            }
-            Command::Release => {
-                self.servers[server].asks += 1;
-                let nth = self.servers[server].asks;
-                self.trigger(|trigger| matches!(trigger, Trigger::ReleaseRequested { server: of, nth: n } if of == server && n == nth));
-            }
-            _ => {}
-        }
+
+        self.count_request(server, request, &reply);
         self.publish(server);
         Some(reply)
     }
 
-    /// The names of the processes that hear when this server calls them, and how each is connected to it.
-    fn listeners(&self, server: usize) -> impl Iterator<Item = (ChannelId, usize, usize)> {
-        let nodes = self.plan.config.node_count;
-        let links = (0..self.links.len()).map(move |link| (link / nodes, link % nodes));
-        let listens = move |(process, node): &(usize, usize)| {
-            self.plan.can_notify
-                && self.processes[*process].is_alive
-                && self.plan.addresses[*node] == server
-                && self.links[process * nodes + node].works()
-        };
-        links
-            .filter(listens)
-            .map(move |(process, node)| (name_of(process, self.links[process * nodes + node].epoch), process, node))
-    }
+    /// Counts a server's grants and releases, and triggers the faults that the plan has tied to them.
+    fn count_request(&mut self, server: usize, request: &Request, reply: &Reply) {
+        let now = self.now;
+        let state = &mut self.servers[server];
 
-    /// Passes on the calls.
-    pub(crate) fn publish(&mut self, server: usize) {
-        let latency = self.plan.latency.clone();
-        for (waiter, key) in std::mem::take(&mut self.servers[server].server.published) {
-            let callee = self.listeners(server).find(|(name, ..)| *name == waiter.channel());
-            let Some((_, process, node)) = callee else { continue };
-            let now = self.now;
-            let link = self.link(process, node);
-            let (at, epoch) = (link.reply_arrival(now, &latency), link.epoch);
-            self.schedule(
-                at,
-                SimEvent::Notification { process, node, epoch, notification: Notification { waiter, key } },
-            );
+        match request.command {
+            Command::Acquire { .. } | Command::Shared(SharedCommand::Acquire { .. })
+                if reply.votes().is_some_and(|(granted, ..)| !granted.is_empty()) =>
+            {
+                state.granted_at.extend(request.keys.iter_arcs().map(|key| (key.clone(), now)));
+                state.grant_count += 1;
+                let nth = state.grant_count;
+                self.trigger_faults(Trigger::KeySet { server, nth });
+            }
+            Command::Release => {
+                state.release_count += 1;
+                let nth = state.release_count;
+                self.trigger_faults(Trigger::ReleaseRequested { server, nth });
+            }
+            _ => {}
         }
     }
 
-    pub(crate) fn deliver_notification(&mut self, process: usize, node: usize, epoch: u32, called: Notification) {
+    /// Returns the channel, the process and the node of each connection that is subscribed to this server.
+    fn subscribers(&self, server: usize) -> impl Iterator<Item = (ChannelId, usize, usize)> {
+        let node_count = self.plan.config.node_count;
+
+        self.links.iter().enumerate().filter_map(move |(index, link)| {
+            let process = index / node_count;
+            let node = index % node_count;
+            let is_subscribed = self.plan.can_notify
+                && self.processes[process].is_alive
+                && self.plan.addresses[node] == server
+                && link.is_working();
+
+            is_subscribed.then(|| (channel_id(process, link.epoch), process, node))
+        })
+    }
+
+    /// Sends the notifications that a server has published to their subscribers.
+    pub(crate) fn publish(&mut self, server: usize) {
+        let now = self.now;
+        let latency = self.plan.latency.clone();
+
+        for (waiter, key) in std::mem::take(&mut self.servers[server].store.published) {
+            let subscriber = self.subscribers(server).find(|(channel, ..)| *channel == waiter.channel());
+            let Some((_, process, node)) = subscriber else { continue };
+
+            let link = self.link(process, node);
+            let at = link.draw_reply_arrival(now, &latency);
+            let epoch = link.epoch;
+            let notification = Notification { waiter, key };
+            self.schedule(at, SimEvent::Notification { process, node, epoch, notification });
+        }
+    }
+
+    /// Passes a notification to the engine, unless its connection has closed or is partitioned.
+    pub(crate) fn deliver_notification(&mut self, process: usize, node: usize, epoch: u32, notification: Notification) {
         let link = self.link(process, node);
-        if !link.works() || link.epoch != epoch {
+        if !link.is_working() || link.epoch != epoch {
             return;
         }
-        if link.held_back > 0 {
-            link.stash.push(SimEvent::Notification { process, node, epoch, notification: called });
-        } else {
-            self.trace.note(self.now, [6, process as u64, node as u64], || {
-                format!("process {process} is told by node {node}: {called:?}")
-            });
-            self.step(process, Event::Notified { node, notification: called });
+        if link.reply_partitions > 0 {
+            link.blocked_messages.push(SimEvent::Notification { process, node, epoch, notification });
+            return;
         }
+
+        self.trace.record(self.now, [6, process as u64, node as u64], || {
+            format!("process {process} is notified by node {node}: {notification:?}")
+        });
+        self.step(process, Event::Notified { node, called: notification });
     }
 
-    /// The process learns by which name the node calls it, if it does.
-    pub(crate) fn report_name(&mut self, process: usize, node: usize) {
-        let name = name_of(process, self.link(process, node).epoch);
-        self.step(process, Event::Subscribed { node, channel: self.plan.can_notify.then_some(name) });
+    /// Reports to the engine which channel a new connection has subscribed to, or that pub/sub is unavailable.
+    pub(crate) fn report_subscription(&mut self, process: usize, node: usize) {
+        let channel = channel_id(process, self.link(process, node).epoch);
+        self.step(process, Event::Subscribed { node, channel: self.plan.can_notify.then_some(channel) });
     }
 
-    /// Kills a server, which ends all its connections.
-    pub(crate) fn kill(&mut self, server: usize, duration: Time, data_loss: DataLoss) {
-        self.servers[server].is_up = false;
-        self.servers[server].is_stopped = false;
-        self.servers[server].stash.clear();
-        for node in
-            (0..self.plan.config.node_count).filter(|node| self.plan.addresses[*node] == server).collect::<Vec<_>>()
-        {
+    /// Kills a server, which resets all its connections, and schedules its start after `downtime`.
+    pub(crate) fn kill_server(&mut self, server: usize, downtime: Time, data_loss: DataLoss) {
+        self.servers[server].kill();
+
+        for node in 0..self.plan.config.node_count {
+            if self.plan.addresses[node] != server {
+                continue;
+            }
             for process in 0..self.processes.len() {
-                self.cut(process, node, None);
+                self.reset_connection(process, node, None);
             }
         }
-        self.schedule(self.now + duration.max(1), SimEvent::StartServer { server, data_loss });
+
+        self.schedule(self.now + downtime.max(1), SimEvent::StartServer { server, data_loss });
     }
 
-    pub(crate) fn start(&mut self, server: usize, data_loss: DataLoss) {
-        let now = self.now;
-        if !self.servers[server].is_up {
-            self.servers[server].start(now, data_loss);
-            if self.is_healed {
-                self.servers[server].evict_squatters();
-            }
-            self.trace.note(now, [7, server as u64, 0], || format!("server {server} starts: {data_loss:?}"));
+    pub(crate) fn start_server(&mut self, server: usize, data_loss: DataLoss) {
+        if self.servers[server].is_up {
+            return;
         }
+
+        self.servers[server].start(self.now, data_loss);
+        if self.is_healed {
+            // A restored snapshot may contain foreign keys that healing has deleted.
+            self.servers[server].delete_foreign_keys();
+        }
+        self.trace.record(self.now, [7, server as u64, 0], || format!("server {server} starts: {data_loss:?}"));
     }
 }

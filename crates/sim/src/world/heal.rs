@@ -1,60 +1,84 @@
-//! The end of a history: all faults end, and each process asks for each key once more. A minority of servers may go
-//! away for that time.
+//! The final phase of a history, which checks that the system recovers.
+//!
+//! Liveness can only be expected once the faults have stopped. So all faults end, and each process then makes one more
+//! call, a *probe*, for each key. Every probe must succeed. The plan may take a minority of the servers down during
+//! this phase, because the remaining quorum must be enough.
 
 use std::time::Duration;
 
 use quorlock_core::{LockMode, RetryPolicy};
 
 use super::call::KEYS;
-use super::link::Link;
 use crate::clock::{MS, SECOND, Time};
 use crate::event::SimEvent;
 use crate::plan::{DataLoss, FaultKind, MinorityOutage, Op};
 use crate::simulation::Simulation;
 
-/// Long enough for every quarantine, and for every lock to expire.
+/// How long a probe waits, which is long enough for every quarantine to end and every lock to expire.
 const PROBE_WAIT: Duration = Duration::from_secs(60);
-/// Longer than [`PROBE_WAIT`], so a call that waits for the servers that are away fails.
-const AWAY: Time = 70 * SECOND;
+/// Longer than [`PROBE_WAIT`], so that a probe fails if it depends on the servers that are down.
+const OUTAGE_DURATION: Time = 70 * SECOND;
 
 impl Simulation {
-    /// Ends all faults, and lets each process ask for each key. All these calls must be granted.
+    /// Ends all faults, and schedules the probes.
     pub(crate) fn heal(&mut self) {
+        // Resetting the flaky server's clock is one more clock jump, so healing must wait like any fault.
         if let Some(later) = self.faults_deferred_until() {
-            // The clock of the server that fails jumps once more.
             self.schedule(later, SimEvent::Heal);
             return;
         }
+
         self.is_healed = true;
-        let now = self.now;
-        self.trace.note(now, [22, 0, 0], || "all is well".to_owned());
-        // New messages are not slow any more.
+        self.trace.record(self.now, [22, 0, 0], || "all faults end".to_owned());
+
+        self.end_all_faults();
+        self.start_minority_outage();
+        self.schedule_probes();
+    }
+
+    /// Ends all faults, except that a killed server starts only at its scheduled time.
+    fn end_all_faults(&mut self) {
+        // Slow messages that are already in the network stay slow.
         self.plan.latency.slow_max_us = 0;
-        for server in 0..self.servers.len() {
-            self.servers[server].clock = self.plan.servers[server].clone();
-            self.servers[server].fill(i32::MIN);
-            self.servers[server].lag = 0;
-            self.servers[server].evict_squatters();
+
+        for (server, clock) in self.servers.iter_mut().zip(&self.plan.servers) {
+            server.clock = clock.clone();
+            server.end_all_oom_faults();
+            server.lag = 0;
+            server.delete_foreign_keys();
         }
+
         for process in 0..self.processes.len() {
             for node in 0..self.plan.config.node_count {
-                let link: &mut Link = self.link(process, node);
-                (link.held_there, link.held_back, link.duplicate) = (0, 0, None);
-                self.free_link(process, node);
+                let link = self.link(process, node);
+                link.request_partitions = 0;
+                link.reply_partitions = 0;
+                link.duplicate_delay = None;
+                self.redeliver_blocked_messages(process, node);
             }
         }
-        (0..self.servers.len()).for_each(|server| self.proceed(server));
-        for process in 0..self.processes.len() {
-            self.unblock(process);
-            self.resume(process);
-            self.revive(process);
+
+        for server in 0..self.servers.len() {
+            self.unfreeze_server(server);
         }
-        self.send_away();
-        let used = self.plan.ops.iter().fold(1, |used, op| used | op.keys);
+
         for process in 0..self.processes.len() {
-            for key in (0..KEYS.len()).filter(|key| used >> key & 1 == 1) {
+            self.end_stall(process);
+            self.resume_process(process);
+            self.restart_process(process);
+        }
+    }
+
+    /// Schedules a probe in each process for the first key, and for every other key that the workload has used.
+    fn schedule_probes(&mut self) {
+        let at = self.now + SECOND / 10;
+        let used_keys = self.plan.ops.iter().fold(1, |key_mask, op| key_mask | op.keys);
+
+        for process in 0..self.processes.len() {
+            for key in (0..KEYS.len()).filter(|key| used_keys >> key & 1 == 1) {
+                let first_op = self.plan.ops.iter().find(|op| op.keys == 1 << key);
                 let op = Op {
-                    at: now + SECOND / 10,
+                    at,
                     process,
                     keys: 1 << key,
                     ttl: self.plan.config.max_ttl,
@@ -64,45 +88,51 @@ impl Simulation {
                     extend: None,
                     cancel: None,
                     is_kept: false,
-                    mode: LockMode::with_limit(
-                        self.plan.ops.iter().find(|op| op.keys == 1 << key).map_or(1, |op| op.mode.permit_count()),
-                    ),
+                    mode: LockMode::with_limit(first_op.map_or(1, |op| op.mode.permit_count())),
                     releases_on_loss: self.plan.ops.first().is_none_or(|op| op.releases_on_loss),
                 };
-                let at = op.at;
+
                 let call = self.calls.add(op, true);
                 self.schedule(at, SimEvent::StartCall(call));
             }
         }
     }
 
-    fn send_away(&mut self) {
+    fn start_minority_outage(&mut self) {
         let Some(MinorityOutage { servers, are_frozen }) = self.plan.minority_outage.clone() else { return };
+
+        // Fencing tokens follow the servers' clocks. If two clocks disagree, a third server has to break the tie.
         if self.plan.config.fencing
             && self.are_server_clocks_far_apart()
             && self.plan.config.node_count - servers.len() < 3
         {
-            // If two clocks disagree, a third server has to decide.
             return;
         }
+
         for server in servers {
-            let kind = match are_frozen {
-                true => FaultKind::FreezeServer { server, duration: AWAY },
-                false => FaultKind::Restart { server, duration: AWAY, data_loss: DataLoss::Nothing },
+            let kind = if are_frozen {
+                FaultKind::FreezeServer { server, duration: OUTAGE_DURATION }
+            } else {
+                FaultKind::Restart { server, duration: OUTAGE_DURATION, data_loss: DataLoss::Nothing }
             };
             self.stats.faults += 1;
-            self.trace.note(self.now, [23, server as u64, 0], || format!("but {kind:?}"));
+            self.trace.record(self.now, [23, server as u64, 0], || format!("minority outage: {kind:?}"));
+
             if are_frozen {
-                self.servers[server].is_stopped = self.servers[server].is_up;
+                self.servers[server].freeze();
             } else if self.servers[server].is_up {
-                self.kill(server, AWAY, DataLoss::Nothing);
+                self.kill_server(server, OUTAGE_DURATION, DataLoss::Nothing);
             }
         }
-        self.schedule(self.now + AWAY, SimEvent::RestoreServers);
+
+        self.schedule(self.now + OUTAGE_DURATION, SimEvent::RestoreServers);
     }
 
-    pub(crate) fn bring_back(&mut self) {
-        let away = self.plan.minority_outage.clone();
-        away.into_iter().flat_map(|away| away.servers).for_each(|server| self.proceed(server));
+    /// Resumes the servers that the outage has frozen. Killed servers have their own event to start them.
+    pub(crate) fn end_minority_outage(&mut self) {
+        let Some(outage) = self.plan.minority_outage.clone() else { return };
+        for server in outage.servers {
+            self.unfreeze_server(server);
+        }
     }
 }

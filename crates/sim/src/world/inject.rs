@@ -1,9 +1,12 @@
-//! Begins and ends the faults of a plan.
+//! Fault injection: starts and ends the faults of a plan. [`FaultKind`] describes what each fault models.
+//!
+//! A pause, a stall, a freeze or a partition loses nothing. The affected process, server or link buffers its events,
+//! and they are dispatched again when the fault ends.
 
 use quorlock_core::StoredValue;
 
-use super::call::{CallState, KEYS};
-use super::link::RECONNECT;
+use super::call::KEYS;
+use super::link::MIN_RECONNECT_BACKOFF;
 use super::process::Process;
 use crate::clock::Time;
 use crate::event::SimEvent;
@@ -11,259 +14,281 @@ use crate::plan::{FaultKind, PauseLength, Trigger};
 use crate::simulation::Simulation;
 
 impl Simulation {
-    pub(crate) fn trigger(&mut self, is_now: impl Fn(Trigger) -> bool) {
+    /// Schedules the faults with this trigger to start now.
+    pub(crate) fn trigger_faults(&mut self, trigger: Trigger) {
         for index in 0..self.has_fault_started.len() {
-            if !self.has_fault_started[index] && is_now(self.plan.faults[index].trigger) {
+            if !self.has_fault_started[index] && self.plan.faults[index].trigger == trigger {
                 self.schedule(self.now, SimEvent::StartFault(index));
             }
         }
     }
 
-    pub(crate) fn inject(&mut self, index: usize) {
+    /// Starts a fault of the plan, unless the history has healed or the fault would break an assumption.
+    pub(crate) fn start_fault(&mut self, index: usize) {
         let kind = self.plan.faults[index].kind;
         if self.is_healed || !self.is_fault_allowed(kind) {
             return;
         }
+
+        // The flaky server has just granted a lock, which may exist on no more than a bare majority so far.
         if let Some(later) = self.faults_deferred_until() {
-            // The server has a new lock, which may be on a bare majority.
             self.schedule(later, SimEvent::StartFault(index));
             return;
         }
-        if std::mem::replace(&mut self.has_fault_started[index], true) {
+
+        if self.has_fault_started[index] {
             return;
         }
+        self.has_fault_started[index] = true;
         self.stats.faults += 1;
-        self.trace.note(self.now, [20, index as u64, 0], || format!("fault: {kind:?}"));
+        self.trace.record(self.now, [20, index as u64, 0], || format!("fault starts: {kind:?}"));
+
+        if let Some(duration) = self.apply_fault(kind) {
+            self.schedule(self.now + duration.max(1), SimEvent::EndFault(index));
+        }
+    }
+
+    /// Applies a fault to the world. Returns its duration if [`Self::end_fault`] has to undo it.
+    fn apply_fault(&mut self, kind: FaultKind) -> Option<Time> {
         let now = self.now;
-        let over = |duration: Time| (now + duration.max(1), SimEvent::EndFault(index));
-        let mend = match kind {
+
+        match kind {
             FaultKind::Pause { process, duration } => {
-                let duration = self.pause_span(process, duration);
-                let place = &mut self.processes[process];
-                (place.is_paused, place.disturbed) = (true, now);
-                Some(over(duration))
+                let duration = self.pause_duration(process, duration);
+                self.processes[process].is_paused = true;
+                self.processes[process].disrupted_at = now;
+                Some(duration)
             }
             FaultKind::Stall { process, duration } => {
-                let place = &mut self.processes[process];
-                (place.is_stalled, place.disturbed) = (true, now);
-                Some(over(duration))
+                self.processes[process].is_stalled = true;
+                self.processes[process].disrupted_at = now;
+                Some(duration)
             }
             FaultKind::Crash { process, duration } => {
-                self.crash(process);
-                Some(over(duration))
+                self.crash_process(process);
+                Some(duration)
             }
             FaultKind::FreezeServer { server, duration } => {
-                self.servers[server].is_stopped = self.servers[server].is_up;
-                Some(over(duration))
+                self.servers[server].freeze();
+                Some(duration)
             }
             FaultKind::Lag { server, delay, duration } => {
                 self.servers[server].lag = delay;
-                Some(over(duration))
+                Some(duration)
             }
             FaultKind::Restart { server, duration, data_loss } => {
                 if self.servers[server].is_up {
-                    self.kill(server, duration, data_loss);
+                    self.kill_server(server, duration, data_loss);
                 }
                 None
             }
             FaultKind::ResetConnection { process, node, delivers_in_flight, delay } => {
-                self.cut(process, node, delivers_in_flight.then_some(delay));
+                self.reset_connection(process, node, delivers_in_flight.then_some(delay));
                 None
             }
             FaultKind::Partition { process, node, blocks_requests, blocks_replies, duration } => {
                 let link = self.link(process, node);
-                link.held_there += u32::from(blocks_requests);
-                link.held_back += u32::from(blocks_replies);
-                Some(over(duration))
+                link.request_partitions += u32::from(blocks_requests);
+                link.reply_partitions += u32::from(blocks_replies);
+                Some(duration)
             }
             FaultKind::Duplicate { process, node, delay } => {
-                self.link(process, node).duplicate = Some(delay);
+                self.link(process, node).duplicate_delay = Some(delay);
                 None
             }
             FaultKind::OutOfMemory { server, duration } => {
-                self.servers[server].fill(1);
-                Some(over(duration))
+                self.servers[server].start_oom_fault();
+                Some(duration)
             }
             FaultKind::ClockJump { server, ms } => {
                 self.servers[server].clock.wall += ms * 1000;
                 None
             }
             FaultKind::Flush { server, fences } => {
-                let flushed = &mut self.servers[server].server;
                 if fences {
-                    flushed.delete_all()
+                    self.servers[server].store.delete_all();
                 } else {
-                    flushed.delete_locks()
+                    self.servers[server].store.delete_locks();
                 }
                 self.publish(server);
                 None
             }
             FaultKind::Delete { server, key } => {
-                self.servers[server].server.delete(KEYS[usize::from(key)]);
+                self.servers[server].store.delete(KEYS[usize::from(key)]);
                 self.publish(server);
                 None
             }
             FaultKind::ForeignWrite { server, key, ms } => {
-                let key = KEYS[usize::from(key)].into();
-                let site = &mut self.servers[server];
-                site.expire(now);
-                let expiry = ms.map(|ms| site.wall(now) / 1000 + ms);
-                if !site.server.locks().contains_key(&key) {
-                    site.server.set(&key, StoredValue::Text("another's".to_owned()), expiry);
-                    self.publish(server);
-                }
+                self.write_foreign_key(server, KEYS[usize::from(key)], ms);
                 None
             }
             FaultKind::DnsChange { process, from, to } => {
                 self.apply_dns_change(process, from, to);
-                self.processes[process].moved = self.now;
+                self.processes[process].dns_changed_at = now;
                 None
             }
-        };
-        if let Some((at, next)) = mend {
-            self.schedule(at, next);
         }
     }
 
-    /// How long a pause lasts. It may end about when the locks of the process end.
-    fn pause_span(&mut self, process: usize, duration: PauseLength) -> Time {
-        let past = match duration {
+    /// Returns how long a pause lasts that begins now.
+    fn pause_duration(&mut self, process: usize, length: PauseLength) -> Time {
+        let offset_ns = match length {
             PauseLength::For(duration) => return duration,
-            PauseLength::PastDeadline(past) => past,
+            PauseLength::PastDeadline(offset_ns) => offset_ns,
         };
-        let place = &mut self.processes[process];
-        let moment = place.read_clock(self.now);
-        let held = self.calls.held().filter(|(_, call, _)| call.op.process == process);
-        let last = held.map(|(_, call, _)| place.core.remaining(moment, call.slot)).max();
-        let deadline = last.map_or(self.now, |left| place.clock.time_of(moment + left));
-        deadline.saturating_add_signed(past).saturating_sub(self.now)
+
+        let state = &mut self.processes[process];
+        let local_now = state.read_clock(self.now);
+        let holders = self.calls.held().filter(|(_, call, _)| call.op.process == process);
+        let longest_validity = holders.map(|(_, call, _)| state.engine.remaining(local_now, call.slot)).max();
+
+        let deadline = longest_validity.map_or(self.now, |validity| state.clock.time_of(local_now + validity));
+        deadline.saturating_add_signed(offset_ns).saturating_sub(self.now)
     }
 
-    pub(crate) fn mend(&mut self, index: usize) {
+    /// Sets a key as another program would, provided that the key is free.
+    fn write_foreign_key(&mut self, server: usize, key: &str, ttl_ms: Option<u64>) {
+        let state = &mut self.servers[server];
+        state.expire(self.now);
+        if state.store.locks().contains_key(key) {
+            return;
+        }
+
+        let expiry_ms = ttl_ms.map(|ttl_ms| state.wall(self.now) / 1000 + ttl_ms);
+        state.store.set(&key.into(), StoredValue::Text("another's".to_owned()), expiry_ms);
+        self.publish(server);
+    }
+
+    /// Ends a fault of the plan. This does no harm if healing has ended the fault already.
+    pub(crate) fn end_fault(&mut self, index: usize) {
         if !self.has_fault_started[index] {
             return;
         }
+
         let kind = self.plan.faults[index].kind;
-        self.trace.note(self.now, [21, index as u64, 0], || format!("over: {kind:?}"));
+        self.trace.record(self.now, [21, index as u64, 0], || format!("fault ends: {kind:?}"));
+
         match kind {
-            FaultKind::Pause { process, .. } => self.resume(process),
-            FaultKind::Stall { process, .. } => self.unblock(process),
-            FaultKind::Crash { process, .. } => self.revive(process),
-            FaultKind::FreezeServer { server, .. } => self.proceed(server),
+            FaultKind::Pause { process, .. } => self.resume_process(process),
+            FaultKind::Stall { process, .. } => self.end_stall(process),
+            FaultKind::Crash { process, .. } => self.restart_process(process),
+            FaultKind::FreezeServer { server, .. } => self.unfreeze_server(server),
             FaultKind::Lag { server, .. } => self.servers[server].lag = 0,
             FaultKind::Partition { process, node, blocks_requests, blocks_replies, .. } => {
                 let link = self.link(process, node);
-                link.held_there = link.held_there.saturating_sub(u32::from(blocks_requests));
-                link.held_back = link.held_back.saturating_sub(u32::from(blocks_replies));
-                self.free_link(process, node);
+                link.request_partitions = link.request_partitions.saturating_sub(u32::from(blocks_requests));
+                link.reply_partitions = link.reply_partitions.saturating_sub(u32::from(blocks_replies));
+                self.redeliver_blocked_messages(process, node);
             }
-            FaultKind::OutOfMemory { server, .. } => {
-                self.servers[server].fill(-1);
-            }
+            FaultKind::OutOfMemory { server, .. } => self.servers[server].end_oom_fault(),
             _ => {}
         }
     }
 
-    /// Continues a process. The seed decides how the waiting events of its two threads are mixed.
-    pub(crate) fn resume(&mut self, process: usize) {
-        let now = self.now;
-        let place = &mut self.processes[process];
-        if !std::mem::take(&mut place.is_paused) {
+    /// Resumes a paused process.
+    ///
+    /// Its JavaScript thread and its I/O thread then race to catch up, so the seed decides how their buffered events
+    /// are interleaved. The events of each thread stay in order.
+    pub(crate) fn resume_process(&mut self, process: usize) {
+        let state = &mut self.processes[process];
+        if !state.is_paused {
             return;
         }
-        place.disturbed = now;
-        let stash = std::mem::take(&mut place.stash);
-        let is_thread = |next: &SimEvent| !matches!(next.recipient(), Some((_, false)));
-        let (mut thread, mut network): (Vec<_>, Vec<_>) = stash.into_iter().partition(is_thread);
-        thread.reverse();
-        network.reverse();
-        let share = self.rng.pick(&[0, 50, 100]);
+        state.is_paused = false;
+        state.disrupted_at = self.now;
+
+        let needs_js_thread = |event: &SimEvent| !matches!(event.recipient(), Some((_, false)));
+        let (mut js_events, mut io_events): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut state.buffered_events).into_iter().partition(needs_js_thread);
+        js_events.reverse();
+        io_events.reverse();
+
+        let js_first_percent = self.rng.pick(&[0, 50, 100]);
         while self.violation.is_none() {
-            let of_thread = network.is_empty() || (!thread.is_empty() && self.rng.percent(share));
-            let Some(next) = (if of_thread { thread.pop() } else { network.pop() }) else { return };
-            self.dispatch(next);
+            let is_js_next = io_events.is_empty() || (!js_events.is_empty() && self.rng.percent(js_first_percent));
+            let next = if is_js_next { js_events.pop() } else { io_events.pop() };
+            let Some(event) = next else { return };
+
+            self.dispatch(event);
             self.check_invariants();
         }
     }
 
-    pub(crate) fn unblock(&mut self, process: usize) {
-        let now = self.now;
-        let place = &mut self.processes[process];
-        place.is_stalled = false;
-        place.disturbed = now;
-        for next in std::mem::take(&mut place.thread_stash) {
-            self.dispatch(next);
+    /// Unblocks the JavaScript thread of a process.
+    pub(crate) fn end_stall(&mut self, process: usize) {
+        let state = &mut self.processes[process];
+        state.is_stalled = false;
+        state.disrupted_at = self.now;
+
+        for event in std::mem::take(&mut state.buffered_js_events) {
+            self.dispatch(event);
             self.check_invariants();
         }
     }
 
-    pub(crate) fn proceed(&mut self, server: usize) {
-        self.servers[server].is_stopped = false;
-        for next in std::mem::take(&mut self.servers[server].stash) {
-            self.dispatch(next);
+    /// Resumes a frozen server, which then executes the requests that have arrived in the meantime.
+    pub(crate) fn unfreeze_server(&mut self, server: usize) {
+        self.servers[server].is_frozen = false;
+
+        for event in std::mem::take(&mut self.servers[server].buffered_requests) {
+            self.dispatch(event);
         }
     }
 
-    pub(crate) fn free_link(&mut self, process: usize, node: usize) {
-        for next in std::mem::take(&mut self.link(process, node).stash) {
-            self.dispatch(next);
+    /// Delivers the messages that a partition has blocked. Another partition of the link may block them again.
+    pub(crate) fn redeliver_blocked_messages(&mut self, process: usize, node: usize) {
+        for event in std::mem::take(&mut self.link(process, node).blocked_messages) {
+            self.dispatch(event);
         }
     }
 
-    fn crash(&mut self, process: usize) {
-        let place = &mut self.processes[process];
-        if !place.is_alive {
+    /// Kills a process. Its calls end without a release, so their keys stay on the servers until they expire.
+    fn crash_process(&mut self, process: usize) {
+        if !self.processes[process].is_alive {
             return;
         }
-        (place.is_alive, place.disturbed) = (false, self.now);
-        (place.is_paused, place.is_stalled) = (false, false);
-        (place.stash, place.thread_stash) = (Vec::new(), Vec::new());
-        place.calls.clear();
-        let lost: Vec<usize> =
+        self.processes[process].kill(self.now);
+
+        let own_calls: Vec<usize> =
             self.calls.open.iter().copied().filter(|call| self.calls.process(*call) == process).collect();
-        lost.into_iter().for_each(|call| self.calls.close(call));
-        let delivers_in_flight = self.rng.percent(70).then_some(0);
+        for call in own_calls {
+            self.calls.close(call);
+        }
+
+        // The last requests of the process usually still reach the servers.
+        let orphan_delay = self.rng.percent(70).then_some(0);
         for node in 0..self.plan.config.node_count {
-            self.cut(process, node, delivers_in_flight);
+            self.reset_connection(process, node, orphan_delay);
+
             let link = self.link(process, node);
             link.is_up = false;
-            link.outstanding.clear();
-            (link.silent, link.is_supervised, link.delay) = (None, false, RECONNECT);
+            link.in_flight.clear();
+            link.unresponsive_since = None;
+            link.has_timeout_check = false;
+            link.reconnect_backoff = MIN_RECONNECT_BACKOFF;
         }
     }
 
-    /// Starts a new process in place of a killed one.
-    pub(crate) fn revive(&mut self, process: usize) {
-        let place = &self.processes[process];
-        if place.is_alive {
+    /// Replaces a killed process with a new incarnation, which has a new engine and must connect first.
+    pub(crate) fn restart_process(&mut self, process: usize) {
+        let previous = &self.processes[process];
+        if previous.is_alive {
             return;
         }
-        let incarnation = place.incarnation + 1;
-        let clock = place.clock.clone();
-        if let Some(new) = self.plan.memberships.last().cloned() {
-            // In a rolling deployment, a process that starts again has the new list of nodes.
-            self.plan.memberships[process] = new;
+        let incarnation = previous.incarnation + 1;
+
+        // As in a rolling deployment, a restarted process has the new membership, which is that of the last process.
+        if let Some(membership) = self.plan.memberships.last().cloned() {
+            self.plan.memberships[process] = membership;
         }
-        self.processes[process] = Process::new(
-            &self.plan.process_config(process),
-            &clock,
-            incarnation,
-            self.plan.seed,
-            process as u64,
-            self.now,
-        );
-        self.processes[process].disturbed = self.now;
+
+        let config = self.plan.process_config(process);
+        self.processes[process] =
+            Process::new(&config, &previous.clock, incarnation, self.plan.seed, process as u64, self.now);
+        self.processes[process].disrupted_at = self.now;
+
         for node in self.plan.nodes_used_by(process) {
             self.schedule(self.now, SimEvent::Connect { process, node, incarnation });
         }
-    }
-
-    /// Whether a call waits for these keys in a process that runs.
-    pub(crate) fn is_wanted(&self, mask: u8) -> bool {
-        self.calls.open.iter().any(|index| {
-            let call = &self.calls.list[*index];
-            let place = &self.processes[call.op.process];
-            call.stage == CallState::Waiting && call.op.keys == mask && !place.is_paused && !place.is_stalled
-        })
     }
 }

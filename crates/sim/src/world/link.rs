@@ -1,112 +1,151 @@
-//! The connection from one process to one address.
+//! The state of the connection from one process to one node. [`super::connections`] and [`super::network`] drive it.
 
 use std::collections::VecDeque;
 
-use quorlock_core::{Command, Instant, LockId, RequestId};
+use quorlock_core::{Command, Instant, LockId, NodeError, NodeErrorKind, RequestId};
 
 use crate::clock::{SECOND, Time};
 use crate::event::SimEvent;
 use crate::plan::Latency;
 use crate::rng::Rng;
 
-/// A request that has no reply yet.
+/// The backoff before the first attempt to reconnect. It doubles with each attempt.
+pub(crate) const MIN_RECONNECT_BACKOFF: Time = SECOND / 50;
+pub(crate) const MAX_RECONNECT_BACKOFF: Time = SECOND / 4;
+
+/// The error that the engine receives when a node is not connected.
+pub(crate) fn connection_error() -> NodeError {
+    NodeError::new(NodeErrorKind::Connect, "the link is broken")
+}
+
+/// A request that the process has sent, and whose reply it has not received.
 #[derive(Clone, Debug)]
-pub(crate) struct Sent {
-    pub(crate) at: Instant,
+pub(crate) struct InFlightRequest {
+    /// By the monotonic clock of the process.
+    pub(crate) sent_at: Instant,
     pub(crate) request_id: RequestId,
     pub(crate) command: Command,
     pub(crate) id: LockId,
 }
 
-/// A connection that has ended.
+/// What is remembered of a closed connection, to decide what happens to the requests that were still in the network.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ClosedConnection {
-    pub(crate) at: Time,
-    /// How much later the requests on their way arrive. `None` if they are lost.
-    pub(crate) late: Option<Time>,
+struct ClosedConnection {
+    closed_at: Time,
+    /// The extra delay with which those requests arrive, or `None` if they are lost.
+    orphan_delay: Option<Time>,
 }
 
+/// A succession of TCP connections from one process to one node.
+///
+/// As in TCP, the messages of one connection arrive in the order in which they were sent, and a partition only delays
+/// them. Messages are lost only when the connection closes. Even then, its last requests may still reach the server as
+/// *orphans*, possibly after the requests of the next connection, and nobody receives their replies.
+///
+/// The connections are numbered by their *epoch*. A process learns only after a delay that its connection has closed,
+/// so the link has two views: [`Self::epoch`] is the truth, while [`Self::is_up`] and [`Self::client_epoch`] are what
+/// the process believes. Requests that the process sends while the two views differ are lost.
 pub(crate) struct Link {
+    /// Each link draws its latencies from a random stream of its own.
     rng: Rng,
-    /// How often the connection has ended in the network.
+
+    /// How many connections have closed so far.
     pub(crate) epoch: u32,
+    /// Indexed by epoch.
+    closed_connections: Vec<ClosedConnection>,
+    last_request_arrival: Time,
+    last_reply_arrival: Time,
+    /// How many partitions are blocking requests.
+    pub(crate) request_partitions: u32,
+    /// How many partitions are blocking replies and notifications.
+    pub(crate) reply_partitions: u32,
+    /// The messages that partitions have blocked.
+    pub(crate) blocked_messages: Vec<SimEvent>,
+    /// If set, the next request is delivered a second time, this long after the first.
+    pub(crate) duplicate_delay: Option<Time>,
+
     /// Whether the process believes that it is connected.
     pub(crate) is_up: bool,
-    pub(crate) own_epoch: u32,
+    /// The epoch of the connection that the process has established last.
+    pub(crate) client_epoch: u32,
+    /// The [run](super::server::SimServer::run) of the server that accepted the connection.
     pub(crate) run: u32,
-    pub(crate) outstanding: VecDeque<Sent>,
-    pub(crate) silent: Option<Instant>,
-    pub(crate) is_supervised: bool,
-    /// When the process next checks whether the node has fallen silent.
-    pub(crate) next_check: Time,
-    pub(crate) delay: Time,
-    there_last: Time,
-    back_last: Time,
-    /// How many faults hold back the requests. `held_back` counts the same for the replies.
-    pub(crate) held_there: u32,
-    pub(crate) held_back: u32,
-    pub(crate) stash: Vec<SimEvent>,
-    pub(crate) graves: Vec<ClosedConnection>,
-    /// How much later the next request arrives a second time.
-    pub(crate) duplicate: Option<Time>,
+    /// Oldest first, which is also the order of the replies.
+    pub(crate) in_flight: VecDeque<InFlightRequest>,
+    /// Set while the node counts as down because of a timeout: the time of that timeout, or of the latest reply since.
+    pub(crate) unresponsive_since: Option<Instant>,
+    /// Whether a timeout check is scheduled.
+    pub(crate) has_timeout_check: bool,
+    /// When the latest timeout check is due. A check that fires before this time has been superseded.
+    pub(crate) timeout_check_at: Time,
+    pub(crate) reconnect_backoff: Time,
 }
 
-pub(crate) const RECONNECT: Time = SECOND / 50;
-
 impl Link {
-    pub(crate) fn new(seed: u64, number: u64) -> Self {
+    pub(crate) fn new(seed: u64, index: u64) -> Self {
         Self {
-            rng: Rng::new(seed, 10_000 + number),
+            rng: Rng::new(seed, 10_000 + index),
             epoch: 0,
+            closed_connections: Vec::new(),
+            last_request_arrival: 0,
+            last_reply_arrival: 0,
+            request_partitions: 0,
+            reply_partitions: 0,
+            blocked_messages: Vec::new(),
+            duplicate_delay: None,
             is_up: false,
-            own_epoch: 0,
+            client_epoch: 0,
             run: 0,
-            outstanding: VecDeque::new(),
-            silent: None,
-            is_supervised: false,
-            next_check: 0,
-            delay: RECONNECT,
-            there_last: 0,
-            back_last: 0,
-            held_there: 0,
-            held_back: 0,
-            stash: Vec::new(),
-            graves: Vec::new(),
-            duplicate: None,
+            in_flight: VecDeque::new(),
+            unresponsive_since: None,
+            has_timeout_check: false,
+            timeout_check_at: 0,
+            reconnect_backoff: MIN_RECONNECT_BACKOFF,
         }
     }
 
-    pub(crate) fn span(&mut self, latency: &Latency) -> Time {
-        let slow = if self.rng.below(1000) < latency.slow_per_mille { self.rng.below(latency.slow_max_us) } else { 0 };
-        (latency.base_us + self.rng.below(latency.jitter_us + 1) + slow) * 1000 + self.rng.below(1000)
+    /// Whether the process believes that it is connected, and is right. The connection may still be partitioned.
+    pub(crate) fn is_working(&self) -> bool {
+        self.is_up && self.client_epoch == self.epoch
     }
 
-    /// When a request that is sent now arrives. Requests arrive in the order in which they were sent.
-    pub(crate) fn request_arrival(&mut self, now: Time, latency: &Latency) -> Time {
-        self.there_last = (now + self.span(latency)).max(self.there_last + 1);
-        self.there_last
+    /// Draws the one-way delay of a message.
+    pub(crate) fn draw_delay(&mut self, latency: &Latency) -> Time {
+        let is_slow = self.rng.below(1000) < latency.slow_per_mille;
+        let slow_us = if is_slow { self.rng.below(latency.slow_max_us) } else { 0 };
+        let jitter_us = self.rng.below(latency.jitter_us + 1);
+        let jitter_ns = self.rng.below(1000);
+
+        (latency.base_us + jitter_us + slow_us) * 1000 + jitter_ns
     }
 
-    pub(crate) fn reply_arrival(&mut self, now: Time, latency: &Latency) -> Time {
-        self.back_last = (now + self.span(latency)).max(self.back_last + 1);
-        self.back_last
+    /// Draws when a request arrives at the server. It never overtakes an earlier request.
+    pub(crate) fn draw_request_arrival(&mut self, sent_at: Time, latency: &Latency) -> Time {
+        self.last_request_arrival = (sent_at + self.draw_delay(latency)).max(self.last_request_arrival + 1);
+        self.last_request_arrival
     }
 
-    /// Whether the connection works in the network, and the process uses it.
-    pub(crate) fn works(&self) -> bool {
-        self.is_up && self.own_epoch == self.epoch
+    /// Draws when a reply or a notification arrives at the process. It never overtakes an earlier message.
+    pub(crate) fn draw_reply_arrival(&mut self, sent_at: Time, latency: &Latency) -> Time {
+        self.last_reply_arrival = (sent_at + self.draw_delay(latency)).max(self.last_reply_arrival + 1);
+        self.last_reply_arrival
     }
 
-    /// How much later a request of an ended connection arrives, or `None` if it never does. A request that was sent
-    /// after the end never arrives.
-    pub(crate) fn delivery_after_close(&self, epoch: u32, sent: Time) -> Option<Time> {
-        let grave = self.graves.get(epoch as usize)?;
-        grave.late.filter(|_| sent <= grave.at)
-    }
-
-    pub(crate) fn close(&mut self, now: Time, late: Option<Time>) {
-        self.graves.push(ClosedConnection { at: now, late });
+    /// Closes the connection without informing the process. The requests in the network arrive with an extra
+    /// `orphan_delay`, or are lost if that is `None`.
+    pub(crate) fn close(&mut self, now: Time, orphan_delay: Option<Time>) {
+        self.closed_connections.push(ClosedConnection { closed_at: now, orphan_delay });
         self.epoch += 1;
-        (self.there_last, self.back_last) = (now, now);
+
+        // The messages of the next connection may overtake those of this one.
+        self.last_request_arrival = now;
+        self.last_reply_arrival = now;
+    }
+
+    /// Returns the extra delay of a request whose connection has closed, or `None` if the request is lost. A request
+    /// that was sent after the connection closed is always lost.
+    pub(crate) fn orphan_delay(&self, epoch: u32, sent_at: Time) -> Option<Time> {
+        let connection = self.closed_connections.get(epoch as usize)?;
+        if sent_at <= connection.closed_at { connection.orphan_delay } else { None }
     }
 }

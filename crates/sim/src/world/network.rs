@@ -1,233 +1,278 @@
-//! The messages between processes and servers.
+//! Drives the engines, and carries requests and replies between processes and servers.
+//!
+//! The engine does no I/O, so after each step this module does what `quorlock-client` does in production: it sends the
+//! engine's requests, sets its timer, and wakes the JavaScript thread. It also detects nodes that have stopped
+//! replying.
 
 use quorlock_core::{
     Command, Config, Event, NodeError, NodeErrorKind, NodeStatus, Reply, ReplyEnvelope, Request, RequestKind,
 };
 
-use super::connections::refused;
-use super::link::Sent;
+use super::link::{InFlightRequest, connection_error};
 use crate::clock::{MS, Time};
 use crate::event::SimEvent;
 use crate::simulation::Simulation;
-use crate::trace::told;
+use crate::trace::describe_request;
 
-fn silent() -> NodeError {
+fn timeout_error() -> NodeError {
     NodeError::new(NodeErrorKind::Timeout, "no answer within the node timeout")
 }
 
 impl Simulation {
-    /// Gives an event to a process' core, and sends what the core wants to send.
+    /// Passes an event to the engine of a process, and acts on the engine's output.
     pub(crate) fn step(&mut self, process: usize, event: Event) {
         let Some(event) = self.translate_for_engine(process, event) else { return };
-        let place = &mut self.processes[process];
-        let moment = place.read_clock(self.now);
-        place.core.step(moment, &mut place.draws, event);
-        place.steps += 1;
-        self.flush_requests(process);
+
+        let state = &mut self.processes[process];
+        let local_now = state.read_clock(self.now);
+        state.engine.step(local_now, &mut state.platform, event);
+        state.step_count += 1;
+
+        self.flush_engine(process);
     }
 
-    /// Sends the requests of a process' core.
-    pub(crate) fn flush_requests(&mut self, process: usize) {
+    /// Acts on the output of an engine: its requests, its timer and its events for the application.
+    pub(crate) fn flush_engine(&mut self, process: usize) {
         for node in 0..self.plan.config.node_count {
             let Some(index) = self.engine_node_index(process, node) else { continue };
-            if self.processes[process].core.has_requests(index) {
+            if self.processes[process].engine.has_requests(index) {
                 let mut requests = Vec::new();
-                self.processes[process].core.take_requests(index, &mut requests);
+                self.processes[process].engine.take_requests(index, &mut requests);
                 for request in requests {
                     self.send(process, node, request);
                 }
             }
         }
-        self.arm(process);
-    }
 
-    /// Sets the timer of a process' core, and wakes the JavaScript thread if there are notices for it.
-    fn arm(&mut self, process: usize) {
-        let place = &mut self.processes[process];
-        let incarnation = place.incarnation;
-        let next = place.core.next_timer().map(|at| place.clock.time_of(at).max(self.now));
-        if let Some(at) = next
-            && at < place.timer
-        {
-            place.timer = at;
-            // Timers may be late, but are never early.
-            let late = if self.rng.percent(20) { self.rng.below(MS) } else { 0 };
-            self.schedule(at + late, SimEvent::Timer { process, incarnation, at });
-        }
-        let place = &mut self.processes[process];
-        if place.core.has_events(place.client) && !place.is_called {
-            place.is_called = true;
-            let late = self.rng.below(self.plan.latency.event_loop_us * 1000 + 1);
-            self.schedule(self.now + late, SimEvent::DrainEvents { process, incarnation });
-        }
+        self.set_timer(process);
+        self.wake_js_thread(process);
         self.cancel_at_step(process);
     }
 
+    /// Schedules the engine's next timer, unless a timer is already set for that time or an earlier one.
+    fn set_timer(&mut self, process: usize) {
+        let state = &mut self.processes[process];
+        let Some(deadline) = state.engine.next_timer() else { return };
+        let at = state.clock.time_of(deadline).max(self.now);
+        if at >= state.timer_at {
+            return;
+        }
+        state.timer_at = at;
+
+        // A timer may fire late, but never early.
+        let incarnation = state.incarnation;
+        let lateness = if self.rng.percent(20) { self.rng.below(MS) } else { 0 };
+        self.schedule(at + lateness, SimEvent::Timer { process, incarnation, at });
+    }
+
+    /// Ticks the engine, unless this timer has been superseded by an earlier one.
     pub(crate) fn fire_timer(&mut self, process: usize, incarnation: u32, at: Time) {
-        let place = &mut self.processes[process];
-        // Otherwise the timer has been set to an earlier time meanwhile.
-        if place.incarnation == incarnation && place.is_alive && place.timer == at {
-            place.timer = Time::MAX;
+        let state = &mut self.processes[process];
+        if state.is_live_incarnation(incarnation) && state.timer_at == at {
+            state.timer_at = Time::MAX;
             self.step(process, Event::Tick);
         }
     }
 
+    /// Wakes the JavaScript thread if the engine has emitted events. The event loop reacts after a random delay.
+    fn wake_js_thread(&mut self, process: usize) {
+        let state = &mut self.processes[process];
+        if !state.engine.has_events(state.client) || state.is_drain_scheduled {
+            return;
+        }
+        state.is_drain_scheduled = true;
+
+        let incarnation = state.incarnation;
+        let delay = self.rng.below(self.plan.latency.event_loop_us * 1000 + 1);
+        self.schedule(self.now + delay, SimEvent::DrainEvents { process, incarnation });
+    }
+
+    /// Sends a request, or fails it at once if the process knows that the node is not connected.
     fn send(&mut self, process: usize, node: usize, request: Request) {
+        let now = self.now;
         self.stats.requests += 1;
-        self.trace.note(self.now, [1, process as u64, node as u64], || {
-            format!("process {process} -> node {node}: {}", told(&request))
+        self.trace.record(now, [1, process as u64, node as u64], || {
+            format!("process {process} -> node {node}: {}", describe_request(&request))
         });
+
         if let Command::Extend { .. } | Command::RecordTokens { .. } = request.command
             && let RequestKind::Lock { seq } = request.request_id.kind
         {
-            self.calls.note_extension(self.now, request.id, seq);
+            self.calls.note_extension(now, request.id, seq);
         }
-        let (now, latency) = (self.now, self.plan.latency.clone());
-        let moment = self.processes[process].read_clock(now);
+
+        let latency = self.plan.latency.clone();
+        let local_now = self.processes[process].read_clock(now);
         let link = self.link(process, node);
         if !link.is_up {
-            let answer = ReplyEnvelope { request_id: request.request_id, reply: Reply::from_error(refused()) };
-            self.step(process, Event::Reply { node, envelope: answer });
+            let envelope = ReplyEnvelope { request_id: request.request_id, reply: Reply::fault(connection_error()) };
+            self.step(process, Event::Reply { node, answer: envelope });
             return;
         }
-        link.outstanding.push_back(Sent {
-            at: moment,
+
+        link.in_flight.push_back(InFlightRequest {
+            sent_at: local_now,
             request_id: request.request_id,
             command: request.command.clone(),
             id: request.id,
         });
-        let (at, epoch, run) = (link.request_arrival(now, &latency), link.own_epoch, link.run);
-        let duplicate = link.duplicate.take();
-        let is_first = !std::mem::replace(&mut link.is_supervised, true);
-        if let Some(late) = duplicate {
-            self.schedule(at + late + 1, SimEvent::OrphanRequest { node, run, request: request.clone() });
+        let arrival = link.draw_request_arrival(now, &latency);
+        let epoch = link.client_epoch;
+        let run = link.run;
+        let duplicate_delay = link.duplicate_delay.take();
+        let had_timeout_check = std::mem::replace(&mut link.has_timeout_check, true);
+
+        if let Some(delay) = duplicate_delay {
+            self.schedule(arrival + delay + 1, SimEvent::OrphanRequest { node, run, request: request.clone() });
         }
-        self.schedule(at, SimEvent::Request { process, node, epoch, run, sent: now, request });
-        if is_first {
-            let at = self.processes[process].clock.time_of(moment + self.plan.process_config(process).node_timeout);
-            self.check_silence_at(at, process, node, epoch);
+        self.schedule(arrival, SimEvent::Request { process, node, epoch, run, sent: now, request });
+
+        if !had_timeout_check {
+            let deadline = local_now + self.plan.process_config(process).node_timeout;
+            self.schedule_timeout_check(self.processes[process].clock.time_of(deadline), process, node, epoch);
         }
     }
 
-    /// Schedules the next check for a silent node, in place of any earlier one.
-    fn check_silence_at(&mut self, at: Time, process: usize, node: usize, epoch: u32) {
-        self.link(process, node).next_check = at;
-        self.schedule(at, SimEvent::CheckTimeout { process, node, epoch });
-    }
-
+    /// Executes a request and sends its reply, unless a closed connection, a partition or a frozen server intervenes.
     pub(crate) fn deliver_request(
         &mut self,
         process: usize,
         node: usize,
         epoch: u32,
-        (run, sent): (u32, Time),
+        (run, sent_at): (u32, Time),
         request: Request,
     ) {
-        let server = self.plan.addresses[node];
         let now = self.now;
+        let server = self.plan.addresses[node];
+        let to_event = |request| SimEvent::Request { process, node, epoch, run, sent: sent_at, request };
+
         let link = self.link(process, node);
         if epoch != link.epoch {
-            if let Some(late) = link.delivery_after_close(epoch, sent) {
-                self.schedule(now + late, SimEvent::OrphanRequest { node, run, request });
+            if let Some(delay) = link.orphan_delay(epoch, sent_at) {
+                self.schedule(now + delay, SimEvent::OrphanRequest { node, run, request });
             }
             return;
         }
-        let next = SimEvent::Request { process, node, epoch, run, sent, request };
-        if link.held_there > 0 {
-            // Those that a stopped server has not read were sent earlier.
-            let is_later = |other: &SimEvent| matches!(other, SimEvent::Request { sent: at, .. } if *at > sent);
-            let place = link.stash.iter().position(is_later).unwrap_or(link.stash.len());
-            link.stash.insert(place, next);
+
+        if link.request_partitions > 0 {
+            // A request that a frozen server has buffered comes here again when the server resumes. It is then older
+            // than the requests that the partition has blocked, and must stay ahead of them.
+            let is_newer = |other: &SimEvent| matches!(other, SimEvent::Request { sent, .. } if *sent > sent_at);
+            let position = link.blocked_messages.iter().position(is_newer).unwrap_or(link.blocked_messages.len());
+            link.blocked_messages.insert(position, to_event(request));
             return;
         }
-        if self.servers[server].is_stopped {
-            self.servers[server].stash.push(next);
+
+        if self.servers[server].is_frozen {
+            self.servers[server].buffered_requests.push(to_event(request));
             return;
         }
-        let SimEvent::Request { request, .. } = next else { return };
-        if let Some(reply) = self.execute(server, run, &request) {
-            let latency = self.plan.latency.clone();
-            let sent = now + self.servers[server].lag;
-            let at = self.link(process, node).reply_arrival(sent, &latency);
-            let answer = ReplyEnvelope { request_id: request.request_id, reply };
-            self.schedule(at, SimEvent::Reply { process, node, epoch, envelope: answer });
-        }
+
+        let Some(reply) = self.execute(server, run, &request) else { return };
+        let latency = self.plan.latency.clone();
+        let replied_at = now + self.servers[server].lag;
+        let arrival = self.link(process, node).draw_reply_arrival(replied_at, &latency);
+        let envelope = ReplyEnvelope { request_id: request.request_id, reply };
+        self.schedule(arrival, SimEvent::Reply { process, node, epoch, envelope });
     }
 
-    /// The server carries out a request, but nobody gets the reply.
+    /// Executes a request whose reply nobody will receive.
     pub(crate) fn deliver_orphan(&mut self, node: usize, run: u32, request: &Request) {
         let server = self.plan.addresses[node];
-        if self.servers[server].is_stopped {
-            let next = SimEvent::OrphanRequest { node, run, request: request.clone() };
-            self.servers[server].stash.push(next);
+
+        if self.servers[server].is_frozen {
+            let event = SimEvent::OrphanRequest { node, run, request: request.clone() };
+            self.servers[server].buffered_requests.push(event);
         } else {
             self.execute(server, run, request);
         }
     }
 
-    pub(crate) fn deliver_reply(&mut self, process: usize, node: usize, epoch: u32, answer: ReplyEnvelope) {
+    /// Passes a reply to the engine, unless its connection has closed or is partitioned.
+    pub(crate) fn deliver_reply(&mut self, process: usize, node: usize, epoch: u32, envelope: ReplyEnvelope) {
         let now = self.now;
-        let moment = self.processes[process].read_clock(now);
+        let local_now = self.processes[process].read_clock(now);
         let link = self.link(process, node);
-        if epoch != link.own_epoch || !link.is_up || epoch != link.epoch {
+        if !link.is_working() || epoch != link.epoch {
             return;
         }
-        if link.held_back > 0 {
-            link.stash.push(SimEvent::Reply { process, node, epoch, envelope: answer });
+        if link.reply_partitions > 0 {
+            link.blocked_messages.push(SimEvent::Reply { process, node, epoch, envelope });
             return;
         }
-        let sent = link.outstanding.pop_front();
-        let oldest = link.outstanding.front().map(|sent| sent.at);
-        self.trace.note(now, [2, process as u64, node as u64], || {
-            format!("process {process} <- node {node}: {:?}", answer.reply)
+
+        let request = link.in_flight.pop_front();
+        let oldest_sent_at = link.in_flight.front().map(|request| request.sent_at);
+        self.trace.record(now, [2, process as u64, node as u64], || {
+            format!("process {process} <- node {node}: {:?}", envelope.reply)
         });
-        let reply = answer.reply.clone();
-        self.step(process, Event::Reply { node, envelope: answer });
-        if let Some(sent) = sent {
-            self.excuse_late_reply(moment.saturating_duration_since(sent.at), &sent);
-            self.check_loss_detected(process, node, &sent, &reply);
+
+        let reply = envelope.reply.clone();
+        self.step(process, Event::Reply { node, answer: envelope });
+        if let Some(request) = request {
+            self.excuse_late_reply(local_now.saturating_duration_since(request.sent_at), &request);
+            self.check_loss_detected(process, node, &request, &reply);
         }
-        let timeout = self.plan.process_config(process).node_timeout;
+
+        let node_timeout = self.plan.process_config(process).node_timeout;
         let link = self.link(process, node);
-        // A server that answers is not given up, however late it is.
-        link.silent = link.silent.map(|_| moment);
-        if link.silent.is_some() && oldest.is_none_or(|at| moment.saturating_duration_since(at) < timeout) {
-            link.silent = None;
-            // The next check was due only when the connection would be given up, but the node may fall silent again before that.
-            self.check_silence_at(now + 1, process, node, epoch);
-            self.step(process, Event::NodeStatusChanged { node, status: NodeStatus::Recovered });
+        if link.unresponsive_since.is_none() {
+            return;
         }
+
+        // The connection stays open for as long as the server replies, however late. But the node recovers only once no
+        // request is overdue.
+        let has_caught_up = oldest_sent_at.is_none_or(|at| local_now.saturating_duration_since(at) < node_timeout);
+        if !has_caught_up {
+            link.unresponsive_since = Some(local_now);
+            return;
+        }
+        link.unresponsive_since = None;
+
+        // The scheduled check is due only when the connection would be closed, but the node may time out again sooner.
+        self.schedule_timeout_check(now + 1, process, node, epoch);
+        self.step(process, Event::NodeStatusChanged { node, status: NodeStatus::Recovered });
     }
 
-    pub(crate) fn look_for_silence(&mut self, process: usize, node: usize, epoch: u32) {
+    /// Schedules the next timeout check of a link, which supersedes any earlier check.
+    fn schedule_timeout_check(&mut self, at: Time, process: usize, node: usize, epoch: u32) {
+        self.link(process, node).timeout_check_at = at;
+        self.schedule(at, SimEvent::CheckTimeout { process, node, epoch });
+    }
+
+    /// Detects an unresponsive node in two stages. When the oldest request in flight exceeds `node_timeout`, the node
+    /// is reported as down. If no reply arrives for another `connect_timeout`, the process closes the connection.
+    pub(crate) fn check_timeout(&mut self, process: usize, node: usize, epoch: u32) {
         let now = self.now;
-        let moment = self.processes[process].read_clock(now);
+        let local_now = self.processes[process].read_clock(now);
         let Config { node_timeout, connect_timeout, .. } = self.plan.process_config(process);
+
         let link = self.link(process, node);
-        if epoch != link.own_epoch || !link.is_up || now < link.next_check {
+        if epoch != link.client_epoch || !link.is_up || now < link.timeout_check_at {
             return;
         }
-        let Some(oldest) = link.outstanding.front().map(|sent| sent.at) else {
-            link.is_supervised = false;
+        let Some(oldest_sent_at) = link.in_flight.front().map(|request| request.sent_at) else {
+            link.has_timeout_check = false;
             return;
         };
-        let mut check = oldest + node_timeout;
-        if moment >= check {
-            match link.silent {
-                None => {
-                    link.silent = Some(moment);
-                    check = moment + connect_timeout;
-                    self.step(process, Event::NodeStatusChanged { node, status: NodeStatus::Down(silent()) });
-                }
-                Some(since) if moment >= since + connect_timeout => {
-                    self.link(process, node).close(now, Some(0));
-                    self.lose_link(process, node, epoch);
-                    return;
-                }
-                Some(since) => check = since + connect_timeout,
+
+        let reply_deadline = oldest_sent_at + node_timeout;
+        let next_check = match link.unresponsive_since {
+            _ if local_now < reply_deadline => reply_deadline,
+            None => {
+                link.unresponsive_since = Some(local_now);
+                self.step(process, Event::NodeStatusChanged { node, status: NodeStatus::Down(timeout_error()) });
+                local_now + connect_timeout
             }
-        }
-        let at = self.processes[process].clock.time_of(check).max(now + 1);
-        self.check_silence_at(at, process, node, epoch);
+            Some(since) if local_now < since + connect_timeout => since + connect_timeout,
+            Some(_) => {
+                link.close(now, Some(0));
+                self.on_disconnected(process, node, epoch);
+                return;
+            }
+        };
+
+        let at = self.processes[process].clock.time_of(next_check).max(now + 1);
+        self.schedule_timeout_check(at, process, node, epoch);
     }
 }

@@ -1,4 +1,4 @@
-//! A process of the user: the lock's core, its clock, the thread that runs its JavaScript, and its calls.
+//! A simulated Node.js process, which runs the real engine with a simulated clock and seeded randomness.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,111 @@ use crate::event::SimEvent;
 use crate::invariants::time_slice::TimeSlice;
 use crate::rng::Rng;
 
-/// The random numbers and the wall clock for the core.
+/// One incarnation of a process. After a crash, a new `Process` replaces it.
+///
+/// A real process has two threads. The I/O thread passes replies and timers to the engine, while the JavaScript thread
+/// makes the calls and handles the events that the engine emits. A *pause* suspends both threads, as `SIGSTOP` does. A
+/// *stall* blocks only the JavaScript thread, as a long synchronous computation does, so the engine keeps running.
+pub(crate) struct Process {
+    pub(crate) engine: Engine,
+    pub(crate) platform: SimPlatform,
+    pub(crate) clock: Clock,
+    /// The engine's only client.
+    pub(crate) client: ClientId,
+    /// The index of the call that has last used each slot of the engine.
+    pub(crate) call_by_slot: BTreeMap<Slot, usize>,
+    /// When the timer is due, or `Time::MAX` if it is not set.
+    pub(crate) timer_at: Time,
+    /// Whether the JavaScript thread has been woken, and has not drained the engine's events yet.
+    pub(crate) is_drain_scheduled: bool,
+
+    /// How often the process has been killed and replaced.
+    pub(crate) incarnation: u32,
+    pub(crate) is_alive: bool,
+    pub(crate) is_paused: bool,
+    pub(crate) is_stalled: bool,
+    /// The events that have arrived during a pause.
+    pub(crate) buffered_events: Vec<SimEvent>,
+    /// The events for the JavaScript thread that have arrived during a stall.
+    pub(crate) buffered_js_events: Vec<SimEvent>,
+
+    /// For [`Trigger::Granted`](crate::plan::Trigger::Granted): how many locks the application has accepted.
+    pub(crate) grant_count: u32,
+    /// For [`Cancel::AtStep`](crate::plan::Cancel::AtStep): how many steps the engine has made.
+    pub(crate) step_count: u32,
+
+    /// For `local_fairness`: the latest time slice of each key mask.
+    pub(crate) time_slices: BTreeMap<u8, TimeSlice>,
+    /// For `order` and `starvation`: how often other processes have overtaken this one while it waits, by key mask.
+    pub(crate) overtake_counts: [u32; 8],
+    /// When a pause, a stall or a crash last began or ended, or 0 if none has.
+    pub(crate) disrupted_at: Time,
+    /// When the process last connected to a node.
+    pub(crate) connected_at: Time,
+    /// When one of its host names last began to resolve to another server, or 0 if none has.
+    pub(crate) dns_changed_at: Time,
+}
+
+impl Process {
+    /// Processes with the same `seed`, `stream` and `incarnation` draw the same random numbers.
+    pub(crate) fn new(config: &Config, clock: &Clock, incarnation: u32, seed: u64, stream: u64, now: Time) -> Self {
+        let mut engine = Engine::new(config.clone());
+        let client = engine.add_client(clock.monotonic(now), "").expect("a new engine has room for a client");
+        let rng = Rng::new(seed, 1000 + stream * 100 + u64::from(incarnation));
+
+        Self {
+            engine,
+            platform: SimPlatform { rng, unix_micros: clock.wall(now) },
+            clock: clock.clone(),
+            client,
+            call_by_slot: BTreeMap::new(),
+            timer_at: Time::MAX,
+            is_drain_scheduled: false,
+            incarnation,
+            is_alive: true,
+            is_paused: false,
+            is_stalled: false,
+            buffered_events: Vec::new(),
+            buffered_js_events: Vec::new(),
+            grant_count: 0,
+            step_count: 0,
+            time_slices: BTreeMap::new(),
+            overtake_counts: [0; 8],
+            disrupted_at: 0,
+            connected_at: 0,
+            dns_changed_at: 0,
+        }
+    }
+
+    /// Whether this incarnation is still alive. If not, the events that were scheduled for it are stale.
+    pub(crate) fn is_live_incarnation(&self, incarnation: u32) -> bool {
+        self.incarnation == incarnation && self.is_alive
+    }
+
+    /// Reads the monotonic clock of the process, and advances the wall clock that the engine sees to the same time.
+    pub(crate) fn read_clock(&mut self, now: Time) -> Instant {
+        self.platform.unix_micros = self.clock.wall(now);
+        self.clock.monotonic(now)
+    }
+
+    /// Marks the process as dead, and drops everything that it had yet to handle.
+    pub(crate) fn kill(&mut self, now: Time) {
+        self.is_alive = false;
+        self.is_paused = false;
+        self.is_stalled = false;
+        self.disrupted_at = now;
+
+        self.buffered_events.clear();
+        self.buffered_js_events.clear();
+        self.call_by_slot.clear();
+    }
+}
+
+/// The engine's source of randomness and wall-clock time.
 pub(crate) struct SimPlatform {
     rng: Rng,
-    wall: u64,
+    /// Updated by [`Process::read_clock`].
+    unix_micros: u64,
 }
 
 impl Platform for SimPlatform {
@@ -21,77 +122,6 @@ impl Platform for SimPlatform {
     }
 
     fn unix_micros(&mut self) -> u64 {
-        self.wall
-    }
-}
-
-pub(crate) struct Process {
-    pub(crate) core: Engine,
-    pub(crate) draws: SimPlatform,
-    pub(crate) clock: Clock,
-    pub(crate) client: ClientId,
-    /// How often the process was killed and replaced.
-    pub(crate) incarnation: u32,
-    pub(crate) is_alive: bool,
-    pub(crate) is_paused: bool,
-    /// The JavaScript thread hangs.
-    pub(crate) is_stalled: bool,
-    /// Events that wait until the process goes on.
-    pub(crate) stash: Vec<SimEvent>,
-    /// Events that wait for the JavaScript thread.
-    pub(crate) thread_stash: Vec<SimEvent>,
-    /// The call of each slot.
-    pub(crate) calls: BTreeMap<Slot, usize>,
-    /// The last lock that the nodes granted for each set of keys.
-    pub(crate) time_slices: BTreeMap<u8, TimeSlice>,
-    pub(crate) timer: Time,
-    pub(crate) is_called: bool,
-    pub(crate) grants: u32,
-    /// For each set of keys: how often others have had some of them since a call has waited for them.
-    pub(crate) passed: [u32; 8],
-    pub(crate) steps: u32,
-    /// When the process last stopped, hung or started.
-    pub(crate) disturbed: Time,
-    /// When the process last connected to a node.
-    pub(crate) connected: Time,
-    /// When the name of one of its nodes last led it to another server.
-    pub(crate) moved: Time,
-}
-
-impl Process {
-    pub(crate) fn new(config: &Config, clock: &Clock, incarnation: u32, seed: u64, number: u64, now: Time) -> Self {
-        let mut core = Engine::new(config.clone());
-        let client = core.add_client(clock.monotonic(now), "").expect("a new engine has room for a client");
-        Self {
-            core,
-            draws: SimPlatform {
-                rng: Rng::new(seed, 1000 + number * 100 + u64::from(incarnation)),
-                wall: clock.wall(now),
-            },
-            clock: clock.clone(),
-            client,
-            incarnation,
-            is_alive: true,
-            is_paused: false,
-            is_stalled: false,
-            stash: Vec::new(),
-            thread_stash: Vec::new(),
-            calls: BTreeMap::new(),
-            time_slices: BTreeMap::new(),
-            timer: Time::MAX,
-            is_called: false,
-            grants: 0,
-            passed: [0; 8],
-            steps: 0,
-            disturbed: 0,
-            connected: 0,
-            moved: 0,
-        }
-    }
-
-    /// Returns the time on the monotonic clock of the process, and sets the wall clock for the core.
-    pub(crate) fn read_clock(&mut self, now: Time) -> Instant {
-        self.draws.wall = self.clock.wall(now);
-        self.clock.monotonic(now)
+        self.unix_micros
     }
 }

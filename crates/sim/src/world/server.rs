@@ -1,150 +1,187 @@
-//! A simulated server: its data and clock, how often it has restarted, and what it may restore then.
+//! A simulated Redis server: its data, its clock, its identity, and what survives when it restarts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorlock_core::{LockId, MemoryServer, ServerIdentity, StoredKey, StoredValue};
+use quorlock_core::{LockId, MemoryServer, Reply, Request, ServerIdentity, StoredKey, StoredValue};
 
-use crate::clock::{Clock, SECOND, Time};
+use crate::clock::{Clock, Time};
 use crate::event::SimEvent;
 use crate::plan::DataLoss;
 
-/// How long servers have been running when a history begins, in milliseconds.
-const AGE_MS: u64 = 86_400_000;
+/// The uptime of each server when a history begins: one day, so that no server looks as if it had just restarted.
+const INITIAL_UPTIME_MS: u64 = 86_400_000;
 
+/// A [`MemoryServer`], which implements the commands, together with the ways in which a real server can fail.
+///
+/// A server is running, frozen or killed. A frozen server keeps its connections open, and buffers their requests until
+/// it resumes. A killed server has lost its connections, and later starts again with all, some or none of its data.
 pub(crate) struct SimServer {
-    pub(crate) server: MemoryServer,
+    pub(crate) store: MemoryServer,
     pub(crate) clock: Clock,
-    /// When the server started, by its own wall clock, in milliseconds.
-    started: u64,
-    /// How often the server has restarted or was promoted. All connections end then, and older requests are dropped.
+    /// A copy of the data after each request, or `None` if no restart in the plan rolls this server's data back.
+    snapshots: Option<Vec<(Time, MemoryServer)>>,
+
+    /// The sum of restarts and promotions. The server drops requests that were sent to an earlier run.
     pub(crate) run: u32,
-    starts: u32,
-    promotions: u32,
+    restart_count: u32,
+    promotion_count: u32,
+    connection_count: u64,
+    /// When the server last started, by its own wall clock.
+    started_at_ms: u64,
+
     pub(crate) is_up: bool,
-    pub(crate) is_stopped: bool,
-    /// How much later than usual its replies leave.
+    pub(crate) is_frozen: bool,
+    /// The requests that have arrived while the server is frozen.
+    pub(crate) buffered_requests: Vec<SimEvent>,
+    /// The extra delay of each reply.
     pub(crate) lag: Time,
-    pub(crate) stash: Vec<SimEvent>,
-    pub(crate) sets: u32,
-    pub(crate) asks: u32,
-    pub(crate) requests: u64,
+    /// How many out-of-memory faults are active, since they may overlap.
+    oom_fault_count: u32,
+
+    /// For [`Trigger::KeySet`](crate::plan::Trigger::KeySet): how many acquire requests the server has granted.
+    pub(crate) grant_count: u32,
+    /// For [`Trigger::ReleaseRequested`](crate::plan::Trigger::ReleaseRequested): how many releases it has executed.
+    pub(crate) release_count: u32,
     /// When the server last granted each key.
-    pub(crate) granted: BTreeMap<Arc<str>, Time>,
-    /// How many connections it has accepted.
-    connections: u64,
-    /// How many faults leave it without memory.
-    full: u32,
-    /// Earlier data and their times. They are kept only if a restart may go back to them.
-    past: Option<Vec<(Time, MemoryServer)>>,
+    pub(crate) granted_at: BTreeMap<Arc<str>, Time>,
 }
 
 impl SimServer {
-    pub(crate) fn new(clock: &Clock, remembers: bool, closed_until: Time) -> Self {
-        let mut server = MemoryServer::default();
-        server.version_barrier_until_us = clock.wall(closed_until);
+    pub(crate) fn new(clock: &Clock, takes_snapshots: bool, version_barrier_until: Time) -> Self {
+        let mut store = MemoryServer::default();
+        store.closed_until = clock.wall(version_barrier_until);
+
         Self {
-            server,
-            started: clock.wall(0) / 1000 - AGE_MS,
+            store,
             clock: clock.clone(),
+            snapshots: takes_snapshots.then(Vec::new),
             run: 0,
-            starts: 0,
-            promotions: 0,
+            restart_count: 0,
+            promotion_count: 0,
+            connection_count: 0,
+            started_at_ms: clock.wall(0) / 1000 - INITIAL_UPTIME_MS,
             is_up: true,
-            is_stopped: false,
+            is_frozen: false,
+            buffered_requests: Vec::new(),
             lag: 0,
-            stash: Vec::new(),
-            sets: 0,
-            asks: 0,
-            requests: 0,
-            granted: BTreeMap::new(),
-            connections: 0,
-            full: 0,
-            past: remembers.then(Vec::new),
+            oom_fault_count: 0,
+            grant_count: 0,
+            release_count: 0,
+            granted_at: BTreeMap::new(),
         }
     }
 
+    /// Reads the server's wall clock, in microseconds since the Unix epoch.
     pub(crate) fn wall(&self, now: Time) -> u64 {
         self.clock.wall(now)
     }
 
-    pub(crate) fn expire(&mut self, now: Time) {
-        let wall = self.wall(now);
-        self.server.expire(wall);
-    }
+    /// Returns what the handshake of a new connection reveals about the server with this index.
+    pub(crate) fn accept_connection(&mut self, now: Time, index: usize) -> ServerIdentity {
+        self.connection_count += 1;
 
-    /// What the server says about itself on a new connection. Like redis-server, it tells its age in whole seconds.
-    pub(crate) fn greet(&mut self, now: Time, number: usize) -> ServerIdentity {
-        let age = (self.wall(now) / 1_000_000).saturating_sub(self.started / 1000);
-        let promotion = (self.promotions > 0).then(|| self.promotions.to_string().into());
-        let run = Some(format!("{:04x}{:04x}", number + 1, self.starts).into());
-        self.connections += 1;
-        let connection = Some((number as u64) << 32 | self.connections);
+        // Redis subtracts two timestamps in whole seconds, so its uptime can be wrong by almost a second.
+        let uptime_s = (self.wall(now) / 1_000_000).saturating_sub(self.started_at_ms / 1000);
+
         ServerIdentity {
-            run_id: run,
-            uptime: Some(Duration::from_secs(age)),
-            promoted_replid: promotion,
-            connection_id: connection,
+            run_id: Some(format!("{:04x}{:04x}", index + 1, self.restart_count).into()),
+            uptime: Some(Duration::from_secs(uptime_s)),
+            promoted_replid: (self.promotion_count > 0).then(|| self.promotion_count.to_string().into()),
+            connection_id: Some((index as u64) << 32 | self.connection_count),
             is_in_cluster: false,
         }
     }
 
-    pub(crate) fn remember(&mut self, now: Time) {
-        if let Some(past) = &mut self.past {
-            past.push((now, self.server.clone()));
+    pub(crate) fn execute(&mut self, now: Time, request: &Request) -> Reply {
+        let reply = self.store.execute(self.wall(now), request);
+
+        if let Some(snapshots) = &mut self.snapshots {
+            snapshots.push((now, self.store.clone()));
+        }
+        reply
+    }
+
+    /// Removes the keys that have expired.
+    pub(crate) fn expire(&mut self, now: Time) {
+        self.store.expire(self.wall(now));
+    }
+
+    /// Whether this lock holds the key here, and the key will not expire before the true time `until`.
+    pub(crate) fn holds_until(&self, key: &str, id: LockId, until: Time) -> bool {
+        let Some(expiry_ms) = self.store.kept_for(key, id) else { return false };
+
+        // A key exists until the end of its last millisecond.
+        self.clock.time_of_wall_ms(expiry_ms.saturating_add(1)) >= until
+    }
+
+    /// Deletes the keys that other programs have written.
+    pub(crate) fn delete_foreign_keys(&mut self) {
+        let is_foreign = |entry: &StoredKey| !matches!(entry.value, StoredValue::Id(_) | StoredValue::Shared(_));
+        let foreign_keys: Vec<Arc<str>> =
+            self.store.locks().iter().filter(|(_, entry)| is_foreign(entry)).map(|(key, _)| key.clone()).collect();
+
+        for key in foreign_keys {
+            self.store.delete(&key);
         }
     }
 
-    /// Starts the killed server.
+    /// Freezes the server, unless it is down.
+    pub(crate) fn freeze(&mut self) {
+        self.is_frozen = self.is_up;
+    }
+
+    pub(crate) fn kill(&mut self) {
+        self.is_up = false;
+        self.is_frozen = false;
+        self.buffered_requests.clear();
+    }
+
+    /// Starts the server after it was killed.
     pub(crate) fn start(&mut self, now: Time, data_loss: DataLoss) {
-        let empty = MemoryServer::default;
-        let since = match data_loss {
-            DataLoss::Nothing => None,
-            DataLoss::Everything | DataLoss::AsReplica => Some(0),
-            DataLoss::Since(duration) => Some(now.saturating_sub(duration)),
-        };
-        if let Some(since) = since {
-            let past = self.past.as_mut().and_then(|past| {
-                past.retain(|(at, _)| *at < since);
-                past.pop()
-            });
-            self.server = past.map_or_else(empty, |(_, server)| server);
+        match data_loss {
+            DataLoss::Nothing => {}
+            DataLoss::Everything | DataLoss::AsReplica => self.discard_writes_since(0),
+            DataLoss::Since(duration) => self.discard_writes_since(now.saturating_sub(duration)),
         }
-        // The restored data may come from a time without memory. Only the present faults count.
-        self.fill(0);
+
+        // A snapshot includes the out-of-memory flag of its time, but only the present faults count.
+        self.set_oom_fault_count(self.oom_fault_count);
+
         self.run += 1;
         if matches!(data_loss, DataLoss::AsReplica) {
-            self.promotions += 1;
+            self.promotion_count += 1;
         } else {
-            self.starts += 1;
-            self.started = self.wall(now) / 1000;
+            self.restart_count += 1;
+            self.started_at_ms = self.wall(now) / 1000;
         }
         self.is_up = true;
     }
 
-    /// Adds or removes faults that leave the server without memory.
-    pub(crate) fn fill(&mut self, by: i32) {
-        self.full = self.full.saturating_add_signed(by);
-        self.server.is_oom = self.full > 0;
+    /// Restores the last snapshot from before `since`. Without such a snapshot, the server is left empty.
+    fn discard_writes_since(&mut self, since: Time) {
+        let snapshot = self.snapshots.as_mut().and_then(|snapshots| {
+            snapshots.retain(|(taken_at, _)| *taken_at < since);
+            snapshots.pop()
+        });
+        self.store = snapshot.map_or_else(MemoryServer::default, |(_, store)| store);
     }
 
-    /// Deletes what other programs have written.
-    pub(crate) fn evict_squatters(&mut self) {
-        let is_other = |(key, entry): (&Arc<str>, &StoredKey)| {
-            (!matches!(entry.value, StoredValue::Id(_) | StoredValue::Shared(_))).then(|| key.clone())
-        };
-        let others: Vec<_> = self.server.locks().iter().filter_map(is_other).collect();
-        others.iter().for_each(|key| self.server.delete(key));
+    pub(crate) fn start_oom_fault(&mut self) {
+        self.set_oom_fault_count(self.oom_fault_count + 1);
     }
 
-    /// Whether the server keeps the key for this id until the given true time.
-    pub(crate) fn keeps(&self, key: &str, id: LockId, until: Time) -> bool {
-        // The key exists until the end of its last millisecond.
-        let end = self.server.held_until(key, id).map(|expiry| self.clock.time_of_wall_ms(expiry.saturating_add(1)));
-        end.is_some_and(|end| end >= until)
+    pub(crate) fn end_oom_fault(&mut self) {
+        self.set_oom_fault_count(self.oom_fault_count.saturating_sub(1));
+    }
+
+    pub(crate) fn end_all_oom_faults(&mut self) {
+        self.set_oom_fault_count(0);
+    }
+
+    fn set_oom_fault_count(&mut self, count: u32) {
+        self.oom_fault_count = count;
+        self.store.is_oom = count > 0;
     }
 }
-
-/// The longest wait between two attempts to connect.
-pub(crate) const RECONNECT_MAX: Time = SECOND / 4;

@@ -1,68 +1,88 @@
-//! What users do with locks: they wait, hold, extend, cancel and release.
+//! The application: it starts the calls of the plan, and then cancels them, or holds, extends and releases their locks.
+//!
+//! These handlers stand for code on the JavaScript thread, so they are delayed while that thread is stalled. They also
+//! check the invariants that concern a single grant, failure or loss.
 
 use std::time::Duration;
 
-use quorlock_core::{AcquireParams, ClientEvent, ClientEventKind, Event};
+use quorlock_core::{AcquireFailure, AcquireParams, ClientEvent, ClientEventKind, Event, LockId, LossReason, Slot};
 
 use super::call::{CallState, Hold};
 use crate::event::SimEvent;
 use crate::plan::{Cancel, Trigger};
 use crate::simulation::Simulation;
-use crate::trace::short;
+use crate::trace::abbreviate_id;
 
 impl Simulation {
-    pub(crate) fn begin_call(&mut self, index: usize) {
+    /// Starts a call, unless its process is dead.
+    pub(crate) fn start_call(&mut self, index: usize) {
         let process = self.calls.process(index);
         if !self.processes[process].is_alive {
             return;
         }
         self.stats.calls += 1;
-        let place = &mut self.processes[process];
-        let moment = place.read_clock(self.now);
-        let slot = place.core.reserve(place.client);
-        place.calls.insert(slot, index);
-        let first_step = place.steps;
+
+        let state = &mut self.processes[process];
+        let local_now = state.read_clock(self.now);
+        let slot = state.engine.reserve(state.client);
+        state.call_by_slot.insert(slot, index);
+
         let order = self.calls.open(index);
-        let call = &mut self.calls.list[index];
-        (call.stage, call.slot, call.since, call.order) = (CallState::Waiting, slot, moment, order);
-        (call.first_step, call.began) = (first_step, self.now);
-        let (op, keys) = (call.op.clone(), call.keys.clone());
-        let asked = AcquireParams {
+        let call = &mut self.calls.all[index];
+        call.state = CallState::Waiting;
+        call.slot = slot;
+        call.order = order;
+        call.started_at = self.now;
+        call.local_started_at = local_now;
+        call.first_step = state.step_count;
+
+        let op = call.op.clone();
+        let params = AcquireParams {
             mode: op.mode,
             keep_until_ttl: op.is_kept,
-            ..AcquireParams::new(keys, op.ttl, op.renew, op.retry)
+            ..AcquireParams::new(call.keys.clone(), op.ttl, op.renew, op.retry)
         };
-        self.trace.note(self.now, [10, process as u64, index as u64], || {
-            format!("process {process} calls ({index}) for {:?}, {:?}, {:?}", asked.keys, op.ttl, op.retry.wait)
+        self.trace.record(self.now, [10, process as u64, index as u64], || {
+            format!(
+                "process {process} starts call {index}: {:?}, ttl {:?}, wait {:?}",
+                params.keys, op.ttl, op.retry.wait
+            )
         });
-        self.step(process, Event::Acquire { slot, params: asked });
-        if let Some(Cancel::After(duration)) = op.cancel {
-            self.schedule(self.now + duration, SimEvent::CancelCall(index));
+        self.step(process, Event::Acquire { slot, call: params });
+
+        if let Some(Cancel::After(delay)) = op.cancel {
+            self.schedule(self.now + delay, SimEvent::CancelCall(index));
         }
     }
 
+    /// Cancels a call if it is still waiting.
     pub(crate) fn cancel_call(&mut self, index: usize) {
-        let call = &mut self.calls.list[index];
-        if call.stage == CallState::Waiting {
-            call.stage = CallState::Leaving;
-            let (process, slot) = (call.op.process, call.slot);
-            // The next call of the process begins to wait only now.
-            self.processes[process].passed = [0; 8];
-            self.trace.note(self.now, [11, process as u64, index as u64], || format!("call {index} is given up"));
-            self.step(process, Event::Cancel { slot });
+        let call = &mut self.calls.all[index];
+        if call.state != CallState::Waiting {
+            return;
         }
+        call.state = CallState::Cancelling;
+        let process = call.op.process;
+        let slot = call.slot;
+
+        // The next call of this process only now begins to compete with other processes.
+        self.processes[process].overtake_counts = [0; 8];
+
+        self.trace.record(self.now, [11, process as u64, index as u64], || format!("call {index} is cancelled"));
+        self.step(process, Event::Cancel { slot });
     }
 
-    /// Cancels the waiting calls whose process has made as many steps as the plan says.
+    /// Schedules the cancellation of each waiter of this process whose [`Cancel::AtStep`] has been reached.
     pub(crate) fn cancel_at_step(&mut self, process: usize) {
-        let steps = self.processes[process].steps;
-        for place in 0..self.calls.open.len() {
-            let index = self.calls.open[place];
-            let call = &mut self.calls.list[index];
+        let step_count = self.processes[process].step_count;
+
+        for position in 0..self.calls.open.len() {
+            let index = self.calls.open[position];
+            let call = &mut self.calls.all[index];
             if call.op.process == process
-                && call.stage == CallState::Waiting
+                && call.state == CallState::Waiting
                 && let Some(Cancel::AtStep(step)) = call.op.cancel
-                && steps >= call.first_step + step
+                && step_count >= call.first_step + step
             {
                 call.op.cancel = None;
                 self.schedule(self.now, SimEvent::CancelCall(index));
@@ -70,158 +90,184 @@ impl Simulation {
         }
     }
 
-    /// The JavaScript thread takes its notices.
-    pub(crate) fn collect(&mut self, process: usize, incarnation: u32) {
-        let place = &mut self.processes[process];
-        if place.incarnation != incarnation || !place.is_alive {
+    /// Runs the JavaScript thread, which sends a heartbeat and handles all events that the engine has emitted.
+    pub(crate) fn drain_events(&mut self, process: usize, incarnation: u32) {
+        let state = &mut self.processes[process];
+        if !state.is_live_incarnation(incarnation) {
             return;
         }
-        place.is_called = false;
-        let client = place.client;
-        let moment = place.read_clock(self.now);
-        place.core.step(moment, &mut place.draws, Event::Heartbeat { client });
-        while let Some(notice) = self.processes[process].core.next_event(client) {
-            self.take(process, notice);
+        state.is_drain_scheduled = false;
+
+        let client = state.client;
+        let local_now = state.read_clock(self.now);
+        state.engine.step(local_now, &mut state.platform, Event::Heartbeat { client });
+
+        while let Some(event) = self.processes[process].engine.next_event(client) {
+            self.on_client_event(process, event);
         }
-        while self.processes[process].core.next_change(client).is_some() {}
-        self.flush_requests(process);
+        // The application ignores changes of node status.
+        while self.processes[process].engine.next_change(client).is_some() {}
+
+        self.flush_engine(process);
     }
 
-    fn take(&mut self, process: usize, notice: ClientEvent) {
-        let Some(index) = self.processes[process].calls.get(&notice.slot).copied() else {
-            self.violate("no_leaks", format!("a notice for nobody: {notice:?}"));
+    fn on_client_event(&mut self, process: usize, event: ClientEvent) {
+        let Some(index) = self.processes[process].call_by_slot.get(&event.slot).copied() else {
+            self.violate("no_leaks", format!("an event belongs to no call: {event:?}"));
             return;
         };
-        let stage = self.calls.list[index].stage;
-        self.trace.note(self.now, [12, process as u64, index as u64], || {
-            format!("process {process} hears of call {index}: {:?}", notice.kind)
+        self.trace.record(self.now, [12, process as u64, index as u64], || {
+            format!("process {process} receives an event for call {index}: {:?}", event.kind)
         });
-        match notice.kind {
-            ClientEventKind::Granted => {
-                let place = &mut self.processes[process];
-                let moment = place.read_clock(self.now);
-                let grant = place.core.accept(moment, &mut place.draws, notice);
-                match grant {
-                    // Clocks may run at speeds that differ by 1 %.
-                    Some(_) if self.now < self.plan.version_barrier_until / 20 * 19 => {
-                        self.violate(
-                            "version_barrier_honoured",
-                            format!("call {index} is granted beside a later version"),
-                        );
-                    }
-                    // Nobody would release this lock.
-                    Some(_) if stage != CallState::Waiting => {
-                        self.violate("cancel_is_final", format!("call {index} was given up, and is granted"));
-                    }
-                    Some(grant) => self.hold(index, grant.id, grant.token, grant.permit),
-                    None => self.note_unused_grant(index),
-                }
-            }
-            ClientEventKind::Failed(verdict) => {
-                let failure = self.processes[process].core.take_failure(notice.slot);
-                self.check_errors_explained(index, verdict, failure.as_ref());
-                self.check_bounded_wait(index);
-                let must_succeed =
-                    self.calls.list[index].is_probe || self.plan.has_shared_locks && self.plan.forbids_lock_loss;
-                if must_succeed && !self.plan.has_large_clock_jump() {
-                    self.violate("liveness", format!("call {index} is not granted, though nothing is wrong any more"));
-                }
-                self.calls.close(index);
-            }
-            ClientEventKind::Cancelled => self.calls.close(index),
-            ClientEventKind::Released(_) => self.calls.close(index),
-            ClientEventKind::Lost(reason) => {
-                if self.plan.forbids_lock_loss {
-                    self.violate("reclaim_keeps_locks", format!("call {index} has lost its lock: {reason:?}"));
-                }
-                if reason == quorlock_core::LossReason::QuorumLost
-                    && stage == CallState::Held
-                    && self.plan.preserves_keys()
-                {
-                    self.violate(
-                        "no_false_loss",
-                        format!("call {index} hears that its keys are gone, though no server has lost any"),
-                    );
-                }
-                if let Some(hold) = &mut self.calls.list[index].hold {
-                    hold.is_lost = true;
-                }
-                if self.calls.list[index].op.releases_on_loss && stage == CallState::Held {
-                    self.release_call(index);
-                }
-            }
+
+        match event.kind {
+            ClientEventKind::Granted => self.on_granted(process, index, event),
+            ClientEventKind::Failed(failure) => self.on_failed(process, index, event.slot, failure),
+            ClientEventKind::Cancelled | ClientEventKind::Released(_) => self.calls.close(index),
+            ClientEventKind::Lost(reason) => self.on_lost(index, reason),
             _ => {}
         }
     }
 
-    fn hold(&mut self, index: usize, id: quorlock_core::LockId, token: u64, permit: usize) {
+    /// Accepts a grant. The engine may have withdrawn it since it emitted the event.
+    fn on_granted(&mut self, process: usize, index: usize, event: ClientEvent) {
+        let state = &mut self.processes[process];
+        let local_now = state.read_clock(self.now);
+        let Some(grant) = state.engine.accept(local_now, &mut state.platform, event) else {
+            self.note_unused_grant(index);
+            return;
+        };
+
+        // Clock speeds may differ by 1 %, so the last 5 % of the version barrier are not checked.
+        if self.now < self.plan.version_barrier_until / 20 * 19 {
+            self.violate("version_barrier_honoured", format!("call {index} is granted despite the version barrier"));
+        } else if self.calls.all[index].state != CallState::Waiting {
+            // Nobody would release this lock.
+            self.violate("cancel_is_final", format!("call {index} is granted after it was cancelled"));
+        } else {
+            self.start_holding(index, grant.id, grant.token, grant.permit);
+        }
+    }
+
+    /// Records and checks a new holder, and schedules what it does with the lock.
+    fn start_holding(&mut self, index: usize, id: LockId, token: u64, permit: usize) {
         self.check_bounded_wait(index);
         self.stats.grants += 1;
-        let call = &mut self.calls.list[index];
-        call.stage = CallState::Held;
-        let (process, op) = (call.op.process, call.op.clone());
-        let hold = Hold { id, permit, since: self.now, extended_at: 0, is_lost: false, round: 0, gone: 0 };
-        self.calls.hold(index, hold);
-        self.trace.note(self.now, [13, index as u64, token], || {
-            format!("call {index} holds by {}, token {token}", short(id))
+
+        let call = &mut self.calls.all[index];
+        call.state = CallState::Held;
+        let op = call.op.clone();
+        let hold =
+            Hold { id, permit, granted_at: self.now, is_lost: false, extended_at: 0, extension_seq: 0, refused_by: 0 };
+        self.calls.set_hold(index, hold);
+        self.trace.record(self.now, [13, index as u64, token], || {
+            format!("call {index} holds lock {}, token {token}", abbreviate_id(id))
         });
+
         self.check_local_order(index);
         self.check_keep_honoured(index);
         self.check_expires_after_crash(index);
         self.check_time_slice(index, id);
         self.check_token(index, token);
+
         self.schedule(self.now + op.hold_for, SimEvent::FinishCall(index));
-        if let Some((after, _)) = op.extend {
-            self.schedule(self.now + after, SimEvent::ExtendCall(index));
+        if let Some((delay, _)) = op.extend {
+            self.schedule(self.now + delay, SimEvent::ExtendCall(index));
         }
-        self.processes[process].grants += 1;
-        let nth = self.processes[process].grants;
-        self.trigger(
-            |trigger| matches!(trigger, Trigger::Granted { process: of, nth: n } if of == process && n == nth),
-        );
+
+        self.processes[op.process].grant_count += 1;
+        self.trigger_faults(Trigger::Granted { process: op.process, nth: self.processes[op.process].grant_count });
     }
 
-    pub(crate) fn is_valid(&mut self, index: usize) -> bool {
-        let call = &self.calls.list[index];
-        if call.stage != CallState::Held || call.hold.as_ref().is_none_or(|hold| hold.is_lost) {
-            return false;
+    fn on_failed(&mut self, process: usize, index: usize, slot: Slot, failure: AcquireFailure) {
+        let report = self.processes[process].engine.take_failure(slot);
+        self.check_errors_explained(index, failure, report.as_ref());
+        self.check_bounded_wait(index);
+
+        let must_succeed = self.calls.all[index].is_probe || self.plan.has_shared_locks && self.plan.forbids_lock_loss;
+        if must_succeed && !self.plan.has_large_clock_jump() {
+            self.violate("liveness", format!("call {index} has failed, although the system has recovered"));
         }
-        let (process, slot) = (call.op.process, call.slot);
-        let place = &mut self.processes[process];
-        let moment = place.read_clock(self.now);
-        place.core.remaining(moment, slot) > Duration::ZERO
+
+        self.calls.close(index);
     }
 
-    pub(crate) fn extend_call(&mut self, index: usize) {
-        let call = &self.calls.list[index];
-        if call.stage == CallState::Held
-            && let Some((_, ttl)) = call.op.extend
-        {
-            let (process, slot) = (call.op.process, call.slot);
-            self.trace
-                .note(self.now, [14, process as u64, index as u64], || format!("call {index} extends by {ttl:?}"));
-            self.step(process, Event::Extend { slot, ttl });
-        }
-    }
+    fn on_lost(&mut self, index: usize, reason: LossReason) {
+        let is_held = self.calls.all[index].state == CallState::Held;
 
-    /// The holder has done its work.
-    pub(crate) fn finish_call(&mut self, index: usize) {
-        if self.calls.list[index].stage == CallState::Held {
+        if self.plan.forbids_lock_loss {
+            self.violate("reclaim_keeps_locks", format!("call {index} has lost its lock: {reason:?}"));
+        }
+        if reason == LossReason::QuorumLost && is_held && self.plan.preserves_keys() {
+            self.violate("no_false_loss", format!("call {index} has lost its quorum, although no server lost a key"));
+        }
+
+        let call = &mut self.calls.all[index];
+        if let Some(hold) = &mut call.hold {
+            hold.is_lost = true;
+        }
+        if call.op.releases_on_loss && is_held {
             self.release_call(index);
         }
     }
 
+    /// Extends a call's lock manually, unless the call has released it.
+    pub(crate) fn extend_call(&mut self, index: usize) {
+        let call = &self.calls.all[index];
+        let Some((_, ttl)) = call.op.extend else { return };
+        if call.state != CallState::Held {
+            return;
+        }
+
+        let process = call.op.process;
+        let slot = call.slot;
+        self.trace.record(self.now, [14, process as u64, index as u64], || format!("call {index} extends by {ttl:?}"));
+        self.step(process, Event::Extend { slot, ttl });
+    }
+
+    /// Ends the work of a holder, which may have released its lock already because the lock was lost.
+    pub(crate) fn finish_call(&mut self, index: usize) {
+        if self.calls.all[index].state == CallState::Held {
+            self.release_call(index);
+        }
+    }
+
+    /// Releases a call's lock, or lets the engine keep it until its ttl ends.
     fn release_call(&mut self, index: usize) {
-        let is_kept = self.calls.list[index].op.is_kept;
+        let is_kept = self.calls.all[index].op.is_kept;
         if is_kept {
             self.note_kept(index);
         }
-        let call = &mut self.calls.list[index];
-        call.stage = CallState::Releasing;
-        let (process, slot) = (call.op.process, call.slot);
+
+        let call = &mut self.calls.all[index];
+        call.state = CallState::Releasing;
+        let process = call.op.process;
+        let slot = call.slot;
         self.note_release(index);
-        self.calls.forget(index);
-        self.trace.note(self.now, [16, process as u64, index as u64], || format!("call {index} releases"));
+        self.calls.clear_hold(index);
+
+        self.trace.record(self.now, [16, process as u64, index as u64], || format!("call {index} releases"));
         self.step(process, if is_kept { Event::Finish { slot } } else { Event::Release { slot } });
+    }
+
+    /// Whether the application may rely on this call's lock now, as `lock.isHeld` would report.
+    pub(crate) fn is_valid(&mut self, index: usize) -> bool {
+        let call = &self.calls.all[index];
+        if call.state != CallState::Held || call.hold.as_ref().is_none_or(|hold| hold.is_lost) {
+            return false;
+        }
+
+        let state = &mut self.processes[call.op.process];
+        let local_now = state.read_clock(self.now);
+        state.engine.remaining(local_now, call.slot) > Duration::ZERO
+    }
+
+    /// Whether a call waits for exactly this set of keys in a process that is neither paused nor stalled.
+    pub(crate) fn has_running_waiter(&self, key_mask: u8) -> bool {
+        self.calls.open.iter().any(|index| {
+            let call = &self.calls.all[*index];
+            let process = &self.processes[call.op.process];
+            call.state == CallState::Waiting && call.op.keys == key_mask && !process.is_paused && !process.is_stalled
+        })
     }
 }
