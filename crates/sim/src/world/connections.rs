@@ -46,8 +46,9 @@ impl Simulation {
         self.step(process, Event::NodeStatusChanged { node, status });
 
         for request in in_flight {
-            let envelope = ReplyEnvelope { request_id: request.request_id, reply: Reply::fault(connection_error()) };
-            self.step(process, Event::Reply { node, answer: envelope });
+            let envelope =
+                ReplyEnvelope { request_id: request.request_id, reply: Reply::from_error(connection_error()) };
+            self.step(process, Event::Reply { node, envelope });
         }
 
         self.schedule_reconnect(process, node);

@@ -23,7 +23,7 @@ impl Simulation {
 
         // To notify a waiter, the server must know which channels have a subscriber.
         if !request.queue_action.is_none() || matches!(request.command, Command::NotifyNext { .. }) {
-            self.servers[server].store.listeners = self.subscribers(server).map(|(channel, ..)| channel).collect();
+            self.servers[server].store.subscribers = self.subscribers(server).map(|(channel, ..)| channel).collect();
         }
 
         let reply = self.servers[server].execute(now, request);
@@ -106,7 +106,7 @@ impl Simulation {
         self.trace.record(self.now, [6, process as u64, node as u64], || {
             format!("process {process} is notified by node {node}: {notification:?}")
         });
-        self.step(process, Event::Notified { node, called: notification });
+        self.step(process, Event::Notified { node, notification });
     }
 
     /// Reports to the engine which channel a new connection has subscribed to, or that pub/sub is unavailable.

@@ -105,8 +105,9 @@ impl Simulation {
         let local_now = self.processes[process].read_clock(now);
         let link = self.link(process, node);
         if !link.is_up {
-            let envelope = ReplyEnvelope { request_id: request.request_id, reply: Reply::fault(connection_error()) };
-            self.step(process, Event::Reply { node, answer: envelope });
+            let envelope =
+                ReplyEnvelope { request_id: request.request_id, reply: Reply::from_error(connection_error()) };
+            self.step(process, Event::Reply { node, envelope });
             return;
         }
 
@@ -208,7 +209,7 @@ impl Simulation {
         });
 
         let reply = envelope.reply.clone();
-        self.step(process, Event::Reply { node, answer: envelope });
+        self.step(process, Event::Reply { node, envelope });
         if let Some(request) = request {
             self.excuse_late_reply(local_now.saturating_duration_since(request.sent_at), &request);
             self.check_loss_detected(process, node, &request, &reply);

@@ -51,7 +51,7 @@ pub(crate) struct SimServer {
 impl SimServer {
     pub(crate) fn new(clock: &Clock, takes_snapshots: bool, version_barrier_until: Time) -> Self {
         let mut store = MemoryServer::default();
-        store.closed_until = clock.wall(version_barrier_until);
+        store.version_barrier_until_us = clock.wall(version_barrier_until);
 
         Self {
             store,
@@ -110,7 +110,7 @@ impl SimServer {
 
     /// Whether this lock holds the key here, and the key will not expire before the true time `until`.
     pub(crate) fn holds_until(&self, key: &str, id: LockId, until: Time) -> bool {
-        let Some(expiry_ms) = self.store.kept_for(key, id) else { return false };
+        let Some(expiry_ms) = self.store.held_until(key, id) else { return false };
 
         // A key exists until the end of its last millisecond.
         self.clock.time_of_wall_ms(expiry_ms.saturating_add(1)) >= until

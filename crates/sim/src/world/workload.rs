@@ -48,7 +48,7 @@ impl Simulation {
                 params.keys, op.ttl, op.retry.wait
             )
         });
-        self.step(process, Event::Acquire { slot, call: params });
+        self.step(process, Event::Acquire { slot, params });
 
         if let Some(Cancel::After(delay)) = op.cancel {
             self.schedule(self.now + delay, SimEvent::CancelCall(index));
