@@ -1,17 +1,19 @@
-// What `npm run every-history` searches. `npm run every-history -- help` lists the words of a scope.
+// The scopes that the model checker searches. A scope bounds the processes, the faults and the time of a history, so
+// that all such histories can be explored. `src/scope.rs` explains the syntax, and lists the parameters with their
+// defaults.
 
-/** The only server restarts while the holder is suspended, for long enough that another process gets the lock. */
+/** The only server restarts while the holder is suspended, and the pause lasts until a rival has acquired the lock. */
 const lateHolder = 'servers=0 restarts=1 pauses=1 ttl=4000 longest=4000 step=1000 until=4000'
-/** Processes start at any time, each on its own side of a partition, and a server restarts. */
+/** A server restarts, and the processes may start at any time, each on its own side of a partition. */
 const newcomer =
   'records=1 starts=1 partitions=2 restarts=1 pauses=1 calls=1/0 fencing=0 ttl=3000 longest=3000 step=1000 until=2000'
 
-/** CI searches these, in less than three minutes on one core. */
+/** The scopes that CI searches. Together, they take a few minutes on one core. */
 export const scopes = [
-  // Two requests arrive late or never: with two processes, and with three.
+  // Two requests are delayed, perhaps forever, among two processes and among three.
   'late=2',
   'calls=1/1/1 late=2 step=250',
-  // A server restarts without its data, and a holder extends its lock or is suspended.
+  // Delayed requests are combined with a restart without data, an extension, a pause, or another kind of fault.
   'late=1 restarts=1 extensions=1 step=250',
   'late=1 restarts=1 pauses=1 step=250',
   'late=1 extensions=1',
@@ -21,32 +23,35 @@ export const scopes = [
   'late=1 pauses=1',
   'late=2 pauses=1 extensions=1 calls=1',
   'late=1 cuts=1 calls=2',
-  // The only server restarts twice, and so do servers one after the other. Or all restart together.
+  // Several restarts: of the only server, of one server after another, and of all servers at once.
   'servers=0 restarts=2 extensions=1 step=500 until=4000',
   'restarts=2 step=1000 until=6000',
   'restarts=3 together=1 step=500 until=2500',
   lateHolder,
   newcomer,
-  // `restartGuard: 'strict'`
+  // A restart with `restartGuard: 'strict'`.
   'guard=3 late=1 restarts=1 step=250',
-  // Calls of one process hand their lock over, with fencing tokens.
+  // One call hands its lock over to another call of the same process, with fencing tokens.
   'fencing=1 wait=300 calls=2/1',
-  // One process locks two keys, and two others one of them.
+  // One process locks two keys at once, while two other processes each lock one of those keys.
   'keys=12/2/1 calls=1/1/1 late=1 step=250',
-  // In this time, clocks drift apart by more than the servers keep a key after its ttl.
+  // The ttl is so long that the clocks drift apart by more than the grace period for which a key outlives its ttl.
   'ttl=9000 longest=9000 until=9500',
 ]
 
-/** Votes from before a restart are counted late. */
+/** A server grants a lock and restarts, and its delayed vote is counted only after that restart. */
 const lateVotes =
   'slow=22/23 late=1 replies=1 restarts=1 extensions=1 fencing=0 ttl=300/8000 longest=8000 extend=1000 timeout=25/2000 until=350 step=350'
-/** A process reaches a server for the first time after that server has restarted. */
+/** A process first connects to a server after that server has restarted, so it has not observed the restart. */
 const latecomer = 'slow=12 away=21 pauses=1 restarts=1 ttl=4000 longest=4000 until=6000 step=1000'
-/** A server restarts just before a second ends, and a process connects to it just after that. So its uptime is too long by a second. */
+/**
+ * A server restarts just before a second ends, and a process connects just after that. Redis counts whole seconds, so
+ * the uptime that it reports is almost a second too long.
+ */
 const shortQuarantine =
   'slow=13 cuts=1 replies=1 restarts=1 pauses=1 calls=1/0 fencing=0 ttl=850 longest=850 until=1500 step=750'
 
-/** Searched each night. */
+/** Larger scopes, which are searched each night. */
 export const nightly = [
   lateVotes,
   latecomer,
@@ -57,7 +62,7 @@ export const nightly = [
   'calls=2/1 late=2 step=250',
 ]
 
-/** Mistakes of `crates/sim/mutants.mjs`, and the scope that finds each. */
+/** The mutants in `crates/sim/mutants.mjs` that the model checker must catch, each with a scope that exposes it. */
 export const mistakes = {
   DeadlineFromReply: 'late=2',
   OneAckExtend: 'late=1 extensions=1',

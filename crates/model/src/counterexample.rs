@@ -1,89 +1,112 @@
-//! Tells a history so that a person can follow it: who did what, and when.
+//! Prints a history that violates a rule, as numbered steps that a person can follow.
+//!
+//! The search remembers only the actions, so this module replays them, and describes each by comparing the states
+//! before and after it. Processes are called A, B and C, and servers are numbered from 1.
 
 use quorlock_core::{Command, KeyMask};
 
+use crate::action::{Action, ActionKind};
 use crate::clock::MS;
 use crate::scope::Scope;
-use crate::world::{Action, ActionKind, World};
+use crate::world::{Inbound, World};
 
-/// Prints numbered steps.
-pub(crate) fn tell(scope: &Scope, steps: &[Action]) {
-    let (mut world, mut number) = (World::new(scope), 0);
-    for action in steps {
+pub(crate) fn print(scope: &Scope, actions: &[Action]) {
+    let mut world = World::new(scope);
+    let mut line_number = 0;
+
+    for action in actions {
         let before = world.clone();
-        world.act(*action);
-        world.check(false);
-        for line in told(&before, &world, *action).into_iter().chain(results(&before, &world)) {
-            number += 1;
-            println!("{number:3}. {:5} ms  {line}", world.now / MS);
+        world.apply(*action);
+        // The check also updates the validity of each lock, which the descriptions need.
+        world.check_rules(false);
+
+        for line in describe_action(&before, &world, *action).into_iter().chain(describe_effects(&before, &world)) {
+            line_number += 1;
+            println!("{line_number:3}. {:5} ms  {line}", world.now / MS);
         }
     }
+
     println!("     {:5} ms  Now the rule is broken.", world.now / MS);
 }
 
-fn name(process: usize) -> char {
+fn process_name(process: usize) -> char {
     char::from(b'A' + process as u8)
 }
 
-/// `None` if nothing has happened that others can see.
-fn told(before: &World<'_>, after: &World<'_>, Action(what, on): Action) -> Option<String> {
-    let (process, server) = (name(before.ends(on).0), before.ends(on).1 + 1);
-    Some(match what {
-        ActionKind::Arrive => {
-            let reply = match after.links[on].back.back()?.as_ref()?.reply.votes() {
-                Some((_, _, Some(_))) => "it fails",
+/// Returns `None` for an action that is not visible outside its process, such as a timer or the receipt of a reply.
+fn describe_action(before: &World<'_>, after: &World<'_>, Action { kind, target }: Action) -> Option<String> {
+    // These are meaningful only if the target is a link.
+    let (process, node) = before.link_ends(target);
+    let process = process_name(process);
+    let server = node + 1;
+
+    Some(match kind {
+        ActionKind::DeliverRequest => {
+            let Inbound::Reply(envelope) = after.links[target].inbound.back()? else { return None };
+            let outcome = match envelope.reply.votes() {
+                Some((_, _, Some(_))) => "error",
                 Some((KeyMask::NONE, _, _)) => "no",
                 Some(_) => "yes",
-                None => "it tells",
+                None => "it replies",
             };
-            let wish = match before.links[on].there.front()?.command {
-                Command::Acquire { .. } => "for the lock",
-                Command::Extend { .. } => "to extend its lock",
-                Command::Repair { .. } => "to keep its lock, or set it again",
-                Command::RaiseFence => "to raise its fence",
-                Command::RecordTokens { .. } => "to record larger tokens",
-                Command::Release => "to delete its lock",
-                Command::Mark(_) => "to note that it grants locks",
-                Command::SyncMembership(_) | Command::ReadRecords => "which nodes are in use",
-                Command::GetHolder => "who has the lock",
-                _ => "for something else",
-            };
-            format!("{process} asks server {server} {wish}: {reply}")
+            let purpose = describe_command(&before.links[target].requests.front()?.command);
+            format!("{process} asks server {server} {purpose}: {outcome}")
         }
-        ActionKind::Hear if after.links[on].connections > before.links[on].connections => {
+        ActionKind::DeliverInbound if after.links[target].connection_count > before.links[target].connection_count => {
             format!("{process} connects to server {server}")
         }
-        ActionKind::Delay => format!("what {process} sends to server {server} is late"),
-        ActionKind::DelayReply => format!("what server {server} sends to {process} is late"),
-        ActionKind::Resume => format!("what was late between {process} and server {server} arrives"),
-        ActionKind::Cut => format!("the connection of {process} to server {server} ends"),
+        ActionKind::DelayRequests => format!("messages from {process} to server {server} are delayed"),
+        ActionKind::DelayReplies => format!("messages from server {server} to {process} are delayed"),
+        ActionKind::EndDelay => format!("the delayed messages between {process} and server {server} arrive"),
+        ActionKind::ResetConnection => format!("the connection from {process} to server {server} closes"),
         ActionKind::Partition => format!("{process} cannot reach server {server}"),
-        ActionKind::Start => format!("{} starts", name(on)),
-        ActionKind::Restart => format!("server {} restarts without its data", on + 1),
-        ActionKind::Die => format!("{} dies", name(on)),
-        ActionKind::Pause => format!("{} is suspended", name(on)),
-        ActionKind::Wake => format!("{} goes on", name(on)),
-        ActionKind::Call => format!("{} wants the lock", name(on)),
-        ActionKind::Extend => format!("{} extends its lock", name(on)),
-        ActionKind::Release => format!("{} releases its lock", name(on)),
-        ActionKind::Hear | ActionKind::Tick | ActionKind::Wait => return None,
+        ActionKind::RestartServer => format!("server {} restarts without its data", target + 1),
+        ActionKind::StartProcess => format!("{} starts", process_name(target)),
+        ActionKind::Crash => format!("{} dies", process_name(target)),
+        ActionKind::Pause => format!("{} is suspended", process_name(target)),
+        ActionKind::Resume => format!("{} resumes", process_name(target)),
+        ActionKind::Acquire => format!("{} wants the lock", process_name(target)),
+        ActionKind::Extend => format!("{} extends its lock", process_name(target)),
+        ActionKind::Release => format!("{} releases its lock", process_name(target)),
+        ActionKind::DeliverInbound | ActionKind::Tick | ActionKind::AdvanceTime => return None,
     })
 }
 
-/// What has changed for the processes.
-fn results(before: &World<'_>, after: &World<'_>) -> Vec<String> {
+/// Completes the sentence "A asks server 1 …".
+fn describe_command(command: &Command) -> &'static str {
+    match command {
+        Command::Acquire { .. } => "for the lock",
+        Command::Extend { .. } => "to extend its lock",
+        Command::Repair { .. } => "to repair its lock",
+        Command::RaiseFence => "to raise its fence",
+        Command::RecordTokens { .. } => "to record larger tokens",
+        Command::Release => "to release its lock",
+        Command::Mark(_) => "to set its grant mark",
+        Command::SyncMembership(_) | Command::ReadRecords => "for the membership records",
+        Command::GetHolder => "who holds the lock",
+        _ => "for something else",
+    }
+}
+
+/// Describes the locks that were granted, were extended or have ended, and the calls that have failed.
+fn describe_effects(before: &World<'_>, after: &World<'_>) -> Vec<String> {
     let mut lines = Vec::new();
-    for (index, (was, is)) in before.processes.iter().zip(&after.processes).enumerate() {
-        for held in &is.held {
-            let until = was.held.iter().find(|earlier| earlier.id == held.id).map_or(0, |earlier| earlier.until);
-            if held.until > until {
-                lines.push(format!("{} HOLDS THE LOCK until {} ms", name(index), held.until / MS));
-            } else if held.until <= after.now && until > before.now {
-                lines.push(format!("the lock of {} has ended", name(index)));
+
+    for (index, (old, new)) in before.processes.iter().zip(&after.processes).enumerate() {
+        let name = process_name(index);
+
+        for lock in &new.locks {
+            let old_lock = old.locks.iter().find(|old_lock| old_lock.id == lock.id);
+            let old_valid_until = old_lock.map_or(0, |old_lock| old_lock.valid_until);
+            if lock.valid_until > old_valid_until {
+                lines.push(format!("{name} HOLDS THE LOCK until {} ms", lock.valid_until / MS));
+            } else if lock.valid_until <= after.now && old_valid_until > before.now {
+                lines.push(format!("the lock of {name} has ended"));
             }
         }
-        if is.waiting.len() < was.waiting.len() && is.held.len() == was.held.len() {
-            lines.push(format!("the call of {} fails", name(index)));
+
+        if new.waiters.len() < old.waiters.len() && new.locks.len() == old.locks.len() {
+            lines.push(format!("the call of {name} fails"));
         }
     }
     lines

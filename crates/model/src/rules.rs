@@ -1,135 +1,187 @@
-//! What must be true in every state: sentences of `docs/guarantees.md` and `crates/core/src/redlock/mod.rs`.
+//! The invariants that must hold in every state.
+//!
+//! Each rule is named by the sentence that it checks, which is quoted from `docs/guarantees.md` or from the safety
+//! argument in `crates/core/src/redlock/mod.rs`. `__test__/simulator/every-history.test.js` verifies the quotations.
 
+use quorlock_core::LockId;
+
+use crate::action::ActionKind;
 use crate::clock::{MS, Time};
-use crate::world::{ActionKind, Held, Process, RECOVERY, World};
+use crate::world::{HeldLock, Process, RECOVERY_TIME, World};
 
-pub(crate) const ONE_HOLDER: &str = "a key never has two valid locks at once";
-pub(crate) const QUORUM: &str = "the holder stops relying on the lock before any of these nodes lets the key expire";
-pub(crate) const NOTICED: &str = "`lock.isHeld` and `lock.signal.aborted` notice an expired lock";
-pub(crate) const HEARD: &str = "a holder hears that its lock has ended before another process acquires it";
-pub(crate) const TOO_LATE: &str = "a holder that comes back too late learns that it has lost its lock";
-pub(crate) const EVERYWHERE: &str = "For up to half a second, a new lock may exist on only two of three servers";
-pub(crate) const FREED: &str = "a released key is free at once";
-pub(crate) const DEATH: &str = "If a process dies, its locks expire within their `ttl` plus 0.1 s";
-pub(crate) const TOKENS: &str = "each holder has a larger token than earlier ones";
-pub(crate) const AVAILABLE: &str = "Locking continues while a quorum of servers votes";
+const MUTUAL_EXCLUSION: &str = "a key never has two valid locks at once";
+const QUORUM_HOLDS_KEY: &str = "the holder stops relying on the lock before any of these nodes lets the key expire";
+const EXPIRY_IS_FINAL: &str = "`lock.isHeld` and `lock.signal.aborted` notice an expired lock";
+const HOLDER_LEARNS_FIRST: &str = "a holder hears that its lock has ended before another process acquires it";
+const LATE_HOLDER_LOSES: &str = "a holder that comes back too late learns that it has lost its lock";
+const REPAIRED_ON_ALL_NODES: &str = "For up to half a second, a new lock may exist on only two of three servers";
+const RELEASE_FREES_KEY: &str = "a released key is free at once";
+const EXPIRES_AFTER_CRASH: &str = "If a process dies, its locks expire within their `ttl` plus 0.1 s";
+const TOKENS_INCREASE: &str = "each holder has a larger token than earlier ones";
+pub(crate) const AVAILABILITY: &str = "Locking continues while a quorum of servers votes";
 
-/// How long an event loop may be busy before it hears that a lock has ended.
-const BUSY: Time = 35 * MS;
+/// How long a busy event loop may take to notice that its lock has ended. No rival may acquire the key in that time.
+const MAX_EVENT_LOOP_DELAY: Time = 35 * MS;
 
 impl World<'_> {
-    /// Returns a rule that is broken. `is_quiet`: nothing more happens at this time.
-    pub(crate) fn check(&mut self, is_quiet: bool) -> Option<&'static str> {
-        self.note_ends();
-        self.note_superseded();
-        for index in 0..self.processes.len() {
-            for held in self.processes[index].held.iter().filter(|held| held.until > self.now) {
-                if held.is_superseded && is_quiet && self.reaches_restarted_servers(index) {
-                    return Some(TOO_LATE);
+    /// Updates what is known about the held locks, and returns a rule that this state violates. Some rules apply only
+    /// if the state `is_quiescent`, which means that no message or timer is due.
+    pub(crate) fn check_rules(&mut self, is_quiescent: bool) -> Option<&'static str> {
+        self.update_validity();
+        self.mark_superseded_locks();
+
+        for (index, process) in self.processes.iter().enumerate() {
+            for lock in process.locks.iter().filter(|lock| lock.valid_until > self.now) {
+                if let Some(rule) = self.check_valid_lock(index, lock, is_quiescent) {
+                    return Some(rule);
                 }
-                if held.has_missed_restart {
+            }
+        }
+
+        if self.violated_rule.is_some() {
+            return self.violated_rule;
+        }
+        if is_quiescent && self.is_stable() { self.check_stable_state() } else { None }
+    }
+
+    /// Checks the safety of a lock that its holder believes to be valid.
+    fn check_valid_lock(&self, process: usize, lock: &HeldLock, is_quiescent: bool) -> Option<&'static str> {
+        // A holder that has missed a restart is exempt from mutual exclusion. But once it reaches the server again, it
+        // must find out whether a rival has acquired the key in the meantime.
+        if lock.is_superseded && is_quiescent && self.reaches_restarted_servers(process) {
+            return Some(LATE_HOLDER_LOSES);
+        }
+        if lock.has_missed_restart {
+            return None;
+        }
+
+        let competes = |rival: &&HeldLock| rival.id != lock.id && !rival.has_missed_restart && !rival.is_superseded;
+        for rival in self.contenders(process).flat_map(|contender| &contender.locks).filter(competes) {
+            if rival.valid_until > self.now {
+                return Some(MUTUAL_EXCLUSION);
+            }
+            if (rival.valid_until..rival.valid_until + MAX_EVENT_LOOP_DELAY).contains(&lock.granted_at) {
+                return Some(HOLDER_LEARNS_FIRST);
+            }
+        }
+
+        let protects = |node: &usize| {
+            self.keys_expire_at(*node, process, lock.id) >= lock.valid_until || self.is_ignored_after_restart(*node)
+        };
+        let protecting = (0..self.servers.len()).filter(protects).count();
+        if protecting < self.scope.programs[process].config.quorum {
+            return Some(QUORUM_HOLDS_KEY);
+        }
+        None
+    }
+
+    /// Reads from the engines until when each lock is valid, and checks that no lock has become valid again.
+    fn update_validity(&mut self) {
+        for process in 0..self.processes.len() {
+            let local_now = self.local_now(process);
+            let clock = &self.scope.programs[process].clock;
+
+            for index in 0..self.processes[process].locks.len() {
+                let HeldLock { slot, valid_until: previous, .. } = self.processes[process].locks[index];
+                let remaining = self.processes[process].engine.remaining(local_now, slot);
+                let valid_until =
+                    if remaining.is_zero() { previous.min(self.now) } else { clock.time_of(local_now + remaining) };
+
+                if previous <= self.now && !remaining.is_zero() {
+                    self.violated_rule = Some(EXPIRY_IS_FINAL);
+                } else if valid_until != previous {
+                    self.process_mut(process).locks[index].valid_until = valid_until;
+                }
+            }
+        }
+    }
+
+    /// Marks the locks whose key a rival has acquired while their holder was missing a restart.
+    fn mark_superseded_locks(&mut self) {
+        for process in 0..self.processes.len() {
+            for index in 0..self.processes[process].locks.len() {
+                let lock = &self.processes[process].locks[index];
+                if !lock.has_missed_restart || lock.is_superseded {
                     continue;
                 }
 
-                let is_rival = |rival: &&Held| rival.id != held.id && !rival.has_missed_restart && !rival.is_superseded;
-                for rival in self.rivals(index).flat_map(|other| &other.held).filter(is_rival) {
-                    if rival.until > self.now {
-                        return Some(ONE_HOLDER);
-                    }
-                    if (rival.until..rival.until + BUSY).contains(&held.since) {
-                        return Some(HEARD);
-                    }
-                }
-                let keeps = |node: &usize| self.kept_until(*node, index, held.id) >= held.until || self.is_mute(*node);
-                if (0..self.sites.len()).filter(keeps).count() < self.scope.programs[index].config.quorum {
-                    return Some(QUORUM);
-                }
-            }
-        }
-        self.broken.or_else(|| if is_quiet && self.is_calm() { self.check_calm() } else { None })
-    }
-
-    /// Notes when each lock ends.
-    fn note_ends(&mut self) {
-        for index in 0..self.processes.len() {
-            let (moment, clock) = (self.moment(index), &self.scope.programs[index].clock);
-            for number in 0..self.processes[index].held.len() {
-                let Held { slot, until, .. } = self.processes[index].held[number];
-                let left = self.processes[index].core.remaining(moment, slot);
-                let end = if left.is_zero() { until.min(self.now) } else { clock.time_of(moment + left) };
-                if until <= self.now && !left.is_zero() {
-                    self.broken = Some(NOTICED);
-                } else if end != until {
-                    self.process(index).held[number].until = end;
+                let is_newer = |rival: &HeldLock| rival.id != lock.id && rival.granted_at > lock.granted_at;
+                if self.contenders(process).flat_map(|contender| &contender.locks).any(is_newer) {
+                    self.process_mut(process).locks[index].is_superseded = true;
                 }
             }
         }
     }
 
-    /// Notes the locks that another process has got while their holders were missing a restart.
-    fn note_superseded(&mut self) {
-        for index in 0..self.processes.len() {
-            for number in 0..self.processes[index].held.len() {
-                let held = &self.processes[index].held[number];
-                let is_later = |rival: &Held| rival.id != held.id && rival.since > held.since;
-                let may_be_new = held.has_missed_restart && !held.is_superseded;
-                if may_be_new && self.rivals(index).flat_map(|other| &other.held).any(is_later) {
-                    self.process(index).held[number].is_superseded = true;
-                }
-            }
+    /// Returns the processes that have a key in common with this process, including the process itself.
+    fn contenders(&self, process: usize) -> impl Iterator<Item = &Process> {
+        let keys = |process: usize| self.scope.programs[process].params.keys.iter();
+        let has_common_key = move |other: &usize| keys(process).any(|own| keys(*other).any(|key| key == own));
+
+        (0..self.processes.len()).filter(has_common_key).map(|other| &*self.processes[other])
+    }
+
+    /// Returns the true time at which the first of a lock's keys expires on a node, or 0 if the node lacks any of them.
+    fn keys_expire_at(&self, node: usize, process: usize, id: LockId) -> Time {
+        let store = &self.servers[node].store;
+        let clock = &self.scope.server_clocks[node];
+        let expires_at = |key| store.held_until(key, id).map_or(0, |expiry_ms| clock.time_of_wall_ms(expiry_ms + 1));
+
+        self.scope.programs[process].params.keys.iter().map(expires_at).min().unwrap_or(0)
+    }
+
+    /// Whether a server has restarted and no process counts its votes. Such a server cannot help a second holder, so it
+    /// protects a lock as well as if it still had the key.
+    fn is_ignored_after_restart(&self, node: usize) -> bool {
+        self.servers[node].restart_count > 0
+            && !(0..self.processes.len()).any(|process| self.counts_votes(process, node))
+    }
+
+    /// Checks the rules that apply only once the system has recovered from all faults.
+    fn check_stable_state(&self) -> Option<&'static str> {
+        let locks = || self.processes.iter().flat_map(|process| &process.locks);
+
+        // The key need not belong to the valid lock: a process that has lost its lock may leave its own key on a server
+        // until it releases that lock.
+        let has_settled = |lock: &HeldLock| lock.valid_until > self.now && lock.granted_at + RECOVERY_TIME <= self.now;
+        if locks().any(has_settled) && self.servers.iter().any(|server| server.store.locks().is_empty()) {
+            return Some(REPAIRED_ON_ALL_NODES);
         }
-    }
 
-    /// The processes that lock a key of this one, and itself.
-    fn rivals(&self, index: usize) -> impl Iterator<Item = &Process> {
-        let keys = |process: usize| self.scope.programs[process].call.keys.iter();
-        let share_a_key = move |other: &usize| keys(index).any(|key| keys(*other).any(|other| other == key));
-        (0..self.processes.len()).filter(share_a_key).map(|other| &*self.processes[other])
-    }
-
-    /// Until when the server keeps all keys of a lock.
-    fn kept_until(&self, node: usize, process: usize, id: quorlock_core::LockId) -> Time {
-        let (server, clock) = (&self.sites[node].server, &self.scope.servers[node]);
-        let end = |key| server.held_until(key, id).map_or(0, |ms| clock.time_of_wall_ms(ms + 1));
-        self.scope.programs[process].call.keys.iter().map(end).min().unwrap_or(0)
-    }
-
-    /// Whether the server has restarted, and casts no vote.
-    fn is_mute(&self, node: usize) -> bool {
-        self.sites[node].restarts > 0 && !(0..self.processes.len()).any(|process| self.counts(process, node))
-    }
-
-    /// Returns a rule that is broken although nothing has gone wrong for some time.
-    fn check_calm(&self) -> Option<&'static str> {
-        let held = || self.processes.iter().flat_map(|process| &process.held);
-        let is_old = |held: &Held| held.until > self.now && held.since + RECOVERY <= self.now;
-        // A process that has lost its lock may leave its key on a server until it releases the lock.
-        if held().any(is_old) && self.sites.iter().any(|site| site.server.locks().is_empty()) {
-            return Some(EVERYWHERE);
+        // A key without a holder may belong to a waiter's round. Or it may come from the last request of a connection
+        // that was reset, because that request can arrive after the release on the next connection.
+        let reset = ActionKind::ResetConnection as usize;
+        let has_reset_connection = self.budget[reset] < self.scope.budget[reset];
+        if has_reset_connection || self.processes.iter().any(|process| !process.waiters.is_empty()) {
+            return None;
         }
-        // The last request of a connection that was cut may arrive after those of the next one.
-        let may_be_left = self.left[ActionKind::Cut as usize] < self.scope.limits[ActionKind::Cut as usize]
-            || self.processes.iter().any(|process| !process.waiting.is_empty());
-        let keys = self.sites.iter().flat_map(|site| site.server.locks().keys().map(|key| site.server.holder(key)));
-        let is_left = |id| !held().any(|held| held.id == id);
-        (!may_be_left && keys.flatten().any(|(id, _)| is_left(id))).then_some(FREED)
+
+        let mut stored_locks = self
+            .servers
+            .iter()
+            .flat_map(|server| server.store.locks().keys().filter_map(|key| server.store.holder(key)));
+        let has_no_holder = |id| !locks().any(|lock| lock.id == id);
+        stored_locks.any(|(id, _)| has_no_holder(id)).then_some(RELEASE_FREES_KEY)
     }
 
-    /// Checks the fencing token of a new holder.
-    pub(crate) fn check_token(&mut self, index: usize, token: u64) {
-        if self.rivals(index).any(|rival| rival.token >= token) {
-            self.broken = Some(TOKENS);
+    /// Checks and records the fencing token of a new holder.
+    pub(crate) fn check_token(&mut self, process: usize, token: u64) {
+        if self.contenders(process).any(|contender| contender.last_token >= token) {
+            self.violated_rule = Some(TOKENS_INCREASE);
         }
-        self.process(index).token = token;
+        self.process_mut(process).last_token = token;
     }
 
-    /// Checks the locks of a process that dies now.
-    pub(crate) fn check_death(&mut self, index: usize) {
-        let program = &self.scope.programs[index];
-        let latest = self.now + program.call.ttl.max(program.extension).as_nanos() as Time + 100 * MS;
-        let is_late = |held: &Held| (0..self.sites.len()).any(|node| self.kept_until(node, index, held.id) > latest);
-        if self.processes[index].held.iter().any(is_late) {
-            self.broken = Some(DEATH);
+    /// Checks that the keys of a process that crashes now will expire in time.
+    pub(crate) fn check_expires_after_crash(&mut self, process: usize) {
+        let program = &self.scope.programs[process];
+        let deadline = self.now + program.params.ttl.max(program.extension_ttl).as_nanos() as Time + 100 * MS;
+
+        let outlives_deadline = |lock: &HeldLock| {
+            (0..self.servers.len()).any(|node| self.keys_expire_at(node, process, lock.id) > deadline)
+        };
+        if self.processes[process].locks.iter().any(outlives_deadline) {
+            self.violated_rule = Some(EXPIRES_AFTER_CRASH);
         }
     }
 }

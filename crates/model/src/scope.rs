@@ -1,15 +1,19 @@
-//! A scope says what a search covers: the processes, their settings and clocks, and how often something may go wrong.
+//! The scope of a search: the processes, their options and clocks, and how often each kind of fault may occur.
+//!
+//! A scope is written as parameters, such as `late=2 timeout=25/400`, where `/` separates the values for the different
+//! processes. If there are more processes than values, the last value also applies to the remaining processes. The
+//! number of values in `calls` determines the number of processes, and that in `servers` the number of servers.
 
 use std::time::Duration;
 
 use quorlock_core::{AcquireParams, Config, Keys, RestartGuard, RetryPolicy};
 
+use crate::action::{ActionKind, Budget};
 use crate::clock::{Clock, MS, Time};
-use crate::world::{ActionKind, BUDGETED_ACTIONS};
 
-/// The words of a scope, with their usual numbers. `/` separates processes, and the last number counts for all further ones.
-const WORDS: [(&str, &str, &str); 28] = [
-    // In the order of `What`.
+/// The name, the default and the help text of each parameter.
+const PARAMETERS: [(&str, &str, &str); 28] = [
+    // The budgets come first, in the order of `ActionKind`.
     ("late", "0", "how many requests arrive late or never. Those behind them on their connection wait, too"),
     ("replies", "0", "the same for replies and new connections"),
     ("cuts", "0", "how many connections end"),
@@ -40,103 +44,85 @@ const WORDS: [(&str, &str, &str); 28] = [
     ("step", "50", "time passes in steps of so many ms"),
 ];
 
-/// The wall clock when a history begins, in µs since 1970. Soon a second ends, and tokens get another digit.
-const WALL: i64 = 1_000_000_000_000_000 - 30_000;
+/// The wall clock when a history begins, in microseconds since the Unix epoch. After 30 ms, two boundaries are crossed
+/// at once: a new second begins, and timestamps, and thus fencing tokens, gain a digit.
+const START_WALL_US: i64 = 1_000_000_000_000_000 - 30_000;
 
-/// What a process does.
+pub(crate) struct Scope {
+    pub(crate) budget: Budget,
+    /// One program for each process.
+    pub(crate) programs: Vec<Program>,
+    /// One clock for each server.
+    pub(crate) server_clocks: Vec<Clock>,
+    /// The links whose requests are delayed from the beginning, which uses up no budget.
+    pub(crate) links_delaying_requests: Vec<usize>,
+    /// The same for replies, so that these links cannot connect until their delay ends.
+    pub(crate) links_delaying_replies: Vec<usize>,
+    /// Whether a server may restart while another restarted server has no vote yet.
+    pub(crate) allows_concurrent_restarts: bool,
+    /// Time does not advance once it has reached this point.
+    pub(crate) end_time: Time,
+    /// Time advances in multiples of this step. A larger step merges more states.
+    pub(crate) time_step: Time,
+}
+
+/// How a process is configured, and which calls it makes.
 pub(crate) struct Program {
     pub(crate) config: Config,
     pub(crate) clock: Clock,
-    pub(crate) calls: i64,
+    /// How many calls the process may make, all with the same `params`.
+    pub(crate) max_calls: i64,
+    pub(crate) params: AcquireParams,
+    pub(crate) extension_ttl: Duration,
+    /// Whether the process may start at any time, instead of at the beginning.
     pub(crate) starts_late: bool,
-    pub(crate) call: AcquireParams,
-    /// The `ttl` of an extension.
-    pub(crate) extension: Duration,
-}
-
-pub(crate) struct Scope {
-    /// How often each of the first kinds of `What` may happen.
-    pub(crate) limits: [u8; BUDGETED_ACTIONS],
-    pub(crate) programs: Vec<Program>,
-    pub(crate) servers: Vec<Clock>,
-    /// Links whose requests, or whose replies, are late from the beginning.
-    pub(crate) late: [Vec<usize>; 2],
-    /// Several servers may be restarting at once.
-    pub(crate) together: bool,
-    pub(crate) until: Time,
-    pub(crate) step: Time,
 }
 
 impl Scope {
-    /// Reads a scope such as `late=2 timeout=25/400`. Returns what is wrong with it.
+    /// Parses a scope such as `late=2 timeout=25/400`. The error is a message for the user.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let mut numbers = WORDS.map(|(_, usual, _)| list(usual).unwrap_or_default());
-        for word in text.split_whitespace() {
-            let (name, value) = word.split_once('=').unwrap_or((word, ""));
-            let place = WORDS.iter().position(|(known, ..)| *known == name);
-            let list = list(value).ok_or_else(|| format!("`{word}` needs whole numbers, as in `{name}=1/2`"))?;
-            numbers[place.ok_or_else(|| format!("`{name}` is unknown. A scope has these words:\n{}", help()))?] = list;
-        }
-        let all =
-            |name| WORDS.iter().zip(&numbers).find(|((known, ..), _)| *known == name).map_or(&[][..], |(_, all)| all);
-        let of = |name, process: usize| *all(name).get(process).or(all(name).last()).unwrap_or(&0);
-        let ms = |name, process| Duration::from_millis(of(name, process) as u64);
-        let last = all("calls").len() - 1;
-        let clock = |process, ahead| Clock { ppm: of("speed", process) * 1000, wall: WALL + ahead, is_frozen: false };
-        let program = |process| {
-            let usual = Config::new(all("servers").len());
-            let guards = [RestartGuard::Off, RestartGuard::Reclaim, RestartGuard::Observed, RestartGuard::Strict];
-            let guard = all("guard").first().and_then(|guard| guards.get(*guard as usize));
-            let config = Config {
-                node_timeout: ms("timeout", process),
-                max_ttl: ms("longest", process),
-                fencing: of("fencing", process) == 1,
-                drift_factor: of("drift", process) as f64 / 1000.0,
-                restart_guard: *guard.unwrap_or(&usual.restart_guard),
-                tracks_membership: of("records", 0) == 1,
-                ..usual
-            };
-            let keys = of("keys", process).to_string().chars().map(|key| String::from(key).into()).collect();
-            let retry = RetryPolicy::new(ms("wait", process), Duration::from_millis(100), Duration::from_millis(400));
-            Program {
-                config,
-                clock: clock(process, of("ahead", process)),
-                calls: of("calls", process),
-                starts_late: of("starts", process) == 1,
-                call: AcquireParams::new(Keys::many(keys), ms("ttl", process), false, retry),
-                extension: ms("extend", process),
-            }
-        };
-        let link = |ends: &i64| (ends / 10 - 1) as usize * all("servers").len() + (ends % 10 - 1) as usize;
+        let values = Values::parse(text)?;
+        let last_process = values.all("calls").len() - 1;
+        let server_offsets_us = values.all("servers");
+
+        // A link is written as two digits, its process and its server, which both count from 1.
+        let link_index =
+            |digits: &i64| (digits / 10 - 1) as usize * server_offsets_us.len() + (digits % 10 - 1) as usize;
+
         Ok(Self {
-            limits: std::array::from_fn(|what| numbers[what][0] as u8),
-            programs: (0..=last).map(program).collect(),
-            servers: all("servers").iter().map(|ahead| clock(last, *ahead)).collect(),
-            late: ["slow", "away"].map(|name| all(name).iter().map(link).collect()),
-            together: of("together", 0) == 1,
-            until: of("until", 0) as Time * MS,
-            step: of("step", 0) as Time * MS,
+            budget: std::array::from_fn(|kind| values.0[kind][0] as u8),
+            programs: (0..=last_process).map(|process| values.program(process)).collect(),
+            server_clocks: server_offsets_us.iter().map(|offset_us| values.clock(last_process, *offset_us)).collect(),
+            links_delaying_requests: values.all("slow").iter().map(link_index).collect(),
+            links_delaying_replies: values.all("away").iter().map(link_index).collect(),
+            allows_concurrent_restarts: values.get("together", 0) == 1,
+            end_time: values.get("until", 0) as Time * MS,
+            time_step: values.get("step", 0) as Time * MS,
         })
     }
-}
 
-impl Scope {
-    pub(crate) fn has_records(&self) -> bool {
+    pub(crate) fn tracks_membership(&self) -> bool {
         self.programs[0].config.tracks_membership
     }
 
-    /// Whether restarted servers may vote again before the locks that they have forgotten have expired.
-    pub(crate) fn has_brief_quarantine(&self) -> bool {
-        self.together || self.programs[0].config.restart_guard == RestartGuard::Reclaim
+    pub(crate) fn allows_restarts(&self) -> bool {
+        self.budget[ActionKind::RestartServer as usize] > 0
     }
 
-    /// The condition of `docs/guarantees.md` that does not hold here.
-    pub(crate) fn missing_condition(&self) -> Option<&'static str> {
-        let speeds = || self.programs.iter().map(|program| program.clock.ppm);
+    /// Whether a restarted server may vote again before the locks that it has forgotten have expired. Safety then
+    /// depends on the holders repairing their keys within the reclaim period.
+    pub(crate) fn has_brief_quarantine(&self) -> bool {
+        self.allows_concurrent_restarts || self.programs[0].config.restart_guard == RestartGuard::Reclaim
+    }
+
+    /// Returns the condition of `docs/guarantees.md` that this scope does not meet, which may explain a violation.
+    pub(crate) fn unmet_condition(&self) -> Option<&'static str> {
+        let drifts_ppm = || self.programs.iter().map(|program| program.clock.ppm);
         let is_unguarded = self.programs.iter().any(|program| program.config.restart_guard == RestartGuard::Off);
-        if speeds().max().zip(speeds().min()).is_some_and(|(fastest, slowest)| fastest - slowest > 10_000) {
+
+        if drifts_ppm().max().zip(drifts_ppm().min()).is_some_and(|(fastest, slowest)| fastest - slowest > 10_000) {
             Some("All clocks run at the same speed")
-        } else if self.limits[ActionKind::Restart as usize] > 0 && (self.together || is_unguarded) {
+        } else if self.allows_restarts() && (self.allows_concurrent_restarts || is_unguarded) {
             Some("No server loses keys")
         } else {
             None
@@ -144,10 +130,81 @@ impl Scope {
     }
 }
 
-fn list(text: &str) -> Option<Vec<i64>> {
+/// The values of each parameter, in the order of [`PARAMETERS`].
+struct Values([Vec<i64>; PARAMETERS.len()]);
+
+impl Values {
+    fn parse(text: &str) -> Result<Self, String> {
+        let mut values = PARAMETERS.map(|(_, default, _)| parse_numbers(default).unwrap_or_default());
+
+        for word in text.split_whitespace() {
+            let (name, value) = word.split_once('=').unwrap_or((word, ""));
+            let numbers =
+                parse_numbers(value).ok_or_else(|| format!("`{word}` needs whole numbers, as in `{name}=1/2`"))?;
+            let index = find_parameter(name)
+                .ok_or_else(|| format!("`{name}` is unknown. A scope has these words:\n{}", format_help()))?;
+            values[index] = numbers;
+        }
+        Ok(Self(values))
+    }
+
+    fn all(&self, name: &str) -> &[i64] {
+        find_parameter(name).map_or(&[], |index| &self.0[index])
+    }
+
+    /// Returns the value that applies to a process.
+    fn get(&self, name: &str, process: usize) -> i64 {
+        let values = self.all(name);
+        *values.get(process).or(values.last()).unwrap_or(&0)
+    }
+
+    fn duration(&self, name: &str, process: usize) -> Duration {
+        Duration::from_millis(self.get(name, process) as u64)
+    }
+
+    /// Returns a clock that runs at the speed of this process, and whose wall clock is ahead by `offset_us`.
+    fn clock(&self, process: usize, offset_us: i64) -> Clock {
+        Clock { ppm: self.get("speed", process) * 1000, wall: START_WALL_US + offset_us, is_frozen: false }
+    }
+
+    fn program(&self, process: usize) -> Program {
+        let defaults = Config::new(self.all("servers").len());
+        let guards = [RestartGuard::Off, RestartGuard::Reclaim, RestartGuard::Observed, RestartGuard::Strict];
+        let guard = self.all("guard").first().and_then(|guard| guards.get(*guard as usize));
+        let config = Config {
+            node_timeout: self.duration("timeout", process),
+            max_ttl: self.duration("longest", process),
+            fencing: self.get("fencing", process) == 1,
+            drift_factor: self.get("drift", process) as f64 / 1000.0,
+            restart_guard: *guard.unwrap_or(&defaults.restart_guard),
+            tracks_membership: self.get("records", 0) == 1,
+            ..defaults
+        };
+
+        // Each digit names one key.
+        let keys = self.get("keys", process).to_string().chars().map(|digit| String::from(digit).into()).collect();
+        let wait = self.duration("wait", process);
+        let retry = RetryPolicy::new(wait, Duration::from_millis(100), Duration::from_millis(400));
+
+        Program {
+            config,
+            clock: self.clock(process, self.get("ahead", process)),
+            max_calls: self.get("calls", process),
+            params: AcquireParams::new(Keys::many(keys), self.duration("ttl", process), false, retry),
+            extension_ttl: self.duration("extend", process),
+            starts_late: self.get("starts", process) == 1,
+        }
+    }
+}
+
+fn find_parameter(name: &str) -> Option<usize> {
+    PARAMETERS.iter().position(|(known, ..)| *known == name)
+}
+
+fn parse_numbers(text: &str) -> Option<Vec<i64>> {
     text.split('/').map(|number| number.parse().ok()).collect()
 }
 
-fn help() -> String {
-    WORDS.iter().map(|(name, usual, meaning)| format!("  {:19}{meaning}\n", format!("{name}={usual}"))).collect()
+fn format_help() -> String {
+    PARAMETERS.iter().map(|(name, default, help)| format!("  {:19}{help}\n", format!("{name}={default}"))).collect()
 }

@@ -1,95 +1,116 @@
-//! Visits each state once. If a history breaks a rule, the search ends there.
+//! Explores all states of a scope, and stops at the first violation of a rule.
+//!
+//! Two things keep the search small. First, it does not try all orders of simultaneous messages and timers. They happen
+//! in a fixed order, and the only way to reorder them is a delay, of which the scope allows just a few. This is known
+//! as delay-bounded scheduling (Emmi, Qadeer and Rakamarić, 2011). Second, only *quiescent* states are recorded, in
+//! which no message or timer is due, and only by their 64-bit fingerprint, as in the TLA+ model checker TLC.
 
 use std::collections::{HashMap, VecDeque};
-use std::hash::{BuildHasherDefault, Hasher};
+use std::hash::BuildHasherDefault;
 use std::rc::Rc;
 
+use crate::action::{Action, Budget};
+use crate::hasher::FoldHasher;
 use crate::scope::Scope;
-use crate::world::{Action, ActionKind, BUDGETED_ACTIONS, World};
+use crate::world::World;
 
-/// The last step on the way to a state, and those before it.
-pub(crate) struct Step {
-    action: Action,
-    before: History,
-}
+/// While the frontier is smaller than this, the search is breadth-first, so a small scope yields a shortest
+/// counterexample. Beyond that it is depth-first, which needs little memory.
+const MAX_BFS_FRONTIER: usize = 100_000;
 
+/// The actions that have led to a state, as a linked list from the latest to the first. Histories with a common
+/// beginning share its steps.
 type History = Option<Rc<Step>>;
 
-/// Up to so many states wait for their turn, the nearest come first. So small scopes give the shortest history. Above that, the latest
-/// come first, which needs little memory.
-const MAX_BFS_FRONTIER: usize = 100_000;
+struct Step {
+    action: Action,
+    previous: History,
+}
+
+/// A violated rule, and the actions that lead to it from the initial state.
+pub(crate) struct Violation {
+    pub(crate) rule: &'static str,
+    pub(crate) actions: Vec<Action>,
+}
 
 #[derive(Default)]
 pub(crate) struct Search<'a> {
-    /// What may still happen in each state.
-    pub(crate) seen: HashMap<u64, [u8; BUDGETED_ACTIONS], BuildHasherDefault<FoldHasher>>,
-    waiting: VecDeque<(World<'a>, History)>,
-    pub(crate) events: u64,
-    /// The rule that a history breaks, and its steps.
-    pub(crate) broken: Option<(&'static str, Vec<Action>)>,
+    /// The fingerprint of each visited state, and the budget that remained at its latest visit.
+    pub(crate) visited: HashMap<u64, Budget, BuildHasherDefault<FoldHasher>>,
+    /// The quiescent states whose successors have yet to be explored.
+    frontier: VecDeque<(World<'a>, History)>,
+    /// How many actions have been applied, in all histories together.
+    pub(crate) action_count: u64,
+    pub(crate) violation: Option<Violation>,
 }
 
 impl<'a> Search<'a> {
     pub(crate) fn run(scope: &'a Scope) -> Self {
         let mut search = Self::default();
+
         let world = World::new(scope);
-        let first = world.prompt().unwrap_or(Action(ActionKind::Wait, 0));
-        search.go_on(world, None, first);
-        while let Some((world, history)) = search.next() {
-            world.choices().for_each(|action| search.go_on(world.clone(), history.clone(), action));
+        let first_action = world.next_due_action().unwrap_or(Action::ADVANCE_TIME);
+        search.explore(world, None, first_action);
+
+        while let Some((world, history)) = search.pop_frontier() {
+            for action in world.choices() {
+                search.explore(world.clone(), history.clone(), action);
+            }
         }
         search
     }
 
-    fn next(&mut self) -> Option<(World<'a>, History)> {
-        match self.waiting.len() {
-            _ if self.broken.is_some() => None,
-            ..MAX_BFS_FRONTIER => self.waiting.pop_front(),
-            _ => self.waiting.pop_back(),
+    fn pop_frontier(&mut self) -> Option<(World<'a>, History)> {
+        if self.violation.is_some() {
+            None
+        } else if self.frontier.len() < MAX_BFS_FRONTIER {
+            self.frontier.pop_front()
+        } else {
+            self.frontier.pop_back()
         }
     }
 
-    /// Does this, and then all that happens by itself at this time. Each message may also be late.
-    fn go_on(&mut self, mut world: World<'a>, mut history: History, action: Action) {
+    /// Applies an action and then all actions that are due, until the world is quiescent. Before each message, the
+    /// search branches into the history in which that message is delayed.
+    fn explore(&mut self, mut world: World<'a>, mut history: History, action: Action) {
         let mut next = Some(action);
-        while let Some(action) = next.filter(|_| self.broken.is_none()) {
-            world.act(action);
-            self.events += 1;
-            history = Some(Rc::new(Step { action, before: history }));
-            next = world.prompt();
-            if let Some(rule) = world.check(next.is_none()) {
-                let steps = std::iter::successors(history.as_deref(), |step| step.before.as_deref());
-                let mut steps: Vec<Action> = steps.map(|step| step.action).collect();
-                steps.reverse();
-                self.broken = Some((rule, steps));
-            } else if let Some(late) = next.and_then(|next| world.delay(next)) {
-                self.go_on(world.clone(), history.clone(), late);
+        while self.violation.is_none()
+            && let Some(action) = next
+        {
+            world.apply(action);
+            self.action_count += 1;
+            history = Some(Rc::new(Step { action, previous: history }));
+
+            next = world.next_due_action();
+            if let Some(rule) = world.check_rules(next.is_none()) {
+                self.violation = Some(Violation { rule, actions: collect_actions(&history) });
+            } else if let Some(delay) = next.and_then(|delivery| world.delay_instead_of(delivery)) {
+                self.explore(world.clone(), history.clone(), delay);
             }
         }
-        let (hash, left) = (world.hash(), world.left);
-        let has_more = |known: &[u8; BUDGETED_ACTIONS]| known.iter().zip(left).any(|(known, left)| *known < left);
-        if self.broken.is_none() && self.seen.get(&hash).is_none_or(has_more) {
-            self.seen.insert(hash, left);
-            self.waiting.push_back((world, history));
+
+        if self.violation.is_none() {
+            self.visit(world, history);
+        }
+    }
+
+    /// Adds a quiescent state to the frontier if it is new. A known state is explored again if it now has more budget
+    /// for some kind of action, because it may then have further successors.
+    fn visit(&mut self, world: World<'a>, history: History) {
+        let fingerprint = world.fingerprint();
+        let has_more_budget = |earlier: &Budget| earlier.iter().zip(world.budget).any(|(earlier, now)| *earlier < now);
+
+        if self.visited.get(&fingerprint).is_none_or(has_more_budget) {
+            self.visited.insert(fingerprint, world.budget);
+            self.frontier.push_back((world, history));
         }
     }
 }
 
-/// Multiplies into 128 bits and folds them. The standard hasher takes three times as long.
-#[derive(Default)]
-pub(crate) struct FoldHasher(u64);
-
-impl Hasher for FoldHasher {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    #[inline]
-    fn write(&mut self, bytes: &[u8]) {
-        for chunk in bytes.chunks(8) {
-            let value = chunk.iter().rev().fold(0, |value, byte| value << 8 | u64::from(*byte));
-            let product = u128::from(self.0.rotate_left(23) ^ value ^ 0x243f_6a88_85a3_08d3) * 0xa076_1d64_78bd_642f;
-            self.0 = product as u64 ^ (product >> 64) as u64 ^ value.rotate_left(32);
-        }
-    }
+/// Returns the actions of a history in chronological order.
+fn collect_actions(history: &History) -> Vec<Action> {
+    let steps = std::iter::successors(history.as_deref(), |step| step.previous.as_deref());
+    let mut actions: Vec<Action> = steps.map(|step| step.action).collect();
+    actions.reverse();
+    actions
 }
