@@ -11,63 +11,84 @@ use crate::prelude::*;
 use crate::slab::SlotKey;
 use crate::time::Instant;
 
+/// A client's running totals, which `stats()` reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Counters {
+    /// Grants that JavaScript has accepted.
     pub acquired: u64,
-    /// Acquires that found the key taken, whether they got it later or not.
+    /// Acquires that found the key held, whether or not they got the lock later.
     pub contended: u64,
-    /// Acquires whose wait ended without the lock.
+    /// Acquires that failed, because their wait ended without the lock.
     pub timed_out: u64,
+    /// Acquires that were cancelled.
     pub aborted: u64,
+    /// Locks that were lost before their release.
     pub lost: u64,
+    /// Successful extensions, both renewals and calls of `extend()`.
     pub extended: u64,
     /// Renewals that succeeded with less than a third of the ttl left.
     pub renewed_late: u64,
+    /// Locks that their holder is done with, whether they were then released, handed over or kept.
     pub released: u64,
 }
 
+/// The engine's view of one client.
+///
+/// The engine never calls into a client. It queues events here and asks for the client to be woken, and the client's
+/// JavaScript thread collects the events when it next runs.
+///
+/// That thread may be blocked while the engine keeps running, so the engine also tracks its heartbeats. Every call from
+/// the thread counts as a heartbeat, and so does collecting events. Without heartbeats, the engine passes unaccepted
+/// grants on to other waiters, and eventually stops renewing the client's locks.
 #[derive(Clone, Debug)]
 pub(crate) struct ClientState {
     pub(crate) counters: Counters,
+    /// The number of locks that the client has accepted, and has neither lost nor finished with.
     pub(crate) held: usize,
+    /// The number of acquire calls that have no grant at present.
     pub(crate) waiting: usize,
-    pub(crate) notices: VecDeque<ClientEvent>,
-    pub(crate) changes: VecDeque<NodeChange>,
-    /// When the client's JavaScript thread last gave a sign of life.
+
+    /// The events that the client has not collected yet, oldest first.
+    pub(crate) events: VecDeque<ClientEvent>,
+    /// The changes of nodes that the client has not collected yet, oldest first.
+    pub(crate) node_changes: VecDeque<NodeChange>,
+
     pub(crate) last_heartbeat: Instant,
-    /// Since when that thread has been asked for a sign of life, without an answer.
+    /// When the engine requested a heartbeat that has not arrived yet.
     pub(crate) heartbeat_requested_at: Option<Instant>,
-    /// The calls whose locks that thread did not take in time. They go on at its next sign of life.
+    /// The calls whose grants JavaScript did not accept in time. They resume at the next heartbeat.
     pub(crate) suspended: Vec<SlotKey>,
-    /// The thread is to be woken, even if no record waits. When it collects records, the engine gets `Event::Seen`.
+    /// Whether to wake the JavaScript thread even if no event is queued. Its attempt to collect events then produces an
+    /// [`Event::Heartbeat`](crate::Event::Heartbeat).
     pub(crate) wants_heartbeat: bool,
-    /// The client is in [`Context::notified`].
-    pub(crate) is_announced: bool,
-    /// The client has left, and its place is free.
+    /// Whether the client is already in `EngineContext::clients_to_wake`.
+    pub(crate) is_wake_requested: bool,
+
+    /// Whether the client has been removed, so that its id is free for reuse.
     pub(crate) is_closed: bool,
     pub(crate) key_prefix: Arc<str>,
-    /// The key under which the nodes record the lists of nodes for this client's key prefix.
+    /// The key under which the nodes store the membership records for this key prefix.
     pub(crate) record_key: Arc<str>,
-    /// The key of the [`GrantMark`](crate::GrantMark) for this prefix, and the nodes that have got it over their present connection.
+    /// The key of the [`GrantMark`](crate::GrantMark) for this key prefix.
     pub(crate) mark_key: Arc<str>,
-    pub(crate) marked: NodeMask,
-}
-
-impl core::hash::Hash for ClientState {
-    /// Without the statistics and the signs of life.
-    fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
-        (self.held, self.waiting, &self.notices, self.is_closed, self.marked).hash(state);
-    }
+    /// The nodes that need no further grant mark on their current connection.
+    pub(crate) marked_nodes: NodeMask,
 }
 
 impl ClientState {
-    /// A client that joins later first hears the present state of the nodes.
+    /// Creates a client. Its first node changes describe the current state of the nodes, because the engine may have
+    /// connected long before this client was added.
     pub(crate) fn new(nodes: &NodeTable, now: Instant, key_prefix: &str, record_key: Arc<str>) -> Self {
-        let mark_key = format!("{key_prefix}:quorlock:granting").into();
-        Self { changes: nodes.changes(now), key_prefix: key_prefix.into(), record_key, mark_key, ..Self::empty(now) }
+        Self {
+            node_changes: nodes.changes(now),
+            key_prefix: key_prefix.into(),
+            record_key,
+            mark_key: format!("{key_prefix}:quorlock:granting").into(),
+            ..Self::empty(now)
+        }
     }
 
-    /// What takes the place of a client that has closed.
+    /// Creates the placeholder for a client that has been removed.
     pub(crate) fn closed(now: Instant) -> Self {
         Self { is_closed: true, ..Self::empty(now) }
     }
@@ -77,26 +98,36 @@ impl ClientState {
             counters: Counters::default(),
             held: 0,
             waiting: 0,
-            notices: VecDeque::new(),
-            changes: VecDeque::new(),
+            events: VecDeque::new(),
+            node_changes: VecDeque::new(),
             last_heartbeat: now,
             heartbeat_requested_at: None,
             suspended: Vec::new(),
             wants_heartbeat: false,
-            is_announced: false,
+            is_wake_requested: false,
             is_closed: false,
             key_prefix: Arc::default(),
             record_key: Arc::default(),
             mark_key: Arc::default(),
-            marked: NodeMask::default(),
+            marked_nodes: NodeMask::default(),
         }
     }
 
     pub(crate) fn on_heartbeat(&mut self, now: Instant) {
-        (self.last_heartbeat, self.heartbeat_requested_at) = (now, None);
+        self.last_heartbeat = now;
+        self.heartbeat_requested_at = None;
     }
 
+    /// Whether there is a reason to wake the JavaScript thread.
     pub(crate) fn has_events(&self) -> bool {
-        !self.notices.is_empty() || !self.changes.is_empty() || self.wants_heartbeat
+        !self.events.is_empty() || !self.node_changes.is_empty() || self.wants_heartbeat
+    }
+}
+
+impl core::hash::Hash for ClientState {
+    /// For the model checker, which merges states with equal hashes. Omits the statistics, the node changes, the
+    /// bookkeeping for heartbeats and wake-ups, and the constant keys.
+    fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
+        (self.held, self.waiting, &self.events, self.is_closed, self.marked_nodes).hash(state);
     }
 }

@@ -1,5 +1,7 @@
-//! Waiting for the nodes. The `connect` call waits until a quorum can vote. Inspections and the first round of an
-//! acquisition also begin only once this process has reached the nodes.
+//! Calls that wait for connections to the nodes.
+//!
+//! A `connect()` call waits until a quorum can vote. An inspection and the first round of an acquisition also wait
+//! until this process has reached the nodes, so that they do not fail merely because the process has just started.
 
 use crate::api::{ClientEventKind, FailureReport, VoteReport};
 use crate::context::EngineContext;
@@ -9,55 +11,58 @@ use crate::prelude::*;
 use crate::slab::SlotKey;
 use crate::time::Instant;
 
-/// A call that waits until a quorum can vote.
+/// A `connect()` call, which waits until a quorum can vote and the membership records have been read.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct ConnectCall {
-    pub(crate) until: Instant,
+    pub(crate) deadline: Instant,
 }
 
 impl ConnectCall {
-    /// Returns what the slot has once the call has ended.
-    fn end(&self, context: &mut EngineContext, slot_key: SlotKey) -> Option<SlotState> {
+    /// If the call has succeeded or timed out, emits the outcome and returns the slot's next state.
+    fn try_finish(&self, context: &mut EngineContext, call: SlotKey) -> Option<SlotState> {
         if context.nodes().voter_count() >= context.quorum() && !context.membership.is_syncing() {
-            context.emit(slot_key, ClientEventKind::Connected);
+            context.emit(call, ClientEventKind::Connected);
             Some(SlotState::Finished)
-        } else if context.now() >= self.until {
-            context.emit(slot_key, ClientEventKind::ConnectFailed);
-            Some(SlotState::Failed(Box::new(Self::failure(context))))
+        } else if context.now() >= self.deadline {
+            context.emit(call, ClientEventKind::ConnectFailed);
+            Some(SlotState::Failed(Box::new(Self::failure_report(context))))
         } else {
             None
         }
     }
 
-    fn failure(context: &EngineContext) -> FailureReport {
-        let vote = |node| context.nodes().error_at(node, context.now()).map_or(VoteReport::Pending, VoteReport::Error);
-        let votes = (0..context.nodes().len()).map(vote).collect();
-        let retry_after =
-            context.nodes().quorum_expected_at(context.quorum()).map(|at| at.saturating_duration_since(context.now()));
+    fn failure_report(context: &EngineContext) -> FailureReport {
+        let now = context.now();
+        let nodes = context.nodes();
+
+        let report_vote = |node| nodes.error_at(node, now).map_or(VoteReport::Pending, VoteReport::Error);
+        let votes = (0..nodes.len()).map(report_vote).collect();
+        let retry_after = nodes.quorum_expected_at(context.quorum()).map(|at| at.saturating_duration_since(now));
+
         FailureReport { retry_after, votes, ..FailureReport::default() }
     }
 }
 
 impl Engine {
-    /// The call waits until the nodes have been reached. Lets it begin if they have, or if its time for that is over.
-    pub(super) fn start_if_connected(&mut self, platform: &mut dyn Platform, slot_key: SlotKey) {
-        match self.slots.get_mut(slot_key) {
-            Some(SlotState::Acquiring(attempt)) if attempt.is_awaiting_connection() => {
-                let step = attempt.begin_first_round(&mut self.context.for_call(slot_key, platform));
-                self.apply_step(platform, slot_key, step);
+    /// Lets a call that waits for connections proceed if the nodes are ready or its deadline has passed. Otherwise sets
+    /// the call's timer.
+    pub(super) fn start_if_connected(&mut self, platform: &mut dyn Platform, call: SlotKey) {
+        match self.slots.get_mut(call) {
+            Some(SlotState::Acquiring(acquisition)) if acquisition.is_awaiting_connection() => {
+                let action = acquisition.begin_first_round(&mut self.context.for_call(call, platform));
+                self.apply_action(platform, call, action);
             }
-            Some(SlotState::Connecting(connecting)) => {
-                let until = connecting.until;
-                if let Some(end) = connecting.end(&mut self.context, slot_key) {
-                    self.slots.insert(slot_key, end);
-                    self.timers.cancel(slot_key.slot);
+            Some(SlotState::Connecting(connect)) => {
+                if let Some(final_state) = connect.try_finish(&mut self.context, call) {
+                    self.slots.insert(call, final_state);
+                    self.timers.cancel(call.slot);
                 } else {
-                    self.timers.set(slot_key.slot, Some(until));
+                    self.timers.set(call.slot, Some(connect.deadline));
                 }
             }
-            Some(SlotState::Inspection(inspection)) => {
-                inspection.ask_once(&mut self.context, slot_key);
-                self.update_inspection(slot_key);
+            Some(SlotState::Inspecting(inspection)) => {
+                inspection.send_if_ready(&mut self.context, call);
+                self.update_inspection(call);
             }
             _ => {}
         }

@@ -1,4 +1,4 @@
-//! The `inspect` call, which asks every node who holds a key.
+//! The `inspect()` call, which reads from every node who holds a key.
 
 use crate::api::{ClientEventKind, InspectedNode};
 use crate::context::EngineContext;
@@ -10,42 +10,54 @@ use crate::protocol::{KeyState, Reply, RequestKind};
 use crate::slab::SlotKey;
 use crate::time::Instant;
 
+/// An `inspect()` call in progress.
+///
+/// It first waits until the process has tried to connect to every node, and then for the nodes' replies. It needs no
+/// quorum and never fails, because a node that is down or does not reply in time is reported with its error.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Inspection {
     keys: Keys,
-    /// The end of the present wait: first for contact with the nodes, then for their replies.
-    until: Instant,
-    asked: bool,
-    found: Vec<Option<KeyState>>,
+    /// The end of the current wait: for the connections until `is_sent`, and for the replies afterwards.
+    deadline: Instant,
+    is_sent: bool,
+    /// The key's state on each node. `None` while it is unknown.
+    key_states: Vec<Option<KeyState>>,
 }
 
 impl Inspection {
     pub(crate) fn new(context: &EngineContext, keys: Keys) -> Self {
-        let until = context.now() + context.config().connect_timeout;
-        Self { keys, until, asked: false, found: vec![None; context.nodes().len()] }
+        Self {
+            keys,
+            deadline: context.now() + context.config().connect_timeout,
+            is_sent: false,
+            key_states: vec![None; context.nodes().len()],
+        }
     }
 
-    /// Asks the nodes, once each of them has been reached or has failed.
-    pub(super) fn ask_once(&mut self, context: &mut EngineContext, slot_key: SlotKey) {
-        if self.asked || !context.nodes().has_attempted_all() && context.now() < self.until {
+    /// Sends the requests, once every node has connected or failed, or the wait for connections has timed out.
+    pub(super) fn send_if_ready(&mut self, context: &mut EngineContext, call: SlotKey) {
+        let awaits_connections = !context.nodes().has_attempted_all() && context.now() < self.deadline;
+        if self.is_sent || awaits_connections {
             return;
         }
-        self.asked = true;
-        self.until = context.now() + context.config().node_timeout;
-        for (node, found) in self.found.iter_mut().enumerate() {
-            // A node that can be reached answers, even if it does not vote.
+
+        self.is_sent = true;
+        self.deadline = context.now() + context.config().node_timeout;
+
+        for (node, key_state) in self.key_states.iter_mut().enumerate() {
+            // A reachable node can be read even if it may not vote.
             if context.nodes().is_reachable(node) {
-                context.redlock.send_get_holder(node, slot_key, RequestKind::Inspect, &self.keys);
-                *found = None;
+                context.redlock.send_get_holder(node, call, RequestKind::Inspect, &self.keys);
+                *key_state = None;
             } else {
-                *found = context.nodes().error_at(node, context.now()).map(KeyState::Error);
+                *key_state = context.nodes().error_at(node, context.now()).map(KeyState::Error);
             }
         }
     }
 
-    pub(crate) fn answer(&mut self, node: usize, reply: Reply) {
-        self.found[node] = match reply {
-            Reply::Holders(found) => found.into_iter().next(),
+    pub(crate) fn on_reply(&mut self, node: usize, reply: Reply) {
+        self.key_states[node] = match reply {
+            Reply::Holders(key_states) => key_states.into_iter().next(),
             Reply::Voted { error, .. } | Reply::TokensRejected { error, .. } => error.map(KeyState::Error),
             Reply::Revoked { .. }
             | Reply::Superseded { .. }
@@ -55,30 +67,32 @@ impl Inspection {
         };
     }
 
-    /// Returns when the inspection times out. Once it has ended, tells the client and returns `None`.
-    fn finish_or_wait(&mut self, context: &mut EngineContext, slot_key: SlotKey) -> Option<Instant> {
-        if context.now() < self.until && self.found.iter().any(Option::is_none) {
-            return Some(self.until);
-        }
-        context.emit(slot_key, ClientEventKind::Inspected);
-        None
+    fn is_done(&self, now: Instant) -> bool {
+        now >= self.deadline || self.key_states.iter().all(Option::is_some)
     }
 
-    fn take_found(&mut self) -> Vec<InspectedNode> {
-        let found = core::mem::take(&mut self.found).into_iter();
-        let holdings = found.map(|found| found.unwrap_or_else(|| KeyState::Error(NodeError::timeout())));
-        holdings.enumerate().map(|(node, holding)| InspectedNode { node, state: holding }).collect()
+    /// Takes the result, in which the nodes that have not replied have a timeout error.
+    fn take_result(&mut self) -> Vec<InspectedNode> {
+        core::mem::take(&mut self.key_states)
+            .into_iter()
+            .map(|state| state.unwrap_or_else(|| KeyState::Error(NodeError::timeout())))
+            .enumerate()
+            .map(|(node, state)| InspectedNode { node, state })
+            .collect()
     }
 }
 
 impl Engine {
+    /// Ends the inspection in this slot if it is done, and otherwise sets its timer.
     pub(super) fn update_inspection(&mut self, call: SlotKey) {
-        let Some(SlotState::Inspection(inspection)) = self.slots.get_mut(call) else { return };
-        let Some(at) = inspection.finish_or_wait(&mut self.context, call) else {
-            let found = inspection.take_found();
-            self.slots.insert(call, SlotState::Inspected(found));
-            return self.timers.cancel(call.slot);
-        };
-        self.timers.set(call.slot, Some(at));
+        let Some(SlotState::Inspecting(inspection)) = self.slots.get_mut(call) else { return };
+        if !inspection.is_done(self.context.now()) {
+            return self.timers.set(call.slot, Some(inspection.deadline));
+        }
+
+        self.context.emit(call, ClientEventKind::Inspected);
+        let result = inspection.take_result();
+        self.slots.insert(call, SlotState::Inspected(result));
+        self.timers.cancel(call.slot);
     }
 }

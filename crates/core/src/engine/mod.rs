@@ -1,5 +1,14 @@
-//! The entry point of the crate: `Engine::step` passes each event to the slot that it concerns, and keeps the slots in
-//! order.
+//! The top layer of the crate, which routes each event to the slot that it concerns.
+//!
+//! The state machines in [`acquire`](crate::acquire) and [`held`](crate::held) each see only their own call or lock.
+//! Whatever involves several slots, or moves a slot to another state, happens in [`Engine`]. This file has the dispatch
+//! of events and the transitions of acquire calls, and the submodules have the rest:
+//!
+//! - [`schedule`] runs deferred work and starts waiters.
+//! - [`handover`] passes a lock to the next local waiter, or releases it.
+//! - [`notifications`] and [`node_changes`] handle pub/sub messages and changes in the nodes' status.
+//! - [`connect`] and [`inspect`] implement the calls of those names.
+//! - [`output`] and [`queries`] let the engine's owner take results and read statistics.
 
 mod connect;
 mod handover;
@@ -10,9 +19,11 @@ mod output;
 mod queries;
 mod schedule;
 
+use core::time::Duration;
+
 use crate::acquire::failure::report_votes;
 use crate::acquire::{Acquisition, NextAction};
-use crate::api::{AcquireParams, ClientEventKind, Event, FailureReport, InspectedNode, Slot};
+use crate::api::{AcquireFailure, AcquireParams, ClientEventKind, Event, FailureReport, InspectedNode, Slot};
 use crate::client_state::ClientState;
 use crate::config::{Config, RetryPolicy};
 use crate::context::{CallContext, EngineContext, OrphanedLock};
@@ -31,49 +42,100 @@ use crate::protocol::{MembershipReply, Notification, Reply, ReplyEnvelope, Reque
 use crate::queue::remote::NotifyTask;
 use crate::queue::time_slice::TimeSlice;
 use crate::redlock::context::RedlockContext;
+use crate::redlock::lease::QuorumLease;
 use crate::redlock::replication::ACQUIRE_SEQ;
 use crate::slab::{Slab, SlotKey};
 use crate::time::{Instant, is_due};
 use crate::timers::Timers;
 
-/// What a slot has: a call of the user, a lock, or a task of the engine.
+/// What a slot holds: a call of the user, a lock, or a task of the engine. [`Engine`] describes the transitions.
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum SlotState {
-    /// The client has reserved the slot, and has not made its call yet.
+    /// The client has reserved the slot, but has not made its call yet.
     Reserved,
-    /// The call wants a lock, or JavaScript has not accepted its lock yet.
+    /// The call wants a lock, or has a grant that JavaScript has not accepted yet.
     Acquiring(Box<Acquisition>),
-    /// The call holds the lock in this slot.
+    /// The call has accepted the lock in the given slot. That lock may have been lost since.
     Holding(SlotKey),
+    /// A `connect()` call waits for a quorum.
     Connecting(ConnectCall),
-    Inspection(Inspection),
-    /// The call has failed. The client has not read the reason yet.
+    /// An `inspect()` call waits for the nodes.
+    Inspecting(Inspection),
+    /// The call has failed, and the client has not taken the report yet.
     Failed(Box<FailureReport>),
+    /// The `inspect()` call has ended, and the client has not taken the result yet.
     Inspected(Vec<InspectedNode>),
-    /// The call has ended. The client has not read its last notice yet.
+    /// The call only waits for its final event to be emitted and read. This is also the placeholder in a lock's slot
+    /// after [`Engine::take_lease`].
     Finished,
 
-    /// This call asks the nodes for the lock.
+    /// The nodes are voting on this lock, for a round of the call in the given slot.
     Voting(SlotKey),
-    /// A call has the lock, or it is kept.
+    /// A quorum has granted this lock.
     Lease(Box<LocalLease>),
-    /// No call wants the lock any more.
+    /// This lock is being removed from the nodes.
     Release(Box<Release>),
-    /// Somebody in a queue is to be called.
+
+    /// A task notifies the head of a remote queue, and skips that waiter if it does not acquire in time.
     Notifying(NotifyTask),
 }
 
-/// All locks and calls of the clients that share the same nodes. Whoever owns it passes in each event with `step`, and then
-/// takes out what has to be done: requests for the nodes, notices for the clients, and the next timer.
+/// The state machine for all calls and locks of the clients that share a set of nodes.
 ///
-/// A client begins with `join`. Each of its calls gets a slot from `reserve`, and ends with a notice. A grant counts once the
-/// client has accepted it. At the end come `surrender` and `quit`.
+/// # The order of calls
+///
+/// The engine does no I/O, so its owner drives it in a loop:
+///
+/// 1. Pass in an [`Event`] and the current time with [`step`](Self::step).
+/// 2. Take each node's requests with [`take_requests`](Self::take_requests), and send them in order. The replies come
+///    back as [`Event::Reply`].
+/// 3. Wake the clients that [`next_client_to_wake`](Self::next_client_to_wake) returns. Each client takes its events
+///    with [`next_event`](Self::next_event) and [`next_change`](Self::next_change). It passes every grant to
+///    [`accept`](Self::accept), and calls [`run_pending`](Self::run_pending) after the batch. Both can produce new
+///    requests and timers.
+/// 4. Arrange for an [`Event::Tick`] at [`next_timer`](Self::next_timer). An early tick is harmless.
+///
+/// A client begins with [`add_client`](Self::add_client). To close, it calls [`release_all`](Self::release_all), may
+/// wait until the engine [`is_drained`](Self::is_drained), and then calls [`remove_client`](Self::remove_client).
+///
+/// # The life of a slot
+///
+/// Every call, lock and notification task occupies a slot, which has a state and at most one timer. A request carries
+/// its slot's index and generation. The generation changes when the slot is freed, so a late reply never reaches the
+/// slot's next occupant.
+///
+/// A call's slot begins with [`reserve`](Self::reserve), and stays allocated until the client has read the outcome:
+///
+/// ```text
+/// Reserved ─┬─> Acquiring ──┬─> Holding ─> Finished    accepted, and later released
+///           │               ├─> Finished               cancelled
+///           │               └─> Failed
+///           ├─> Connecting ─┬─> Finished               connected or cancelled
+///           │               └─> Failed
+///           └─> Inspecting ───> Inspected
+/// ```
+///
+/// [`next_event`](Self::next_event) frees a `Finished` slot when it returns the final event,
+/// [`take_failure`](Self::take_failure) frees a `Failed` slot, and [`take_inspection`](Self::take_inspection) frees an
+/// `Inspected` slot. A grant does not end `Acquiring`, because the lock may expire before JavaScript accepts it, and
+/// the call then continues as after a failed round.
+///
+/// Each round creates a lock with a new id and a slot of its own, to which the nodes' replies are addressed:
+///
+/// ```text
+/// Voting ─┬─> Lease ─> Release    granted
+///         └─> Release             the round failed or was aborted
+/// ```
+///
+/// A lock needs its own slot because it can outlive its call. A handover gives the lease to another call, and a release
+/// continues in the background until every node has confirmed it or the keys have expired. Only then is the slot freed.
 #[derive(Clone, Debug, Hash)]
 pub struct Engine {
     pub(crate) slots: Slab<SlotState>,
     pub(crate) context: EngineContext,
     pub(crate) timers: Timers,
-    /// Calls that this step has allowed to ask the nodes.
+    /// The waiters that may have become eligible for a round during this step. [`Self::run_pending`] starts them,
+    /// beginning with the last.
     pub(crate) runnable: Vec<SlotKey>,
 }
 
@@ -87,41 +149,90 @@ impl Engine {
         }
     }
 
+    /// Adds a client whose keys have this prefix. Returns `None` if all [`MAX_CLIENTS`](crate::MAX_CLIENTS) ids are in
+    /// use.
+    pub fn add_client(&mut self, now: Instant, key_prefix: &str) -> Option<ClientId> {
+        let context = &mut self.context;
+        let id = context.free_clients.pop().or_else(|| ClientId::try_from(context.clients.len()).ok())?;
+        let record_key = context.membership.add_prefix(key_prefix);
+        let client = ClientState::new(context.nodes(), now, key_prefix, record_key);
+
+        match context.clients.get_mut(usize::from(id)) {
+            Some(previous) => {
+                debug_assert!(previous.is_closed, "only the id of a removed client is reused");
+                *previous = client;
+            }
+            None => context.clients.push(client),
+        }
+
+        context.request_wake(id);
+        Some(id)
+    }
+
+    /// Ends all calls of a client that is closing, and frees their slots. Waiting calls are cancelled, and held locks
+    /// are handed over, released or kept.
+    pub fn release_all(&mut self, now: Instant, platform: &mut dyn Platform, client: ClientId) {
+        self.context.advance_time(now);
+
+        let calls: Vec<SlotKey> =
+            self.slots.iter().map(|(call, _)| call).filter(|call| self.is_owned_by(*call, client)).collect();
+        for call in calls {
+            self.cancel(platform, call);
+            self.finish(platform, call);
+            self.free(call);
+        }
+
+        self.run_pending(platform);
+    }
+
+    /// Removes a client that has closed, so that its id can be reused.
+    pub fn remove_client(&mut self, id: ClientId) {
+        let placeholder = ClientState::closed(self.context.now());
+        let client = core::mem::replace(&mut self.context.clients[usize::from(id)], placeholder);
+        self.context.free_clients.push(id);
+        self.context.membership.remove_prefix(&client.record_key);
+
+        // A later client with this prefix subscribes again, so the refusals end with the prefix's last client.
+        let EngineContext { refused_prefixes, clients, .. } = &mut self.context;
+        let is_prefix_in_use = || clients.iter().any(|other| !other.is_closed && other.key_prefix == client.key_prefix);
+        if refused_prefixes.contains_key(&client.key_prefix) && !is_prefix_in_use() {
+            refused_prefixes.remove(&client.key_prefix);
+        }
+    }
+
     /// Reserves a slot for a call that the client is about to make.
     pub fn reserve(&mut self, client: ClientId) -> Slot {
         let call = self.context.redlock.slots.allocate(Some(client));
+        debug_assert!(self.slots.get(call).is_none(), "a newly allocated slot is empty");
+
         self.slots.insert(call, SlotState::Reserved);
         call.slot
     }
 
+    /// Handles one event, including all the work that follows from it. If `now` is earlier than in a previous step, the
+    /// engine stays at the later time.
     pub fn step(&mut self, now: Instant, platform: &mut dyn Platform, event: Event) {
-        self.context.begin(now);
-        let alive = match &event {
-            Event::Heartbeat { client } => Some(*client),
-            event => event.slot().and_then(|slot| self.context.redlock.slots.client(self.slots.key(slot))),
-        };
-        if let Some(client) = alive.and_then(|client| self.context.clients.get_mut(usize::from(client))) {
-            client.on_heartbeat(self.context.redlock.now);
-            let aside = core::mem::take(&mut client.suspended);
-            self.resume_suspended(platform, aside);
-        }
+        self.context.begin_step(now);
+        self.record_heartbeat(platform, &event);
+
         match event {
-            Event::Acquire { slot, params: call } => self.acquire(platform, self.slots.key(slot), call),
+            Event::Acquire { slot, params } => self.acquire(platform, self.slots.key(slot), params),
             Event::Cancel { slot } => self.cancel(platform, self.slots.key(slot)),
             Event::Extend { slot, ttl } => self.extend(platform, self.slots.key(slot), ttl),
             Event::Release { slot } => self.release(platform, self.slots.key(slot)),
             Event::Finish { slot } => self.finish(platform, self.slots.key(slot)),
             Event::Connect { slot, timeout } => {
-                let (call, until) = (self.slots.key(slot), self.context.now() + timeout);
-                self.slots.insert(call, SlotState::Connecting(ConnectCall { until }));
+                let call = self.slots.key(slot);
+                let deadline = self.context.now() + timeout;
+                self.slots.insert(call, SlotState::Connecting(ConnectCall { deadline }));
                 self.start_if_connected(platform, call);
             }
             Event::Inspect { slot, keys } => {
                 let call = self.slots.key(slot);
-                self.slots.insert(call, SlotState::Inspection(Inspection::new(&self.context, keys)));
+                self.slots.insert(call, SlotState::Inspecting(Inspection::new(&self.context, keys)));
                 self.start_if_connected(platform, call);
             }
-            Event::Reply { node, envelope: answer } => self.on_reply(platform, node, answer),
+            Event::Reply { node, envelope } => self.on_reply(platform, node, envelope),
             Event::NodeStatusChanged { node, status } => self.on_node_status(platform, node, status),
             Event::Failover { node, is_pending } => self.on_failover(platform, node, is_pending),
             Event::Notified { node, notification: Notification { waiter, key } } => {
@@ -132,87 +243,186 @@ impl Engine {
             Event::Heartbeat { .. } => {}
             Event::Tick => self.tick(platform),
         }
+
         self.run_pending(platform);
     }
 
-    fn extend(&mut self, platform: &mut dyn Platform, call: SlotKey, ttl: core::time::Duration) {
-        match self.slots.get(call) {
-            Some(SlotState::Holding(lock)) => {
-                self.step_lease(platform, *lock, |lease, context| lease.extend(context, ttl))
-            }
-            _ => self.context.emit(call, ClientEventKind::ExtendFailed),
+    /// Counts any event from a client's JavaScript thread as a heartbeat, and resumes that client's suspended calls.
+    fn record_heartbeat(&mut self, platform: &mut dyn Platform, event: &Event) {
+        let sender = match event {
+            Event::Heartbeat { client } => Some(*client),
+            event => event.slot().and_then(|slot| self.context.redlock.slots.client(self.slots.key(slot))),
+        };
+        let Some(client) = sender.and_then(|id| self.context.clients.get_mut(usize::from(id))) else { return };
+
+        client.on_heartbeat(self.context.redlock.now);
+        let suspended = core::mem::take(&mut client.suspended);
+        self.resume_suspended(platform, suspended);
+    }
+
+    /// Runs everything that is due: the membership sync, the ends of quarantines, and the slots' timers.
+    fn tick(&mut self, platform: &mut dyn Platform) {
+        let is_idle =
+            || !self.slots.iter().any(|(_, state)| matches!(state, SlotState::Acquiring(_) | SlotState::Lease(_)));
+        self.context.membership.tick(self.context.now(), is_idle);
+        self.context.sync_membership();
+
+        if is_due(self.context.nodes().next_quarantine_end(), self.context.now()) {
+            self.end_quarantines(platform);
+            self.run_pending(platform);
+        }
+
+        while let Some(slot) = self.timers.pop_due(self.context.now()) {
+            self.on_timer(platform, self.slots.key(slot));
+            self.run_pending(platform);
         }
     }
 
+    fn on_timer(&mut self, platform: &mut dyn Platform, slot_key: SlotKey) {
+        match self.slots.get_mut(slot_key) {
+            Some(SlotState::Acquiring(_)) => self.step_acquisition(platform, slot_key, Acquisition::tick),
+            Some(SlotState::Lease(lease)) if lease.is_keep_expired(self.context.now()) => {
+                lease.report_kept(&mut self.context);
+                self.drop_lease(slot_key);
+            }
+            Some(SlotState::Lease(lease)) => {
+                if lease.check_accept_timeout(&mut self.context) {
+                    self.release_unaccepted(slot_key);
+                } else {
+                    self.step_lease(platform, slot_key, LocalLease::tick);
+                }
+            }
+            Some(SlotState::Release(_)) => self.step_release(slot_key, Release::tick),
+            Some(SlotState::Notifying(task)) if task.is_obsolete(&self.context.local_queues) => {
+                self.free(slot_key);
+            }
+            Some(SlotState::Notifying(task)) => task.tick(&mut self.context.redlock, slot_key),
+            Some(SlotState::Connecting(_) | SlotState::Inspecting(_)) => self.start_if_connected(platform, slot_key),
+            _ => {}
+        }
+    }
+
+    /// Frees a slot and cancels its timer. Returns the slot's last state, or `None` if it was already free.
+    fn free(&mut self, slot_key: SlotKey) -> Option<SlotState> {
+        let state = self.slots.remove(slot_key)?;
+        self.timers.cancel(slot_key.slot);
+        self.context.redlock.slots.free(slot_key);
+        Some(state)
+    }
+
+    /// Whether the slot holds a call of this client. Locks and tasks belong to no client.
+    fn is_owned_by(&self, slot_key: SlotKey, client: ClientId) -> bool {
+        self.context.redlock.slots.client(slot_key) == Some(client)
+    }
+
+    /// Collects the slots whose state matches, so that the caller can then change them. This visits every slot, so keep
+    /// it off the path of acquire and release.
+    fn scan_slots(&self, is_match: impl Fn(&SlotState) -> bool) -> Vec<SlotKey> {
+        self.slots.iter().filter(|(_, state)| is_match(state)).map(|(slot_key, _)| slot_key).collect()
+    }
+}
+
+// Replies from the nodes.
+
+impl Engine {
     /// Passes a reply to the part of the engine that sent the request. The reply is dropped if that slot has moved on.
-    fn on_reply(&mut self, platform: &mut dyn Platform, node: usize, answer: ReplyEnvelope) {
-        let RequestId { slot, generation, kind } = answer.request_id;
+    fn on_reply(&mut self, platform: &mut dyn Platform, node: usize, envelope: ReplyEnvelope) {
+        let RequestId { slot, generation, kind } = envelope.request_id;
         let sender = SlotKey { slot, generation };
 
         // An error may come from this process's end of the connection, so it does not show that the node is alive.
-        if !matches!(answer.reply, Reply::Voted { error: Some(_), .. }) {
+        if !matches!(envelope.reply, Reply::Voted { error: Some(_), .. }) {
             self.context.redlock.nodes.note_reply(node, self.context.redlock.now);
         }
 
         match kind {
             RequestKind::Lock { .. } | RequestKind::Release | RequestKind::RaiseFence => {
-                self.on_lock_reply(platform, node, sender, &answer);
+                self.on_lock_reply(platform, node, sender, &envelope);
             }
-            RequestKind::GetHolder { round } => match answer.reply {
-                Reply::Holders(holders) => self.step_acquisition(platform, sender, |attempt, context| {
-                    attempt.on_holders(context, node, round, holders)
+            RequestKind::GetHolder { round } => match envelope.reply {
+                Reply::Holders(holders) => self.step_acquisition(platform, sender, |acquisition, context| {
+                    acquisition.on_holders(context, node, round, holders)
                 }),
                 // The read has failed, and its error replaces the node's vote in that round.
                 reply => self.on_late_vote(platform, node, sender, round, &reply),
             },
-            RequestKind::Enqueue { round } => self.step_acquisition(platform, sender, |attempt, context| {
-                attempt.on_enqueued(context, node, round, &answer.reply)
+            RequestKind::Enqueue { round } => self.step_acquisition(platform, sender, |acquisition, context| {
+                acquisition.on_enqueued(context, node, round, &envelope.reply)
             }),
-            RequestKind::NotifyNext => self.on_notify_reply(sender, &answer.reply),
+            RequestKind::NotifyNext => self.on_notify_reply(sender, &envelope.reply),
             RequestKind::Inspect => {
-                if let Some(SlotState::Inspection(inspection)) = self.slots.get_mut(sender) {
-                    inspection.answer(node, answer.reply);
+                if let Some(SlotState::Inspecting(inspection)) = self.slots.get_mut(sender) {
+                    inspection.on_reply(node, envelope.reply);
                     self.update_inspection(sender);
                 }
             }
-            RequestKind::Mark { client } => self.on_marked(node, client, &answer.reply),
+            RequestKind::Mark { client } => self.on_mark_reply(node, client, &envelope.reply),
             RequestKind::SyncMembership | RequestKind::ReadRecords => {
-                let has_written = kind == RequestKind::SyncMembership;
-                self.on_membership_reply(platform, node, answer.reply, has_written);
+                let was_write = kind == RequestKind::SyncMembership;
+                self.on_membership_reply(platform, node, envelope.reply, was_write);
             }
             RequestKind::Untracked => {}
         }
     }
 
-    /// Passes a reply to the lock's present owner: a round, a lease or a release. A lock keeps its slot for life, so the
-    /// owner may have changed since the request was sent.
-    fn on_lock_reply(&mut self, platform: &mut dyn Platform, node: usize, lock: SlotKey, answer: &ReplyEnvelope) {
-        let kind = answer.request_id.kind;
-        self.note_vote(platform, node, answer);
+    /// Passes a reply to the lock's current owner: a round, a lease or a release. A lock keeps its slot for life, so
+    /// the owner may have changed since the request was sent.
+    fn on_lock_reply(&mut self, platform: &mut dyn Platform, node: usize, lock: SlotKey, envelope: &ReplyEnvelope) {
+        let kind = envelope.request_id.kind;
+        self.track_write_refusal(platform, node, lock, envelope);
 
         match self.slots.get(lock) {
             Some(&SlotState::Voting(call)) => {
-                self.step_acquisition(platform, call, |attempt, context| {
-                    attempt.on_vote(context, node, kind, &answer.reply)
+                self.step_acquisition(platform, call, |acquisition, context| {
+                    acquisition.on_vote(context, node, kind, &envelope.reply)
                 });
             }
             Some(SlotState::Lease(_)) => {
-                self.step_lease(platform, lock, |lease, context| lease.answer(context, node, answer));
+                self.step_lease(platform, lock, |lease, context| lease.on_reply(context, node, envelope));
             }
             Some(SlotState::Release(release)) => match release.origin_round {
                 Some((call, round)) if kind != RequestKind::Release => {
-                    self.on_late_vote(platform, node, call, round, &answer.reply);
+                    self.on_late_vote(platform, node, call, round, &envelope.reply);
                 }
-                _ => self.step_release(lock, |release, context| release.answer(context, node, answer)),
+                _ => self.step_release(lock, |release, context| release.on_reply(context, node, envelope)),
             },
             _ => {}
         }
     }
 
-    /// Tells an acquisition what a node has replied after the round had already failed.
+    /// Learns from a reply whether the node rejects all writes, or accepts them again. Only a request that sets keys
+    /// can show that, since a node that is out of memory, for example, still extends and releases.
+    fn track_write_refusal(
+        &mut self,
+        platform: &mut dyn Platform,
+        node: usize,
+        lock: SlotKey,
+        envelope: &ReplyEnvelope,
+    ) {
+        let Some((_, _, error)) = envelope.reply.votes() else { return };
+        let kind = envelope.request_id.kind;
+
+        let sets_keys = match self.slots.get(lock) {
+            Some(SlotState::Voting(_)) => true,
+            Some(SlotState::Lease(lease)) => lease.quorum_lease.lock().is_setting_keys(node, kind),
+            // The votes of a distant node may always arrive after the release has begun.
+            Some(SlotState::Release(release)) => {
+                kind == RequestKind::Lock { seq: ACQUIRE_SEQ }
+                    || (release.origin_round.is_some() && kind != RequestKind::Release)
+            }
+            _ => false,
+        };
+
+        let now = self.context.now();
+        if sets_keys && let Some(change) = self.context.redlock.nodes.note_vote(node, error.as_ref(), now) {
+            self.apply_node_changes(platform, &[change]);
+        }
+    }
+
+    /// Passes a reply to an acquisition whose round has already failed.
     fn on_late_vote(&mut self, platform: &mut dyn Platform, node: usize, call: SlotKey, round: u32, reply: &Reply) {
-        if let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(call) {
-            attempt.on_late_vote(&mut self.context.for_call(call, platform), node, round, reply);
+        if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) {
+            acquisition.on_late_vote(&mut self.context.for_call(call, platform), node, round, reply);
         }
     }
 
@@ -227,349 +437,321 @@ impl Engine {
         }
     }
 
-    /// Lets an attempt react, and acts on the result.
-    pub(crate) fn step_acquisition(
-        &mut self,
-        platform: &mut dyn Platform,
-        call: SlotKey,
-        react: impl FnOnce(&mut Acquisition, &mut CallContext<'_>) -> NextAction,
-    ) {
-        if let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(call) {
-            let step = react(attempt, &mut self.context.for_call(call, platform));
-            self.apply_step(platform, call, step);
-        }
-    }
-
-    /// Lets a lease react. If the holder has lost the lock, there is room for the next call.
-    pub(crate) fn step_lease(
-        &mut self,
-        platform: &mut dyn Platform,
-        lock: SlotKey,
-        react: impl FnOnce(&mut LocalLease, &mut CallContext<'_>),
-    ) {
-        let Some(SlotState::Lease(lease)) = self.slots.get_mut(lock) else { return };
-        let was_lost = lease.is_lost();
-        react(lease, &mut self.context.for_call(lease.holder, platform));
-        self.timers.set(lock.slot, lease.timer());
-        if lease.is_lost() && lease.is_accepted && !was_lost {
-            self.context.local_queues.on_released(lease.holder, &lease.queues, None, &mut self.runnable);
-        }
-    }
-
-    /// The answer may show that the node refuses all locks, or that it grants some again.
-    fn note_vote(&mut self, platform: &mut dyn Platform, node: usize, answer: &ReplyEnvelope) {
-        let Some((_, _, fault)) = answer.reply.votes() else { return };
-        let RequestId { slot, generation, kind } = answer.request_id;
-        let is_vote = match self.slots.get(SlotKey { slot, generation }) {
-            Some(SlotState::Voting(_)) => true,
-            Some(SlotState::Lease(lease)) => lease.quorum_lease.lock().is_setting_keys(node, kind),
-            // A node far away may answer only once its votes are no longer needed.
-            Some(SlotState::Release(release)) => {
-                kind == RequestKind::Lock { seq: ACQUIRE_SEQ }
-                    || release.origin_round.is_some() && kind != RequestKind::Release
-            }
-            _ => false,
-        };
-        let now = self.context.now();
-        if is_vote && let Some(change) = self.context.redlock.nodes.note_vote(node, fault.as_ref(), now) {
-            self.report_changes(platform, &[change]);
-        }
-    }
-
-    /// If a client's mark has not reached the node, it is sent again before the next round, unless an ACL denies it.
-    fn on_marked(&mut self, node: usize, client: ClientId, reply: &Reply) {
-        if let Reply::Voted { error: Some(fault), .. } = reply
-            && !fault.is_permanent()
+    /// Arranges for a grant mark that has failed to be sent again before the client's next round, unless the error is
+    /// permanent, such as a denial by an ACL.
+    fn on_mark_reply(&mut self, node: usize, client: ClientId, reply: &Reply) {
+        if let Reply::Voted { error: Some(error), .. } = reply
+            && !error.is_permanent()
             && let Some(client) = self.context.clients.get_mut(usize::from(client))
         {
-            client.marked.remove(node);
+            client.marked_nodes.remove(node);
         }
     }
 
-    /// A node has answered which lists of nodes are in use. If it had to write for that, the answer says as much as a vote.
-    fn on_membership_reply(&mut self, platform: &mut dyn Platform, node: usize, reply: Reply, has_written: bool) {
-        // An ACL may deny the record and allow locks, or the other way round.
-        let is_denied = |fault: &NodeError| fault.kind == NodeErrorKind::NoPerm;
-        let (is_vote, refusal) = match &reply {
-            Reply::Voted { error: Some(fault), .. } => (!is_denied(fault), Some(fault)),
+    /// Handles a node's membership records, which may quarantine servers or end their probation. If the request
+    /// `was_write`, the reply also shows whether the node accepts writes, just as a vote does.
+    fn on_membership_reply(&mut self, platform: &mut dyn Platform, node: usize, reply: Reply, was_write: bool) {
+        // An ACL may deny the record and allow locks, or the reverse, so this reply neither sets nor clears a denial.
+        let is_denied = |error: &NodeError| error.kind == NodeErrorKind::NoPerm;
+        let (counts_as_vote, error) = match &reply {
+            Reply::Voted { error: Some(error), .. } => (!is_denied(error), Some(error)),
             Reply::Membership(_) => (!self.context.nodes().write_refusal(node).is_some_and(is_denied), None),
             _ => (false, None),
         };
         let now = self.context.now();
-        if is_vote
-            && has_written
-            && let Some(change) = self.context.redlock.nodes.note_vote(node, refusal, now)
+        if counts_as_vote
+            && was_write
+            && let Some(change) = self.context.redlock.nodes.note_vote(node, error, now)
         {
-            self.report_changes(platform, &[change]);
+            self.apply_node_changes(platform, &[change]);
         }
-        let EngineContext { redlock: RedlockContext { nodes, config, now, .. }, membership, .. } = &mut self.context;
+
+        let EngineContext { redlock: RedlockContext { nodes, config, .. }, membership, .. } = &mut self.context;
         let records = match reply {
-            Reply::Membership(MembershipReply { records: lists, version_barrier_for: closed_for, .. }) => {
-                nodes.set_version_barrier(node, *now + closed_for);
-                Some(lists)
+            Reply::Membership(MembershipReply { records, version_barrier_for, .. }) => {
+                nodes.set_version_barrier(node, now + version_barrier_for);
+                Some(records)
             }
-            // The server will never keep a record for this user, for example because of an ACL.
-            Reply::Voted { error: Some(fault), .. } if fault.is_permanent() => Some(Vec::new()),
+            // The server will never store a record for this user, for example because of an ACL.
+            Reply::Voted { error: Some(error), .. } if error.is_permanent() => Some(Vec::new()),
             _ => None,
         };
-        let asked_at = membership.on_request_finished(node);
-        let Some(run_and_uptime) = nodes.run_and_uptime(node, *now) else { return };
-        membership.on_reply(*now, node, run_and_uptime, asked_at, records);
-        let mut changes = nodes.check_uptimes(config, *now, membership.in_use_for(*now));
+
+        let sent_at = membership.on_request_finished(node);
+        let Some(run_and_uptime) = nodes.run_and_uptime(node, now) else { return };
+        membership.on_reply(now, node, run_and_uptime, sent_at, records);
+
+        let mut changes = nodes.check_uptimes(config, now, membership.in_use_for(now));
         changes.extend(self.context.review_probation());
-        self.report_changes(platform, &changes);
-    }
-
-    fn tick(&mut self, platform: &mut dyn Platform) {
-        let is_idle =
-            || !self.slots.iter().any(|(_, entry)| matches!(entry, SlotState::Acquiring(_) | SlotState::Lease(_)));
-        self.context.membership.tick(self.context.now(), is_idle);
-        self.context.sync_membership();
-        if is_due(self.context.nodes().next_quarantine_end(), self.context.now()) {
-            self.end_quarantines(platform);
-            self.run_pending(platform);
-        }
-        while let Some(slot) = self.timers.pop_due(self.context.now()) {
-            let slot_key = self.slots.key(slot);
-            match self.slots.get_mut(slot_key) {
-                Some(SlotState::Acquiring(_)) => self.step_acquisition(platform, slot_key, Acquisition::tick),
-                Some(SlotState::Lease(lease)) if lease.keep_expired(self.context.now()) => {
-                    lease.report_kept(&mut self.context);
-                    self.drop_lease(slot_key);
-                }
-                Some(SlotState::Lease(lease)) => {
-                    if lease.accept_timed_out(&mut self.context) {
-                        self.release_unaccepted(slot_key);
-                    } else {
-                        self.step_lease(platform, slot_key, LocalLease::tick);
-                    }
-                }
-                Some(SlotState::Release(_)) => self.step_release(slot_key, Release::tick),
-                Some(SlotState::Notifying(calling)) if calling.is_obsolete(&self.context.local_queues) => {
-                    self.free(slot_key);
-                }
-                Some(SlotState::Notifying(calling)) => calling.tick(&mut self.context.redlock, slot_key),
-                Some(SlotState::Connecting(_) | SlotState::Inspection(_)) => {
-                    self.start_if_connected(platform, slot_key)
-                }
-                _ => {}
-            }
-            self.run_pending(platform);
-        }
-    }
-
-    /// Lets a release react. Its slot is free once nothing is left to do.
-    pub(crate) fn step_release(&mut self, lock: SlotKey, react: impl FnOnce(&mut Release, &mut EngineContext)) {
-        let Some(SlotState::Release(release)) = self.slots.get_mut(lock) else { return };
-        react(release, &mut self.context);
-        self.timers.set(lock.slot, release.timer());
-        if release.is_over() {
-            self.free(lock);
-        }
-    }
-
-    pub(crate) fn free(&mut self, slot_key: SlotKey) -> Option<SlotState> {
-        let entry = self.slots.remove(slot_key)?;
-        self.timers.cancel(slot_key.slot);
-        self.context.redlock.slots.free(slot_key);
-        Some(entry)
-    }
-
-    /// Begins to release the locks that no call wants any more. The requests follow those that they undo.
-    pub(crate) fn start_pending_releases(&mut self) {
-        while let Some(unwanted) = self.context.pending_releases.pop() {
-            self.begin_release(Release::new(unwanted));
-        }
-    }
-
-    pub(crate) fn begin_release(&mut self, release: Release) {
-        let slot = release.lock.slot;
-        self.slots.insert(slot, SlotState::Release(Box::new(release)));
-        self.step_release(slot, Release::start);
-    }
-
-    /// No call of this process wants the lock any more.
-    pub(crate) fn drop_lease(&mut self, lock: SlotKey) {
-        if let Some(lease) = self.take_lease(lock) {
-            self.context
-                .pending_releases
-                .push(OrphanedLock { lock: lease.quorum_lease.into_lock(&self.context.redlock), origin_round: None });
-        }
+        self.apply_node_changes(platform, &changes);
     }
 }
 
-// Acquire calls: from the request to the lease, the failure or the cancellation.
+// Acquire calls, from the request to the grant, the failure or the cancellation.
 
 impl Engine {
-    fn acquire(&mut self, platform: &mut dyn Platform, slot_key: SlotKey, mut call: AcquireParams) {
-        log_call!(slot_key, &call.keys, Requested { ttl: call.ttl, wait: call.retry.wait });
+    /// Begins an acquire call. It starts at once, unless it has to wait behind other calls in its local queues.
+    fn acquire(&mut self, platform: &mut dyn Platform, call: SlotKey, mut params: AcquireParams) {
+        log_call!(call, &params.keys, Requested { ttl: params.ttl, wait: params.retry.wait });
 
-        let RedlockContext { nodes, now, .. } = &mut self.context.redlock;
-        if nodes.has_attempted_all() && nodes.outage_duration(*now) > call.retry.outage_wait {
-            // The servers have been away for longer than the call would wait. They will probably not be back in time.
-            call.retry = RetryPolicy::NO_WAIT;
+        // Fail fast if the outage has already lasted longer than this call would wait, since the nodes are then
+        // unlikely to return in time.
+        let nodes = self.context.nodes();
+        if nodes.has_attempted_all() && nodes.outage_duration(self.context.now()) > params.retry.outage_wait {
+            params.retry = RetryPolicy::NO_WAIT;
         }
+
         self.context.membership.on_activity(self.context.now());
         self.context.sync_membership();
-        self.context.client(slot_key).waiting += 1;
-        let client = self.context.redlock.slots.client(slot_key).expect("a call that is not over has a client");
-        let mut attempt = Box::new(Acquisition::new(call, client, &mut self.context));
-        let leads = !attempt.is_blocking() || self.context.local_queues.push_back(slot_key, &attempt.queues);
-        attempt.contended = !leads;
-        let step = if leads {
-            attempt.start(&mut self.context.for_call(slot_key, platform))
+
+        self.context.client(call).waiting += 1;
+        let client = self.context.redlock.slots.client(call).expect("a call that is not over has a client");
+        let mut acquisition = Box::new(Acquisition::new(params, client, &mut self.context));
+
+        // A non-blocking call bypasses the local queues.
+        let may_start = !acquisition.is_blocking() || self.context.local_queues.push_back(call, &acquisition.queues);
+        acquisition.contended = !may_start;
+        let action = if may_start {
+            acquisition.start(&mut self.context.for_call(call, platform))
         } else {
-            log_call!(slot_key, &attempt.params.keys, QueuedLocally);
-            NextAction::Wait(attempt.timer())
+            log_call!(call, &acquisition.params.keys, QueuedLocally);
+            NextAction::Wait(acquisition.timer())
         };
-        self.slots.insert(slot_key, SlotState::Acquiring(attempt));
-        self.apply_step(platform, slot_key, step);
+
+        self.slots.insert(call, SlotState::Acquiring(acquisition));
+        self.apply_action(platform, call, action);
     }
 
-    /// Acts on the result of an attempt's step.
-    fn apply_step(&mut self, platform: &mut dyn Platform, call: SlotKey, step: NextAction) {
-        let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(call) else { return };
-        match step {
-            NextAction::Wait(at) => {
-                self.timers.set(call.slot, at);
-                if let Some(lock) = attempt.requested_lock()
+    /// Runs `handler` on the acquisition in this slot, if there is one, and carries out the action that it returns.
+    fn step_acquisition(
+        &mut self,
+        platform: &mut dyn Platform,
+        call: SlotKey,
+        handler: impl FnOnce(&mut Acquisition, &mut CallContext<'_>) -> NextAction,
+    ) {
+        if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) {
+            let action = handler(acquisition, &mut self.context.for_call(call, platform));
+            self.apply_action(platform, call, action);
+        }
+    }
+
+    /// Carries out the action with which a step of an acquisition has ended.
+    fn apply_action(&mut self, platform: &mut dyn Platform, call: SlotKey, action: NextAction) {
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
+
+        match action {
+            NextAction::Wait(timer) => {
+                self.timers.set(call.slot, timer);
+
+                // If the step has begun a round, route the votes on the new lock to this call.
+                if let Some(lock) = acquisition.requested_lock()
                     && self.slots.get(lock).is_none()
                 {
                     self.slots.insert(lock, SlotState::Voting(call));
                 }
             }
             NextAction::StartRound => {
-                let (round, wait_end) = (attempt.rounds + 1, attempt.admission_deadline(self.context.now()));
-                self.timers.set(call.slot, attempt.timer());
-                if self.admit(call, round, wait_end) {
+                let round = acquisition.rounds + 1;
+                let deadline = acquisition.admission_deadline(self.context.now());
+                self.timers.set(call.slot, acquisition.timer());
+
+                if self.try_admit(call, round, deadline) {
                     self.step_acquisition(platform, call, Acquisition::begin_round);
-                } else if let Some(SlotState::Acquiring(attempt)) = self.slots.get(call) {
-                    log_call!(call, &attempt.params.keys, AwaitsAdmission);
+                } else if let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) {
+                    log_call!(call, &acquisition.params.keys, AwaitsAdmission);
                 }
             }
-            NextAction::Granted(mut hold) => {
-                let votes = || report_votes(&hold.lock().tally, self.context.now());
-                log_call!(call, &attempt.params.keys, Acquired { round: attempt.rounds, votes: &votes() });
-
-                let slot = hold.lock().slot;
-                self.context.client(call).waiting -= 1;
-                let (is_queued, joined) =
-                    (attempt.is_queued_remotely(), attempt.queues.mode.is_shared() && !attempt.contended);
-                hold.meta_mut().waiter = attempt.transfer_waiter_id(&self.context, call);
-                let EngineContext { local_queues: lines, redlock: RedlockContext { config, now, .. }, .. } =
-                    &mut self.context;
-                let change = |turn: &mut TimeSlice| turn.on_granted(*now, config.time_slice, is_queued, joined);
-                lines.on_acquired(call, &attempt.queues, &mut self.runnable, change);
-                let lease = LocalLease::granted(hold, attempt, &mut self.context.for_call(call, platform));
-                attempt.on_granted(&mut self.context, call, slot);
-                self.timers.cancel(call.slot);
-                self.timers.set(slot.slot, lease.timer());
-                self.slots.insert(slot, SlotState::Lease(Box::new(lease)));
-                self.context.emit(call, ClientEventKind::Granted);
-                self.release_if_stalled(slot);
-            }
-            NextAction::Failed(verdict) => {
-                log_call!(call, &attempt.params.keys, GaveUp { failure: verdict, rounds: attempt.rounds });
-
-                let failure = attempt.failure_report(&self.context);
-                let failure = FailureReport { is_behind_pending_round: self.is_unanswered(call), ..failure };
-                let Some(attempt) = self.end_acquisition(call, SlotState::Failed(Box::new(failure))) else { return };
-                let client = self.context.client(call);
-                client.counters.timed_out += 1;
-                client.counters.contended += u64::from(attempt.contended);
-                self.context.emit(call, ClientEventKind::Failed(verdict));
-                self.dequeue_local(call, &attempt);
-            }
+            NextAction::Granted(quorum_lease) => self.grant(platform, call, quorum_lease),
+            NextAction::Failed(failure) => self.fail(call, failure),
             NextAction::TimedOut => {
-                let Some(SlotState::Acquiring(attempt)) = self.slots.get(call) else { return };
-                let known = self.last_known_tally(call, attempt);
-                self.step_acquisition(platform, call, |attempt, context| attempt.fail_with(context.engine, known));
+                let tally = self.last_known_tally(call, acquisition);
+                self.step_acquisition(platform, call, |acquisition, context| {
+                    acquisition.fail_with(context.engine, tally)
+                });
             }
         }
     }
 
-    /// The call does not wait for a lock any more.
-    fn end_acquisition(&mut self, call: SlotKey, end: SlotState) -> Option<Box<Acquisition>> {
-        let entry = self.slots.get_mut(call).filter(|entry| matches!(entry, SlotState::Acquiring(_)))?;
-        let SlotState::Acquiring(mut attempt) = core::mem::replace(entry, end) else { return None };
-        attempt.release_intent(&mut self.context);
-        attempt.dequeue_remote(&mut self.context, call);
-        self.context.client(call).waiting -= usize::from(attempt.granted_lock().is_none());
+    /// Turns the lock of a won round into a lease, and emits the grant. The call stays in [`SlotState::Acquiring`]
+    /// until JavaScript accepts.
+    fn grant(&mut self, platform: &mut dyn Platform, call: SlotKey, mut quorum_lease: QuorumLease) {
+        let lock = quorum_lease.lock().slot;
+        debug_assert!(matches!(self.slots.get(lock), None | Some(SlotState::Voting(_))), "a lock is granted only once");
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) else { return };
+
+        let now = self.context.now();
+        let votes = || report_votes(&quorum_lease.lock().tally, now);
+        log_call!(call, &acquisition.params.keys, Acquired { round: acquisition.rounds, votes: &votes() });
+        self.context.client(call).waiting -= 1;
+
+        let was_queued_remotely = acquisition.is_queued_remotely();
+        let is_uncontended_shared = acquisition.queues.mode.is_shared() && !acquisition.contended;
+        quorum_lease.meta_mut().waiter = acquisition.transfer_waiter_id(&self.context, call);
+
+        let slice_length = self.context.config().time_slice;
+        let update_slice =
+            |slice: &mut TimeSlice| slice.on_granted(now, slice_length, was_queued_remotely, is_uncontended_shared);
+        self.context.local_queues.on_acquired(call, &acquisition.queues, &mut self.runnable, update_slice);
+
+        let lease = LocalLease::new(quorum_lease, acquisition, &mut self.context.for_call(call, platform));
+        acquisition.on_granted(&mut self.context, call, lock);
         self.timers.cancel(call.slot);
-        Some(attempt)
+        self.timers.set(lock.slot, lease.timer());
+        self.slots.insert(lock, SlotState::Lease(Box::new(lease)));
+
+        self.context.emit(call, ClientEventKind::Granted);
+        self.release_if_stalled(lock);
     }
 
-    /// The call has ended without a lock, so it waits no longer.
-    fn dequeue_local(&mut self, call: SlotKey, attempt: &Acquisition) {
-        let EngineContext { local_queues: lines, .. } = &mut self.context;
-        lines.unreserve_permit(call, &attempt.queues);
-        lines.remove(call, &attempt.queues, attempt.failed_round(), &mut self.runnable);
+    /// Ends an acquire call without a lock, and stores the report for [`Self::take_failure`].
+    fn fail(&mut self, call: SlotKey, failure: AcquireFailure) {
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
+        log_call!(call, &acquisition.params.keys, GaveUp { failure, rounds: acquisition.rounds });
+
+        let mut report = acquisition.failure_report(&self.context);
+        report.is_behind_pending_round = self.is_behind_silent_round(call, acquisition);
+        let Some(acquisition) = self.end_acquisition(call, SlotState::Failed(Box::new(report))) else { return };
+
+        let counters = &mut self.context.client(call).counters;
+        counters.timed_out += 1;
+        counters.contended += u64::from(acquisition.contended);
+
+        self.context.emit(call, ClientEventKind::Failed(failure));
+        self.dequeue_local(call, &acquisition);
     }
 
+    /// Cancels an acquire or a `connect()` call. A call in any other state is left alone.
     fn cancel(&mut self, platform: &mut dyn Platform, call: SlotKey) {
-        if let Some(mut attempt) = self.end_acquisition(call, SlotState::Finished) {
-            log_call!(call, &attempt.params.keys, Cancelled);
-            attempt.abort_round(&mut self.context, call);
+        if let Some(mut acquisition) = self.end_acquisition(call, SlotState::Finished) {
+            log_call!(call, &acquisition.params.keys, Cancelled);
+            acquisition.abort_round(&mut self.context, call);
+
             let counters = &mut self.context.client(call).counters;
             counters.aborted += 1;
-            counters.contended += u64::from(attempt.contended);
-            match attempt.granted_lock() {
-                // A quorum has granted the lock. JavaScript will not find it when it reads the grant.
+            counters.contended += u64::from(acquisition.contended);
+
+            match acquisition.granted_lock() {
+                // The grant is still among the client's events, but `accept` will now reject it.
                 Some(lock) => self.hand_over_cancelled(platform, call, lock),
-                None => self.dequeue_local(call, &attempt),
+                None => self.dequeue_local(call, &acquisition),
             }
-        } else if let Some(entry @ SlotState::Connecting(_)) = self.slots.get_mut(call) {
-            *entry = SlotState::Finished;
+        } else if let Some(state @ SlotState::Connecting(_)) = self.slots.get_mut(call) {
+            *state = SlotState::Finished;
             self.timers.cancel(call.slot);
         } else {
             return;
         }
+
         self.context.emit(call, ClientEventKind::Cancelled);
+    }
+
+    /// Replaces the acquisition in this slot with `final_state`, releases its intent lock, and removes it from the
+    /// remote queues. The local queues are left to the caller. Returns `None` if the slot holds no acquisition.
+    fn end_acquisition(&mut self, call: SlotKey, final_state: SlotState) -> Option<Box<Acquisition>> {
+        let state = self.slots.get_mut(call).filter(|state| matches!(state, SlotState::Acquiring(_)))?;
+        let SlotState::Acquiring(mut acquisition) = core::mem::replace(state, final_state) else { return None };
+
+        acquisition.release_intent(&mut self.context);
+        acquisition.dequeue_remote(&mut self.context, call);
+
+        // A call stops counting as waiting when it gets its grant.
+        self.context.client(call).waiting -= usize::from(acquisition.granted_lock().is_none());
+        self.timers.cancel(call.slot);
+        Some(acquisition)
+    }
+
+    /// Removes a call that has ended without a lock from its local queues, which may make other waiters runnable.
+    fn dequeue_local(&mut self, call: SlotKey, acquisition: &Acquisition) {
+        let local_queues = &mut self.context.local_queues;
+        local_queues.unreserve_permit(call, &acquisition.queues);
+        local_queues.remove(call, &acquisition.queues, acquisition.failed_round(), &mut self.runnable);
     }
 }
 
+// Leases and releases.
+
 impl Engine {
-    /// Adds a client whose keys have this prefix. Returns `None` if all [`MAX_CLIENTS`](crate::MAX_CLIENTS) ids are in use.
-    pub fn add_client(&mut self, now: Instant, key_prefix: &str) -> Option<ClientId> {
-        let context = &mut self.context;
-        let id = context.free_clients.pop().or_else(|| ClientId::try_from(context.clients.len()).ok())?;
-        let record_key = context.membership.add_prefix(key_prefix);
-        let client = ClientState::new(&context.nodes(), now, key_prefix, record_key);
-
-        match context.clients.get_mut(usize::from(id)) {
-            Some(place) => *place = client,
-            None => context.clients.push(client),
+    fn extend(&mut self, platform: &mut dyn Platform, call: SlotKey, ttl: Duration) {
+        match self.slots.get(call) {
+            Some(&SlotState::Holding(lock)) => {
+                self.step_lease(platform, lock, |lease, context| lease.extend(context, ttl))
+            }
+            _ => self.context.emit(call, ClientEventKind::ExtendFailed),
         }
-        context.announce(id);
-        Some(id)
     }
 
-    /// The client closes. Its held locks are handed over or released, and its waiting calls are cancelled.
-    pub fn release_all(&mut self, now: Instant, platform: &mut dyn Platform, client: ClientId) {
-        self.context.redlock.now = now.max(self.context.now());
-        let is_own =
-            |(slot_key, _): &(SlotKey, &SlotState)| self.context.redlock.slots.client(*slot_key) == Some(client);
-        let calls: Vec<SlotKey> = self.slots.iter().filter(is_own).map(|(call, _)| call).collect();
-        for call in calls {
-            self.cancel(platform, call);
-            self.finish(platform, call);
-            self.free(call);
+    /// Runs `handler` on the lease in this slot, if there is one, and updates its timer. If that step loses an accepted
+    /// lock, the next local waiters may start without waiting for the holder's release.
+    fn step_lease(
+        &mut self,
+        platform: &mut dyn Platform,
+        lock: SlotKey,
+        handler: impl FnOnce(&mut LocalLease, &mut CallContext<'_>),
+    ) {
+        let Some(SlotState::Lease(lease)) = self.slots.get_mut(lock) else { return };
+        let was_lost = lease.is_lost();
+
+        handler(lease, &mut self.context.for_call(lease.holder, platform));
+        debug_assert!(lease.is_lost() || !was_lost, "a lost lease never becomes valid again");
+        self.timers.set(lock.slot, lease.timer());
+
+        if lease.is_lost() && lease.is_accepted && !was_lost {
+            self.context.local_queues.on_released(lease.holder, &lease.queues, None, &mut self.runnable);
         }
-        self.run_pending(platform);
     }
 
-    /// Frees the place of a client that has closed.
-    pub fn remove_client(&mut self, client: ClientId) {
-        let left = ClientState::closed(self.context.now());
-        self.context.free_clients.push(client);
-        let client = core::mem::replace(&mut self.context.clients[usize::from(client)], left);
-        self.context.membership.remove_prefix(&client.record_key);
+    /// Returns the lease that a call holds, or has been granted and not accepted yet.
+    fn find_lease(&self, call: SlotKey) -> Option<&LocalLease> {
+        let lock = match self.slots.get(call)? {
+            SlotState::Holding(lock) => *lock,
+            SlotState::Acquiring(acquisition) => acquisition.granted_lock()?,
+            _ => return None,
+        };
+        if let Some(SlotState::Lease(lease)) = self.slots.get(lock) { Some(lease) } else { None }
+    }
 
-        // A later client with this prefix subscribes anew.
-        let EngineContext { refused_prefixes, clients, .. } = &mut self.context;
-        let is_in_use = || clients.iter().any(|other| !other.is_closed && other.key_prefix == client.key_prefix);
-        if refused_prefixes.contains_key(&client.key_prefix) && !is_in_use() {
-            refused_prefixes.remove(&client.key_prefix);
+    /// Takes a lease out of its slot, and leaves a placeholder. The caller must put the lease back or release its lock,
+    /// or the slot is never freed.
+    fn take_lease(&mut self, lock: SlotKey) -> Option<Box<LocalLease>> {
+        let state = self.slots.get_mut(lock).filter(|state| matches!(state, SlotState::Lease(_)))?;
+        if let SlotState::Lease(lease) = core::mem::replace(state, SlotState::Finished) { Some(lease) } else { None }
+    }
+
+    /// Ends the lease in this slot, and schedules a background release of its lock.
+    fn drop_lease(&mut self, lock: SlotKey) {
+        if let Some(lease) = self.take_lease(lock) {
+            let lock = lease.quorum_lease.into_lock(&self.context.redlock);
+            self.context.pending_releases.push(OrphanedLock { lock, origin_round: None });
+        }
+    }
+
+    /// Begins the scheduled background releases. On each connection, they follow the requests that they undo.
+    fn start_pending_releases(&mut self) {
+        while let Some(orphan) = self.context.pending_releases.pop() {
+            self.begin_release(Release::new(orphan));
+        }
+    }
+
+    fn begin_release(&mut self, release: Release) {
+        let lock = release.lock.slot;
+        debug_assert!(
+            matches!(self.slots.get(lock), None | Some(SlotState::Voting(_) | SlotState::Finished)),
+            "a lock is released only once, and only after its lease has ended"
+        );
+
+        self.slots.insert(lock, SlotState::Release(Box::new(release)));
+        self.step_release(lock, Release::start);
+    }
+
+    /// Runs `handler` on the release in this slot, if there is one, and frees the slot once the release is done.
+    fn step_release(&mut self, lock: SlotKey, handler: impl FnOnce(&mut Release, &mut EngineContext)) {
+        let Some(SlotState::Release(release)) = self.slots.get_mut(lock) else { return };
+
+        handler(release, &mut self.context);
+        self.timers.set(lock.slot, release.timer());
+
+        if release.is_done() {
+            self.free(lock);
         }
     }
 }

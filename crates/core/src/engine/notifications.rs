@@ -1,4 +1,8 @@
-//! How nodes call this process when it is the turn of one of its calls.
+//! Handles pub/sub: the notifications that tell a waiter in a remote queue to try, and the subscriptions that carry
+//! them.
+//!
+//! A waiter's id in a remote queue contains the channel on which it is notified. When a subscription changes, the
+//! affected waiters therefore have to be dequeued, and then either enqueue again or fall back to polling.
 
 use alloc::sync::Arc;
 
@@ -12,62 +16,65 @@ use crate::queue::remote::{NotifyTask, Subscription};
 use crate::slab::SlotKey;
 
 impl Engine {
-    /// A node calls this process by a new name. It cannot reach seats with the old one, and may have removed them.
+    /// Handles a node's new subscription, or its lack of one. The node can no longer notify waiters on the previous
+    /// channel, and may already have dequeued them.
     pub(super) fn on_subscribed(&mut self, platform: &mut dyn Platform, node: usize, channel: Option<ChannelId>) {
-        let queued = self.leave_all_queues(|_| true);
+        let waiters = self.dequeue_remote_waiters(|_| true);
+
         self.context.subscriptions[node] = channel.map_or(Subscription::Unsupported, Subscription::Active);
-        self.context.refused_prefixes.retain(|_, nodes| {
-            nodes.remove(node);
-            !nodes.is_empty()
+        self.context.refused_prefixes.retain(|_, refusing_nodes| {
+            refusing_nodes.remove(node);
+            !refusing_nodes.is_empty()
         });
-        self.resume_waiting(platform, queued);
+
+        self.resume_waiting(platform, waiters);
     }
 
-    /// A node will not notify the waiters with this prefix, so those that have entered its queues already go back to polling.
+    /// Handles a node's refusal to notify the waiters with this key prefix. Those in its queues go back to polling.
     pub(super) fn on_subscription_refused(&mut self, platform: &mut dyn Platform, node: usize, key_prefix: Arc<str>) {
-        let queued = self.leave_all_queues(|prefix| *prefix == *key_prefix);
+        let waiters = self.dequeue_remote_waiters(|prefix| *prefix == *key_prefix);
         self.context.refused_prefixes.entry(key_prefix).or_default().insert(node);
-        self.resume_waiting(platform, queued);
+        self.resume_waiting(platform, waiters);
     }
 
-    /// The calls enter their queues again where they can, and poll otherwise.
-    fn resume_waiting(&mut self, platform: &mut dyn Platform, queued: Vec<SlotKey>) {
-        for call in queued {
+    /// Removes the waiters whose key prefix matches from their remote queues, and returns them.
+    fn dequeue_remote_waiters(&mut self, matches_prefix: impl Fn(&str) -> bool) -> Vec<SlotKey> {
+        let waiters = self.scan_slots(|state| match state {
+            SlotState::Acquiring(acquisition) => {
+                acquisition.is_queued_remotely() && matches_prefix(self.context.key_prefix(acquisition.client))
+            }
+            _ => false,
+        });
+
+        for &call in &waiters {
+            if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) {
+                acquisition.dequeue_remote(&mut self.context, call);
+            }
+        }
+        waiters
+    }
+
+    /// Lets each of these waiters enqueue again if it can be notified, and poll otherwise.
+    pub(super) fn resume_waiting(&mut self, platform: &mut dyn Platform, waiters: Vec<SlotKey>) {
+        for call in waiters {
             self.step_acquisition(platform, call, Acquisition::await_notification);
         }
     }
 
-    /// Takes the calls with certain key prefixes out of their queues, and returns them.
-    fn leave_all_queues(&mut self, has_prefix: impl Fn(&str) -> bool) -> Vec<SlotKey> {
-        let queued = self.scan_slots(|entry| match entry {
-            SlotState::Acquiring(attempt) => {
-                attempt.is_queued_remotely() && has_prefix(self.context.key_prefix(attempt.client))
-            }
-            _ => false,
-        });
-        for call in &queued {
-            if let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(*call) {
-                attempt.dequeue_remote(&mut self.context, *call);
-            }
-        }
-        queued
-    }
-
-    /// It is the turn of a call. If it cannot use this place, or does not wait any more, the next one is called.
+    /// Passes a notification to its waiter. If that call has stopped waiting or cannot use this key, it is dequeued and
+    /// the next waiter is notified instead.
     pub(super) fn on_notified(&mut self, platform: &mut dyn Platform, node: usize, waiter: WaiterId, key: Arc<str>) {
         let call = SlotKey { slot: waiter.slot(), generation: waiter.generation() };
-        if let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(call)
-            && let Some(step) = attempt.on_notified(&mut self.context.for_call(call, platform), &key)
+        if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call)
+            && let Some(action) = acquisition.on_notified(&mut self.context.for_call(call, platform), &key)
         {
-            return self.apply_step(platform, call, step);
+            return self.apply_action(platform, call, action);
         }
-        self.context.pending_notifies.push(NotifyTask::notify_head(
-            self.context.now(),
-            node,
-            Keys::One(key),
-            Some(waiter),
-        ));
-        // The call may still wait, for another place.
+
+        let task = NotifyTask::notify_head(self.context.now(), node, Keys::One(key), Some(waiter));
+        self.context.pending_notifies.push(task);
+
+        // The call may still be waiting for another permit, and then has to enqueue again.
         self.step_acquisition(platform, call, Acquisition::delay_enqueue);
     }
 }

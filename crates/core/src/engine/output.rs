@@ -1,10 +1,11 @@
-//! What the client takes out of the engine: requests, notices, and how calls ended.
+//! What the engine's owner takes out after a step: requests for the nodes, events for the clients, the outcomes of
+//! calls, and the next timer. [`Engine`] explains the order.
 
 use core::time::Duration;
 
 use crate::api::{ClientEvent, FailureReport, InspectedNode, Slot};
 use crate::engine::{Engine, SlotState};
-use crate::held::millis;
+use crate::held::to_millis;
 use crate::id::{ClientId, LockId};
 use crate::nodes::status::NodeChange;
 use crate::platform::Platform;
@@ -13,19 +14,20 @@ use crate::protocol::Request;
 use crate::slab::SlotKey;
 use crate::time::{Instant, earliest};
 
-/// What JavaScript reads of a grant.
+/// What JavaScript learns about a lock when it accepts the grant.
 pub struct Grant {
+    /// The number of rounds that the call needed, which JavaScript reports as `attempts`.
     pub rounds: u32,
     pub ttl_ms: u32,
     pub id: LockId,
-    /// Larger than the tokens of all earlier holders; 0 without fencing.
+    /// The fencing token, which is larger than those of all earlier holders. It is 0 without fencing.
     pub token: u64,
-    /// Which of the key's places the call has, from 0.
+    /// The index of the call's permit. It is 0 unless the key is a semaphore.
     pub permit: usize,
 }
 
 impl Engine {
-    /// When the engine needs its next tick. `None` if it has no timer.
+    /// When the engine needs its next [`Event::Tick`](crate::Event::Tick), or `None` if it has no timer.
     pub fn next_timer(&self) -> Option<Instant> {
         earliest([
             self.timers.next_deadline(),
@@ -34,7 +36,8 @@ impl Engine {
         ])
     }
 
-    /// Takes the requests for a node, and leaves the empty `buffer` in their place.
+    /// Moves the requests for a node into `buffer`, in the order in which they must be sent. `buffer` must be empty,
+    /// because it is swapped with the engine's buffer so that both allocations are reused.
     pub fn take_requests(&mut self, node: usize, buffer: &mut Vec<Request>) {
         self.context.redlock.take_requests(node, buffer);
     }
@@ -43,97 +46,108 @@ impl Engine {
         self.context.redlock.has_requests(node)
     }
 
-    /// Whether no quorum can be reached.
+    /// Whether too few nodes are reachable for a quorum.
     pub fn is_unavailable(&self) -> bool {
         self.context.nodes().is_in_outage()
     }
 
+    /// Whether the client has events or node changes to take, or owes the engine a heartbeat.
     pub fn has_events(&self, client: ClientId) -> bool {
         self.context.clients[usize::from(client)].has_events()
     }
 
-    /// Takes a client that has got news since it was last taken.
+    /// Takes a client that may have new events since this method last returned it.
     pub fn next_client_to_wake(&mut self) -> Option<ClientId> {
-        let client = self.context.notified.pop()?;
-        self.context.clients[usize::from(client)].is_announced = false;
+        let client = self.context.clients_to_wake.pop()?;
+        self.context.clients[usize::from(client)].is_wake_requested = false;
         Some(client)
     }
 
+    /// Takes the oldest node change that the client has not seen yet.
     pub fn next_change(&mut self, client: ClientId) -> Option<NodeChange> {
-        self.context.clients[usize::from(client)].changes.pop_front()
+        self.context.clients[usize::from(client)].node_changes.pop_front()
     }
 
     pub fn has_changes(&self, client: ClientId) -> bool {
-        !self.context.clients[usize::from(client)].changes.is_empty()
+        !self.context.clients[usize::from(client)].node_changes.is_empty()
     }
 
-    /// Takes the next notice. A final notice frees its slot.
+    /// Takes the client's oldest event. If that is a call's final event, the call's slot is freed.
     pub fn next_event(&mut self, client: ClientId) -> Option<ClientEvent> {
         let client = &mut self.context.clients[usize::from(client)];
         client.wants_heartbeat = false;
-        let notice = client.notices.pop_front()?;
-        if notice.kind.is_final() {
-            self.free(SlotKey { slot: notice.slot, generation: notice.generation });
+
+        let event = client.events.pop_front()?;
+        if event.kind.is_final() {
+            self.free(SlotKey { slot: event.slot, generation: event.generation });
         }
-        Some(notice)
+        Some(event)
     }
 
-    /// Takes a grant for JavaScript. Returns `None` if the grant was cancelled or has expired. An expired grant counts
-    /// as a failed round.
-    pub fn accept(&mut self, now: Instant, platform: &mut dyn Platform, notice: ClientEvent) -> Option<Grant> {
-        self.context.redlock.now = now.max(self.context.now());
-        let call = SlotKey { slot: notice.slot, generation: notice.generation };
-        let Some(SlotState::Acquiring(attempt)) = self.slots.get(call) else { return None };
-        let (lock, contended) = (attempt.granted_lock()?, attempt.contended);
+    /// Accepts the grant that `event` announces, so that JavaScript may use the lock.
+    ///
+    /// Any amount of time may have passed since the event was emitted. This returns `None` if the call has been
+    /// cancelled or suspended in the meantime, or if the lock is no longer valid. In the last case, the call continues
+    /// as after a failed round.
+    pub fn accept(&mut self, now: Instant, platform: &mut dyn Platform, event: ClientEvent) -> Option<Grant> {
+        self.context.advance_time(now);
+
+        let call = SlotKey { slot: event.slot, generation: event.generation };
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return None };
+        let lock = acquisition.granted_lock()?;
+        let was_contended = acquisition.contended;
         let Some(SlotState::Lease(lease)) = self.slots.get_mut(lock) else { return None };
-        if lease.is_valid(self.context.now()) {
-            lease.accept(&mut self.context.for_call(call, platform));
-            self.context.client(call).counters.contended += u64::from(contended);
-            let grant = Grant {
-                rounds: lease.rounds,
-                ttl_ms: millis(lease.quorum_lease.ttl()),
-                id: lease.quorum_lease.lock().id(),
-                token: lease.quorum_lease.lock().meta.tokens.map_or(0, |tokens| tokens.first),
-                permit: lease.queues.permit,
-            };
-            self.slots.insert(call, SlotState::Holding(lock));
-            return Some(grant);
+
+        if !lease.is_valid(self.context.now()) {
+            let tally = lease.quorum_lease.lock().tally.clone();
+            self.drop_lease(lock);
+
+            self.context.client(call).waiting += 1;
+            self.requeue_front(call);
+            self.step_acquisition(platform, call, |acquisition, context| acquisition.on_grant_expired(context, tally));
+            self.run_pending(platform);
+            return None;
         }
-        let votes = lease.quorum_lease.lock().tally.clone();
-        self.drop_lease(lock);
-        self.context.client(call).waiting += 1;
-        self.requeue_front(call);
-        self.step_acquisition(platform, call, |attempt, context| attempt.on_grant_expired(context, votes));
-        self.run_pending(platform);
-        None
+
+        lease.accept(&mut self.context.for_call(call, platform));
+        self.context.client(call).counters.contended += u64::from(was_contended);
+
+        let grant = Grant {
+            rounds: lease.rounds,
+            ttl_ms: to_millis(lease.quorum_lease.ttl()),
+            id: lease.quorum_lease.lock().id(),
+            token: lease.quorum_lease.lock().meta.tokens.map_or(0, |tokens| tokens.first),
+            permit: lease.queues.permit,
+        };
+        self.slots.insert(call, SlotState::Holding(lock));
+        Some(grant)
     }
 
-    /// Returns why an acquire failed, and frees its slot.
+    /// Returns why an acquire or a `connect()` call has failed, and frees its slot.
     pub fn take_failure(&mut self, slot: Slot) -> Option<FailureReport> {
         let call = self.slots.key(slot);
-        let Some(SlotState::Failed(_)) = self.slots.get(call) else {
-            return None;
-        };
+        let Some(SlotState::Failed(_)) = self.slots.get(call) else { return None };
+
         match self.free(call) {
-            Some(SlotState::Failed(failure)) => Some(*failure),
+            Some(SlotState::Failed(report)) => Some(*report),
             _ => None,
         }
     }
 
-    /// Returns what an inspection found, and frees its slot.
+    /// Returns the result of an `inspect()` call, and frees its slot.
     pub fn take_inspection(&mut self, slot: Slot) -> Option<Vec<InspectedNode>> {
         let call = self.slots.key(slot);
-        let Some(SlotState::Inspected(_)) = self.slots.get(call) else {
-            return None;
-        };
+        let Some(SlotState::Inspected(_)) = self.slots.get(call) else { return None };
+
         match self.free(call) {
-            Some(SlotState::Inspected(found)) => Some(found),
+            Some(SlotState::Inspected(result)) => Some(result),
             _ => None,
         }
     }
 
+    /// How much longer the call in this slot may rely on its lock. Zero if it has no valid lock.
     pub fn remaining(&self, now: Instant, slot: Slot) -> Duration {
-        match self.lease_held_by(slot) {
+        match self.find_lease(self.slots.key(slot)) {
             Some(lease) => lease.remaining(now),
             None => Duration::ZERO,
         }

@@ -12,110 +12,131 @@ use crate::slab::{Slab, SlotKey};
 use crate::time::Instant;
 
 impl Engine {
-    /// JavaScript reacts again, so the calls that stood aside go on, in their order and before all others of this process.
-    pub(super) fn resume_suspended(&mut self, platform: &mut dyn Platform, mut calls: Vec<SlotKey>) {
-        let now = self.context.now();
-        calls.retain(|call| {
-            let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(*call) else { return false };
-            let was_suspended = attempt.resume(now);
-            if was_suspended {
-                self.timers.set(call.slot, attempt.timer());
-            }
-            was_suspended
-        });
-        calls.iter().rev().for_each(|call| self.requeue_front(*call));
-        for call in calls {
-            self.start_waiter(platform, call);
-        }
-    }
-
-    /// Starts what this step has made possible: background releases, requests for queues, and calls that are first now. A call that fails
-    /// makes room for the next, so this is a loop instead of a recursion.
+    /// Runs deferred work until none is left: background releases, requests for remote queues, runnable waiters, and
+    /// rounds that now fit into the admission window.
+    ///
+    /// [`Engine::step`] ends with this. The engine's owner must also call it after accepting grants, because a round
+    /// counts against the window until its grant is accepted.
     pub fn run_pending(&mut self, platform: &mut dyn Platform) {
+        // A waiter that fails at once makes the next waiter runnable. Recursion could therefore get as deep as a queue
+        // is long.
         loop {
             self.start_pending_releases();
             self.flush_queue_commands();
-            if let Some(slot_key) = self.runnable.pop() {
-                self.start_or_enqueue(platform, slot_key);
-            } else if let Some(slot_key) = self.next_admitted() {
-                self.begin_round(platform, slot_key);
+
+            if let Some(call) = self.runnable.pop() {
+                self.start_or_enqueue(platform, call);
+            } else if let Some(call) = self.next_admitted() {
+                self.begin_admitted_round(platform, call);
             } else {
                 return;
             }
         }
     }
 
-    fn start_or_enqueue(&mut self, platform: &mut dyn Platform, slot_key: SlotKey) {
-        let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(slot_key) else { return };
-        if !self.context.local_queues.is_eligible(slot_key, &attempt.queues) {
+    /// Starts the pending notification tasks, and sends the pending enqueues.
+    fn flush_queue_commands(&mut self) {
+        debug_assert!(self.context.pending_releases.is_empty(), "releases must precede the requests for remote queues");
+
+        while let Some(mut task) = self.context.pending_notifies.pop() {
+            let slot_key = self.context.redlock.slots.allocate(None);
+            task.tick(&mut self.context.redlock, slot_key);
+            self.timers.set(slot_key.slot, task.timer());
+            self.slots.insert(slot_key, SlotState::Notifying(task));
+        }
+
+        // Enqueues come last, because a task above may dequeue the old id of a waiter that now enqueues under a new id.
+        for enqueue in core::mem::take(&mut self.context.pending_enqueues) {
+            let waiter = self.context.waiter_id(enqueue.node, enqueue.client, enqueue.call);
+            enqueue.send(&mut self.context.redlock, waiter);
+        }
+    }
+
+    /// Lets a runnable waiter proceed if it is still eligible.
+    fn start_or_enqueue(&mut self, platform: &mut dyn Platform, call: SlotKey) {
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
+        if !self.context.local_queues.is_eligible(call, &acquisition.queues) {
             return;
         }
-        if attempt.is_queued_locally() {
-            self.start_waiter(platform, slot_key);
+
+        if acquisition.is_queued_locally() {
+            self.start_waiter(platform, call);
         } else {
-            // Until now, the nodes called the call that was first in line. This one must enter the queue itself.
-            self.step_acquisition(platform, slot_key, Acquisition::await_notification);
+            // Until now, notifications went to the local waiter ahead. This waiter must join the remote queue itself.
+            self.step_acquisition(platform, call, Acquisition::await_notification);
         }
     }
 
-    /// Lets calls enter queues, and has nodes call the next ones.
-    fn flush_queue_commands(&mut self) {
-        while let Some(mut calling) = self.context.pending_notifies.pop() {
-            let slot = self.context.redlock.slots.allocate(None);
-            calling.tick(&mut self.context.redlock, slot);
-            self.timers.set(slot.slot, calling.timer());
-            self.slots.insert(slot, SlotState::Notifying(calling));
+    /// Starts a call that is queued locally, unless other calls are still ahead of it.
+    fn start_waiter(&mut self, platform: &mut dyn Platform, call: SlotKey) {
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) else { return };
+        let is_eligible =
+            !acquisition.is_blocking() || self.context.local_queues.is_eligible(call, &acquisition.queues);
+        if !acquisition.is_queued_locally() || !is_eligible {
+            return;
         }
-        // A call may have left its queues because it enters them by another name.
-        for entering in core::mem::take(&mut self.context.pending_enqueues) {
-            let waiter = self.context.waiter_id(entering.node, entering.client, entering.call);
-            entering.send(&mut self.context.redlock, waiter);
-        }
+
+        let action = acquisition.start(&mut self.context.for_call(call, platform));
+        self.apply_action(platform, call, action);
     }
 
-    /// Returns whether this call may ask the nodes now. If not, it waits until fewer calls are asking.
-    pub(super) fn admit(&mut self, call: SlotKey, round: u32, wait_end: Instant) -> bool {
+    /// Returns whether the call may begin this round now. Otherwise the call is queued for admission, where `deadline`
+    /// is its priority.
+    pub(super) fn try_admit(&mut self, call: SlotKey, round: u32, deadline: Instant) -> bool {
         let slots = &self.slots;
-        self.context.admission.try_admit((call, round), wait_end, |round| is_busy(slots, round))
+        self.context.admission.try_admit((call, round), deadline, |round| is_round_active(slots, round))
     }
 
     fn next_admitted(&mut self) -> Option<SlotKey> {
         let slots = &self.slots;
-        self.context.admission.admit_next(|round| is_busy(slots, round))
+        self.context.admission.admit_next(|round| is_round_active(slots, round))
     }
 
-    /// There is room for this call to ask the nodes, if it still wants that.
-    fn begin_round(&mut self, platform: &mut dyn Platform, call: SlotKey) {
-        let Some(SlotState::Acquiring(attempt)) = self.slots.get(call) else { return };
-        if attempt.is_awaiting_admission() {
-            self.context.admission.on_round_begun((call, attempt.rounds + 1));
+    /// Begins the round of a call that has been admitted, unless the call has stopped waiting for admission.
+    fn begin_admitted_round(&mut self, platform: &mut dyn Platform, call: SlotKey) {
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
+
+        if acquisition.is_awaiting_admission() {
+            self.context.admission.on_round_begun((call, acquisition.rounds + 1));
             self.step_acquisition(platform, call, Acquisition::begin_round);
         }
     }
 
-    /// Lets a waiting call ask the nodes, if it still may.
-    fn start_waiter(&mut self, platform: &mut dyn Platform, call: SlotKey) {
-        let Some(SlotState::Acquiring(attempt)) = self.slots.get_mut(call) else { return };
-        let may_ask = !attempt.is_blocking() || self.context.local_queues.is_eligible(call, &attempt.queues);
-        if !attempt.is_queued_locally() || !may_ask {
-            return;
+    /// Resumes a client's suspended calls after a heartbeat. They keep their order, and go ahead of all other local
+    /// waiters.
+    pub(super) fn resume_suspended(&mut self, platform: &mut dyn Platform, mut calls: Vec<SlotKey>) {
+        let now = self.context.now();
+        calls.retain(|call| {
+            let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(*call) else { return false };
+            let was_suspended = acquisition.resume(now);
+            if was_suspended {
+                self.timers.set(call.slot, acquisition.timer());
+            }
+            was_suspended
+        });
+
+        for &call in calls.iter().rev() {
+            self.requeue_front(call);
         }
-        let step = attempt.start(&mut self.context.for_call(call, platform));
-        self.apply_step(platform, call, step);
+        for call in calls {
+            self.start_waiter(platform, call);
+        }
     }
 
-    /// A call has lost its lock before JavaScript accepted it. It waits again, before all others.
+    /// Returns a call whose grant ended before JavaScript accepted it to the front of its local queues. A non-blocking
+    /// call does not queue, so it only gives up its permit.
     pub(super) fn requeue_front(&mut self, call: SlotKey) {
-        let Some(SlotState::Acquiring(attempt)) = self.slots.get(call) else { return };
-        if attempt.is_blocking() {
-            self.context.local_queues.push_front(call, &attempt.queues);
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
+
+        if acquisition.is_blocking() {
+            self.context.local_queues.push_front(call, &acquisition.queues);
         } else {
-            self.context.local_queues.forfeit_permit(call, &attempt.queues, &mut self.runnable);
+            self.context.local_queues.forfeit_permit(call, &acquisition.queues, &mut self.runnable);
         }
     }
 }
 
-/// Whether the round is under way, or JavaScript has not accepted its lock yet.
-fn is_busy(slots: &Slab<SlotState>, (call, round): RoundId) -> bool {
-    matches!(slots.get(call), Some(SlotState::Acquiring(attempt)) if attempt.is_round_active(round))
+/// Whether a round counts against the admission window: it is in flight, or JavaScript has not accepted its grant yet.
+fn is_round_active(slots: &Slab<SlotState>, (call, round): RoundId) -> bool {
+    matches!(slots.get(call), Some(SlotState::Acquiring(acquisition)) if acquisition.is_round_active(round))
 }

@@ -1,4 +1,8 @@
-//! A held lock and the call that has it: what JavaScript is told, the hand-over inside this process, and the end.
+//! A lock from its grant to its release.
+//!
+//! [`QuorumLease`] decides how long a lock is valid. This module connects such a lease to the call that holds it:
+//! [`LocalLease`] emits the holder's events and can be handed over to another call, [`renewal`] extends the lease, and
+//! [`release`] removes the keys from the nodes at the end.
 
 pub(crate) mod release;
 mod renewal;
@@ -21,52 +25,78 @@ use crate::redlock::tally::Tally;
 use crate::slab::SlotKey;
 use crate::time::{Instant, earliest, is_due};
 
-/// With short round trips, some 100 ms have passed when the pauses have grown to this. So the client that has the key did not lose its round.
+/// The repair backoff at which a refusal counts as a real holder.
+///
+/// With short round trips, the backoff reaches this value after about 100 ms of retries. A process that had only won
+/// some votes in a failed round would have released the key by then.
 const CONFLICT_BACKOFF: Duration = Duration::from_millis(20);
 
-pub(crate) fn millis(span: Duration) -> u32 {
-    u32::try_from(span.as_millis()).unwrap_or(u32::MAX)
+/// Converts a duration to whole milliseconds for JavaScript, saturating at `u32::MAX`.
+pub(crate) fn to_millis(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }
 
-/// A lock that a quorum has granted to this process. A hand-over only changes its holder.
+/// A lock that a quorum has granted to this process, together with the call that holds it. It lives in the lock's slot.
 ///
-/// After `granted`, the client has to `accept` it. `answer` and `tick` renew it, until it is lost, or `into_release` ends it.
+/// A lease is in one of four states:
+///
+/// - **Unaccepted.** The grant has been emitted, but JavaScript has not read it yet. The lease is already renewed. If
+///   JavaScript does not [`accept`](Self::accept) it in time, the engine releases the lock for other waiters.
+/// - **Held.** The holder may rely on the lock until the deadline, which renewals and `extend()` move. When the holder
+///   is done, [`hand_over`](Self::hand_over) makes the lease unaccepted again for the next local waiter, or
+///   [`into_release`](Self::into_release) ends it.
+/// - **Kept.** The holder is done, but has chosen `holdForTtl`. The lease is no longer renewed or handed over, and the
+///   engine releases it once the ttl has passed.
+/// - **Lost.** The deadline has passed, or too few nodes have the keys. A lost lease never becomes valid again. It
+///   stays in its slot until the holder releases it, because the holder may still be working.
+///
+/// [`ClientState::held`](crate::client_state::ClientState::held) counts exactly the leases in the held state, so each
+/// transition into or out of that state must adjust the count once.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct LocalLease {
     pub(crate) quorum_lease: QuorumLease,
-    /// The call that has the lock.
+    /// The call that holds the lock. The slot of a kept lease's holder may already have been freed.
     pub(crate) holder: SlotKey,
-    /// JavaScript has accepted the grant of this holder.
+
+    /// Whether JavaScript has accepted the grant to the current holder.
     pub(crate) is_accepted: bool,
-    /// By when JavaScript has to accept it, and how long it may be silent until then.
-    accept_by: (Instant, Duration),
-    /// The holder is done, and the lock stays taken until its ttl has passed.
+    /// When an unaccepted grant is withdrawn, unless a heartbeat has arrived in the meantime.
+    accept_deadline: Instant,
+    /// How long after the grant, or after a later heartbeat, JavaScript has to accept.
+    accept_timeout: Duration,
+
+    /// Whether the holder is done and the lock is kept until its ttl has passed.
     pub(crate) is_kept: bool,
-    /// While the nodes shorten the keys of a kept lock: when the holder is told that it is kept, even without their answers.
+    /// While the nodes shorten the keys of a kept lock: when the holder's call ends even without their replies.
     report_kept_by: Option<Instant>,
-    /// The keys that the user has given. Those of a place have other names on the nodes.
+
+    /// The keys as the user gave them. For a semaphore, the key on the nodes is that of the permit.
     pub(crate) call_keys: Keys,
     pub(crate) queues: QueueHandle,
+    /// The number of rounds that the holder needed.
     pub(crate) rounds: u32,
     pub(crate) renewal: Renewal,
 }
 
 impl LocalLease {
-    pub(crate) fn granted(mut hold: QuorumLease, attempt: &Acquisition, context: &mut CallContext<'_>) -> Self {
-        if attempt.params.keep_until_ttl {
-            hold.set_keep_until(Some(context.now() + hold.ttl()));
+    /// Creates the unaccepted lease for an acquisition that has won its round, and schedules the first renewal.
+    pub(crate) fn new(mut quorum_lease: QuorumLease, acquisition: &Acquisition, context: &mut CallContext<'_>) -> Self {
+        if acquisition.params.keep_until_ttl {
+            quorum_lease.set_keep_until(Some(context.now() + quorum_lease.ttl()));
         }
+
         let mut lease = Self {
-            quorum_lease: hold,
+            quorum_lease,
             holder: context.call,
             is_accepted: false,
-            accept_by: (context.now() + attempt.time_to_accept(), attempt.time_to_accept()),
+            accept_deadline: context.now() + acquisition.time_to_accept(),
+            accept_timeout: acquisition.time_to_accept(),
             is_kept: false,
             report_kept_by: None,
-            call_keys: attempt.params.keys.clone(),
-            queues: attempt.queues.clone(),
-            rounds: attempt.rounds,
-            renewal: Renewal::new(&attempt.params, context.engine),
+            call_keys: acquisition.params.keys.clone(),
+            queues: acquisition.queues.clone(),
+            rounds: acquisition.rounds,
+            renewal: Renewal::new(&acquisition.params, context.engine),
         };
         lease.renewal.schedule(lease.quorum_lease.deadline(), context);
         lease
@@ -80,205 +110,260 @@ impl LocalLease {
         self.quorum_lease.lost().is_some()
     }
 
-    /// Whether the lock is still held, and has to stay taken because its ttl has not passed yet since the grant.
-    pub(crate) fn must_be_kept(&self, now: Instant) -> bool {
-        self.is_valid(now) && self.quorum_lease.lock().keep_until.is_some_and(|until| now < until)
-    }
-
-    /// The holder is done. The lock is not renewed any more, and no other call gets it before its ttl has passed.
-    pub(crate) fn keep_until_ttl(&mut self, context: &mut CallContext<'_>) {
-        self.is_kept = true;
-        self.quorum_lease.keep_until_ttl(&context.engine.redlock);
-        self.ask(context.engine);
-        let client = context.client();
-        client.held -= 1;
-        client.counters.released += 1;
-        if self.quorum_lease.has_manual_extension() {
-            context.notify(ClientEventKind::ExtendFailed);
-        }
-
-        // A node may have to answer a renewal first.
-        self.report_kept_by = Some(context.now() + 2 * context.config().node_timeout);
-        self.report_kept(context.engine);
-    }
-
-    /// Ends the holder's call once the nodes have shortened the keys. Its process may exit right after that.
-    pub(crate) fn report_kept(&mut self, context: &mut EngineContext) {
-        let Some(deadline) = self.report_kept_by else { return };
-        let is_waiting = context.now() < deadline && !self.keep_expired(context.now());
-        if !is_waiting || !self.quorum_lease.lock().is_shortening(&context.redlock) {
-            self.report_kept_by = None;
-            log_call!(self.holder, &self.call_keys, Released(ReleaseResult::Kept));
-            context.emit(self.holder, ClientEventKind::Released(ReleaseResult::Kept));
-        }
-    }
-
+    /// How much longer the holder may rely on the lock.
     pub(crate) fn remaining(&self, now: Instant) -> Duration {
         if self.is_valid(now) { self.quorum_lease.deadline().saturating_duration_since(now) } else { Duration::ZERO }
     }
 
-    /// JavaScript accepts the grant, which is still valid.
+    /// Records that JavaScript has accepted the grant. With `holdForTtl`, the ttl counts from now.
     pub(crate) fn accept(&mut self, context: &mut CallContext<'_>) {
+        debug_assert!(!self.is_accepted, "a grant is accepted only once");
+        debug_assert!(self.is_valid(context.now()), "only a valid grant may reach JavaScript");
+        debug_assert_eq!(self.holder, context.call, "only the holder accepts a grant");
+
         let client = context.client();
         client.held += 1;
         client.counters.acquired += 1;
+
         self.is_accepted = true;
         if self.quorum_lease.lock().keep_until.is_some() {
             self.quorum_lease.set_keep_until(Some(context.now() + self.quorum_lease.ttl()));
         }
     }
 
-    /// A node has answered.
-    pub(crate) fn answer(&mut self, context: &mut CallContext<'_>, node: usize, answer: &ReplyEnvelope) {
+    /// Returns whether JavaScript has missed the deadline for accepting the grant. A heartbeat shows that the thread is
+    /// busy rather than blocked, so this first moves the deadline to a full timeout after the last heartbeat.
+    pub(crate) fn check_accept_timeout(&mut self, context: &mut EngineContext) -> bool {
+        if self.is_accepted || context.now() < self.accept_deadline {
+            return false;
+        }
+
+        let last_heartbeat = context.client(self.holder).last_heartbeat;
+        self.accept_deadline = self.accept_deadline.max(last_heartbeat + self.accept_timeout);
+        context.now() >= self.accept_deadline
+    }
+
+    /// Handles a node's reply about this lock, which may complete an extension or show that the lock is lost.
+    pub(crate) fn on_reply(&mut self, context: &mut CallContext<'_>, node: usize, envelope: &ReplyEnvelope) {
         let was_lost = self.is_lost();
-        let Some(heard) = self.quorum_lease.on_reply(&mut context.engine.redlock, node, answer) else { return };
+        let Some(effect) = self.quorum_lease.on_reply(&mut context.engine.redlock, node, envelope) else { return };
+
         if !self.is_kept {
-            if heard.has_refused
-                && heard.backoff >= CONFLICT_BACKOFF
-                && context.engine.membership.has_conflict()
-                && !self.is_lost()
-            {
-                // The node may be the only one that a process with another list uses, too. That process has the lock.
+            // During a membership conflict, this node may be the only one that we have in common with another process.
+            // If the node keeps refusing, that process holds the lock.
+            let has_other_holder = effect.has_refused && effect.backoff >= CONFLICT_BACKOFF;
+            if has_other_holder && context.engine.membership.has_conflict() && !self.is_lost() {
                 self.quorum_lease.mark_lost(LossReason::QuorumLost);
             }
+
             self.check_extension(context);
-            self.note_loss(context, was_lost);
+            if !was_lost {
+                self.report_loss(context);
+            }
         }
+
         self.report_kept(context.engine);
-        self.ask(context.engine);
+        self.send_due(context.engine);
     }
 
+    /// Sends a node that is available again whatever it has missed.
     pub(crate) fn on_node_ready(&mut self, context: &mut EngineContext, node: usize, comeback: Comeback) {
         self.quorum_lease.on_node_ready(&context.redlock, node, comeback);
-        self.ask(context);
+        self.send_due(context);
     }
 
-    /// Sends each node that is due its next request.
-    pub(crate) fn ask(&mut self, context: &mut EngineContext) {
+    fn send_due(&mut self, context: &mut EngineContext) {
         self.quorum_lease.send_due(&mut context.redlock);
     }
 
     pub(crate) fn tick(&mut self, context: &mut CallContext<'_>) {
         if !self.is_kept {
-            self.expire(context);
-            self.renew(context);
+            self.expire_if_due(context);
+            self.renew_if_due(context);
         }
+
         self.report_kept(context.engine);
-        self.ask(context.engine);
+        self.send_due(context.engine);
     }
 
+    /// When the lease next needs the engine's attention.
     pub(crate) fn timer(&self) -> Option<Instant> {
-        let accept_by = if self.is_accepted { None } else { Some(self.accept_by.0) };
+        let accept_deadline = if self.is_accepted { None } else { Some(self.accept_deadline) };
         if self.is_lost() {
-            return accept_by;
+            return accept_deadline;
         }
-        let next = if self.is_kept {
+
+        let end_or_renewal = if self.is_kept {
             self.quorum_lease.lock().keep_until
         } else {
-            earliest([Some(self.quorum_lease.deadline()), self.renewal.next])
+            earliest([Some(self.quorum_lease.deadline()), self.renewal.next_at])
         };
-        earliest([next, self.quorum_lease.lock().timer(), accept_by, self.report_kept_by])
+        earliest([end_or_renewal, self.quorum_lease.lock().timer(), accept_deadline, self.report_kept_by])
     }
 
-    /// Whether JavaScript has not accepted the grant in time, and has given no sign of life either.
-    pub(crate) fn accept_timed_out(&mut self, context: &mut EngineContext) -> bool {
-        let (by, silence) = &mut self.accept_by;
-        if self.is_accepted || context.now() < *by {
-            return false;
-        }
-        *by = (*by).max(context.client(self.holder).last_heartbeat + *silence);
-        context.now() >= *by
-    }
+    /// Marks the lease as lost if its deadline has passed.
+    pub(crate) fn expire_if_due(&mut self, context: &mut CallContext<'_>) {
+        debug_assert!(!self.is_kept, "a kept lease has no holder who could lose it");
 
-    /// Whether the ttl of a kept lock is over.
-    pub(crate) fn keep_expired(&self, now: Instant) -> bool {
-        self.is_kept && is_due(self.quorum_lease.lock().keep_until, now)
-    }
-
-    /// Ends the lease if its deadline has passed.
-    pub(crate) fn expire(&mut self, context: &mut CallContext<'_>) {
         if !self.is_lost() && context.now() >= self.quorum_lease.deadline() {
-            self.quorum_lease.mark_lost(self.renewal.stopped().unwrap_or(LossReason::Expired));
-            self.note_loss(context, false);
+            self.quorum_lease.mark_lost(self.renewal.stop_reason().unwrap_or(LossReason::Expired));
+            self.report_loss(context);
         }
     }
 
-    /// Tells the holder if it has lost the lock.
-    fn note_loss(&mut self, context: &mut CallContext<'_>, was_lost: bool) {
-        // If JavaScript does not know yet that the lock was granted, it reads the grant later. That is a failed round.
-        let Some(reason) = self.quorum_lease.lost().filter(|_| !was_lost && self.is_accepted) else { return };
+    /// Reports the loss to the holder if the lease is lost. The caller must ensure that it was not lost before.
+    fn report_loss(&mut self, context: &mut CallContext<'_>) {
+        let Some(reason) = self.quorum_lease.lost() else { return };
+        if !self.is_accepted {
+            // JavaScript does not know of the grant yet. When it tries to accept, the grant counts as a failed round.
+            return;
+        }
+
         let client = context.client();
         client.held -= 1;
         client.counters.lost += 1;
+
         if self.quorum_lease.has_manual_extension() {
-            context.notify(ClientEventKind::ExtendFailed);
+            context.emit(ClientEventKind::ExtendFailed);
         }
         log_call!(self.holder, &self.call_keys, Lost(reason));
-        context.notify(ClientEventKind::Lost(reason));
+        context.emit(ClientEventKind::Lost(reason));
     }
 
-    /// The user releases the lock, whether it is still valid or not.
+    /// Ends the lease, valid or not, because the holder has released it. The holder's call waits for the result of the
+    /// returned [`Release`].
     pub(crate) fn into_release(self, context: &mut CallContext<'_>) -> Release {
+        debug_assert!(self.is_accepted && !self.is_kept, "only a lease that has a holder is released by a call");
+
         let is_valid = self.is_valid(context.now());
         if !self.is_lost() {
             context.client().held -= 1;
             if self.quorum_lease.has_manual_extension() {
-                context.notify(ClientEventKind::ExtendFailed);
+                context.emit(ClientEventKind::ExtendFailed);
             }
         }
+
         let lock = self.quorum_lease.into_lock(&context.engine.redlock);
-        let lacking = lock.progress.iter().enumerate().filter(|(_, promise)| promise.is_awaiting_repair());
-        lacking.for_each(|(node, _)| raise_fence(context.engine, &lock, node, false));
-        // Acquire and extend wait only for a share of the ttl, since later votes are worth little. A release is always
-        // useful.
-        let until = context.now() + context.config().node_timeout;
-        let told = is_valid.then(|| Tally::new(context.nodes().len(), lock.keys.mask()));
-        let waiter = ReleaseCall {
+        for (node, progress) in lock.progress.iter().enumerate() {
+            if progress.is_awaiting_repair() {
+                raise_fence(context.engine, &lock, node, false);
+            }
+        }
+
+        let caller = ReleaseCall {
             call: self.holder,
-            tally: told,
-            answered: NodeMask::default(),
+            tally: is_valid.then(|| Tally::new(context.nodes().len(), lock.keys.mask())),
+            replied: NodeMask::default(),
             unmarked: NodeMask::default(),
-            until,
+            // The timeout of a round is a fraction of the ttl, because later votes are worth little. A release is
+            // useful however late it comes, so it gets the whole node timeout.
+            deadline: context.now() + context.config().node_timeout,
         };
-        Release { lock, waiter: Some(waiter), origin_round: None }
+        Release { lock, caller: Some(caller), origin_round: None }
     }
 }
 
-// Hand-over inside this process.
-//
-// A lease is handed over without a request, if a quorum keeps the keys for long enough, and no node for longer than the next call wants.
-// A renewal under way goes on. Otherwise the lease is released, and the next call asks.
-// With fencing, each holder gets the next token of the lease's block.
+// Keeping a lock until its ttl has passed (`holdForTtl`).
 
 impl LocalLease {
-    /// Whether the next call may have the lease. Half of that call's ttl must be left if it renews, and nine tenths if not. More than its
-    /// ttl must not be left: if the process dies, others would wait for that. A call that may keep the lock wants a whole ttl, so it always
-    /// asks the nodes.
-    pub(crate) fn can_hand_over_to(&self, next: &AcquireParams, context: &EngineContext) -> bool {
-        let share = if next.renew { next.ttl / 2 } else { next.ttl / 10 * 9 };
-        let lock = self.quorum_lease.lock();
-        let is_long = !next.keep_until_ttl && lock.quorum_valid_until.saturating_duration_since(context.now()) >= share;
-        let has_token = lock.meta.tokens.is_none_or(|tokens| tokens.first < tokens.last);
-        is_long && lock.max_expiry <= context.now() + next.ttl && has_token
+    /// Whether the lock is still valid, and must outlast its holder because its ttl has not passed since the grant.
+    pub(crate) fn must_be_kept(&self, now: Instant) -> bool {
+        self.is_valid(now) && self.quorum_lease.lock().keep_until.is_some_and(|keep_until| now < keep_until)
     }
 
-    /// Gives the lease to the next waiting call.
+    /// Begins to keep the lock, because the holder is done. Renewals stop, and no other call gets the lock before its
+    /// ttl has passed.
+    pub(crate) fn keep_until_ttl(&mut self, context: &mut CallContext<'_>) {
+        debug_assert!(self.is_accepted, "only a holder that has accepted its lock can finish");
+        debug_assert!(self.must_be_kept(context.now()), "only a valid lease within its ttl is kept");
+
+        self.is_kept = true;
+        self.quorum_lease.keep_until_ttl(&context.engine.redlock);
+        self.send_due(context.engine);
+
+        let client = context.client();
+        client.held -= 1;
+        client.counters.released += 1;
+        if self.quorum_lease.has_manual_extension() {
+            context.emit(ClientEventKind::ExtendFailed);
+        }
+
+        // Allow for two requests, because a node may have to reply to a renewal before it can shorten the keys.
+        self.report_kept_by = Some(context.now() + 2 * context.config().node_timeout);
+        self.report_kept(context.engine);
+    }
+
+    /// Ends the holder's call once the nodes have shortened the keys of a kept lock, or have taken too long. The call
+    /// waits for the nodes because the process may exit as soon as it ends.
+    pub(crate) fn report_kept(&mut self, context: &mut EngineContext) {
+        let Some(deadline) = self.report_kept_by else { return };
+        debug_assert!(self.is_kept, "only a kept lease is reported as kept");
+
+        let may_wait = context.now() < deadline && !self.is_keep_expired(context.now());
+        if may_wait && self.quorum_lease.lock().is_shortening(&context.redlock) {
+            return;
+        }
+
+        self.report_kept_by = None;
+        log_call!(self.holder, &self.call_keys, Released(ReleaseResult::Kept));
+        context.emit(self.holder, ClientEventKind::Released(ReleaseResult::Kept));
+    }
+
+    /// Whether the lock is kept and its ttl has passed.
+    pub(crate) fn is_keep_expired(&self, now: Instant) -> bool {
+        self.is_kept && is_due(self.quorum_lease.lock().keep_until, now)
+    }
+}
+
+// Handover within this process.
+
+impl LocalLease {
+    /// Whether the lease suits the `next` call as it is. Otherwise it is released, and that call makes its own round.
+    ///
+    /// A handover sends no request, so the keys keep their expiry, and all of the following must hold:
+    ///
+    /// - A quorum has the keys for at least half of the call's ttl if the call renews, and for nine tenths otherwise.
+    /// - No node has the keys for longer than that ttl, which is all that other processes should have to wait if this
+    ///   process dies.
+    /// - The call does not use `holdForTtl`, which needs a whole ttl.
+    /// - With fencing, the lease's range has a token left.
+    pub(crate) fn can_hand_over_to(&self, next: &AcquireParams, context: &EngineContext) -> bool {
+        let lock = self.quorum_lease.lock();
+        let min_validity = if next.renew { next.ttl / 2 } else { next.ttl / 10 * 9 };
+
+        let lasts_long_enough = lock.quorum_valid_until.saturating_duration_since(context.now()) >= min_validity;
+        let expires_in_time = lock.max_expiry <= context.now() + next.ttl;
+        let has_token = lock.meta.tokens.is_none_or(|tokens| tokens.first < tokens.last);
+
+        lasts_long_enough && expires_in_time && !next.keep_until_ttl && has_token
+    }
+
+    /// Grants the lease to the `next` waiter, to which `context` belongs. A renewal in flight continues, and with
+    /// fencing the new holder gets the next token of the lease's range.
     pub(crate) fn hand_over(&mut self, context: &mut CallContext<'_>, next: &mut Acquisition) {
+        debug_assert!(!self.is_lost() && !self.is_kept, "a lost or kept lease is never handed over");
+
         let call = context.call;
         next.on_granted(context.engine, call, self.quorum_lease.lock().slot);
         next.queues.permit = self.queues.permit;
         next.keys = self.quorum_lease.lock().keys.clone();
+
         self.queues.mode = next.queues.mode;
-        (self.holder, self.is_accepted) = (context.call, false);
-        self.accept_by = (context.now() + next.time_to_accept(), next.time_to_accept());
+        self.holder = call;
+        self.is_accepted = false;
+        self.accept_deadline = context.now() + next.time_to_accept();
+        self.accept_timeout = next.time_to_accept();
         self.rounds = next.rounds.max(1);
-        self.quorum_lease.hand_over(&context.engine.redlock, next.params.ttl);
         self.renewal = Renewal::new(&next.params, context.engine);
+
+        self.quorum_lease.hand_over(&context.engine.redlock, next.params.ttl);
         self.quorum_lease.set_keep_until(None);
         if let Some(tokens) = &mut self.quorum_lease.meta_mut().tokens {
+            debug_assert!(tokens.first < tokens.last, "each holder's token must lie within the recorded range");
             tokens.first += 1;
         }
+
         self.renewal.schedule(self.quorum_lease.deadline(), context);
-        context.notify(ClientEventKind::Granted);
+        context.emit(ClientEventKind::Granted);
     }
 }

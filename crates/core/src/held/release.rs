@@ -1,7 +1,8 @@
-//! A lock that no call wants any more. Either the user waits for the result of its release, or the release follows a failed round.
-//! `Engine::release` (`engine/handover.rs`) decides first whether another call gets the lease instead.
+//! Removes the keys of a lock from the nodes, and works out the result for the call that released it.
 //!
-//! The nodes say whether they still had the keys. If too few can have had them, the lock was lost before its release.
+//! A release either follows a holder's `release()`, if the lease could not be handed over, or runs in the background,
+//! for example after a failed round. Each node replies whether it still had the keys. If a quorum cannot have had them,
+//! the holder learns that the lock was lost before its release.
 
 use crate::api::{ClientEventKind, LossReason, ReleaseResult};
 use crate::context::{EngineContext, OrphanedLock};
@@ -14,160 +15,205 @@ use crate::redlock::tally::{Tally, VoteResult};
 use crate::slab::SlotKey;
 use crate::time::{Instant, earliest};
 
-/// A call that waits for the result.
+/// A call that waits for the result of its release.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct ReleaseCall {
     pub(crate) call: SlotKey,
-    /// The nodes that have said whether they had the keys. `None`: the lock was lost before the release began.
+    /// Which keys each node still had. `None` if the lock was already lost when the release began.
     pub(crate) tally: Option<Tally>,
-    pub(crate) answered: NodeMask,
-    /// The nodes that have restarted, and had granted nothing since when the release reached them. If they lack the keys, that only
-    /// means that the lock could not be restored there yet.
+    /// The nodes that have replied to the release without an error.
+    pub(crate) replied: NodeMask,
+    /// The restarted nodes that had no [`GrantMark`](crate::GrantMark) when the release reached them, and so had
+    /// granted nothing since their restart. If such a node lacks the keys, the lock has merely not been repaired there
+    /// yet.
     pub(crate) unmarked: NodeMask,
-    pub(crate) until: Instant,
+    /// When the call ends even if replies are missing.
+    pub(crate) deadline: Instant,
 }
 
+/// The last state of a lock's slot.
+///
+/// A release has two jobs, which end independently. It reports a [`ReleaseResult`] to the `caller` as soon as the
+/// replies allow, and it retries on each node that may have the keys until that node confirms or the keys have expired.
+/// The slot is freed when both jobs are done.
+///
+/// At most one of `caller` and `origin_round` is set, because a lock from a failed round never had a holder.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Release {
     pub(crate) lock: ReplicatedLock,
-    pub(crate) waiter: Option<ReleaseCall>,
-    /// The call that asked for the lock in a round that failed, and which round that was.
+    /// `None` for a background release, and once the result has been reported.
+    pub(crate) caller: Option<ReleaseCall>,
+    /// See [`OrphanedLock::origin_round`].
     pub(crate) origin_round: Option<(SlotKey, u32)>,
 }
 
 impl Release {
+    /// Creates a background release, for whose result no call waits.
     pub(crate) fn new(OrphanedLock { lock, origin_round }: OrphanedLock) -> Self {
-        Self { lock, waiter: None, origin_round }
+        Self { lock, caller: None, origin_round }
     }
 
+    /// Sends the release to each node that may have the keys.
     pub(crate) fn start(&mut self, context: &mut EngineContext) {
+        debug_assert!(self.caller.is_none() || self.origin_round.is_none(), "a failed round has no holder");
+
         if self.origin_round.is_none() {
-            self.lock.meta.notify_nodes = context.notify_nodes(&self.lock.keys);
+            self.lock.meta.notify_nodes = context.queue_nodes(&self.lock.keys);
         }
-        if self.waiter.is_some() {
-            // The answer arrives just before that to the release, and shows whether the node has a grant mark.
+        if self.caller.is_some() {
+            // The reply to this repair arrives just before the reply to the release, and shows whether a restarted node
+            // has a grant mark.
             self.lock.restore_now(&mut context.redlock);
         }
         self.lock.release(&mut context.redlock);
-        let unasked = NodeMask::all(context.nodes().len()) - self.lock.nodes_in_flight();
-        unasked.iter().for_each(|node| self.record_error(node));
-        self.decide(context);
+
+        let skipped_nodes = NodeMask::all(context.nodes().len()) - self.lock.nodes_in_flight();
+        for node in skipped_nodes.iter() {
+            self.record_error(node);
+        }
+        self.report_if_decided(context);
     }
 
-    pub(crate) fn answer(&mut self, context: &mut EngineContext, node: usize, answer: &ReplyEnvelope) {
-        let kind = answer.request_id.kind;
-        if kind != RequestKind::Release {
-            // The node answers a request from before the release.
-            let vote = if kind == RequestKind::RaiseFence { None } else { answer.reply.votes() };
-            if vote.is_some() && answer.reply.recorded() != self.lock.keys.mask() {
-                raise_fence(context, &self.lock, node, matches!(vote, Some((_, _, None))));
-            }
-            let has_no_mark = matches!(vote, Some((_, _, None))) && !matches!(answer.reply, Reply::Superseded { .. });
-            if let Some(waiter) =
-                self.waiter.as_mut().filter(|_| has_no_mark && self.lock.is_restoring(&context.redlock, node))
-            {
-                waiter.unmarked.insert(node);
-            }
-            return;
+    pub(crate) fn on_reply(&mut self, context: &mut EngineContext, node: usize, envelope: &ReplyEnvelope) {
+        if envelope.request_id.kind != RequestKind::Release {
+            return self.on_earlier_reply(context, node, envelope);
         }
         if !self.lock.nodes_in_flight().contains(node) {
             return;
         }
+
         if self.lock.meta.notify_nodes.contains(node) {
-            context.on_release_reply(node, &self.lock, &answer.reply);
+            context.on_release_reply(node, &self.lock, &envelope.reply);
         }
-        match answer.reply.votes() {
-            Some((granted, refused, None)) => self.record_reply(context, node, (granted, refused)),
+        match envelope.reply.votes() {
+            Some((released, missing, None)) => self.record_reply(context, node, released, missing),
             _ => self.record_error(node),
         }
-        self.lock.on_reply(&mut context.redlock, node, answer);
-        self.decide(context);
+
+        self.lock.on_reply(&mut context.redlock, node, envelope);
+        self.report_if_decided(context);
     }
 
-    /// The node has said which keys it had. That is no proof if it was asked before, if the keys may have expired, or if they
-    /// were still being restored.
-    fn record_reply(&mut self, context: &EngineContext, node: usize, (granted, refused): (KeyMask, KeyMask)) {
-        let Some(waiter) = &mut self.waiter else { return };
-        let is_proof = !self.lock.is_retry(node)
+    /// Handles the reply to a request that preceded the release. It may show that the node lacks the lock's fencing
+    /// tokens, or that a restarted node has no grant mark.
+    fn on_earlier_reply(&mut self, context: &mut EngineContext, node: usize, envelope: &ReplyEnvelope) {
+        if envelope.request_id.kind == RequestKind::RaiseFence {
+            return;
+        }
+        let Some((_, _, error)) = envelope.reply.votes() else { return };
+
+        if envelope.reply.recorded() != self.lock.keys.mask() {
+            raise_fence(context, &self.lock, node, error.is_none());
+        }
+
+        let has_no_mark = error.is_none() && !matches!(envelope.reply, Reply::Superseded { .. });
+        if let Some(caller) = &mut self.caller
+            && has_no_mark
+            && self.lock.is_restoring(&context.redlock, node)
+        {
+            caller.unmarked.insert(node);
+        }
+    }
+
+    /// Records which keys a node has `released`, and which were `missing` there.
+    fn record_reply(&mut self, context: &EngineContext, node: usize, released: KeyMask, missing: KeyMask) {
+        let Some(caller) = &mut self.caller else { return };
+        caller.replied.insert(node);
+        let Some(tally) = &mut caller.tally else { return };
+
+        // A missing key is no proof of a loss if an earlier try of this release may have deleted it, if it may have
+        // expired by now, or if it was still being repaired after a restart.
+        let is_proof_of_loss = !self.lock.is_retry(node)
             && context.now() < self.lock.quorum_valid_until
-            && !waiter.unmarked.contains(node);
-        waiter.answered.insert(node);
-        let Some(told) = &mut waiter.tally else { return };
-        // A node that answers a release again names no key that it lacked.
-        let believed = if refused.is_empty() {
+            && !caller.unmarked.contains(node);
+
+        let presumed_held = if missing.is_empty() {
+            // The reply to a repeated release may name no key at all, neither as released nor as missing.
             self.lock.keys.mask()
-        } else if is_proof {
+        } else if is_proof_of_loss {
             KeyMask::NONE
         } else {
             self.lock.tally.votes()[node].granted
         };
-        told.record(node, granted | believed, refused, None);
+        tally.record(node, released | presumed_held, missing, None);
     }
 
-    /// The node has failed. If it never had the keys, nothing else can be expected of it.
+    /// Records that a node has failed or was not sent the release. If the node was not known to have any key, it cannot
+    /// count towards the quorum. Otherwise its vote stays open.
     fn record_error(&mut self, node: usize) {
-        if let Some(ReleaseCall { tally: Some(told), .. }) = &mut self.waiter
+        if let Some(ReleaseCall { tally: Some(tally), .. }) = &mut self.caller
             && self.lock.tally.votes()[node].granted.is_empty()
         {
-            told.record(node, KeyMask::NONE, KeyMask::NONE, None);
+            tally.record(node, KeyMask::NONE, KeyMask::NONE, None);
         }
     }
 
+    /// Retries at once on a node that is available again.
     pub(crate) fn on_node_ready(&mut self, context: &mut EngineContext, node: usize) {
-        self.lock.meta.notify_nodes.insert(node); // for other processes, the queue may have stayed there
+        // Other processes may have kept using the remote queue on this node while we could not reach it.
+        self.lock.meta.notify_nodes.insert(node);
+
         self.lock.on_node_ready(&context.redlock, node, Comeback::Resumed);
         self.lock.send_due(&mut context.redlock);
     }
 
     pub(crate) fn tick(&mut self, context: &mut EngineContext) {
         self.lock.send_due(&mut context.redlock);
-        self.decide(context);
+        self.report_if_decided(context);
     }
 
-    fn decide(&mut self, context: &mut EngineContext) {
-        let Some(ReleaseCall { call, tally: told, answered, until, .. }) = &self.waiter else { return };
-        let (call, quorum) = (*call, context.quorum());
-        let waiting = self.lock.nodes_in_flight();
-        let is_answered = answered.len() >= quorum;
-        let is_late = context.now() >= *until;
-        let outcome = match told.as_ref().map(|told| told.result(quorum)) {
-            None if is_answered => ReleaseResult::Expired,
+    /// Ends the waiting call if the result is known, or if further waiting cannot help.
+    fn report_if_decided(&mut self, context: &mut EngineContext) {
+        let Some(caller) = &self.caller else { return };
+        let call = caller.call;
+        let quorum = context.quorum();
+        let in_flight = self.lock.nodes_in_flight();
+        let has_quorum_replied = caller.replied.len() >= quorum;
+        let is_timed_out = context.now() >= caller.deadline;
+
+        let result = match caller.tally.as_ref().map(|tally| tally.result(quorum)) {
+            None if has_quorum_replied => ReleaseResult::Expired,
             Some(VoteResult::Granted) => ReleaseResult::Valid,
             Some(VoteResult::Rejected) => {
-                if let Some(client) = context.client_of(call) {
+                if let Some(client) = context.find_client(call) {
                     client.counters.lost += 1;
                 }
                 log_call!(call, &self.lock.keys, Lost(LossReason::QuorumLost));
                 context.emit(call, ClientEventKind::Lost(LossReason::QuorumLost));
                 ReleaseResult::Expired
             }
-            // Nothing speaks against the lock, and no other answer is to come.
-            Some(VoteResult::Pending) if is_answered && (is_late || waiting.is_empty()) => ReleaseResult::Valid,
-            _ if is_late || (*answered | waiting).len() < quorum => ReleaseResult::Unknown,
+            // No loss has been proven, and no further reply is expected.
+            Some(VoteResult::Pending) if has_quorum_replied && (is_timed_out || in_flight.is_empty()) => {
+                ReleaseResult::Valid
+            }
+            _ if is_timed_out || (caller.replied | in_flight).len() < quorum => ReleaseResult::Unknown,
             _ => return,
         };
-        self.waiter = None;
-        if let Some(client) = context.client_of(call) {
+
+        self.caller = None;
+        if let Some(client) = context.find_client(call) {
             client.counters.released += 1;
         }
-        log_call!(call, &self.lock.keys, Released(outcome));
-        context.emit(call, ClientEventKind::Released(outcome));
+        log_call!(call, &self.lock.keys, Released(result));
+        context.emit(call, ClientEventKind::Released(result));
     }
 
     pub(crate) fn timer(&self) -> Option<Instant> {
-        earliest([self.lock.timer(), self.waiter.as_ref().map(|waiter| waiter.until)])
+        earliest([self.lock.timer(), self.caller.as_ref().map(|caller| caller.deadline)])
     }
 
-    /// Whether nothing is left to do.
-    pub(crate) fn is_over(&self) -> bool {
-        self.waiter.is_none() && self.lock.is_released()
+    /// Whether the result has been reported and no node can still have the keys.
+    pub(crate) fn is_done(&self) -> bool {
+        self.caller.is_none() && self.lock.is_released()
     }
 }
 
-/// Records the last holder's token on a node that may lack it, whoever has the keys there. If another node loses the token, the
-/// next holder still gets a larger one. `has_answered`: it can be reached, even if it was silent before.
-pub(crate) fn raise_fence(context: &mut EngineContext, lock: &ReplicatedLock, node: usize, has_answered: bool) {
-    if lock.meta.tokens.is_some() && (has_answered || context.nodes().is_reachable(node)) {
+/// Records the lock's fencing tokens on a node that may lack them, whoever holds the keys there. The next holder then
+/// gets a larger token even if another node loses its fence.
+///
+/// `has_replied` says that the node has just replied, so it is reachable even if the node table does not know that yet.
+pub(crate) fn raise_fence(context: &mut EngineContext, lock: &ReplicatedLock, node: usize, has_replied: bool) {
+    if lock.meta.tokens.is_some() && (has_replied || context.nodes().is_reachable(node)) {
         lock.raise_fence(&mut context.redlock, node);
     }
 }

@@ -1,125 +1,144 @@
-//! Extensions of a lock: renewals, and the user's `extend`. Both ask all nodes. Once a quorum has confirmed that, the holder has
-//! the lock for longer. Nodes that fail are asked again until the old deadline. If no quorum has confirmed by then, the lock is lost.
+//! Extends a held lock, either automatically (a renewal) or because the user has called `extend()`.
+//!
+//! Both kinds of extension go to all nodes, and move the lease's deadline once a quorum has confirmed them. Nodes that
+//! fail are retried until the old deadline. If no quorum has confirmed by then, the lock is lost.
+//!
+//! Renewals do not depend on the JavaScript thread, so a holder that hangs could block other processes forever. They
+//! therefore stop at `max_hold`, and when the thread has sent no heartbeat for the stall limit.
 
 use core::time::Duration;
 
 use crate::api::{AcquireParams, ClientEventKind, LossReason};
 use crate::context::{CallContext, EngineContext};
-use crate::held::{LocalLease, millis};
+use crate::held::{LocalLease, to_millis};
 use crate::redlock::lease::Extended;
 use crate::time::{Instant, is_due};
 
+/// How long the JavaScript thread may be silent before a renewal requests a heartbeat, and how long the thread then has
+/// to respond. A third of the stall limit is used instead if that is shorter.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The schedule of automatic renewals for one holder. A handover replaces it.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Renewal {
-    /// When the next renewal begins.
-    pub(super) next: Option<Instant>,
-    on: bool,
-    /// Why the lease is not renewed any more.
-    stopped: Option<LossReason>,
-    hold_until: Instant,
+    /// When the next renewal begins. `None` while a renewal is in flight, and if renewals are disabled or have stopped.
+    pub(super) next_at: Option<Instant>,
+    is_enabled: bool,
+    /// Why renewals have stopped for good. It becomes the reason for the loss when the lease expires.
+    stop_reason: Option<LossReason>,
+    /// When `max_hold` ends. Renewals stop once the lease is valid until then.
+    max_hold_deadline: Instant,
 }
 
 impl Renewal {
-    pub(crate) fn new(call: &AcquireParams, context: &EngineContext) -> Self {
+    pub(crate) fn new(params: &AcquireParams, context: &EngineContext) -> Self {
         Self {
-            next: None,
-            on: call.renew,
-            stopped: None,
-            hold_until: context.now() + call.max_hold.unwrap_or(context.config().max_hold),
+            next_at: None,
+            is_enabled: params.renew,
+            stop_reason: None,
+            max_hold_deadline: context.now() + params.max_hold.unwrap_or(context.config().max_hold),
         }
     }
 
-    pub(crate) fn stopped(&self) -> Option<LossReason> {
-        self.stopped
+    pub(crate) fn stop_reason(&self) -> Option<LossReason> {
+        self.stop_reason
     }
 
-    /// Schedules the next renewal after a third of the validity, or a little earlier at random. So leases that were
-    /// granted together are renewed at different times.
+    /// Schedules the next renewal after a third of the time until `deadline`. Jitter brings it forward by up to an
+    /// eighth, so that leases that were granted together are not renewed together.
     pub(crate) fn schedule(&mut self, deadline: Instant, context: &mut CallContext<'_>) {
-        self.next = None;
-        if self.on && self.stopped.is_none() {
-            let third = deadline.saturating_duration_since(context.now()) / 3;
-            self.next = Some(context.now() + context.random_between(third * 7 / 8, third));
+        self.next_at = None;
+
+        if self.is_enabled && self.stop_reason.is_none() {
+            let interval = deadline.saturating_duration_since(context.now()) / 3;
+            self.next_at = Some(context.now() + context.random_between(interval * 7 / 8, interval));
         }
     }
 }
 
 impl LocalLease {
-    /// The user asks for an extension. A second one fails while the first is open.
+    /// Handles the user's `extend()`. It fails if the lease is no longer valid or another `extend()` is still pending.
     pub(crate) fn extend(&mut self, context: &mut CallContext<'_>, ttl: Duration) {
         if !self.is_valid(context.now()) || self.quorum_lease.has_manual_extension() {
-            return context.notify(ClientEventKind::ExtendFailed);
+            return context.emit(ClientEventKind::ExtendFailed);
         }
+
         self.quorum_lease.extend(&context.engine.redlock, ttl, true);
-        self.ask(context.engine);
+        self.send_due(context.engine);
     }
 
-    /// Renews the lock if that is due. Stops for good once the lock lasts until `max_hold`, or if the holder stands still.
-    pub(crate) fn renew(&mut self, context: &mut CallContext<'_>) {
-        if self.is_lost() || !is_due(self.renewal.next, context.now()) {
+    /// Begins a renewal if one is due. Stops renewing for good if the lease already lasts until `max_hold`, or the
+    /// JavaScript thread has stalled.
+    pub(super) fn renew_if_due(&mut self, context: &mut CallContext<'_>) {
+        if self.is_lost() || !is_due(self.renewal.next_at, context.now()) {
             return;
         }
-        self.renewal.next = None;
-        if self.quorum_lease.deadline() >= self.renewal.hold_until {
-            self.renewal.stopped = Some(LossReason::MaxHold);
-        } else if is_stalled(context) {
-            self.renewal.stopped = Some(LossReason::Stalled);
+        debug_assert!(
+            self.renewal.is_enabled && self.renewal.stop_reason.is_none(),
+            "no renewal is scheduled while renewals are disabled or stopped"
+        );
+        self.renewal.next_at = None;
+
+        if self.quorum_lease.deadline() >= self.renewal.max_hold_deadline {
+            self.renewal.stop_reason = Some(LossReason::MaxHold);
+        } else if detect_stall(context) {
+            self.renewal.stop_reason = Some(LossReason::Stalled);
         } else {
-            // The last renewal is just long enough for the lock to be valid until `max_hold`. Its drift is that of a ttl which is
-            // somewhat longer than the time left, but less than twice as long.
-            let left = self.renewal.hold_until.saturating_duration_since(context.now());
-            self.extend_by(context, self.quorum_lease.ttl().min(left + context.config().drift(left * 2)));
+            // The last renewal is just long enough to make the lock valid until `max_hold`. Validity is the ttl minus
+            // its drift, and that ttl is less than twice the remaining time, so the drift of twice that time is enough.
+            let remaining = self.renewal.max_hold_deadline.saturating_duration_since(context.now());
+            let last_ttl = remaining + context.config().drift(remaining * 2);
+            self.begin_renewal(context, self.quorum_lease.ttl().min(last_ttl));
         }
     }
 
-    /// Begins an extension by the whole ttl, if none is under way.
-    pub(crate) fn extend_now(&mut self, context: &mut CallContext<'_>) {
-        self.extend_by(context, self.quorum_lease.ttl());
+    /// Renews the lock for its whole ttl, regardless of the schedule.
+    pub(crate) fn renew_now(&mut self, context: &mut CallContext<'_>) {
+        self.begin_renewal(context, self.quorum_lease.ttl());
     }
 
-    fn extend_by(&mut self, context: &mut CallContext<'_>, ttl: Duration) {
+    /// Sends a renewal, unless an extension is already in flight.
+    fn begin_renewal(&mut self, context: &mut CallContext<'_>, ttl: Duration) {
         if !self.quorum_lease.is_extending() {
             self.quorum_lease.extend(&context.engine.redlock, ttl, false);
-            self.ask(context.engine);
+            self.send_due(context.engine);
         }
     }
 
-    /// Ends an extension that a quorum has confirmed.
+    /// Completes the extension in flight if a quorum has confirmed it, and schedules the next renewal.
     pub(super) fn check_extension(&mut self, context: &mut CallContext<'_>) {
         let Some(Extended { is_manual, is_late }) = self.quorum_lease.check_extension(&context.engine.redlock) else {
             return;
         };
+
         let counters = &mut context.client().counters;
         counters.extended += 1;
         counters.renewed_late += u64::from(is_late);
+
         if is_manual {
-            context.notify(ClientEventKind::Extended { ttl_ms: millis(self.quorum_lease.ttl()) });
+            context.emit(ClientEventKind::Extended { ttl_ms: to_millis(self.quorum_lease.ttl()) });
         }
         self.renewal.schedule(self.quorum_lease.deadline(), context);
     }
 }
 
-// Detecting a JavaScript thread that hangs.
-
-/// The JavaScript thread is asked for a sign of life after this much silence, or after a third of the stall limit if
-/// that is shorter.
-const HEARTBEAT: Duration = Duration::from_secs(1);
-
-/// Whether the JavaScript thread was silent for the whole stall limit, although it was asked for a sign of life. An
-/// idle thread is silent, too, so it is asked first.
-fn is_stalled(context: &mut CallContext<'_>) -> bool {
-    let limit = context.config().stall_limit;
+/// Returns whether the holder's JavaScript thread has been silent for the whole stall limit.
+///
+/// An idle thread is as silent as a blocked one. This function therefore first requests a heartbeat, and a later call
+/// reports a stall only if the thread has not responded.
+fn detect_stall(context: &mut CallContext<'_>) -> bool {
     let now = context.now();
+    let stall_limit = context.config().stall_limit;
+    let interval = HEARTBEAT_INTERVAL.min(stall_limit / 3);
     let client = context.client();
-    let unseen = now.saturating_duration_since(client.last_heartbeat);
-    let heartbeat = HEARTBEAT.min(limit / 3);
+    let silent_for = now.saturating_duration_since(client.last_heartbeat);
+
     match client.heartbeat_requested_at {
-        Some(asked) => unseen > limit && now.saturating_duration_since(asked) > heartbeat,
-        None if unseen > heartbeat => {
+        Some(requested_at) => silent_for > stall_limit && now.saturating_duration_since(requested_at) > interval,
+        None if silent_for > interval => {
             client.heartbeat_requested_at = Some(now);
             client.wants_heartbeat = true;
-            let call = context.call;
-            context.engine.announce_to(call);
+            context.engine.request_wake_for_call(context.call);
             false
         }
         None => false,
