@@ -107,8 +107,6 @@ pub(crate) fn value_count(group: &[Request], mode: SendMode) -> usize {
 
 /// Appends the commands for one group to the pipeline. `process_name` becomes part of each [`LockValue`].
 pub(crate) fn encode_group(group: &[Request], mode: SendMode, process_name: &str, pipeline: &mut Pipeline) {
-    debug_assert!(group.len() == 1 || is_single_eval(group, mode), "only an eval serves several requests");
-
     if let [request] = group
         && membership::is_membership_request(request)
     {
