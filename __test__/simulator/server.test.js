@@ -14,15 +14,15 @@ const histories = 300
 const limitMs = 5 * 60_000
 // Those that a server makes, not a client.
 const mistakes = [
-  'EqualBallot',
+  'TokenAtFenceAccepted',
   'TextCompare',
   'FenceAtFirst',
   'ForeignFenceAck',
   'ClockIgnored',
   'BlindRelease',
   'ExtendShortens',
-  'SharingIgnoresLock',
-  'FirstLeavesAll',
+  'SharedIgnoresExclusive',
+  'SharedReleaseDeletesKey',
   'SharedEndsEarly',
   'RestoresBlindly',
 ]

@@ -73,8 +73,8 @@ export const mistakes = {
   TimerOnlyValidity: 'late=1',
   ExtendShortens: 'late=2 extensions=1',
   QuarantinedGrantCounted: 'late=1 restarts=1 pauses=1 step=250',
-  PromiseAtOnce: lateVotes,
-  PromiseAfterOwnRound: lateVotes
+  ExtendsRightAfterRestart: lateVotes,
+  ExtendsAfterOwnRound: lateVotes
     .replace('ttl=300', 'ttl=600')
     .replace(' fencing=0', '')
     .replace('until=350', 'until=700'),
@@ -82,14 +82,14 @@ export const mistakes = {
   RestoresBlindly: lateHolder,
   NewcomerTrustsBehindPartition: newcomer,
   ShortQuarantine: shortQuarantine,
-  NeverFilled: 'late=1',
+  NeverRepaired: 'late=1',
   DeletedAtDeadline: 'late=1',
   NoDrift: 'ttl=9000 longest=9000 until=9500',
-  EqualBallot: 'fencing=1 wait=300 calls=2/1',
+  TokenAtFenceAccepted: 'fencing=1 wait=300 calls=2/1',
   FenceAtFirst: 'fencing=1 wait=300 calls=2/1',
   TextCompare: 'fencing=1',
   OwnClockFollowed: 'fencing=1 ahead=0/5000000',
   OneClockFollowed: 'fencing=1 ahead=0/5000000 servers=9000000/0/0',
-  MixedBallots: 'fencing=1 ahead=300000/0 late=2 calls=2/1 step=250',
+  MixedTallies: 'fencing=1 ahead=300000/0 late=2 calls=2/1 step=250',
   ForeignFenceAck: 'fencing=1 ahead=300000/0 late=2 calls=2/1 step=250',
 }

@@ -1,377 +1,437 @@
-// Mistakes that lock clients make. `scripts/support/mutants.mjs` copies the protocol, and builds a simulator in which the copy makes one
-// of them. The simulator must then report that a rule is broken.
+// Mutants: mistakes that a lock client or its scripts could plausibly make. They test the tests, because the simulator
+// or the model checker must report a broken invariant for each of them. `scripts/support/mutants.mjs` plants them in a
+// copy of the core.
 //
-// Each entry begins with a sentence that describes the mistake. The changes follow: a file in `crates/core/src`, the code to replace, and
-// the code with the mistake. The code to replace must be a whole expression or statement, and must occur only once in the file.
+// An entry is a sentence that describes the mistake, followed by one or more edits. An edit consists of a file in
+// `crates/core/src`, a quote from that file, and the code that replaces it. The quote must be a whole expression or
+// statement, and must occur exactly once in the file. Its indentation and line breaks do not matter.
 
-const release = `for node in self.may_have_id.iter() {
-  let body = RequestBody { keys: &self.keys, id: self.id, extra: self.extra };
-  net.send(node, self.slot, IGNORED, Command::Release, body);
+/** The expression that picks the clock on which the next token range is based. */
+const medianClock = 'own_clock.clamp(clock_at(last_index / 2), clock_at(clocks.len() / 2))'
+/** The instant from which a restarted server may extend leases again. */
+const afterLongestRound = 'now + MAX_ROUND_DURATION + self.drift(MAX_ROUND_DURATION)'
+/** The loop that dequeues the waiters which the engine then enqueues again under its new channel. */
+const dequeueWaiters = `for &call in &waiters {
+  if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) {
+    acquisition.dequeue_remote(&mut self.context, call);
+  }
 }`
 
 export const mutants = {
-  EqualBallot: [
-    'A server accepts a block of tokens that begins at its fence instead of after it.',
-    ['server.rs', 'tokens.first > self.fence(key)', 'tokens.first >= self.fence(key)'],
+  TokenAtFenceAccepted: [
+    'A server accepts a token range that starts at its fence rather than above it.',
+    ['memory_server.rs', 'tokens.first > self.fence(key)', 'tokens.first >= self.fence(key)'],
   ],
-  MixedBallots: [
-    'Answers to earlier tokens count together with answers to the present ones.',
+  MixedTallies: [
+    'Votes for an earlier token range are tallied together with votes for the current one.',
     [
       'redlock/round.rs',
-      'self.ballot = self.ballot.votes_against();',
-      `let earlier = self.ballot.clone();
-      self.ballot = self.ballot.votes_against();
-      for node in earlier.recorders().iter() {
-        self.ballot.cast(node, earlier.votes()[node].yes, 0, None);
-        self.ballot.votes[node].recorded = lock.keys.mask();
+      'self.tally = self.tally.refusals_only();',
+      `let earlier = self.tally.clone();
+      self.tally = self.tally.refusals_only();
+      for node in earlier.nodes_with_tokens().iter() {
+        self.tally.record(node, earlier.votes()[node].granted, KeyMask::NONE, None);
+        self.tally.votes[node].tokens_recorded = lock.keys.mask();
       }`,
     ],
   ],
   DeadlineFromReply: [
-    'The deadline is counted from the reply instead of the request.',
-    ['redlock/round.rs', 'self.sent_at + net.config.validity(self.ttl)', 'net.now + net.config.validity(self.ttl)'],
+    'Validity is measured from the reply rather than from the request.',
     [
-      'redlock/lock.rs',
-      'promise.until.max(until)',
-      'promise.until.max(if asked.is_extension { until + net.now.since(asked.at) } else { until })',
+      'redlock/round.rs',
+      'self.sent_at + context.config.validity(self.ttl)',
+      'context.now + context.config.validity(self.ttl)',
+    ],
+    [
+      'redlock/replication.rs',
+      'progress.valid_until.max(Some(valid_until))',
+      `let rtt = context.now.saturating_duration_since(request.sent_at);
+      progress.valid_until.max(Some(if request.is_extension { valid_until + rtt } else { valid_until }))`,
     ],
   ],
   OneAckExtend: [
-    'One node is enough to extend a lease.',
+    'An acknowledgement from a single node is enough to extend a lease.',
     [
-      'redlock/lock.rs',
-      '(0..self.promises.len()).filter(has_confirmed).count() >= net.quorum()',
-      '(0..self.promises.len()).any(|node| has_confirmed(&node))',
+      'redlock/replication.rs',
+      '(0..self.progress.len()).filter(has_acked).count() >= context.quorum()',
+      '(0..self.progress.len()).any(|node| has_acked(&node))',
     ],
     [
-      'redlock/hold.rs',
-      'self.deadline = self.lock.quorum_until.min(since + net.config.validity(self.ttl));',
-      `self.lock.quorum_until = since + net.config.validity(self.ttl);
-      self.deadline = self.lock.quorum_until;`,
+      'redlock/lease.rs',
+      'self.deadline = self.lock.quorum_valid_until.min(valid_from + context.config.validity(self.ttl));',
+      `self.lock.quorum_valid_until = valid_from + context.config.validity(self.ttl);
+      self.deadline = self.lock.quorum_valid_until;`,
     ],
   ],
   ResumeAfterDeadline: [
     'An extension that succeeds after the deadline makes the handle valid again.',
-    ['redlock/hold.rs', 'net.now >= self.deadline', 'false'],
+    ['redlock/lease.rs', 'context.now >= self.deadline', 'false'],
   ],
   ShortQuarantine: [
-    'The quarantine allows neither for rounds nor for uptimes in whole seconds.',
-    ['redlock/guard.rs', 'life + skews + GRANULARITY', 'life + skews - ROUND_MAX'],
+    'The quarantine allows neither for rounds in flight nor for uptimes being reported in whole seconds.',
+    [
+      'nodes/quarantine.rs',
+      'key_lifetime + fence_margin + UPTIME_RESOLUTION',
+      'key_lifetime + fence_margin - MAX_ROUND_DURATION',
+    ],
   ],
   QuarantineWithoutSkew: [
-    'The quarantine allows neither for rounds nor for wall clocks that differ.',
-    ['redlock/guard.rs', 'if self.fencing { SKEWS } else { Duration::ZERO }', 'Duration::ZERO'],
-    ['redlock/guard.rs', 'self.life(self.max_ttl + ROUND_MAX)', 'self.life(self.max_ttl)'],
+    'The quarantine allows neither for rounds in flight nor for skew between wall clocks.',
+    ['nodes/quarantine.rs', 'if self.fencing { FENCE_SKEW_MARGIN } else { Duration::ZERO }', 'Duration::ZERO'],
+    [
+      'nodes/quarantine.rs',
+      'self.max_key_lifetime(self.max_ttl + MAX_ROUND_DURATION)',
+      'self.max_key_lifetime(self.max_ttl)',
+    ],
   ],
   ForeignFenceAck: [
-    'A server records a further block of tokens for an id that does not have the lock.',
-    ['server.rs', 'tokens.filter(|_| is_own)', 'tokens'],
+    'A server records a new token range for an id that does not hold the lock.',
+    [
+      'memory_server.rs',
+      'if !is_owner { return KeyReply::Refused; }',
+      `if !is_owner {
+        if !self.is_above_fence(key, tokens) {
+          return KeyReply::TokensRejected(TokenRejection { fence: self.fence(key), clock: None });
+        }
+        if self.is_oom {
+          return out_of_memory();
+        }
+        self.set_fence(now_us, key, tokens);
+        return KeyReply::Granted;
+      }`,
+    ],
   ],
   ClockIgnored: [
-    'A server records the tokens of an acquire however far they are from its clock.',
-    ['server.rs', 'tokens.first.abs_diff(wall) <= SKEW', 'true'],
+    'A server records the tokens of an acquire no matter how far they are from its clock.',
+    ['memory_server.rs', 'tokens.first.abs_diff(now_us) <= MAX_TOKEN_SKEW_US', 'true'],
   ],
   OwnClockFollowed: [
-    'The client ignores the clocks that nodes tell, and goes on with its own.',
-    [
-      'waiting/attempt/tokens.rs',
-      'first.clamp(middle(clocks.len().saturating_sub(1) / 2), middle(clocks.len() / 2))',
-      'first',
-    ],
+    'The client bases its tokens on its own clock, and ignores the clocks that the nodes report.',
+    ['acquire/fencing.rs', medianClock, 'own_clock'],
   ],
   LatestClockFollowed: [
-    'The client follows the latest of the clocks that nodes tell.',
-    [
-      'waiting/attempt/tokens.rs',
-      'first.clamp(middle(clocks.len().saturating_sub(1) / 2), middle(clocks.len() / 2))',
-      'latest',
-    ],
+    'The client bases its tokens on the reported clock that is furthest ahead.',
+    ['acquire/fencing.rs', medianClock, 'clock_at(last_index)'],
   ],
   OneClockFollowed: [
-    'The client follows the clock of the node that it asks first.',
-    [
-      'waiting/attempt/tokens.rs',
-      'first.clamp(middle(clocks.len().saturating_sub(1) / 2), middle(clocks.len() / 2))',
-      'first.clamp(earliest, latest)',
-    ],
-    ['waiting/attempt/tokens.rs', 'is_clear && has_proof', 'true'],
+    'The client bases its tokens on the clock of whichever node replies first.',
+    ['acquire/fencing.rs', medianClock, 'own_clock.clamp(clock_at(0), clock_at(last_index))'],
+    ['acquire/fencing.rs', 'is_clock_reliable && is_fence_reliable', 'true'],
   ],
   FenceAtFirst: [
-    'A server sets its fence to the first token of a block instead of the last.',
-    ['server.rs', '(tokens.last, expiry)', '(tokens.first, expiry)'],
+    'A server sets its fence to the first token of a range rather than the last.',
+    ['memory_server.rs', '(tokens.last, expiry)', '(tokens.first, expiry)'],
   ],
   ReusedId: [
-    'A new round uses an id again after the release of that id was sent.',
-    [
-      'redlock/net.rs',
-      'Id::from_bits((system.wall() / 1000) << 16 | system.bits() >> 48, system.bits() ^ own)',
-      'Id::from_bits(0, self.connections)',
-    ],
+    'A new round reuses a lock id for which a release has already been sent.',
+    ['redlock/context.rs', 'LockId::from_bits(high_bits, low_bits)', 'LockId::from_bits(0, self.id_entropy)'],
   ],
   KeptReleasedAtOnce: [
-    'A kept lock is released at once.',
-    ['engine/handover.rs', '!lease.must_be_kept(self.context.now)', 'true'],
+    'A lock that should be kept until its ttl has passed is released at once.',
+    ['engine/handover.rs', '!lease.must_be_kept(self.context.now())', 'true'],
   ],
-  SamePlaceTwice: [
-    'A call asks for a place that another call of its process uses.',
-    ['waiting/lines.rs', 'line.places[*place].user.is_none()', 'true'],
+  SamePermitTwice: [
+    'A call requests a permit that another call in its process is using.',
+    ['queue/local.rs', 'queue.permits[*permit].owner.is_none()', 'true'],
   ],
   BlindRelease: [
     'A release deletes the key even if another client holds it.',
-    ['server.rs', 'if is_own { self.delete(key); }', 'self.delete(key);'],
+    ['memory_server.rs', 'if is_owner { self.delete(key); }', 'self.delete(key);'],
   ],
   NoReleaseAfterFailure: [
-    'A failed round does not release the keys that some nodes granted.',
+    'A failed round does not release its keys on the nodes that granted them.',
     [
       'redlock/round.rs',
-      'lock.may_have_id -= self.ballot.nodes(|vote| vote.no == lock.keys.mask());',
-      'lock.may_have_id = crate::node_set::NodeSet::default();',
+      'lock.maybe_held_on -= self.tally.nodes(|vote| vote.refused == lock.keys.mask());',
+      'lock.maybe_held_on = Default::default();',
     ],
   ],
   NoPoll: [
-    'A waiting call never polls, and relies on being called.',
+    'A waiter never polls, and relies on notifications alone.',
     [
-      'waiting/attempt.rs',
-      'Phase::Sleeping { poll, expiry: Moment::NEVER, wakeup: Moment::NEVER }',
-      'Phase::Sleeping { poll: self.deadline, expiry: Moment::NEVER, wakeup: Moment::NEVER }',
+      'acquire/waiting.rs',
+      'Phase::Sleeping { poll: Some(poll), expiry: None, wakeup: None }',
+      'Phase::Sleeping { poll: self.deadlines.overall(), expiry: None, wakeup: None }',
     ],
   ],
   TextCompare: [
-    'Servers compare tokens as text instead of numbers.',
-    ['server.rs', 'tokens.first > self.fence(key)', 'format!("{}", tokens.first) > format!("{}", self.fence(key))'],
+    'A server compares tokens as strings rather than as numbers.',
+    [
+      'memory_server.rs',
+      'tokens.first > self.fence(key)',
+      'format!("{}", tokens.first) > format!("{}", self.fence(key))',
+    ],
   ],
   FailedExtendReleases: [
     'A failed extension releases the lock while its handle is still valid.',
     [
-      'redlock/lock.rs',
-      'net.note_round_trip(node, asked.at);',
-      `net.note_round_trip(node, asked.at); if asked.is_extension && fault.is_some() { ${release} }`,
+      'redlock/replication.rs',
+      'context.note_round_trip(node, request.sent_at);',
+      `context.note_round_trip(node, request.sent_at);
+      if request.is_extension && error.is_some() {
+        for node in self.maybe_held_on.iter() {
+          let body = RequestBody { keys: &self.keys, id: self.id, meta: self.meta };
+          context.send(node, self.slot, RequestKind::Untracked, Command::Release, body);
+        }
+      }`,
     ],
   ],
   DuplicateCounted: [
-    'Two addresses of one server count as two nodes.',
-    ['redlock/nodes.rs', 'run(&self.list[index])?', 'run(&self.list[index]).filter(|_| false)?'],
+    'Two addresses of the same server count as two nodes.',
+    ['nodes/table.rs', 'self.entries[node].run_id()?', 'self.entries[node].run_id().filter(|_| false)?'],
   ],
   TimerOnlyValidity: [
-    'A handle stays valid until a timer fires, even after its deadline.',
+    'A handle remains valid past its deadline, until a timer fires.',
     [
-      'engine/outcomes.rs',
+      'engine/output.rs',
       'lease.remaining(now)',
       'if !lease.is_lost() { lease.remaining(now).max(Duration::from_millis(1)) } else { lease.remaining(now) }',
     ],
   ],
   ExtendShortens: [
-    "An extension with a short ttl shortens the key's life on the server.",
-    ['server.rs', 'entry.expiry.is_none_or(|present| present < expiry)', 'true'],
+    "An extension with a short ttl brings the key's expiry forward on the server.",
+    ['memory_server.rs', 'entry.expiry.is_none_or(|current| current < expiry)', 'true'],
   ],
   NoReclaim: [
-    'After a restart of the only server, the client asks it for new locks at once.',
-    ['redlock/guard.rs', 'other.map(|_| now + RECLAIM)', 'None'],
+    'After the only server has restarted, the client acquires new locks on it without waiting for the reclaim period.',
+    ['nodes/quarantine.rs', 'replaced.map(|_| now + RECLAIM_PERIOD)', 'None'],
   ],
   NewcomerTrusts: [
-    'A new process asks servers for locks at once that have just started without their data.',
-    ['redlock/guard.rs', 'uptime < RECLAIM + GRANULARITY', 'uptime < Duration::ZERO'],
+    'A new process immediately acquires locks on servers that have just started without their data.',
+    ['nodes/quarantine.rs', 'uptime < RECLAIM_PERIOD + UPTIME_RESOLUTION', 'uptime < Duration::ZERO'],
   ],
   NewcomerTrustsBehindPartition: [
-    'A new process trusts a young server although it cannot read the record that would tell of its restart.',
-    ['probation.rs', 'nodes.clone().all(|other| self.has_read(other, node))', 'true'],
+    'A new process trusts a young server although it cannot read the membership record that would reveal the restart.',
+    ['membership/probation.rs', 'nodes.clone().all(|other| self.has_read(other, node))', 'true'],
   ],
   QuarantinedGrantCounted: [
-    'The vote of a node in quarantine counts.',
-    ['redlock/round.rs', 'net.nodes.next() != Moment::NEVER', 'false'],
+    'The vote of a quarantined node counts.',
+    ['redlock/round.rs', 'context.nodes.next_quarantine_end().is_some()', 'false'],
     [
-      'redlock/net.rs',
-      'command.is_new() && self.nodes.is_quarantined(node)',
-      `if command.is_new() && self.nodes.is_quarantined(node) {
-        self.send(node, slot_key, number, command, body);
+      'redlock/context.rs',
+      'command.is_acquire() && self.nodes.is_quarantined(node)',
+      `if command.is_acquire() && self.nodes.is_quarantined(node) {
+        self.send(node, slot_key, kind, command, body);
         return None;
       }
       false`,
     ],
   ],
-  PromiseAtOnce: [
-    'A server prolongs locks as soon as it has restarted, although it may have voted in a round that is still under way.',
-    ['redlock/guard.rs', 'now + ROUND_MAX + self.drift(ROUND_MAX)', 'now'],
+  ExtendsRightAfterRestart: [
+    'A restarted server counts towards extensions at once, although it may have voted in a round that is still in flight.',
+    ['nodes/quarantine.rs', afterLongestRound, 'now'],
   ],
-  PromiseAfterOwnRound: [
-    'A server prolongs locks once the longest round of this process has ended, although others have longer ones.',
-    ['redlock/guard.rs', 'now + ROUND_MAX + self.drift(ROUND_MAX)', 'now + self.node_timeout'],
+  ExtendsAfterOwnRound: [
+    "A restarted server counts towards extensions after this process's round timeout, although others have longer ones.",
+    ['nodes/quarantine.rs', afterLongestRound, 'now + self.node_timeout'],
   ],
   AllRestartedWait: [
-    'After a restart of all servers, running processes wait for the longest ttl, and new ones do not.',
-    ['redlock/nodes.rs', 'oldest - youngest < TOGETHER', 'false'],
+    'After all servers have restarted, running processes wait out the longest ttl while new processes do not.',
+    ['nodes/table.rs', 'longest - shortest < FULL_RESTART_WINDOW', 'false'],
   ],
-  BlockedLoopKeepsLock: [
-    'A lock stays with a process whose blocked event loop does not take it.',
-    ['lease.rs', 'self.is_accepted || context.now < *by', '{ *by = (*by).max(context.now + *silence); true }'],
+  BlockedLoopHoldsLock: [
+    'A process holds on to a lock although its event loop is blocked and never accepts the grant.',
+    [
+      'held/mod.rs',
+      'self.is_accepted || context.now() < self.accept_deadline',
+      'self.accept_deadline = self.accept_deadline.max(context.now() + self.accept_timeout); true',
+    ],
   ],
   LongerTtlInherited: [
-    'A call takes over a lock that lasts for longer than it has asked for.',
-    ['lease.rs', 'lock.outlasts <= context.now + next.ttl', 'true'],
+    'A lock is handed over to a call although its keys outlast the ttl that the call requested.',
+    ['held/mod.rs', 'lock.max_expiry <= context.now() + next.ttl', 'true'],
   ],
-  NeverFilled: [
-    'A lock stays on the nodes that granted it, although others are up.',
-    ['redlock/lock.rs', 'is_reachable && promise.may_lack', 'false'],
+  NeverRepaired: [
+    'A lock is never repaired, so it exists only on the nodes that granted it although others are up.',
+    ['redlock/replication.rs', 'is_reachable && progress.needs_repair', 'false'],
   ],
   RepairInsteadOfRenewal: [
-    'After each timeout, the client verifies its keys on the node instead of extending them.',
-    ['redlock/lock.rs', 'comeback != Comeback::Resumed || !has_all_keys', 'true'],
-    ['redlock/lock.rs', 'self.promises[node].confirmed < self.last_extension', 'false'],
+    'After each timeout, the client repairs its keys on the node instead of extending them.',
+    ['redlock/replication.rs', 'comeback != Comeback::Resumed || !has_all_keys', 'true'],
+    ['redlock/replication.rs', 'self.progress[node].acked_seq < self.extension_seq', 'false'],
   ],
   TokenOnMajority: [
-    'A token stays on the nodes that granted the lock, if the holder leaves soon.',
-    ['release.rs', 'has_answered || context.nodes.is_reachable(node)', 'false'],
+    'If a lock is released early, its token is recorded only on the nodes that granted it.',
+    ['held/release.rs', 'has_replied || context.nodes().is_reachable(node)', 'false'],
   ],
   DeletedAtDeadline: [
-    'The client deletes the keys of a lock that has expired, before the holder hears of that.',
-    ['redlock/hold.rs', 'self.lock.ask(net);', 'if self.lost.is_some() { self.lock.delete(net); } self.lock.ask(net);'],
+    'The client deletes the keys of an expired lock before the holder has learned of the loss.',
+    [
+      'redlock/lease.rs',
+      'self.lock.send_due(context);',
+      'if self.lost.is_some() { self.lock.release(context); } self.lock.send_due(context);',
+    ],
   ],
   GoneStaysVoter: [
-    'A node that has lost the key still counts for the lease.',
+    'A node that has lost the key still counts towards the lease.',
     [
-      'redlock/lock.rs',
-      'self.ballot.cast(node, has, all & !has, fault.clone());',
-      'self.ballot.cast(node, had | has, all & !(had | has), fault.clone());',
+      'redlock/replication.rs',
+      'self.tally.record(node, held_now, all_keys - held_now, error.clone());',
+      'self.tally.record(node, held_before | held_now, all_keys - (held_before | held_now), error.clone());',
     ],
-    ['redlock/lock.rs', 'had & !has != 0', 'false'],
+    ['redlock/replication.rs', '!(held_before - held_now).is_empty()', 'false'],
   ],
   RestoresBlindly: [
-    'A holder restores its key on a restarted server that has granted it to another client meanwhile.',
-    ['server.rs', 'self.is_marked(wall, request)', 'false'],
+    'A holder restores its key on a restarted server that has since granted the key to another client.',
+    ['memory_server.rs', 'self.is_marked(now_us, request)', 'false'],
   ],
   NoDrift: [
-    'The validity does not allow for clocks that run at different speeds.',
-    ['redlock/guard.rs', 'ttl.mul_f64(self.drift_factor) + DRIFT_FLOOR', 'Duration::ZERO'],
+    'The validity does not allow for clock drift.',
+    ['config/timing.rs', 'ttl.mul_f64(self.drift_factor) + DRIFT_FLOOR', 'Duration::ZERO'],
   ],
   LatecomerTrusts: [
-    'A node that started while the others voted gets its vote at once.',
-    ['redlock/guard.rs', '(uptime.saturating_add(GRANULARITY) <= in_use).then(|| since_start(uptime))', 'None'],
+    'A server that started while the others were already in use may vote at once.',
+    [
+      'nodes/quarantine.rs',
+      '(uptime.saturating_add(UPTIME_RESOLUTION) <= in_use).then(|| end_from_start(uptime))',
+      'None',
+    ],
   ],
-  UnaskedAtFault: [
-    'A call that had no time to ask the nodes reports them as failed.',
+  UncontactedNodesBlamed: [
+    'A call that had no time to send any request reports that the nodes timed out.',
     [
       'context.rs',
-      'Ballot::new(self.nodes.len(), keys.mask())',
-      'let mut ballot = Ballot::new(self.nodes.len(), keys.mask()); ballot.time_out(); ballot',
+      'Tally::new(self.nodes().len(), keys.mask())',
+      'let mut tally = Tally::new(self.nodes().len(), keys.mask()); tally.time_out(); tally',
     ],
   ],
   EndlessHandOver: [
-    'A process hands its lock over from call to call for ever, although other processes wait.',
-    ['engine/handover.rs', 'self.context.lines.turn(&lease.spot).is_over(self.context.now)', 'false'],
-  ],
-  OtherListIgnored: [
-    'A quorum is enough for a lock, although processes with another list of nodes hold locks too.',
-    ['node_lists.rs', 'self.gives_way |= usize::from(own.quorum + list.quorum) <= together;', ''],
-  ],
-  LateRefusalIgnored: [
-    'A process that hears late of another list of nodes keeps its lock, although a node of both lists refuses it.',
-    ['lease.rs', 'heard.has_refused && heard.pause >= PAUSE_TAKEN', 'false'],
-  ],
-  NamesTrusted: [
-    'Processes that have as many nodes are taken to use the same servers, although a name may lead to two servers.',
-    ['node_lists.rs', 'age > ALIVE', 'age > ALIVE || list.numbers() == own.numbers()'],
-  ],
-  LocksForgotten: [
-    'A list counts for nothing a minute after its last report, although locks that were taken with it last longer.',
-    ['node_lists.rs', 'u64::from(entry.list.max_ttl_ms).div_ceil(1000)', '0'],
-  ],
-  LockBeforeRecord: [
-    'A process takes locks before the nodes have told it which lists of nodes are in use.',
-    ['node_lists.rs', 'self.awaited.insert(node);', ''],
-  ],
-  LaterVersionIgnored: [
-    'A process takes locks beside a later version that must not meet it.',
-    ['redlock/nodes.rs', 'now < closed_until', 'false'],
-  ],
-  CopiesAlike: [
-    'Two copies of one saved process give their locks equal ids.',
-    ['redlock/net.rs', '(self.connections.rotate_left(5) ^ connection).wrapping_mul(MIX)', '0'],
-  ],
-  SharingIgnoresLock: [
-    'A server lets a call share a lock that another has alone.',
+    'A time slice never ends, so a process hands its lock from call to call while other processes wait.',
     [
-      'server.rs',
-      'self.locks.get(key).map(|entry| (entry.value.clone(), entry.expiry))',
-      `let entry = self.locks.get(key).filter(|entry| matches!(entry.value, Value::Shared(_)));
-      entry.map(|entry| (entry.value.clone(), entry.expiry))`,
+      'engine/handover.rs',
+      'self.context.local_queues.time_slice(&lease.queues).is_expired(self.context.now())',
+      'false',
     ],
   ],
-  FirstLeavesAll: [
-    'The first of several holders that leaves deletes the key.',
-    ['server.rs', 'sharers.last(now)', 'sharers.last(now).filter(|_| ttl_ms != 0)'],
-  ],
-  SharedEndsEarly: [
-    'A shared lock ends on a server with the ttl of its last request, although another holder has a longer one.',
-    ['server.rs', 'end + (ttl_ms / 8).min(LONGER_MS)', 'now + ttl_ms / 2'],
-  ],
-  NoGate: [
-    'A call that wants a shared key alone does not keep others out.',
-    ['waiting/attempt/gate.rs', '!found.iter().any(is_shared)', 'true'],
-  ],
-  GateStays: [
-    'The gate stays closed after the call that closed it has ended.',
-    ['waiting/attempt/gate.rs', 'context.unwanted.push(Unwanted { lock, asked_by: None });', ''],
-  ],
-  GateRefusesAll: [
-    'The gate also refuses those that hold the key already.',
+  ConflictIgnored: [
+    'A quorum is enough for a lock although processes with a conflicting membership also hold locks.',
     [
-      'server.rs',
-      'meets_gate && self.locks.contains_key(&*format!("{key}{GATE}"))',
-      'self.locks.contains_key(&*format!("{key}{GATE}"))',
-    ],
-  ],
-  GivesUpSilently: [
-    'A call that gives up when it is called does not pass its turn on.',
-    ['waiting/attempt/queueing.rs', 'self.call_next(context, Some(call));', ''],
-    [
-      'engine/listening.rs',
-      'self.context.callings.push(Calling::first(self.context.now, node, Keys::One(key), seat));',
+      'membership/mod.rs',
+      'self.has_conflict |= usize::from(own.quorum) + usize::from(membership.quorum) <= union_size;',
       '',
     ],
   ],
-  LateUnnoticed: [
-    'Nobody checks whether the process that was called takes the lock.',
-    ['waiting/queue.rs', 'self.skip_if_late(node, key, *seat, self.now);', ''],
+  LateRefusalIgnored: [
+    'A process that detects a conflict late holds on to its lock, although a node in both memberships refuses it.',
+    ['held/mod.rs', 'effect.has_refused && effect.backoff >= CONFLICT_BACKOFF', 'false'],
   ],
-  LateStaysFirst: [
-    'A process that was called and does not react stays the first one.',
+  NamesTrusted: [
+    'Memberships with the same size and quorum are assumed to be equal, although a name may resolve to two servers.',
     [
-      'server.rs',
-      `if !may_be_late || free.is_some() && self.first(key) == Some(seat) {
-        self.leave_queue(key, seat);
-      } else {
-        return KeyAnswer::No;
-      }`,
-      'if !may_be_late { self.leave_queue(key, seat); }',
+      'membership/mod.rs',
+      'age > RECORD_MAX_AGE_S',
+      'age > RECORD_MAX_AGE_S || membership.size_and_quorum() == own.size_and_quorum()',
     ],
   ],
-  AsksOutOfTurn: [
-    'A process that has released a lock asks for it again at once, although another one was called.',
-    ['waiting/attempt.rs', 'self.waits_for_others() && turn.is_wanted && context.is_settled()', 'false'],
+  LocksForgotten: [
+    'A membership record is ignored a minute after its last report, although locks acquired under it last longer.',
+    ['membership/mod.rs', 'u64::from(record.membership.max_ttl_ms).div_ceil(1000)', '0'],
+  ],
+  LockBeforeRecord: [
+    'A process acquires locks before it has read which memberships are in use.',
+    ['membership/mod.rs', 'self.awaited_nodes.insert(node);', ''],
+  ],
+  VersionBarrierIgnored: [
+    'A process acquires locks despite the version barrier of a newer protocol version.',
+    ['nodes/table.rs', 'is_running(self.version_barrier_until, now)', 'false'],
+  ],
+  CopiesAlike: [
+    'Two processes that were restored from the same snapshot generate the same lock ids.',
+    ['redlock/context.rs', '(self.id_entropy.rotate_left(5) ^ connection_id).wrapping_mul(HASH_MULTIPLIER)', '0'],
+  ],
+  SharedIgnoresExclusive: [
+    'A server grants a shared lock on a key that is held exclusively.',
+    [
+      'memory_server.rs',
+      'self.locks.get(key).map(|entry| (entry.value.clone(), entry.expiry))',
+      `let entry = self.locks.get(key).filter(|entry| matches!(entry.value, StoredValue::Shared(_)));
+      entry.map(|entry| (entry.value.clone(), entry.expiry))`,
+    ],
+  ],
+  SharedReleaseDeletesKey: [
+    'The release of one shared holder deletes the key although other holders remain.',
+    [
+      'memory_server.rs',
+      'shared_holders.prune_and_find_last(now_ms)',
+      'shared_holders.prune_and_find_last(now_ms).filter(|_| ttl_ms != 0)',
+    ],
+  ],
+  SharedEndsEarly: [
+    "A shared key's expiry follows the ttl of the latest request, although another holder has a longer one.",
+    ['memory_server.rs', 'expiry + (ttl_ms / 8).min(SHARED_TTL_SLACK_MS)', 'now_ms + ttl_ms / 2'],
+  ],
+  NoIntentLock: [
+    'An exclusive waiter takes no intent lock, so new shared holders can starve it.',
+    ['acquire/intent.rs', '!holders.iter().any(is_shared)', 'true'],
+  ],
+  IntentLockLeaked: [
+    'An intent lock is not released when its call ends.',
+    ['acquire/intent.rs', 'context.pending_releases.push(OrphanedLock { lock, origin_round: None });', ''],
+  ],
+  IntentLockRefusesAll: [
+    'An intent lock also refuses the requests of existing shared holders.',
+    [
+      'memory_server.rs',
+      'respects_intent && self.locks.contains_key(&*format!("{key}{INTENT_KEY_SUFFIX}"))',
+      'self.locks.contains_key(&*format!("{key}{INTENT_KEY_SUFFIX}"))',
+    ],
+  ],
+  GivesUpSilently: [
+    'A waiter that gives up just as it is notified does not pass the notification on.',
+    ['acquire/remote_wait.rs', 'self.notify_heads(context, params, handle, Some(call));', ''],
+    ['engine/notifications.rs', 'self.context.pending_notifies.push(task);', ''],
+  ],
+  NotifiedWaiterUnwatched: [
+    'Nobody checks whether the waiter that a release has notified acquires the lock.',
+    ['context.rs', 'self.watch_notified_waiter(node, key, *waiter, self.now());', ''],
+  ],
+  UnresponsiveHeadRemains: [
+    'A waiter that does not react to its notification remains at the head of the remote queue.',
+    ['memory_server.rs', 'evict_unresponsive && !(is_head && free.is_some())', 'false'],
+    [
+      'memory_server.rs',
+      'if let Some(waiter) = waiter { self.dequeue(key, waiter); }',
+      'if let Some(waiter) = waiter && !evict_unresponsive { self.dequeue(key, waiter); }',
+    ],
+  ],
+  JumpsQueue: [
+    'A process that has released a lock requests it again at once, although another waiter was notified.',
+    [
+      'acquire/mod.rs',
+      'self.is_blocking() && time_slice.has_remote_waiters && context.engine.is_ready_for_rounds()',
+      'false',
+    ],
   ],
   ExpiredCountsAsLost: [
-    'A late answer that a key has expired counts as if the key had been deleted.',
-    ['redlock/lock.rs', 'is_broken && net.now < promise.until', 'is_broken'],
+    'A late reply about a key that has simply expired is taken to mean that the key was deleted.',
+    [
+      'redlock/replication.rs',
+      'is_key_missing && progress.valid_until.is_some_and(|until| context.now < until)',
+      'is_key_missing',
+    ],
   ],
-  NoNewName: [
-    'A call does not enter its queue again when the node calls its process by another name.',
-    ['engine/listening.rs', 'for call in queued { self.step_attempt(system, call, Attempt::wait_for_turn); }', ''],
+  NoReenqueue: [
+    "A waiter does not enqueue again after its process's notification channel has changed.",
+    ['engine/notifications.rs', dequeueWaiters, `${dequeueWaiters} return Vec::new();`],
   ],
-  ReleaseCallsNobody: [
-    'A release does not call the next process.',
-    ['server.rs', 'if is_over { self.call_first(lock) } else { None }', 'None'],
+  ReleaseNotifiesNobody: [
+    'A release does not notify the head of the remote queue.',
+    ['memory_server.rs', 'if has_ended { self.notify_head(lock) } else { None }', 'None'],
   ],
   LastComesFirst: [
-    'The process that has come last is called first.',
-    ['server.rs', 'wall.saturating_sub(waited_us)', 'u64::MAX - wall.saturating_sub(waited_us)'],
+    'The waiter that arrived last is notified first.',
+    ['memory_server.rs', 'now_us.saturating_sub(waited_us)', 'u64::MAX - now_us.saturating_sub(waited_us)'],
   ],
-  DeadOneCalled: [
-    'A server calls processes that have ended, and the others wait for them.',
-    ['server.rs', 'self.listeners.contains(&seat.listener())', 'true'],
+  DeadWaiterNotified: [
+    'A server notifies waiters whose processes have exited, which delays the waiters behind them.',
+    ['memory_server.rs', 'self.subscribers.contains(&waiter.channel())', 'true'],
   ],
 }
 
-/** Where the search for rare mistakes begins: at the first seed that found them. If one takes long again, write its new seed here. */
+/**
+ * The seed at which the search for a rare mutant starts, which is the first seed known to expose it. If a search
+ * becomes slow again, record the new seed here.
+ */
 export const firstSeeds = {
-  DeadOneCalled: 19_406,
+  DeadWaiterNotified: 19_406,
 }

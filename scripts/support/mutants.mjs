@@ -1,5 +1,6 @@
-// Builds the simulator, or the search through every history, so that it makes one of the mistakes in `crates/sim/mutants.mjs`: the one
-// that QUORLOCK_MUTANT names. All of them are in one program, since building a program for each takes minutes.
+// Builds the simulator or the model checker against a copy of the core that contains the mutants of
+// `crates/sim/mutants.mjs`. A build per mutant would take minutes, so one program contains them all, and the environment
+// variable QUORLOCK_MUTANT selects one at run time.
 
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
@@ -20,7 +21,17 @@ fn makes(mistake: &str) -> bool {
 }
 `
 
-/** `crate` is a folder of `crates`. Returns the path of the program. Ends this process if it cannot be built. */
+// The mutants exist to show that the invariants of the simulator and the model checker catch each mistake. The core's
+// debug assertions would often panic before an invariant gets to see it, so the copy is built without them.
+const withoutCoreAssertions = `
+[profile.dev.package.quorlock-core]
+debug-assertions = false
+
+[profile.search.package.quorlock-core]
+debug-assertions = false
+`
+
+/** Builds `crates/<crate>` with the mutants, and returns the program's path. Exits this process if the build fails. */
 export async function buildMutants(crate = 'sim', profile = 'dev') {
   const copy = join(root, 'target', 'mutants')
   for (const path of sources.flatMap((name) => files(join(root, name)))) {
@@ -36,7 +47,7 @@ export async function buildMutants(crate = 'sim', profile = 'dev') {
 const files = (path) =>
   statSync(path).isDirectory() ? readdirSync(path).flatMap((name) => files(join(path, name))) : [path]
 
-/** Cargo builds again what has been written. */
+/** Leaves an unchanged file alone, because Cargo rebuilds whatever has a new modification time. */
 function write(path, text) {
   try {
     if (readFileSync(path, 'utf8') === text) return
@@ -47,19 +58,20 @@ function write(path, text) {
 }
 
 function changed(path, text) {
+  if (path === 'Cargo.toml') return text + withoutCoreAssertions
   if (/^crates\/(sim|model)\/Cargo.toml$/.test(path)) {
     return text.replace(/(?<=\[\[bin\]\]\n)name = .*/, 'name = "mutants"')
   }
   if (path === 'crates/core/Cargo.toml') return text.replace('[lints]\nworkspace = true', '')
   if (!path.startsWith(core)) return text
-  const own = Object.entries(mutants).flatMap(([name, [, ...places]]) =>
-    places.filter(([file]) => path === join(core, file)).map(([, code, mistake]) => [name, code, mistake]),
+  const own = Object.entries(mutants).flatMap(([name, [, ...edits]]) =>
+    edits.filter(([file]) => path === join(core, file)).map(([, code, mistake]) => [name, code, mistake]),
   )
-  const mutated = own.reduce((present, place) => withMistake(path, text, present, place), text)
+  const mutated = own.reduce((present, edit) => withMistake(path, text, present, edit), text)
   return path === join(core, 'lib.rs') ? `#![allow(warnings)]\n${mutated}${makes}` : mutated
 }
 
-/** Several mistakes may concern the same code. Then the last copy of the code is the one without any of them. */
+/** Several mutants may quote the same code. The last occurrence is then the original, in the innermost `else`. */
 function withMistake(path, original, present, [name, code, mistake]) {
   const pattern = new RegExp(code.split(/\s+/).map(escaped).join('\\s+'), 'g')
   const count = [...original.matchAll(pattern)].length
