@@ -23,12 +23,12 @@ pub(super) struct ClockOffsets {
     /// Each server's offset, or `None` if it has not reported its clock yet.
     offsets_us: Vec<Option<i64>>,
     /// The offset on which a majority agrees. It is zero if it lies within the tolerance.
-    agreed_us: Option<i64>,
+    majority_offset_us: Option<i64>,
 }
 
 impl ClockOffsets {
     pub(super) fn new(server_count: usize) -> Self {
-        Self { offsets_us: vec![None; server_count], agreed_us: None }
+        Self { offsets_us: vec![None; server_count], majority_offset_us: None }
     }
 
     /// Records a reading of a server's clock along with the local time, and recomputes the agreed offset.
@@ -41,8 +41,9 @@ impl ClockOffsets {
         // Find a majority of offsets that lie within the tolerance of each other, and take their median.
         let majority = self.offsets_us.len() / 2 + 1;
         let is_close = |window: &&[i64]| window[majority - 1].abs_diff(window[0]) <= CLOCK_TOLERANCE_US;
-        let agreed_us = known.windows(majority).find(is_close).map(|window| window[majority / 2]);
-        self.agreed_us = agreed_us.map(|offset| if offset.unsigned_abs() <= CLOCK_TOLERANCE_US { 0 } else { offset });
+        let majority_offset_us = known.windows(majority).find(is_close).map(|window| window[majority / 2]);
+        self.majority_offset_us =
+            majority_offset_us.map(|offset| if offset.unsigned_abs() <= CLOCK_TOLERANCE_US { 0 } else { offset });
     }
 
     /// Converts local time to the servers' time, if that is known. Memory nodes use the local clock.
@@ -50,7 +51,7 @@ impl ClockOffsets {
         if self.offsets_us.is_empty() {
             Some(local_us)
         } else {
-            self.agreed_us.map(|offset| local_us.saturating_add_signed(offset))
+            self.majority_offset_us.map(|offset| local_us.saturating_add_signed(offset))
         }
     }
 }

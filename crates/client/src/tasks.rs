@@ -55,6 +55,6 @@ async fn forward_notifications(engine: Arc<SharedEngine>, node: usize, mut subsc
     while let Some(notification) = subscription.next().await {
         engine.step(Event::Notified { node, notification });
         engine.flush(ThreadKind::IoThread);
-        engine.wake_clients();
+        engine.wake_event_loops();
     }
 }

@@ -206,7 +206,7 @@ pub struct FailureReport {
     /// The call ended while the process was still making its first connections, so the nodes may well be healthy.
     pub is_connecting: bool,
     /// The call has spent its wait in the local queue, behind a call whose round no node has replied to.
-    pub is_behind_pending_round: bool,
+    pub is_behind_silent_round: bool,
     /// The call cannot acquire its keys because one of them holds something other than a lock.
     pub is_not_a_lock: bool,
     /// The vote of each node, in the order of the configuration.

@@ -8,7 +8,7 @@ use crate::nodes::mask::NodeMask;
 use crate::nodes::status::NodeChange;
 use crate::nodes::table::NodeTable;
 use crate::prelude::*;
-use crate::slab::SlotKey;
+use crate::slab::SlotId;
 use crate::time::Instant;
 
 /// A client's running totals, which `stats()` reports.
@@ -57,7 +57,7 @@ pub(crate) struct ClientState {
     /// When the engine requested a heartbeat that has not arrived yet.
     pub(crate) heartbeat_requested_at: Option<Instant>,
     /// The calls whose grants JavaScript did not accept in time. They resume at the next heartbeat.
-    pub(crate) suspended: Vec<SlotKey>,
+    pub(crate) suspended: Vec<SlotId>,
     /// Whether to wake the JavaScript thread even if no event is queued. Its attempt to collect events then produces an
     /// [`Event::Heartbeat`](crate::Event::Heartbeat).
     pub(crate) wants_heartbeat: bool,
@@ -72,7 +72,7 @@ pub(crate) struct ClientState {
     /// The key of the [`GrantMark`](crate::GrantMark) for this key prefix.
     pub(crate) mark_key: Arc<str>,
     /// The nodes that need no further grant mark on their current connection.
-    pub(crate) marked_nodes: NodeMask,
+    pub(crate) nodes_sent_grant_mark: NodeMask,
 }
 
 impl ClientState {
@@ -109,7 +109,7 @@ impl ClientState {
             key_prefix: Arc::default(),
             record_key: Arc::default(),
             mark_key: Arc::default(),
-            marked_nodes: NodeMask::default(),
+            nodes_sent_grant_mark: NodeMask::default(),
         }
     }
 
@@ -128,6 +128,6 @@ impl core::hash::Hash for ClientState {
     /// For the model checker, which merges states with equal hashes. Omits the statistics, the node changes, the
     /// bookkeeping for heartbeats and wake-ups, and the constant keys.
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
-        (self.held, self.waiting, &self.events, self.is_closed, self.marked_nodes).hash(state);
+        (self.held, self.waiting, &self.events, self.is_closed, self.nodes_sent_grant_mark).hash(state);
     }
 }

@@ -14,7 +14,7 @@ use core::time::Duration;
 use crate::api::{AcquireFailure, LossReason, ReleaseResult, VoteReport};
 use crate::keys::Keys;
 use crate::nodes::status::NodeChange;
-use crate::slab::SlotKey;
+use crate::slab::SlotId;
 
 /// Logs a [`Step`] of a call, as in `log_call!(call, &keys, Cancelled)`.
 macro_rules! log_call {
@@ -71,7 +71,7 @@ pub(crate) enum Step<'a> {
 
 /// Writes the line for [`log_call!`]. A call is named by its slot and generation, which are unique within an engine.
 #[cold]
-pub(crate) fn write_step(call: SlotKey, keys: &Keys, step: Step<'_>) {
+pub(crate) fn write_step(call: SlotId, keys: &Keys, step: Step<'_>) {
     log::debug!("{} (call {}.{}) {step}", QuotedKeys(keys), call.slot, call.generation);
 }
 

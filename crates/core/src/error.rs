@@ -58,7 +58,7 @@ pub enum NodeErrorKind {
 impl NodeErrorKind {
     /// Maps the special cases of `Connect`, `Tls`, `ReadOnly` and `Protocol` to those kinds, and any other kind to
     /// itself.
-    pub const fn general(self) -> Self {
+    pub const fn general_kind(self) -> Self {
         match self {
             Self::TooManyClients | Self::ClosedInHandshake => Self::Connect,
             Self::ServerWithoutTls => Self::Tls,
@@ -148,7 +148,7 @@ impl NodeError {
     pub fn is_permanent(&self) -> bool {
         use NodeErrorKind::{Auth, KeyDenied, NoPerm, Protocol, Tls};
 
-        matches!(self.kind.general(), Auth | KeyDenied | NoPerm | Protocol | Tls)
+        matches!(self.kind.general_kind(), Auth | KeyDenied | NoPerm | Protocol | Tls)
     }
 
     /// Replaces the message if it contains the password, which a server may quote in an error. Cutting out only the
@@ -156,7 +156,7 @@ impl NodeError {
     pub fn redact(self, password: Option<&str>) -> Self {
         match password {
             Some(password) if !password.is_empty() && self.message.contains(password) => {
-                Self::new(self.kind.general(), "what was answered is not shown")
+                Self::new(self.kind.general_kind(), "what was answered is not shown")
             }
             _ => self,
         }

@@ -1,7 +1,7 @@
 //! Storage for the engine's calls, locks and tasks, addressed by generational indexes as in the `slotmap` crate.
 //!
-//! Requests and client events refer to their subject by a [`SlotKey`], and may outlive that subject. Slots are reused,
-//! so each has a generation that increases when it is freed, and a stale key then finds nothing.
+//! Requests and client events refer to their subject by a [`SlotId`], and may outlive that subject. Slots are reused,
+//! so each has a generation that increases when it is freed, and a stale id then finds nothing.
 
 use crate::api::Slot;
 use crate::id::ClientId;
@@ -9,7 +9,7 @@ use crate::prelude::*;
 
 /// A slot together with the generation of one of its occupants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct SlotKey {
+pub(crate) struct SlotId {
     pub(crate) slot: Slot,
     pub(crate) generation: u32,
 }
@@ -26,7 +26,7 @@ pub(crate) struct SlotAllocator {
 }
 
 impl SlotAllocator {
-    pub(crate) fn allocate(&mut self, client: Option<ClientId>) -> SlotKey {
+    pub(crate) fn allocate(&mut self, client: Option<ClientId>) -> SlotId {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.owners.push((0, None));
             Slot::try_from(self.owners.len() - 1).expect("fewer than 2^32 calls at once fit in memory")
@@ -34,11 +34,11 @@ impl SlotAllocator {
 
         let (generation, owner) = &mut self.owners[slot as usize];
         *owner = client;
-        SlotKey { slot, generation: *generation }
+        SlotId { slot, generation: *generation }
     }
 
-    /// Makes the slot available again, and thereby invalidates its key.
-    pub(crate) fn free(&mut self, SlotKey { slot, generation }: SlotKey) {
+    /// Makes the slot available again, and thereby invalidates its id.
+    pub(crate) fn free(&mut self, SlotId { slot, generation }: SlotId) {
         debug_assert_eq!(self.owners[slot as usize].0, generation, "a slot must not be freed twice");
 
         self.owners[slot as usize] = (generation.wrapping_add(1), None);
@@ -46,7 +46,7 @@ impl SlotAllocator {
     }
 
     /// The client that the call belongs to. `None` if the call has ended, or if the slot holds no call.
-    pub(crate) fn client(&self, SlotKey { slot, generation }: SlotKey) -> Option<ClientId> {
+    pub(crate) fn client(&self, SlotId { slot, generation }: SlotId) -> Option<ClientId> {
         let (current, client) = self.owners.get(slot as usize)?;
         if *current == generation { *client } else { None }
     }
@@ -58,7 +58,7 @@ impl SlotAllocator {
     }
 }
 
-/// The contents of the slots. Each value is stored with its generation, and only a key of that generation reaches it.
+/// The contents of the slots. Each value is stored with its generation, and only an id of that generation reaches it.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Slab<T> {
     cells: Vec<Option<(u32, T)>>,
@@ -72,7 +72,7 @@ impl<T> Default for Slab<T> {
 
 impl<T> Slab<T> {
     /// Stores a value in the slot, replacing the occupant's previous state if there is one.
-    pub(crate) fn insert(&mut self, SlotKey { slot, generation }: SlotKey, entry: T) {
+    pub(crate) fn insert(&mut self, SlotId { slot, generation }: SlotId, entry: T) {
         let index = slot as usize;
         if index >= self.cells.len() {
             self.cells.resize_with(index + 1, || None);
@@ -80,35 +80,35 @@ impl<T> Slab<T> {
 
         debug_assert!(
             self.cells[index].as_ref().is_none_or(|(current, _)| *current == generation),
-            "a stale key must not overwrite the slot's occupant"
+            "a stale id must not overwrite the slot's occupant"
         );
         self.cells[index] = Some((generation, entry));
     }
 
-    /// The key of the slot's current occupant. For an empty slot, the key has generation 0 and finds nothing.
-    pub(crate) fn key(&self, slot: Slot) -> SlotKey {
+    /// The id of the slot's current occupant. For an empty slot, the id has generation 0 and finds nothing.
+    pub(crate) fn current_id(&self, slot: Slot) -> SlotId {
         let cell = self.cells.get(slot as usize).and_then(Option::as_ref);
-        SlotKey { slot, generation: cell.map_or(0, |(generation, _)| *generation) }
+        SlotId { slot, generation: cell.map_or(0, |(generation, _)| *generation) }
     }
 
-    pub(crate) fn get(&self, SlotKey { slot, generation }: SlotKey) -> Option<&T> {
+    pub(crate) fn get(&self, SlotId { slot, generation }: SlotId) -> Option<&T> {
         let (current, entry) = self.cells.get(slot as usize)?.as_ref()?;
         (*current == generation).then_some(entry)
     }
 
-    pub(crate) fn get_mut(&mut self, SlotKey { slot, generation }: SlotKey) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self, SlotId { slot, generation }: SlotId) -> Option<&mut T> {
         let (current, entry) = self.cells.get_mut(slot as usize)?.as_mut()?;
         (*current == generation).then_some(entry)
     }
 
-    pub(crate) fn remove(&mut self, slot_key: SlotKey) -> Option<T> {
-        self.get(slot_key)?;
-        self.cells[slot_key.slot as usize].take().map(|(_, entry)| entry)
+    pub(crate) fn remove(&mut self, slot_id: SlotId) -> Option<T> {
+        self.get(slot_id)?;
+        self.cells[slot_id.slot as usize].take().map(|(_, entry)| entry)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (SlotKey, &T)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (SlotId, &T)> {
         let occupied = (0..).zip(&self.cells).filter_map(|(slot, cell)| Some((slot, cell.as_ref()?)));
-        occupied.map(|(slot, (generation, entry))| (SlotKey { slot, generation: *generation }, entry))
+        occupied.map(|(slot, (generation, entry))| (SlotId { slot, generation: *generation }, entry))
     }
 }
 
@@ -131,6 +131,6 @@ mod tests {
         assert_eq!((second.slot, second.generation), (first.slot, first.generation + 1));
         assert_eq!((slots.client(first), slab.get(first), slab.get(second)), (None, None, Some(&'b')));
         assert_eq!(slab.iter().collect::<Vec<_>>(), [(second, &'b')]);
-        assert_eq!((slots.len(), slab.key(second.slot)), (1, second));
+        assert_eq!((slots.len(), slab.current_id(second.slot)), (1, second));
     }
 }

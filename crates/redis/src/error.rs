@@ -61,12 +61,12 @@ pub(super) fn from_cluster(value: &Value) -> Option<NodeError> {
 }
 
 /// The error for a sharded subscription that the cluster has ended.
-pub(super) fn hash_slot_moved() -> NodeError {
+pub(super) fn hash_slot_moved_error() -> NodeError {
     NodeError::new(NodeErrorKind::NotMaster, "the slot of the locks has moved to another server")
 }
 
 /// The error with which a connection ends after a reply for which [`is_demotion`] holds.
-pub(super) fn demotion() -> NodeError {
+pub(super) fn demotion_error() -> NodeError {
     NodeError::new(NodeErrorKind::ReadOnly, "the server has become a replica")
 }
 
@@ -80,13 +80,13 @@ pub(super) fn is_demotion(value: &Value) -> bool {
 
 /// Whether the server has refused a command only because of its keys: either an ACL denies them, or this server of a
 /// cluster cannot serve their hash slots.
-pub(super) fn is_about_keys(error: &ServerError) -> bool {
+pub(super) fn is_key_refusal(error: &ServerError) -> bool {
     let is_about_hash_slots = matches!(error.code(), "MOVED" | "ASK" | "TRYAGAIN" | "CROSSSLOT" | "CLUSTERDOWN");
     is_about_hash_slots || from_server(error).kind == NodeErrorKind::KeyDenied
 }
 
 /// Whether an ACL denies a pub/sub channel, as opposed to the command.
-pub(super) fn is_about_channel(error: &ServerError) -> bool {
+pub(super) fn is_channel_refusal(error: &ServerError) -> bool {
     error.code() == "NOPERM" && error.details().is_some_and(|details| details.contains("channel"))
 }
 
@@ -94,7 +94,7 @@ pub(super) fn is_about_channel(error: &ServerError) -> bool {
 pub(super) fn with_context(context: impl Display, NodeError { kind: code, message }: NodeError) -> NodeError {
     // These two kinds stand for the reply to a single command, whereas the result describes the whole attempt.
     let is_reply = matches!(code, NodeErrorKind::CommandFailed | NodeErrorKind::Demoted);
-    let kind = if is_reply { code.general() } else { code };
+    let kind = if is_reply { code.general_kind() } else { code };
     NodeError::new(kind, format!("{context}: {message}"))
 }
 

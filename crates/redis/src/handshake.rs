@@ -97,7 +97,7 @@ pub(super) fn info_fallback_commands(replies: &[Value]) -> Option<Pipeline> {
     let has_run_id = find_run_id(&to_text(replies.first()?)).is_some();
     let runs_scripts = match replies.get(EVAL_REPLY_INDEX)? {
         Value::Int(_) => true,
-        Value::ServerError(error) => error::is_about_keys(error),
+        Value::ServerError(error) => error::is_key_refusal(error),
         _ => false,
     };
     if has_run_id || !runs_scripts {

@@ -20,7 +20,7 @@ use crate::sync::{AtomicBool, Mutex, Notify, Ordering};
 #[derive(Default)]
 pub(super) struct PumpSignal {
     /// Wakes the I/O task, which pumps when no other thread does.
-    io_task: Notify,
+    io_task_wakeup: Notify,
     /// A thread has called `pump` since the latest pass began.
     pump_requested: AtomicBool,
     /// The connection's driver has been woken since it was last polled.
@@ -64,7 +64,7 @@ impl PumpSignal {
     pub(super) fn after_unlock(&self) {
         // `pump` on another thread may have found the state locked, and left its work to this thread.
         if self.has_work() {
-            self.io_task.notify_one();
+            self.io_task_wakeup.notify_one();
         }
     }
 
@@ -75,11 +75,11 @@ impl PumpSignal {
         // `pump` clears `is_pumping` before it reads `driver_woken` for the last time. So either `pump` sees the flag,
         // or this thread sees that the pump has ended, and wakes the I/O task.
         if !self.is_pumping.load(Ordering::SeqCst) {
-            self.io_task.notify_one();
+            self.io_task_wakeup.notify_one();
         }
     }
 
-    pub(super) fn io_task(&self) -> &Notify {
-        &self.io_task
+    pub(super) fn io_task_wakeup(&self) -> &Notify {
+        &self.io_task_wakeup
     }
 }

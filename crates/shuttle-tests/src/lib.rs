@@ -91,7 +91,7 @@ fn check_all_interleavings(actions: &'static [fn(&Node)]) {
         }
 
         // The I/O task pumps only if it has been woken.
-        while node.pump_signal.io_task().take_wake_up() {
+        while node.pump_signal.io_task_wakeup().take_wake_up() {
             node.pump();
         }
 

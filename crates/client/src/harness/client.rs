@@ -54,8 +54,8 @@ impl HarnessClient {
     }
 
     /// Makes the client verify with the nodes that it still has a key. Returns false if it does not hold the key.
-    pub(super) fn recheck(&self, key: &str) -> bool {
-        self.engine.recheck(key)
+    pub(super) fn renew_leases_on_key(&self, key: &str) -> bool {
+        self.engine.renew_leases_on_key(key)
     }
 
     /// Sends the queued requests and handles the notifications that have arrived. Returns true if there were any.

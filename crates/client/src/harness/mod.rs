@@ -130,8 +130,8 @@ impl TestHarness {
         has_completions
     }
 
-    pub(super) fn wake_clients(&self) {
-        self.state().clients.iter().for_each(|client| client.engine.wake_clients());
+    pub(super) fn wake_event_loops(&self) {
+        self.state().clients.iter().for_each(|client| client.engine.wake_event_loops());
     }
 
     /// Marks the clients that have completions as ready, without waking the event loop that they all share.
@@ -200,7 +200,7 @@ impl TestHarness {
 
         let mut was_held = false;
         for client in &state.clients {
-            was_held |= client.recheck(key);
+            was_held |= client.renew_leases_on_key(key);
         }
 
         client::run_pending(&mut state.clients);

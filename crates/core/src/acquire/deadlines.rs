@@ -55,12 +55,12 @@ impl Deadlines {
     }
 
     /// Until when the call may wait for connections.
-    pub(super) fn for_connections(&self) -> Instant {
+    pub(super) fn connection_wait_end(&self) -> Instant {
         self.wait_end().unwrap_or(self.connect)
     }
 
     /// When the call gives up if too few nodes have been able to vote since `since`.
-    pub(super) fn for_outage(&self, since: Instant, outage_wait: Duration) -> Option<Instant> {
+    pub(super) fn outage_wait_end(&self, since: Instant, outage_wait: Duration) -> Option<Instant> {
         earliest([self.overall, Some(since.max(self.began) + outage_wait)])
     }
 

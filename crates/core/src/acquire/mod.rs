@@ -69,7 +69,7 @@ use crate::queue::local::QueueHandle;
 use crate::redlock::lease::QuorumLease;
 use crate::redlock::round::Round;
 use crate::redlock::tally::{Tally, VoteResult};
-use crate::slab::SlotKey;
+use crate::slab::SlotId;
 use crate::time::{Instant, earliest, is_due};
 
 /// The shortest sleep between two rounds, which prevents a busy loop whatever the retry policy says.
@@ -131,7 +131,7 @@ enum Phase {
     /// The final round has failed, and the call waits for the nodes to report the holders, which the error will name.
     ReadingHolders { deadline: Instant },
     /// The call has the lock in this slot, but JavaScript has not accepted it yet.
-    Granted { lock: SlotKey },
+    Granted { lock: SlotId },
     /// JavaScript did not accept the lock that was granted at `since`, because its event loop is blocked. The call
     /// stays out of all queues until the next heartbeat.
     Suspended { since: Instant },
@@ -169,7 +169,7 @@ pub(crate) struct Acquisition {
     /// meanwhile, because that node's vote may still count.
     needs_all_nodes: bool,
     /// The tally of the last failed round, which may have been inherited from an earlier waiter in the local queue.
-    last_failed: Option<Tally>,
+    last_failed_tally: Option<Tally>,
     /// The call has found a key taken, by this process or another.
     pub(crate) contended: bool,
 
@@ -201,7 +201,7 @@ impl Acquisition {
             round: Round::default(),
             rounds: 0,
             needs_all_nodes: false,
-            last_failed: None,
+            last_failed_tally: None,
             contended: false,
             polls: 0,
             retries: 0,
@@ -270,18 +270,18 @@ impl Acquisition {
     }
 
     /// The slot of the lock that the round in flight requests.
-    pub(crate) fn requested_lock(&self) -> Option<SlotKey> {
+    pub(crate) fn requested_lock(&self) -> Option<SlotId> {
         self.round.lock().map(|lock| lock.slot)
     }
 
     /// The slot of the lock that waits for JavaScript to accept it.
-    pub(crate) fn granted_lock(&self) -> Option<SlotKey> {
+    pub(crate) fn granted_lock(&self) -> Option<SlotId> {
         if let Phase::Granted { lock } = self.phase { Some(lock) } else { None }
     }
 
     /// The tally of the last failed round, of this call or of an earlier waiter in its local queue.
     pub(crate) fn failed_round(&self) -> Option<&Tally> {
-        self.last_failed.as_ref()
+        self.last_failed_tally.as_ref()
     }
 
     /// Starts a call that no other call of this process is ahead of. It heads for its first round, unless other
@@ -296,7 +296,7 @@ impl Acquisition {
         }
         if self.params.mode.is_exclusive() && self.is_blocking() {
             // If the call gives up before its first round, it reports what an earlier waiter has found.
-            self.last_failed = context.engine.local_queues.failed_round(&self.queues, context.now()).cloned();
+            self.last_failed_tally = context.engine.local_queues.failed_round(&self.queues, context.now()).cloned();
         }
 
         if is_due(self.effective_deadline(), context.now()) {
@@ -335,9 +335,9 @@ impl Acquisition {
             return NextAction::Wait(self.timer());
         }
 
-        let deadline = (context.now() + context.config().connect_timeout).min(self.deadlines.for_connections());
+        let deadline = (context.now() + context.config().connect_timeout).min(self.deadlines.connection_wait_end());
         self.phase = Phase::AwaitingConnection { deadline };
-        let next = self.begin_first_round(context);
+        let next = self.proceed_if_connected(context);
         if self.is_awaiting_connection() {
             log_call!(call, &self.params.keys, AwaitsNodes);
         }
@@ -355,7 +355,7 @@ impl Acquisition {
     }
 
     /// Requests admission for a call that awaits connections, once the nodes are ready or it can wait no longer.
-    pub(crate) fn begin_first_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
+    pub(crate) fn proceed_if_connected(&mut self, context: &mut CallContext<'_>) -> NextAction {
         self.discount_reclaim_period(context.engine);
         let Phase::AwaitingConnection { deadline } = self.phase else { return NextAction::Wait(self.timer()) };
 
@@ -396,7 +396,7 @@ impl Acquisition {
         }
 
         match self.phase {
-            Phase::AwaitingConnection { .. } => self.begin_first_round(context),
+            Phase::AwaitingConnection { .. } => self.proceed_if_connected(context),
             Phase::Voting => {
                 self.round.time_out();
                 self.decide(context)
@@ -465,8 +465,8 @@ impl Acquisition {
     /// When the call gives up. During an outage this may be before the end of its `wait`, because a call may be willing
     /// to wait longer for other holders than for nodes that cannot vote.
     fn effective_deadline(&self) -> Option<Instant> {
-        match self.last_failed.as_ref().and_then(|tally| tally.unavailable_since) {
-            Some(since) => self.deadlines.for_outage(since, self.params.retry.outage_wait),
+        match self.last_failed_tally.as_ref().and_then(|tally| tally.unavailable_since) {
+            Some(since) => self.deadlines.outage_wait_end(since, self.params.retry.outage_wait),
             None => self.deadlines.overall(),
         }
     }
@@ -548,7 +548,7 @@ impl Acquisition {
         let Some((granted, refused, error)) = reply.votes() else { return };
 
         self.round.on_late_reply(node, (granted, refused, error.clone()));
-        let Some(tally) = &mut self.last_failed else { return };
+        let Some(tally) = &mut self.last_failed_tally else { return };
         tally.record(node, granted, refused, error.clone());
 
         // A scan of the permits has already sent its request to this node.
@@ -624,7 +624,8 @@ impl Acquisition {
             context.engine.local_queues.unreserve_permit(call, &self.queues);
         }
 
-        let reconnect_deadline = context.engine.reconnect_deadline().map(|at| at.min(self.deadlines.for_connections()));
+        let reconnect_deadline =
+            context.engine.reconnect_deadline().map(|at| at.min(self.deadlines.connection_wait_end()));
         if let Some(deadline) = reconnect_deadline
             && context.now() < deadline
             && !is_due(self.deadlines.overall(), context.now())
@@ -663,7 +664,7 @@ impl Acquisition {
     }
 
     /// Ends the round in flight, if there is one, and releases its lock on every node that may have granted a key.
-    pub(crate) fn abort_round(&mut self, context: &mut EngineContext, call: SlotKey) {
+    pub(crate) fn abort_round(&mut self, context: &mut EngineContext, call: SlotId) {
         if let Some(lock) = self.round.abort() {
             context.pending_releases.push(OrphanedLock { lock, origin_round: Some((call, self.rounds)) });
         }
@@ -680,9 +681,11 @@ impl Acquisition {
     /// After a failed round, reads from the nodes who holds the keys.
     fn read_holders(&mut self, context: &mut CallContext<'_>) {
         // A remote queue would name a free permit, so only a call that cannot be in one scans the permits.
-        let was_refused_by_queue = self.rounds > 1 && !self.remote.is_queued();
+        let is_unqueued_after_retry = self.rounds > 1 && !self.remote.is_queued();
         let can_enqueue = || {
-            self.is_blocking() && !was_refused_by_queue && self.remote.is_subscribed(context.engine, &self.params.keys)
+            self.is_blocking()
+                && !is_unqueued_after_retry
+                && self.remote.is_subscribed(context.engine, &self.params.keys)
         };
         let should_scan = self.params.mode.is_semaphore() && !can_enqueue();
         self.permits.on_round_failed(should_scan);
@@ -702,15 +705,15 @@ impl Acquisition {
     fn record_failed_round(&mut self, context: &mut EngineContext) {
         let mut tally = self.round.tally().clone();
         if tally.failure_kind(context.quorum()) == AcquireFailure::Unavailable {
-            let known_start = self.last_failed.as_ref().and_then(|previous| previous.unavailable_since);
+            let known_start = self.last_failed_tally.as_ref().and_then(|previous| previous.unavailable_since);
             let outage_start = self.record_outage(context);
             tally.unavailable_since = known_start.or(Some(outage_start));
-            tally.lacked_votes_at = Some(context.now());
+            tally.failed_without_quorum_at = Some(context.now());
         } else {
             context.outage = None;
         }
 
-        self.last_failed = Some(tally);
+        self.last_failed_tally = Some(tally);
     }
 
     /// Records that too few nodes voted in the last round, and returns when the outage began. All calls track the
@@ -732,7 +735,7 @@ impl Acquisition {
 
 impl Acquisition {
     /// The call has got the lock in the slot `lock`, through its own round or a handover.
-    pub(crate) fn on_granted(&mut self, context: &mut EngineContext, call: SlotKey, lock: SlotKey) {
+    pub(crate) fn on_granted(&mut self, context: &mut EngineContext, call: SlotId, lock: SlotId) {
         debug_assert!(self.round.lock().is_none(), "a call that has its lock has no round in flight");
 
         self.phase = Phase::Granted { lock };
@@ -741,12 +744,12 @@ impl Acquisition {
     }
 
     /// Passes the call's entry in the remote queue on to its lock. See [`RemoteWait::transfer_waiter_id`].
-    pub(crate) fn transfer_waiter_id(&mut self, context: &EngineContext, call: SlotKey) -> Option<WaiterId> {
+    pub(crate) fn transfer_waiter_id(&mut self, context: &EngineContext, call: SlotId) -> Option<WaiterId> {
         self.remote.transfer_waiter_id(context, call, &self.params)
     }
 
     /// Removes the call from the remote queues.
-    pub(crate) fn dequeue_remote(&mut self, context: &mut EngineContext, call: SlotKey) {
+    pub(crate) fn dequeue_remote(&mut self, context: &mut EngineContext, call: SlotId) {
         self.remote.dequeue(context, call, &self.params, &self.queues, &self.round);
     }
 
@@ -789,7 +792,7 @@ impl Acquisition {
 
         // After a handover, the call may not have run a round of its own.
         self.rounds = self.rounds.max(1);
-        self.round.restore_tally(tally);
+        self.round.set_failed_tally(tally);
         self.phase = Phase::Voting;
         self.fail_round(context)
     }
@@ -801,7 +804,7 @@ impl Acquisition {
     /// Fails the call after [`NextAction::TimedOut`], with the `tally` that the engine has found for it.
     pub(crate) fn fail_with(&mut self, context: &EngineContext, tally: Tally) -> NextAction {
         self.rounds = self.rounds.max(1);
-        self.last_failed = Some(tally);
+        self.last_failed_tally = Some(tally);
         self.fail(context)
     }
 
@@ -822,7 +825,7 @@ impl Acquisition {
 
     /// The tally of the last failed round or, if there is none, a tally that only shows which nodes cannot vote.
     fn tally_to_report(&self, context: &EngineContext) -> Cow<'_, Tally> {
-        match &self.last_failed {
+        match &self.last_failed_tally {
             Some(tally) => Cow::Borrowed(tally),
             None => Cow::Owned(context.tally_of_errors(&self.keys)),
         }
@@ -840,7 +843,7 @@ impl Acquisition {
             rounds: self.rounds,
             retry_after: retry_at.map(|at| at.saturating_duration_since(now)),
             is_connecting: is_unavailable && context.is_first_connect_pending(),
-            is_behind_pending_round: false,
+            is_behind_silent_round: false,
             is_not_a_lock: tally.is_blocked_by_non_lock(quorum, self.needs_all_nodes),
             votes: failure::report_votes(&tally, now),
         }

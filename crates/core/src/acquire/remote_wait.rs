@@ -15,7 +15,7 @@ use crate::protocol::Reply;
 use crate::queue::local::QueueHandle;
 use crate::queue::remote::{NotifyTask, PendingEnqueue, queue_node};
 use crate::redlock::round::Round;
-use crate::slab::SlotKey;
+use crate::slab::SlotId;
 use crate::time::{Instant, earliest};
 
 /// How often the head of a queue checks whether the key is free, because some programs release a key without notifying
@@ -160,7 +160,7 @@ impl RemoteWait {
     pub(super) fn dequeue(
         &mut self,
         context: &mut EngineContext,
-        call: SlotKey,
+        call: SlotId,
         params: &AcquireParams,
         handle: &QueueHandle,
         round: &Round,
@@ -192,7 +192,7 @@ impl RemoteWait {
     pub(super) fn transfer_waiter_id(
         &mut self,
         context: &EngineContext,
-        call: SlotKey,
+        call: SlotId,
         params: &AcquireParams,
     ) -> Option<WaiterId> {
         if !self.is_queued || !params.mode.is_exclusive() || params.keep_until_ttl {
@@ -231,7 +231,7 @@ impl RemoteWait {
         context: &mut EngineContext,
         params: &AcquireParams,
         handle: &QueueHandle,
-        leaving: Option<SlotKey>,
+        leaving: Option<SlotId>,
     ) {
         for (_, keys) in self.list_queues(context, params, handle) {
             // Other processes may be subscribed to the queue's node even if this one is not yet.
@@ -269,6 +269,12 @@ impl RemoteWait {
     /// A node has enqueued the call behind `ahead` other waiters, and the call cannot have the key yet.
     pub(super) fn set_position(&mut self, ahead: u32) {
         self.ahead = Some(ahead);
+    }
+
+    /// Makes the call behave like a waiter behind the head, which checks the queue when it wakes instead of beginning a
+    /// round.
+    pub(super) fn treat_as_behind_head(&mut self) {
+        self.set_position(1);
     }
 
     /// The reply to an enqueue request shows that the call may take the key. Returns the delay before the next round.

@@ -39,7 +39,7 @@ impl Acquisition {
         }
 
         let states = self.permits.record_scan(node, states, self.queues.permit);
-        let Some(tally) = &mut self.last_failed else { return NextAction::Wait(self.timer()) };
+        let Some(tally) = &mut self.last_failed_tally else { return NextAction::Wait(self.timer()) };
         tally.record_holders(node, context.now(), states);
 
         if matches!(self.phase, Phase::ReadingHolders { .. }) && self.knows_holders(context.engine) {
@@ -59,12 +59,12 @@ impl Acquisition {
     pub(super) fn knows_holders(&self, context: &EngineContext) -> bool {
         let is_enough = |tally: &Tally| {
             if self.params.mode.is_semaphore() {
-                tally.has_quorum_of_holders(context.quorum())
+                tally.has_quorum_of_holder_reports(context.quorum())
             } else {
-                tally.has_all_holders()
+                tally.has_all_holder_reports()
             }
         };
-        self.last_failed.as_ref().is_none_or(is_enough)
+        self.last_failed_tally.as_ref().is_none_or(is_enough)
     }
 
     /// Schedules a retry for when the keys will have expired on a quorum, if that is known.
@@ -75,7 +75,7 @@ impl Acquisition {
             return;
         }
 
-        if let Some(free_at) = self.last_failed.as_ref().and_then(|tally| tally.free_at(context.quorum())) {
+        if let Some(free_at) = self.last_failed_tally.as_ref().and_then(|tally| tally.free_at(context.quorum())) {
             let at = free_at + context.random_between(Duration::ZERO, EXPIRY_JITTER);
             if self.set_expiry_hint(at.max(context.now() + MIN_RETRY_DELAY)) {
                 self.permits.set_hint(self.queues.permit);
@@ -206,7 +206,7 @@ impl Acquisition {
     /// Whether the call sleeps, and this node could not vote in its last round.
     pub(crate) fn lacks_vote_from(&self, node: usize) -> bool {
         let has_error = |tally: &Tally| tally.votes()[node].error.is_some();
-        self.is_asleep() && self.last_failed.as_ref().is_some_and(has_error)
+        self.is_asleep() && self.last_failed_tally.as_ref().is_some_and(has_error)
     }
 
     /// A node that could not vote in the last round can vote now.
@@ -253,8 +253,7 @@ impl Acquisition {
     pub(crate) fn delay_enqueue(&mut self, context: &mut CallContext<'_>) -> NextAction {
         if let Phase::Sleeping { wakeup, .. } = &mut self.phase {
             *wakeup = earliest([*wakeup, Some(context.now() + REENQUEUE_DELAY)]);
-            // A waiter behind the head checks the queue when it wakes.
-            self.remote.set_position(1);
+            self.remote.treat_as_behind_head();
         }
         NextAction::Wait(self.timer())
     }
@@ -374,7 +373,7 @@ impl Acquisition {
         self.is_follower = true;
         self.remote.forget_notification();
         self.contended = true;
-        self.last_failed = None;
+        self.last_failed_tally = None;
         self.phase = Phase::QueuedLocally;
         Some(NextAction::Wait(self.timer()))
     }

@@ -43,7 +43,7 @@ impl Config {
     }
 
     /// The TTL to send so that a key outlasts `duration` by any clock, rounded up to whole milliseconds.
-    pub(crate) fn outlasting_ms(&self, duration: Duration) -> u64 {
+    pub(crate) fn server_ttl_ms_to_outlast(&self, duration: Duration) -> u64 {
         self.server_ttl_ms(duration + self.drift(duration)) + 1
     }
 

@@ -8,7 +8,7 @@ use crate::context::EngineContext;
 use crate::engine::{Engine, SlotState};
 use crate::platform::Platform;
 use crate::prelude::*;
-use crate::slab::SlotKey;
+use crate::slab::SlotId;
 use crate::time::Instant;
 
 /// A `connect()` call, which waits until a quorum can vote and the membership records have been read.
@@ -19,7 +19,7 @@ pub(crate) struct ConnectCall {
 
 impl ConnectCall {
     /// If the call has succeeded or timed out, emits the outcome and returns the slot's next state.
-    fn try_finish(&self, context: &mut EngineContext, call: SlotKey) -> Option<SlotState> {
+    fn try_finish(&self, context: &mut EngineContext, call: SlotId) -> Option<SlotState> {
         if context.nodes().voter_count() >= context.quorum() && !context.membership.is_syncing() {
             context.emit(call, ClientEventKind::Connected);
             Some(SlotState::Finished)
@@ -46,10 +46,10 @@ impl ConnectCall {
 impl Engine {
     /// Lets a call that waits for connections proceed if the nodes are ready or its deadline has passed. Otherwise sets
     /// the call's timer.
-    pub(super) fn start_if_connected(&mut self, platform: &mut dyn Platform, call: SlotKey) {
+    pub(super) fn start_if_connected(&mut self, platform: &mut dyn Platform, call: SlotId) {
         match self.slots.get_mut(call) {
             Some(SlotState::Acquiring(acquisition)) if acquisition.is_awaiting_connection() => {
-                let action = acquisition.begin_first_round(&mut self.context.for_call(call, platform));
+                let action = acquisition.proceed_if_connected(&mut self.context.for_call(call, platform));
                 self.apply_action(platform, call, action);
             }
             Some(SlotState::Connecting(connect)) => {

@@ -7,7 +7,7 @@ use crate::error::NodeError;
 use crate::keys::Keys;
 use crate::prelude::*;
 use crate::protocol::{KeyState, Reply, RequestKind};
-use crate::slab::SlotKey;
+use crate::slab::SlotId;
 use crate::time::Instant;
 
 /// An `inspect()` call in progress.
@@ -35,8 +35,8 @@ impl Inspection {
     }
 
     /// Sends the requests, once every node has connected or failed, or the wait for connections has timed out.
-    pub(super) fn send_if_ready(&mut self, context: &mut EngineContext, call: SlotKey) {
-        let awaits_connections = !context.nodes().has_attempted_all() && context.now() < self.deadline;
+    pub(super) fn send_if_ready(&mut self, context: &mut EngineContext, call: SlotId) {
+        let awaits_connections = !context.nodes().has_attempted_all_connects() && context.now() < self.deadline;
         if self.is_sent || awaits_connections {
             return;
         }
@@ -84,7 +84,7 @@ impl Inspection {
 
 impl Engine {
     /// Ends the inspection in this slot if it is done, and otherwise sets its timer.
-    pub(super) fn update_inspection(&mut self, call: SlotKey) {
+    pub(super) fn update_inspection(&mut self, call: SlotId) {
         let Some(SlotState::Inspecting(inspection)) = self.slots.get_mut(call) else { return };
         if !inspection.is_done(self.context.now()) {
             return self.timers.set(call.slot, Some(inspection.deadline));

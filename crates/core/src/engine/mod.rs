@@ -44,7 +44,7 @@ use crate::queue::time_slice::TimeSlice;
 use crate::redlock::context::RedlockContext;
 use crate::redlock::lease::QuorumLease;
 use crate::redlock::replication::ACQUIRE_SEQ;
-use crate::slab::{Slab, SlotKey};
+use crate::slab::{Slab, SlotId};
 use crate::time::{Instant, is_due};
 use crate::timers::Timers;
 
@@ -56,7 +56,7 @@ pub(crate) enum SlotState {
     /// The call wants a lock, or has a grant that JavaScript has not accepted yet.
     Acquiring(Box<Acquisition>),
     /// The call has accepted the lock in the given slot. That lock may have been lost since.
-    Holding(SlotKey),
+    Holding(SlotId),
     /// A `connect()` call waits for a quorum.
     Connecting(ConnectCall),
     /// An `inspect()` call waits for the nodes.
@@ -70,7 +70,7 @@ pub(crate) enum SlotState {
     Finished,
 
     /// The nodes are voting on this lock, for a round of the call in the given slot.
-    Voting(SlotKey),
+    Voting(SlotId),
     /// A quorum has granted this lock.
     Lease(Box<LocalLease>),
     /// This lock is being removed from the nodes.
@@ -90,7 +90,7 @@ pub(crate) enum SlotState {
 /// 2. Take each node's requests with [`take_requests`](Self::take_requests), and send them in order. The replies come
 ///    back as [`Event::Reply`].
 /// 3. Wake the clients that [`next_client_to_wake`](Self::next_client_to_wake) returns. Each client takes its events
-///    with [`next_event`](Self::next_event) and [`next_change`](Self::next_change). It passes every grant to
+///    with [`next_event`](Self::next_event) and [`next_node_change`](Self::next_node_change). It passes every grant to
 ///    [`accept`](Self::accept), and calls [`run_pending`](Self::run_pending) after the batch. Both can produce new
 ///    requests and timers.
 /// 4. Arrange for an [`Event::Tick`] at [`next_timer`](Self::next_timer). An early tick is harmless.
@@ -136,7 +136,7 @@ pub struct Engine {
     pub(crate) timers: Timers,
     /// The waiters that may have become eligible for a round during this step. [`Self::run_pending`] starts them,
     /// beginning with the last.
-    pub(crate) runnable: Vec<SlotKey>,
+    pub(crate) runnable: Vec<SlotId>,
 }
 
 impl Engine {
@@ -174,7 +174,7 @@ impl Engine {
     pub fn release_all(&mut self, now: Instant, platform: &mut dyn Platform, client: ClientId) {
         self.context.advance_time(now);
 
-        let calls: Vec<SlotKey> =
+        let calls: Vec<SlotId> =
             self.slots.iter().map(|(call, _)| call).filter(|call| self.is_owned_by(*call, client)).collect();
         for call in calls {
             self.cancel(platform, call);
@@ -193,10 +193,10 @@ impl Engine {
         self.context.membership.remove_prefix(&client.record_key);
 
         // A later client with this prefix subscribes again, so the refusals end with the prefix's last client.
-        let EngineContext { refused_prefixes, clients, .. } = &mut self.context;
+        let EngineContext { notification_refusals, clients, .. } = &mut self.context;
         let is_prefix_in_use = || clients.iter().any(|other| !other.is_closed && other.key_prefix == client.key_prefix);
-        if refused_prefixes.contains_key(&client.key_prefix) && !is_prefix_in_use() {
-            refused_prefixes.remove(&client.key_prefix);
+        if notification_refusals.contains_key(&client.key_prefix) && !is_prefix_in_use() {
+            notification_refusals.remove(&client.key_prefix);
         }
     }
 
@@ -216,19 +216,19 @@ impl Engine {
         self.record_heartbeat(platform, &event);
 
         match event {
-            Event::Acquire { slot, params } => self.acquire(platform, self.slots.key(slot), params),
-            Event::Cancel { slot } => self.cancel(platform, self.slots.key(slot)),
-            Event::Extend { slot, ttl } => self.extend(platform, self.slots.key(slot), ttl),
-            Event::Release { slot } => self.release(platform, self.slots.key(slot)),
-            Event::Finish { slot } => self.finish(platform, self.slots.key(slot)),
+            Event::Acquire { slot, params } => self.acquire(platform, self.slots.current_id(slot), params),
+            Event::Cancel { slot } => self.cancel(platform, self.slots.current_id(slot)),
+            Event::Extend { slot, ttl } => self.extend(platform, self.slots.current_id(slot), ttl),
+            Event::Release { slot } => self.release(platform, self.slots.current_id(slot)),
+            Event::Finish { slot } => self.finish(platform, self.slots.current_id(slot)),
             Event::Connect { slot, timeout } => {
-                let call = self.slots.key(slot);
+                let call = self.slots.current_id(slot);
                 let deadline = self.context.now() + timeout;
                 self.slots.insert(call, SlotState::Connecting(ConnectCall { deadline }));
                 self.start_if_connected(platform, call);
             }
             Event::Inspect { slot, keys } => {
-                let call = self.slots.key(slot);
+                let call = self.slots.current_id(slot);
                 self.slots.insert(call, SlotState::Inspecting(Inspection::new(&self.context, keys)));
                 self.start_if_connected(platform, call);
             }
@@ -251,7 +251,7 @@ impl Engine {
     fn record_heartbeat(&mut self, platform: &mut dyn Platform, event: &Event) {
         let sender = match event {
             Event::Heartbeat { client } => Some(*client),
-            event => event.slot().and_then(|slot| self.context.redlock.slots.client(self.slots.key(slot))),
+            event => event.slot().and_then(|slot| self.context.redlock.slots.client(self.slots.current_id(slot))),
         };
         let Some(client) = sender.and_then(|id| self.context.clients.get_mut(usize::from(id))) else { return };
 
@@ -273,52 +273,52 @@ impl Engine {
         }
 
         while let Some(slot) = self.timers.pop_due(self.context.now()) {
-            self.on_timer(platform, self.slots.key(slot));
+            self.on_timer(platform, self.slots.current_id(slot));
             self.run_pending(platform);
         }
     }
 
-    fn on_timer(&mut self, platform: &mut dyn Platform, slot_key: SlotKey) {
-        match self.slots.get_mut(slot_key) {
-            Some(SlotState::Acquiring(_)) => self.step_acquisition(platform, slot_key, Acquisition::tick),
+    fn on_timer(&mut self, platform: &mut dyn Platform, slot_id: SlotId) {
+        match self.slots.get_mut(slot_id) {
+            Some(SlotState::Acquiring(_)) => self.step_acquisition(platform, slot_id, Acquisition::tick),
             Some(SlotState::Lease(lease)) if lease.is_keep_expired(self.context.now()) => {
                 lease.report_kept(&mut self.context);
-                self.drop_lease(slot_key);
+                self.drop_lease(slot_id);
             }
             Some(SlotState::Lease(lease)) => {
                 if lease.check_accept_timeout(&mut self.context) {
-                    self.release_unaccepted(slot_key);
+                    self.release_unaccepted(slot_id);
                 } else {
-                    self.step_lease(platform, slot_key, LocalLease::tick);
+                    self.step_lease(platform, slot_id, LocalLease::tick);
                 }
             }
-            Some(SlotState::Release(_)) => self.step_release(slot_key, Release::tick),
+            Some(SlotState::Release(_)) => self.step_release(slot_id, Release::tick),
             Some(SlotState::Notifying(task)) if task.is_obsolete(&self.context.local_queues) => {
-                self.free(slot_key);
+                self.free(slot_id);
             }
-            Some(SlotState::Notifying(task)) => task.tick(&mut self.context.redlock, slot_key),
-            Some(SlotState::Connecting(_) | SlotState::Inspecting(_)) => self.start_if_connected(platform, slot_key),
+            Some(SlotState::Notifying(task)) => task.tick(&mut self.context.redlock, slot_id),
+            Some(SlotState::Connecting(_) | SlotState::Inspecting(_)) => self.start_if_connected(platform, slot_id),
             _ => {}
         }
     }
 
     /// Frees a slot and cancels its timer. Returns the slot's last state, or `None` if it was already free.
-    fn free(&mut self, slot_key: SlotKey) -> Option<SlotState> {
-        let state = self.slots.remove(slot_key)?;
-        self.timers.cancel(slot_key.slot);
-        self.context.redlock.slots.free(slot_key);
+    fn free(&mut self, slot_id: SlotId) -> Option<SlotState> {
+        let state = self.slots.remove(slot_id)?;
+        self.timers.cancel(slot_id.slot);
+        self.context.redlock.slots.free(slot_id);
         Some(state)
     }
 
     /// Whether the slot holds a call of this client. Locks and tasks belong to no client.
-    fn is_owned_by(&self, slot_key: SlotKey, client: ClientId) -> bool {
-        self.context.redlock.slots.client(slot_key) == Some(client)
+    fn is_owned_by(&self, slot_id: SlotId, client: ClientId) -> bool {
+        self.context.redlock.slots.client(slot_id) == Some(client)
     }
 
     /// Collects the slots whose state matches, so that the caller can then change them. This visits every slot, so keep
     /// it off the path of acquire and release.
-    fn scan_slots(&self, is_match: impl Fn(&SlotState) -> bool) -> Vec<SlotKey> {
-        self.slots.iter().filter(|(_, state)| is_match(state)).map(|(slot_key, _)| slot_key).collect()
+    fn scan_slots(&self, is_match: impl Fn(&SlotState) -> bool) -> Vec<SlotId> {
+        self.slots.iter().filter(|(_, state)| is_match(state)).map(|(slot_id, _)| slot_id).collect()
     }
 }
 
@@ -328,7 +328,7 @@ impl Engine {
     /// Passes a reply to the part of the engine that sent the request. The reply is dropped if that slot has moved on.
     fn on_reply(&mut self, platform: &mut dyn Platform, node: usize, envelope: ReplyEnvelope) {
         let RequestId { slot, generation, kind } = envelope.request_id;
-        let sender = SlotKey { slot, generation };
+        let sender = SlotId { slot, generation };
 
         // An error may come from this process's end of the connection, so it does not show that the node is alive.
         if !matches!(envelope.reply, Reply::Voted { error: Some(_), .. }) {
@@ -367,7 +367,7 @@ impl Engine {
 
     /// Passes a reply to the lock's current owner: a round, a lease or a release. A lock keeps its slot for life, so
     /// the owner may have changed since the request was sent.
-    fn on_lock_reply(&mut self, platform: &mut dyn Platform, node: usize, lock: SlotKey, envelope: &ReplyEnvelope) {
+    fn on_lock_reply(&mut self, platform: &mut dyn Platform, node: usize, lock: SlotId, envelope: &ReplyEnvelope) {
         let kind = envelope.request_id.kind;
         self.track_write_refusal(platform, node, lock, envelope);
 
@@ -396,7 +396,7 @@ impl Engine {
         &mut self,
         platform: &mut dyn Platform,
         node: usize,
-        lock: SlotKey,
+        lock: SlotId,
         envelope: &ReplyEnvelope,
     ) {
         let Some((_, _, error)) = envelope.reply.votes() else { return };
@@ -420,20 +420,20 @@ impl Engine {
     }
 
     /// Passes a reply to an acquisition whose round has already failed.
-    fn on_late_vote(&mut self, platform: &mut dyn Platform, node: usize, call: SlotKey, round: u32, reply: &Reply) {
+    fn on_late_vote(&mut self, platform: &mut dyn Platform, node: usize, call: SlotId, round: u32, reply: &Reply) {
         if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) {
             acquisition.on_late_vote(&mut self.context.for_call(call, platform), node, round, reply);
         }
     }
 
     /// Sets the timer of a task that has notified a waiter, or ends the task if no waiter was notified.
-    fn on_notify_reply(&mut self, slot_key: SlotKey, reply: &Reply) {
-        let Some(SlotState::Notifying(task)) = self.slots.get_mut(slot_key) else { return };
+    fn on_notify_reply(&mut self, slot_id: SlotId, reply: &Reply) {
+        let Some(SlotState::Notifying(task)) = self.slots.get_mut(slot_id) else { return };
 
         if task.on_reply(&self.context.redlock, reply) {
-            self.timers.set(slot_key.slot, task.timer());
+            self.timers.set(slot_id.slot, task.timer());
         } else {
-            self.free(slot_key);
+            self.free(slot_id);
         }
     }
 
@@ -444,7 +444,7 @@ impl Engine {
             && !error.is_permanent()
             && let Some(client) = self.context.clients.get_mut(usize::from(client))
         {
-            client.marked_nodes.remove(node);
+            client.nodes_sent_grant_mark.remove(node);
         }
     }
 
@@ -481,7 +481,7 @@ impl Engine {
         let Some(run_and_uptime) = nodes.run_and_uptime(node, now) else { return };
         membership.on_reply(now, node, run_and_uptime, sent_at, records);
 
-        let mut changes = nodes.check_uptimes(config, now, membership.in_use_for(now));
+        let mut changes = nodes.check_uptimes(config, now, membership.locking_duration(now));
         changes.extend(self.context.review_probation());
         self.apply_node_changes(platform, &changes);
     }
@@ -491,13 +491,13 @@ impl Engine {
 
 impl Engine {
     /// Begins an acquire call. It starts at once, unless it has to wait behind other calls in its local queues.
-    fn acquire(&mut self, platform: &mut dyn Platform, call: SlotKey, mut params: AcquireParams) {
+    fn acquire(&mut self, platform: &mut dyn Platform, call: SlotId, mut params: AcquireParams) {
         log_call!(call, &params.keys, Requested { ttl: params.ttl, wait: params.retry.wait });
 
         // Fail fast if the outage has already lasted longer than this call would wait, since the nodes are then
         // unlikely to return in time.
         let nodes = self.context.nodes();
-        if nodes.has_attempted_all() && nodes.outage_duration(self.context.now()) > params.retry.outage_wait {
+        if nodes.has_attempted_all_connects() && nodes.outage_duration(self.context.now()) > params.retry.outage_wait {
             params.retry = RetryPolicy::NO_WAIT;
         }
 
@@ -526,7 +526,7 @@ impl Engine {
     fn step_acquisition(
         &mut self,
         platform: &mut dyn Platform,
-        call: SlotKey,
+        call: SlotId,
         handler: impl FnOnce(&mut Acquisition, &mut CallContext<'_>) -> NextAction,
     ) {
         if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) {
@@ -536,7 +536,7 @@ impl Engine {
     }
 
     /// Carries out the action with which a step of an acquisition has ended.
-    fn apply_action(&mut self, platform: &mut dyn Platform, call: SlotKey, action: NextAction) {
+    fn apply_action(&mut self, platform: &mut dyn Platform, call: SlotId, action: NextAction) {
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
 
         match action {
@@ -574,7 +574,7 @@ impl Engine {
 
     /// Turns the lock of a won round into a lease, and emits the grant. The call stays in [`SlotState::Acquiring`]
     /// until JavaScript accepts.
-    fn grant(&mut self, platform: &mut dyn Platform, call: SlotKey, mut quorum_lease: QuorumLease) {
+    fn grant(&mut self, platform: &mut dyn Platform, call: SlotId, mut quorum_lease: QuorumLease) {
         let lock = quorum_lease.lock().slot;
         debug_assert!(matches!(self.slots.get(lock), None | Some(SlotState::Voting(_))), "a lock is granted only once");
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) else { return };
@@ -604,12 +604,12 @@ impl Engine {
     }
 
     /// Ends an acquire call without a lock, and stores the report for [`Self::take_failure`].
-    fn fail(&mut self, call: SlotKey, failure: AcquireFailure) {
+    fn fail(&mut self, call: SlotId, failure: AcquireFailure) {
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
         log_call!(call, &acquisition.params.keys, GaveUp { failure, rounds: acquisition.rounds });
 
         let mut report = acquisition.failure_report(&self.context);
-        report.is_behind_pending_round = self.is_behind_silent_round(call, acquisition);
+        report.is_behind_silent_round = self.is_behind_silent_round(call, acquisition);
         let Some(acquisition) = self.end_acquisition(call, SlotState::Failed(Box::new(report))) else { return };
 
         let counters = &mut self.context.client(call).counters;
@@ -621,7 +621,7 @@ impl Engine {
     }
 
     /// Cancels an acquire or a `connect()` call. A call in any other state is left alone.
-    fn cancel(&mut self, platform: &mut dyn Platform, call: SlotKey) {
+    fn cancel(&mut self, platform: &mut dyn Platform, call: SlotId) {
         if let Some(mut acquisition) = self.end_acquisition(call, SlotState::Finished) {
             log_call!(call, &acquisition.params.keys, Cancelled);
             acquisition.abort_round(&mut self.context, call);
@@ -647,7 +647,7 @@ impl Engine {
 
     /// Replaces the acquisition in this slot with `final_state`, releases its intent lock, and removes it from the
     /// remote queues. The local queues are left to the caller. Returns `None` if the slot holds no acquisition.
-    fn end_acquisition(&mut self, call: SlotKey, final_state: SlotState) -> Option<Box<Acquisition>> {
+    fn end_acquisition(&mut self, call: SlotId, final_state: SlotState) -> Option<Box<Acquisition>> {
         let state = self.slots.get_mut(call).filter(|state| matches!(state, SlotState::Acquiring(_)))?;
         let SlotState::Acquiring(mut acquisition) = core::mem::replace(state, final_state) else { return None };
 
@@ -661,7 +661,7 @@ impl Engine {
     }
 
     /// Removes a call that has ended without a lock from its local queues, which may make other waiters runnable.
-    fn dequeue_local(&mut self, call: SlotKey, acquisition: &Acquisition) {
+    fn dequeue_local(&mut self, call: SlotId, acquisition: &Acquisition) {
         let local_queues = &mut self.context.local_queues;
         local_queues.unreserve_permit(call, &acquisition.queues);
         local_queues.remove(call, &acquisition.queues, acquisition.failed_round(), &mut self.runnable);
@@ -671,7 +671,7 @@ impl Engine {
 // Leases and releases.
 
 impl Engine {
-    fn extend(&mut self, platform: &mut dyn Platform, call: SlotKey, ttl: Duration) {
+    fn extend(&mut self, platform: &mut dyn Platform, call: SlotId, ttl: Duration) {
         match self.slots.get(call) {
             Some(&SlotState::Holding(lock)) => {
                 self.step_lease(platform, lock, |lease, context| lease.extend(context, ttl))
@@ -685,7 +685,7 @@ impl Engine {
     fn step_lease(
         &mut self,
         platform: &mut dyn Platform,
-        lock: SlotKey,
+        lock: SlotId,
         handler: impl FnOnce(&mut LocalLease, &mut CallContext<'_>),
     ) {
         let Some(SlotState::Lease(lease)) = self.slots.get_mut(lock) else { return };
@@ -701,7 +701,7 @@ impl Engine {
     }
 
     /// Returns the lease that a call holds, or has been granted and not accepted yet.
-    fn find_lease(&self, call: SlotKey) -> Option<&LocalLease> {
+    fn find_lease(&self, call: SlotId) -> Option<&LocalLease> {
         let lock = match self.slots.get(call)? {
             SlotState::Holding(lock) => *lock,
             SlotState::Acquiring(acquisition) => acquisition.granted_lock()?,
@@ -712,13 +712,13 @@ impl Engine {
 
     /// Takes a lease out of its slot, and leaves a placeholder. The caller must put the lease back or release its lock,
     /// or the slot is never freed.
-    fn take_lease(&mut self, lock: SlotKey) -> Option<Box<LocalLease>> {
+    fn take_lease(&mut self, lock: SlotId) -> Option<Box<LocalLease>> {
         let state = self.slots.get_mut(lock).filter(|state| matches!(state, SlotState::Lease(_)))?;
         if let SlotState::Lease(lease) = core::mem::replace(state, SlotState::Finished) { Some(lease) } else { None }
     }
 
     /// Ends the lease in this slot, and schedules a background release of its lock.
-    fn drop_lease(&mut self, lock: SlotKey) {
+    fn drop_lease(&mut self, lock: SlotId) {
         if let Some(lease) = self.take_lease(lock) {
             let lock = lease.quorum_lease.into_lock(&self.context.redlock);
             self.context.pending_releases.push(OrphanedLock { lock, origin_round: None });
@@ -744,7 +744,7 @@ impl Engine {
     }
 
     /// Runs `handler` on the release in this slot, if there is one, and frees the slot once the release is done.
-    fn step_release(&mut self, lock: SlotKey, handler: impl FnOnce(&mut Release, &mut EngineContext)) {
+    fn step_release(&mut self, lock: SlotId, handler: impl FnOnce(&mut Release, &mut EngineContext)) {
         let Some(SlotState::Release(release)) = self.slots.get_mut(lock) else { return };
 
         handler(release, &mut self.context);

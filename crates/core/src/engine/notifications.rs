@@ -13,7 +13,7 @@ use crate::keys::Keys;
 use crate::platform::Platform;
 use crate::prelude::*;
 use crate::queue::remote::{NotifyTask, Subscription};
-use crate::slab::SlotKey;
+use crate::slab::SlotId;
 
 impl Engine {
     /// Handles a node's new subscription, or its lack of one. The node can no longer notify waiters on the previous
@@ -22,7 +22,7 @@ impl Engine {
         let waiters = self.dequeue_remote_waiters(|_| true);
 
         self.context.subscriptions[node] = channel.map_or(Subscription::Unsupported, Subscription::Active);
-        self.context.refused_prefixes.retain(|_, refusing_nodes| {
+        self.context.notification_refusals.retain(|_, refusing_nodes| {
             refusing_nodes.remove(node);
             !refusing_nodes.is_empty()
         });
@@ -33,12 +33,12 @@ impl Engine {
     /// Handles a node's refusal to notify the waiters with this key prefix. Those in its queues go back to polling.
     pub(super) fn on_subscription_refused(&mut self, platform: &mut dyn Platform, node: usize, key_prefix: Arc<str>) {
         let waiters = self.dequeue_remote_waiters(|prefix| *prefix == *key_prefix);
-        self.context.refused_prefixes.entry(key_prefix).or_default().insert(node);
+        self.context.notification_refusals.entry(key_prefix).or_default().insert(node);
         self.resume_waiting(platform, waiters);
     }
 
     /// Removes the waiters whose key prefix matches from their remote queues, and returns them.
-    fn dequeue_remote_waiters(&mut self, matches_prefix: impl Fn(&str) -> bool) -> Vec<SlotKey> {
+    fn dequeue_remote_waiters(&mut self, matches_prefix: impl Fn(&str) -> bool) -> Vec<SlotId> {
         let waiters = self.scan_slots(|state| match state {
             SlotState::Acquiring(acquisition) => {
                 acquisition.is_queued_remotely() && matches_prefix(self.context.key_prefix(acquisition.client))
@@ -55,7 +55,7 @@ impl Engine {
     }
 
     /// Lets each of these waiters enqueue again if it can be notified, and poll otherwise.
-    pub(super) fn resume_waiting(&mut self, platform: &mut dyn Platform, waiters: Vec<SlotKey>) {
+    pub(super) fn resume_waiting(&mut self, platform: &mut dyn Platform, waiters: Vec<SlotId>) {
         for call in waiters {
             self.step_acquisition(platform, call, Acquisition::await_notification);
         }
@@ -64,7 +64,7 @@ impl Engine {
     /// Passes a notification to its waiter. If that call has stopped waiting or cannot use this key, it is dequeued and
     /// the next waiter is notified instead.
     pub(super) fn on_notified(&mut self, platform: &mut dyn Platform, node: usize, waiter: WaiterId, key: Arc<str>) {
-        let call = SlotKey { slot: waiter.slot(), generation: waiter.generation() };
+        let call = SlotId { slot: waiter.slot(), generation: waiter.generation() };
         if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call)
             && let Some(action) = acquisition.on_notified(&mut self.context.for_call(call, platform), &key)
         {

@@ -11,7 +11,7 @@ use crate::nodes::status::NodeChange;
 use crate::platform::Platform;
 use crate::prelude::*;
 use crate::protocol::Request;
-use crate::slab::SlotKey;
+use crate::slab::SlotId;
 use crate::time::{Instant, earliest};
 
 /// What JavaScript learns about a lock when it accepts the grant.
@@ -64,11 +64,11 @@ impl Engine {
     }
 
     /// Takes the oldest node change that the client has not seen yet.
-    pub fn next_change(&mut self, client: ClientId) -> Option<NodeChange> {
+    pub fn next_node_change(&mut self, client: ClientId) -> Option<NodeChange> {
         self.context.clients[usize::from(client)].node_changes.pop_front()
     }
 
-    pub fn has_changes(&self, client: ClientId) -> bool {
+    pub fn has_node_changes(&self, client: ClientId) -> bool {
         !self.context.clients[usize::from(client)].node_changes.is_empty()
     }
 
@@ -79,7 +79,7 @@ impl Engine {
 
         let event = client.events.pop_front()?;
         if event.kind.is_final() {
-            self.free(SlotKey { slot: event.slot, generation: event.generation });
+            self.free(SlotId { slot: event.slot, generation: event.generation });
         }
         Some(event)
     }
@@ -92,7 +92,7 @@ impl Engine {
     pub fn accept(&mut self, now: Instant, platform: &mut dyn Platform, event: ClientEvent) -> Option<Grant> {
         self.context.advance_time(now);
 
-        let call = SlotKey { slot: event.slot, generation: event.generation };
+        let call = SlotId { slot: event.slot, generation: event.generation };
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return None };
         let lock = acquisition.granted_lock()?;
         let was_contended = acquisition.contended;
@@ -125,7 +125,7 @@ impl Engine {
 
     /// Returns why an acquire or a `connect()` call has failed, and frees its slot.
     pub fn take_failure(&mut self, slot: Slot) -> Option<FailureReport> {
-        let call = self.slots.key(slot);
+        let call = self.slots.current_id(slot);
         let Some(SlotState::Failed(_)) = self.slots.get(call) else { return None };
 
         match self.free(call) {
@@ -136,7 +136,7 @@ impl Engine {
 
     /// Returns the result of an `inspect()` call, and frees its slot.
     pub fn take_inspection(&mut self, slot: Slot) -> Option<Vec<InspectedNode>> {
-        let call = self.slots.key(slot);
+        let call = self.slots.current_id(slot);
         let Some(SlotState::Inspected(_)) = self.slots.get(call) else { return None };
 
         match self.free(call) {
@@ -147,7 +147,7 @@ impl Engine {
 
     /// How much longer the call in this slot may rely on its lock. Zero if it has no valid lock.
     pub fn remaining(&self, now: Instant, slot: Slot) -> Duration {
-        match self.find_lease(self.slots.key(slot)) {
+        match self.find_lease(self.slots.current_id(slot)) {
             Some(lease) => lease.remaining(now),
             None => Duration::ZERO,
         }

@@ -8,7 +8,7 @@ use crate::engine::{Engine, SlotState};
 use crate::platform::Platform;
 use crate::prelude::*;
 use crate::queue::admission::RoundId;
-use crate::slab::{Slab, SlotKey};
+use crate::slab::{Slab, SlotId};
 use crate::time::Instant;
 
 impl Engine {
@@ -39,10 +39,10 @@ impl Engine {
         debug_assert!(self.context.pending_releases.is_empty(), "releases must precede the requests for remote queues");
 
         while let Some(mut task) = self.context.pending_notifies.pop() {
-            let slot_key = self.context.redlock.slots.allocate(None);
-            task.tick(&mut self.context.redlock, slot_key);
-            self.timers.set(slot_key.slot, task.timer());
-            self.slots.insert(slot_key, SlotState::Notifying(task));
+            let slot_id = self.context.redlock.slots.allocate(None);
+            task.tick(&mut self.context.redlock, slot_id);
+            self.timers.set(slot_id.slot, task.timer());
+            self.slots.insert(slot_id, SlotState::Notifying(task));
         }
 
         // Enqueues come last, because a task above may dequeue the old id of a waiter that now enqueues under a new id.
@@ -53,7 +53,7 @@ impl Engine {
     }
 
     /// Lets a runnable waiter proceed if it is still eligible.
-    fn start_or_enqueue(&mut self, platform: &mut dyn Platform, call: SlotKey) {
+    fn start_or_enqueue(&mut self, platform: &mut dyn Platform, call: SlotId) {
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
         if !self.context.local_queues.is_eligible(call, &acquisition.queues) {
             return;
@@ -68,7 +68,7 @@ impl Engine {
     }
 
     /// Starts a call that is queued locally, unless other calls are still ahead of it.
-    fn start_waiter(&mut self, platform: &mut dyn Platform, call: SlotKey) {
+    fn start_waiter(&mut self, platform: &mut dyn Platform, call: SlotId) {
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) else { return };
         let is_eligible =
             !acquisition.is_blocking() || self.context.local_queues.is_eligible(call, &acquisition.queues);
@@ -82,18 +82,18 @@ impl Engine {
 
     /// Returns whether the call may begin this round now. Otherwise the call is queued for admission, where `deadline`
     /// is its priority.
-    pub(super) fn try_admit(&mut self, call: SlotKey, round: u32, deadline: Instant) -> bool {
+    pub(super) fn try_admit(&mut self, call: SlotId, round: u32, deadline: Instant) -> bool {
         let slots = &self.slots;
         self.context.admission.try_admit((call, round), deadline, |round| is_round_active(slots, round))
     }
 
-    fn next_admitted(&mut self) -> Option<SlotKey> {
+    fn next_admitted(&mut self) -> Option<SlotId> {
         let slots = &self.slots;
         self.context.admission.admit_next(|round| is_round_active(slots, round))
     }
 
     /// Begins the round of a call that has been admitted, unless the call has stopped waiting for admission.
-    fn begin_admitted_round(&mut self, platform: &mut dyn Platform, call: SlotKey) {
+    fn begin_admitted_round(&mut self, platform: &mut dyn Platform, call: SlotId) {
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
 
         if acquisition.is_awaiting_admission() {
@@ -104,7 +104,7 @@ impl Engine {
 
     /// Resumes a client's suspended calls after a heartbeat. They keep their order, and go ahead of all other local
     /// waiters.
-    pub(super) fn resume_suspended(&mut self, platform: &mut dyn Platform, mut calls: Vec<SlotKey>) {
+    pub(super) fn resume_suspended(&mut self, platform: &mut dyn Platform, mut calls: Vec<SlotId>) {
         let now = self.context.now();
         calls.retain(|call| {
             let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(*call) else { return false };
@@ -125,7 +125,7 @@ impl Engine {
 
     /// Returns a call whose grant ended before JavaScript accepted it to the front of its local queues. A non-blocking
     /// call does not queue, so it only gives up its permit.
-    pub(super) fn requeue_front(&mut self, call: SlotKey) {
+    pub(super) fn requeue_front(&mut self, call: SlotId) {
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
 
         if acquisition.is_blocking() {

@@ -20,9 +20,9 @@ use crate::nodes::mask::NodeMask;
 use crate::protocol::ReplyEnvelope;
 use crate::queue::local::QueueHandle;
 use crate::redlock::lease::QuorumLease;
-use crate::redlock::replication::Comeback;
+use crate::redlock::replication::RecoveryKind;
 use crate::redlock::tally::Tally;
-use crate::slab::SlotKey;
+use crate::slab::SlotId;
 use crate::time::{Instant, earliest, is_due};
 
 /// The repair backoff at which a refusal counts as a real holder.
@@ -56,7 +56,7 @@ pub(crate) fn to_millis(duration: Duration) -> u32 {
 pub(crate) struct LocalLease {
     pub(crate) quorum_lease: QuorumLease,
     /// The call that holds the lock. The slot of a kept lease's holder may already have been freed.
-    pub(crate) holder: SlotKey,
+    pub(crate) holder: SlotId,
 
     /// Whether JavaScript has accepted the grant to the current holder.
     pub(crate) is_accepted: bool,
@@ -68,7 +68,7 @@ pub(crate) struct LocalLease {
     /// Whether the holder is done and the lock is kept until its ttl has passed.
     pub(crate) is_kept: bool,
     /// While the nodes shorten the keys of a kept lock: when the holder's call ends even without their replies.
-    report_kept_by: Option<Instant>,
+    keep_report_deadline: Option<Instant>,
 
     /// The keys as the user gave them. For a semaphore, the key on the nodes is that of the permit.
     pub(crate) call_keys: Keys,
@@ -92,7 +92,7 @@ impl LocalLease {
             accept_deadline: context.now() + acquisition.time_to_accept(),
             accept_timeout: acquisition.time_to_accept(),
             is_kept: false,
-            report_kept_by: None,
+            keep_report_deadline: None,
             call_keys: acquisition.params.keys.clone(),
             queues: acquisition.queues.clone(),
             rounds: acquisition.rounds,
@@ -167,8 +167,8 @@ impl LocalLease {
     }
 
     /// Sends a node that is available again whatever it has missed.
-    pub(crate) fn on_node_ready(&mut self, context: &mut EngineContext, node: usize, comeback: Comeback) {
-        self.quorum_lease.on_node_ready(&context.redlock, node, comeback);
+    pub(crate) fn on_node_ready(&mut self, context: &mut EngineContext, node: usize, recovery_kind: RecoveryKind) {
+        self.quorum_lease.on_node_ready(&context.redlock, node, recovery_kind);
         self.send_due(context);
     }
 
@@ -198,7 +198,7 @@ impl LocalLease {
         } else {
             earliest([Some(self.quorum_lease.deadline()), self.renewal.next_at])
         };
-        earliest([end_or_renewal, self.quorum_lease.lock().timer(), accept_deadline, self.report_kept_by])
+        earliest([end_or_renewal, self.quorum_lease.lock().timer(), accept_deadline, self.keep_report_deadline])
     }
 
     /// Marks the lease as lost if its deadline has passed.
@@ -254,7 +254,7 @@ impl LocalLease {
             call: self.holder,
             tally: is_valid.then(|| Tally::new(context.nodes().len(), lock.keys.mask())),
             replied: NodeMask::default(),
-            unmarked: NodeMask::default(),
+            nodes_without_grant_mark: NodeMask::default(),
             // The timeout of a round is a fraction of the ttl, because later votes are worth little. A release is
             // useful however late it comes, so it gets the whole node timeout.
             deadline: context.now() + context.config().node_timeout,
@@ -289,14 +289,14 @@ impl LocalLease {
         }
 
         // Allow for two requests, because a node may have to reply to a renewal before it can shorten the keys.
-        self.report_kept_by = Some(context.now() + 2 * context.config().node_timeout);
+        self.keep_report_deadline = Some(context.now() + 2 * context.config().node_timeout);
         self.report_kept(context.engine);
     }
 
     /// Ends the holder's call once the nodes have shortened the keys of a kept lock, or have taken too long. The call
     /// waits for the nodes because the process may exit as soon as it ends.
     pub(crate) fn report_kept(&mut self, context: &mut EngineContext) {
-        let Some(deadline) = self.report_kept_by else { return };
+        let Some(deadline) = self.keep_report_deadline else { return };
         debug_assert!(self.is_kept, "only a kept lease is reported as kept");
 
         let may_wait = context.now() < deadline && !self.is_keep_expired(context.now());
@@ -304,7 +304,7 @@ impl LocalLease {
             return;
         }
 
-        self.report_kept_by = None;
+        self.keep_report_deadline = None;
         log_call!(self.holder, &self.call_keys, Released(ReleaseResult::Kept));
         context.emit(self.holder, ClientEventKind::Released(ReleaseResult::Kept));
     }

@@ -10,15 +10,15 @@ use crate::debug_log::log_call;
 use crate::keys::KeyMask;
 use crate::nodes::mask::NodeMask;
 use crate::protocol::{Reply, ReplyEnvelope, RequestKind};
-use crate::redlock::replication::{Comeback, ReplicatedLock};
+use crate::redlock::replication::{RecoveryKind, ReplicatedLock};
 use crate::redlock::tally::{Tally, VoteResult};
-use crate::slab::SlotKey;
+use crate::slab::SlotId;
 use crate::time::{Instant, earliest};
 
 /// A call that waits for the result of its release.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct ReleaseCall {
-    pub(crate) call: SlotKey,
+    pub(crate) call: SlotId,
     /// Which keys each node still had. `None` if the lock was already lost when the release began.
     pub(crate) tally: Option<Tally>,
     /// The nodes that have replied to the release without an error.
@@ -26,7 +26,7 @@ pub(crate) struct ReleaseCall {
     /// The restarted nodes that had no [`GrantMark`](crate::GrantMark) when the release reached them, and so had
     /// granted nothing since their restart. If such a node lacks the keys, the lock has merely not been repaired there
     /// yet.
-    pub(crate) unmarked: NodeMask,
+    pub(crate) nodes_without_grant_mark: NodeMask,
     /// When the call ends even if replies are missing.
     pub(crate) deadline: Instant,
 }
@@ -44,7 +44,7 @@ pub(crate) struct Release {
     /// `None` for a background release, and once the result has been reported.
     pub(crate) caller: Option<ReleaseCall>,
     /// See [`OrphanedLock::origin_round`].
-    pub(crate) origin_round: Option<(SlotKey, u32)>,
+    pub(crate) origin_round: Option<(SlotId, u32)>,
 }
 
 impl Release {
@@ -111,7 +111,7 @@ impl Release {
             && has_no_mark
             && self.lock.is_restoring(&context.redlock, node)
         {
-            caller.unmarked.insert(node);
+            caller.nodes_without_grant_mark.insert(node);
         }
     }
 
@@ -123,9 +123,9 @@ impl Release {
 
         // A missing key is no proof of a loss if an earlier try of this release may have deleted it, if it may have
         // expired by now, or if it was still being repaired after a restart.
-        let is_proof_of_loss = !self.lock.is_retry(node)
+        let is_proof_of_loss = !self.lock.is_release_retry(node)
             && context.now() < self.lock.quorum_valid_until
-            && !caller.unmarked.contains(node);
+            && !caller.nodes_without_grant_mark.contains(node);
 
         let presumed_held = if missing.is_empty() {
             // The reply to a repeated release may name no key at all, neither as released nor as missing.
@@ -153,7 +153,7 @@ impl Release {
         // Other processes may have kept using the remote queue on this node while we could not reach it.
         self.lock.meta.notify_nodes.insert(node);
 
-        self.lock.on_node_ready(&context.redlock, node, Comeback::Resumed);
+        self.lock.on_node_ready(&context.redlock, node, RecoveryKind::Resumed);
         self.lock.send_due(&mut context.redlock);
     }
 

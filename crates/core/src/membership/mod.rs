@@ -33,10 +33,10 @@ use crate::prelude::*;
 use crate::time::{Instant, earliest, is_due};
 
 /// How often an active process writes its record and reads the others.
-const SYNC_INTERVAL: Duration = Duration::from_secs(20);
+const ACTIVE_SYNC_INTERVAL: Duration = Duration::from_secs(20);
 /// How often the records are read while no quorum votes because servers are on [`probation`].
 const PROBATION_READ_INTERVAL: Duration = Duration::from_secs(1);
-/// Replaces [`SYNC_INTERVAL`] while no call of this process wants or holds a lock.
+/// Replaces [`ACTIVE_SYNC_INTERVAL`] while no call of this process wants or holds a lock.
 const IDLE_SYNC_INTERVAL: Duration = Duration::from_secs(600);
 /// A record can cause a conflict for this long after its last report, because its process may be idle and want a lock
 /// at any time.
@@ -130,7 +130,7 @@ pub(crate) struct MembershipTracker {
     /// This process's membership as it was last reported. `None` if membership is not tracked.
     own: Option<Membership>,
     /// When the last full write was sent.
-    reported_at: Option<Instant>,
+    last_full_write_at: Option<Instant>,
     /// The key of the records for each key prefix in use, and the number of clients with that prefix.
     keys: BTreeMap<Arc<str>, u32>,
     /// Indexed by node, like `snapshots`.
@@ -173,7 +173,7 @@ impl MembershipTracker {
 
         Self {
             own,
-            reported_at: None,
+            last_full_write_at: None,
             keys: BTreeMap::new(),
             progress: vec![SyncProgress::default(); config.node_count],
             read_due: NodeMask::default(),
@@ -258,7 +258,7 @@ impl MembershipTracker {
             return;
         }
 
-        let next_idle_sync = self.reported_at.map(|at| at + IDLE_SYNC_INTERVAL);
+        let next_idle_sync = self.last_full_write_at.map(|at| at + IDLE_SYNC_INTERVAL);
         if next_idle_sync.is_some_and(|at| now < at) && !self.was_active && is_idle() {
             self.next_sync = next_idle_sync;
         } else {
@@ -273,11 +273,11 @@ impl MembershipTracker {
         if !core::mem::replace(&mut self.was_active, true)
             && let Some(next) = self.next_sync
         {
-            self.next_sync = Some(next.min(self.reported_at.unwrap_or(Instant::ZERO) + SYNC_INTERVAL));
+            self.next_sync = Some(next.min(self.last_full_write_at.unwrap_or(Instant::ZERO) + ACTIVE_SYNC_INTERVAL));
         }
 
         // After a missed sync, the records may be out of date, so the call waits for them as the first call did.
-        if self.reported_at.is_some_and(|at| now.saturating_duration_since(at) > SYNC_INTERVAL * 5 / 4) {
+        if self.last_full_write_at.is_some_and(|at| now.saturating_duration_since(at) > ACTIVE_SYNC_INTERVAL * 5 / 4) {
             self.full_write_due = self.all_nodes();
             self.needs_initial_sync = true;
         }
@@ -318,13 +318,13 @@ impl MembershipTracker {
 
         let is_full_write = self.full_write_due.remove(node);
         let keys: Vec<Box<str>> = if is_full_write {
-            if self.reported_at.is_none() {
+            if self.last_full_write_at.is_none() {
                 // A quorum votes now, so the read that was scheduled during probation would only repeat this write.
                 self.next_sync = None;
             }
 
             *own = own.with_servers(servers);
-            self.reported_at = Some(now);
+            self.last_full_write_at = Some(now);
             self.was_active = false;
             self.read_due.remove(node);
             self.keys.keys().map(|key| Box::from(&**key)).collect()
@@ -340,7 +340,7 @@ impl MembershipTracker {
             progress.awaited_replies = progress.in_flight.len();
             self.awaited_nodes.insert(node);
         }
-        self.next_sync = earliest([self.next_sync, Some(now + SYNC_INTERVAL)]);
+        self.next_sync = earliest([self.next_sync, Some(now + ACTIVE_SYNC_INTERVAL)]);
 
         Some((*own, Keys::many(keys)))
     }
@@ -394,7 +394,7 @@ impl MembershipTracker {
 
     /// Notes that the engine has tried to reach every node. Unless a reply is still awaited, this completes the initial
     /// sync, so that nodes which connect later delay no call.
-    pub(crate) fn on_all_attempted(&mut self) {
+    pub(crate) fn on_all_connects_attempted(&mut self) {
         self.needs_initial_sync &= !self.awaited_nodes.is_empty();
     }
 
@@ -449,7 +449,7 @@ impl MembershipTracker {
     /// `in_use` is for how long this process has been able to lock.
     pub(crate) fn detect_conflict(&mut self, config: &Config, now: Instant, voters: &[Voter], in_use: Duration) {
         let Some(own) = self.own else { return };
-        let in_use = in_use.max(self.in_use_for(now));
+        let in_use = in_use.max(self.locking_duration(now));
 
         // A server that started together with the other servers has probably not replaced an earlier run.
         let may_be_replacement = |voter: &Voter| {
@@ -514,7 +514,7 @@ impl MembershipTracker {
 
     /// For how long processes with the same number of nodes and the same quorum have been able to lock. A process that
     /// has ended still counts until its last lock may have expired.
-    pub(crate) fn in_use_for(&self, now: Instant) -> Duration {
+    pub(crate) fn locking_duration(&self, now: Instant) -> Duration {
         let Some(own) = self.own else { return Duration::ZERO };
 
         let same =
@@ -700,15 +700,15 @@ mod tests {
     #[test]
     fn the_longest_use_counts_until_its_last_lock_has_ended() {
         let (_, mut tracker) = new_tracker();
-        let in_use_for = |tracker: &MembershipTracker, now| tracker.in_use_for(at(now)).as_secs();
-        assert_eq!(in_use_for(&tracker, 0), 0);
+        let locking_duration = |tracker: &MembershipTracker, now| tracker.locking_duration(at(now)).as_secs();
+        assert_eq!(locking_duration(&tracker, 0), 0);
         read(&mut tracker, 0, &[record(THREE_NODES, &[1, 2, 3], 900, 0)]);
         read(&mut tracker, 1, &[record(THREE_NODES, &[1, 2], 300, 100)]);
         read(&mut tracker, 2, &[record(ONE_NODE, &[3], 2, 0)]);
-        assert_eq!(in_use_for(&tracker, 5), 705);
-        assert_eq!(in_use_for(&tracker, 20), 720);
+        assert_eq!(locking_duration(&tracker, 5), 705);
+        assert_eq!(locking_duration(&tracker, 20), 720);
         assert_eq!(
-            in_use_for(&tracker, 21),
+            locking_duration(&tracker, 21),
             121,
             "two minutes ago, a process reported the membership for the last time"
         );
@@ -740,7 +740,7 @@ mod tests {
         assert!((0..3).all(|node| take(&mut tracker, node).is_some()));
         assert!(tracker.is_syncing());
         (0..3).for_each(|node| read(&mut tracker, node, &[]));
-        tracker.on_all_attempted();
+        tracker.on_all_connects_attempted();
         assert!(!tracker.is_syncing());
         detects_conflict(&config, &mut tracker, &OLD_VOTERS[..2]);
         tracker.add_prefix("");

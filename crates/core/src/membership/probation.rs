@@ -48,7 +48,7 @@ pub(crate) fn review_probation(nodes: &mut NodeTable, membership: &MembershipTra
         if evidence.is_vouched_for(node) {
             nodes.pass_probation(node, now);
         } else if !evidence.is_pending(node) {
-            nodes.confirm_probation(node);
+            nodes.keep_on_probation(node);
         }
     }
     nodes.refresh_all(now)
@@ -65,7 +65,7 @@ impl Evidence<'_> {
     /// Whether more evidence about the node is about to arrive, from a first connection attempt or a read of records.
     fn is_pending(&self, node: usize) -> bool {
         let is_reading = |other: usize| self.is_unread(other, node) && self.membership.will_read(other);
-        !self.nodes.has_attempted_all() || (0..self.nodes.len()).any(is_reading)
+        !self.nodes.has_attempted_all_connects() || (0..self.nodes.len()).any(is_reading)
     }
 
     /// Whether `node` is reachable, but its records have not been read recently enough to judge the server on
@@ -102,7 +102,7 @@ impl Evidence<'_> {
     /// Whether this process has all the evidence that the current server of `node` can give about the server on
     /// probation.
     fn has_read(&self, node: usize, on_probation: usize) -> bool {
-        let since = self.nodes.evidence_from(on_probation);
+        let since = self.nodes.records_count_from(on_probation);
         match self.nodes.run_and_uptime(node, self.now) {
             Some((run, _)) => self.nodes.is_duplicate(node) || self.membership.has_read(node, run, since),
             // A server that hides its `run_id` or its uptime stores no records.

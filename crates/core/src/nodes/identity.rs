@@ -8,7 +8,8 @@ use crate::prelude::*;
 /// What a server reports about itself in the handshake.
 ///
 /// A server may withhold any of this, for example if an ACL denies `INFO`. Comparing two identities therefore has three
-/// outcomes: if either lacks a `run_id`, both [`Self::is_same_as`] and [`Self::is_other_than`] are false.
+/// outcomes: if either lacks a `run_id`, both [`Self::is_known_same_as`] and [`Self::is_known_to_differ_from`] are
+/// false.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ServerIdentity {
     /// The server's `run_id`, which changes with each restart.
@@ -43,12 +44,12 @@ impl ServerIdentity {
     }
 
     /// Whether the server is known to have been restarted, promoted or replaced since `previous`.
-    pub fn is_other_than(&self, previous: &Self) -> bool {
+    pub fn is_known_to_differ_from(&self, previous: &Self) -> bool {
         self.differs_from(previous) == Some(true)
     }
 
     /// Whether the server is known to be `previous`, with no restart or promotion in between.
-    pub fn is_same_as(&self, previous: &Self) -> bool {
+    pub fn is_known_same_as(&self, previous: &Self) -> bool {
         self.differs_from(previous) == Some(false)
     }
 }

@@ -44,7 +44,7 @@ impl Config {
     ///
     /// By then, every round in which the server voted before its restart has ended. There is no need to wait if a
     /// quorum is all nodes, because no other process can have completed a round while this process held the lock.
-    pub(crate) fn extends_from(&self, now: Instant) -> Instant {
+    pub(crate) fn counts_for_extensions_from(&self, now: Instant) -> Instant {
         if self.quorum == self.node_count { now } else { now + MAX_ROUND_DURATION + self.drift(MAX_ROUND_DURATION) }
     }
 
@@ -54,7 +54,11 @@ impl Config {
     /// processes do not wait longer either. All rounds from before the restart have ended by the returned time. `None`
     /// if the guard is strict, because it never shortens a quarantine.
     pub(crate) fn reclaim_end_after_full_restart(&self, now: Instant) -> Option<Instant> {
-        if self.restart_guard == RestartGuard::Strict { None } else { Some(self.extends_from(now) + RECLAIM_PERIOD) }
+        if self.restart_guard == RestartGuard::Strict {
+            None
+        } else {
+            Some(self.counts_for_extensions_from(now) + RECLAIM_PERIOD)
+        }
     }
 
     /// The end of the reclaim period of a server that this process has just reached for the first time, if the server
@@ -103,7 +107,7 @@ impl Config {
     ) -> Option<Instant> {
         let quarantine = self.quarantine();
         let end_from_start = |uptime: Duration| now + quarantine.saturating_sub(uptime);
-        let replaced = previous.filter(|(previous, _)| identity.is_other_than(previous));
+        let replaced = previous.filter(|(previous, _)| identity.is_known_to_differ_from(previous));
 
         match (self.restart_guard, replaced) {
             (RestartGuard::Off, _) => None,

@@ -31,8 +31,8 @@ const SLOW_RTT_MIN: Duration = Duration::from_millis(10);
 ///
 /// - A *voting* node has no error, and gets all requests.
 /// - A *quarantined* node is reachable, but gets no acquires. It still repairs and releases held locks, and counts for
-///   their extensions from [`Self::extends_from`] on. The cause is a restart, a probation, a pending failover or a
-///   version barrier.
+///   their extensions from [`Self::counts_for_extensions_from`] on. The cause is a restart, a probation, a pending
+///   failover or a version barrier.
 /// - Any other node is *unreachable*. It is down, has never been connected, or is the same server as an earlier node.
 ///
 /// The errors are cached, and only [`Self::refresh_all`] recomputes them. So a quarantine does not end by itself: the
@@ -108,7 +108,8 @@ impl NodeTable {
             && let Some(reclaim_end) = config.reclaim_end_after_full_restart(now)
         {
             for entry in &mut self.entries {
-                entry.quarantine_end = entry.quarantine_end.map(|end| end.min(reclaim_end.max(entry.extends_from)));
+                entry.quarantine_end =
+                    entry.quarantine_end.map(|end| end.min(reclaim_end.max(entry.counts_for_extensions_from)));
             }
         }
 
@@ -126,12 +127,12 @@ impl NodeTable {
         in_use: Duration,
     ) {
         let duplicates_disconnected_node =
-            self.find_original(node).is_some_and(|original| !self.is_connected(original));
+            self.find_duplicated_node(node).is_some_and(|original| !self.is_connected(original));
         let entry = &mut self.entries[node];
         let last_connected_at = entry.last_connected_at.unwrap_or(Instant::ZERO);
         let previous = entry.identity.as_ref().map(|previous| (previous, last_connected_at));
         let is_first_connection = previous.is_none();
-        let is_replaced = previous.is_some_and(|(previous, _)| identity.is_other_than(previous));
+        let is_replaced = previous.is_some_and(|(previous, _)| identity.is_known_to_differ_from(previous));
 
         let was_down = matches!(entry.status, NodeStatus::Down(_));
         let reclaim_end =
@@ -140,8 +141,8 @@ impl NodeTable {
         if let Some(end) = config.quarantined_until(now, identity, previous, in_use).max(reclaim_end) {
             entry.quarantine_end = entry.quarantine_end.max(Some(end));
             // If the quarantine is already over, so is every round from before the restart.
-            entry.extends_from = if end > now { config.extends_from(now) } else { now };
-            entry.restore_end = Some(now + STALE_KEY_WAIT);
+            entry.counts_for_extensions_from = if end > now { config.counts_for_extensions_from(now) } else { now };
+            entry.stale_key_wait_end = Some(now + STALE_KEY_WAIT);
 
             // The server has restarted, rather than been replaced, if it started after the node's last reply.
             let last_reply_at = if is_first_connection { None } else { self.last_reply_at[node] };
@@ -154,20 +155,20 @@ impl NodeTable {
             entry.probation_end = None;
         } else if is_first_connection && let Some(end) = config.probation_end(now, identity) {
             entry.probation_end = Some(end);
-            entry.evidence_from = reclaim_end.unwrap_or(now);
+            entry.records_count_from = reclaim_end.unwrap_or(now);
             entry.is_under_review = true;
-            entry.extends_from = config.extends_from(now);
+            entry.counts_for_extensions_from = config.counts_for_extensions_from(now);
         }
 
         // A quarantine that outlasts the reclaim period supersedes it.
-        entry.reclaim_end = reclaim_end.filter(|end| !is_running(entry.quarantine_end, *end));
+        entry.reclaim_end = reclaim_end.filter(|end| !is_period_running(entry.quarantine_end, *end));
 
         // A server with two addresses has restarted, and only the second has reconnected. What the server acknowledged
         // under its first address still counts, so it must not count again under this one until those keys expire.
         if duplicates_disconnected_node && is_replaced {
             let end = now + config.quarantine();
             entry.quarantine_end = Some(end);
-            entry.extends_from = end;
+            entry.counts_for_extensions_from = end;
         }
 
         // An identity without a `run_id` cannot be compared, so it does not replace an earlier one.
@@ -182,7 +183,8 @@ impl NodeTable {
     /// Whether all nodes are quarantined because they restarted at about the same time. A server that has been running
     /// for longer may remember a lock whose holder reconnects late.
     fn have_restarted_together(&self, now: Instant) -> bool {
-        let has_just_restarted = |entry: &NodeEntry| entry.has_restarted && is_running(entry.quarantine_end, now);
+        let has_just_restarted =
+            |entry: &NodeEntry| entry.has_restarted && is_period_running(entry.quarantine_end, now);
         if !self.entries.iter().all(has_just_restarted) {
             return false;
         }
@@ -212,8 +214,8 @@ impl NodeTable {
             // A quarantine that is over must not interrupt renewals each time the records are read.
             if let Some(end) = config.quarantined_until(now, &identity, None, in_use).filter(|end| *end > now) {
                 let entry = &mut self.entries[node];
-                if !is_running(entry.quarantine_end, now) {
-                    entry.extends_from = config.extends_from(now);
+                if !is_period_running(entry.quarantine_end, now) {
+                    entry.counts_for_extensions_from = config.counts_for_extensions_from(now);
                 }
                 entry.quarantine_end = entry.quarantine_end.max(Some(end));
             }
@@ -227,14 +229,14 @@ impl NodeTable {
     pub(crate) fn pass_probation(&mut self, node: usize, now: Instant) {
         let entry = &mut self.entries[node];
         entry.probation_end = None;
-        if !is_running(entry.quarantine_end, now) {
-            entry.extends_from = entry.extends_from.min(now);
+        if !is_period_running(entry.quarantine_end, now) {
+            entry.counts_for_extensions_from = entry.counts_for_extensions_from.min(now);
         }
     }
 
     /// Ends the review of a probation that the readable records cannot lift. Calls stop waiting for the review, and the
     /// node is treated like any other quarantined node.
-    pub(crate) fn confirm_probation(&mut self, node: usize) {
+    pub(crate) fn keep_on_probation(&mut self, node: usize) {
         self.entries[node].is_under_review = false;
     }
 
@@ -258,7 +260,7 @@ impl NodeTable {
     pub(crate) fn refresh_all(&mut self, now: Instant) -> Vec<NodeChange> {
         let changes = (0..self.len()).filter_map(|node| self.refresh(node, now)).collect();
 
-        let quarantined = (0..self.len()).filter(|node| self.is_quarantined(*node));
+        let quarantined = (0..self.len()).filter(|node| self.is_barred_from_granting(*node));
         let ends = quarantined.map(|node| {
             let entry = &self.entries[node];
             entry.votes_from().max(entry.version_barrier_until).max(entry.failover_end)
@@ -271,7 +273,10 @@ impl NodeTable {
         self.update_outage(now);
 
         debug_assert!(
-            self.entries.iter().filter(|entry| entry.is_voter()).all(|entry| !is_running(entry.votes_from(), now)),
+            self.entries
+                .iter()
+                .filter(|entry| entry.is_voter())
+                .all(|entry| !is_period_running(entry.votes_from(), now)),
             "a node must not vote during its quarantine or probation"
         );
         changes
@@ -280,9 +285,10 @@ impl NodeTable {
     fn refresh(&mut self, node: usize, now: Instant) -> Option<NodeChange> {
         let error = match &self.entries[node].status {
             // The result of the attempt to connect will decide. Until then, only a quarantine may end.
-            NodeStatus::Connecting if !self.is_quarantined(node) => return None,
+            NodeStatus::Connecting if !self.is_barred_from_granting(node) => return None,
             NodeStatus::Down(error) => Some(error.clone()),
-            NodeStatus::Up(_) | NodeStatus::Recovered | NodeStatus::Connecting => match self.find_original(node) {
+            NodeStatus::Up(_) | NodeStatus::Recovered | NodeStatus::Connecting => match self.find_duplicated_node(node)
+            {
                 Some(original) => Some(self.duplicate_error(node, original)),
                 None => self.entries[node].quarantine_error(now),
             },
@@ -307,7 +313,7 @@ impl NodeTable {
     }
 
     /// The first node with the same `run_id`, if `node` is a duplicate of an earlier node.
-    fn find_original(&self, node: usize) -> Option<usize> {
+    fn find_duplicated_node(&self, node: usize) -> Option<usize> {
         let run_id = self.entries[node].run_id()?;
         self.entries[..node].iter().position(|earlier| earlier.run_id() == Some(run_id))
     }
@@ -316,7 +322,7 @@ impl NodeTable {
     fn update_outage(&mut self, now: Instant) {
         if (0..self.len()).filter(|node| self.is_reachable(*node)).count() >= self.quorum {
             self.no_quorum_since = None;
-        } else if self.has_attempted_all() {
+        } else if self.has_attempted_all_connects() {
             self.no_quorum_since.get_or_insert(now);
         }
     }
@@ -365,11 +371,11 @@ impl NodeTable {
 
     /// Whether requests can be sent to the node, even if it does not vote.
     pub(crate) fn is_reachable(&self, node: usize) -> bool {
-        self.error(node).is_none() || self.is_quarantined(node)
+        self.error(node).is_none() || self.is_barred_from_granting(node)
     }
 
     /// Whether the node grants no new locks, but still repairs, extends and releases held ones.
-    pub(crate) fn is_quarantined(&self, node: usize) -> bool {
+    pub(crate) fn is_barred_from_granting(&self, node: usize) -> bool {
         self.error(node).is_some_and(|error| {
             matches!(error.kind, NodeErrorKind::Quarantined | NodeErrorKind::Outdated | NodeErrorKind::FailingOver)
         })
@@ -382,12 +388,12 @@ impl NodeTable {
 
     /// Whether the node counts for an extension that is sent now, even if it grants no new locks.
     pub(crate) fn may_extend(&self, node: usize, now: Instant) -> bool {
-        self.is_reachable(node) && now >= self.entries[node].extends_from
+        self.is_reachable(node) && now >= self.entries[node].counts_for_extensions_from
     }
 
     /// From when the node counts for extensions. This changes with each restart that begins a quarantine.
-    pub(crate) fn extends_from(&self, node: usize) -> Instant {
-        self.entries[node].extends_from
+    pub(crate) fn counts_for_extensions_from(&self, node: usize) -> Instant {
+        self.entries[node].counts_for_extensions_from
     }
 
     /// When the node's quarantine or probation ends. `None` if neither is the reason why the node does not vote.
@@ -396,17 +402,18 @@ impl NodeTable {
         if is_timed { self.entries[node].votes_from() } else { None }
     }
 
-    /// See [`NodeEntry::restore_end`].
-    pub(crate) fn restore_end(&self, node: usize) -> Option<Instant> {
-        self.entries[node].restore_end
+    /// See [`NodeEntry::stale_key_wait_end`].
+    pub(crate) fn stale_key_wait_end(&self, node: usize) -> Option<Instant> {
+        self.entries[node].stale_key_wait_end
     }
 
     /// Whether a newly reached node is quarantined only briefly: for its reclaim period, or while the records that may
     /// lift its probation are being read.
-    pub(crate) fn is_reclaiming(&self, node: usize, now: Instant) -> bool {
+    pub(crate) fn is_briefly_quarantined(&self, node: usize, now: Instant) -> bool {
         let NodeEntry { reclaim_end, quarantine_end, is_under_review, .. } = self.entries[node];
-        let is_brief = if self.is_on_probation(node, now) { is_under_review } else { is_running(reclaim_end, now) };
-        self.is_quarantined(node) && is_brief && quarantine_end <= reclaim_end.max(Some(now))
+        let is_brief =
+            if self.is_on_probation(node, now) { is_under_review } else { is_period_running(reclaim_end, now) };
+        self.is_barred_from_granting(node) && is_brief && quarantine_end <= reclaim_end.max(Some(now))
     }
 
     /// See [`NodeEntry::reclaim_end`].
@@ -415,12 +422,12 @@ impl NodeTable {
     }
 
     pub(crate) fn is_on_probation(&self, node: usize, now: Instant) -> bool {
-        is_running(self.entries[node].probation_end, now)
+        is_period_running(self.entries[node].probation_end, now)
     }
 
-    /// See [`NodeEntry::evidence_from`].
-    pub(crate) fn evidence_from(&self, node: usize) -> Instant {
-        self.entries[node].evidence_from
+    /// See [`NodeEntry::records_count_from`].
+    pub(crate) fn records_count_from(&self, node: usize) -> Instant {
+        self.entries[node].records_count_from
     }
 
     /// The identity of the node's latest server, with its uptime advanced to `now`.
@@ -506,33 +513,33 @@ impl NodeTable {
     }
 
     /// Whether the attempt to connect has succeeded or failed for every node.
-    pub(crate) fn has_attempted_all(&self) -> bool {
+    pub(crate) fn has_attempted_all_connects(&self) -> bool {
         (0..self.len()).all(|node| !self.is_connecting(node))
     }
 
     /// Whether calls should stop waiting for connections, because all attempts have ended or too many have failed.
     /// Unless the caller `awaits_stragglers`, a voting quorum is enough as well.
     pub(crate) fn is_connect_wait_over(&self, quorum: usize, awaits_stragglers: bool) -> bool {
-        self.has_attempted_all()
+        self.has_attempted_all_connects()
             || !self.may_reach_quorum(quorum)
             || (!awaits_stragglers && self.voter_count() >= quorum)
     }
 
-    /// Whether too few nodes vote, but the [reclaiming](Self::is_reclaiming) nodes would complete a quorum. Calls wait
-    /// for these nodes as they do for the first connection.
-    pub(crate) fn is_quorum_reclaiming(&self, now: Instant) -> bool {
-        let count_reclaiming = || (0..self.len()).filter(|node| self.is_reclaiming(*node, now)).count();
-        self.voter_count() < self.quorum && self.voter_count() + count_reclaiming() >= self.quorum
+    /// Whether too few nodes vote, but the [briefly quarantined](Self::is_briefly_quarantined) nodes would complete a
+    /// quorum. Calls wait for these nodes as they do for the first connection.
+    pub(crate) fn is_quorum_briefly_quarantined(&self, now: Instant) -> bool {
+        let count_quarantined = || (0..self.len()).filter(|node| self.is_briefly_quarantined(*node, now)).count();
+        self.voter_count() < self.quorum && self.voter_count() + count_quarantined() >= self.quorum
     }
 
     /// When a quorum will vote, if it only waits for the reclaim periods of newly reached servers.
-    pub(crate) fn startup_end(&self, now: Instant) -> Option<Instant> {
-        if !self.is_quorum_reclaiming(now) {
+    pub(crate) fn brief_quarantine_end(&self, now: Instant) -> Option<Instant> {
+        if !self.is_quorum_briefly_quarantined(now) {
             return None;
         }
 
-        let reclaiming = (0..self.len()).filter(|node| self.is_reclaiming(*node, now));
-        let mut ends: Vec<Option<Instant>> = reclaiming.map(|node| self.reclaim_end(node)).collect();
+        let quarantined = (0..self.len()).filter(|node| self.is_briefly_quarantined(*node, now));
+        let mut ends: Vec<Option<Instant>> = quarantined.map(|node| self.reclaim_end(node)).collect();
         ends.sort_unstable();
         ends[self.quorum - self.voter_count() - 1].filter(|end| *end > now)
     }
@@ -590,8 +597,8 @@ impl NodeTable {
                 None => (NodeState::Up, None),
                 refusal => (NodeState::Refusing, refusal.clone()),
             },
-            error if self.is_reclaiming(node, now) => (NodeState::Connecting, error),
-            error if self.is_quarantined(node) => (NodeState::Quarantined, error),
+            error if self.is_briefly_quarantined(node, now) => (NodeState::Connecting, error),
+            error if self.is_barred_from_granting(node) => (NodeState::Quarantined, error),
             // Only the first attempt is shown as connecting. During later attempts, the node remains down.
             error if *self.status(node) == NodeStatus::Connecting && self.last_reported[node].is_none() => {
                 (NodeState::Connecting, error)
@@ -614,7 +621,7 @@ impl NodeTable {
     /// Returns the node's state if it differs from the last report. The brief quarantine of a newly reached server is
     /// not reported.
     fn report_if_changed(&mut self, node: usize, now: Instant) -> Option<NodeChange> {
-        if self.is_reclaiming(node, now) {
+        if self.is_briefly_quarantined(node, now) {
             return None;
         }
 
@@ -646,10 +653,10 @@ struct NodeEntry {
     quarantine_end: Option<Instant>,
     /// From then on the node counts for extensions, even in quarantine. Before then, another process may still count a
     /// vote that the server cast before its restart.
-    extends_from: Instant,
+    counts_for_extensions_from: Instant,
     /// After a restart or promotion, holders keep trying to restore their keys until then, even if stale keys are in
     /// the way.
-    restore_end: Option<Instant>,
+    stale_key_wait_end: Option<Instant>,
     /// Sentinel is promoting a replica of this server. The node casts no vote until then at the latest.
     failover_end: Option<Instant>,
     /// This process has seen the server restart. A replacement that ran beside the previous server does not count.
@@ -660,7 +667,7 @@ struct NodeEntry {
     /// for it. See [`crate::membership::probation`].
     probation_end: Option<Instant>,
     /// Only records that were requested from then on can lift the probation.
-    evidence_from: Instant,
+    records_count_from: Instant,
     /// The records are still being read, so the probation is not reported to clients yet.
     is_under_review: bool,
     /// Until then a newer protocol version may be locking on the node, so this version acquires no locks there.
@@ -679,13 +686,13 @@ impl NodeEntry {
             identified_at: None,
             last_connected_at: None,
             quarantine_end: None,
-            extends_from: Instant::ZERO,
-            restore_end: None,
+            counts_for_extensions_from: Instant::ZERO,
+            stale_key_wait_end: None,
             failover_end: None,
             has_restarted: false,
             reclaim_end: None,
             probation_end: None,
-            evidence_from: Instant::ZERO,
+            records_count_from: Instant::ZERO,
             is_under_review: false,
             version_barrier_until: None,
             error: Some(NodeError::new(NodeErrorKind::Connect, "still connecting")),
@@ -708,7 +715,7 @@ impl NodeEntry {
 
     /// The error of a node that is reachable but must not vote at `now`.
     fn quarantine_error(&self, now: Instant) -> Option<NodeError> {
-        if is_running(self.version_barrier_until, now) {
+        if is_period_running(self.version_barrier_until, now) {
             return Some(NodeError::outdated());
         }
         if let Some(end) = self.votes_from()
@@ -716,12 +723,12 @@ impl NodeEntry {
         {
             return Some(NodeError::quarantined(end.saturating_duration_since(now)));
         }
-        is_running(self.failover_end, now).then(NodeError::failing_over)
+        is_period_running(self.failover_end, now).then(NodeError::failing_over)
     }
 }
 
 /// Whether a period with this end is still running. `None` stands for a period that never began, or was cut short.
-fn is_running(end: Option<Instant>, now: Instant) -> bool {
+fn is_period_running(end: Option<Instant>, now: Instant) -> bool {
     end.is_some_and(|end| now < end)
 }
 

@@ -8,7 +8,7 @@
 use alloc::collections::{BTreeSet, VecDeque};
 use core::time::Duration;
 
-use crate::slab::SlotKey;
+use crate::slab::SlotId;
 use crate::time::Instant;
 
 /// The initial and largest window. It is small in the simulator, whose few calls would otherwise never fill it.
@@ -17,7 +17,7 @@ const MAX_WINDOW: usize = if cfg!(feature = "simulator") { 4 } else { 1024 };
 const MIN_WINDOW: usize = MAX_WINDOW / 32 + 1;
 
 /// Identifies a round by its call and its number within that call.
-pub(crate) type RoundId = (SlotKey, u32);
+pub(crate) type RoundId = (SlotId, u32);
 
 /// The window of an engine, and the calls that wait for it to open.
 ///
@@ -30,7 +30,7 @@ pub(crate) struct Admission {
     /// The admitted rounds, oldest first. Some of them may have finished.
     in_flight: VecDeque<RoundId>,
     /// The waiting calls, ordered by deadline and then by arrival.
-    waiting: BTreeSet<(Instant, u64, SlotKey)>,
+    waiting: BTreeSet<(Instant, u64, SlotId)>,
     /// How many rounds may be in flight, from [`MIN_WINDOW`] to [`MAX_WINDOW`].
     window: usize,
     /// When the window was last halved. Rounds that began earlier must not shrink it again, because their duration says
@@ -82,7 +82,7 @@ impl Admission {
 
     /// Dequeues the most urgent waiting call if the window is open. If that call begins a round, the caller must report
     /// it with [`on_round_begun`](Self::on_round_begun).
-    pub(crate) fn admit_next(&mut self, is_active: impl Fn(RoundId) -> bool) -> Option<SlotKey> {
+    pub(crate) fn admit_next(&mut self, is_active: impl Fn(RoundId) -> bool) -> Option<SlotId> {
         if self.waiting.is_empty() || !self.has_capacity(is_active) {
             return None;
         }
@@ -141,8 +141,8 @@ mod tests {
 
     const NODE_TIMEOUT: Duration = Duration::from_millis(250);
 
-    fn call(slot: usize) -> SlotKey {
-        SlotKey { slot: slot as u32, generation: 0 }
+    fn call(slot: usize) -> SlotId {
+        SlotId { slot: slot as u32, generation: 0 }
     }
 
     fn at(ms: u64) -> Instant {

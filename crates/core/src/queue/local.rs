@@ -24,7 +24,7 @@ use crate::mode::{LockMode, MAX_PERMITS};
 use crate::prelude::*;
 use crate::queue::time_slice::TimeSlice;
 use crate::redlock::tally::Tally;
-use crate::slab::SlotKey;
+use crate::slab::SlotId;
 use crate::time::Instant;
 
 const PERMIT_KEY_INFIX: &str = ":quorlock:permit";
@@ -54,7 +54,7 @@ pub fn parse_permit_key(key: &str) -> (&str, usize) {
 struct Permit {
     key: Arc<str>,
     /// The call that holds the permit or, for a semaphore, has reserved it for a round.
-    owner: Option<SlotKey>,
+    owner: Option<SlotId>,
     /// Whether `owner` holds the permit, rather than having reserved it.
     is_held: bool,
 }
@@ -130,16 +130,16 @@ std::thread_local! {
 struct LocalQueue {
     /// The number of calls that want or hold the key, including non-blocking and suspended calls, which do not wait.
     ref_count: usize,
-    waiters: BTreeMap<WaiterOrder, SlotKey>,
+    waiters: BTreeMap<WaiterOrder, SlotId>,
     /// As many permits as the largest limit since the queue was last unused, and always at least one.
     permits: Vec<Permit>,
     time_slice: TimeSlice,
     /// The calls that hold permit 0 in shared mode.
-    shared_holders: BTreeSet<SlotKey>,
+    shared_holders: BTreeSet<SlotId>,
     /// The shared waiter that waits in the remote queue on behalf of all shared waiters.
-    delegate: Option<SlotKey>,
+    delegate: Option<SlotId>,
     /// The shared waiters that send nothing until the delegate has got the lock.
-    followers: BTreeMap<WaiterOrder, SlotKey>,
+    followers: BTreeMap<WaiterOrder, SlotId>,
     /// The tally of the last failed round, for the error of a waiter that gives up without a round of its own.
     failed_round: Option<Tally>,
     /// The queue is listed in [`LocalQueues::idle`]. It may have come into use again since.
@@ -154,7 +154,7 @@ impl LocalQueue {
         }
     }
 
-    fn range(&self, orders: impl RangeBounds<WaiterOrder>) -> impl DoubleEndedIterator<Item = (WaiterOrder, SlotKey)> {
+    fn range(&self, orders: impl RangeBounds<WaiterOrder>) -> impl DoubleEndedIterator<Item = (WaiterOrder, SlotId)> {
         let waiters = self.waiters.range(orders).map(|(order, call)| (*order, *call));
         #[cfg(test)]
         let waiters = waiters.inspect(|_| WAITERS_VISITED.set(WAITERS_VISITED.get() + 1));
@@ -162,7 +162,7 @@ impl LocalQueue {
     }
 
     /// The first waiter of each lock mode. Semaphores with different limits count as different modes.
-    fn heads(&self) -> impl Iterator<Item = (WaiterOrder, SlotKey)> {
+    fn heads(&self) -> impl Iterator<Item = (WaiterOrder, SlotId)> {
         let last_mode = self.waiters.last_key_value().map(|(order, _)| order.mode());
         let next_head = move |(order, _): &(WaiterOrder, _)| {
             let later_modes = WaiterOrder::upper_bound(order.mode())..;
@@ -172,12 +172,12 @@ impl LocalQueue {
     }
 
     /// The first waiter whose limit covers this permit.
-    fn head(&self, permit: usize) -> Option<(WaiterOrder, SlotKey)> {
+    fn head(&self, permit: usize) -> Option<(WaiterOrder, SlotId)> {
         self.heads().filter(|(order, _)| permit < order.mode().permit_count()).min_by_key(|(order, _)| order.arrival())
     }
 
     /// The call that all others wait for: a holder, or else the delegate, or else the head.
-    fn foremost_call(&self) -> Option<SlotKey> {
+    fn foremost_call(&self) -> Option<SlotId> {
         let holder = self.permits.iter().find(|permit| permit.is_held).and_then(|permit| permit.owner);
         holder
             .or_else(|| self.shared_holders.first().copied())
@@ -186,7 +186,7 @@ impl LocalQueue {
     }
 
     /// The shared waiters that no waiter of another mode is ahead of, beginning at the arrival number `from`.
-    fn leading_shared(&self, from: u64) -> impl DoubleEndedIterator<Item = SlotKey> {
+    fn leading_shared(&self, from: u64) -> impl DoubleEndedIterator<Item = SlotId> {
         let other_heads = self.heads().filter(|(order, _)| !order.mode().is_shared());
         let end = match other_heads.map(|(order, _)| order.arrival()).min() {
             Some(arrival) => WaiterOrder::new(LockMode::Shared, arrival.max(from)),
@@ -196,7 +196,7 @@ impl LocalQueue {
     }
 
     /// The eligible shared waiters, beginning at the arrival number `from`.
-    fn eligible_shared(&self, from: u64) -> impl DoubleEndedIterator<Item = SlotKey> {
+    fn eligible_shared(&self, from: u64) -> impl DoubleEndedIterator<Item = SlotId> {
         let can_share = !self.permits[0].is_held;
         can_share.then(|| self.leading_shared(from)).into_iter().flatten()
     }
@@ -210,7 +210,7 @@ impl LocalQueue {
 
     /// The eligible waiters that want a permit for themselves, that is, exclusive and semaphore waiters. A waiter is
     /// eligible if its limit covers more available permits than there are eligible waiters ahead of it.
-    fn eligible_exclusive(&self) -> Vec<(WaiterOrder, SlotKey)> {
+    fn eligible_non_shared(&self) -> Vec<(WaiterOrder, SlotId)> {
         let available = if self.waiters.is_empty() { 0 } else { self.available_permits(self.permits.len()) };
         if available == 0 {
             return Vec::new();
@@ -251,11 +251,11 @@ impl LocalQueue {
 
         let ahead = self.range(WaiterOrder::lower_bound(order.mode())..order).take(available).count();
         let has_single_mode = || self.heads().nth(1).is_none();
-        ahead < available && (has_single_mode() || self.eligible_exclusive().iter().any(|(other, _)| *other == order))
+        ahead < available && (has_single_mode() || self.eligible_non_shared().iter().any(|(other, _)| *other == order))
     }
 
     /// Removes a waiter, and adds the shared waiters that only it was holding up to `runnable`.
-    fn remove(&mut self, order: WaiterOrder, runnable: &mut Vec<SlotKey>) {
+    fn remove(&mut self, order: WaiterOrder, runnable: &mut Vec<SlotId>) {
         if self.waiters.remove(&order).is_some() && !order.mode().is_shared() {
             runnable.extend(self.eligible_shared(order.arrival()));
         }
@@ -263,7 +263,7 @@ impl LocalQueue {
 
     /// Ends a waiter's role as a follower or as the delegate, if it has one. If the delegate has got the lock, all its
     /// followers become runnable. If it has given up, the first follower becomes runnable as the new delegate.
-    fn end_delegation(&mut self, order: WaiterOrder, call: SlotKey, has_lock: bool, runnable: &mut Vec<SlotKey>) {
+    fn end_delegation(&mut self, order: WaiterOrder, call: SlotId, has_lock: bool, runnable: &mut Vec<SlotId>) {
         debug_assert!(self.delegate.is_some() || self.followers.is_empty(), "followers need a delegate to wake them");
 
         if self.followers.get(&order) == Some(&call) {
@@ -284,14 +284,14 @@ impl LocalQueue {
     }
 
     /// Adds the waiters to `runnable` that may have become eligible because the permit of `released` is free again.
-    fn collect_successors(&self, released: &QueueHandle, runnable: &mut Vec<SlotKey>) {
+    fn collect_successors(&self, released: &QueueHandle, runnable: &mut Vec<SlotId>) {
         if !released.mode.is_shared() && released.permit == 0 {
             runnable.extend(self.eligible_shared(0));
         }
-        runnable.extend(self.eligible_exclusive().iter().map(|(_, call)| call));
+        runnable.extend(self.eligible_non_shared().iter().map(|(_, call)| call));
     }
 
-    fn free_permit(&mut self, holder: SlotKey, handle: &QueueHandle) {
+    fn free_permit(&mut self, holder: SlotId, handle: &QueueHandle) {
         if handle.mode.is_shared() {
             self.shared_holders.remove(&holder);
             return;
@@ -352,9 +352,9 @@ pub(crate) struct LocalQueues {
     /// For each slot, the order of the last call that waited in it. A call has the same order in all its queues.
     order_by_slot: Vec<WaiterOrder>,
     /// How many waiters have ever been added at the back of their queues.
-    pushed_back: u64,
+    push_back_count: u64,
     /// How many waiters have ever been added at the front of their queues.
-    pushed_front: u64,
+    push_front_count: u64,
 }
 
 // Waiting and holding.
@@ -414,23 +414,23 @@ impl LocalQueues {
     }
 
     /// Adds a waiter at the back of its queues, and returns whether it is eligible at once.
-    pub(crate) fn push_back(&mut self, call: SlotKey, handle: &QueueHandle) -> bool {
-        self.pushed_back += 1;
-        self.insert(call, handle, ARRIVAL_ORIGIN + self.pushed_back);
+    pub(crate) fn push_back(&mut self, call: SlotId, handle: &QueueHandle) -> bool {
+        self.push_back_count += 1;
+        self.insert(call, handle, ARRIVAL_ORIGIN + self.push_back_count);
         self.is_eligible(call, handle)
     }
 
     /// The call's lock has ended before JavaScript accepted it, and the call returns to the front of its queues.
-    pub(crate) fn push_front(&mut self, call: SlotKey, handle: &QueueHandle) {
+    pub(crate) fn push_front(&mut self, call: SlotId, handle: &QueueHandle) {
         for id in handle.ids() {
             self.queues[id].free_permit(call, handle);
         }
 
-        self.pushed_front += 1;
-        self.insert(call, handle, ARRIVAL_ORIGIN - self.pushed_front);
+        self.push_front_count += 1;
+        self.insert(call, handle, ARRIVAL_ORIGIN - self.push_front_count);
     }
 
-    fn insert(&mut self, call: SlotKey, handle: &QueueHandle, arrival: u64) {
+    fn insert(&mut self, call: SlotId, handle: &QueueHandle, arrival: u64) {
         let slot = call.slot as usize;
         let order = WaiterOrder::new(handle.mode, arrival);
         if slot >= self.order_by_slot.len() {
@@ -444,12 +444,12 @@ impl LocalQueues {
     }
 
     /// The call's order in its queues. For a call that is not waiting, this is an order that no waiter has.
-    fn order(&self, call: SlotKey) -> WaiterOrder {
+    fn order(&self, call: SlotId) -> WaiterOrder {
         self.order_by_slot.get(call.slot as usize).copied().unwrap_or_default()
     }
 
     /// Whether the call is a waiter that may go to the nodes.
-    pub(crate) fn is_eligible(&self, call: SlotKey, handle: &QueueHandle) -> bool {
+    pub(crate) fn is_eligible(&self, call: SlotId, handle: &QueueHandle) -> bool {
         let order = self.order(call);
         handle.ids().all(|id| self.queues[id].is_eligible(order))
     }
@@ -457,10 +457,10 @@ impl LocalQueues {
     /// Removes a call that has ended without a lock. If it was eligible, its successors inherit its `failed_round`.
     pub(crate) fn remove(
         &mut self,
-        call: SlotKey,
+        call: SlotId,
         handle: &QueueHandle,
         failed_round: Option<&Tally>,
-        runnable: &mut Vec<SlotKey>,
+        runnable: &mut Vec<SlotId>,
     ) {
         let order = self.order(call);
         for id in handle.ids() {
@@ -471,7 +471,7 @@ impl LocalQueues {
 
             if was_eligible {
                 queue.failed_round = failed_round.cloned().or(queue.failed_round.take());
-                runnable.extend(queue.eligible_exclusive().iter().map(|(_, call)| call));
+                runnable.extend(queue.eligible_non_shared().iter().map(|(_, call)| call));
             }
             self.drop_ref(id);
         }
@@ -481,9 +481,9 @@ impl LocalQueues {
     /// waiters behind the call move up, which may make one of them eligible for another permit.
     pub(crate) fn on_acquired(
         &mut self,
-        call: SlotKey,
+        call: SlotId,
         handle: &QueueHandle,
-        runnable: &mut Vec<SlotKey>,
+        runnable: &mut Vec<SlotId>,
         update_time_slice: impl Fn(&mut TimeSlice),
     ) {
         debug_assert!(handle.permit < handle.mode.permit_count(), "a holder's permit must be within its limit");
@@ -505,12 +505,12 @@ impl LocalQueues {
 
             queue.remove(order, runnable);
             queue.end_delegation(order, call, true, runnable);
-            runnable.extend(queue.eligible_exclusive().iter().map(|(_, call)| call));
+            runnable.extend(queue.eligible_non_shared().iter().map(|(_, call)| call));
         }
     }
 
     /// Whether the call is a shared holder of all its keys, or the latest holder of its permit of each.
-    pub(crate) fn is_held_by(&self, call: SlotKey, handle: &QueueHandle) -> bool {
+    pub(crate) fn is_held_by(&self, call: SlotId, handle: &QueueHandle) -> bool {
         if handle.mode.is_shared() {
             return handle.ids().all(|id| self.queues[id].shared_holders.contains(&call));
         }
@@ -523,7 +523,7 @@ impl LocalQueues {
     ///
     /// That is normally the head. A shared lock goes to the last eligible shared waiter instead, because the first ones
     /// are already running their own rounds.
-    pub(crate) fn handover_target(&self, handle: &QueueHandle) -> Option<SlotKey> {
+    pub(crate) fn handover_target(&self, handle: &QueueHandle) -> Option<SlotId> {
         let mut targets = handle.ids().map(|id| {
             let queue = &self.queues[id];
             if handle.mode.is_shared() {
@@ -539,7 +539,7 @@ impl LocalQueues {
 
     /// Removes a holder that has handed its lock over. Its successor takes the permit in
     /// [`on_acquired`](Self::on_acquired).
-    pub(crate) fn on_handed_over(&mut self, holder: SlotKey, handle: &QueueHandle) {
+    pub(crate) fn on_handed_over(&mut self, holder: SlotId, handle: &QueueHandle) {
         for id in handle.ids() {
             self.queues[id].shared_holders.remove(&holder);
             self.drop_ref(id);
@@ -549,10 +549,10 @@ impl LocalQueues {
     /// Removes a holder that is done without a handover, or has lost its lock. Its successors inherit `failed_round`.
     pub(crate) fn on_released(
         &mut self,
-        holder: SlotKey,
+        holder: SlotId,
         handle: &QueueHandle,
         failed_round: Option<&Tally>,
-        runnable: &mut Vec<SlotKey>,
+        runnable: &mut Vec<SlotId>,
     ) {
         for id in handle.ids() {
             let queue = &mut self.queues[id];
@@ -565,7 +565,7 @@ impl LocalQueues {
 
     /// The call's lock has ended before JavaScript accepted it, and the call does not return to its queues, because it
     /// is non-blocking or suspended. It keeps its reference.
-    pub(crate) fn forfeit_permit(&mut self, call: SlotKey, handle: &QueueHandle, runnable: &mut Vec<SlotKey>) {
+    pub(crate) fn forfeit_permit(&mut self, call: SlotId, handle: &QueueHandle, runnable: &mut Vec<SlotId>) {
         for id in handle.ids() {
             let queue = &mut self.queues[id];
             queue.free_permit(call, handle);
@@ -576,19 +576,19 @@ impl LocalQueues {
     /// The tally of the last failed round for one of the keys, unless it shows an outage that may be over by now.
     pub(crate) fn failed_round(&self, handle: &QueueHandle, now: Instant) -> Option<&Tally> {
         let is_current = |tally: &&Tally| {
-            tally.lacked_votes_at.is_none_or(|at| now.saturating_duration_since(at) <= OUTAGE_TALLY_MAX_AGE)
+            tally.failed_without_quorum_at.is_none_or(|at| now.saturating_duration_since(at) <= OUTAGE_TALLY_MAX_AGE)
         };
         handle.ids().find_map(|id| self.queues[id].failed_round.as_ref().filter(is_current))
     }
 
     /// Another call of this process that holds one of the call's keys, or is the foremost waiter for it.
-    pub(crate) fn blocker(&self, call: SlotKey, handle: &QueueHandle) -> Option<SlotKey> {
+    pub(crate) fn blocker(&self, call: SlotId, handle: &QueueHandle) -> Option<SlotId> {
         handle.ids().find_map(|id| self.queues[id].foremost_call().filter(|foremost| *foremost != call))
     }
 
     /// The calls that hold the key: the shared holders if `shared` is `Some(true)`, all others if it is `Some(false)`,
     /// and both if it is `None`.
-    pub(crate) fn holders(&self, key: &str, shared: Option<bool>) -> impl Iterator<Item = SlotKey> {
+    pub(crate) fn holders(&self, key: &str, shared: Option<bool>) -> impl Iterator<Item = SlotId> {
         let queue = self.id_by_key.get(key).map(|id| &self.queues[*id]);
         let for_exclusive = if shared == Some(true) { None } else { queue };
         let for_shared = if shared == Some(false) { None } else { queue };
@@ -640,7 +640,7 @@ impl LocalQueues {
 
 impl LocalQueues {
     /// Makes the call a follower if another call is the delegate of its queue, and returns whether it did.
-    pub(crate) fn follow_delegate(&mut self, call: SlotKey, handle: &QueueHandle) -> bool {
+    pub(crate) fn follow_delegate(&mut self, call: SlotId, handle: &QueueHandle) -> bool {
         let order = self.order(call);
         let Some(queue) = self.delegation_queue(handle) else { return false };
 
@@ -652,13 +652,13 @@ impl LocalQueues {
     }
 
     /// Makes a call that has to wait for another process the delegate, unless its queue has one already.
-    pub(crate) fn offer_delegate(&mut self, call: SlotKey, handle: &QueueHandle) {
+    pub(crate) fn offer_delegate(&mut self, call: SlotId, handle: &QueueHandle) {
         if let Some(queue) = self.delegation_queue(handle) {
             queue.delegate.get_or_insert(call);
         }
     }
 
-    pub(crate) fn is_delegate(&self, call: SlotKey, handle: &QueueHandle) -> bool {
+    pub(crate) fn is_delegate(&self, call: SlotId, handle: &QueueHandle) -> bool {
         handle.ids().any(|id| self.queues[id].delegate == Some(call))
     }
 
@@ -682,7 +682,7 @@ impl LocalQueues {
     /// `hint` is preferred. Otherwise `random` decides, so that different processes tend to choose different permits.
     pub(crate) fn reserve_permit(
         &mut self,
-        call: SlotKey,
+        call: SlotId,
         handle: &QueueHandle,
         hint: Option<usize>,
         random: u64,
@@ -700,7 +700,7 @@ impl LocalQueues {
     }
 
     /// Cancels the call's reservation, if it has one, so that another call of this process can request the permit.
-    pub(crate) fn unreserve_permit(&mut self, call: SlotKey, handle: &QueueHandle) {
+    pub(crate) fn unreserve_permit(&mut self, call: SlotId, handle: &QueueHandle) {
         for id in handle.ids() {
             let permit = &mut self.queues[id].permits[handle.permit];
             if permit.owner == Some(call) && !permit.is_held {

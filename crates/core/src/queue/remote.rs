@@ -21,20 +21,20 @@ use crate::nodes::table::NodeTable;
 use crate::protocol::{Command, Reply, RequestKind};
 use crate::queue::local::{LocalQueues, parse_permit_key};
 use crate::redlock::context::RedlockContext;
-use crate::slab::SlotKey;
+use crate::slab::SlotId;
 use crate::time::{Instant, is_due};
 
 /// The least time that a notified waiter has to acquire the lock. It allows for scheduling delays on a busy machine.
-const MIN_NOTIFY_TIMEOUT: Duration = Duration::from_millis(20);
+const MIN_EVICTION_TIMEOUT: Duration = Duration::from_millis(20);
 /// How many round trips a notified waiter has to acquire the lock. The notification and the waiter's request take about
 /// one round trip together, if the waiter is as far from the node as this process.
-const NOTIFY_TIMEOUT_RTTS: u32 = 4;
+const EVICTION_TIMEOUT_RTTS: u32 = 4;
 
 /// Whether a node can send pub/sub notifications to this engine.
 ///
 /// Every node begins as `Pending`. Each [`Event::Subscribed`](crate::Event::Subscribed) then sets one of the other two
 /// states, which lasts until the next such event, even if the connection ends in between. A node may also refuse single
-/// key prefixes, which `EngineContext::refused_prefixes` records.
+/// key prefixes, which `EngineContext::notification_refusals` records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Subscription {
     /// No connection to the node has reported yet whether it can subscribe.
@@ -58,7 +58,7 @@ impl Subscription {
 /// would find the key taken by its own failed round.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct PendingEnqueue {
-    pub(crate) call: SlotKey,
+    pub(crate) call: SlotId,
     pub(crate) client: ClientId,
     pub(crate) node: usize,
     /// The key, or the keys of all permits of a semaphore.
@@ -81,7 +81,7 @@ impl PendingEnqueue {
 /// Notifies the waiter at the head of a remote queue, and skips it if it does not acquire in time.
 ///
 /// A notified waiter may never react, for example because its process is paused, and would then block the whole queue.
-/// So the process that caused the notification checks back after [`notify_timeout`]. If the key is still free and the
+/// So the process that caused the notification checks back after [`eviction_timeout`]. If the key is still free and the
 /// waiter is still the head, the node evicts that waiter and notifies the next, which the task watches in the same way.
 /// The task has a slot of its own, and ends when the node has nobody to notify.
 #[derive(Clone, Debug, Hash)]
@@ -93,7 +93,7 @@ pub(crate) struct NotifyTask {
     waiter: Option<WaiterId>,
     /// Whether `waiter` has been notified, and is to be evicted only if it has not reacted. Otherwise it has stopped
     /// waiting, and is dequeued in any case.
-    is_watching: bool,
+    awaits_waiter_reaction: bool,
     /// When `waiter` was notified, if the task is watching it.
     notified_at: Instant,
     /// When the next request is due. `None` while a request is in flight.
@@ -104,13 +104,13 @@ impl NotifyTask {
     /// A task that notifies the head at once, if the key is free. `leaving` is a waiter that has stopped waiting, and
     /// is dequeued first.
     pub(crate) fn notify_head(now: Instant, node: usize, keys: Keys, leaving: Option<WaiterId>) -> Self {
-        Self { node, keys, waiter: leaving, is_watching: false, notified_at: now, send_at: Some(now) }
+        Self { node, keys, waiter: leaving, awaits_waiter_reaction: false, notified_at: now, send_at: Some(now) }
     }
 
     /// A task that skips a `waiter` that has been notified already, unless it acquires in time.
     pub(crate) fn watch(nodes: &NodeTable, node: usize, key: Arc<str>, waiter: WaiterId, notified_at: Instant) -> Self {
-        let send_at = Some(notified_at + notify_timeout(nodes));
-        Self { node, keys: Keys::One(key), waiter: Some(waiter), is_watching: true, notified_at, send_at }
+        let send_at = Some(notified_at + eviction_timeout(nodes));
+        Self { node, keys: Keys::One(key), waiter: Some(waiter), awaits_waiter_reaction: true, notified_at, send_at }
     }
 
     pub(crate) fn timer(&self) -> Option<Instant> {
@@ -120,16 +120,16 @@ impl NotifyTask {
     /// Whether the check can be saved: this process has acquired the key again since the notification, so the watched
     /// waiter is not blocking the queue.
     pub(crate) fn is_obsolete(&self, local_queues: &LocalQueues) -> bool {
-        self.is_watching && self.keys.iter().all(|key| local_queues.acquired_since(key, self.notified_at))
+        self.awaits_waiter_reaction && self.keys.iter().all(|key| local_queues.acquired_since(key, self.notified_at))
     }
 
     /// Sends the request if it is due. The reply is addressed to `task_slot`.
-    pub(crate) fn tick(&mut self, context: &mut RedlockContext, task_slot: SlotKey) {
-        debug_assert!(!self.is_watching || self.waiter.is_some(), "a task that watches must know whom");
+    pub(crate) fn tick(&mut self, context: &mut RedlockContext, task_slot: SlotId) {
+        debug_assert!(!self.awaits_waiter_reaction || self.waiter.is_some(), "a task that watches must know whom");
 
         if is_due(self.send_at, context.now) {
             self.send_at = None;
-            let command = Command::NotifyNext { waiter: self.waiter, evict_unresponsive: self.is_watching };
+            let command = Command::NotifyNext { waiter: self.waiter, evict_unresponsive: self.awaits_waiter_reaction };
             context.send_control(self.node, task_slot, RequestKind::NotifyNext, command, &self.keys);
         }
     }
@@ -141,9 +141,9 @@ impl NotifyTask {
         let Some((_, waiter)) = waiters.first() else { return false };
 
         self.waiter = Some(*waiter);
-        self.is_watching = true;
+        self.awaits_waiter_reaction = true;
         self.notified_at = context.now;
-        self.send_at = Some(context.now + notify_timeout(&context.nodes));
+        self.send_at = Some(context.now + eviction_timeout(&context.nodes));
         true
     }
 }
@@ -168,6 +168,6 @@ pub(crate) fn queue_node(nodes: &NodeTable, key: &str) -> Option<usize> {
 }
 
 /// How long a notified waiter has to acquire the lock.
-fn notify_timeout(nodes: &NodeTable) -> Duration {
-    MIN_NOTIFY_TIMEOUT.max(nodes.quorum_rtt() * NOTIFY_TIMEOUT_RTTS)
+fn eviction_timeout(nodes: &NodeTable) -> Duration {
+    MIN_EVICTION_TIMEOUT.max(nodes.quorum_rtt() * EVICTION_TIMEOUT_RTTS)
 }

@@ -15,11 +15,11 @@ use crate::platform::Platform;
 use crate::prelude::*;
 use crate::protocol::{Command, GrantMark, Request, RequestId, RequestKind, RequestMeta};
 use crate::redlock::release_log::{ReleaseLog, ReleasedLock};
-use crate::slab::{SlotAllocator, SlotKey};
+use crate::slab::{SlotAllocator, SlotId};
 use crate::time::Instant;
 
 /// A placeholder slot for requests that belong to no lock or call, such as those for the membership records.
-pub(crate) const MEMBERSHIP_SLOT: SlotKey = SlotKey { slot: Slot::MAX, generation: 0 };
+pub(crate) const MEMBERSHIP_SLOT: SlotId = SlotId { slot: Slot::MAX, generation: 0 };
 
 /// The multiplier of Fibonacci hashing. It is odd, so the multiplication maps different inputs to different hashes.
 const HASH_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -68,16 +68,16 @@ impl RedlockContext {
         self.config.quorum
     }
 
-    /// Sends a request whatever the node's state. The reply is routed to `slot_key`.
+    /// Sends a request whatever the node's state. The reply is routed to `slot_id`.
     pub(super) fn send(
         &mut self,
         node: usize,
-        slot_key: SlotKey,
+        slot_id: SlotId,
         kind: RequestKind,
         command: Command,
         body: RequestBody<'_>,
     ) {
-        let request_id = RequestId { slot: slot_key.slot, generation: slot_key.generation, kind };
+        let request_id = RequestId { slot: slot_id.slot, generation: slot_id.generation, kind };
         self.requests[node].push(Request::new(request_id, command, body.keys.clone(), body.id, body.meta, node));
     }
 
@@ -85,34 +85,34 @@ impl RedlockContext {
     pub(super) fn send_unless_marked(
         &mut self,
         node: usize,
-        slot_key: SlotKey,
+        slot_id: SlotId,
         kind: RequestKind,
         command: Command,
         body: RequestBody<'_>,
         mark: Option<GrantMark>,
     ) {
-        let request_id = RequestId { slot: slot_key.slot, generation: slot_key.generation, kind };
+        let request_id = RequestId { slot: slot_id.slot, generation: slot_id.generation, kind };
         let request = Request::new(request_id, command, body.keys.clone(), body.id, body.meta, node);
         self.requests[node].push(Request { unless_marked: mark.map(Arc::new), ..request });
     }
 
     /// Requests the holder and the remaining TTL of each key.
-    pub(crate) fn send_get_holder(&mut self, node: usize, slot_key: SlotKey, kind: RequestKind, keys: &Keys) {
-        self.send(node, slot_key, kind, Command::GetHolder, RequestBody::for_keys(keys));
+    pub(crate) fn send_get_holder(&mut self, node: usize, slot_id: SlotId, kind: RequestKind, keys: &Keys) {
+        self.send(node, slot_id, kind, Command::GetHolder, RequestBody::for_keys(keys));
     }
 
     /// Sends a request that changes no lock, for example one about a remote queue or the membership records.
     pub(crate) fn send_control(
         &mut self,
         node: usize,
-        slot_key: SlotKey,
+        slot_id: SlotId,
         kind: RequestKind,
         command: Command,
         keys: &Keys,
     ) {
         debug_assert!(!command.is_acquire(), "only `redlock` may acquire a lock");
 
-        self.send(node, slot_key, kind, command, RequestBody::for_keys(keys));
+        self.send(node, slot_id, kind, command, RequestBody::for_keys(keys));
     }
 
     /// Sends a request if the node is reachable. Returns the error that keeps the node from voting, if there is one.
@@ -122,7 +122,7 @@ impl RedlockContext {
     pub(super) fn try_send(
         &mut self,
         node: usize,
-        slot_key: SlotKey,
+        slot_id: SlotId,
         kind: RequestKind,
         command: Command,
         body: RequestBody<'_>,
@@ -133,9 +133,9 @@ impl RedlockContext {
             return error.or_else(|| Some(NodeError::connection_ended()));
         }
 
-        let is_barred = command.is_acquire() && self.nodes.is_quarantined(node);
+        let is_barred = command.is_acquire() && self.nodes.is_barred_from_granting(node);
         if self.nodes.is_reachable(node) && !is_barred {
-            self.send(node, slot_key, kind, command, body);
+            self.send(node, slot_id, kind, command, body);
         }
         error
     }

@@ -9,7 +9,7 @@ use core::time::Duration;
 use crate::api::LossReason;
 use crate::protocol::{Reply, ReplyEnvelope, RequestMeta};
 use crate::redlock::context::RedlockContext;
-use crate::redlock::replication::{ANY_SEQ, Comeback, ReplicatedLock, ReplyEffect};
+use crate::redlock::replication::{ANY_SEQ, RecoveryKind, ReplicatedLock, ReplyEffect};
 use crate::time::Instant;
 
 /// A granted lock with its deadline.
@@ -95,8 +95,8 @@ impl QuorumLease {
     }
 
     /// See [`ReplicatedLock::on_node_ready`].
-    pub(crate) fn on_node_ready(&mut self, context: &RedlockContext, node: usize, comeback: Comeback) {
-        self.lock.on_node_ready(context, node, comeback);
+    pub(crate) fn on_node_ready(&mut self, context: &RedlockContext, node: usize, recovery_kind: RecoveryKind) {
+        self.lock.on_node_ready(context, node, recovery_kind);
     }
 
     /// Sets the time until which the keys must stay on the nodes, even if the holder is done earlier.

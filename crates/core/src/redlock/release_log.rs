@@ -18,7 +18,7 @@ use crate::keys::Keys;
 use crate::time::Instant;
 
 /// The capacity of the log. A server deletes this many keys in some tens of milliseconds.
-const MAX_KEYS: usize = 10_000;
+const MAX_LOGGED_KEYS: usize = 10_000;
 /// A full log is swept for expired entries at most this often, so that a busy process does not pay for a sweep with
 /// each release.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
@@ -49,14 +49,14 @@ impl ReleaseLog {
         self.entries.push_back(released);
 
         // Locks have different TTLs, so expired entries may be behind an entry that is still needed.
-        if self.key_count > MAX_KEYS && self.next_sweep.is_none_or(|at| at <= now) {
+        if self.key_count > MAX_LOGGED_KEYS && self.next_sweep.is_none_or(|at| at <= now) {
             self.entries.retain(|entry| now < entry.expiry);
             self.key_count = self.entries.iter().map(|entry| entry.keys.len()).sum();
             self.next_sweep = Some(now + SWEEP_INTERVAL);
         }
 
         while let Some(oldest) = self.entries.front()
-            && (self.key_count > MAX_KEYS || oldest.expiry <= now)
+            && (self.key_count > MAX_LOGGED_KEYS || oldest.expiry <= now)
         {
             self.key_count -= oldest.keys.len();
             self.entries.pop_front();

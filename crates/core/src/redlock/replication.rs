@@ -34,7 +34,7 @@ use crate::protocol::{Command, GrantMark, Reply, ReplyEnvelope, RequestKind, Req
 use crate::redlock::context::{RedlockContext, RequestBody};
 use crate::redlock::release_log::ReleasedLock;
 use crate::redlock::tally::{Tally, VoteResult};
-use crate::slab::SlotKey;
+use crate::slab::SlotId;
 use crate::time::{Instant, earliest, is_due};
 
 /// The sequence number of a lock's first request to each node, which is the acquire.
@@ -63,7 +63,7 @@ const RELEASE_BACKOFF: Backoff =
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct ReplicatedLock {
     /// The lock's own slot, to which the replies are routed.
-    pub(crate) slot: SlotKey,
+    pub(crate) slot: SlotId,
     /// Unique among all locks, so that a delayed request cannot affect another lock.
     id: LockId,
     pub(crate) keys: Keys,
@@ -249,13 +249,13 @@ impl ReplicatedLock {
     ///
     /// A node that was only slow does not have its keys verified. With thousands of locks, those requests would make it
     /// slow again.
-    pub(crate) fn on_node_ready(&mut self, context: &RedlockContext, node: usize, comeback: Comeback) {
+    pub(crate) fn on_node_ready(&mut self, context: &RedlockContext, node: usize, recovery_kind: RecoveryKind) {
         let has_all_keys = self.tally.votes().get(node).is_some_and(|vote| vote.granted == self.keys.mask());
         let progress = &mut self.progress[node];
-        if comeback == Comeback::Restarted && progress.continuity == Continuity::Intact {
+        if recovery_kind == RecoveryKind::Restarted && progress.continuity == Continuity::Intact {
             progress.continuity = Continuity::Restoring { checks_mark: true };
         }
-        progress.needs_repair |= comeback != Comeback::Resumed || !has_all_keys;
+        progress.needs_repair |= recovery_kind != RecoveryKind::Resumed || !has_all_keys;
 
         if progress.is_behind(self.extension_seq) || self.target != Target::Held {
             progress.next_send_at = Some(context.now);
@@ -438,7 +438,10 @@ impl ReplicatedLock {
             }
             Target::Held if progress.is_excluded() => None,
             Target::Held if is_reachable && progress.must_shorten && progress.continuity == Continuity::Intact => {
-                Some((Command::Shorten { ttl_ms: config.outlasting_ms(remaining) }, Some(self.quorum_valid_until)))
+                Some((
+                    Command::Shorten { ttl_ms: config.server_ttl_ms_to_outlast(remaining) },
+                    Some(self.quorum_valid_until),
+                ))
             }
             Target::Held if is_reachable && progress.needs_repair => Some(self.build_repair(context, node, remaining)),
             Target::Held if is_reachable && self.extension_seq != NO_EXTENSION => {
@@ -459,7 +462,7 @@ impl ReplicatedLock {
         let acked_until = self.progress[node].valid_until;
         let remaining =
             acked_until.map_or(remaining, |until| remaining.max(until.saturating_duration_since(context.now)));
-        let mut ttl_ms = config.outlasting_ms(remaining);
+        let mut ttl_ms = config.server_ttl_ms_to_outlast(remaining);
         let mut valid_until = self.quorum_valid_until;
 
         if self.needs_extension(node) {
@@ -519,12 +522,12 @@ impl ReplicatedLock {
             }
             // After a restart, a refusal is no loss. Either the repair has just set the key again, or the node has the
             // stale key of an earlier holder, whose release it missed. That holder soon repeats its release, and
-            // meanwhile the missing mark proves that nobody else was granted the key. After `restore_end`, or if the
-            // mark cannot be checked, this is the last excused refusal: the next means that the key is taken.
+            // meanwhile the missing mark proves that nobody else was granted the key. After `stale_key_wait_end`, or if
+            // the mark cannot be checked, this is the last excused refusal: the next means that the key is taken.
             (Continuity::Restoring { checks_mark }, None) => {
                 let may_have_stale_key = checks_mark
                     && granted != all_keys
-                    && context.nodes.restore_end(node).is_some_and(|end| request.sent_at < end);
+                    && context.nodes.stale_key_wait_end(node).is_some_and(|end| request.sent_at < end);
                 if !may_have_stale_key {
                     progress.continuity = Continuity::Intact;
                     // The next request decides, and must not be delayed, since the node will soon grant locks again.
@@ -572,12 +575,12 @@ impl ReplicatedLock {
         if granted != all_keys || request.valid_until.is_none() {
             progress.schedule_retry(context, REPAIR_BACKOFF);
 
-            // The backoff must not postpone the last attempt to restore the keys beyond `restore_end`.
+            // The backoff must not postpone the last attempt to restore the keys beyond `stale_key_wait_end`.
             if matches!(progress.continuity, Continuity::Restoring { .. })
-                && let Some(restore_end) = context.nodes.restore_end(node)
-                && request.sent_at < restore_end
+                && let Some(stale_key_wait_end) = context.nodes.stale_key_wait_end(node)
+                && request.sent_at < stale_key_wait_end
             {
-                progress.next_send_at = earliest([progress.next_send_at, Some(restore_end.max(context.now))]);
+                progress.next_send_at = earliest([progress.next_send_at, Some(stale_key_wait_end.max(context.now))]);
             }
         } else {
             progress.backoff = Duration::ZERO;
@@ -656,7 +659,7 @@ impl ReplicatedLock {
     /// Whether the lock is being restored on the node, and an earlier holder's stale key may still be in its way.
     pub(crate) fn is_restoring(&self, context: &RedlockContext, node: usize) -> bool {
         self.progress.get(node).is_some_and(Progress::checks_mark)
-            && context.nodes.restore_end(node).is_some_and(|end| context.now < end)
+            && context.nodes.stale_key_wait_end(node).is_some_and(|end| context.now < end)
     }
 
     pub(crate) fn nodes_in_flight(&self) -> NodeMask {
@@ -721,7 +724,7 @@ impl ReplicatedLock {
     }
 
     /// Whether the release was sent to the node before. If so, the earlier request may have deleted the keys.
-    pub(crate) fn is_retry(&self, node: usize) -> bool {
+    pub(crate) fn is_release_retry(&self, node: usize) -> bool {
         !self.progress[node].backoff.is_zero()
     }
 
@@ -836,7 +839,7 @@ struct Backoff {
 
 /// How a node has become available again, which determines what it may have lost meanwhile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Comeback {
+pub(crate) enum RecoveryKind {
     /// The node was only slow, or its quarantine has ended. Its connection never broke, so it still has everything that
     /// it acknowledged.
     Resumed,

@@ -27,7 +27,7 @@ pub(crate) struct Tally {
     /// If the round failed because too few nodes voted: when the first round of this outage began.
     pub(crate) unavailable_since: Option<Instant>,
     /// If the round failed because too few nodes voted: when it ended.
-    pub(crate) lacked_votes_at: Option<Instant>,
+    pub(crate) failed_without_quorum_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -208,13 +208,13 @@ impl Tally {
     }
 
     /// Whether a quorum has reported who holds the keys. If fewer nodes are without an error, that many are enough.
-    pub(crate) fn has_quorum_of_holders(&self, quorum: usize) -> bool {
+    pub(crate) fn has_quorum_of_holder_reports(&self, quorum: usize) -> bool {
         let working_count = self.count_votes(|vote| vote.error.is_none());
         self.count_votes(|vote| vote.holders.is_some()) >= quorum.min(working_count)
     }
 
     /// Whether each node that refused a key has also reported who holds the keys.
-    pub(crate) fn has_all_holders(&self) -> bool {
+    pub(crate) fn has_all_holder_reports(&self) -> bool {
         self.votes.iter().all(|vote| vote.refused.is_empty() || vote.holders.is_some())
     }
 

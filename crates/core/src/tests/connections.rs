@@ -44,7 +44,7 @@ fn node_changes_do_not_accumulate_for_a_removed_client() {
 
     fixture.engine.remove_client(client);
     fixture.report_down(0);
-    assert!(!fixture.engine.has_changes(client));
+    assert!(!fixture.engine.has_node_changes(client));
 }
 
 /// The lock ids of the acquire requests among `requests`.

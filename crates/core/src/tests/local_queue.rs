@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 
 use super::fixture::{SeededPlatform, ms, params};
 use crate::queue::local::{LocalQueues, QueueHandle, WAITERS_VISITED};
-use crate::slab::SlotKey;
+use crate::slab::SlotId;
 use crate::{AcquireParams, LockMode, Platform};
 
 #[derive(Debug)]
 struct Call {
-    key: SlotKey,
+    key: SlotId,
     params: AcquireParams,
     handle: QueueHandle,
 }
@@ -25,13 +25,13 @@ struct Model {
     waiting: Vec<Call>,
     holding: Vec<Call>,
     /// The waiters that the queue has woken, and that do not hold the key yet.
-    woken: BTreeSet<SlotKey>,
+    woken: BTreeSet<SlotId>,
 }
 
 impl Model {
     fn enqueue(&mut self, params: AcquireParams) {
         self.slot_count += 1;
-        let key = SlotKey { slot: self.slot_count, generation: 0 };
+        let key = SlotId { slot: self.slot_count, generation: 0 };
         let handle = self.queues.add_ref(&params);
         if self.queues.push_back(key, &handle) {
             self.woken.insert(key);
@@ -74,7 +74,7 @@ impl Model {
     /// The reference rule for which waiters may start a round. The shared waiters at the head may, unless the key has
     /// an exclusive holder. Any other waiter that is not shared may if its limit covers more free permits than there
     /// are eligible waiters ahead of it.
-    fn eligible_waiters(&self, permits: usize) -> Vec<SlotKey> {
+    fn eligible_waiters(&self, permits: usize) -> Vec<SlotId> {
         let shared = params("k", ms(1));
         let shared = AcquireParams { mode: LockMode::Shared, ..shared };
         let mut may_share = self.is_free(0, &shared);
@@ -151,14 +151,14 @@ fn measure_work(count: usize, make_params: MakeParams, gives_up: bool) -> usize 
     let mut steps = 0;
     WAITERS_VISITED.set(0);
 
-    let first = SlotKey { slot: count as u32, generation: 0 };
+    let first = SlotId { slot: count as u32, generation: 0 };
     let holder = queues.add_ref(&params("k", ms(1)));
     let mut woken = Vec::new();
     queues.on_acquired(first, &holder, &mut woken, |_| {});
 
     let mut waiting: Vec<Option<QueueHandle>> = Vec::new();
     for slot in 0..count {
-        let key = SlotKey { slot: slot as u32, generation: 0 };
+        let key = SlotId { slot: slot as u32, generation: 0 };
         let params = make_params(slot);
         let handle = queues.add_ref(&params);
         if queues.push_back(key, &handle) {
@@ -167,7 +167,7 @@ fn measure_work(count: usize, make_params: MakeParams, gives_up: bool) -> usize 
         waiting.push(Some(handle));
     }
 
-    let mut leaving: Vec<SlotKey> = (0..count as u32).map(|slot| SlotKey { slot, generation: 0 }).collect();
+    let mut leaving: Vec<SlotId> = (0..count as u32).map(|slot| SlotId { slot, generation: 0 }).collect();
     if gives_up {
         while !leaving.is_empty() {
             let key = leaving.swap_remove(random.random_u64() as usize % leaving.len());

@@ -7,14 +7,14 @@ use crate::{
 };
 
 impl Fixture {
-    fn next_change(&mut self) -> Option<(usize, NodeState)> {
-        self.engine.next_change(0).map(|NodeChange { node, state, .. }| (node, state))
+    fn next_node_change(&mut self) -> Option<(usize, NodeState)> {
+        self.engine.next_node_change(0).map(|NodeChange { node, state, .. }| (node, state))
     }
 
     /// A fixture whose client has already read the changes that report all nodes as up.
     fn without_pending_changes() -> Self {
         let mut fixture = Self::with_config(config(3));
-        while fixture.next_change().is_some() {}
+        while fixture.next_node_change().is_some() {}
         fixture
     }
 
@@ -34,11 +34,11 @@ fn a_node_is_refusing_from_its_first_rejected_write_until_its_next_vote() {
     let mut fixture = Fixture::without_pending_changes();
 
     fixture.lock_with_error_on_last_node(NodeErrorKind::Oom);
-    assert_eq!(fixture.next_change(), Some((2, NodeState::Refusing)));
+    assert_eq!(fixture.next_node_change(), Some((2, NodeState::Refusing)));
 
     fixture.settle();
     fixture.drain_events();
-    assert_eq!(fixture.next_change(), None, "a successful release does not count as a vote");
+    assert_eq!(fixture.next_node_change(), None, "a successful release does not count as a vote");
 
     let (state, error) = fixture.engine.node_state(fixture.now, 2);
     assert_eq!((state, error.map(|error| error.kind)), (NodeState::Refusing, Some(NodeErrorKind::Oom)));
@@ -46,14 +46,14 @@ fn a_node_is_refusing_from_its_first_rejected_write_until_its_next_vote() {
     let slot = fixture.acquire(params("l", ms(5000)));
     fixture.settle();
     assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Granted)]);
-    assert_eq!(fixture.next_change(), Some((2, NodeState::Up)));
+    assert_eq!(fixture.next_node_change(), Some((2, NodeState::Up)));
 }
 
 #[test]
 fn a_vote_that_arrives_after_the_release_also_ends_the_refusing_state() {
     let mut fixture = Fixture::without_pending_changes();
     fixture.lock_with_error_on_last_node(NodeErrorKind::Oom);
-    assert_eq!(fixture.next_change(), Some((2, NodeState::Refusing)));
+    assert_eq!(fixture.next_node_change(), Some((2, NodeState::Refusing)));
 
     fixture.settle();
     fixture.drain_events();
@@ -65,7 +65,7 @@ fn a_vote_that_arrives_after_the_release_also_ends_the_refusing_state() {
 
     fixture.step(Event::Release { slot });
     fixture.deliver(2);
-    assert_eq!(fixture.next_change(), Some((2, NodeState::Up)));
+    assert_eq!(fixture.next_node_change(), Some((2, NodeState::Up)));
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn only_an_error_that_rejects_all_writes_changes_the_node_state() {
     for kind in [NodeErrorKind::KeyDenied, NodeErrorKind::Timeout, NodeErrorKind::Connect] {
         let mut fixture = Fixture::without_pending_changes();
         fixture.lock_with_error_on_last_node(kind);
-        assert_eq!(fixture.next_change(), None, "{kind:?}");
+        assert_eq!(fixture.next_node_change(), None, "{kind:?}");
     }
 }
 
@@ -84,7 +84,7 @@ fn the_reply_to_a_membership_sync_updates_the_node_state_like_a_vote() {
     let mut reply_to_sync = |reply: Reply| {
         let request_id = RequestId { slot: u32::MAX, generation: 0, kind: RequestKind::SyncMembership };
         fixture.step(Event::Reply { node: 1, envelope: ReplyEnvelope { request_id, reply } });
-        fixture.next_change()
+        fixture.next_node_change()
     };
     let error_reply = |kind| Reply::from_error(NodeError::new(kind, "no"));
 
@@ -102,10 +102,10 @@ fn the_reply_to_a_membership_sync_updates_the_node_state_like_a_vote() {
 fn a_successful_membership_sync_does_not_clear_an_acl_error_for_locks() {
     let mut fixture = Fixture::without_pending_changes();
     fixture.lock_with_error_on_last_node(NodeErrorKind::NoPerm);
-    let change = fixture.next_change();
+    let change = fixture.next_node_change();
     let Some((node, NodeState::Refusing)) = change else { panic!("{change:?}") };
     let request_id = RequestId { slot: u32::MAX, generation: 0, kind: RequestKind::SyncMembership };
     let envelope = ReplyEnvelope { request_id, reply: Reply::Membership(MembershipReply::default()) };
     fixture.step(Event::Reply { node, envelope });
-    assert_eq!(fixture.next_change(), None);
+    assert_eq!(fixture.next_node_change(), None);
 }

@@ -56,7 +56,7 @@ pub(crate) fn sharded_probe(options: &Options) -> Pipeline {
 pub(crate) fn has_sharded_pub_sub(replies: &[Value]) -> bool {
     match replies {
         [Value::Int(_)] => true,
-        [Value::ServerError(error)] => error::is_about_keys(error) || error::is_about_channel(error),
+        [Value::ServerError(error)] => error::is_key_refusal(error) || error::is_channel_refusal(error),
         _ => false,
     }
 }

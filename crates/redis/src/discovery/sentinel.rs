@@ -256,7 +256,7 @@ async fn subscribe(Sentinels { options, password }: &Sentinels, host: &Host) -> 
 /// Published messages are not parsed, and only trigger the next query. That way a failover that began before the
 /// subscription is noticed, too.
 async fn watch_sentinel(session: Session, group: &str, primary: &Host, on_event: OnEvent<'_>) {
-    let Session { mut connection, driver, replies, mut pushed } = session;
+    let Session { mut connection, driver, replies, mut push_messages } = session;
     let is_subscription_refused = replies.iter().any(|reply| matches!(reply, Value::ServerError(_)));
     // The driver's task ends when the connection is dropped.
     tokio::spawn(driver);
@@ -281,7 +281,7 @@ async fn watch_sentinel(session: Session, group: &str, primary: &Host, on_event:
         was_promoting = is_promoting;
 
         let time_limit = if is_subscription_refused || is_promoting { POLL_INTERVAL } else { Duration::MAX };
-        let _ = timeout(time_limit, pushed.recv()).await;
+        let _ = timeout(time_limit, push_messages.recv()).await;
     }
 }
 

@@ -39,7 +39,7 @@ pub(crate) struct Session {
     /// The replies to the latest pipeline, without those to `AUTH` and `SELECT`.
     pub(crate) replies: Vec<Value>,
     /// RESP3 push messages, such as those of pub/sub.
-    pub(crate) pushed: UnboundedReceiver<PushInfo>,
+    pub(crate) push_messages: UnboundedReceiver<PushInfo>,
 }
 
 impl Session {
@@ -61,7 +61,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let (stream, first_bytes) = HandshakeStream::new(stream);
-    let (push_sender, pushed) = mpsc::unbounded_channel();
+    let (push_sender, push_messages) = mpsc::unbounded_channel();
     let info = RedisConnectionInfo::default().set_skip_set_lib_name().set_protocol(ProtocolVersion::RESP3);
     let config = AsyncConnectionConfig::new()
         .set_connection_timeout(None)
@@ -85,7 +85,7 @@ where
         return Err(NodeError::new(NodeErrorKind::Protocol, IS_SENTINEL_MESSAGE));
     }
     check_login(&login_replies, &replies).map_err(|error| add_auth_context(options, password, error))?;
-    Ok(Session { connection, driver, replies, pushed })
+    Ok(Session { connection, driver, replies, push_messages })
 }
 
 /// `AUTH` and `SELECT`, as far as they are needed. A server that refuses either cannot be used.
@@ -290,10 +290,10 @@ mod tests {
                 assert_eq!(str::from_utf8(&sent[..count]), Ok("*1\r\n$4\r\nPING\r\n"));
             };
             let (session, ()) = tokio::join!(login, serve);
-            let Session { connection: _open, driver, mut pushed, .. } = session.unwrap();
+            let Session { connection: _open, driver, mut push_messages, .. } = session.unwrap();
             tokio::select! {
                 () = driver => panic!("the connection has ended"),
-                push = pushed.recv() => assert_eq!(push.unwrap().kind, PushKind::Message),
+                push = push_messages.recv() => assert_eq!(push.unwrap().kind, PushKind::Message),
             }
         };
         tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(exchange);

@@ -21,7 +21,7 @@ const FIRST_HOLDER_EXTRA_OVERTAKES: u32 = 16;
 /// sets of keys, shared locks or semaphores.
 const MAX_OVERTAKES_PER_PROCESS: u32 = 14;
 /// A notified waiter has this long to acquire the lock, or four round trips if that is longer.
-const MIN_NOTIFY_TIMEOUT: Time = 25 * MS;
+const MIN_EVICTION_TIMEOUT: Time = 25 * MS;
 /// For how long a process with a blocked event loop may retain a grant that it has not accepted.
 const MAX_UNACCEPTED_GRANT: Time = 350 * MS;
 /// Waiters for a shared lock or a semaphore send their requests at the same time, and may split the vote this often.
@@ -122,14 +122,14 @@ impl Simulation {
 
     /// Returns for how long a key that became free at `free_since` may stay free.
     fn max_succession_time(&self, free_since: Time) -> Time {
-        let notify_timeout = MIN_NOTIFY_TIMEOUT.max(4 * self.plan.latency.round_trip_ms() * MS);
+        let eviction_timeout = MIN_EVICTION_TIMEOUT.max(4 * self.plan.latency.round_trip_ms() * MS);
         let round_count = if self.plan.has_semaphores || self.plan.has_shared_locks { MAX_SPLIT_VOTES } else { 1 };
 
         // One timeout is always allowed, because a server may release the key and notify a waiter before another server
         // has released it. Each process that may miss its notification costs one more.
         let is_unresponsive = |(index, process): &(usize, &Process)| {
             process.is_paused
-                || process.disrupted_at.max(process.connected_at) + notify_timeout > free_since
+                || process.disrupted_at.max(process.connected_at) + eviction_timeout > free_since
                 || process.is_alive && !self.links_from(*index).iter().all(Link::is_working)
         };
         let unresponsive_count = self.processes.iter().enumerate().filter(is_unresponsive).count() as Time;
@@ -150,7 +150,7 @@ impl Simulation {
             0
         };
 
-        notify_timeout * round_count * (1 + unresponsive_count) + recovery_time
+        eviction_timeout * round_count * (1 + unresponsive_count) + recovery_time
     }
 
     /// Returns when a server last failed, since that server may have had the queue.

@@ -106,7 +106,7 @@ impl Simulation {
             self.on_client_event(process, event);
         }
         // The application ignores changes of node status.
-        while self.processes[process].engine.next_change(client).is_some() {}
+        while self.processes[process].engine.next_node_change(client).is_some() {}
 
         self.flush_engine(process);
     }
