@@ -27,7 +27,7 @@ export async function runWithLock<T>(
   if (channels.acquire.hasSubscribers) {
     lock = await acquireTraced(client, request, startedAt)
   } else {
-    // The first attempt is made here, which saves the common case the microtasks of another async function.
+    // The first acquisition begins here, which saves the common case the microtasks of another async function.
     lock = await client.request(request, false)
     if (isStale(lock, request)) lock = await acquireUntilHeld(client, request, startedAt, lock)
   }
@@ -66,7 +66,7 @@ function acquireTraced(client: Client, request: LockRequest, startedAt: number):
  * A lock is always held at the moment when its promise is resolved, but other microtasks may run before ours, and take
  * long enough for it to expire. Such a lock is released, and the call tries again for the rest of its wait.
  *
- * @param firstLock the result of the first attempt, if the caller has already made it
+ * @param firstLock the result of the first acquisition, if the caller has already made it
  */
 async function acquireUntilHeld(
   client: Client,

@@ -136,9 +136,10 @@ pub enum SharedCommand {
 /// Evidence on a server that some process has asked it for locks since it last restarted or was promoted.
 ///
 /// A holder restores its keys on a server that has lost them, and then relies on the lock as if nothing had happened.
-/// That is only safe if the server has not granted the keys to anybody in between. The time since the restart cannot
-/// tell, because other processes begin to lock after a second, but there may be no other process. So each process
-/// leaves this mark before its first acquire on a connection, and a restore checks it atomically.
+/// That is only safe if the server has not granted the keys to anybody in between. A time limit would be too strict a
+/// test: another process may lock as soon as the reclaim period is over, but if none has, a late restore is still safe.
+/// So each process writes this mark before its first acquire request for the key prefix on a connection, whether or not
+/// that request is granted, and a restore checks for the mark atomically.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct GrantMark {
     /// `<keyPrefix>:quorlock:granting`

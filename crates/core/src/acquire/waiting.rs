@@ -83,7 +83,8 @@ impl Acquisition {
         }
     }
 
-    /// Whether the call may wait for another round, which takes time and either a retry or a notification.
+    /// Whether the call may wait for another round. It must be a blocking call whose deadline has not passed, and must
+    /// either have a retry left or be able to get a notification, since a round after a notification uses up no retry.
     pub(super) fn may_retry(&self, context: &EngineContext) -> bool {
         let can_get_round = self.retries_left() > 0 || self.may_be_notified(context);
         self.is_blocking() && !is_due(self.effective_deadline(), context.now()) && can_get_round

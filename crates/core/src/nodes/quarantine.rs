@@ -5,8 +5,11 @@
 //! than any TTL. The quarantine has the same effect, but is enforced by the clients, and the node stays usable for
 //! repairing, extending and releasing the locks that are already held.
 //!
-//! A full quarantine would stop all locking if no quorum can do without the server. In that case there is only a short
-//! *reclaim period*, like the grace period of NFS, in which holders restore their keys before new locks are granted.
+//! In two cases, a full quarantine is replaced by a short *reclaim period*, like the grace period of NFS, in which
+//! holders restore their keys before new locks are granted. The first is [`RestartGuard::Reclaim`], which is the
+//! default for one or two nodes, because their quorum needs every node. The second is a restart of all nodes at about
+//! the same time, unless the guard is strict. Otherwise the quarantine runs its full length, even if it leaves no
+//! quorum.
 //!
 //! This module computes the deadlines from the settings. The [`NodeTable`](super::table::NodeTable) applies them.
 
@@ -50,9 +53,10 @@ impl Config {
 
     /// When the nodes vote again if all of them have restarted, the last one just now.
     ///
-    /// A full quarantine would be pointless, because no server remembers more than the holders restore, and new
-    /// processes do not wait longer either. All rounds from before the restart have ended by the returned time. `None`
-    /// if the guard is strict, because it never shortens a quarantine.
+    /// A full quarantine would stop this process from locking without protecting any holder. No server is left with a
+    /// record of the earlier locks, so a process that starts now sees a cold start, and begins to lock after the
+    /// reclaim period anyway. All rounds from before the restart have ended by the returned time. `None` if the guard
+    /// is strict, because it never shortens a quarantine.
     pub(crate) fn reclaim_end_after_full_restart(&self, now: Instant) -> Option<Instant> {
         if self.restart_guard == RestartGuard::Strict {
             None
