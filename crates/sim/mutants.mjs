@@ -209,9 +209,9 @@ export const mutants = {
     ['redlock/round.rs', 'context.nodes.next_quarantine_end().is_some()', 'false'],
     [
       'redlock/context.rs',
-      'command.is_acquire() && self.nodes.is_quarantined(node)',
-      `if command.is_acquire() && self.nodes.is_quarantined(node) {
-        self.send(node, slot_key, kind, command, body);
+      'command.is_acquire() && self.nodes.is_barred_from_granting(node)',
+      `if command.is_acquire() && self.nodes.is_barred_from_granting(node) {
+        self.send(node, slot_id, kind, command, body);
         return None;
       }
       false`,
@@ -247,7 +247,7 @@ export const mutants = {
   ],
   RepairInsteadOfRenewal: [
     'After each timeout, the client repairs its keys on the node instead of extending them.',
-    ['redlock/replication.rs', 'comeback != Comeback::Resumed || !has_all_keys', 'true'],
+    ['redlock/replication.rs', 'recovery_kind != RecoveryKind::Resumed || !has_all_keys', 'true'],
     ['redlock/replication.rs', 'self.progress[node].acked_seq < self.extension_seq', 'false'],
   ],
   TokenOnMajority: [
@@ -333,7 +333,7 @@ export const mutants = {
   ],
   VersionBarrierIgnored: [
     'A process acquires locks despite the version barrier of a newer protocol version.',
-    ['nodes/table.rs', 'is_running(self.version_barrier_until, now)', 'false'],
+    ['nodes/table.rs', 'is_period_running(self.version_barrier_until, now)', 'false'],
   ],
   CopiesAlike: [
     'Two processes that were restored from the same snapshot generate the same lock ids.',
