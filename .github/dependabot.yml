@@ -7,6 +7,8 @@ updates:
     schedule: { interval: monthly }
     cooldown: { default-days: 7 }
     allow: [{ dependency-type: all }]
+    # Later versions add Unicode tables that we do not need, as crates/redis/Cargo.toml explains.
+    ignore: [{ dependency-name: idna_adapter }]
     groups:
       crates: { update-types: [minor, patch] }
 

@@ -12,9 +12,18 @@ const HOST_TAIL_CHARS = 36
 
 /** Returns `service@host:pid`. */
 export function createClientName(service: string = detectServiceName(process.env)): string {
-  const host = shortenHost(sanitize(os.hostname()))
+  const host = shortenHost(sanitize(readHostName()))
   const shortService = sanitize(service.replace(/^@/, '')).slice(0, MAX_SERVICE_CHARS)
   return `${shortService}@${host}:${process.pid}`
+}
+
+/** Deno refuses to tell the host name without `--allow-sys`. The name is only informative, so locks work without it. */
+function readHostName(): string {
+  try {
+    return os.hostname()
+  } catch {
+    return 'unknown'
+  }
 }
 
 function sanitize(part: string): string {

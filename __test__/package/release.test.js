@@ -153,7 +153,8 @@ describe('packing a release', () => {
     ['that is empty', 'win32-x64-msvc', '', /is no library for win32-x64-msvc/],
     ['for a newer glibc', 'linux-x64-gnu', elf(62, 'libc.so.6 GLIBC_2.4 GLIBC_2.34'), /needs glibc 2\.34/],
     ['that needs the C runtime of Windows', 'win32-x64-msvc', windows('VCRUNTIME140.dll'), /\+crt-static/],
-    ['that was built for debugging', 'linux-x64-gnu', Buffer.alloc(5_000_000), /has 5000000 bytes, the limit is/],
+    ['that is too large', 'linux-x64-gnu', Buffer.alloc(9_000_000), /has 9000000 bytes, the limit is/],
+    ['that was built for debugging', 'win32-x64-msvc', windows('panicIn'), /is a debug build/],
   ]) {
     test(`refuses an addon ${what}`, () => {
       assert.deepEqual(findFaults(folder), [])

@@ -226,7 +226,7 @@ describe('in other runtimes', () => {
 
   for (const [name, program, ...args] of [
     ['Bun', '@oven/bun-linux-x64/bin/bun'],
-    ['Deno', '@deno/linux-x64-glibc/deno', 'run', '--allow-all'],
+    ['Deno', '@deno/linux-x64-glibc/deno', 'run', '--allow-ffi', '--allow-read', '--allow-env'],
   ]) {
     test(`${name} locks on memory nodes and on Redis, and releases at its end what it holds`, { skip }, async (t) => {
       const server = await RedisServer.start()

@@ -32,6 +32,15 @@ test('processes on hosts with long names have different names', (t) => {
   assert.equal(new Set(names).size, hosts.length, names.join())
 })
 
+test('a process has a name even if the runtime refuses to tell the host name, as Deno does', (t) => {
+  t.mock.method(os, 'hostname', () => {
+    throw new Error('Requires sys access to "hostname"')
+  })
+  const heldBy = createClientName('orders')
+  assert.equal(heldBy, `orders@unknown:${process.pid}`)
+  assert.equal(parseLockValue(`${'f'.repeat(32)} ${heldBy}`).heldBy, heldBy)
+})
+
 test('a process has the name by which operators know its service', (t) => {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), 'quorlock-name-'))
   t.after(() => fs.rmSync(folder, { recursive: true }))

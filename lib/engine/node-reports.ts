@@ -96,28 +96,54 @@ function emitNodeState(client: Client, node: string, state: StateReport['type'],
   else client.emitter.emit('nodeDown', { node, state: state as Exclude<typeof state, 'up'>, error })
 }
 
-/**
- * Matches a refused connection to this machine, and captures the port. It does not match if a Sentinel or a cluster
- * supplied the address, because the message then goes on.
- */
-const REFUSED_ON_LOCALHOST = /^connect to (?:127\.0\.0\.1|\[::1\]):(\d+): .*refused(?:.*\(os error \d+\))?$/i
+/** Matches a failure to connect to this machine, and captures the port and the reason. */
+const FAILED_ON_LOOPBACK = /^connect to (?:127\.0\.0\.1|\[::1\]):(\d+): (.*)$/s
+
+// Neither of the next two patterns matches if a Sentinel or a cluster supplied the address, because the message then
+// goes on.
 
 /**
- * If the very first connection to a node on this machine is refused, a new user probably has no server running yet. The
- * returned function, which must see every state change, then warns once and explains how to start one.
+ * Windows translates the text of an error, so this matches the codes of ECONNREFUSED on Linux, macOS and Windows. The
+ * text without a code is the addon's own, for a socket that has connected to itself.
+ */
+const REFUSED = /\(os error (?:111|61|10061)\)$|^connection refused$/
+
+/**
+ * Windows takes just over two seconds to refuse a connection, so the default `connectTimeout` expires first. This does
+ * not match if a server has accepted the connection and then stayed silent.
+ */
+const NOT_ACCEPTED = /^no answer within \d+ ms \(connectTimeout\)$/
+
+/**
+ * If the very first connection to a node on this machine is refused or never accepted, a new user probably has no
+ * server running yet. The returned function, which must see every state change, then warns once and explains how to
+ * start one.
  */
 function createNoServerWarning(emitter: Emitter): (node: string, error: Error | undefined) => void {
   const seenNodes = new Set<string>()
   let hasWarned = false
 
   return (node, error) => {
-    const port = error && REFUSED_ON_LOCALHOST.exec(error.message)?.[1]
-    if (!hasWarned && port !== undefined && !seenNodes.has(node)) {
-      hasWarned = true
-      emitter.warn('NO_SERVER', `${node} refused the connection. ${formatStartHint(port)}`)
-    }
+    const isFirstReport = !seenNodes.has(node)
     seenNodes.add(node)
+    if (hasWarned || !isFirstReport || error === undefined) return
+
+    const warning = formatNoServerWarning(node, error.message)
+    if (warning === undefined) return
+
+    hasWarned = true
+    emitter.warn('NO_SERVER', warning)
   }
+}
+
+/** Returns undefined unless the message of the node's error suggests that no server is running on this machine. */
+export function formatNoServerWarning(node: string, message: string): string | undefined {
+  const [, port, reason] = FAILED_ON_LOOPBACK.exec(message) ?? []
+  if (port === undefined || reason === undefined) return undefined
+
+  if (REFUSED.test(reason)) return `${node} refused the connection. ${formatStartHint(port)}`
+  if (NOT_ACCEPTED.test(reason)) return `${node} did not accept the connection in time. ${formatStartHint(port)}`
+  return undefined
 }
 
 function formatStartHint(port: string): string {

@@ -2,7 +2,7 @@
 
 import { readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { sizeLimitBytes } from '../support/addon.mjs'
+import { isDebugBuild, sizeLimitBytes } from '../support/addon.mjs'
 
 const platforms = {
   'darwin-arm64': isMachO(0x0100000c),
@@ -30,6 +30,7 @@ export function findFaults(folder) {
       return [`${name} has ${size} bytes, the limit is ${sizeLimitBytes}: is it a debug build?`]
     const file = readFileSync(path)
     if (!isRight(file)) return [`${name} is no library for ${platform}.`]
+    if (isDebugBuild(file)) return [`${name} is a debug build.`]
     return faultsOfLinking(name, file.toString('latin1'))
   })
 }

@@ -11,8 +11,8 @@ import { copyFiles } from '../support/copy-package.mjs'
 import { ensureDist } from '../support/start.mjs'
 import { addonNames, findFaults } from './addons.mjs'
 
-/** Seven addons of 1.6 MB each make 11 MB. A quarter more than that is a mistake, not growth. */
-const packedLimitBytes = 14_000_000
+/** The addon for Linux x64 compresses to 2.2 MB. As with `sizeLimitBytes`, each of the seven may take twice that. */
+const packedLimitBytes = 7 * 2 * 2_200_000
 
 const [addons] = process.argv.slice(2)
 if (addons === undefined) fail(['Name the folder that holds the addons.'])

@@ -1,13 +1,24 @@
 // What the build produces: the addon's path and size limit, and whether the addon and `dist/` are newer than their sources.
 
-import { readdirSync, statSync } from 'node:fs'
+import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 export const root = fileURLToPath(new URL('../../', import.meta.url))
 
-/** Size limit of the stripped addon. A debug build is several times larger. */
-export const sizeLimitBytes = 4.25 * 1024 * 1024
+/**
+ * Size limit of the stripped addon. It is twice the largest addon that has been measured, the one for Linux x64, so that
+ * it does not stop a release on a platform that nobody has measured.
+ */
+export const sizeLimitBytes = 2 * 4_440_248
+
+/**
+ * Whether these are the contents of a debug build, which alone exports `panicIn`. The size cannot tell, because macOS
+ * and Windows keep debug information in separate files.
+ */
+export function isDebugBuild(contents) {
+  return contents.includes('panicIn')
+}
 
 const sources = ['src', 'crates', 'Cargo.toml', 'Cargo.lock', 'lib/engine/completion.ts']
 
@@ -32,6 +43,7 @@ function platformName() {
 export function isAddonFresh({ release = true } = {}) {
   const addon = statSync(addonPath(), { throwIfNoEntry: false })
   if (!addon || (release && addon.size >= sizeLimitBytes)) return false
+  if (release && isDebugBuild(readFileSync(addonPath()))) return false
   return sources.every((name) => newestMs(join(root, name)) <= addon.mtimeMs)
 }
 
