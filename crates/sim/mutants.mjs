@@ -258,8 +258,8 @@ export const mutants = {
     'The client deletes the keys of an expired lock before the holder has learned of the loss.',
     [
       'redlock/lease.rs',
-      'self.lock.send_due(context);',
-      'if self.lost.is_some() { self.lock.release(context); } self.lock.send_due(context);',
+      'self.lock.send_due_requests(context);',
+      'if self.lost.is_some() { self.lock.release(context); } self.lock.send_due_requests(context);',
     ],
   ],
   GoneStaysVoter: [

@@ -59,7 +59,7 @@ impl ScopedClient {
         let mut params = AcquireParams::new(keys, duration_from_ms(ttl_ms), has_flag(RENEW), retry);
         params.keep_until_ttl = has_flag(KEEP);
         if let Some(CallConfig { limit, max_hold }) = config {
-            params.mode = LockMode::with_limit(limit.map_or(1, |limit| limit as usize));
+            params.mode = LockMode::from_limit(limit.map_or(1, |limit| limit as usize));
             params.max_hold = max_hold.map(duration_from_ms);
         }
         // This overwrites no semaphore, because `lib/` rejects a shared call that has a limit.

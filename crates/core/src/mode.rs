@@ -16,14 +16,14 @@ pub enum LockMode {
     /// Any number of shared calls hold the keys together, like the readers of a read-write lock.
     Shared,
     /// The call holds one of this many permits of a single key. The number is from 2 to [`MAX_PERMITS`], because a
-    /// semaphore with one permit is [`Exclusive`](Self::Exclusive). [`with_limit`](Self::with_limit) ensures that.
+    /// semaphore with one permit is [`Exclusive`](Self::Exclusive). [`from_limit`](Self::from_limit) ensures that.
     Semaphore(usize),
 }
 
 impl LockMode {
     /// The mode that admits at most `limit` holders at once. The limit is clamped to the range from 1 to
     /// [`MAX_PERMITS`].
-    pub fn with_limit(limit: usize) -> Self {
+    pub fn from_limit(limit: usize) -> Self {
         if limit > 1 { Self::Semaphore(limit.min(MAX_PERMITS)) } else { Self::Exclusive }
     }
 

@@ -243,7 +243,7 @@ pub(crate) struct RequestMeta {
     pub(crate) waiter: Option<WaiterId>,
     /// The nodes that notify the next waiter when the lock is released.
     pub(crate) notify_nodes: NodeMask,
-    /// The acquiring call was notified as the head of the remote queue.
+    /// The remote queue has let the acquiring call go ahead, so an intent lock does not keep it out.
     pub(crate) was_notified: bool,
 }
 

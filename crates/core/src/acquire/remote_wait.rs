@@ -20,7 +20,7 @@ use crate::time::{Instant, earliest};
 
 /// How often the head of a queue checks whether the key is free, because some programs release a key without notifying
 /// anyone. The first checks come sooner, since many locks are short.
-pub(super) const HEAD_POLL_INTERVAL: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_millis(200);
+pub(super) const HEAD_CHECK_INTERVAL: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_millis(200);
 /// After a split vote, the head of the queue retries with a backoff that doubles at most this many times.
 const MAX_SPLIT_VOTE_BACKOFF_EXP: u32 = 5;
 /// A call for several keys backs off when it is notified of a free key while another is taken. The backoff doubles at
@@ -50,7 +50,8 @@ pub(super) struct RemoteWait {
     queued_on: NodeMask,
     /// How many waiters are ahead of the call, if a node has reported that since the last round or poll.
     ahead: Option<u32>,
-    /// Since the last round, a node has reported that this call may take the key.
+    /// Since the last round, a node has reported that this call may take the key: with a notification, in its reply to
+    /// an enqueue, or by notifying the delegate that this call follows.
     was_notified: bool,
     /// How many times in a row the call was next but failed, because votes were split or another of its keys was taken.
     backoff_exponent: u32,
@@ -309,8 +310,8 @@ impl RemoteWait {
     /// The first entry may belong to the holder, so the second waiter checks, too. Waiters further back rely on their
     /// regular polls, which keeps the traffic low.
     pub(super) fn next_check(&self, now: Instant, last_round_at: Instant, planned: Option<Instant>) -> Option<Instant> {
-        let shortest = *HEAD_POLL_INTERVAL.start();
-        let longest = *HEAD_POLL_INTERVAL.end();
+        let shortest = *HEAD_CHECK_INTERVAL.start();
+        let longest = *HEAD_CHECK_INTERVAL.end();
         match self.ahead {
             Some(0) => Some(now + now.saturating_duration_since(last_round_at).clamp(shortest, longest)),
             Some(1) => earliest([planned, Some(now + longest)]),

@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use super::remote_wait::HEAD_POLL_INTERVAL;
+use super::remote_wait::HEAD_CHECK_INTERVAL;
 use super::{Acquisition, EXPIRY_JITTER, MIN_RETRY_DELAY, NextAction, Phase};
 use crate::context::{CallContext, EngineContext};
 use crate::debug_log::log_call;
@@ -123,8 +123,8 @@ impl Acquisition {
     pub(super) fn try_final_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let grace = context.config().round_timeout(self.params.ttl);
         let is_on_time = self.effective_deadline().is_none_or(|deadline| context.now() <= deadline + grace);
-        let may_retry = self.rounds == 0 || self.remote.was_notified() || self.retries_left() > 0;
-        if !is_on_time || !may_retry || context.engine.membership.is_syncing() {
+        let may_run_final_round = self.rounds == 0 || self.remote.was_notified() || self.retries_left() > 0;
+        if !is_on_time || !may_run_final_round || context.engine.membership.is_syncing() {
             return self.fail_after_reading_holders(context.engine);
         }
 
@@ -211,7 +211,7 @@ impl Acquisition {
     }
 
     /// A node that could not vote in the last round can vote now.
-    pub(crate) fn on_node_ready(&mut self, context: &mut CallContext<'_>) -> NextAction {
+    pub(crate) fn on_node_may_vote(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let can_win = context.nodes().voter_count() >= context.quorum();
         if !can_win {
             return NextAction::Wait(self.timer());
@@ -273,7 +273,7 @@ impl Acquisition {
 
         let Reply::Enqueued(QueueStatus { ahead, free_permit, remaining }) = *reply else {
             if self.remote.on_enqueue_failed(context.engine, node, reply) {
-                return self.schedule_retry(context, *HEAD_POLL_INTERVAL.end());
+                return self.schedule_retry(context, *HEAD_CHECK_INTERVAL.end());
             }
             return NextAction::Wait(self.timer());
         };
@@ -299,9 +299,10 @@ impl Acquisition {
         self.contended = true;
         self.remote.set_position(ahead);
 
-        // Between two holders, the key has no expiry. The next holder probably has the same TTL as this call.
-        let is_free = remaining == Duration::MAX;
-        let remaining = if is_free { self.params.ttl.max(*HEAD_POLL_INTERVAL.end()) } else { remaining };
+        // The node knows no expiry between two holders, or if the key has no TTL. The next holder probably has the same
+        // TTL as this call.
+        let has_no_known_expiry = remaining == Duration::MAX;
+        let remaining = if has_no_known_expiry { self.params.ttl.max(*HEAD_CHECK_INTERVAL.end()) } else { remaining };
         self.set_expiry_hint(context.now() + remaining + self.remote.stagger_delay(context));
 
         if ahead == 0 && self.rounds == 0 {
@@ -314,7 +315,8 @@ impl Acquisition {
 
         // Unless this process has just passed the key on, the head may be a holder whose lock has expired.
         let granted_at = || context.engine.local_queues.time_slice(&self.queues).granted_at.unwrap_or(Instant::ZERO);
-        let is_stuck = is_free && context.now().saturating_duration_since(granted_at()) > *HEAD_POLL_INTERVAL.end();
+        let is_stuck =
+            has_no_known_expiry && context.now().saturating_duration_since(granted_at()) > *HEAD_CHECK_INTERVAL.end();
         // A grant to this call may have blocked the head, too. But a call for several keys may itself be the head for
         // some of them, and would notify itself endlessly.
         if (had_granted || is_stuck) && self.params.keys.single().is_some() {

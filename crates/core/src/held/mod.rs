@@ -163,17 +163,17 @@ impl LocalLease {
         }
 
         self.report_kept(context.engine);
-        self.send_due(context.engine);
+        self.send_due_requests(context.engine);
     }
 
     /// Sends a node that is available again whatever it has missed.
-    pub(crate) fn on_node_ready(&mut self, context: &mut EngineContext, node: usize, recovery_kind: RecoveryKind) {
-        self.quorum_lease.on_node_ready(&context.redlock, node, recovery_kind);
-        self.send_due(context);
+    pub(crate) fn on_node_available(&mut self, context: &mut EngineContext, node: usize, recovery_kind: RecoveryKind) {
+        self.quorum_lease.on_node_available(&context.redlock, node, recovery_kind);
+        self.send_due_requests(context);
     }
 
-    fn send_due(&mut self, context: &mut EngineContext) {
-        self.quorum_lease.send_due(&mut context.redlock);
+    fn send_due_requests(&mut self, context: &mut EngineContext) {
+        self.quorum_lease.send_due_requests(&mut context.redlock);
     }
 
     pub(crate) fn tick(&mut self, context: &mut CallContext<'_>) {
@@ -183,7 +183,7 @@ impl LocalLease {
         }
 
         self.report_kept(context.engine);
-        self.send_due(context.engine);
+        self.send_due_requests(context.engine);
     }
 
     /// When the lease next needs the engine's attention.
@@ -279,7 +279,7 @@ impl LocalLease {
 
         self.is_kept = true;
         self.quorum_lease.keep_until_ttl(&context.engine.redlock);
-        self.send_due(context.engine);
+        self.send_due_requests(context.engine);
 
         let client = context.client();
         client.held -= 1;

@@ -149,16 +149,16 @@ impl Release {
     }
 
     /// Retries at once on a node that is available again.
-    pub(crate) fn on_node_ready(&mut self, context: &mut EngineContext, node: usize) {
+    pub(crate) fn on_node_available(&mut self, context: &mut EngineContext, node: usize) {
         // Other processes may have kept using the remote queue on this node while we could not reach it.
         self.lock.meta.notify_nodes.insert(node);
 
-        self.lock.on_node_ready(&context.redlock, node, RecoveryKind::Resumed);
-        self.lock.send_due(&mut context.redlock);
+        self.lock.on_node_available(&context.redlock, node, RecoveryKind::Resumed);
+        self.lock.send_due_requests(&mut context.redlock);
     }
 
     pub(crate) fn tick(&mut self, context: &mut EngineContext) {
-        self.lock.send_due(&mut context.redlock);
+        self.lock.send_due_requests(&mut context.redlock);
         self.report_if_decided(context);
     }
 

@@ -64,7 +64,7 @@ impl LocalLease {
         }
 
         self.quorum_lease.extend(&context.engine.redlock, ttl, true);
-        self.send_due(context.engine);
+        self.send_due_requests(context.engine);
     }
 
     /// Begins a renewal if one is due. Stops renewing for good if the lease already lasts until `max_hold`, or the
@@ -101,7 +101,7 @@ impl LocalLease {
     fn begin_renewal(&mut self, context: &mut CallContext<'_>, ttl: Duration) {
         if !self.quorum_lease.is_extending() {
             self.quorum_lease.extend(&context.engine.redlock, ttl, false);
-            self.send_due(context.engine);
+            self.send_due_requests(context.engine);
         }
     }
 

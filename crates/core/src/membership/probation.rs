@@ -44,7 +44,7 @@ pub(crate) fn review_probation(nodes: &mut NodeTable, membership: &MembershipTra
             continue;
         }
 
-        let evidence = Evidence { nodes, membership, now };
+        let evidence = Evidence { node_table: nodes, membership, now };
         if evidence.is_vouched_for(node) {
             nodes.pass_probation(node, now);
         } else if !evidence.is_pending(node) {
@@ -56,7 +56,7 @@ pub(crate) fn review_probation(nodes: &mut NodeTable, membership: &MembershipTra
 
 /// What this process knows about the servers and their records at one instant.
 struct Evidence<'a> {
-    nodes: &'a NodeTable,
+    node_table: &'a NodeTable,
     membership: &'a MembershipTracker,
     now: Instant,
 }
@@ -65,34 +65,34 @@ impl Evidence<'_> {
     /// Whether more evidence about the node is about to arrive, from a first connection attempt or a read of records.
     fn is_pending(&self, node: usize) -> bool {
         let is_reading = |other: usize| self.is_unread(other, node) && self.membership.will_read(other);
-        !self.nodes.has_attempted_all_connects() || (0..self.nodes.len()).any(is_reading)
+        !self.node_table.has_attempted_all_connects() || (0..self.node_table.len()).any(is_reading)
     }
 
     /// Whether `node` is reachable, but its records have not been read recently enough to judge the server on
     /// probation.
     fn is_unread(&self, node: usize, on_probation: usize) -> bool {
-        self.nodes.is_reachable(node) && !self.has_read(node, on_probation)
+        self.node_table.is_reachable(node) && !self.has_read(node, on_probation)
     }
 
     /// Whether one of the three cases in the module's documentation applies to the node.
     fn is_vouched_for(&self, node: usize) -> bool {
-        let Some((run, uptime)) = self.nodes.run_and_uptime(node, self.now) else { return false };
+        let Some((run, uptime)) = self.node_table.run_and_uptime(node, self.now) else { return false };
         if self.membership.is_recorded_voter(run, self.now) {
             return true;
         }
 
-        let nodes = 0..self.nodes.len();
+        let nodes = 0..self.node_table.len();
         if nodes.clone().any(|other| self.is_unread(other, node)) {
             return false;
         }
 
         let has_started_together = |other: &usize| {
-            let Some((_, other_uptime)) = self.nodes.run_and_uptime(*other, self.now) else { return false };
-            self.nodes.is_reachable(*other) && other_uptime.abs_diff(uptime) <= COLD_START_WINDOW
+            let Some((_, other_uptime)) = self.node_table.run_and_uptime(*other, self.now) else { return false };
+            self.node_table.is_reachable(*other) && other_uptime.abs_diff(uptime) <= COLD_START_WINDOW
         };
         let started_together = nodes.clone().filter(has_started_together).count();
         let has_evidence =
-            started_together >= self.nodes.quorum || nodes.clone().all(|other| self.has_read(other, node));
+            started_together >= self.node_table.quorum || nodes.clone().all(|other| self.has_read(other, node));
 
         // If all servers have restarted, a missing voter proves nothing, because processes go on reporting the earlier
         // runs until they notice the restart.
@@ -102,20 +102,20 @@ impl Evidence<'_> {
     /// Whether this process has all the evidence that the current server of `node` can give about the server on
     /// probation.
     fn has_read(&self, node: usize, on_probation: usize) -> bool {
-        let since = self.nodes.records_count_from(on_probation);
-        match self.nodes.run_and_uptime(node, self.now) {
-            Some((run, _)) => self.nodes.is_duplicate(node) || self.membership.has_read(node, run, since),
+        let since = self.node_table.records_count_from(on_probation);
+        match self.node_table.run_and_uptime(node, self.now) {
+            Some((run, _)) => self.node_table.is_duplicate(node) || self.membership.has_read(node, run, since),
             // A server that hides its `run_id` or its uptime stores no records.
-            None => self.nodes.is_reachable(node),
+            None => self.node_table.is_reachable(node),
         }
     }
 
     /// Whether a live membership has more servers unknown to this process than there are unidentified nodes. At least
     /// one of its voters has then restarted or been replaced.
     fn has_lost_a_voter(&self) -> bool {
-        let runs = (0..self.nodes.len()).filter_map(|node| self.nodes.run_and_uptime(node, self.now));
+        let runs = (0..self.node_table.len()).filter_map(|node| self.node_table.run_and_uptime(node, self.now));
         let known: Vec<u32> = runs.map(|(run, _)| run).collect();
-        let unknown_nodes = self.nodes.len() - known.len();
+        let unknown_nodes = self.node_table.len() - known.len();
 
         self.membership.live_memberships(self.now).any(|membership| {
             let unknown_servers = membership.servers().iter().filter(|server| !known.contains(server)).count();

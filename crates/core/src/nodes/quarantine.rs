@@ -51,7 +51,7 @@ impl Config {
         if self.quorum == self.node_count { now } else { now + MAX_ROUND_DURATION + self.drift(MAX_ROUND_DURATION) }
     }
 
-    /// When the nodes vote again if all of them have restarted, the last one just now.
+    /// The end of the shortened quarantine after all nodes have restarted. `now` is when the last of them reconnected.
     ///
     /// A full quarantine would stop this process from locking without protecting any holder. No server is left with a
     /// record of the earlier locks, so a process that starts now sees a cold start, and begins to lock after the

@@ -89,14 +89,14 @@ impl QuorumLease {
         self.lost
     }
 
-    /// See [`ReplicatedLock::send_due`].
-    pub(crate) fn send_due(&mut self, context: &mut RedlockContext) {
-        self.lock.send_due(context);
+    /// See [`ReplicatedLock::send_due_requests`].
+    pub(crate) fn send_due_requests(&mut self, context: &mut RedlockContext) {
+        self.lock.send_due_requests(context);
     }
 
-    /// See [`ReplicatedLock::on_node_ready`].
-    pub(crate) fn on_node_ready(&mut self, context: &RedlockContext, node: usize, recovery_kind: RecoveryKind) {
-        self.lock.on_node_ready(context, node, recovery_kind);
+    /// See [`ReplicatedLock::on_node_available`].
+    pub(crate) fn on_node_available(&mut self, context: &RedlockContext, node: usize, recovery_kind: RecoveryKind) {
+        self.lock.on_node_available(context, node, recovery_kind);
     }
 
     /// Sets the time until which the keys must stay on the nodes, even if the holder is done earlier.
@@ -165,7 +165,7 @@ impl QuorumLease {
         self.extension.as_ref().is_some_and(|extension| extension.is_manual)
     }
 
-    /// Begins an extension, which replaces any pending one. The next [`Self::send_due`] sends its requests.
+    /// Begins an extension, which replaces any pending one. The next [`Self::send_due_requests`] sends its requests.
     pub(crate) fn extend(&mut self, context: &RedlockContext, ttl: Duration, is_manual: bool) {
         let seq = self.lock.extend(context, ttl);
         self.extension = Some(PendingExtension { seq, ttl, sent_at: context.now, is_manual });

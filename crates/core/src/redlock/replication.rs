@@ -59,7 +59,7 @@ const RELEASE_BACKOFF: Backoff =
 /// was granted or not, [`Self::release`] changes its [`Target`], and it lives on until no node can have the keys.
 ///
 /// After the vote, the type works as a reconciliation loop. Events such as an extension, a reply or a reconnect only
-/// mark a node as due. [`Self::send_due`] then compares each due node with the target, and picks the command.
+/// mark a node as due. [`Self::send_due_requests`] then compares each due node with the target, and picks the command.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct ReplicatedLock {
     /// The lock's own slot, to which the replies are routed.
@@ -217,7 +217,7 @@ impl ReplicatedLock {
             needs_repair: false,
             must_shorten: false,
             continuity: Continuity::Intact,
-            lost_key: false,
+            has_ever_lost_key: false,
         }
     }
 
@@ -249,7 +249,7 @@ impl ReplicatedLock {
     ///
     /// A node that was only slow does not have its keys verified. With thousands of locks, those requests would make it
     /// slow again.
-    pub(crate) fn on_node_ready(&mut self, context: &RedlockContext, node: usize, recovery_kind: RecoveryKind) {
+    pub(crate) fn on_node_available(&mut self, context: &RedlockContext, node: usize, recovery_kind: RecoveryKind) {
         let has_all_keys = self.tally.votes().get(node).is_some_and(|vote| vote.granted == self.keys.mask());
         let progress = &mut self.progress[node];
         if recovery_kind == RecoveryKind::Restarted && progress.continuity == Continuity::Intact {
@@ -327,7 +327,7 @@ impl ReplicatedLock {
         for node in restoring.iter() {
             self.progress[node].next_send_at = Some(context.now);
         }
-        self.send_due(context);
+        self.send_due_requests(context);
     }
 
     /// Readmits the nodes that were excluded before the extension `extension_seq`, which a quorum has now acknowledged.
@@ -352,8 +352,8 @@ impl ReplicatedLock {
 // Sending requests.
 
 impl ReplicatedLock {
-    /// When [`Self::send_due`] next has something to do: a node without a request in flight becomes due, or the keys of
-    /// an unfinished release expire.
+    /// When [`Self::send_due_requests`] next has something to do: a node without a request in flight becomes due, or
+    /// the keys of an unfinished release expire.
     pub(crate) fn timer(&self) -> Option<Instant> {
         let idle_nodes = self.progress.iter().filter(|progress| progress.in_flight.is_none());
         let next_send_at = earliest(idle_nodes.map(|progress| progress.next_send_at));
@@ -365,7 +365,7 @@ impl ReplicatedLock {
     }
 
     /// Sends the next request to each node that is due and has no request in flight.
-    pub(crate) fn send_due(&mut self, context: &mut RedlockContext) {
+    pub(crate) fn send_due_requests(&mut self, context: &mut RedlockContext) {
         let needed_until = if self.extension_seq == NO_EXTENSION {
             self.keep_until
         } else {
@@ -590,7 +590,7 @@ impl ReplicatedLock {
         }
 
         let is_key_missing = !(held_before - held_now).is_empty();
-        progress.lost_key |= is_key_missing;
+        progress.has_ever_lost_key |= is_key_missing;
         context.note_round_trip(node, request.sent_at);
 
         // Once the node's validity has ended, a missing key may simply have expired.
@@ -689,10 +689,10 @@ impl ReplicatedLock {
             progress.backoff = Duration::ZERO;
         }
 
-        self.send_due(context);
+        self.send_due_requests(context);
     }
 
-    /// A failed release is retried with backoff. If the node is down, the retry waits for [`Self::on_node_ready`].
+    /// A failed release is retried with backoff. If the node is down, the retry waits for [`Self::on_node_available`].
     fn on_release_reply(&mut self, context: &mut RedlockContext, node: usize, has_succeeded: bool) {
         self.progress[node].schedule_retry(context, RELEASE_BACKOFF);
 
@@ -754,7 +754,7 @@ pub(crate) struct Progress {
     must_shorten: bool,
     continuity: Continuity,
     /// The node has at some time lacked a key that it had before.
-    pub(crate) lost_key: bool,
+    pub(crate) has_ever_lost_key: bool,
 }
 
 impl Progress {
@@ -807,7 +807,7 @@ enum Continuity {
         checks_mark: bool,
     },
     /// The node may have granted the keys to another process since its restart. It does not count, and gets no request
-    /// except the release.
+    /// except the release, until a quorum of the other nodes confirms a later extension.
     Excluded {
         /// The lock's sequence number when this was found out. Only a later extension proves that the lock survived.
         after_seq: u32,

@@ -106,7 +106,7 @@ fn the_queue_admits_exactly_the_waiters_of_the_reference_model_and_wakes_them() 
                     let mode = if draw_below(2) == 0 {
                         LockMode::Shared
                     } else {
-                        LockMode::with_limit([1, 1, 2, 5][draw_below(4)])
+                        LockMode::from_limit([1, 1, 2, 5][draw_below(4)])
                     };
                     permits = permits.max(mode.permit_count());
                     model.enqueue(AcquireParams { mode, ..params("k", ms(1)) });

@@ -5,12 +5,12 @@ use crate::{AcquireParams, ChannelId, ClientEventKind, Config, Event, LockMode, 
 
 /// A call that waits for one of `limit` permits.
 fn semaphore(limit: usize) -> AcquireParams {
-    AcquireParams { mode: LockMode::with_limit(limit), ..long_wait("k") }
+    AcquireParams { mode: LockMode::from_limit(limit), ..long_wait("k") }
 }
 
 /// A call for one of `limit` permits that never waits.
 fn semaphore_no_wait(limit: usize) -> AcquireParams {
-    AcquireParams { mode: LockMode::with_limit(limit), retry: RetryPolicy::NO_WAIT, ..params("k", ms(5000)) }
+    AcquireParams { mode: LockMode::from_limit(limit), retry: RetryPolicy::NO_WAIT, ..params("k", ms(5000)) }
 }
 
 impl Fixture {

@@ -1,7 +1,7 @@
 //! Turns an open stream into an authenticated redis-rs connection, and runs the first commands on it.
 //!
 //! We authenticate ourselves, because the setup in redis-rs hides why a server refuses, and overlooks replies that are
-//! not RESP. This takes a workaround, [`HandshakeStream`], which depends on what redis-rs writes when it sets up a
+//! not RESP. This takes a workaround, [`HelloInterceptor`], which depends on what redis-rs writes when it sets up a
 //! connection. That is why `Cargo.toml` pins its exact version.
 
 use std::io;
@@ -60,7 +60,7 @@ pub(crate) async fn open_session<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let (stream, first_bytes) = HandshakeStream::new(stream);
+    let (stream, first_bytes) = HelloInterceptor::new(stream);
     let (push_sender, push_messages) = mpsc::unbounded_channel();
     let info = RedisConnectionInfo::default().set_skip_set_lib_name().set_protocol(ProtocolVersion::RESP3);
     let config = AsyncConnectionConfig::new()
@@ -198,7 +198,7 @@ fn quote_banner(bytes: &[u8]) -> String {
 /// redis-rs delivers push messages only if it has sent `HELLO 3` itself, which it does before our login. So this stream
 /// swallows the first write and fakes the reply, and we send a `HELLO 3` of our own after `AUTH`. This relies on
 /// redis-rs sending that command, and nothing else, in a single write.
-struct HandshakeStream<S> {
+struct HelloInterceptor<S> {
     stream: S,
     first_bytes: FirstBytes,
     hello: FakeHelloState,
@@ -214,14 +214,14 @@ enum FakeHelloState {
     Done,
 }
 
-impl<S> HandshakeStream<S> {
+impl<S> HelloInterceptor<S> {
     fn new(stream: S) -> (Self, FirstBytes) {
         let first_bytes = FirstBytes::default();
         (Self { stream, first_bytes: first_bytes.clone(), hello: FakeHelloState::AwaitingCommand }, first_bytes)
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for HandshakeStream<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for HelloInterceptor<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let Self { stream, first_bytes, hello } = self.get_mut();
         if *hello == FakeHelloState::ReplyDue {
@@ -247,7 +247,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for HandshakeStream<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for HandshakeStream<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for HelloInterceptor<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         if self.hello == FakeHelloState::AwaitingCommand {
             debug_assert_eq!(bytes, b"*2\r\n$5\r\nHELLO\r\n$1\r\n3\r\n", "the first write of redis-rs must be HELLO 3");

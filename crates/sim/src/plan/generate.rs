@@ -257,7 +257,7 @@ fn draw_limits(rng: &mut Rng, ops: &mut [Op]) {
     let calls_agree = rng.percent(70);
 
     for op in ops.iter_mut().filter(|op| op.keys.count_ones() == 1) {
-        op.mode = LockMode::with_limit(if calls_agree { limit } else { rng.between(1, 5) as usize });
+        op.mode = LockMode::from_limit(if calls_agree { limit } else { rng.between(1, 5) as usize });
         op.is_kept = rng.percent(30);
     }
 }

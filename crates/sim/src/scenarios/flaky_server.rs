@@ -34,7 +34,7 @@ pub(super) fn lose_keys_repeatedly(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec
     let key_count = rng.pick(&[1, 1, 2, 3]);
     let is_multi_key = key_count > 1 && rng.percent(30);
     let limit = if is_multi_key { 1 } else { rng.pick(&[1, 1, 1, 2]) };
-    let mode = LockMode::with_limit(limit);
+    let mode = LockMode::from_limit(limit);
     plan.has_semaphores = limit > 1;
     plan.heal_at = start + duration;
 
