@@ -93,16 +93,18 @@ function haveSameContent(first: string, second: string): boolean {
 }
 
 /**
- * Lists the loaded libraries: on Linux those of all threads, and elsewhere those of this thread. `process.report` has
- * the full list on every platform, but it takes 10 ms and waits for any worker thread that is in a synchronous call.
+ * Lists the loaded libraries: those of all threads if Linux shows them in /proc, and otherwise those of this thread.
+ * `process.report` has the full list on every platform, but it takes 10 ms and waits for any worker thread that is in a
+ * synchronous call.
  */
 function listLoadedFiles(): string[] {
-  if (process.platform !== 'linux') return Object.keys(require.cache ?? {})
+  const ofThisThread = () => Object.keys(require.cache ?? {})
+  if (process.platform !== 'linux') return ofThisThread()
 
   try {
     return readFileSync('/proc/self/maps', 'utf8').match(/\/.+$/gm) ?? []
   } catch {
-    return [] // /proc is not available
+    return ofThisThread() // /proc is not available
   }
 }
 

@@ -9,7 +9,7 @@ const { spawn } = require('node:child_process')
 const { once } = require('node:events')
 const { text } = require('node:stream/consumers')
 const { Redlock } = require('../support/quorlock')
-const { RedisServer } = require('../support/redis-server')
+const { RedisServer, withoutRedis } = require('../support/redis-server')
 const { until } = require('../support/until')
 const { main, quorlock } = require('./command')
 
@@ -36,7 +36,9 @@ test('wrong usage has its own exit code, and the help names all options', async 
   assert.match(stdout, /--nodes URLS .*\n/)
 })
 
-test('REDIS_PASSWORD logs the operator in, but not where a service would not use it', async (t) => {
+test('REDIS_PASSWORD logs the operator in, but not where a service would not use it', {
+  skip: withoutRedis(),
+}, async (t) => {
   const server = await RedisServer.start()
   t.after(() => server.stop())
   await server.command('CONFIG', 'SET', 'requirepass', 's3cret')

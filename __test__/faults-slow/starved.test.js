@@ -11,6 +11,7 @@ const assert = require('node:assert/strict')
 const { startCluster } = require('../faults/fault')
 const { Contenders } = require('../support/contenders')
 const { burn, quota } = require('../support/cpu')
+const { withoutProc } = require('../support/proc')
 
 const TTL = 1000
 
@@ -30,7 +31,9 @@ async function isSound(t, contenders) {
   assert.deepEqual(faults, [])
 }
 
-test('processes have the lowest priority, while others use all CPUs: no lock has two holders', async (t) => {
+test('processes have the lowest priority, while others use all CPUs: no lock has two holders', {
+  skip: withoutProc,
+}, async (t) => {
   const contenders = await setUp(t)
   for (const pid of contenders.pids) {
     // Each thread that exists by now has its own priority.

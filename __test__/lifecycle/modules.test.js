@@ -4,6 +4,7 @@
 // have the same memory locks, and recognise each other's errors.
 // Cases from other projects: vercel/next.js#7811
 
+const { execFileSync } = require('node:child_process')
 const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
@@ -12,20 +13,21 @@ const assert = require('node:assert/strict')
 const cjs = require('../..')
 const { Child } = require('../support/child')
 const { useCluster } = require('../support/cluster')
+const { withoutRedis } = require('../support/redis-server')
 const { uniqueKey } = require('../support/quorlock')
 const { within } = require('../support/until')
 
-/** Another installation, as a dependency of an application may bring it. */
+/** Another installation, as a dependency of an application may bring it. Resolves with the path of its entry. */
 async function install(t) {
   const { copyFiles } = await import('../../scripts/support/copy-package.mjs')
   const copy = fs.mkdtempSync(path.join(os.tmpdir(), 'quorlock-copy-'))
   t.after(() => fs.rmSync(copy, { recursive: true, force: true }))
   copyFiles(copy)
-  return require(path.join(copy, 'index.js'))
+  return path.join(copy, 'index.js')
 }
 
 test('one thread loads two installations: they share locks, and recognise the errors of each other', async (t) => {
-  const packages = [cjs, await install(t)]
+  const packages = [cjs, require(await install(t))]
   assert.notEqual(packages[0].Redlock, packages[1].Redlock)
   const [one, other] = packages.map(({ Redlock }) => new Redlock({ nodes: 'memory' }))
   const key = uniqueKey()
@@ -40,7 +42,21 @@ test('one thread loads two installations: they share locks, and recognise the er
   await Promise.all([one.close(), other.close({ timeout: 0 })])
 })
 
-describe('one installation, loaded many times', () => {
+test('two installations also share locks if /proc cannot be read', async (t) => {
+  const script = `
+    const fs = require('node:fs')
+    const { readFileSync } = fs
+    fs.readFileSync = (file, ...rest) => readFileSync(file === '/proc/self/maps' ? '/nowhere' : file, ...rest)
+    const [one, other] = process.argv.slice(1).map((entry) => new (require(entry).Redlock)({ nodes: 'memory' }))
+    one.acquire('key', 60_000)
+      .then(() => other.acquire('key', 5000, { wait: 0 }))
+      .catch((error) => console.log(error.name))
+      .finally(() => Promise.all([one.close({ timeout: 0 }), other.close({ timeout: 0 })]))`
+  const args = ['--eval', script, require.resolve('../..'), await install(t)]
+  assert.equal(execFileSync(process.execPath, args, { encoding: 'utf8' }), 'LockContendedError\n')
+})
+
+describe('one installation, loaded many times', { skip: withoutRedis() }, () => {
   const cluster = useCluster(1)
 
   for (const [thread, output] of [

@@ -12,6 +12,7 @@ const { useCluster } = require('../support/cluster')
 const { Child } = require('../support/child')
 const { randomFrom } = require('../safety/random')
 const { threads } = require('../support/leak')
+const { withoutProc } = require('../support/proc')
 const { connected, uniqueKey } = require('../contract/quorlock')
 const { sleep, until, within } = require('../support/until')
 
@@ -92,7 +93,9 @@ describe('worker threads', () => {
       await within(30_000, Promise.all(ends), 'the ends of four workers')
     }
     await until(async () => (await cluster.all('KEYS', `${key}:*`)).flat().length === 0, { deadline: 90_000 })
-    await until(() => threads() <= before, { what: `again ${before} threads` })
+    await t.test('threads', { skip: withoutProc }, () =>
+      until(() => threads() <= before, { what: `again ${before} threads` }),
+    )
     assert.equal(lock.isHeld, true)
     assert.equal(await lock.release(), 'released')
   })

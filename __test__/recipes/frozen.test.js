@@ -12,6 +12,7 @@ const { startMariadb } = require('./mariadb')
 const { startPostgres } = require('../fallback/postgres')
 const { Child } = require('../support/child')
 const { useCluster } = require('../support/cluster')
+const { isStopped } = require('../support/proc')
 const { open } = require('../support/quorlock')
 const { suiteScope } = require('../support/suite')
 const { until } = require('../support/until')
@@ -53,7 +54,7 @@ for (const [name, start, words] of [
         child.send('add')
         await child.message((message) => message === 'frozen')
         // The message comes just before the process stops. A SIGCONT before that would have no effect.
-        await until(() => /\) T /.test(fs.readFileSync(`/proc/${child.pid}/stat`, 'utf8')), { every: 1 })
+        await until(() => isStopped(child.pid), { every: 1 })
         const goOn = () => child.kill('SIGCONT')
         // The statement waits for the frozen process. So that one must go on soon after.
         await add(redlock, query, first, first && { begins: () => setTimeout(goOn, 10) })

@@ -3,9 +3,9 @@
 // Processes are suspended for longer than their lock lasts, and then write. A store that checks tokens loses nothing. One
 // that does not loses what others have written meanwhile.
 
-const fs = require('node:fs')
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
+const { isStopped, withoutProcessState: skip } = require('../support/proc')
 const { until, within } = require('../support/until')
 const { startProcesses } = require('./processes')
 
@@ -32,7 +32,7 @@ async function run(t, mode) {
         return message
       }
       // The message comes just before the process stops. A SIGCONT before that would have no effect.
-      await until(() => /\) [Tt] /.test(fs.readFileSync(`/proc/${child.pid}/stat`, 'utf8')), { every: 1 })
+      await until(() => isStopped(child.pid), { every: 1 })
       suspensions += 1
       idle.add(child)
       const before = (await elements()).join()
@@ -57,14 +57,14 @@ async function run(t, mode) {
   return { lost, refused, left, added }
 }
 
-test('with tokens, a store loses nothing when suspended processes write late', async (t) => {
+test('with tokens, a store loses nothing when suspended processes write late', { skip }, async (t) => {
   const { lost, refused, left, added } = await run(t, 'fenced')
   assert.deepEqual(lost, [])
   assert.deepEqual([...left].toSorted(), added.toSorted())
   assert.ok(refused > 0, 'no process wrote late, so the test shows nothing')
 })
 
-test('without tokens, late writes delete what others have added', async (t) => {
+test('without tokens, late writes delete what others have added', { skip }, async (t) => {
   const { lost } = await run(t, 'plain')
   assert.ok(lost.length > 0, 'no process wrote late, so the test shows nothing')
 })

@@ -11,6 +11,7 @@ const { Redlock, isLockError } = require('../..')
 const { isNothingLeft } = require('../support/quorlock')
 const { Cluster } = require('../support/cluster')
 const { collect, reading } = require('../support/leak')
+const { withoutProc } = require('../support/proc')
 const { sleep, until, within } = require('../support/until')
 const { randomFrom } = require('./random')
 
@@ -196,8 +197,12 @@ async function main() {
   await round(redlock, cluster, seconds * 700)
   const after = reading()
 
-  assert.equal(after.threads, warm.threads, 'native threads')
-  assert.ok(after.descriptors <= warm.descriptors, `descriptors: ${warm.descriptors}, then ${after.descriptors}`)
+  if (withoutProc) {
+    console.log(`threads, descriptors and sockets are not compared: ${withoutProc}`)
+  } else {
+    assert.equal(after.threads, warm.threads, 'native threads')
+    assert.ok(after.descriptors <= warm.descriptors, `descriptors: ${warm.descriptors}, then ${after.descriptors}`)
+  }
   assert.deepEqual(after.resources.Timeout ?? 0, warm.resources.Timeout ?? 0, 'timers')
   for (const kind of ['heapUsed', 'external', 'arrayBuffers']) {
     const grown = (after[kind] - warm[kind]) / MEGABYTE
@@ -207,7 +212,7 @@ async function main() {
   assert.ok(grown < 20 + seconds / 4, `resident memory: ${grown.toFixed(1)} MB more`)
 
   await redlock.close()
-  await until(() => reading().sockets <= before.sockets, { what: 'the connections are closed' })
+  if (!withoutProc) await until(() => reading().sockets <= before.sockets, { what: 'the connections are closed' })
   assert.deepEqual(surprises, [])
   const { acquired, contended, lost, extended, released } = redlock.stats()
   console.log(JSON.stringify({ acquired, contended, lost, extended, released }))

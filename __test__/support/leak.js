@@ -1,17 +1,21 @@
 'use strict'
 
 // Counts what a process holds: descriptors, native threads, active resources of the event loop, and memory. A test
-// compares a reading from before its work with one from after it.
+// compares a reading from before its work with one from after it. Descriptors, sockets and threads come from
+// /proc, so their counts are null without it, and tests skip those comparisons with `withoutProc`.
 
 const fs = require('node:fs')
+const { withoutProc } = require('./proc')
 
 /** Open descriptors, as the kernel counts them. */
 function descriptors() {
+  if (withoutProc) return null
   return fs.readdirSync('/proc/self/fd').length
 }
 
 /** Open sockets among them. */
 function sockets() {
+  if (withoutProc) return null
   let count = 0
   for (const name of fs.readdirSync('/proc/self/fd')) {
     try {
@@ -25,6 +29,7 @@ function sockets() {
 
 /** Native threads of this process. */
 function threads() {
+  if (withoutProc) return null
   return fs.readdirSync('/proc/self/task').length
 }
 

@@ -251,6 +251,9 @@ function versionLine() {
   return version
 }
 
+/** Says why tests with a server cannot run here, for `skip`, or false if they can. In CI they must run. */
+const withoutRedis = () => !process.env.CI && versionLine() === '' && `${BINARY} was not found`
+
 const isBeforeRedis7 = () => /Redis server v=[0-6]\./.test(versionLine())
 
 /** Whether the server was built with TLS. Only then does it look for the certificate and complain. */
@@ -260,4 +263,4 @@ function hasTls() {
   return /certificate|configure TLS/i.test(`${stdout}${stderr}`)
 }
 
-module.exports = { CLIENT, RedisServer, hasTls, isBeforeRedis7, versionLine }
+module.exports = { CLIENT, RedisServer, hasTls, isBeforeRedis7, versionLine, withoutRedis }

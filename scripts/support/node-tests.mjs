@@ -9,6 +9,11 @@ import { StageError } from './stages.mjs'
 
 /** Each file starts its own servers and mostly waits. In CI, more work runs beside the tests. */
 const filesAtOnce = (process.env.CI ? 2 : 3) * availableParallelism()
+/**
+ * __test__/support/ports.js has port ranges for 20 processes, however many cores there are. This limit leaves some of
+ * them to the processes that tests start.
+ */
+const mostFilesAtOnce = 12
 /** Time limit for one file. A test that hangs must end the run. */
 const fileLimitMs = 10 * 60_000
 
@@ -21,13 +26,14 @@ export const modes = {
  * @param {string[]} names folders of __test__ such as `faults`, or files such as `faults/clocks`
  * @param {object} [options]
  * @param {keyof modes} [options.mode]
- * @param {number} [options.atOnce] how many files
+ * @param {number} [options.atOnce] how many files, up to `mostFilesAtOnce`
  * @param {string[]} [options.except] files of these folders that do not run
  */
 export function nodeTests(names, { mode, atOnce = filesAtOnce, except = [] } = {}) {
   const left = except.flatMap(testFiles)
   const files = names.flatMap(testFiles).filter((file) => !left.includes(file))
-  const options = [`--test-concurrency=${atOnce}`, `--test-timeout=${fileLimitMs}`, '--test-reporter=spec']
+  const concurrency = Math.min(atOnce, mostFilesAtOnce)
+  const options = [`--test-concurrency=${concurrency}`, `--test-timeout=${fileLimitMs}`, '--test-reporter=spec']
   return { command: [process.execPath, '--test', ...options, ...files], env: modes[mode] ?? {} }
 }
 

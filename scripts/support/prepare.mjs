@@ -67,6 +67,12 @@ export async function ensureOpenssl() {
   await installDebian(['openssl'], 'openssl')
 }
 
+/** Whether the tests must do without redis-server: it is missing, and cannot be installed. CI never does without it. */
+export async function mustDoWithoutRedis() {
+  if (process.env.CI || process.env.QUORLOCK_TEST_REDIS_SERVER) return false
+  return !(await version('redis-server', ['--version'])) && !(await canInstall())
+}
+
 export async function ensureRedis() {
   if (process.env.QUORLOCK_TEST_REDIS_SERVER) return // the tests use that server
   let found = await version('redis-server', ['--version'])
@@ -139,9 +145,12 @@ function notFound(packages, what) {
   )
 }
 
+async function canInstall() {
+  return process.getuid?.() === 0 && (await runCommand('apt-get', ['--version'])).code === 0
+}
+
 async function installDebian(packages, what) {
-  const hasApt = (await runCommand('apt-get', ['--version'])).code === 0
-  if (!hasApt || process.getuid?.() !== 0) throw notFound(packages, what)
+  if (!(await canInstall())) throw notFound(packages, what)
   say(`Installing ${what} with apt-get`)
   await withoutServices(async () => {
     const env = { DEBIAN_FRONTEND: 'noninteractive' }

@@ -17,6 +17,7 @@ export class StageError extends Error {}
  * @property {number} [minutes] time limit of the command. @default 20
  * @property {string[]} [needs] the stages that must pass first; if one does not, this stage is skipped
  * @property {string[]} [after] the stages that must have ended, in whatever way
+ * @property {string} [skip] why this machine cannot run the stage; it is then skipped, which does not fail the run
  * @property {boolean} [background] runs beside the other stages, with a lower priority
  * @property {boolean} [stream] shows the command's output as it comes, not only when it fails
  */
@@ -26,7 +27,7 @@ export class StageError extends Error {}
  * allow it.
  *
  * @param {Stage[]} stages
- * @returns {Promise<number>} the exit code: 0 when no stage failed and none was skipped
+ * @returns {Promise<number>} the exit code: 0 when every stage passed, apart from those with `skip`
  */
 export async function runStages(stages) {
   const started = performance.now()
@@ -45,8 +46,8 @@ export async function runStages(stages) {
       }
       const [stage] = waiting.splice(next, 1)
       const missing = (stage.needs ?? []).filter((name) => ended.get(name).result !== 'passed')
-      const end =
-        missing.length > 0 ? { result: 'skipped', note: `needs ${missing.join(', ')}` } : await runStage(stage)
+      const skip = missing.length > 0 ? `needs ${missing.join(', ')}` : stage.skip
+      const end = skip ? { result: 'skipped', note: skip } : await runStage(stage)
       ended.set(stage.name, end)
       report(stage, end)
       changes.emit('end')
@@ -64,7 +65,7 @@ export async function runStages(stages) {
   const [failed, skipped] = [count('failed'), count('skipped')]
   process.stdout.write(`\n${seconds(performance.now() - started)} in all\n`)
   process.stdout.write(`stages: ${count('passed')} passed, ${failed} failed, ${skipped} skipped\n`)
-  return failed + skipped > 0 ? 1 : 0
+  return unfinished.every(({ skip }) => skip) ? 0 : 1
 }
 
 async function runStage(stage) {

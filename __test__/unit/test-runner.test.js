@@ -1,0 +1,81 @@
+'use strict'
+
+// How `npm test` adapts to a contributor's machine: one with many cores, or one without redis-server or /proc.
+
+const assert = require('node:assert/strict')
+const { spawnSync } = require('node:child_process')
+const path = require('node:path')
+const { describe, test } = require('node:test')
+
+/** Runs an ES module in scripts/support, outside CI and with no program on the PATH, unless `env` says otherwise. */
+function run(source, env = {}) {
+  const { status, stdout, stderr } = spawnSync(process.execPath, ['--input-type=module', '--eval', source], {
+    cwd: path.join(__dirname, '..', '..', 'scripts', 'support'),
+    env: { ...process.env, CI: '', PATH: __dirname, QUORLOCK_TEST_REDIS_SERVER: '', ...env },
+    encoding: 'utf8',
+  })
+  return { status, stdout: stdout.trim(), stderr }
+}
+
+function evaluate(source, env) {
+  const { status, stdout, stderr } = run(source, env)
+  assert.equal(status, 0, stderr)
+  return stdout
+}
+
+describe('npm test', { skip: process.platform === 'win32' && 'on Windows, contributors use WSL' }, () => {
+  test('with 16 cores, fewer files run at once than there are port ranges', () => {
+    const command = evaluate(`
+      import os from 'node:os'
+      import { syncBuiltinESMExports } from 'node:module'
+      os.availableParallelism = () => 16
+      syncBuiltinESMExports()
+      const { nodeTests } = await import('./node-tests.mjs')
+      console.log(nodeTests(['unit']).command.join(' '))`)
+    assert.match(command, / --test-concurrency=12 /)
+  })
+
+  test('it does without a redis-server that it cannot install, except in CI or if a server is named', () => {
+    const source = `
+      import { mustDoWithoutRedis } from './prepare.mjs'
+      console.log(String(await mustDoWithoutRedis()))`
+    assert.equal(evaluate(source), 'true')
+    assert.equal(evaluate(source, { CI: 'true' }), 'false')
+    assert.equal(evaluate(source, { QUORLOCK_TEST_REDIS_SERVER: 'valkey-server' }), 'false')
+  })
+
+  test('a test skips itself for lack of redis-server, except in CI', () => {
+    const source = `
+      import { withoutRedis } from '../../__test__/support/redis-server.js'
+      console.log(String(withoutRedis()))`
+    assert.equal(evaluate(source), 'redis-server was not found')
+    assert.equal(evaluate(source, { CI: 'true' }), 'false')
+  })
+
+  test('a test skips itself for lack of /proc, except in CI on Linux', () => {
+    const on = (platform) => `
+      import fs from 'node:fs'
+      fs.existsSync = () => false
+      Object.defineProperty(process, 'platform', { value: '${platform}' })
+      const { withoutProc } = await import('../../__test__/support/proc.js')
+      console.log(withoutProc ? 'skipped' : 'run')`
+    assert.equal(evaluate(on('linux')), 'skipped')
+    assert.equal(evaluate(on('linux'), { CI: 'true' }), 'run')
+    assert.equal(evaluate(on('darwin'), { CI: 'true' }), 'skipped')
+  })
+
+  test('a stage with `skip` is reported and does not fail the run, but a stage that needs it does', () => {
+    const runWith = (needs) =>
+      run(`
+        import { runStages } from './stages.mjs'
+        process.exitCode = await runStages([
+          { name: 'first', skip: 'no server' },
+          { name: 'second', needs: ${JSON.stringify(needs)}, run: async () => {} },
+        ])`)
+    const { status, stdout } = runWith([])
+    assert.equal(status, 0)
+    assert.match(stdout, /first +skipped: no server$/m)
+    assert.match(stdout, /^stages: 1 passed, 0 failed, 1 skipped$/m)
+    assert.equal(runWith(['first']).status, 1)
+  })
+})
