@@ -100,6 +100,35 @@ jobs:
       - run: touch native/*.node
       - run: npm test -- histories unit contract lifecycle faults safety interop testing metrics package nestjs
 
+  platforms:
+    name: Contract and lifecycle on ${{ matrix.platform }}
+    runs-on: ${{ matrix.host }}
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { platform: macOS arm64, host: macos-15 }
+          - { platform: Windows x64, host: windows-2025 }
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+      - uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
+        with:
+          node-version: 24
+      - uses: dtolnay/rust-toolchain@3c5f7ea28cd621ae0bf5283f0e981fb97b8a7af9 # master
+        with:
+          toolchain: ${{ env.RUST_VERSION }}
+      - uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
+      - run: node scripts/install-redis.mjs
+      - run: npm ci --ignore-scripts
+      - run: npm run build
+      - run: npm test -- contract lifecycle
+      - run: npm pack
+      - run: node scripts/release/smoke.mjs quorlock-*.tgz
+
   one-command:
     name: One command on a bare Debian 12
     runs-on: ubuntu-24.04
@@ -124,9 +153,10 @@ jobs:
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - run: docker build --output . --file scripts/Dockerfile --build-arg system=${{ matrix.system }} .
+      - run: docker run --detach --network host redis:7.4
       - run: >-
-          docker run --rm --volume "$PWD:/clone:ro" --workdir /clone node:20-${{ matrix.system }}
-          node scripts/release/smoke.mjs quorlock-*.tgz
+          docker run --rm --network host --volume "$PWD:/clone:ro" --workdir /clone node:20-${{ matrix.system }}
+          node scripts/release/smoke.mjs quorlock-*.tgz --server redis://127.0.0.1:6379
 
   long:
     name: Long runs

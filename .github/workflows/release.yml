@@ -2,16 +2,19 @@ name: Release
 
 # A tag v* builds, tests and publishes; a run by hand builds and tests only. One platform that fails stops the release.
 #
-# The first release: npm trusts a workflow only when the package exists. Do this once:
+# The workflow publishes through npm's trusted publishing, so it needs no token. But npm can only trust a workflow, or stage a
+# version, for a package that already exists. A maintainer therefore publishes the first version by hand, with a second factor,
+# and that version has no provenance statement. Do this once:
 #
-# 1. On npmjs.com, create a granular token that may write to all packages without a second factor, and expires in a week.
-# 2. On GitHub, create the environment `npm` for tags `v*` only, with the token as its secret `NPM_TOKEN`.
-# 3. Remove what begins with "Until it is on npm" from README.md, docs/installing.md and docs/migration.md. Release as
-#    CONTRIBUTING.md says.
-# 4. With npm 11.15+, run
+# 1. Enable two-factor authentication for your npm account. On GitHub, create the environment `npm` for tags `v*` only.
+# 2. Remove what begins with "Until it is on npm" from README.md, docs/installing.md and docs/migration.md. Prepare the release
+#    as CONTRIBUTING.md says and push the commit, but not yet the tag.
+# 3. Run this workflow by hand on that commit. When it has passed, download and unzip its artifact `package`.
+# 4. In a terminal, run `npm login`, `npm publish ./quorlock-x.y.z.tgz` and `npm publish ./quorlock-redlock-x.y.z.tgz`.
+# 5. With npm 11.15+, run
 #    `npm trust github quorlock --repo <owner>/<name> --file release.yml --env npm --allow-publish`, and the same for
-#    `quorlock-redlock`.
-# 5. Delete the secret and the token. In the settings of both packages, forbid tokens.
+#    `quorlock-redlock`. In the settings of both packages, forbid tokens.
+# 6. Push the tag, because the links in the published pages lead to it. The workflow skips versions that are already on npm.
 on:
   push:
     tags: ["v*"]
@@ -119,15 +122,19 @@ jobs:
         with:
           name: package
       - if: matrix.image
+        run: docker run --detach --network host redis:7.4
+      - if: matrix.image
         run: >-
-          docker run --rm --volume "$PWD:/release:ro" --workdir /release ${{ matrix.image }}
-          node scripts/release/smoke.mjs quorlock-*.tgz
+          docker run --rm --network host --volume "$PWD:/release:ro" --workdir /release ${{ matrix.image }}
+          node scripts/release/smoke.mjs quorlock-[0-9]*.tgz --server redis://127.0.0.1:6379
       - if: "!matrix.image"
         uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
         with:
           node-version: 20
       - if: "!matrix.image"
-        run: node scripts/release/smoke.mjs quorlock-*.tgz
+        run: node scripts/install-redis.mjs
+      - if: "!matrix.image"
+        run: node scripts/release/smoke.mjs quorlock-[0-9]*.tgz
 
   publish:
     name: Publish
@@ -140,9 +147,6 @@ jobs:
       contents: read
       # npm trusts this workflow, and its provenance statement
       id-token: write
-    env:
-      # Only the first release has it: npm can trust a workflow when the package exists.
-      NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
     steps:
       - uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
         with:
@@ -153,8 +157,15 @@ jobs:
         with:
           name: package
       - name: The tag is the version
-        run: test -f "quorlock-${GITHUB_REF_NAME#v}.tgz"
+        run: ls "quorlock-${GITHUB_REF_NAME#v}.tgz" "quorlock-redlock-${GITHUB_REF_NAME#v}.tgz"
       - name: Publish
         run: |
           case "$GITHUB_REF_NAME" in *-*) tag=next ;; *) tag=latest ;; esac
-          for package in ./quorlock-*.tgz; do npm publish "$package" --provenance --access public --tag "$tag"; done
+          version="${GITHUB_REF_NAME#v}"
+          for name in quorlock quorlock-redlock; do
+            if [ "$(npm view "$name@$version" version 2>/dev/null)" = "$version" ]; then
+              echo "::notice::$name $version is already on npm, so it is not published again."
+            else
+              npm publish "./$name-$version.tgz" --provenance --access public --tag "$tag"
+            fi
+          done

@@ -9,6 +9,7 @@ const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { Child } = require('../support/child')
 const { useCluster } = require('../support/cluster')
+const { needsSignals } = require('../support/platform')
 const { allUp, connected, open, setTimes, uniqueKey } = require('../support/quorlock')
 const { block, sleep, until, within } = require('../support/until')
 
@@ -63,7 +64,7 @@ describe('locks while the event loop is blocked', () => {
     for (const lock of locks) assert.equal(await lock.release(), 'released')
   })
 
-  test('a lock expires before the blocked event loop can deliver it: the call tries again', async (t) => {
+  test('a lock expires before the blocked event loop can deliver it: the call tries again', needsSignals, async (t) => {
     const redlock = await connected(t, cluster.urls)
     // Stopped until the block begins: a quick answer would arrive before it.
     for (const server of cluster.servers) server.pause()
@@ -77,26 +78,30 @@ describe('locks while the event loop is blocked', () => {
     assert.ok(lock.remaining > 0)
   })
 
-  test('a holder is stopped: another process gets the lock, and the first line after the pause knows it', async (t) => {
-    const key = uniqueKey()
-    const script = path.join(__dirname, 'fixtures', 'process.js')
-    const child = new Child(script, { args: ['stopped', cluster.urls.join(), key] })
-    t.after(() => child.stop())
-    await child.message((message) => message === 'ready')
-    const redlock = open(t, cluster.urls, { nodeTimeout: 5000 })
-    assert.equal(await redlock.tryAcquire(`${key}:0`, 20_000), null)
-    child.kill('SIGSTOP')
-    const lock = await redlock.acquire(`${key}:0`, 20_000, { wait: 20_000 })
-    await sleep(1500)
-    child.kill('SIGCONT')
-    const { isHeld, remaining, aborted, lost, release } = await child.message((message) => message.lost)
-    assert.deepEqual({ isHeld, remaining, aborted }, { isHeld: false, remaining: 0, aborted: true })
-    assert.match(release, /^(expired|unknown)$/) // unknown if the nodes are slow to answer
-    assert.equal(lost.length, 1)
-    assert.equal(lock.isHeld, true)
-    assert.equal(await lock.release(), 'released')
-    await within(10_000, child.ended, 'the process')
-  })
+  test(
+    'a holder is stopped: another process gets the lock, and the first line after the pause knows it',
+    needsSignals,
+    async (t) => {
+      const key = uniqueKey()
+      const script = path.join(__dirname, 'fixtures', 'process.js')
+      const child = new Child(script, { args: ['stopped', cluster.urls.join(), key] })
+      t.after(() => child.stop())
+      await child.message((message) => message === 'ready')
+      const redlock = open(t, cluster.urls, { nodeTimeout: 5000 })
+      assert.equal(await redlock.tryAcquire(`${key}:0`, 20_000), null)
+      child.kill('SIGSTOP')
+      const lock = await redlock.acquire(`${key}:0`, 20_000, { wait: 20_000 })
+      await sleep(1500)
+      child.kill('SIGCONT')
+      const { isHeld, remaining, aborted, lost, release } = await child.message((message) => message.lost)
+      assert.deepEqual({ isHeld, remaining, aborted }, { isHeld: false, remaining: 0, aborted: true })
+      assert.match(release, /^(expired|unknown)$/) // unknown if the nodes are slow to answer
+      assert.equal(lost.length, 1)
+      assert.equal(lock.isHeld, true)
+      assert.equal(await lock.release(), 'released')
+      await within(10_000, child.ended, 'the process')
+    },
+  )
 })
 
 describe('answers while the event loop is blocked', () => {
@@ -116,23 +121,27 @@ describe('answers while the event loop is blocked', () => {
     }
   })
 
-  test('a stopped node gets more requests than a socket takes: it answers all when it goes on', async (t) => {
-    const [server] = cluster.servers
-    const settings = { nodeTimeout: 60_000, connectTimeout: 60_000, maxTtl: 600_000 }
-    const redlock = await allUp(t, server.url, settings)
-    server.pause()
-    t.after(() => server.resume())
-    // 20 MB in all.
-    const name = 'x'.repeat(480)
-    const asked = []
-    for (let i = 0; i < 40; i += 1) {
-      for (let j = 0; j < 1000; j += 1) asked.push(redlock.acquire(`${name}:${i}:${j}`, 600_000, { wait: 60_000 }))
-      await new Promise((resolve) => setImmediate(resolve))
-    }
-    server.resume()
-    const locks = await Promise.all(asked)
-    const results = await Promise.all(locks.map((lock) => lock.release()))
-    assert.ok(results.every((result) => result === 'released'))
-    await until(async () => (await server.command('KEYS', `${name}*`)).length === 0)
-  })
+  test(
+    'a stopped node gets more requests than a socket takes: it answers all when it goes on',
+    needsSignals,
+    async (t) => {
+      const [server] = cluster.servers
+      const settings = { nodeTimeout: 60_000, connectTimeout: 60_000, maxTtl: 600_000 }
+      const redlock = await allUp(t, server.url, settings)
+      server.pause()
+      t.after(() => server.resume())
+      // 20 MB in all.
+      const name = 'x'.repeat(480)
+      const asked = []
+      for (let i = 0; i < 40; i += 1) {
+        for (let j = 0; j < 1000; j += 1) asked.push(redlock.acquire(`${name}:${i}:${j}`, 600_000, { wait: 60_000 }))
+        await new Promise((resolve) => setImmediate(resolve))
+      }
+      server.resume()
+      const locks = await Promise.all(asked)
+      const results = await Promise.all(locks.map((lock) => lock.release()))
+      assert.ok(results.every((result) => result === 'released'))
+      await until(async () => (await server.command('KEYS', `${name}*`)).length === 0)
+    },
+  )
 })

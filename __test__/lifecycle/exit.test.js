@@ -9,6 +9,7 @@ const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { useCluster } = require('../support/cluster')
 const { Child } = require('../support/child')
+const { needsSignals } = require('../support/platform')
 const { freePort } = require('../support/ports')
 const { isWaitedFor, uniqueKey } = require('../support/quorlock')
 const { sleep, until, within } = require('../support/until')
@@ -91,7 +92,7 @@ describe('a process ends', { concurrency: true }, () => {
     await isReleased(key)
   })
 
-  test('a handler of SIGTERM calls close(): the lock is released', async (t) => {
+  test('a handler of SIGTERM calls close(): the lock is released', needsSignals, async (t) => {
     const { child, key } = start(t, 'sigterm')
     await child.message()
     assert.ok((await keysLeft(key)) > 0)
@@ -115,7 +116,7 @@ describe('a process has to wait', () => {
     assert.equal(await endsWith(child, 0), 'got it after waiting\n')
   })
 
-  test('the nodes do not answer: process.exit() waits for 100 ms and no longer', async (t) => {
+  test('the nodes do not answer: process.exit() waits for 100 ms and no longer', needsSignals, async (t) => {
     const { child, key } = start(t, 'exitWhenTold')
     await child.message()
     for (const server of cluster.servers) server.pause()

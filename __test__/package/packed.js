@@ -6,6 +6,7 @@ const { execFileSync, spawnSync } = require('node:child_process')
 const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
+const { packArguments, parsePackReport } = require('../../scripts/support/npm-pack.cjs')
 
 const root = path.join(__dirname, '..', '..')
 const npm = process.platform === 'win32' ? 'npm.cmd' : 'npm'
@@ -17,8 +18,8 @@ function pack() {
   if (packed) return packed
   const folder = temporaryFolder('pack')
   // Scripts are left out: prepare would build, and these tests are about what has been built.
-  const args = ['pack', '--json', '--ignore-scripts', '--pack-destination', folder]
-  const [{ filename, files }] = JSON.parse(execFileSync(npm, args, { cwd: root, encoding: 'utf8', stdio: 'pipe' }))
+  const args = [...packArguments, '--pack-destination', folder]
+  const { filename, files } = parsePackReport(execFileSync(npm, args, { cwd: root, encoding: 'utf8', stdio: 'pipe' }))
   packed = { tarball: path.join(folder, filename), files }
   return packed
 }

@@ -32,6 +32,7 @@ class RedisServer {
   #child
   #admin
   #options
+  #usesSocket
   #isWanted = false
 
   constructor(options) {
@@ -39,6 +40,8 @@ class RedisServer {
     this.port = options.port
     this.dir = fs.mkdtempSync(path.join(os.tmpdir(), 'quorlock-redis-'))
     this.socket = path.join(this.dir, 'redis.sock')
+    // Node.js cannot connect to a unix socket on Windows. A server with TLS has no plain port to use instead.
+    this.#usesSocket = process.platform !== 'win32' || Boolean(options.tls)
   }
 
   /**
@@ -76,7 +79,8 @@ class RedisServer {
     const words = [
       ...(config === undefined ? [] : [this.#write('redis.conf', config)]),
       ...['--bind', '127.0.0.1', '--dir', this.dir, '--save', '', '--daemonize', 'no'],
-      ...['--unixsocket', this.socket, '--appendonly', appendonly ? 'yes' : 'no'],
+      ...(this.#usesSocket ? ['--unixsocket', this.socket] : []),
+      ...['--appendonly', appendonly ? 'yes' : 'no'],
     ]
     // Older servers refuse these options.
     if (!isBeforeRedis7()) words.push('--enable-debug-command', 'yes', '--enable-protected-configs', 'yes')
@@ -142,7 +146,7 @@ class RedisServer {
     if (child.exitCode !== null) throw new Error(`redis-server ended with ${child.exitCode}:\n${output}`)
   }
 
-  /** Sends a command over the unix socket, past every proxy and TLS. */
+  /** Sends a command over the unix socket, or on Windows to the server's own port, past every proxy and TLS. */
   async command(...words) {
     let admin = await this.#connect()
     if (admin.closed) {
@@ -168,7 +172,8 @@ class RedisServer {
   }
 
   #connect() {
-    this.#admin ??= RespClient.connect({ path: this.socket, password: this.#options.password }).then(
+    const address = this.#usesSocket ? { path: this.socket } : { port: this.port }
+    this.#admin ??= RespClient.connect({ ...address, password: this.#options.password }).then(
       (client) => client.unref(),
       (error) => {
         this.#admin = undefined

@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os'
 import { join, posix } from 'node:path'
 import { root } from '../support/addon.mjs'
 import { copyFiles } from '../support/copy-package.mjs'
+import { packArguments, parsePackReport } from '../support/npm-pack.cjs'
 import { ensureDist } from '../support/start.mjs'
 import { addonNames, findFaults } from './addons.mjs'
 
@@ -42,7 +43,7 @@ function pack(source, fill) {
     fill(folder)
     adaptManifest(join(folder, 'package.json'))
     const npmPack = (flag) =>
-      JSON.parse(execSync(`npm pack "${folder}" --json --ignore-scripts ${flag}`, { encoding: 'utf8' }))[0]
+      parsePackReport(execSync(`npm ${packArguments.join(' ')} "${folder}" ${flag}`, { encoding: 'utf8' }))
     completeLinks(folder, source, npmPack('--dry-run'))
     return npmPack('')
   } finally {

@@ -6,14 +6,16 @@ import { createServer } from 'node:http'
 import { join } from 'node:path'
 import { root } from './addon.mjs'
 import { runCommand } from './command.mjs'
+import { packArguments, parsePackReport } from './npm-pack.cjs'
 
 /** Packs into `folder`, and resolves with the address. It serves as long as this process runs. */
 export async function startRegistry(folder) {
-  const packed = await runCommand('npm', ['pack', '--json', '--ignore-scripts', '--pack-destination', folder])
-  const [{ filename, integrity }] = JSON.parse(packed.output)
+  // With `errors`, npm's warnings stay out of the output that is parsed here.
+  const packed = await runCommand('npm', [...packArguments, '--pack-destination', folder], { errors: true })
+  const { filename, integrity } = parsePackReport(packed.output)
   const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
   const { name, version } = manifest
-  const { output } = await runCommand('npm', ['config', 'get', 'registry'])
+  const { output } = await runCommand('npm', ['config', 'get', 'registry'], { errors: true })
   const others = output.trim().replace(/\/$/, '')
 
   const server = createServer(({ url }, response) => {

@@ -1,0 +1,11 @@
+'use strict'
+
+// Options for tests that need something that Windows lacks.
+
+const skipOnWindows = (reason) => ({ skip: process.platform === 'win32' && reason })
+
+/** For tests that stop a process with SIGSTOP, or that send a signal which the process handles. */
+const needsSignals = skipOnWindows('Windows has no POSIX signals')
+const needsUnixSockets = skipOnWindows('unix sockets are not supported on Windows')
+
+module.exports = { needsSignals, needsUnixSockets }
