@@ -306,6 +306,14 @@ impl Acquisition {
             return next;
         }
 
+        // A writer that waits for local readers sends nothing, and so has no intent lock with which the nodes would
+        // turn new readers away. A blocking reader queues behind that writer, and a non-blocking one must give up.
+        let is_non_blocking_reader = self.params.mode.is_shared() && !self.is_blocking();
+        if is_non_blocking_reader && context.engine.local_queues.has_writer_behind_readers(&self.queues) {
+            self.contended = true;
+            return NextAction::TimedOut;
+        }
+
         // A follower that starts without having become the delegate does so because the delegate has got the lock. The
         // delegate has waited in the remote queue on its behalf, so the follower need not wait there again.
         let was_follower = core::mem::take(&mut self.is_follower);
