@@ -7,7 +7,7 @@ const assert = require('node:assert/strict')
 const { useCluster } = require('../../helpers/cluster')
 const { connectAllNodes, uniqueKey, useLongNodeTimeout } = require('../../helpers/quorlock')
 const { waitFor } = require('../../helpers/wait')
-const { TTL } = require('./helpers')
+const { TTL, services } = require('./helpers')
 
 useLongNodeTimeout({ fencing: false })
 const cluster = useCluster(3)
@@ -23,3 +23,17 @@ test('a reader that tries once is refused while a writer of its process waits fo
   await reader.release()
   assert.equal(await writer, 'written')
 })
+
+for (const nodeCount of [1, 3]) {
+  test(`ten processes that try once for ten permits all get one, with ${nodeCount} of the nodes`, async (t) => {
+    const keyPrefix = uniqueKey()
+    const redlocks = await services(t, cluster.urls.slice(0, nodeCount), 10, { keyPrefix })
+
+    for (let round = 0; round < 30; round++) {
+      const key = uniqueKey()
+      const locks = await Promise.all(redlocks.map((redlock) => redlock.tryAcquire(key, TTL, { limit: 10 })))
+      assert.equal(locks.filter((lock) => lock !== null).length, 10)
+      assert.equal(await redlocks[0].tryAcquire(key, TTL, { limit: 10 }), null)
+    }
+  })
+}

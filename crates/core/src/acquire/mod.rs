@@ -453,7 +453,9 @@ impl Acquisition {
                 self.retry(context)
             }
 
-            Phase::ReadingHolders { .. } => self.fail(context.engine),
+            Phase::ReadingHolders { .. } => {
+                self.retry_free_permit(context, true).unwrap_or_else(|| self.fail(context.engine))
+            }
             Phase::Granted { .. } | Phase::Suspended { .. } => NextAction::Wait(None),
         }
     }

@@ -13,17 +13,20 @@
 //!    checks every permit when the call enqueues itself, and replies with a free one if any is left over after the
 //!    waiters ahead. Otherwise the call sleeps, and the notification later names the permit that has been released.
 //! 3. **Without a remote queue, it scans.** A call that is non-blocking, or has to poll, reads all permits from the
-//!    nodes after a failed round. If some are free on a quorum, it retries at once with a random one of them. That
-//!    happens at most once for each poll, so a non-blocking call gets a second round, but no third.
+//!    nodes after a failed round, and retries at once with one that nobody holds. A polling call does so once for each
+//!    poll. A non-blocking call gets no other chance, so it goes on until it has seen every permit taken.
 //!
 //! What steps 2 and 3 find is only a *hint*, because another process may take the permit first. The round decides.
 
-use crate::context::CallContext;
+use crate::context::{CallContext, EngineContext};
 use crate::keys::Keys;
-use crate::nodes::mask::NodeMask;
 use crate::prelude::*;
 use crate::protocol::KeyState;
 use crate::queue::local::QueueHandle;
+
+/// How often a non-blocking call requests the same permit before it counts that permit as taken. Once is not enough,
+/// because the votes may be split between several calls, which then all give the permit back.
+const MAX_RETRIES_PER_PERMIT: usize = 3;
 
 /// What an acquisition knows about which permits are free: the hint for its next round, and the state of its scan.
 #[derive(Clone, Debug, Default, Hash)]
@@ -32,10 +35,21 @@ pub(super) struct PermitSearch {
     hint: Option<usize>,
     /// The read that followed the last round covers all permits, not only the requested one.
     is_scanning: bool,
-    /// For each permit, the nodes on which the scan has found it free.
-    free_on: Vec<NodeMask>,
-    /// A scan has already led to an immediate retry since the last poll.
-    has_retried: bool,
+    /// The state of all permits, from each node that has replied to the scan.
+    scan: Vec<Vec<KeyState>>,
+    /// The permits with which scans have led to an immediate retry since the last poll.
+    retried: Vec<usize>,
+}
+
+/// What a scan shows about one permit. The variants are ordered from the most promising to the least.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Availability {
+    /// The permit is free on a quorum.
+    Free,
+    /// Neither of the others is known. Replies may be missing, or the keys may belong to rounds that are about to fail.
+    Undecided,
+    /// A quorum names the same holder, or a call of this process uses the permit.
+    Taken,
 }
 
 impl PermitSearch {
@@ -62,52 +76,95 @@ impl PermitSearch {
     /// Forgets the previous scan, and begins another if `should_scan` is set.
     pub(super) fn on_round_failed(&mut self, should_scan: bool) {
         self.is_scanning = should_scan;
-        self.free_on.clear();
+        self.scan.clear();
     }
 
     pub(super) fn is_scanning(&self) -> bool {
         self.is_scanning
     }
 
-    /// During a scan, records which permits are free on `node`, and reduces `states` to that of the `requested` permit.
+    /// During a scan, records a node's `states` of all permits, and returns only that of the `requested` permit.
     /// Otherwise returns `states` unchanged.
-    pub(super) fn record_scan(&mut self, node: usize, mut states: Vec<KeyState>, requested: usize) -> Vec<KeyState> {
+    pub(super) fn record_scan(&mut self, states: Vec<KeyState>, requested: usize) -> Vec<KeyState> {
         if !self.is_scanning {
             return states;
         }
 
-        self.free_on.resize(states.len(), NodeMask::default());
-        for (nodes, state) in self.free_on.iter_mut().zip(&states) {
-            if *state == KeyState::Free {
-                nodes.insert(node);
-            }
-        }
-
-        if requested < states.len() { vec![states.swap_remove(requested)] } else { states }
+        let requested_state = states.get(requested).cloned();
+        self.scan.push(states);
+        requested_state.into_iter().collect()
     }
 
-    /// Makes a permit that the scan has found free on a quorum the hint, and returns whether the call should retry at
-    /// once. That is allowed only once between two polls. The choice is random, so that processes which scan at the
-    /// same time do not all request the same permit.
-    pub(super) fn pick_free_permit(&mut self, context: &mut CallContext<'_>, queues: &QueueHandle) -> bool {
-        debug_assert!(self.is_scanning || self.free_on.is_empty(), "only a scan finds free permits");
+    /// Whether the replies to the scan so far show that every permit is taken.
+    pub(super) fn are_all_taken(&self, context: &EngineContext, queues: &QueueHandle) -> bool {
+        (0..queues.mode.permit_count()).all(|permit| self.availability(context, queues, permit) == Availability::Taken)
+    }
 
-        let is_free = |permit: &usize| {
-            self.free_on[*permit].len() >= context.quorum()
-                && !context.engine.local_queues.is_permit_used(queues, *permit)
-        };
-        let free: Vec<usize> = (0..self.free_on.len()).filter(is_free).collect();
-        if free.is_empty() || self.has_retried {
+    /// For a polling call: makes a free permit the hint, and returns whether the call should retry at once. That is
+    /// allowed only once between two polls.
+    pub(super) fn pick_between_polls(&mut self, context: &mut CallContext<'_>, queues: &QueueHandle) -> bool {
+        self.retried.is_empty() && self.pick(context, queues, Availability::Free)
+    }
+
+    /// For a non-blocking call: makes a permit that may be free the hint, and returns whether there is one. Until the
+    /// scan `is_complete`, only a permit that is known to be free will do.
+    pub(super) fn pick_until_all_taken(
+        &mut self,
+        context: &mut CallContext<'_>,
+        queues: &QueueHandle,
+        is_complete: bool,
+    ) -> bool {
+        self.pick(context, queues, if is_complete { Availability::Undecided } else { Availability::Free })
+    }
+
+    /// Makes the most promising permit the hint, unless it is less promising than `worst`. Among equals the choice is
+    /// random, so that processes which scan at the same time do not all request the same permit.
+    fn pick(&mut self, context: &mut CallContext<'_>, queues: &QueueHandle, worst: Availability) -> bool {
+        if self.scan.is_empty() {
             return false;
         }
 
-        self.has_retried = true;
-        self.hint = Some(free[(context.platform.random_u64() % free.len() as u64) as usize]);
+        let retry_count = |permit: usize| self.retried.iter().filter(|retried| **retried == permit).count();
+        let mut candidates: Vec<(Availability, usize)> = (0..queues.mode.permit_count())
+            .filter(|permit| retry_count(*permit) < MAX_RETRIES_PER_PERMIT)
+            .map(|permit| (self.availability(context.engine, queues, permit), permit))
+            .collect();
+
+        let Some(&(best, _)) = candidates.iter().min().filter(|(best, _)| *best <= worst) else { return false };
+        candidates.retain(|(availability, _)| *availability == best);
+
+        let (_, permit) = candidates[(context.platform.random_u64() % candidates.len() as u64) as usize];
+        self.retried.push(permit);
+        self.hint = Some(permit);
         true
+    }
+
+    fn availability(&self, context: &EngineContext, queues: &QueueHandle, permit: usize) -> Availability {
+        let states = || self.scan.iter().filter_map(|states| states.get(permit));
+        let has_quorum =
+            |state: &KeyState| states().filter(|other| is_same_holder(state, other)).count() >= context.quorum();
+
+        if context.local_queues.is_permit_used(queues, permit) {
+            Availability::Taken
+        } else if has_quorum(&KeyState::Free) {
+            Availability::Free
+        } else if states().any(has_quorum) {
+            Availability::Taken
+        } else {
+            Availability::Undecided
+        }
     }
 
     /// The call polls, so the next scan may lead to an immediate retry again.
     pub(super) fn on_poll(&mut self) {
-        self.has_retried = false;
+        self.retried.clear();
+    }
+}
+
+/// Whether two nodes agree about a key, apart from its remaining time.
+fn is_same_holder(first: &KeyState, second: &KeyState) -> bool {
+    match (first, second) {
+        (KeyState::Held { value: first, .. }, KeyState::Held { value: second, .. }) => first == second,
+        _ => first == second,
     }
 }

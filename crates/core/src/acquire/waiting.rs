@@ -38,17 +38,15 @@ impl Acquisition {
             self.intent_lock.acquire_if_shared(context, node, &states, &self.params.keys, wait_end);
         }
 
-        let states = self.permits.record_scan(node, states, self.queues.permit);
+        let states = self.permits.record_scan(states, self.queues.permit);
         let Some(tally) = &mut self.last_failed_tally else { return NextAction::Wait(self.timer()) };
         tally.record_holders(node, context.now(), states);
 
-        if matches!(self.phase, Phase::ReadingHolders { .. }) && self.knows_holders(context.engine) {
-            return self.retry_free_permit(context).unwrap_or_else(|| self.fail(context.engine));
-        }
-        if self.is_asleep()
-            && let Some(next) = self.retry_free_permit(context)
-        {
+        if let Some(next) = self.retry_free_permit(context, self.has_all_scan_replies()) {
             return next;
+        }
+        if matches!(self.phase, Phase::ReadingHolders { .. }) && self.knows_holders(context.engine) {
+            return self.fail(context.engine);
         }
 
         self.update_expiry(context);
@@ -57,14 +55,20 @@ impl Acquisition {
 
     /// Whether enough nodes have reported the holders since the last round.
     pub(super) fn knows_holders(&self, context: &EngineContext) -> bool {
-        let is_enough = |tally: &Tally| {
-            if self.params.mode.is_semaphore() {
-                tally.has_quorum_of_holder_reports(context.quorum())
-            } else {
-                tally.has_all_holder_reports()
-            }
-        };
-        self.last_failed_tally.as_ref().is_none_or(is_enough)
+        let Some(tally) = &self.last_failed_tally else { return true };
+
+        if !self.params.mode.is_semaphore() {
+            tally.has_all_holder_reports()
+        } else if self.is_blocking() || self.permits.are_all_taken(context, &self.queues) {
+            tally.has_quorum_of_holder_reports(context.quorum())
+        } else {
+            self.has_all_scan_replies()
+        }
+    }
+
+    /// Whether every node that has not failed has replied to the scan of the permits.
+    fn has_all_scan_replies(&self) -> bool {
+        self.last_failed_tally.as_ref().is_some_and(|tally| tally.has_quorum_of_holder_reports(tally.votes().len()))
     }
 
     /// Schedules a retry for when the keys will have expired on a quorum, if that is known.
@@ -174,12 +178,22 @@ impl Acquisition {
         self.effective_deadline().map_or(poll, |deadline| poll.min(deadline))
     }
 
-    /// Retries at once if the call has requested a taken permit, and its scan has found a free one.
-    fn retry_free_permit(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
-        let is_too_late = self.is_blocking() && is_due(self.effective_deadline(), context.now());
-        if is_too_late || !self.permits.pick_free_permit(context, &self.queues) {
+    /// Retries at once if the call has requested a taken permit, and its scan has found a better one.
+    pub(super) fn retry_free_permit(
+        &mut self,
+        context: &mut CallContext<'_>,
+        is_scan_complete: bool,
+    ) -> Option<NextAction> {
+        let has_picked = if self.is_blocking() {
+            !is_due(self.effective_deadline(), context.now()) && self.permits.pick_between_polls(context, &self.queues)
+        } else {
+            self.permits.pick_until_all_taken(context, &self.queues, is_scan_complete)
+        };
+        if !has_picked {
             return None;
         }
+
+        self.deadlines.allow_another_round();
         Some(self.request_admission())
     }
 

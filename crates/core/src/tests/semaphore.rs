@@ -1,7 +1,9 @@
 //! Semaphores: a key never has more holders than its limit, and no call waits while a permit is free for it.
 
 use super::fixture::{CONTENDED, Fixture, OTHER_LOCK, config, long_wait, ms, params};
-use crate::{AcquireParams, ChannelId, ClientEventKind, Config, Event, LockMode, Notification, RetryPolicy, Slot};
+use crate::{
+    AcquireParams, ChannelId, ClientEventKind, Config, Event, LockId, LockMode, Notification, RetryPolicy, Slot,
+};
 
 /// A call that waits for one of `limit` permits.
 fn semaphore(limit: usize) -> AcquireParams {
@@ -123,6 +125,54 @@ fn a_call_that_never_waits_finds_the_last_free_permit_while_a_node_is_down() {
             assert_eq!(fixture.run_until_event(slot, ms(1000)), ClientEventKind::Granted, "permit {taken}");
         }
     }
+}
+
+#[test]
+fn a_call_that_never_waits_goes_on_while_other_processes_take_each_permit_that_it_chooses() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.acquire(semaphore_no_wait(10));
+
+    for _ in 0..9 {
+        for node in 0..3 {
+            for request in fixture.take_requests(node) {
+                let key = request.keys.single().filter(|_| request.command.is_acquire());
+                key.into_iter().for_each(|key| fixture.nodes[node].set_forever(key, OTHER_LOCK));
+                fixture.execute(node, &request);
+            }
+        }
+        // The scan. Its second reply leads to the next round.
+        [2, 0].into_iter().for_each(|node| fixture.deliver(node));
+    }
+
+    assert_eq!(fixture.count_held_permits(10), 9);
+    assert_eq!(fixture.run_until_event(slot, ms(0)), ClientEventKind::Granted);
+}
+
+/// Permit 0 has a holder. The keys of permit 1 belong to the rounds of two other calls, neither of which has a quorum.
+fn start_with_split_permit() -> (Fixture, Slot) {
+    let mut fixture = Fixture::new(3);
+    (0..3).for_each(|node| fixture.nodes[node].set_forever("k", OTHER_LOCK));
+    (0..2).for_each(|node| fixture.nodes[node].set_forever("k:quorlock:permit:1", LockId::from_bits(1, node as u64)));
+    let slot = fixture.acquire(semaphore_no_wait(2));
+    (fixture, slot)
+}
+
+#[test]
+fn a_call_that_never_waits_retries_a_permit_whose_votes_were_split() {
+    let (mut fixture, slot) = start_with_split_permit();
+    for _ in 0..2 {
+        (0..3).for_each(|node| fixture.deliver(node));
+    }
+
+    (0..2).for_each(|node| fixture.nodes[node].delete("k:quorlock:permit:1"));
+    assert_eq!(fixture.run_until_event(slot, ms(0)), ClientEventKind::Granted);
+}
+
+#[test]
+fn a_call_that_never_waits_gives_up_on_a_permit_whose_votes_stay_split() {
+    let (mut fixture, slot) = start_with_split_permit();
+    assert_eq!(fixture.run_until_event(slot, ms(0)), CONTENDED);
+    assert_eq!(fixture.take_failure(slot).rounds, 4);
 }
 
 /// The process's time slice has ended by the release, so it would normally yield the permit to other processes.
