@@ -5,7 +5,7 @@
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { useCluster } = require('../../helpers/cluster')
-const { connectAllNodes, uniqueKey, useLongNodeTimeout } = require('../../helpers/quorlock')
+const { connectAllNodes, createRedlock, uniqueKey, useLongNodeTimeout } = require('../../helpers/quorlock')
 const { waitFor } = require('../../helpers/wait')
 const { TTL, services } = require('./helpers')
 
@@ -37,3 +37,15 @@ for (const nodeCount of [1, 3]) {
     }
   })
 }
+
+test('of two calls that try once on an instance that is still connecting, the first gets the lock', async (t) => {
+  // The instances share this one's engine, and reuse each other's slots in it.
+  await connectAllNodes(t, cluster.urls)
+
+  for (let i = 0; i < 20; i++) {
+    const redlock = createRedlock(t, cluster.urls, { keyPrefix: uniqueKey() })
+    const [first, second] = await Promise.all([redlock.tryAcquire('report', TTL), redlock.tryAcquire('report', TTL)])
+    assert.deepEqual([first?.key, second], ['report', null])
+    await redlock.close({ timeout: 0 })
+  }
+})

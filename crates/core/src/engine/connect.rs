@@ -44,6 +44,21 @@ impl ConnectCall {
 }
 
 impl Engine {
+    /// Calls [`Self::start_if_connected`] for each acquire call that waits for connections, in the order of arrival.
+    pub(super) fn resume_acquisitions(&mut self, platform: &mut dyn Platform) {
+        for call in core::mem::take(&mut self.awaiting_connection) {
+            self.start_if_connected(platform, call);
+        }
+    }
+
+    /// The mere passing of time can make the engine ready for rounds. The calls that have waited for that must then
+    /// start before a new call does, and in their own order rather than in that of their timers.
+    pub(super) fn resume_acquisitions_if_ready(&mut self, platform: &mut dyn Platform) {
+        if !self.awaiting_connection.is_empty() && self.context.is_ready_for_rounds() {
+            self.resume_acquisitions(platform);
+        }
+    }
+
     /// Lets a call that waits for connections proceed if the nodes are ready or its deadline has passed. Otherwise sets
     /// the call's timer.
     pub(super) fn start_if_connected(&mut self, platform: &mut dyn Platform, call: SlotId) {

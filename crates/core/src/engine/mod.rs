@@ -137,6 +137,9 @@ pub struct Engine {
     /// The waiters that may have become eligible for a round during this step. [`Self::run_pending`] starts them,
     /// beginning with the last.
     pub(crate) runnable: Vec<SlotId>,
+    /// The acquire calls that wait for connections, in the order in which they began to. Non-blocking calls are in no
+    /// local queue, so nothing else keeps their order. The list may also name calls that have moved on.
+    pub(crate) awaiting_connection: Vec<SlotId>,
 }
 
 impl Engine {
@@ -146,6 +149,7 @@ impl Engine {
             context: EngineContext::new(config),
             timers: Timers::default(),
             runnable: Vec::new(),
+            awaiting_connection: Vec::new(),
         }
     }
 
@@ -271,6 +275,8 @@ impl Engine {
             self.end_quarantines(platform);
             self.run_pending(platform);
         }
+
+        self.resume_acquisitions_if_ready(platform);
 
         while let Some(slot) = self.timers.pop_due(self.context.now()) {
             self.on_timer(platform, self.slots.current_id(slot));
@@ -503,6 +509,7 @@ impl Engine {
 
         self.context.membership.on_activity(self.context.now());
         self.context.sync_membership();
+        self.resume_acquisitions_if_ready(platform);
 
         self.context.client(call).waiting += 1;
         let client = self.context.redlock.slots.client(call).expect("a call that is not over has a client");
@@ -542,6 +549,10 @@ impl Engine {
         match action {
             NextAction::Wait(timer) => {
                 self.timers.set(call.slot, timer);
+
+                if acquisition.is_awaiting_connection() {
+                    self.awaiting_connection.push(call);
+                }
 
                 // If the step has begun a round, route the votes on the new lock to this call.
                 if let Some(lock) = acquisition.requested_lock()

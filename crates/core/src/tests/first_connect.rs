@@ -88,3 +88,30 @@ fn a_call_that_never_waits_fails_as_soon_as_too_many_nodes_have_failed_to_connec
     (0..2).for_each(|node| fixture.report_down(node));
     assert_eq!(fixture.run_until_event(slot, ms(0)), UNAVAILABLE);
 }
+
+/// Slots are reused, so a later call may have a lower slot than an earlier one.
+#[test]
+fn calls_that_never_wait_keep_their_order_while_they_wait_for_connections() {
+    for connected_nodes in [2, 3] {
+        let mut fixture = Fixture::unconnected(config(3));
+        let [second, first] = [0; 2].map(|client| fixture.engine.reserve(client));
+        for slot in [first, second] {
+            fixture.step(Event::Acquire { slot, params: no_wait() });
+        }
+
+        // With two nodes, it is a timer that ends the wait for the third.
+        (0..connected_nodes).for_each(|node| fixture.report_up(node));
+        assert_eq!(fixture.run_until_event(first, ms(1000)), ClientEventKind::Granted, "{connected_nodes} nodes");
+    }
+}
+
+#[test]
+fn a_new_call_does_not_overtake_a_call_whose_wait_for_connections_has_just_ended() {
+    let mut fixture = Fixture::unconnected(config(3));
+    let first = fixture.acquire(no_wait());
+    (0..2).for_each(|node| fixture.report_up(node));
+
+    fixture.now = fixture.now + fixture.engine.context.config().node_timeout;
+    fixture.acquire(no_wait());
+    assert_eq!(fixture.run_until_event(first, ms(1000)), ClientEventKind::Granted);
+}
