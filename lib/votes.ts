@@ -94,7 +94,7 @@ export function countVotes(votes: readonly Vote[], kind: Vote['vote'], code?: Vo
 export function quorumNamesHolder(votes: readonly { holder?: string | null | undefined }[], quorum: number): boolean {
   const holders = votes.flatMap(({ holder }) => {
     if (holder == null) return []
-    return holder.endsWith(' shared') ? 'shared' : holder
+    return parseLockValue(holder)?.shared ? 'shared' : holder
   })
 
   return holders.some((holder) => holders.filter((other) => other === holder).length >= quorum)

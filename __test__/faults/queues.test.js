@@ -14,9 +14,9 @@ const { withTimeout } = require('../helpers/wait')
 
 const scripts = join(__dirname, '..', '..', 'crates', 'redis', 'src', 'scripts')
 const read = (name) => readFileSync(join(scripts, `${name}.lua`), 'utf8')
-const [release, releaseMany, share] = ['release', 'release_many', 'shared_lock'].map(
-  (name) => read('notify_head') + read(name),
-)
+const [release, releaseMany] = ['release', 'release_many'].map((name) => read('notify_head') + read(name))
+const share = read('is_shared') + read('notify_head') + read('shared_lock')
+const SHARED_VALUE = `${'0'.repeat(32)} shared`
 
 const waiterId = (engine, call = 1) => `${engine}`.padStart(16, '0') + `${call}`.padStart(16, '0')
 const queueOf = (key) => `${key}:quorlock:queue`
@@ -33,9 +33,18 @@ const releases = {
     return Array.isArray(answer) ? answer[0] : answer
   },
   'the end of a shared lock': async (client, key) => {
-    await client.command('EVAL', share, 3, key, `${key}:quorlock:shared`, `${key}:quorlock:intent`, 60_000, 'id shared')
+    await client.command(
+      'EVAL',
+      share,
+      3,
+      key,
+      `${key}:quorlock:shared`,
+      `${key}:quorlock:intent`,
+      60_000,
+      SHARED_VALUE,
+    )
     const keys = [key, `${key}:quorlock:shared`, queueOf(key)]
-    return (await client.command('EVAL', share, 3, ...keys, 0, 'id shared', waiterId(9)))[0]
+    return (await client.command('EVAL', share, 3, ...keys, 0, SHARED_VALUE, waiterId(9)))[0]
   },
 }
 

@@ -24,6 +24,13 @@ pub const LOCK_ID_HEX_LEN: usize = 32;
 /// Ends the value of a key that is held in shared mode.
 pub const SHARED_VALUE_SUFFIX: &str = " shared";
 
+/// Whether a key's value is that of a shared lock: a lock id, optionally the name of a process, and the suffix. Anything
+/// else may be an application's data. `is_shared.lua` makes the same test on the nodes.
+pub(crate) fn is_shared_value(value: &str) -> bool {
+    let is_lock_id = |word: &str| word.len() == LOCK_ID_HEX_LEN && word.bytes().all(|byte| byte.is_ascii_hexdigit());
+    value.ends_with(SHARED_VALUE_SUFFIX) && value.split(' ').next().is_some_and(is_lock_id)
+}
+
 impl LockId {
     /// A placeholder for requests that concern no lock.
     pub const NIL: LockId = LockId(Uuid::nil());

@@ -6,7 +6,7 @@
 use core::time::Duration;
 
 use crate::context::{CallContext, EngineContext, OrphanedLock};
-use crate::id::SHARED_VALUE_SUFFIX;
+use crate::id::is_shared_value;
 use crate::keys::Keys;
 use crate::prelude::*;
 use crate::protocol::{INTENT_KEY_SUFFIX, KeyState, RequestMeta};
@@ -62,5 +62,5 @@ impl IntentLock {
 }
 
 fn is_shared(state: &KeyState) -> bool {
-    matches!(state, KeyState::Held { value, .. } if value.ends_with(SHARED_VALUE_SUFFIX))
+    matches!(state, KeyState::Held { value, .. } if is_shared_value(value))
 }

@@ -66,10 +66,10 @@ pub(crate) static RECORD_TOKENS: LuaScript = lua_script!("record_tokens.lua");
 
 pub(crate) static REPAIR: LuaScript = lua_script!("repair.lua");
 
-pub(crate) static SHARED_LOCK: LuaScript = lua_script!("notify_head.lua", "shared_lock.lua");
+pub(crate) static SHARED_LOCK: LuaScript = lua_script!("is_shared.lua", "notify_head.lua", "shared_lock.lua");
 
-pub(crate) static ENQUEUE: LuaScript = lua_script!("enqueue.lua");
-pub(crate) static NOTIFY_NEXT: LuaScript = lua_script!("notify_head.lua", "notify_next.lua");
+pub(crate) static ENQUEUE: LuaScript = lua_script!("is_shared.lua", "enqueue.lua");
+pub(crate) static NOTIFY_NEXT: LuaScript = lua_script!("is_shared.lua", "notify_head.lua", "notify_next.lua");
 
 /// The scripts that the handshake loads.
 pub(crate) static SCRIPTS: [&LuaScript; 11] = [

@@ -17,17 +17,16 @@ redis.call('ZADD', KEYS[1], 'LT', time[1] * 1000000 + time[2] - ARGV[2], ARGV[1]
 redis.call('PEXPIRE', KEYS[1], QUEUE_TTL_MS)
 
 local ahead, min_ttl_ms = redis.call('ZRANK', KEYS[1], ARGV[1]), -1
-local shared_suffix = ARGV[3] == '1' and ' shared'
+local wants_shared = ARGV[3] == '1'
 -- A PTTL of -2 means that the key does not exist, and -1 that it never expires.
-local intent_ttl_ms = shared_suffix and redis.call('PTTL', KEYS[2]) or -2
+local intent_ttl_ms = wants_shared and redis.call('PTTL', KEYS[2]) or -2
 
 -- Free permits go to the waiters in queue order. But a shared waiter may acquire a lock that is held in shared mode
 -- from any position, unless there is an intent lock.
 local unserved_ahead = ahead
 for i = 3, #KEYS do
   local ttl_ms = redis.call('PTTL', KEYS[i])
-  local may_share = shared_suffix and intent_ttl_ms == -2
-    and string.sub(tostring(redis.pcall('GET', KEYS[i])), -7) == shared_suffix
+  local may_share = wants_shared and intent_ttl_ms == -2 and is_shared(redis.pcall('GET', KEYS[i]))
 
   if may_share or ttl_ms == -2 and unserved_ahead == 0 then
     return {ahead, i - 2, 0}

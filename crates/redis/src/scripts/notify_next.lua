@@ -14,7 +14,7 @@ end
 
 for i = 2, #KEYS do
   local value = redis.pcall('GET', KEYS[i])
-  if not value or not evict_unresponsive and string.sub(tostring(value), -7) == ' shared' then
+  if not value or not evict_unresponsive and is_shared(value) then
     if evict_unresponsive then
       if redis.call('ZRANGE', queue, 0, 0)[1] ~= waiter then
         return 0

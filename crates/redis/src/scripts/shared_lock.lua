@@ -51,14 +51,13 @@ end
 
 -- The grant mark, a value that is no shared lock, and the intent lock each refuse the request.
 if mark and redis.pcall('GET', mark) == ARGV[#ARGV] then
-  local is_shared = type(value) == 'string' and string.sub(value, -7) == ' shared'
-  if not is_shared or not redis.call('ZRANK', KEYS[2], ARGV[2]) then
+  if not is_shared(value) or not redis.call('ZRANK', KEYS[2], ARGV[2]) then
     return reply_to_all(-2)
   end
 end
 if type(value) == 'table' then
   return string.find(value.err, 'WRONGTYPE', 1, true) and reply_to_all(0) or value
-elseif value and string.sub(value, -7) ~= ' shared' then
+elseif value and not is_shared(value) then
   return reply_to_all(value == string.rep('f', 32) and -1 or 0)
 end
 if intent and redis.call('EXISTS', intent) == 1 then
