@@ -383,7 +383,7 @@ export const mutants = {
   ],
   NotifiedWaiterUnwatched: [
     'Nobody checks whether the waiter that a release has notified acquires the lock.',
-    ['context.rs', 'self.watch_notified_waiter(node, key, *waiter, self.now());', ''],
+    ['held/release.rs', 'context.watch_notified_waiter(node, key.clone(), *waiter, context.now());', ''],
   ],
   UnresponsiveHeadRemains: [
     'A waiter that does not react to its notification remains at the head of the remote queue.',
@@ -398,9 +398,17 @@ export const mutants = {
     'A process that has released a lock requests it again at once, although another waiter was notified.',
     [
       'acquire/mod.rs',
-      'self.is_blocking() && time_slice.has_remote_waiters && context.engine.is_ready_for_rounds()',
+      'self.is_blocking() && has_remote_waiters && context.engine.is_ready_for_rounds()',
       'false',
     ],
+  ],
+  OvertakenWaiterStays: [
+    'A waiter that has been overtaken stays in the queue of a single node, which its rivals may not use.',
+    ['acquire/remote_wait.rs', '!self.had_turn || self.scope == QueueScope::CutOff', 'true'],
+  ],
+  CutOffWaiterIgnored: [
+    'A process does not enter the queues of a waiter that cannot reach all nodes.',
+    ['held/release.rs', 'waiter.is_cut_off()', 'false'],
   ],
   ExpiredCountsAsLost: [
     'A late reply about a key that has simply expired is taken to mean that the key was deleted.',

@@ -93,6 +93,9 @@ impl ChannelId {
     }
 }
 
+/// The bit of a [`WaiterId`] that marks a waiter as cut off. No engine has enough slots to need it.
+const CUT_OFF_BIT: u64 = 1 << 63;
+
 /// Identifies a waiter in a node's remote queue, and serves as the return address for its notification.
 ///
 /// The id is written as 32 hex digits. The first 16 tell the node where to publish, and the last 16 tell the engine
@@ -106,6 +109,8 @@ impl ChannelId {
 /// The generation keeps a late notification from reaching another call that has since reused the slot. Because the
 /// channel belongs to a connection, a call has a different id on each node, and a new one after a reconnect. Unlike a
 /// [`LockId`], the id stays the same from one round to the next.
+///
+/// The highest bit of the slot marks a waiter that [is cut off](Self::is_cut_off).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WaiterId(Uuid);
 
@@ -113,6 +118,19 @@ impl WaiterId {
     pub const fn new(channel: ChannelId, key_prefix: &str, slot: u32, generation: u32) -> Self {
         let call = (slot as u64) << 32 | generation as u64;
         Self(Uuid::from_u64_pair(channel.with_prefix_len(key_prefix), call))
+    }
+
+    /// The same waiter, marked as [cut off](Self::is_cut_off).
+    pub(crate) fn marked_as_cut_off(self) -> Self {
+        let (address, call) = self.0.as_u64_pair();
+        Self(Uuid::from_u64_pair(address, call | CUT_OFF_BIT))
+    }
+
+    /// Whether the waiter has been overtaken, and cannot enter the queues of all nodes. Other processes then have to
+    /// enter the queues in which it is.
+    pub(crate) fn is_cut_off(self) -> bool {
+        let (_, call) = self.0.as_u64_pair();
+        call & CUT_OFF_BIT != 0
     }
 
     /// Parses an id that a node has sent in a reply or a notification.
@@ -129,7 +147,7 @@ impl WaiterId {
     /// The slot of the waiting call in its engine.
     pub fn slot(self) -> u32 {
         let (_, call) = self.0.as_u64_pair();
-        (call >> 32) as u32
+        ((call & !CUT_OFF_BIT) >> 32) as u32
     }
 
     /// The generation that the slot had when the call began.

@@ -14,7 +14,6 @@ use crate::fencing::TokenRange;
 use crate::id::{ClientId, LockId, WaiterId};
 use crate::keys::{KeyMask, Keys};
 use crate::membership::record::MembershipRecord;
-use crate::nodes::mask::NodeMask;
 use crate::prelude::*;
 
 /// Routes a reply back to the part of the engine that sent the request.
@@ -202,7 +201,7 @@ pub struct Request {
 /// server refuses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum QueueAction {
-    /// Nothing. A release has this action if none of its keys has its remote queue on this node.
+    /// Nothing. This is also the action of a release that only gives back the grants of a failed round.
     None,
     /// With a release: notify the head of each key's remote queue, unless other shared holders remain.
     NotifyNext,
@@ -239,10 +238,10 @@ pub(crate) struct RequestMeta {
     pub(crate) shared: bool,
     /// The first token belongs to the present holder, and the rest are left for the holders after a handover.
     pub(crate) tokens: Option<TokenRange>,
-    /// The holder's entry in the remote queue, if it stays enqueued until the release.
-    pub(crate) waiter: Option<WaiterId>,
-    /// The nodes that notify the next waiter when the lock is released.
-    pub(crate) notify_nodes: NodeMask,
+    /// The node and the id of the holder's entry in a remote queue, if it stays enqueued until the release.
+    pub(crate) waiter: Option<(usize, WaiterId)>,
+    /// Each node notifies the head of its own queue when the lock is released.
+    pub(crate) notifies_waiters: bool,
     /// The remote queue has let the acquiring call go ahead, so an intent lock does not keep it out.
     pub(crate) was_notified: bool,
 }
@@ -260,8 +259,11 @@ impl Request {
         let ignores_tokens = matches!(command, Command::Extend { .. } | Command::Shorten { .. } | Command::Release);
         let tokens = if ignores_tokens { None } else { meta.tokens };
 
-        let queue_action = if command == Command::Release && meta.notify_nodes.contains(node) {
-            meta.waiter.map_or(QueueAction::NotifyNext, QueueAction::DequeueAndNotifyNext)
+        let queue_action = if command == Command::Release && meta.notifies_waiters {
+            match meta.waiter {
+                Some((queue_node, waiter)) if queue_node == node => QueueAction::DequeueAndNotifyNext(waiter),
+                _ => QueueAction::NotifyNext,
+            }
         } else if meta.was_notified && meta.shared && command.is_acquire() {
             QueueAction::BypassIntent
         } else {

@@ -241,13 +241,7 @@ impl Simulation {
         &self.links[process * node_count..][..node_count]
     }
 
-    /// Returns the index by which a process's engine knows a node, or `None` if the node is not in its membership.
-    pub(crate) fn engine_node_index(&self, process: usize, node: usize) -> Option<usize> {
-        let Some(membership) = self.plan.memberships.get(process) else { return Some(node) };
-        membership.iter().position(|member| *member == node)
-    }
-
-    /// Replaces the node in an event with its [index in the engine](Self::engine_node_index). Returns `None` if the
+    /// Replaces the node in an event with its [index in the engine](Plan::engine_node_index). Returns `None` if the
     /// process does not use that node.
     pub(crate) fn translate_for_engine(&self, process: usize, mut event: Event) -> Option<Event> {
         if let Event::Reply { node, .. }
@@ -255,7 +249,7 @@ impl Simulation {
         | Event::Notified { node, .. }
         | Event::Subscribed { node, .. } = &mut event
         {
-            *node = self.engine_node_index(process, *node)?;
+            *node = self.plan.engine_node_index(process, *node)?;
         }
         Some(event)
     }

@@ -66,6 +66,7 @@ use crate::id::{ClientId, WaiterId};
 use crate::keys::Keys;
 use crate::protocol::{Reply, RequestKind, RequestMeta};
 use crate::queue::local::QueueHandle;
+use crate::queue::time_slice::RemoteWaiters;
 use crate::redlock::lease::QuorumLease;
 use crate::redlock::round::Round;
 use crate::redlock::tally::{Tally, VoteResult};
@@ -324,7 +325,8 @@ impl Acquisition {
 
         // Queue up behind the other processes that are known to be waiting.
         let time_slice = context.engine.local_queues.time_slice(&self.queues);
-        let must_enqueue = self.is_blocking() && time_slice.has_remote_waiters && context.engine.is_ready_for_rounds();
+        let has_remote_waiters = time_slice.remote_waiters != RemoteWaiters::None;
+        let must_enqueue = self.is_blocking() && has_remote_waiters && context.engine.is_ready_for_rounds();
         if must_enqueue && !skips_remote_queue && self.enqueue_remote(context) {
             context.engine.local_queues.offer_delegate(call, &self.queues);
             let next = self.sleep(context);
@@ -629,6 +631,9 @@ impl Acquisition {
         self.abort_round(context.engine, call);
         let was_refused = self.round.tally().votes().iter().any(|vote| !vote.refused.is_empty());
         self.contended |= was_refused;
+        if was_refused {
+            self.remote.on_round_refused(context, &self.params, &self.queues);
+        }
         self.remote.yield_unused_keys(context, &self.keys, &self.round);
         if self.params.mode.is_semaphore() {
             context.engine.local_queues.unreserve_permit(call, &self.queues);
@@ -754,7 +759,7 @@ impl Acquisition {
     }
 
     /// Passes the call's entry in the remote queue on to its lock. See [`RemoteWait::transfer_waiter_id`].
-    pub(crate) fn transfer_waiter_id(&mut self, context: &EngineContext, call: SlotId) -> Option<WaiterId> {
+    pub(crate) fn transfer_waiter_id(&mut self, context: &EngineContext, call: SlotId) -> Option<(usize, WaiterId)> {
         self.remote.transfer_waiter_id(context, call, &self.params)
     }
 

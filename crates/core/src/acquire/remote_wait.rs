@@ -13,7 +13,8 @@ use crate::nodes::mask::NodeMask;
 use crate::prelude::*;
 use crate::protocol::Reply;
 use crate::queue::local::QueueHandle;
-use crate::queue::remote::{NotifyTask, PendingEnqueue, queue_node};
+use crate::queue::remote::{NotifyTask, PendingEnqueue, eviction_timeout, queue_node};
+use crate::queue::time_slice::RemoteWaiters;
 use crate::redlock::round::Round;
 use crate::slab::SlotId;
 use crate::time::{Instant, earliest};
@@ -29,9 +30,21 @@ const MAX_MULTI_KEY_BACKOFF_EXP: u32 = 8;
 /// Waiters stagger their polls by their position in the queue, up to this position.
 const MAX_STAGGER_STEPS: u32 = 50;
 
+/// In the queues of which nodes a call waits. The [`remote`](crate::queue::remote) module explains why one node is not
+/// always enough.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum QueueScope {
+    /// Only on the node that has each key's queue.
+    QueueNode,
+    /// On all nodes that can notify the call, because it has been overtaken or has to meet a waiter that is cut off.
+    AllNodes,
+    /// Like `AllNodes`, but the call has been overtaken and some node cannot notify it, so its id is marked.
+    CutOff,
+}
+
 /// The state of a call as a waiter in the remote queues.
 ///
-/// Each key has its queue on one node. A call whose round was refused enqueues itself there and sleeps, and the node
+/// Normally, each key has its queue on one node. A call whose round was refused enqueues itself there and sleeps, and the node
 /// notifies it when it is the head and the key is free. The queues only provide fairness and prompt wake-ups: a
 /// notified waiter still has to win a round, and a call that cannot be notified polls instead.
 ///
@@ -46,6 +59,7 @@ pub(super) struct RemoteWait {
     waiting_since: Instant,
     /// The call is in the remote queues, or the requests that enqueue it are on their way.
     is_queued: bool,
+    scope: QueueScope,
     /// The nodes on which the call may have an entry. A key's queue moves to another node while its own is down.
     queued_on: NodeMask,
     /// How many waiters are ahead of the call, if a node has reported that since the last round or poll.
@@ -53,6 +67,10 @@ pub(super) struct RemoteWait {
     /// Since the last round, a node has reported that this call may take the key: with a notification, in its reply to
     /// an enqueue, or by notifying the delegate that this call follows.
     was_notified: bool,
+    /// The nodes that have reported so.
+    notified_by: NodeMask,
+    /// The call had been notified when its last round began.
+    had_turn: bool,
     /// How many times in a row the call was next but failed, because votes were split or another of its keys was taken.
     backoff_exponent: u32,
 }
@@ -63,9 +81,12 @@ impl RemoteWait {
             client,
             waiting_since: now,
             is_queued: false,
+            scope: QueueScope::QueueNode,
             queued_on: NodeMask::default(),
             ahead: None,
             was_notified: false,
+            notified_by: NodeMask::default(),
+            had_turn: false,
             backoff_exponent: 0,
         }
     }
@@ -106,12 +127,41 @@ impl RemoteWait {
 
     pub(super) fn forget_notification(&mut self) {
         self.was_notified = false;
+        self.notified_by = NodeMask::default();
     }
 
     /// A round begins, which uses up the notification and outdates the position. Returns whether the call was notified.
     pub(super) fn on_round_begun(&mut self) -> bool {
         self.ahead = None;
-        core::mem::take(&mut self.was_notified)
+        self.had_turn = self.was_notified;
+        self.forget_notification();
+        self.had_turn
+    }
+
+    /// A node has refused the call's round. If it was the call's turn, the winner may be waiting on another node, so the
+    /// call will enqueue itself on all nodes.
+    pub(super) fn on_round_refused(
+        &mut self,
+        context: &mut CallContext<'_>,
+        params: &AcquireParams,
+        handle: &QueueHandle,
+    ) {
+        if !self.had_turn || self.scope == QueueScope::CutOff {
+            return;
+        }
+
+        if context.engine.notifying_nodes(self.client).len() == context.nodes().len() {
+            self.scope = QueueScope::AllNodes;
+            return;
+        }
+
+        // The mark changes the call's id, so the entries under the old id must go.
+        for node in core::mem::take(&mut self.queued_on).iter() {
+            for (_, keys) in self.list_queues(context.engine, params, handle) {
+                self.notify_head(context.engine, node, keys, Some(context.call));
+            }
+        }
+        self.scope = QueueScope::CutOff;
     }
 
     /// Enqueues the call for each key that was refused in `round`, which is its `round_number`th, or for all keys if
@@ -139,19 +189,26 @@ impl RemoteWait {
             return false;
         }
 
+        let must_meet_cut_off = context.engine.local_queues.time_slice(handle).remote_waiters == RemoteWaiters::CutOff;
+        if must_meet_cut_off && self.scope == QueueScope::QueueNode {
+            self.scope = QueueScope::AllNodes;
+        }
+
         let waited = context.now().saturating_duration_since(self.waiting_since);
-        for (node, keys) in queues {
-            let node = node.unwrap_or_default();
-            self.queued_on.insert(node);
-            context.engine.pending_enqueues.push(PendingEnqueue {
-                call: context.call,
-                client: self.client,
-                node,
-                keys,
-                waited,
-                shared: params.mode.is_shared(),
-                round: round_number,
-            });
+        for (queue_node, keys) in queues {
+            for node in self.nodes_in_scope(context.engine, queue_node).iter() {
+                self.queued_on.insert(node);
+                let waiter = self.waiter_id(context.engine, node, context.call);
+                context.engine.pending_enqueues.push(PendingEnqueue {
+                    call: context.call,
+                    node,
+                    waiter,
+                    keys: keys.clone(),
+                    waited,
+                    shared: params.mode.is_shared(),
+                    round: round_number,
+                });
+            }
         }
         self.is_queued = true;
         true
@@ -173,19 +230,23 @@ impl RemoteWait {
             self.notify_heads(context, params, handle, Some(call));
         }
 
-        // The call may have left entries on nodes from which the queue has moved away.
-        for node in core::mem::take(&mut self.queued_on).iter() {
+        // The call may also have entries on other nodes, because of its scope or because the queue has moved. With
+        // several keys and the normal scope, however, those are mostly the queue nodes of its other keys.
+        let queued_on = core::mem::take(&mut self.queued_on);
+        if self.scope == QueueScope::QueueNode && params.keys.single().is_none() {
+            return;
+        }
+        for node in queued_on.iter() {
             for (_, keys) in self.list_queues(context, params, handle) {
                 let current_node = keys.iter().next().and_then(|key| queue_node(context.nodes(), key));
-                if current_node != Some(node) && params.keys.single().is_some() {
-                    let waiter = context.waiter_id(node, self.client, call);
-                    context.pending_notifies.push(NotifyTask::notify_head(context.now(), node, keys, Some(waiter)));
+                if current_node != Some(node) {
+                    self.notify_head(context, node, keys, Some(call));
                 }
             }
         }
     }
 
-    /// Passes the call's queue entry on to the lock that it has acquired, and returns the entry's id, or
+    /// Passes the call's queue entry on to the lock that it has acquired, and returns the entry's node and id, or
     /// `None` if the entry does not stay.
     ///
     /// The entry of an exclusive holder of a single key stays until the release, so that later waiters see that
@@ -196,14 +257,14 @@ impl RemoteWait {
         context: &EngineContext,
         call: SlotId,
         params: &AcquireParams,
-    ) -> Option<WaiterId> {
+    ) -> Option<(usize, WaiterId)> {
         if !self.is_queued || !params.mode.is_exclusive() || params.keep_until_ttl {
             return None;
         }
         let node = params.keys.single().and_then(|key| context.subscribed_queue_node(self.client, key))?;
 
         self.is_queued = false;
-        Some(context.waiter_id(node, self.client, call))
+        Some((node, self.waiter_id(context, node, call)))
     }
 
     /// Passes on each of the `keys` that `round` got but had to give back, because another key of the call was taken.
@@ -220,9 +281,10 @@ impl RemoteWait {
 
         let unused = granted - refused;
         for (_, key) in keys.iter_arcs().enumerate().filter(|(index, _)| unused.contains(*index)) {
-            if let Some(node) = context.engine.subscribed_queue_node(self.client, &key) {
-                let waiter = context.engine.waiter_id(node, self.client, context.call);
-                context.engine.watch_notified_waiter(node, key, waiter, round.sent_at());
+            let queue_node = context.engine.subscribed_queue_node(self.client, &key);
+            for node in self.nodes_in_scope(context.engine, queue_node).iter() {
+                let waiter = self.waiter_id(context.engine, node, context.call);
+                context.engine.watch_notified_waiter(node, key.clone(), waiter, round.sent_at());
             }
         }
     }
@@ -239,10 +301,14 @@ impl RemoteWait {
             // Other processes may be subscribed to the queue's node even if this one is not yet.
             let node = keys.iter().next().and_then(|key| queue_node(context.nodes(), key));
             if let Some(node) = node {
-                let waiter = leaving.map(|call| context.waiter_id(node, self.client, call));
-                context.pending_notifies.push(NotifyTask::notify_head(context.now(), node, keys, waiter));
+                self.notify_head(context, node, keys, leaving);
             }
         }
+    }
+
+    fn notify_head(&self, context: &mut EngineContext, node: usize, keys: Keys, leaving: Option<SlotId>) {
+        let waiter = leaving.map(|call| self.waiter_id(context, node, call));
+        context.pending_notifies.push(NotifyTask::notify_head(context.now(), node, keys, waiter));
     }
 
     /// Begins a poll of the queues, because the key may be free although no notification has come. The caller enqueues
@@ -282,18 +348,36 @@ impl RemoteWait {
     /// The reply to an enqueue request shows that the call may take the key. Returns the delay before the next round.
     ///
     /// If that node `had_granted` the key in the last round, the votes were probably split, so the call backs off.
-    pub(super) fn on_key_free(&mut self, had_granted: bool) -> Duration {
-        self.was_notified = true;
-        if had_granted { self.back_off(MAX_SPLIT_VOTE_BACKOFF_EXP) } else { self.reset_backoff() }
+    pub(super) fn on_key_free(&mut self, context: &EngineContext, node: usize, had_granted: bool) -> Duration {
+        let backoff = if had_granted { self.back_off(MAX_SPLIT_VOTE_BACKOFF_EXP) } else { self.reset_backoff() };
+        backoff.max(self.record_turn(context, node))
     }
 
     /// A node has notified the call. Returns the delay before the next round.
     ///
     /// If the call `is_blocked_by_other_key`, each of its rounds gives the notified key back, which causes the next
     /// notification. The backoff slows that loop down.
-    pub(super) fn on_notified(&mut self, is_blocked_by_other_key: bool) -> Duration {
+    pub(super) fn on_notified(
+        &mut self,
+        context: &EngineContext,
+        node: usize,
+        is_blocked_by_other_key: bool,
+    ) -> Duration {
+        let backoff =
+            if is_blocked_by_other_key { self.back_off(MAX_MULTI_KEY_BACKOFF_EXP) } else { self.reset_backoff() };
+        backoff.max(self.record_turn(context, node))
+    }
+
+    /// Records that it is the call's turn on `node`, and returns how long the call should leave the key to others.
+    ///
+    /// A call that waits on all nodes needs the word of a quorum, since another waiter is ahead of it otherwise. But it
+    /// tries anyway once that waiter has had its time, because the nodes may order two waiters differently.
+    fn record_turn(&mut self, context: &EngineContext, node: usize) -> Duration {
         self.was_notified = true;
-        if is_blocked_by_other_key { self.back_off(MAX_MULTI_KEY_BACKOFF_EXP) } else { self.reset_backoff() }
+        self.notified_by.insert(node);
+
+        let needed = self.nodes_in_scope(context, Some(node)).len().min(context.quorum());
+        if self.notified_by.len() >= needed { Duration::ZERO } else { eviction_timeout(context.nodes()) }
     }
 
     /// How long after the key's expiry this call wakes: in the order of the queue if its position is known, and
@@ -327,6 +411,19 @@ impl RemoteWait {
     fn reset_backoff(&mut self) -> Duration {
         self.backoff_exponent = 0;
         Duration::ZERO
+    }
+
+    /// The nodes on which the call waits for a key that has its queue on `queue_node`.
+    fn nodes_in_scope(&self, context: &EngineContext, queue_node: Option<usize>) -> NodeMask {
+        match self.scope {
+            QueueScope::QueueNode => queue_node.into_iter().collect(),
+            QueueScope::AllNodes | QueueScope::CutOff => context.notifying_nodes(self.client),
+        }
+    }
+
+    fn waiter_id(&self, context: &EngineContext, node: usize, call: SlotId) -> WaiterId {
+        let id = context.waiter_id(node, self.client, call);
+        if self.scope == QueueScope::CutOff { id.marked_as_cut_off() } else { id }
     }
 
     /// One queue for each key of the call: its node, if that can notify this client, and the keys of all its permits.

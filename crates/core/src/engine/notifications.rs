@@ -66,7 +66,7 @@ impl Engine {
     pub(super) fn on_notified(&mut self, platform: &mut dyn Platform, node: usize, waiter: WaiterId, key: Arc<str>) {
         let call = SlotId { slot: waiter.slot(), generation: waiter.generation() };
         if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call)
-            && let Some(action) = acquisition.on_notified(&mut self.context.for_call(call, platform), &key)
+            && let Some(action) = acquisition.on_notified(&mut self.context.for_call(call, platform), node, &key)
         {
             return self.apply_action(platform, call, action);
         }

@@ -47,8 +47,7 @@ impl Engine {
 
         // Enqueues come last, because a task above may dequeue the old id of a waiter that now enqueues under a new id.
         for enqueue in core::mem::take(&mut self.context.pending_enqueues) {
-            let waiter = self.context.waiter_id(enqueue.node, enqueue.client, enqueue.call);
-            enqueue.send(&mut self.context.redlock, waiter);
+            enqueue.send(&mut self.context.redlock);
         }
     }
 

@@ -7,9 +7,13 @@
 use crate::api::{ClientEventKind, LossReason, ReleaseResult};
 use crate::context::{EngineContext, OrphanedLock};
 use crate::debug_log::log_call;
+use crate::id::WaiterId;
 use crate::keys::KeyMask;
 use crate::nodes::mask::NodeMask;
-use crate::protocol::{Reply, ReplyEnvelope, RequestKind};
+use crate::prelude::*;
+use crate::protocol::{INTENT_KEY_SUFFIX, Reply, ReplyEnvelope, RequestKind};
+use crate::queue::remote::queue_node;
+use crate::queue::time_slice::RemoteWaiters;
 use crate::redlock::replication::{RecoveryKind, ReplicatedLock};
 use crate::redlock::tally::{Tally, VoteResult};
 use crate::slab::SlotId;
@@ -45,21 +49,24 @@ pub(crate) struct Release {
     pub(crate) caller: Option<ReleaseCall>,
     /// See [`OrphanedLock::origin_round`].
     pub(crate) origin_round: Option<(SlotId, u32)>,
+    /// The waiters that the nodes have notified so far, each with the index of its key.
+    pub(crate) notified: Vec<(usize, WaiterId)>,
 }
 
 impl Release {
     /// Creates a background release, for whose result no call waits.
     pub(crate) fn new(OrphanedLock { lock, origin_round }: OrphanedLock) -> Self {
-        Self { lock, caller: None, origin_round }
+        Self { lock, caller: None, origin_round, notified: Vec::new() }
     }
 
     /// Sends the release to each node that may have the keys.
     pub(crate) fn start(&mut self, context: &mut EngineContext) {
         debug_assert!(self.caller.is_none() || self.origin_round.is_none(), "a failed round has no holder");
 
-        if self.origin_round.is_none() {
-            self.lock.meta.notify_nodes = context.queue_nodes(&self.lock.keys);
-        }
+        // An intent lock has no queue.
+        let has_queue = |key: &str| !key.ends_with(INTENT_KEY_SUFFIX);
+        self.lock.meta.notifies_waiters = self.origin_round.is_none() && self.lock.keys.iter().any(has_queue);
+
         if self.caller.is_some() {
             // The reply to this repair arrives just before the reply to the release, and shows whether a restarted node
             // has a grant mark.
@@ -82,8 +89,8 @@ impl Release {
             return;
         }
 
-        if self.lock.meta.notify_nodes.contains(node) {
-            context.on_release_reply(node, &self.lock, &envelope.reply);
+        if self.lock.meta.notifies_waiters {
+            self.track_waiters(context, node, &envelope.reply);
         }
         match envelope.reply.votes() {
             Some((released, missing, None)) => self.record_reply(context, node, released, missing),
@@ -92,6 +99,34 @@ impl Release {
 
         self.lock.on_reply(&mut context.redlock, node, envelope);
         self.report_if_decided(context);
+    }
+
+    /// Watches the waiters that a node has notified with this release, and updates the time slice of each key.
+    fn track_waiters(&mut self, context: &mut EngineContext, node: usize, reply: &Reply) {
+        let waiters: &[_] = if let Reply::Notified { waiters, .. } = reply { waiters } else { &[] };
+        self.notified.extend(waiters);
+
+        for (index, key) in self.lock.keys.iter_arcs().enumerate() {
+            if let Some((_, waiter)) = waiters.iter().find(|(key_index, _)| *key_index == index) {
+                context.watch_notified_waiter(node, key.clone(), *waiter, context.now());
+            } else if self.lock.meta.shared || queue_node(context.nodes(), &key) != Some(node) {
+                // That nobody was notified means little here. Most waiters are only on the queue's node, and even that
+                // node notifies nobody while other shared holders remain.
+                continue;
+            }
+
+            if let Some(time_slice) = context.local_queues.time_slice_mut(&key) {
+                time_slice.on_released(self.notified_for(index));
+            }
+        }
+    }
+
+    /// What the notifications so far show about the waiters for the key with this index.
+    fn notified_for(&self, key_index: usize) -> RemoteWaiters {
+        let waiters = self.notified.iter().filter(|(index, _)| *index == key_index);
+        let kinds =
+            waiters.map(|(_, waiter)| if waiter.is_cut_off() { RemoteWaiters::CutOff } else { RemoteWaiters::Queued });
+        kinds.max().unwrap_or_default()
     }
 
     /// Handles the reply to a request that preceded the release. It may show that the node lacks the lock's fencing
@@ -151,7 +186,7 @@ impl Release {
     /// Retries at once on a node that is available again.
     pub(crate) fn on_node_available(&mut self, context: &mut EngineContext, node: usize) {
         // Other processes may have kept using the remote queue on this node while we could not reach it.
-        self.lock.meta.notify_nodes.insert(node);
+        self.lock.meta.notifies_waiters = true;
 
         self.lock.on_node_available(&context.redlock, node, RecoveryKind::Resumed);
         self.lock.send_due_requests(&mut context.redlock);

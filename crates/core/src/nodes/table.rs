@@ -447,9 +447,13 @@ impl NodeTable {
     /// The first eight hex digits of the server's `run_id`, and its uptime, if it reports both. The uptime may be up to
     /// one second too short.
     pub(crate) fn run_and_uptime(&self, node: usize, now: Instant) -> Option<(u32, Duration)> {
-        let ServerIdentity { run_id, uptime, .. } = self.identity(node, now)?;
-        let run_id_prefix = u32::from_str_radix(run_id?.get(..8)?, 16).ok()?;
-        Some((run_id_prefix, uptime?))
+        Some((self.run_id_prefix(node)?, self.identity(node, now)?.uptime?))
+    }
+
+    /// The first eight hex digits of the server's `run_id`, if it reports one.
+    pub(crate) fn run_id_prefix(&self, node: usize) -> Option<u32> {
+        let run_id = self.entries[node].identity.as_ref()?.run_id.as_ref()?;
+        u32::from_str_radix(run_id.get(..8)?, 16).ok()
     }
 
     /// Whether the node's RTT is much longer than the quorum's.

@@ -9,13 +9,29 @@
 //! queue, or in the wrong one, may run a round as well. That is why one node is enough, and why losing a queue costs
 //! only time.
 //!
+//! # When processes disagree about the node
+//!
+//! A process that cannot use a key's queue node chooses another, so there can be several queues for one key. Their heads
+//! would race for the lock, and the slower one could lose every time. Three rules bring them back into one order:
+//!
+//! 1. Every node notifies the head of its own queue when the key is released.
+//! 2. A waiter whose turn had come, but whose round was refused, has been *overtaken*. It then enters the queues of all
+//!    nodes that it can use. Queues are ordered by waiting time, so it is at once ahead of all later waiters there. Its
+//!    turn has come when a quorum of the nodes says so.
+//! 3. If such a waiter cannot use every node, it may still be missing from the queue that the others use, so it marks
+//!    itself as *cut off*. A process whose release notifies a marked waiter enters all queues with its next call, and
+//!    thus meets that waiter, because any two quorums share a node.
+//!
+//! Entering all queues from the start would need none of these rules, but would almost double the commands that a
+//! contended lock costs.
+//!
 //! This module has the parts that outlive a call or belong to none. A waiter's own side of the protocol is in
 //! `acquire/remote_wait.rs`.
 
 use alloc::sync::Arc;
 use core::time::Duration;
 
-use crate::id::{ChannelId, ClientId, WaiterId};
+use crate::id::{ChannelId, WaiterId};
 use crate::keys::Keys;
 use crate::nodes::table::NodeTable;
 use crate::protocol::{Command, Reply, RequestKind};
@@ -59,8 +75,8 @@ impl Subscription {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct PendingEnqueue {
     pub(crate) call: SlotId,
-    pub(crate) client: ClientId,
     pub(crate) node: usize,
+    pub(crate) waiter: WaiterId,
     /// The key, or the keys of all permits of a semaphore.
     pub(crate) keys: Keys,
     /// How long the call has been waiting, which determines its position in the queue.
@@ -71,8 +87,9 @@ pub(crate) struct PendingEnqueue {
 }
 
 impl PendingEnqueue {
-    pub(crate) fn send(self, context: &mut RedlockContext, waiter: WaiterId) {
-        let command = Command::Enqueue { waiter, waited_us: self.waited.as_micros() as u64, shared: self.shared };
+    pub(crate) fn send(self, context: &mut RedlockContext) {
+        let waited_us = self.waited.as_micros() as u64;
+        let command = Command::Enqueue { waiter: self.waiter, waited_us, shared: self.shared };
         let kind = RequestKind::Enqueue { round: self.round };
         context.send_control(self.node, self.call, kind, command, &self.keys);
     }
@@ -154,20 +171,29 @@ const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
 
 /// The node that has the remote queue for a key, or `None` if no node can vote. All permits of a key share one queue.
 ///
-/// The key's hash selects a node, so processes that list the same nodes in the same order agree without coordination.
-/// If that node cannot vote, the queue moves to the next node that can. Slow nodes are skipped as well, unless there is
-/// no other choice.
+/// The node is chosen by rendezvous hashing (Thaler and Ravishankar, 1998): the voting node with the highest hash of its
+/// `run_id` and the key wins. Processes therefore agree however they name and order their nodes, and a node that stops
+/// voting moves no queues but its own. A server that hides its `run_id` is represented by its index instead. Slow nodes
+/// are skipped, unless there is no other choice.
 pub(crate) fn queue_node(nodes: &NodeTable, key: &str) -> Option<usize> {
     let (base, _) = parse_permit_key(key);
-    let hash = base.bytes().fold(FNV_OFFSET, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME));
-    let start = (hash % nodes.len() as u64) as usize;
+    let key_hash = base.bytes().fold(FNV_OFFSET, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME));
 
-    let mut voters = (start..nodes.len()).chain(0..start).filter(|node| nodes.error(*node).is_none());
-    let first_voter = voters.clone().next();
-    voters.find(|node| !nodes.is_slow(*node)).or(first_voter)
+    let voters = (0..nodes.len()).filter(|node| nodes.error(*node).is_none());
+    voters.max_by_key(|node| {
+        let server = nodes.run_id_prefix(*node).map_or(*node as u64, u64::from);
+        (!nodes.is_slow(*node), mix(key_hash ^ server))
+    })
+}
+
+/// The finalizer of SplitMix64, after which each bit of the input affects all bits of the output.
+fn mix(bits: u64) -> u64 {
+    let bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    bits ^ (bits >> 31)
 }
 
 /// How long a notified waiter has to acquire the lock.
-fn eviction_timeout(nodes: &NodeTable) -> Duration {
+pub(crate) fn eviction_timeout(nodes: &NodeTable) -> Duration {
     MIN_EVICTION_TIMEOUT.max(nodes.quorum_rtt() * EVICTION_TIMEOUT_RTTS)
 }

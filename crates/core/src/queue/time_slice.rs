@@ -7,6 +7,20 @@ use core::time::Duration;
 
 use crate::time::Instant;
 
+/// What this process knows about the waiters of other processes for a key. Later variants demand more of its own calls.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum RemoteWaiters {
+    /// None are known, so a call may begin with a round.
+    #[default]
+    None,
+    /// Other processes are probably waiting, because this process had to wait in the remote queue itself, or because
+    /// its last release notified a waiter. A call enters the remote queue before its first round.
+    Queued,
+    /// The last release notified a waiter that is [cut off](crate::queue::remote) from some node. A call enters the
+    /// queues of all nodes before its first round.
+    CutOff,
+}
+
 /// This process's claim on one key, relative to other processes. It is stored in the key's local queue.
 ///
 /// A slice begins when the nodes grant the key and no slice is running. It ends after
@@ -14,15 +28,13 @@ use crate::time::Instant;
 /// takes the lock from a holder, but the holder then releases the lock on the nodes instead of handing it over.
 ///
 /// The next local waiter could still win the key straight back. To prevent that, it enqueues itself behind the other
-/// processes if `has_remote_waiters` is set. Processes that poll are in no queue, so for them the key is left free
+/// processes if there are `remote_waiters`. Processes that poll are in no queue, so for them the key is left free
 /// until `yield_until`.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct TimeSlice {
     /// When handovers stop. `None` if no slice has begun, or it has been given up.
     end: Option<Instant>,
-    /// Other processes are probably waiting, because this process had to wait in the remote queue itself, or because
-    /// its last release notified a waiter.
-    pub(crate) has_remote_waiters: bool,
+    pub(crate) remote_waiters: RemoteWaiters,
     /// When the nodes last granted the key to a call of this process.
     pub(crate) granted_at: Option<Instant>,
     /// Until when this process leaves the key free for processes that poll.
@@ -34,7 +46,7 @@ impl TimeSlice {
     pub(crate) fn merge(self, other: Self) -> Self {
         Self {
             end: self.end.zip(other.end).map(|(own, other)| own.min(other)),
-            has_remote_waiters: self.has_remote_waiters || other.has_remote_waiters,
+            remote_waiters: self.remote_waiters.max(other.remote_waiters),
             yield_until: self.yield_until.max(other.yield_until),
             ..self
         }
@@ -44,7 +56,11 @@ impl TimeSlice {
     /// running. A call that `was_queued` remotely suggests that other processes want the key too, whereas a shared call
     /// that met no contention suggests the opposite.
     pub(crate) fn on_granted(&mut self, now: Instant, length: Duration, was_queued: bool, is_uncontended_shared: bool) {
-        self.has_remote_waiters = (self.has_remote_waiters || was_queued) && !is_uncontended_shared;
+        if is_uncontended_shared {
+            self.remote_waiters = RemoteWaiters::None;
+        } else if was_queued {
+            self.remote_waiters = self.remote_waiters.max(RemoteWaiters::Queued);
+        }
         self.granted_at = Some(now);
 
         if self.is_expired(now) {
@@ -52,10 +68,10 @@ impl TimeSlice {
         }
     }
 
-    /// The queue's node has released the key. If it has notified a waiter, the rest of the slice is given up.
-    pub(crate) fn on_released(&mut self, has_notified_waiter: bool) {
-        self.has_remote_waiters = has_notified_waiter;
-        if has_notified_waiter {
+    /// The key has been released. If that has `notified` a waiter, the rest of the slice is given up.
+    pub(crate) fn on_released(&mut self, notified: RemoteWaiters) {
+        self.remote_waiters = notified;
+        if notified != RemoteWaiters::None {
             self.end = None;
         }
     }

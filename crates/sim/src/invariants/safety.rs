@@ -99,7 +99,10 @@ impl Simulation {
 
             !is_connected
                 || engine.awaits_membership()
-                || self.engine_node_index(process, node).is_none_or(|index| engine.node_error(now, index).is_some())
+                || self
+                    .plan
+                    .engine_node_index(process, node)
+                    .is_none_or(|index| engine.node_error(now, index).is_some())
         };
 
         let mut nodes = (0..self.plan.config.node_count).filter(|node| self.plan.addresses[*node] == server);

@@ -71,7 +71,28 @@ pub(crate) struct Plan {
 impl Plan {
     /// Returns the nodes that a process uses, in the order in which its engine indexes them.
     pub(crate) fn nodes_used_by(&self, process: usize) -> Vec<usize> {
-        self.memberships.get(process).cloned().unwrap_or_else(|| (0..self.config.node_count).collect())
+        if let Some(membership) = self.memberships.get(process) {
+            return membership.clone();
+        }
+
+        let mut nodes: Vec<usize> = (0..self.config.node_count).collect();
+        nodes.rotate_left(self.first_node(process));
+        nodes
+    }
+
+    /// Returns the index by which a process's engine knows a node, or `None` if the node is not in its membership.
+    pub(crate) fn engine_node_index(&self, process: usize, node: usize) -> Option<usize> {
+        let node_count = self.config.node_count;
+        match self.memberships.get(process) {
+            Some(membership) => membership.iter().position(|member| *member == node),
+            None => Some((node + node_count - self.first_node(process)) % node_count),
+        }
+    }
+
+    /// Returns the node with which a process's list begins. The order of the nodes must not matter, so it differs from
+    /// process to process.
+    fn first_node(&self, process: usize) -> usize {
+        process % self.config.node_count
     }
 
     /// Returns the configuration of a process. Options differ between processes as far as

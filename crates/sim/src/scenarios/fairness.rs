@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorlock_core::{LockMode, RestartGuard, RetryPolicy};
 
-use super::{acquire, allow_long_holds};
+use super::{acquire, allow_long_holds, partition};
 use crate::clock::{Clock, MS, SECOND, Time};
 use crate::plan::faults::throttle;
 use crate::plan::{Cancel, DataLoss, Fault, FaultKind, Op, PauseLength, Plan};
@@ -39,7 +39,7 @@ pub(crate) fn contend_with_handovers(rng: &mut Rng, plan: &mut Plan, ops: &mut V
 }
 
 /// Up to eight processes compete for the same keys through the remote queue. Faults may hit the waiters, or a server,
-/// which may be the one that holds the queue.
+/// which may be the one that holds the queue, or the connections between them.
 pub(super) fn contend_in_remote_queue(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [server, ..]: [usize; 3]) {
     plan.latency.disable_slow_messages();
     plan.is_contended = true;
@@ -93,7 +93,7 @@ fn vary_keys_or_modes(rng: &mut Rng, plan: &mut Plan, ops: &mut [Op]) {
 fn draw_queue_faults(rng: &mut Rng, plan: &Plan, ops: &mut [Op], server: usize, start: Time) -> Vec<Fault> {
     let process_count = plan.processes.len();
     let victim_count = rng.between(1, process_count as u64 - 2) as usize;
-    let choice = rng.below(7);
+    let choice = rng.below(9);
     let mut draw_time = || start + rng.below(200 * MS);
 
     match choice {
@@ -133,8 +133,16 @@ fn draw_queue_faults(rng: &mut Rng, plan: &Plan, ops: &mut [Op], server: usize, 
             });
             stalls.chain(throttle(process_count - 1, start)).collect()
         }
+        6 | 7 => (0..victim_count).flat_map(|process| cut_off(process, rng.index(3), start + 4 * SECOND)).collect(),
         _ => Vec::new(),
     }
+}
+
+/// Returns the faults that keep a process from reaching a node from the beginning of the history until `end`. The
+/// process may then choose another node for the queue than its rivals do.
+fn cut_off(process: usize, node: usize, end: Time) -> [Fault; 2] {
+    let reset = FaultKind::ResetConnection { process, node, delivers_in_flight: false, delay: 0 };
+    [Fault::at(0, partition(process, node, end)), Fault::at(1, reset)]
 }
 
 /// Tries to starve an exclusive waiter.

@@ -278,7 +278,7 @@ fn delay_other_processes(plan: &mut Plan, start: Time) {
 impl Simulation {
     /// Injects [`FaultKind::DnsChange`]: a running process disconnects from one node, and connects to another instead.
     pub(crate) fn apply_dns_change(&mut self, process: usize, from: usize, to: usize) {
-        let Some(index) = self.engine_node_index(process, from) else { return };
+        let Some(index) = self.plan.engine_node_index(process, from) else { return };
         let state = &self.processes[process];
         if !state.is_alive || state.is_paused {
             return;

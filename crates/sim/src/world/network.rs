@@ -34,7 +34,7 @@ impl Simulation {
     /// Acts on the output of an engine: its requests, its timer and its events for the application.
     pub(crate) fn flush_engine(&mut self, process: usize) {
         for node in 0..self.plan.config.node_count {
-            let Some(index) = self.engine_node_index(process, node) else { continue };
+            let Some(index) = self.plan.engine_node_index(process, node) else { continue };
             if self.processes[process].engine.has_requests(index) {
                 let mut requests = Vec::new();
                 self.processes[process].engine.take_requests(index, &mut requests);

@@ -1,0 +1,57 @@
+'use strict'
+
+// The queue of a key is on one node, and processes may not agree which. One process always has further callers for the
+// key, and another makes single calls, which must all get their turn.
+
+const { describe, test } = require('node:test')
+const { startCluster } = require('../../faults/fault')
+const { freePort } = require('../../helpers/ports')
+const { uniqueKey } = require('../../helpers/quorlock')
+const { sleep } = require('../../helpers/wait')
+const { SOON, TTL, alone, repeat, services } = require('./helpers')
+
+/** Lets both processes ask for one key, until the one with single calls has had it five times. */
+async function expectTurns(t, busyNodes, singleNodes) {
+  const [busy] = await services(t, busyNodes, 1)
+  const [, single] = await services(t, singleNodes, 2)
+  const key = uniqueKey()
+  const callback = alone(20)
+
+  const busyCall = () => busy.withLock(key, TTL, callback, { wait: 3 * SOON })
+  const singleCall = async () => {
+    // The pause lets the busy process forget that anybody else wants the key.
+    await sleep(130)
+    await single.withLock(key, TTL, callback, { wait: SOON })
+  }
+  await repeat(t, [singleCall, ...Array(4).fill(busyCall)], ([singleCount]) => singleCount >= 5)
+}
+
+const rotate = ([first, ...rest]) => [...rest, first]
+
+describe('a busy process does not starve another', { concurrency: true }, () => {
+  test('if they list the nodes in different orders', async (t) => {
+    const { urls } = await startCluster(t)
+    await expectTurns(t, urls, rotate(urls))
+  })
+
+  test('if they list the nodes in different orders, and the servers hide their run ids', async (t) => {
+    const cluster = await startCluster(t)
+    await cluster.all('ACL', 'SETUSER', 'app', 'on', '>secret', '~*', '&*', '+@all', '-info')
+    const nodes = cluster.urls.map((url) => ({ url, username: 'app', password: 'secret' }))
+    await expectTurns(t, nodes, rotate(nodes))
+  })
+
+  const withoutNode = async (urls, node) => urls.with(node, `redis://127.0.0.1:${await freePort()}`)
+
+  for (const [situation, getNodeLists] of Object.entries({
+    'the waiting process cannot reach a node': async (urls, node) => [urls, await withoutNode(urls, node)],
+    'the busy process cannot reach a node': async (urls, node) => [await withoutNode(urls, node), urls],
+    'each cannot reach another node': (urls, node) =>
+      Promise.all([withoutNode(urls, node), withoutNode(urls, (node + 1) % 3)]),
+  })) {
+    test(`if ${situation}`, async (t) => {
+      const { urls } = await startCluster(t)
+      await Promise.all([0, 1, 2].map(async (node) => expectTurns(t, ...(await getNodeLists(urls, node)))))
+    })
+  }
+})
