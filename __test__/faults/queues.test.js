@@ -29,7 +29,7 @@ const releases = {
   },
   'a release of several locks': async (client, key) => {
     await client.command('SET', key, 'id', 'PX', 60_000)
-    const answer = await client.command('EVAL', releaseMany, 2, key, queueOf(key), 'id', `1 ${waiterId(9)}`, 1)
+    const answer = await client.command('EVAL', releaseMany, 2, key, queueOf(key), 1, 'id', 1, waiterId(9))
     return Array.isArray(answer) ? answer[0] : answer
   },
   'the end of a shared lock': async (client, key) => {

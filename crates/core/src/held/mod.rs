@@ -17,7 +17,6 @@ use crate::held::release::{Release, ReleaseCall, raise_fence};
 use crate::held::renewal::Renewal;
 use crate::keys::Keys;
 use crate::nodes::mask::NodeMask;
-use crate::prelude::*;
 use crate::protocol::ReplyEnvelope;
 use crate::queue::local::QueueHandle;
 use crate::redlock::lease::QuorumLease;
@@ -260,7 +259,7 @@ impl LocalLease {
             // useful however late it comes, so it gets the whole node timeout.
             deadline: context.now() + context.config().node_timeout,
         };
-        Release { lock, caller: Some(caller), origin_round: None, notified: Vec::new() }
+        Release::with_caller(lock, caller)
     }
 }
 

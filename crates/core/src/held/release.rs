@@ -49,14 +49,21 @@ pub(crate) struct Release {
     pub(crate) caller: Option<ReleaseCall>,
     /// See [`OrphanedLock::origin_round`].
     pub(crate) origin_round: Option<(SlotId, u32)>,
+    /// The nodes that had the remote queues of the keys when the release began.
+    queue_nodes: NodeMask,
     /// The waiters that the nodes have notified so far, each with the index of its key.
-    pub(crate) notified: Vec<(usize, WaiterId)>,
+    notified: Vec<(usize, WaiterId)>,
 }
 
 impl Release {
     /// Creates a background release, for whose result no call waits.
     pub(crate) fn new(OrphanedLock { lock, origin_round }: OrphanedLock) -> Self {
-        Self { lock, caller: None, origin_round, notified: Vec::new() }
+        Self { lock, caller: None, origin_round, queue_nodes: NodeMask::default(), notified: Vec::new() }
+    }
+
+    /// Creates a release whose result goes to `caller`.
+    pub(crate) fn with_caller(lock: ReplicatedLock, caller: ReleaseCall) -> Self {
+        Self { caller: Some(caller), ..Self::new(OrphanedLock { lock, origin_round: None }) }
     }
 
     /// Sends the release to each node that may have the keys.
@@ -66,6 +73,7 @@ impl Release {
         // An intent lock has no queue.
         let has_queue = |key: &str| !key.ends_with(INTENT_KEY_SUFFIX);
         self.lock.meta.notifies_waiters = self.origin_round.is_none() && self.lock.keys.iter().any(has_queue);
+        self.queue_nodes = self.lock.keys.iter().filter_map(|key| queue_node(context.nodes(), key)).collect();
 
         if self.caller.is_some() {
             // The reply to this repair arrives just before the reply to the release, and shows whether a restarted node
@@ -104,6 +112,9 @@ impl Release {
     /// Watches the waiters that a node has notified with this release, and updates the time slice of each key.
     fn track_waiters(&mut self, context: &mut EngineContext, node: usize, reply: &Reply) {
         let waiters: &[_] = if let Reply::Notified { waiters, .. } = reply { waiters } else { &[] };
+        if waiters.is_empty() && !self.queue_nodes.contains(node) {
+            return;
+        }
         self.notified.extend(waiters);
 
         for (index, key) in self.lock.keys.iter_arcs().enumerate() {

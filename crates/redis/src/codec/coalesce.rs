@@ -9,7 +9,7 @@
 use quorlock_core::{Command, LOCK_ID_HEX_LEN, Request, SharedCommand};
 use redis::{Cmd, Pipeline};
 
-use super::args::LockValue;
+use super::args::{LockValue, WaiterIdArg};
 use super::script::{EXTEND_MANY, RELEASE_MANY, SendMode};
 use super::{command, fencing, membership};
 
@@ -51,8 +51,8 @@ fn can_coalesce(first: &Request, other: &Request) -> bool {
         (Command::Acquire { .. }, Command::Acquire { .. }) => first.tokens.is_some() && other.tokens.is_some(),
         (Command::RecordTokens { .. }, Command::RecordTokens { .. })
         | (Command::Repair { .. } | Command::RaiseFence, Command::Repair { .. } | Command::RaiseFence)
-        | (Command::Extend { .. }, Command::Extend { .. })
-        | (Command::Release, Command::Release) => true,
+        | (Command::Extend { .. }, Command::Extend { .. }) => true,
+        (Command::Release, Command::Release) => first.queue_action.may_notify() == other.queue_action.may_notify(),
         (Command::Shared(first_command), Command::Shared(other_command)) => {
             // `shared_lock.lua` serves many holders, but only one key. With a grant mark, it serves only one holder.
             let is_same_key = first.keys == other.keys && first.keys.single().is_some();
@@ -126,7 +126,8 @@ pub(crate) fn encode_group(group: &[Request], mode: SendMode, process_name: &str
             pipeline.add_command(cmd);
         }
     } else if is_single_eval(group, mode) {
-        pipeline.add_command(encode_extend_or_release_many(group, mode, process_name));
+        let encode_many = if group[0].command == Command::Release { encode_release_many } else { encode_extend_many };
+        pipeline.add_command(encode_many(group, mode, process_name));
     } else {
         for request in group {
             command::encode(request, mode, process_name, pipeline);
@@ -134,51 +135,59 @@ pub(crate) fn encode_group(group: &[Request], mode: SendMode, process_name: &str
     }
 }
 
-/// Encodes a group of extensions or releases as one eval of `extend_many.lua` or `release_many.lua`.
-fn encode_extend_or_release_many(group: &[Request], mode: SendMode, process_name: &str) -> Cmd {
-    let locks = || group.iter().flat_map(|request| request.keys.iter().map(move |key| (key, request.queue_action)));
-    // Each comes with its index among all locks, counted from 1 as in Lua.
-    let locks_with_queue = || (1..).zip(locks()).filter(|(_, (_, action))| action.may_notify());
-    let lock_count = key_count(group);
-    let queue_count = locks_with_queue().count();
+/// Each key of the group, with the request that it belongs to.
+fn locks(group: &[Request]) -> impl Iterator<Item = (&str, &Request)> {
+    group.iter().flat_map(|request| request.keys.iter().map(move |key| (key, request)))
+}
 
-    let value_len = LOCK_ID_HEX_LEN + 1 + process_name.len();
-    let capacity = locks()
-        .map(|(key, action)| key.len() + value_len + 8 + if action.may_notify() { key.len() + 32 } else { 0 })
-        .sum::<usize>();
-    let is_extension = matches!(group, [Request { command: Command::Extend { .. }, .. }, ..]);
-    let script = if is_extension { &EXTEND_MANY } else { &RELEASE_MANY };
-    let mut cmd = script.eval(mode, lock_count + queue_count, capacity + 64);
+/// Encodes a group of extensions as one eval of `extend_many.lua`.
+fn encode_extend_many(group: &[Request], mode: SendMode, process_name: &str) -> Cmd {
+    let capacity: usize = locks(group).map(|(key, _)| key.len() + LOCK_ID_HEX_LEN + process_name.len() + 16).sum();
+    let mut cmd = EXTEND_MANY.eval(mode, key_count(group), capacity + 64);
 
-    // KEYS: the locks, then the queues.
-    for (key, _) in locks() {
+    // KEYS
+    for (key, _) in locks(group) {
         cmd.arg(key);
     }
-    for (_, (key, _)) in locks_with_queue() {
-        cmd.arg(command::queue_key(key));
+
+    // ARGV
+    for (_, request) in locks(group) {
+        cmd.arg(LockValue { id: request.id, process_name, shared: false });
+    }
+    for (_, request) in locks(group) {
+        if let Command::Extend { ttl_ms } = request.command {
+            cmd.arg(ttl_ms);
+        }
+    }
+    cmd
+}
+
+/// Encodes a group of releases as one eval of `release_many.lua`. Either all of them notify waiters, or none does.
+fn encode_release_many(group: &[Request], mode: SendMode, process_name: &str) -> Cmd {
+    let lock_count = key_count(group);
+    let has_queues = group[0].queue_action.may_notify();
+    let capacity: usize = locks(group).map(|(key, _)| 2 * key.len() + LOCK_ID_HEX_LEN + process_name.len() + 16).sum();
+    let mut cmd = RELEASE_MANY.eval(mode, if has_queues { 2 * lock_count } else { lock_count }, capacity + 64);
+
+    // KEYS
+    for (key, _) in locks(group) {
+        cmd.arg(key);
+    }
+    if has_queues {
+        for (key, _) in locks(group) {
+            cmd.arg(command::queue_key(key));
+        }
     }
 
-    // ARGV: the values, then either the TTLs of an extension or the queue arguments of a release.
-    for request in group {
-        for _ in request.keys.iter() {
-            cmd.arg(LockValue { id: request.id, process_name, shared: false });
+    // ARGV. Indexes are counted from 1, as in Lua.
+    cmd.arg(lock_count);
+    for (_, request) in locks(group) {
+        cmd.arg(LockValue { id: request.id, process_name, shared: false });
+    }
+    for (index, (_, request)) in (1..).zip(locks(group)) {
+        if let Some(waiter) = request.queue_action.waiter_to_dequeue() {
+            cmd.arg(index).arg(WaiterIdArg(waiter));
         }
-    }
-    for request in group {
-        if let Command::Extend { ttl_ms } = request.command {
-            for _ in request.keys.iter() {
-                cmd.arg(ttl_ms);
-            }
-        }
-    }
-    for (lock_index, (_, action)) in locks_with_queue() {
-        match action.waiter_to_dequeue() {
-            Some(waiter) => cmd.arg(format!("{lock_index} {waiter}")),
-            None => cmd.arg(lock_index),
-        };
-    }
-    if queue_count > 0 {
-        cmd.arg(lock_count);
     }
     cmd
 }
@@ -311,9 +320,13 @@ pub(super) mod tests {
         assert_eq!(encode_to_args(&group[1..2], BY_HASH)[2..], ["1", "b", &id, ""]);
         assert_eq!(encode_to_args(&group[2..], BY_HASH)[2..], ["2", "c", "c:quorlock:queue", &id, waiter, ""]);
 
-        let keys = ["5", permit, "b", "c", "a:quorlock:queue", "c:quorlock:queue"];
-        let arguments = [&id, &id, &id, "1", &format!("3 {waiter}"), "3", ""];
-        assert_eq!(encode_to_args(&group, BY_HASH)[2..], [&keys[..], &arguments].concat());
+        let lengths: Vec<_> = coalesce(&group, BY_HASH).map(<[Request]>::len).collect();
+        assert_eq!(lengths, [1, 1, 1], "a release without a queue is not coalesced with the others");
+
+        let with_queues = [group[0].clone(), release(QueueAction::NotifyNext, "b"), group[2].clone()];
+        let keys = ["6", permit, "b", "c", "a:quorlock:queue", "b:quorlock:queue", "c:quorlock:queue"];
+        let arguments = ["3", &id, &id, &id, "3", waiter, ""];
+        assert_eq!(encode_to_args(&with_queues, BY_HASH)[2..], [&keys[..], &arguments].concat());
 
         let unbatched = SendMode { unbatched: true, ..BY_HASH };
         assert_eq!(

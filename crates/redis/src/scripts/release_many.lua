@@ -1,19 +1,18 @@
 -- Releases several exclusive locks, which may have different holders, and notifies the next waiters.
 --
--- KEYS   the locks; then the queues in which a waiter is to be notified
--- ARGV   the value of each lock;
---        then for each queue: the index of its lock, followed by a space and the holder's waiter id if it has one;
---        then, if there are queues, the number of locks
+-- KEYS   the locks; then the queue of each lock, if waiters are to be notified
+-- ARGV   the number of locks; the value of each lock;
+--        then for each holder that is still enqueued: the index of its lock, and its waiter id
 -- Reply  1 if every key had its value and nobody was notified;
 --        otherwise an array with the reply of release.lua for each lock
 
 local keys, args = KEYS, ARGV
-local lock_count = tonumber(args[#keys + 1]) or #keys
+local lock_count = tonumber(args[1])
 
 local values = redis.call('MGET', unpack(keys, 1, lock_count))
 local replies, held = {}, {}
 for i = 1, lock_count do
-  if values[i] == args[i] then
+  if values[i] == args[i + 1] then
     held[#held + 1] = keys[i]
     replies[i] = 1
   else
@@ -27,16 +26,13 @@ end
 -- One EXISTS skips all queues if nobody waits.
 local has_notified = false
 if lock_count < #keys and redis.pcall('EXISTS', unpack(keys, lock_count + 1)) ~= 0 then
-  for i = lock_count + 1, #keys do
-    local lock_index, waiter = string.match(args[i], '^(%d+) ?(.*)$')
-    lock_index = tonumber(lock_index)
-    if waiter ~= '' then
-      redis.pcall('ZREM', keys[i], waiter)
-    end
-
-    local notified = notify_head(keys[lock_index], keys[i])
-    if notified and replies[lock_index] == 1 then
-      replies[lock_index], has_notified = notified, true
+  for i = lock_count + 2, #args, 2 do
+    redis.pcall('ZREM', keys[lock_count + args[i]], args[i + 1])
+  end
+  for i = 1, lock_count do
+    local notified = notify_head(keys[i], keys[lock_count + i])
+    if notified and replies[i] == 1 then
+      replies[i], has_notified = notified, true
     end
   end
 end
