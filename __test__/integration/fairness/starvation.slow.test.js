@@ -49,6 +49,27 @@ test('sixteen processes come one after the other: they have the lock in about th
   assert.ok(overtaken <= pairs.length / 4, `the order was ${served}`)
 })
 
+test('processes take turns, and each serves its own waiters in order', async (t) => {
+  const [holding, busy, quiet] = await services(t, cluster.urls, 3)
+  const key = uniqueKey()
+  const holder = await holding.acquire(key, TTL)
+  const served = []
+  const call = (redlock, name) => redlock.withLock(key, TTL, () => served.push(name) && sleep(60), LONG_WAIT)
+
+  const calls = Array.from({ length: 9 }, (_, i) => call(busy, i))
+  await settled(busy)
+  calls.push(call(quiet, 'late'))
+  await settled(quiet)
+  await holder.release()
+  await withTimeout(SOON, Promise.all(calls), 'all calls')
+
+  assert.notEqual(served.at(-1), 'late')
+  assert.deepEqual(
+    served.filter((name) => name !== 'late'),
+    [0, 1, 2, 3, 4, 5, 6, 7, 8],
+  )
+})
+
 test('the holder has died: eight waiting processes have the lock when it expires', async (t) => {
   const redlocks = await services(t, cluster.urls, 8)
   const key = uniqueKey()
