@@ -8,7 +8,7 @@ const { subscribe, unsubscribe } = require('node:diagnostics_channel')
 const path = require('node:path')
 const { test } = require('node:test')
 const { useCluster } = require('../../helpers/cluster')
-const { connectIoredis } = require('../../helpers/peers')
+const { connectIoredis, loadPeer } = require('../../helpers/peers')
 const { uniqueKey } = require('../../helpers/quorlock')
 const { RedisServer } = require('../../helpers/redis-server')
 const { waitFor } = require('../../helpers/wait')
@@ -112,6 +112,17 @@ test('in a Redis Cluster, the client needs a hash tag, and then the original is 
   await lock.release()
   await ours.acquire(keys, TTL)
   await assert.rejects(old.acquire(keys, TTL), /achieve a quorum/)
+})
+
+test('a client of node-redis 3 passes on its user', async (t) => {
+  const server = await RedisServer.start({ aclfile: 'user default on nopass +@all\nuser ann on >s3cret ~* &* +@all\n' })
+  const client = loadPeer('redis-3').createClient({ port: server.port, user: 'ann', password: 's3cret' })
+  t.after(() => {
+    client.end(true)
+    return server.stop()
+  })
+  const lock = await new Redlock([client]).acquire(['key'], TTL)
+  await lock.release()
 })
 
 test('bad input also gives a process warning, since many programs take each error for a taken lock', async (t) => {
