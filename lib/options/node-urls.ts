@@ -49,6 +49,7 @@ const URL_EXAMPLES = 'like redis://host:6379, or rediss://:password@host:6380 wi
 const EXPECTED_SINGLE_URL =
   `be one URL, ${URL_EXAMPLES} (write several as ['redis://a', 'redis://b'], or in QUORLOCK_NODES, REDIS_URL and ` +
   '--nodes as redis://a,redis://b)'
+const EXPECTED_SENTINEL_URL = 'have the form redis+sentinel://host:26379,host2:26379/mymaster/0'
 
 /** `localhost:6379`, `[::1]:6379` or `redis.example`. A single word does not match, because it could be anything. */
 const BARE_HOST = /^(([a-z0-9_.-]+|\[[0-9a-f:.]+\]):\d+|[a-z0-9_-]+(\.[a-z0-9_-]+)+)$/i
@@ -61,6 +62,20 @@ const TCP_URL = /^([a-z+]+):\/\/(?:(.*)@)?([^/?#]*)(?:\/([^?#]*))?(?:\?([^#]*))?
 
 /** A comma, semicolon or space that is followed by another URL, or by anything if there is no scheme. */
 const MULTIPLE_URLS = /[,;\s][a-z+]+:\/\/|^[^/@'"]*[,;\s]/i
+
+/** How other clients write a socket, a Sentinel group, a cluster or TLS, and how to write the same here. */
+const OTHER_FORMS: [form: RegExp, expected: string][] = [
+  [
+    /^(unix:(?!\/\/)|([a-z]+[+-])?socket:\/|(?!redis\+)[a-z]+[+-]unix:|(redis|valkey)s?:\/\/([^/]*@)?\/[^\d?#])/i,
+    'name a socket like unix:///run/redis.sock',
+  ],
+  [
+    /^(?!rediss?\+sentinel:\/\/)([a-z]+[+-])?sentinels?:\/\//i,
+    `${EXPECTED_SENTINEL_URL}, or rediss+sentinel:// with TLS`,
+  ],
+  [/^([a-z]+[+-])?cluster:\/\//i, 'name a cluster like redis://host:6379?addr=host2:6379, or rediss:// with TLS'],
+  [/^([a-z]+[+-])?(tls|ssl):\/\//i, 'ask for TLS like rediss://host:6379'],
+]
 
 /** The path of `redis+sentinel://user:password@host:26379,host2:26379/mymaster/0`, a form that Python clients use. */
 const GROUP_AND_DB = /^([^/]+)(?:\/(\d+))?$/
@@ -82,6 +97,9 @@ export function parseUrl(name: string, input: string): UrlFields {
   const invalid: ErrorFactory = (expected) => invalidArgRedacted(name, expected)
 
   if (/^\/[^,;]*$/.test(url)) return { path: url }
+  for (const [form, expected] of OTHER_FORMS) {
+    if (form.test(url)) throw invalid(expected)
+  }
   if (MULTIPLE_URLS.test(url)) throw invalid(EXPECTED_SINGLE_URL)
 
   const unixMatch = UNIX_URL.exec(url)
@@ -160,7 +178,7 @@ function parseSentinelAddress(
   invalid: ErrorFactory,
 ): UrlFields {
   const [, group, db] = GROUP_AND_DB.exec(path) ?? []
-  if (group === undefined) throw invalid('have the form redis+sentinel://host:26379,host2:26379/mymaster/0')
+  if (group === undefined) throw invalid(EXPECTED_SENTINEL_URL)
 
   const fields: UrlFields = {
     sentinels: hosts.split(',').map((host) => parseHostAndPort(host, invalid)),
