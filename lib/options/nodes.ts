@@ -21,7 +21,7 @@ import {
   validatePort,
 } from './hosts'
 import { parseUrl } from './node-urls'
-import { hasClientOptions, isRedisClient, toNodeOptions } from './redis-clients'
+import { findIoredisOption, fromClient, fromIoredisOptions, isRedisClient } from './redis-clients'
 import { parseTls } from './tls'
 import {
   isObject,
@@ -161,13 +161,17 @@ export function tagNodes(nodeConfigs: NodeConfig[], keyPrefix: string): NodeConf
 // -- From the input to its fields
 
 function parseNode(label: string, node: unknown): ParsedNode {
-  if (isRedisClient(node) || hasClientOptions(node)) return parseNode(label, toNodeOptions(label, node))
+  if (isRedisClient(node)) return parseNodeOptions(label, fromClient(label, node))
   if (node instanceof URL) return parseNode(label, node.href)
   if (typeof node === 'string') {
     return isMemoryNode(node) ? parseMemoryNode(label, node) : buildNodeConfig(label, parseUrl(label, node))
   }
 
   const object = validateObject(label, node, 'be a URL or an object like { host, port }')
+  return parseNodeOptions(label, findIoredisOption(object) === undefined ? object : fromIoredisOptions(label, object))
+}
+
+function parseNodeOptions(label: string, object: UnknownObject): ParsedNode {
   validateKnownOptions(label, object, NODE_OPTIONS)
 
   const input = normalizeNode(object)
@@ -193,8 +197,9 @@ function parseMemoryNode(label: string, node: string): ParsedNode {
  */
 function normalizeNode(node: UnknownObject): NodeInput {
   const normalized: UnknownObject = {}
-  for (const [name, value] of Object.entries(node)) {
-    if (value === null || (value === '' && UNSET_IF_EMPTY_OPTIONS.includes(name))) continue
+  for (const name of NODE_OPTIONS) {
+    const value = node[name] // which may be inherited, like a getter of a class
+    if (value == null || (value === '' && UNSET_IF_EMPTY_OPTIONS.includes(name))) continue
 
     const isNumeric = NUMERIC_OPTIONS.includes(name) && typeof value === 'string' && /^\d+$/.test(value)
     normalized[name] = isNumeric ? Number(value) : value
@@ -209,6 +214,7 @@ function parseAddressOptions(label: string, input: NodeInput): NodeFields {
     if ([host, path, sentinels && cluster].some((conflicting) => conflicting !== undefined)) {
       throw invalidArgValue(label, 'have either sentinels, a cluster, a host or a path', input)
     }
+    if (port !== undefined) throw invalidArgRedacted(`${label}.port`, 'be given with each host of the list instead')
     return { sentinels, cluster }
   }
 
@@ -281,6 +287,7 @@ function buildNodeConfig(label: string, fields: NodeFields, input: NodeInput = {
 
   if (input.tls !== undefined) {
     if (path !== undefined) throw invalidArgRedacted(`${label}.tls`, 'be absent for a socket path')
+    assertNoOtherAddress(`${label}.tls`, input.tls, fields)
     config.tls = parseTls(`${label}.tls`, typeof input.tls === 'function' ? true : input.tls)
   } else if (tls) {
     config.tls = parseTls(`${label}.tls`, tls)
@@ -361,10 +368,22 @@ function parseSentinels(label: string, fields: NodeFields, serverTls: unknown): 
   }
 
   if (sentinelTLS !== undefined) {
+    assertNoOtherAddress(`${label}.sentinelTLS`, sentinelTLS, fields)
     const reusesServerTls = sentinelTLS === true && typeof serverTls === 'object'
     config.tls = parseTls(`${label}.sentinelTLS`, reusesServerTls ? serverTls : sentinelTLS)
   }
   return config
+}
+
+/** In Node.js and ioredis, TLS options can hold the address. Here they may only repeat that of a single server. */
+function assertNoOtherAddress(label: string, tls: unknown, { host, port = DEFAULT_PORT }: NodeFields): void {
+  if (!isObject(tls)) return
+
+  const expected = 'be left out, or repeat the address of a single server'
+  if (tls.host != null && tls.host !== host) throw invalidArgRedacted(`${label}.host`, expected)
+  if (tls.port != null && (host === undefined || Number(tls.port) !== port)) {
+    throw invalidArgRedacted(`${label}.port`, expected)
+  }
 }
 
 function parseNatMap(label: string, value: unknown): Record<string, HostConfig> {

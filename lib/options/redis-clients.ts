@@ -1,241 +1,292 @@
 // Lets users give a node as a client of ioredis or node-redis, or as ioredis options such as BullMQ's `connection`.
 // This file translates their settings into our own node options, which nodes.ts then validates. It never uses the
 // client to send anything, because quorlock opens its own connections.
+//
+// Each library has its own reader, because the same names mean different things in each. A reader arrives where that
+// library would, or throws. Whatever the library would hand to Node.js for TLS is passed on whole, so that tls.ts
+// refuses the options that we cannot follow. __test__/compat/clients/destinations.test.js compares us with the clients.
 
 import dns from 'node:dns'
-import { type ArgError, argError, invalidArgValue } from '../errors/arguments'
-import { describeType, quote } from '../format'
+import { isDeepStrictEqual } from 'node:util'
+import { invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
+import { quote } from '../format'
 import type { NodeOptions } from '../types'
-import { parseUrl } from './node-urls'
-import { TLS_OPTIONS } from './tls'
-import type { UnknownObject } from './validate'
+import { parseUrl, type UrlFields } from './node-urls'
+import { ACCEPTED_TLS_OPTIONS } from './tls'
+import { isObject, type UnknownObject, validateBoolean, validateKnownOptions, validateObject } from './validate'
 
 /** The properties that we read from a client. We depend on neither library, so we cannot use their types. */
 interface ForeignClient {
   connect(): unknown
-  /** Missing on the Sentinel client of node-redis, which is not supported. */
-  options?: ForeignOptions
-  /** This and `startupNodes` belong to a cluster client of ioredis. */
-  isCluster?: boolean
-  startupNodes?: ForeignServer[]
-  /** The options of a cluster client of node-redis. */
-  _options?: ForeignOptions
+  duplicate(): ForeignClient
+  options?: UnknownObject
+  /** The first servers of an ioredis cluster. */
+  startupNodes?: unknown
+  /** The options of a node-redis cluster, from version 5 on. */
+  _options?: UnknownObject
 }
-
-/** The options of either library. Only those that we look into have a type, and the others are just passed on. */
-interface ForeignOptions extends UnknownObject {
-  url?: string
-  keyPrefix?: string
-  sentinels?: ForeignOptions[]
-  dnsLookup?: DnsLookup
-  /** In ioredis, the options for all servers of a cluster. */
-  redisOptions?: ForeignOptions
-  /** In node-redis, the address and the TLS options. */
-  socket?: UnknownObject
-  /** In node-redis, the first servers of a cluster and the options for all of its servers. */
-  rootNodes?: ForeignServer[]
-  defaults?: ForeignOptions
-}
-
-/** A port, a URL or options. */
-type ForeignServer = number | string | ForeignOptions
-
-type DnsLookup = (hostname: string, callback: (error: unknown, address: unknown) => void) => void
 
 /** Our own node options, with values that have not been validated yet. */
 type TranslatedOptions = { [Name in keyof NodeOptions]?: unknown }
-
-/** Options that only concern an ioredis client. If an object has one of them, we read all of it as ioredis options. */
-const IOREDIS_ONLY_OPTIONS = [
-  'autoResendUnfulfilledCommands',
-  'autoResubscribe',
-  'blockingTimeout',
-  'clientInfoTag',
-  'commandQueue',
-  'commandTimeout',
-  'connectTimeout',
-  'connectionName',
-  'disableClientInfo',
-  'dnsLookup',
-  'enableAutoPipelining',
-  'enableOfflineQueue',
-  'enableReadyCheck',
-  'enableTLSForSentinelMode',
-  'keepAlive',
-  'keyPrefix',
-  'lazyConnect',
-  'maxLoadingRetryTime',
-  'maxRetriesPerRequest',
-  'monitor',
-  'noDelay',
-  'preferredSlaves',
-  'protocol',
-  'readOnly',
-  'reconnectOnError',
-  'retryStrategy',
-  'role',
-  'scripts',
-  'sentinelCommandTimeout',
-  'sentinelRetryStrategy',
-  'showFriendlyErrorStack',
-  'socketTimeout',
-  'stringNumbers',
-]
-
-const PLAIN_ADDRESS_HINT = 'name the node { host, port }'
-
-/** Options that change where or how a client connects or logs in, and that we cannot follow. Each has a hint. */
-const UNSUPPORTED_OPTIONS = {
-  pfx: 'give tls.cert and tls.key',
-  credentialsProvider: 'name the node { host, port, username, password }, where password can be a function',
-  useSRVRecords: 'name some servers of the cluster',
-  dnsLookup: 'leave it out, or let it return the name itself',
-  Connector: PLAIN_ADDRESS_HINT,
-  crl: PLAIN_ADDRESS_HINT,
-  localAddress: PLAIN_ADDRESS_HINT,
-  lookup: PLAIN_ADDRESS_HINT,
-  pskCallback: PLAIN_ADDRESS_HINT,
-  secureContext: PLAIN_ADDRESS_HINT,
-}
 
 /** A `connect` method is enough to tell a client from options, which have no such method. */
 export function isRedisClient(node: unknown): node is ForeignClient {
   return typeof (node as Partial<ForeignClient> | null | undefined)?.connect === 'function'
 }
 
-export function hasClientOptions(node: unknown): node is ForeignOptions {
-  return node !== null && typeof node === 'object' && IOREDIS_ONLY_OPTIONS.some((name) => Object.hasOwn(node, name))
+/**
+ * Returns the options of the node that a client connects to.
+ *
+ * A client's `options` also hold whatever a framework has put there, and new versions add defaults of their own. So
+ * unknown names are ignored at their top level, as the client ignores them.
+ */
+export function fromClient(label: string, client: ForeignClient): TranslatedOptions {
+  const { options, startupNodes } = client
+
+  if ('getSlotMaster' in client) return fromNodeRedisCluster(label, readNodeRedisClusterOptions(client))
+  if (options === undefined) {
+    const expected =
+      'be a client of ioredis, or of node-redis by createClient({ url }) or createCluster (instead of ' +
+      "createSentinel, write { sentinels: [{ host, port }], group: 'mymaster' })"
+    throw invalidArgType(label, expected, client)
+  }
+
+  if ('isOpen' in client) return fromNodeRedis(label, options)
+  if (!('defineCommand' in client)) return fromIoredisOptions(`${label}.options`, options) // we know only its options
+  return startupNodes === undefined ? fromIoredis(label, options) : fromIoredisCluster(label, startupNodes, options)
 }
 
 /**
- * Throws if a client among the nodes has a `keyPrefix`, which ioredis puts before each of its keys. We do not adopt it
+ * Throws if a client among the nodes has a `keyPrefix`, which it puts before each of its keys. We do not adopt it
  * silently, because locks need the same prefix in all processes, and some of them may not use such a client.
  */
 export function assertNoClientPrefix(nodes: unknown): void {
   const prefix = [nodes]
     .flat()
-    .map((node) => (isRedisClient(node) ? node.options : (node as ForeignOptions | undefined))?.keyPrefix)
+    .map((node) => (isRedisClient(node) ? (node.options ?? node._options) : (node as UnknownObject))?.keyPrefix)
     .find(Boolean)
   if (prefix === undefined) return
 
-  const hint = `${quote(prefix)} shares locks with programs that lock through that client, '' does not`
+  const hint = `${quote(String(prefix))} shares locks with programs that lock through that client, '' does not`
   throw invalidArgValue('keyPrefix', `be given, since a client in nodes has one (${hint})`, undefined)
 }
 
-/** Returns the options of the node that a client connects to, or that ioredis would connect to with these options. */
-export function toNodeOptions(label: string, source: ForeignClient | ForeignOptions): TranslatedOptions {
-  if (isUnknownClient(source)) {
-    const expected = 'be a URL, options with a host, or a client of ioredis or node-redis'
-    throw argError(
-      TypeError,
-      'ERR_INVALID_ARG_VALUE',
+// -- ioredis
+
+/** The options that both we and ioredis have. BullMQ adds `url` to those of ioredis. */
+const SHARED_OPTIONS = [
+  'url',
+  'host',
+  'port',
+  'path',
+  'family',
+  'username',
+  'password',
+  'db',
+  'tls',
+  'name',
+  'natMap',
+  'sentinels',
+  'sentinelUsername',
+  'sentinelPassword',
+  'sentinelTLS',
+]
+
+/** The options that ioredis or BullMQ has, and we do not. Only the first four say where or how to connect. */
+const IOREDIS_ONLY_OPTIONS = [
+  'Connector',
+  'enableTLSForSentinelMode',
+  'role',
+  'updateSentinels',
+
+  'autoPipeliningIgnoredCommands',
+  'autoResendUnfulfilledCommands',
+  'autoResubscribe',
+  'blockingTimeout',
+  'blockingTimeoutGrace',
+  'clientInfoTag',
+  'commandQueue',
+  'commandTimeout',
+  'connectTimeout',
+  'connectionName',
+  'disableClientInfo',
+  'disconnectTimeout',
+  'dropBufferSupport',
+  'enableAutoPipelining',
+  'enableOfflineQueue',
+  'enableReadyCheck',
+  'failoverDetector',
+  'himportFieldsets',
+  'keepAlive',
+  'keyPrefix',
+  'lazyConnect',
+  'maintEndpointType',
+  'maintNotifications',
+  'maintRelaxedCommandTimeout',
+  'maintRelaxedSocketTimeout',
+  'maxLoadingRetryTime',
+  'maxRetriesPerRequest',
+  'maxScriptsCachingTime',
+  'monitor',
+  'noDelay',
+  'offlineQueue',
+  'preferredSlaves',
+  'protocol',
+  'readOnly',
+  'reconnectOnError',
+  'replyMapping',
+  'retryStrategy',
+  'scripts',
+  'sentinelCommandTimeout',
+  'sentinelMaxConnections',
+  'sentinelReconnectStrategy',
+  'sentinelRetryStrategy',
+  'showFriendlyErrorStack',
+  'skipVersionCheck',
+  'socketTimeout',
+  'stringNumbers',
+]
+
+const IOREDIS_OPTIONS = [...SHARED_OPTIONS, ...IOREDIS_ONLY_OPTIONS]
+
+/** The URLs that ioredis reads as we do: a socket path, `host:port`, or a Redis URL with at most these parameters. */
+const IOREDIS_URL = /^(\/[^?]*|[^/?]*|rediss?:\/\/[^?]*(\?((db|family)=\d+&?)*)?)$/
+
+/** Returns the name of an option which shows that the object is written for ioredis. */
+export function findIoredisOption(node: UnknownObject): string | undefined {
+  return IOREDIS_ONLY_OPTIONS.find((name) => name in node)
+}
+
+/** Reads an object that is written for ioredis, and refuses it if any part of it is not. */
+export function fromIoredisOptions(label: string, source: UnknownObject): TranslatedOptions {
+  const ownOption = findQuorlockOption(source)
+  if (ownOption !== undefined) {
+    const theirs = findIoredisOption(source) ?? 'a client'
+    throw invalidArgRedacted(
       label,
-      expected,
-      'an object of another class, without an address',
+      `have the options of either quorlock (${ownOption}) or ioredis (${theirs}), not both`,
     )
   }
+  validateKnownOptions(label, source, IOREDIS_OPTIONS)
 
-  const client: Partial<ForeignClient> = isRedisClient(source) ? source : { options: source }
-  const { options, isCluster, startupNodes, _options } = client
+  const { url, ...options } = Object.fromEntries(IOREDIS_OPTIONS.map((name) => [name, source[name]]))
+  if (!url) return fromIoredis(label, options)
 
-  if (isCluster && options !== undefined && startupNodes !== undefined) {
-    return fromCluster(label, startupNodes, options.redisOptions, 'natMap', options)
+  // A URL overrides all other options except `tls`.
+  const { tls, ...fields } = parseIoredisUrl(`${label}.url`, url)
+  return fromIoredis(label, { ...options, ...fields, tls: options.tls ?? tls })
+}
+
+/** Names an option that we would follow, but that ioredis would ignore or misread. */
+function findQuorlockOption(options: UnknownObject): string | undefined {
+  const { sentinels, tls, natMap, enableTLSForSentinelMode } = options
+  if (sentinels && tls && !enableTLSForSentinelMode) return 'tls with sentinels, but without enableTLSForSentinelMode'
+  if (natMap && !sentinels) return 'natMap without sentinels'
+
+  const provider = ['password', 'sentinelPassword', 'tls'].find((name) => typeof options[name] === 'function')
+  return provider ? `a function as ${provider}` : ['group', 'cluster'].find((name) => options[name] !== undefined)
+}
+
+function parseIoredisUrl(label: string, url: unknown): UrlFields {
+  if (typeof url !== 'string' || !IOREDIS_URL.test(url)) {
+    const expected = 'be a URL that ioredis reads as quorlock does, like redis://host:6379, with no parameter'
+    throw invalidArgRedacted(label, `${expected} but db and family (or give the URL alone as the node)`)
   }
-  if (_options?.rootNodes) return fromCluster(label, _options.rootNodes, _options.defaults, 'nodeAddressMap', _options)
 
-  if (options === undefined || isCluster) {
-    const expected =
-      'be a client of ioredis, or of node-redis by createClient or createCluster (instead of createSentinel, write ' +
-      "{ sentinels: [{ host, port }], group: 'mymaster' })"
-    throw unsupportedError(label, expected, source)
+  // Either part of a login in the URL replaces both parts beside it.
+  const fields = parseUrl(label, url)
+  return fields.username || fields.password ? { username: '', password: '', ...fields } : fields
+}
+
+function fromIoredis(label: string, options: UnknownObject): TranslatedOptions {
+  if (options.Connector) throw unsupportedError(label, 'Connector', 'name the node { host, port }')
+  if (options.sentinels) return fromIoredisSentinel(label, options)
+
+  // ioredis lets `tls` override the address.
+  const tls = readIoredisTls(`${label}.tls`, options.tls)
+  const { host, port, path, family } = { ...options, ...tls }
+  return {
+    ...(path ? { path } : { host, port, family }),
+    ...readLogin(options),
+    tls: tls && omit(tls, ADDRESS_OPTIONS),
   }
-  return options.sentinels ? fromSentinel(label, options.sentinels, options) : fromStandalone(label, options)
 }
 
-/**
- * The client of another library can have a property that is named like an option of ioredis, as that of
- * `@upstash/redis` does. If we read it as options, we would lock on ioredis's default host, which is localhost.
- */
-function isUnknownClient(source: ForeignClient | ForeignOptions): boolean {
-  if (isRedisClient(source)) return false
+function fromIoredisSentinel(label: string, options: UnknownObject): TranslatedOptions {
+  const { name, role, family, natMap, sentinelUsername, sentinelPassword } = options
+  if (role != null && role !== 'master') {
+    throw invalidArgRedacted(`${label}.role`, "be 'master', since a replica grants no locks")
+  }
+  if (options.updateSentinels === false) {
+    throw unsupportedError(label, 'updateSentinels: false', 'quorlock also asks the Sentinels that yours report')
+  }
 
-  // This also recognises the plain objects of another realm, such as Jest's.
-  const prototype: unknown = Object.getPrototypeOf(source)
-  const isPlain = prototype === null || Object.getPrototypeOf(prototype) === null
-  return !isPlain && ['url', 'host', 'port', 'path', 'sentinels'].every((name) => source[name] === undefined)
-}
-
-function fromStandalone(label: string, source: ForeignOptions): TranslatedOptions {
-  const options = normalizeOptions(source)
-  const { host = 'localhost', port, path, family, db } = { ...options, ...toObject(options.tls) }
-  const common = { db: db || undefined, ...readCredentials(label, options) }
-
-  // The client of a single server has these options only if they came from its URL.
-  const urlOptions: UnknownObject = source.url ? options : {}
-  const { cluster, sentinels, group, sentinelUsername, sentinelPassword, sentinelTLS, natMap } = urlOptions
-
-  if (cluster) return { cluster, natMap, family: family || undefined, ...common }
-  if (sentinels) return { sentinels, group, sentinelUsername, sentinelPassword, sentinelTLS, natMap, ...common }
-  if (path) return { path, ...common }
-  return { host, port, natMap, family: family || undefined, ...common }
-}
-
-function fromSentinel(label: string, sentinels: ForeignOptions[], options: ForeignOptions): TranslatedOptions {
-  const { name, role, family, db, tls, natMap, sentinelUsername, sentinelPassword, sentinelTLS } = options
-  if (role === 'slave') throw unsupportedError(`${label}.role`, "be 'master', since a replica grants no locks", role)
+  const sentinels = readList(`${label}.sentinels`, options.sentinels).map((entry, i) => {
+    const sentinel = validateObject(`${label}.sentinels[${i}]`, entry, 'be an object like { host, port }')
+    if (sentinel.family) throw unsupportedError(`${label}.sentinels[${i}]`, 'family', 'give it beside sentinels')
+    return readHostAndPort(sentinel, 'localhost')
+  })
 
   return {
-    sentinels: sentinels.map(readHostAndPort),
-    group: options.group ?? name,
-    family: family || undefined,
-    db,
-    natMap: natMap ?? undefined,
-    sentinelUsername: sentinelUsername || undefined,
-    sentinelPassword: sentinelPassword || undefined,
-    sentinelTLS: readCredentials(label, { tls: sentinelTLS }).tls,
-    ...readCredentials(label, { ...options, tls: options.enableTLSForSentinelMode ? tls : undefined }),
+    sentinels,
+    group: name,
+    family,
+    natMap,
+    ...readLogin(options),
+    tls: options.enableTLSForSentinelMode ? readIoredisTls(`${label}.tls`, options.tls) : undefined,
+    sentinelUsername,
+    sentinelPassword,
+    sentinelTLS: readIoredisTls(`${label}.sentinelTLS`, options.sentinelTLS),
   }
 }
 
-function fromCluster(
-  label: string,
-  seeds: ForeignServer[],
-  serverDefaults: ForeignOptions | undefined,
-  natMapName: 'natMap' | 'nodeAddressMap',
-  options: ForeignOptions,
-): TranslatedOptions {
-  const servers = seeds.map(normalizeOptions)
-  const firstServer = servers[0] ?? {}
-  const defaults = normalizeOptions(serverDefaults)
-  const { username, password } = defaults.password ? defaults : firstServer
+function fromIoredisCluster(label: string, startupNodes: unknown, options: UnknownObject): TranslatedOptions {
+  if (options.useSRVRecords) throw unsupportedError(label, 'useSRVRecords', 'name some servers of the cluster')
+  if (!isHarmlessLookup(options.dnsLookup as DnsLookup | undefined)) {
+    throw unsupportedError(label, 'dnsLookup', 'leave it out, or let it return the name itself')
+  }
 
-  const { [natMapName]: natMap, dnsLookup } = options
-  if (typeof natMap === 'function') throw unsupportedError(label, `have an object as its ${natMapName}`, natMap)
-  assertSupported(label, { ...options, dnsLookup: isHarmlessLookup(dnsLookup) ? undefined : dnsLookup })
+  const defaults = omitUnset(options.redisOptions)
+  const seeds = readList(`${label}.startupNodes`, startupNodes).map((seed, i) =>
+    readIoredisSeed(`${label}.startupNodes[${i}]`, seed, defaults),
+  )
+
+  // A seed's own options override the defaults, but the servers that the client discovers get the defaults.
+  const servers = [...seeds.map((seed) => ({ ...defaults, ...seed })), { ...seeds[0], ...defaults }]
+  const settings = servers.map((server) => {
+    const detour = ['Connector', 'sentinels', 'path'].find((name) => server[name])
+    if (detour !== undefined) throw unsupportedError(label, detour, 'name some servers of the cluster')
+    return { family: server.family, ...readLogin(server), tls: readIoredisTls(`${label}.tls`, server.tls) }
+  })
 
   return {
-    cluster: servers.map(readHostAndPort),
-    family: defaults.family || undefined,
-    natMap: natMap ?? undefined,
-    ...readCredentials(label, { ...defaults, username, password, tls: defaults.tls || firstServer.tls }),
+    cluster: seeds.map((seed) => readHostAndPort(seed, '127.0.0.1')),
+    natMap: options.natMap,
+    ...getCommonSettings(label, settings, 'redisOptions'),
   }
 }
 
-/**
- * Brings the options of one server into the flat form of ioredis. A URL overrides all other options except `tls`, as it
- * does there. node-redis keeps the address and the TLS options together in `socket`.
- */
-function normalizeOptions(server: ForeignServer | undefined): UnknownObject {
-  if (typeof server === 'number') return { port: server }
-  if (typeof server === 'string') return parseUrl('nodes', server)
+/** A seed is a port, a URL or options. ioredis ignores its database, and takes no TLS from the scheme of its URL. */
+function readIoredisSeed(label: string, seed: unknown, defaults: UnknownObject): UnknownObject {
+  if (typeof seed === 'number') return { port: seed }
+  if (typeof seed !== 'string') {
+    const { db, ...options } = omitUnset(seed)
+    return options
+  }
 
-  const { url, socket, database, ...options } = server ?? {}
-  if (socket !== undefined) return { ...options, ...socket, db: database, tls: socket.tls ? socket : undefined }
-  if (url === undefined) return options
-
-  const fields = parseUrl('nodes', url)
-  return { ...options, ...fields, tls: options.tls ?? fields.tls }
+  const { db, tls, ...fields } = parseIoredisUrl(label, seed)
+  if (tls && !defaults.tls) {
+    throw invalidArgRedacted(label, 'come with redisOptions.tls, since ioredis ignores rediss:// in a cluster')
+  }
+  return fields
 }
+
+function readIoredisTls(label: string, tls: unknown): UnknownObject | undefined {
+  if (!tls) return undefined
+  return tls === true ? {} : omit(omitUnset(validateObject(label, tls, 'be true or an object')), TUNING_OPTIONS)
+}
+
+type DnsLookup = (hostname: string, callback: (error: unknown, address: unknown) => void) => void
 
 /**
  * Whether a `dnsLookup` is the default, or returns each name unchanged. Users of ElastiCache with TLS set the latter so
@@ -251,43 +302,152 @@ function isHarmlessLookup(dnsLookup: DnsLookup = dns.lookup): boolean {
   return result === 'redis.invalid'
 }
 
-function readHostAndPort({ host = 'localhost', port }: UnknownObject): TranslatedOptions {
-  return { host, port: port == null ? undefined : Number(port) }
-}
+// -- node-redis
 
-/** Reads the user name, the password and the TLS options, and rejects the options that we cannot follow. */
-function readCredentials(label: string, options: UnknownObject): TranslatedOptions {
-  const { username, password, tls, credentialsProvider } = options
-  assertSupported(label, {
-    ...options,
-    ...toObject(tls),
-    dnsLookup: undefined, // only matters for a cluster, and `fromCluster` checks it
-    credentialsProvider: password ? undefined : credentialsProvider,
-  })
+function fromNodeRedis(label: string, options: UnknownObject): TranslatedOptions {
+  const url = parseNodeRedisUrl(`${label}.url`, options.url)
+  const { tls = false, ...socket } = omitUnset(options.socket)
+  const usesTls = validateBoolean(`${label}.socket.tls`, tls) || url.tls
 
-  const login = { username: username || undefined, password: password || undefined }
-  if (typeof tls === 'function') return { ...login, tls } // our own form of the option, beside those of ioredis
+  // A client copies its URL into `socket`, so they can differ if clients share that object. Versions disagree then.
+  for (const name of ['host', 'port'] as const) {
+    if (url[name] !== undefined && socket[name] !== undefined && url[name] !== socket[name]) {
+      throw invalidArgRedacted(label, `have the same ${name} in its url and in its socket`)
+    }
+  }
 
-  return tls ? { ...login, tls: pickTlsOptions(toObject(tls)) } : login
-}
+  const { host, port, path, family } = { ...socket, ...url }
+  const tlsOptions = omit(socket, [...ADDRESS_OPTIONS, ...TUNING_OPTIONS])
+  if (!usesTls) validateKnownOptions(`${label}.socket`, tlsOptions, ACCEPTED_TLS_OPTIONS)
 
-function pickTlsOptions(tls: UnknownObject): UnknownObject {
-  const present = TLS_OPTIONS.filter((name) => tls[name] !== undefined)
-  return Object.fromEntries(present.map((name) => [name, tls[name]]))
-}
-
-/** `tls` may also be a boolean or absent, and then it has no properties. */
-function toObject(tls: unknown): UnknownObject {
-  return Object(tls)
-}
-
-function assertSupported(label: string, options: UnknownObject): void {
-  for (const [name, hint] of Object.entries(UNSUPPORTED_OPTIONS)) {
-    if (options[name]) throw unsupportedError(label, `have no option ${name} (${hint})`, options[name])
+  return {
+    ...(path ? { path } : { ...readHostAndPort({ host, port }, 'localhost'), family }),
+    ...readNodeRedisLogin(label, options, url),
+    tls: usesTls ? tlsOptions : undefined,
   }
 }
 
-/** Shows only the type of the value, which may be a secret. */
-function unsupportedError(label: string, expected: string, actual: unknown): ArgError {
-  return argError(TypeError, 'ERR_INVALID_ARG_VALUE', label, expected, describeType(actual))
+function parseNodeRedisUrl(label: string, url: unknown): UrlFields {
+  if (!url) return {}
+  if (typeof url !== 'string' || !/^(rediss?|unix):\/\//i.test(url)) {
+    throw invalidArgRedacted(label, 'be a URL that node-redis reads, like redis://host:6379')
+  }
+
+  // node-redis ignores the query, except for the database of a socket.
+  const fields = parseUrl(label, url.startsWith('unix:') ? url : url.replace(/\?.*/s, ''))
+  return fields.host === undefined ? fields : { ...fields, host: fields.host.replace(/^\[(.*)\]$/, '$1') }
+}
+
+function readNodeRedisLogin(label: string, options: UnknownObject, url: UrlFields): TranslatedOptions {
+  const login = readLogin({ ...options, db: options.database, ...url })
+
+  // Version 4 combines the two, while later versions use only what is in the URL.
+  if ((url.username || url.password) && (login.username !== url.username || login.password !== url.password)) {
+    throw invalidArgRedacted(label, 'have its username and password both in the url, or both beside it')
+  }
+
+  // From version 5 on, the client itself wraps a password in a provider of this type.
+  const provider = options.credentialsProvider
+  if (isObject(provider) && !(login.password && provider.type === 'async-credentials-provider')) {
+    const hint = 'name the node { host, port, username, password }, where password can be a function'
+    throw unsupportedError(label, 'credentialsProvider', hint)
+  }
+  return login
+}
+
+function readNodeRedisClusterOptions(client: ForeignClient): UnknownObject {
+  if (client._options !== undefined) return client._options
+
+  // Version 4 keeps its options private, but `duplicate` passes them to the constructor of the object's prototype. We
+  // replace that on a copy, which never connects, so the user's client is not changed.
+  function OptionsCatcher(options: UnknownObject): UnknownObject {
+    return { options }
+  }
+  const copy: ForeignClient = Object.setPrototypeOf(client.duplicate(), { constructor: OptionsCatcher })
+  return client.duplicate.call(copy).options ?? {}
+}
+
+function fromNodeRedisCluster(label: string, options: UnknownObject): TranslatedOptions {
+  const { nodeAddressMap } = options
+  if (typeof nodeAddressMap === 'function')
+    throw invalidArgType(`${label}.nodeAddressMap`, 'be an object', nodeAddressMap)
+
+  const defaults = omitUnset(options.defaults)
+  if (defaults.url) throw unsupportedError(label, 'defaults.url', 'name the servers in rootNodes')
+
+  const seeds = readList(`${label}.rootNodes`, options.rootNodes).map((entry, i) => {
+    const seed = validateObject(`${label}.rootNodes[${i}]`, entry, 'be an object like { url }')
+    const socket = { ...omitUnset(defaults.socket), ...(seed.socket as object) }
+    return fromNodeRedis(`${label}.rootNodes[${i}]`, { ...defaults, ...seed, socket })
+  })
+
+  // The client only asks its root nodes for the servers, and then connects to each server with the defaults alone.
+  const settings = [...seeds, fromNodeRedis(`${label}.defaults`, defaults)].map((one) => omit(one, ['host', 'port']))
+
+  return {
+    cluster: seeds.map(({ host, port }) => ({ host, port })),
+    natMap: nodeAddressMap,
+    ...getCommonSettings(label, settings, 'defaults'),
+  }
+}
+
+// -- Both libraries
+
+const ADDRESS_OPTIONS = ['host', 'port', 'path', 'family']
+
+/** The options of a socket that change neither where it connects nor how it is encrypted. */
+const TUNING_OPTIONS = [
+  'autoSelectFamily',
+  'autoSelectFamilyAttemptTimeout',
+  'connectTimeout',
+  'keepAlive',
+  'keepAliveInitialDelay',
+  'noDelay',
+  'reconnectStrategy',
+  'signal',
+  'socketTimeout',
+  'timeout',
+]
+
+/** Both libraries treat an empty value as not set. */
+function readLogin({ username, password, db }: UnknownObject): TranslatedOptions {
+  return { username: username || undefined, password: password || undefined, db: db || undefined }
+}
+
+/** The library's default host applies only beside a port. Without either, we have not found the address. */
+function readHostAndPort({ host, port }: UnknownObject, defaultHost: string): TranslatedOptions {
+  return port ? { host: host ?? defaultHost, port: Number(port) } : { host }
+}
+
+/** We connect to all servers of a cluster in the same way, so the client must do so too. */
+function getCommonSettings(label: string, settings: UnknownObject[], defaultsName: string): TranslatedOptions {
+  const [first = {}, ...others] = settings
+  for (const other of others) {
+    const name = Object.keys({ ...first, ...other }).find((name) => !isDeepStrictEqual(first[name], other[name]))
+    if (name !== undefined) {
+      throw invalidArgRedacted(
+        label,
+        `have the same ${name} for all servers of the cluster (give it in ${defaultsName})`,
+      )
+    }
+  }
+  return first
+}
+
+function readList(label: string, value: unknown): unknown[] {
+  if (!Array.isArray(value)) throw invalidArgType(label, 'be a list of servers', value)
+  return value
+}
+
+/** Copies an object without its undefined properties. Anything else gives an empty object. */
+function omitUnset(value: unknown): UnknownObject {
+  return isObject(value) ? Object.fromEntries(Object.entries(value).filter(([, one]) => one !== undefined)) : {}
+}
+
+function omit(object: UnknownObject, names: string[]): UnknownObject {
+  return Object.fromEntries(Object.entries(object).filter(([name]) => !names.includes(name)))
+}
+
+function unsupportedError(label: string, option: string, hint: string): Error {
+  return invalidArgRedacted(label, `have no option ${option} (${hint})`)
 }

@@ -15,7 +15,7 @@ import { normalizeHostName } from './hosts'
 import { isObject, validateBoolean, validateFunction, validateKnownOptions, validateNonEmptyString } from './validate'
 
 /** The options of `tls.connect` that quorlock supports. */
-export const TLS_OPTIONS: readonly (keyof TlsOptions)[] = [
+const TLS_OPTIONS: readonly (keyof TlsOptions)[] = [
   'ca',
   'cert',
   'key',
@@ -41,6 +41,8 @@ const IGNORED_TLS_OPTIONS = [
   'secureProtocol',
 ]
 
+export const ACCEPTED_TLS_OPTIONS = [...TLS_OPTIONS, ...IGNORED_TLS_OPTIONS]
+
 type PemKind = 'CERTIFICATE' | 'PRIVATE KEY'
 
 /** Parses `true` or an object with TLS options, and applies the defaults of Node.js. */
@@ -59,6 +61,10 @@ function parseTlsOptions(name: string, value: unknown): Partial<TlsConfig> {
   }
 
   const { ca, cert, key, passphrase, servername, rejectUnauthorized, checkServerIdentity, ...others } = value
+  if (others.pfx) throw invalidArgRedacted(name, 'have no option pfx (give tls.cert and tls.key)')
+  if (others.minVersion === 'TLSv1.3') {
+    throw invalidArgRedacted(`${name}.minVersion`, 'allow TLSv1.2, which quorlock uses if the server offers no TLSv1.3')
+  }
   for (const ignored of IGNORED_TLS_OPTIONS) delete others[ignored]
   validateKnownOptions(name, others, TLS_OPTIONS)
 

@@ -128,8 +128,9 @@ export type HostOptions = {
 }
 
 /**
- * An options object of ioredis. quorlock uses only its address, credentials and certificates. It ignores the properties
- * below, as well as `tls.minVersion` and `tls.ciphers`.
+ * An options object of ioredis, such as BullMQ's `connection`. quorlock uses its address, credentials, database and
+ * certificates, and ignores the options that only tune a client, such as those below. The object must name its server.
+ * Adding an option that only quorlock has, such as `group` or a function as `password`, is an error.
  */
 export type ClientOptions = {
   connectTimeout?: number | undefined

@@ -43,11 +43,6 @@ const auth = { username: 'ann', password: 's3cret' }
 const ca = new X509Certificate(rootCertificates[0]).toString()
 const secure = { ca, rejectUnauthorized: true }
 
-test('a tls function beside options of ioredis is used', () => {
-  const tls = () => ({ ca })
-  assert.deepEqual(parseNodes([{ host: 'a', ...idle, tls }]).credentialProviders, [{ tls }])
-})
-
 test('a client of a cluster without servers gets the error for an empty list', () => {
   assert.throws(() => parseNodes([new Redis.Cluster([], idle)]), /cluster must /)
 })
@@ -67,7 +62,7 @@ test('a client of a cluster says where its servers are, and how to log in', () =
   const dnsLookup = (name, done) => done(null, name)
   for (const client of [
     new Redis.Cluster(hosts, { ...idle, natMap, dnsLookup, redisOptions: { ...auth, tls: { ca } } }),
-    new Redis.Cluster(['redis://ann:s3cret@a:7000', 'redis://10.0.0.2:7001'], {
+    new Redis.Cluster(['redis://ann:s3cret@a:7000', 'redis://ann:s3cret@10.0.0.2:7001'], {
       ...idle,
       natMap,
       redisOptions: { password: undefined, tls: { ca } },
@@ -135,7 +130,7 @@ const cannot = () => undefined
 const refuse = () => new Error('another name')
 for (const [what, client, message] of [
   ['checkServerIdentity', () => new Redis({ ...idle, tls: { checkServerIdentity: refuse } }), /give servername/],
-  ['checkServerIdentity', () => createClient({ socket: { tls: true, checkServerIdentity: refuse } })],
+  ['checkServerIdentity', () => createClient({ socket: { host: 'a', tls: true, checkServerIdentity: refuse } })],
   ['pfx', () => new Redis({ ...idle, tls: { pfx: 's3cret' } }), /give tls\.cert and tls\.key/],
   ['Connector', () => new Redis({ ...idle, Connector: class {} })],
   ['credentialsProvider', () => createClient({ credentialsProvider: { type: 'async-credentials-provider' } })],
