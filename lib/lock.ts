@@ -99,6 +99,13 @@ interface LockInternals {
   markObserved(lock: Lock): void
   /** Warns about a loss that the user would otherwise never learn of. */
   warnIfUnobserved(lock: Lock): void
+  /**
+   * Holds that warning back, because `throwIfLost` is going to reject the call instead. Like `signalOf`, it accepts any
+   * lock.
+   */
+  suspendWarning(lock: PublicLock): void
+  /** Undoes `suspendWarning` once the call can no longer be rejected, and warns of a loss in the meantime. */
+  resumeWarning(lock: PublicLock): void
 
   /** Ends the lock for `holdForTtl`: the holder is done, but the key stays taken for the rest of the TTL. */
   keep(lock: Lock): Promise<ReleaseOutcome>
@@ -114,6 +121,11 @@ interface LockInternals {
 
 /** Assigned in the static block of {@link Lock}, the only place that can reach the private fields. */
 export let internals: LockInternals
+
+const LOSS_HINT = 'To hear of the next loss, use lock.signal, the event "lost", or throwIfLost: true'
+const LOSS_HINT_WITH_THROW_IF_LOST =
+  'throwIfLost could not report this, because the call has failed with another error or had already returned. ' +
+  'To hear of the next loss, use lock.signal or the event "lost"'
 
 const HELD = 0
 const LOST = 1
@@ -147,6 +159,8 @@ export class Lock implements PublicLock {
   #controller: AbortController | null = null
   /** Whether user code has read the signal, or has been informed of a loss in another way. */
   #isObserved = false
+  /** Whether `throwIfLost` can still report a loss. Null for a call without that option. */
+  #canThrowLoss: boolean | null = null
 
   /** Settles the extension in flight. */
   #resolveExtension: ((result: Lock | Promise<never>) => void) | null = null
@@ -394,10 +408,10 @@ export class Lock implements PublicLock {
    * see all further losses.
    */
   #warnIfUnobserved(): void {
-    if (this.#isObserved || !isFirstWarning('LOST')) return
+    if (this.#isObserved || this.#canThrowLoss || !isFirstWarning('LOST')) return
 
     const loss = this.#createLossError(this.#lossError?.reason ?? 'expired', NO_VOTES)
-    const hint = 'To hear of the next loss, use lock.signal, the event "lost", or throwIfLost: true'
+    const hint = this.#canThrowLoss === null ? LOSS_HINT : LOSS_HINT_WITH_THROW_IF_LOST
     const message = `${loss.message}. Some of its work may have run without it. ${hint}`
 
     if (this.#backend.emitter === undefined) warn('LOST', message)
@@ -425,6 +439,15 @@ export class Lock implements PublicLock {
         lock.#isObserved = true
       },
       warnIfUnobserved: (lock) => lock.#warnIfUnobserved(),
+      suspendWarning(lock) {
+        if (#backend in lock) lock.#canThrowLoss = true
+      },
+      resumeWarning(lock) {
+        if (!(#backend in lock)) return
+
+        lock.#canThrowLoss = false
+        if (lock.#state === LOST) lock.#warnIfUnobserved()
+      },
 
       keep: (lock) => lock.#keep(),
       beforeRelease(lock, listener) {

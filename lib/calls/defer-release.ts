@@ -3,7 +3,8 @@
 //
 // It works by wrapping the user's callback in one that lasts until `release` is called. To the provider this is an
 // ordinary `withLock()`, so renewals and `close()` need no special cases. The caller, however, gets the result as soon
-// as the user's callback has ended.
+// as the user's callback has ended. A later rejection by the provider would reach nobody, so `throwIfLost` is applied
+// here, and the provider reports a later loss as it does for any call without that option.
 
 import { withResult } from '../errors/messages'
 import { internals } from '../lock'
@@ -20,11 +21,12 @@ export interface DeferredReleaseOptions extends WithLockOptions {
  * Runs `fn` under a lock that is held until the `deferRelease` hook releases it.
  *
  * @param withLock the provider's `withLock`, bound to the key and the TTL. It receives all options but `deferRelease`
+ * and `throwIfLost`
  */
 export function withDeferredRelease<L extends Lock, T>(
   withLock: (callback: (lock: L) => Promise<void>, options: WithLockOptions) => Promise<unknown>,
   fn: (lock: L) => T | PromiseLike<T>,
-  { deferRelease, ...options }: DeferredReleaseOptions,
+  { deferRelease, throwIfLost, ...options }: DeferredReleaseOptions,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
     const holdUntilReleased = async (lock: L) => {
@@ -40,9 +42,11 @@ export function withDeferredRelease<L extends Lock, T>(
       // The hook runs first, so that `fn` is never called if the hook throws.
       const result = createDeferred<T>()
       const hookResult = deferRelease(release, result.promise)
+      if (throwIfLost) internals.suspendWarning(lock)
       result.resolve((async () => fn(lock))())
 
-      const callerResult = resolveCallerResult(lock, result.promise, hookResult, options.throwIfLost)
+      const checkedResult = throwIfLost ? rejectIfLost(lock, result.promise) : result.promise
+      const callerResult = resolveCallerResult(checkedResult, hookResult)
       callerResult.then(resolve, reject)
       releaseIfHookRejects(hookResult, result.promise, release)
 
@@ -56,15 +60,21 @@ export function withDeferredRelease<L extends Lock, T>(
   })
 }
 
+/** Applies `throwIfLost` at the end of the callback, which is the last moment at which the call can be rejected. */
+async function rejectIfLost<T>(lock: Lock, result: Promise<T>): Promise<T> {
+  try {
+    const value = await result
+    // Reading `lock.signal` counts as observing the loss, which is true only if the caller gets this error.
+    if (internals.signalOf(lock).aborted) throw withResult(lock.signal.reason, value)
+    return value
+  } finally {
+    internals.resumeWarning(lock)
+  }
+}
+
 /** What the caller gets: the callback's result, or the Observable with which the hook has replaced it. */
-async function resolveCallerResult<T>(
-  lock: Lock,
-  result: Promise<T>,
-  hookResult: unknown,
-  throwIfLost: boolean | undefined,
-): Promise<T> {
+async function resolveCallerResult<T>(result: Promise<T>, hookResult: unknown): Promise<T> {
   const value = await result
-  if (throwIfLost && lock.signal.aborted) throw withResult(lock.signal.reason, value)
   if (!isObservable(value)) return value
 
   // The hook can learn when the subscriber is done only through an Observable of its own, such as the result of

@@ -2,7 +2,8 @@
 // `batch()`, `runAsLeader()` and the option `deferRelease` are all built on top of it.
 //
 // The callback's result or error passes through unchanged, even if the release fails. The exception is
-// `throwIfLost: true`, which rejects the result of a callback that lost its lock.
+// `throwIfLost: true`, which rejects the result of a callback that lost its lock. It never replaces an error, so the
+// loss of a callback that has failed becomes a warning, as it does without the option.
 //
 // This file is on the hot path, so the common case avoids closures and additional async functions.
 
@@ -34,17 +35,21 @@ export async function runWithLock<T>(
 
   // This also protects the call from garbage collection: if the callback waits only for `lock.signal`, nothing else
   // refers to the lock or to this call.
-  client.running.set(lock, throwIfLost)
+  client.running.add(lock)
+  if (throwIfLost) internals.suspendWarning(lock)
 
   let result: T
   try {
     result = rejectLazyResult(await fn(lock))
+  } catch (error) {
+    if (throwIfLost) internals.resumeWarning(lock)
+    throw error
   } finally {
     client.running.delete(lock)
 
     // Neither promise ever rejects, so an error of the callback cannot be replaced here.
     const outcome = await (holdForTtl ? internals.keep(lock) : lock.release())
-    if (outcome === 'expired' && !throwIfLost) internals.warnIfUnobserved(lock)
+    if (outcome === 'expired') internals.warnIfUnobserved(lock)
 
     // `close()` may be waiting for this callback. A lost lock is already released, so no completion would wake it.
     client.onProgress?.()

@@ -147,8 +147,8 @@ export class Client implements RevokingLockBackend {
   readonly locks: (Lock | undefined)[] = []
   /** The number of granted locks whose release has not completed, even if their caller has gone. */
   heldCount = 0
-  /** The locks whose `withLock` callback is running, each with its option `throwIfLost`. */
-  readonly running = new Map<Lock, boolean>()
+  /** The locks whose `withLock` callback is running. */
+  readonly running = new Set<Lock>()
 
   /** Whether the client has been drained, so that it grants no more locks. */
   isClosing = false
@@ -345,8 +345,8 @@ export class Client implements RevokingLockBackend {
     internals.abort(lock)
     this.emitter.emit('lost', { key: lock.key, id: lock.id, reason })
 
-    // A withLock callback without `throwIfLost` could miss the loss. After acquire(), release() reports it instead.
-    if (this.running.get(lock) === false) internals.warnIfUnobserved(lock)
+    // A withLock callback could miss the loss. After acquire(), release() reports it instead.
+    if (this.running.has(lock)) internals.warnIfUnobserved(lock)
   }
 
   // -- Completions

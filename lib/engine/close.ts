@@ -89,7 +89,7 @@ function createHoldersDoneCheck(client: Client): () => boolean {
  * itself does not.
  */
 function hasRunningCallback({ running }: Client): boolean {
-  for (const lock of running.keys()) {
+  for (const lock of running) {
     if (!lock[IS_RELEASED]) return true
   }
   return false

@@ -232,12 +232,17 @@ export class PostgresLockProvider implements api.LockProvider {
     }
 
     const lock = await this.#acquire(request)
+    if (throwIfLost) internals.suspendWarning(lock)
+
     let result: T
     try {
       result = rejectLazyResult(await fn(lock))
+    } catch (error) {
+      if (throwIfLost) internals.resumeWarning(lock)
+      throw error
     } finally {
       const outcome = await (holdForTtl ? internals.keep(lock) : lock.release())
-      if (outcome === 'expired' && !throwIfLost) internals.warnIfUnobserved(lock)
+      if (outcome === 'expired') internals.warnIfUnobserved(lock)
     }
 
     if (throwIfLost) await internals.mustNotBeLost(lock, result)

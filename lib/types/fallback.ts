@@ -64,7 +64,8 @@ export interface FallbackProvider {
    * @param key The key or keys to lock, without the prefix.
    * @param ttl How long the lock lasts without a renewal, in milliseconds.
    * @param fn The work to do under the lock. With {@link WithLockOptions.deferRelease}, it lasts until the deferred
-   * release, so the provider needs no support for that option.
+   * release, so the provider needs no support for that option. `throwIfLost` is then false, because the caller has its
+   * result before the provider's call ends.
    * @param options How to wait for the lock, and how to hold it.
    * @throws {LockContendedError} If others held the lock until the wait ended.
    */

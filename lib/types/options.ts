@@ -277,6 +277,10 @@ export interface WithLockOptions extends AcquireOptions {
    * lost before its release. If a fallback has rolled back the callback's transaction, the call rejects regardless of
    * this option.
    *
+   * The call cannot reject for a loss if the callback throws, because that error passes through unchanged, or if
+   * `deferRelease` keeps the lock and it is lost after the callback has returned. Such a loss is reported as it is
+   * without this option: by `lock.signal` and the `lost` event, or else by the warning `QUORLOCK_LOST`.
+   *
    * @default false
    */
   throwIfLost?: boolean | undefined

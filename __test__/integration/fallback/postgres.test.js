@@ -24,6 +24,7 @@ const {
 } = require('../../helpers/quorlock')
 const { TcpProxy } = require('../../helpers/proxy')
 const { waitFor, withTimeout } = require('../../helpers/wait')
+const { describeThrowIfLost } = require('../lifecycle/throw-if-lost')
 
 const pg = usePostgres()
 
@@ -483,6 +484,8 @@ test('with `deferRelease`, the lock lasts until `release` is called', async (t) 
   await (await provider.acquire(key, 20_000, { wait: 20_000 })).release()
   assert.equal(lock.isHeld, false)
 })
+
+describeThrowIfLost('PostgresLockProvider', pg)
 
 test('a lock excludes others in its database, and not in another one of the server', async (t) => {
   const { provider, pool } = openProvider(t, pg.url)

@@ -7,6 +7,7 @@ const { execFile } = require('node:child_process')
 const path = require('node:path')
 const { describe, test } = require('node:test')
 const { promisify } = require('node:util')
+const { describeThrowIfLost } = require('./throw-if-lost')
 
 const SCRIPT = path.join(__dirname, 'fixtures', 'lost.js')
 
@@ -32,3 +33,7 @@ describe('two locks are lost', { concurrency: 2 }, () => {
   for (const who of ['signal', 'event', 'channel', 'caller', 'release'])
     test(`the ${who} tells: no warning`, async () => assert.deepEqual(await run(who), []))
 })
+
+for (const method of ['withLock', 'tryWithLock', 'FallbackLock on its nodes', 'FallbackLock on its fallback']) {
+  describeThrowIfLost(method)
+}

@@ -7,7 +7,7 @@ import { inspect } from 'node:util'
 import { SetMetadata } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
 import { RedlockModule, RedlockService } from 'quorlock/nestjs'
-import { freePort, memory, moduleOf, Recorder, type Server, servers, start, waitFor } from './support.js'
+import { anotherCopy, freePort, memory, moduleOf, Recorder, type Server, servers, start, waitFor } from './support.js'
 
 test('one line for each change of a node, and a warning for a lost lock', async (t) => {
   const nodes = await servers(t)
@@ -36,6 +36,26 @@ test('one line for each change of a node, and a warning for a lost lock', async 
   await Promise.all(nodes.map((one) => one.command('DEL', 'lock:lost')))
   await waitFor(() => lock.signal.aborted)
   await waitFor(() => logger.lines.some((line) => line === 'warn [Redlock] lost the lock "lock:lost": gone'))
+})
+
+test('without a logger, a decorated method with throwIfLost warns of a loss before its deferred release', async (t) => {
+  // The warning appears only once for each copy of the package.
+  const quorlock = anotherCopy<typeof import('quorlock/nestjs')>('quorlock/nestjs')
+  class Orders {
+    @quorlock.WithLock('lock:order', { throwIfLost: true, deferRelease: () => {} })
+    async place() {}
+  }
+
+  const codes: unknown[] = []
+  const record = (warning: Error & { code?: string }) => codes.push(warning.code)
+  process.on('warning', record)
+  t.after(() => process.off('warning', record))
+
+  const module = quorlock.RedlockModule.forRoot({ nodes: memory(), logger: false, shutdownTimeout: 0 })
+  const app = await start(t, { imports: [module], providers: [Orders] })
+  await app.get(Orders).place()
+  await app.close()
+  await waitFor(() => codes.includes('QUORLOCK_LOST'))
 })
 
 test('neither the log nor the providers of the module show a password', async (t) => {

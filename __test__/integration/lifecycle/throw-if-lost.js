@@ -1,0 +1,47 @@
+'use strict'
+
+// What `throwIfLost` promises on every provider: a loss is thrown, or else it is a warning. The warning appears once per
+// process, so each test runs in a process of its own.
+
+const assert = require('node:assert/strict')
+const { execFile } = require('node:child_process')
+const path = require('node:path')
+const { describe, test } = require('node:test')
+const { promisify } = require('node:util')
+
+const SCRIPT = path.join(__dirname, 'fixtures', 'throw-if-lost.js')
+
+/** The scenarios in which the call cannot throw the loss, each with what the caller gets instead. */
+const WARNED = {
+  throws: 'its own error',
+  'returns a stream': 'ERR_INVALID_ARG_VALUE',
+  'deferred, throws': 'its own error',
+  'deferred, has returned': 'result',
+  'deferred, has returned a stream': 'result',
+}
+
+/** @param {{ url: string }} [postgres] */
+function describeThrowIfLost(method, postgres) {
+  const run = async (scenario) => {
+    const args = ['--no-warnings', SCRIPT, method, scenario, postgres?.url ?? '']
+    return JSON.parse((await promisify(execFile)(process.execPath, args)).stdout)
+  }
+
+  describe(`${method} with throwIfLost`, { concurrency: 2 }, () => {
+    for (const scenario of ['returns', 'deferred, returns']) {
+      test(`the loss is thrown, without a warning (callback: ${scenario})`, async () => {
+        assert.deepEqual(await run(scenario), { outcome: 'ERR_LOCK_LOST', warnings: [] })
+      })
+    }
+
+    for (const [scenario, expected] of Object.entries(WARNED)) {
+      test(`a loss that cannot be thrown is a warning (callback: ${scenario})`, async () => {
+        const { outcome, warnings } = await run(scenario)
+        assert.deepEqual([outcome, warnings.length], [expected, 1])
+        assert.match(warnings[0], /^lost the lock "report:\d+": .* throwIfLost could not report this/)
+      })
+    }
+  })
+}
+
+module.exports = { describeThrowIfLost }
