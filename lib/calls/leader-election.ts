@@ -97,7 +97,7 @@ type ErrorLike = { name?: unknown; cause?: unknown } | null | undefined
  * Whether an error only says that the lock's signal has aborted. Depending on the API, that is the signal's reason
  * itself, an error with a conventional name, or an error that has one of these as its cause.
  */
-function isCausedByAbort(error: unknown, { signal, key }: Lock): boolean {
+export function isCausedByAbort(error: unknown, { signal, key }: Pick<Lock, 'signal' | 'key'>): boolean {
   if (!signal.aborted) return false
 
   let current = error as ErrorLike

@@ -1,27 +1,15 @@
-// @LeaderElection calls runAsLeader() on behalf of a provider, from the bootstrap of its application to its shutdown,
-// and turns the start and the end of each term into calls of the provider's hooks. The decorator only marks the class.
-// It is RedlockModule that starts the elections, through startElections().
+// @LeaderElection makes a provider campaign for a leadership, from the bootstrap of its application to its shutdown.
+// The decorator only marks the class. RedlockModule then creates a `Candidate` (candidate.ts) for each such provider,
+// and elections.module.ts starts and stops them.
 
-import { once } from 'node:events'
 import type { ModulesContainer } from '@nestjs/core'
-import { sleepUnlessAborted } from '../calls/leader-election'
-import { systemClock } from '../clock'
 import { invalidArgType } from '../errors/arguments'
-import { RedlockClosedError } from '../errors/classes'
 import { validateKey } from '../options/keys'
 import { MAX_TTL_MS } from '../options/options'
 import { MIN_TTL_MS, validateInteger, validateKnownOptions, validateObject } from '../options/validate'
-import type { Redlock } from '../redlock'
 import type { Lock } from '../types'
-import { getErrorMessage } from '../warnings'
-import {
-  type BaseDeclaration,
-  getOwnDeclarations,
-  injectContainer,
-  type ProvidedRedlock,
-  resolveTtl,
-} from './discovery'
-import type { WriteLog } from './logger'
+import { Candidate, type CandidateContext } from './candidate'
+import { type BaseDeclaration, getOwnDeclarations, injectContainer, type ProvidedRedlock } from './discovery'
 import { DEFAULT_NAME, validateInstanceName } from './tokens'
 import { type AnyArgs, isLockingEnabled } from './with-lock.decorator'
 
@@ -44,7 +32,10 @@ export interface LeaderElectionOptions {
   name?: string | undefined
 }
 
-/** The methods of a provider with {@link LeaderElection}. The lock is released only when both have settled. */
+/**
+ * The methods of a provider with {@link LeaderElection}. At the end of a term, the lock is released when both have
+ * settled, or at the latest after the module's `shutdownTimeout`.
+ */
 export interface LeadershipHooks {
   /**
    * Called when this process has become the leader. If the hook takes long, check `lock.signal` before you start any
@@ -54,8 +45,8 @@ export interface LeadershipHooks {
 
   /**
    * Called when the term is over, because the lock was lost, the application is shutting down, or
-   * `onLeadershipAcquired` has failed. It is called once for each term, and immediately, even if `onLeadershipAcquired`
-   * is still running.
+   * `onLeadershipAcquired` has failed. `lock.signal` has aborted by then. It is called once for each term, and
+   * immediately, even if `onLeadershipAcquired` is still running.
    */
   onLeadershipLost?(): unknown
 }
@@ -77,13 +68,13 @@ const elections = new WeakMap<object, Election>()
  * Elects one process as the leader for a provider, from the bootstrap of the application to its shutdown. It is built
  * on {@link Redlock.runAsLeader}, except that the provider remains the leader after its hook has returned.
  *
- * A term may begin as soon as all `onModuleInit` hooks have run, so prepare the provider there. The term ends before
- * the `onApplicationShutdown` hooks run, but perhaps after `onModuleDestroy`, so close what the leader needs in
- * `onApplicationShutdown`.
+ * The campaign begins when all `onApplicationBootstrap` hooks of the application have succeeded, and the term ends
+ * before its first `onModuleDestroy` hook runs. To step down earlier, finish the current work and then call
+ * `lock.release()`.
  *
- * If a hook fails, the module logs the error, gives up the leadership, and campaigns again a second later. The
- * application does not start if the provider is not a singleton, or lacks `onLeadershipAcquired`. While
- * {@link WithLock.enabled} is false, there is no election, and the hooks are not called.
+ * If a hook fails, the module logs the error, ends the term, and campaigns again a second later. The application does
+ * not start if the provider is not a singleton, or lacks `onLeadershipAcquired`. While {@link WithLock.enabled} is
+ * false, there is no election, and the hooks are not called.
  *
  * @param key The lock that the leader holds.
  * @throws {TypeError | RangeError} When the class is declared, if the key or an option is invalid.
@@ -136,28 +127,25 @@ export function LeaderElection(
 }
 
 /**
- * Starts a campaign for each provider of the application that has an election on the Redlock of this name. The promise
- * resolves when all campaigns have ended, which they do after `stop` has aborted.
+ * Creates a candidate for each provider of the application that has an election on the Redlock of this name.
  *
  * @internal
  */
-export function startElections(
+export function createCandidates(
   container: ModulesContainer,
   name: string,
-  redlock: ProvidedRedlock,
-  stop: AbortSignal,
-  warn: WriteLog,
-): Promise<unknown> {
-  const candidates = [...findCandidates(container, name)]
-  if (!canElect(redlock)) return Promise.resolve([])
+  { redlock, ...context }: Omit<CandidateContext, 'redlock'> & { redlock: ProvidedRedlock },
+): Candidate[] {
+  const providers = [...findCandidates(container, name)]
+  if (!canElect(redlock)) return []
 
-  return Promise.allSettled(candidates.map(([hooks, election]) => runCampaign(hooks, election, redlock, stop, warn)))
+  return providers.map(([hooks, election]) => new Candidate(hooks, election, { redlock, ...context }))
 }
 
-type ElectingRedlock = ProvidedRedlock & Pick<Redlock, 'runAsLeader'>
-
 /** A test's mock may not be able to. */
-const canElect = (redlock: ProvidedRedlock): redlock is ElectingRedlock => typeof redlock.runAsLeader === 'function'
+function canElect(redlock: ProvidedRedlock): redlock is CandidateContext['redlock'] {
+  return typeof redlock.runAsLeader === 'function'
+}
 
 /** Returns the providers that campaign with the Redlock of this name, and throws if one of them is not fit to. */
 function findCandidates(container: ModulesContainer, name: string): Map<LeadershipHooks, Election> {
@@ -192,52 +180,4 @@ function findElection(instance: unknown): Election | undefined {
 
   const prototype = Object.getPrototypeOf(instance)
   return elections.get(prototype) ?? findElection(prototype)
-}
-
-async function runCampaign(
-  hooks: LeadershipHooks,
-  election: Election,
-  redlock: ElectingRedlock,
-  stop: AbortSignal,
-  warn: WriteLog,
-): Promise<void> {
-  const { key, where } = election
-
-  while (!stop.aborted) {
-    try {
-      await redlock.runAsLeader(key, resolveTtl(election, redlock), (lock) => runTerm(hooks, lock), { signal: stop })
-    } catch (error) {
-      if (error instanceof RedlockClosedError && error.key === key) return
-      warn(`${DECORATOR} on ${where} failed, and is not the leader now: ${getErrorMessage(error)}`)
-    }
-
-    // A hook has failed or has released the lock. The pause gives another process the chance to take over.
-    await sleepUnlessAborted(systemClock, stop)
-  }
-}
-
-/**
- * Calls the hooks for one term. `onLeadershipLost` is called as soon as the term is over, even if
- * `onLeadershipAcquired` is still running, because that hook may be a loop which only the other one ends. The lock is
- * released when both have settled.
- */
-async function runTerm(hooks: LeadershipHooks, lock: Lock): Promise<void> {
-  const { signal } = lock
-  if (signal.aborted) return
-
-  // The term lasts until the signal aborts or the first hook fails. The async wrappers turn a synchronous throw into a
-  // rejection.
-  const aborted = once(signal, 'abort')
-  const acquiredHook = (async () => hooks.onLeadershipAcquired(lock))()
-  const hasFailed = await Promise.race([aborted, acquiredHook.then(() => aborted)]).then(
-    () => false,
-    () => true,
-  )
-
-  const lostHook = (async () => hooks.onLeadershipLost?.())()
-  await Promise.allSettled([acquiredHook, lostHook])
-
-  // If both hooks have failed, report the error that ended the term. Otherwise prefer that of `onLeadershipLost`,
-  // because a late error of `onLeadershipAcquired` may merely be a result of the aborted signal.
-  for (const hook of hasFailed ? [acquiredHook, lostHook] : [lostHook, acquiredHook]) await hook
 }

@@ -36,6 +36,9 @@ export interface ModuleOptions {
    * are released and their signals abort. The timeout does not apply to HTTP requests, for which Nest waits without a
    * limit.
    *
+   * It is also how long the hooks of `@LeaderElection` may go on after the end of a term. At shutdown, that wait comes
+   * first, so an application with a leader can take twice this time.
+   *
    * Modules that close earlier, such as TypeORM's, may wait for this work forever, so give a fallback on Postgres a
    * pool of its own.
    *

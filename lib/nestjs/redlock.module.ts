@@ -16,7 +16,7 @@ import {
   type Provider,
 } from '@nestjs/common'
 import { ApplicationConfig, ModulesContainer } from '@nestjs/core'
-import { MANUAL_CLOCK, now, withTimeout } from '../clock'
+import { MANUAL_CLOCK, now } from '../clock'
 import { DEFAULT_CLOSE_TIMEOUT_MS, DRAIN } from '../engine/close'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
 import { FallbackLock } from '../fallback-lock'
@@ -33,8 +33,9 @@ import { unwrapProxy } from '../proxy'
 import type { Redlock } from '../redlock'
 import type { RedlockOptions } from '../types'
 import { closing, type ProvidedRedlock, runningApplications, validateTtls, warnOfDuplicateJobs } from './discovery'
+import { Elections, RedlockElectionsModule, RedlockElectionsShutdownModule } from './elections.module'
 import { warnOfFieldResolvers } from './graphql'
-import { startElections } from './leader-election.decorator'
+import { createCandidates } from './leader-election.decorator'
 import { attachLogger, createLog, type InstanceLog } from './logger'
 import type {
   ModuleOptions,
@@ -190,17 +191,18 @@ function createDynamicModule(
       settings: ModuleSettings,
       container: ModulesContainer,
       config: ApplicationConfig,
+      elections: Elections,
     ) => {
       if (settings.exceptionFilter) addExceptionFilter(config)
-      return new Lifecycle(name, redlock, settings, container)
+      return new Lifecycle(name, redlock, settings, container, elections)
     },
-    inject: [instanceToken, getOptionsToken(name), ModulesContainer, ApplicationConfig],
+    inject: [instanceToken, getOptionsToken(name), ModulesContainer, ApplicationConfig, Elections],
   }
 
   return {
     module: RedlockModule,
     global: isGlobal,
-    imports,
+    imports: [...imports, RedlockElectionsModule, RedlockElectionsShutdownModule],
     providers: [...optionsProviders, instance, ...aliases, lifecycle],
     exports: [...new Set([instanceToken, namedToken])],
   }
@@ -251,9 +253,9 @@ function addExceptionFilter(config: ApplicationConfig): void {
 /**
  * Ties one Redlock to the lifecycle of its application. The hooks are listed in the order in which Nest calls them.
  *
- * At start-up, it checks the decorators that use the instance, and starts their elections. The shutdown has two steps:
- * the Redlock is drained before the application stops serving requests, and it is closed only after running work has
- * had time to finish.
+ * At start-up, it checks the decorators that use the instance, and registers its candidates. The shutdown has two
+ * steps: the Redlock is drained before the application stops serving requests, and it is closed only after running work
+ * has had time to finish.
  */
 class Lifecycle
   implements OnModuleInit, OnApplicationBootstrap, OnModuleDestroy, BeforeApplicationShutdown, OnApplicationShutdown
@@ -265,12 +267,16 @@ class Lifecycle
   readonly #containerRef: WeakRef<ModulesContainer>
   readonly #shutdownTimeoutMs: number
   readonly #log: InstanceLog
-  readonly #stopElections = new AbortController()
-  /** Resolves when all campaigns have ended. */
-  #campaigns: Promise<unknown> = Promise.resolve()
+  readonly #elections: Elections
   #drainedAt = 0
 
-  constructor(name: string, redlock: ProvidedRedlock, settings: ModuleSettings, container: ModulesContainer) {
+  constructor(
+    name: string,
+    redlock: ProvidedRedlock,
+    settings: ModuleSettings,
+    container: ModulesContainer,
+    elections: Elections,
+  ) {
     assertSingleRegistration(name, container)
 
     this.#name = name
@@ -279,6 +285,7 @@ class Lifecycle
     this.#containerRef = new WeakRef(container)
     this.#shutdownTimeoutMs = settings.shutdownTimeout
     this.#log = createLog(name, settings.logger)
+    this.#elections = elections
   }
 
   onModuleInit(): void {
@@ -291,7 +298,9 @@ class Lifecycle
     runningApplications.add(this.#containerRef)
     warnOfDuplicateJobs(this.#container, warn)
     warnOfFieldResolvers(this.#container, warn)
-    this.#campaigns = startElections(this.#container, this.#name, this.#redlock, this.#stopElections.signal, warn)
+
+    const context = { redlock: this.#redlock, stopTimeoutMs: this.#shutdownTimeoutMs, warn }
+    this.#elections.add(createCandidates(this.#container, this.#name, context))
   }
 
   /**
@@ -300,20 +309,12 @@ class Lifecycle
   onModuleDestroy(): void {
     closing.add(unwrapProxy(this.#redlock))
     closing.add(this.#container)
-    this.#stopElections.abort()
   }
 
-  /**
-   * Rejects waiting calls now, while the application can still respond to their HTTP requests, and waits for the
-   * leaders to stop before the database is closed.
-   */
-  async beforeApplicationShutdown(): Promise<void> {
+  /** Rejects waiting calls now, while the application can still respond to their HTTP requests. */
+  beforeApplicationShutdown(): void {
     this.#drainedAt = now()
     this.#redlock[DRAIN]?.()
-    if (this.#redlock[MANUAL_CLOCK]) return
-
-    // If a leader takes longer than this, close() revokes its lock and logs that.
-    await withTimeout(this.#shutdownTimeoutMs, this.#campaigns, 'the leaders did not stop').catch(() => {})
   }
 
   /**

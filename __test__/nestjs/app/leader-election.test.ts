@@ -1,11 +1,15 @@
 // @LeaderElection: one application of several leads, from its bootstrap to its shutdown.
 
 import { strict as assert } from 'node:assert'
+import { once } from 'node:events'
+import { createServer } from 'node:net'
 import { type TestContext, test } from 'node:test'
-import { Injectable, type Provider, Scope } from '@nestjs/common'
+import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
+import { Global, Injectable, Module, type Provider, Scope } from '@nestjs/common'
+import { NestFactory } from '@nestjs/core'
 import type { Lock } from 'quorlock'
 import { LeaderElection, type LeadershipHooks, RedlockModule, RedlockService } from 'quorlock/nestjs'
-import { createDeferred, memory, Recorder, start, waitFor } from './support.js'
+import { createDeferred, freePort, memory, moduleOf, Recorder, start, waitFor } from './support.js'
 
 @Injectable()
 @LeaderElection('lock:relay', { ttl: 30_000 })
@@ -84,6 +88,151 @@ test('a hook fails: the error is logged, the provider cleans up, and it campaign
   await waitFor(() => relay.calls.length === 3)
   assert.deepEqual(relay.calls, ['acquired', 'lost', 'acquired'])
   assert.match(logger.lines.join('\n'), /@LeaderElection\(\) on Relay failed, .*: no broker/)
+})
+
+test('a hook that fails aborts the signal, so the work that it has started stops and another process leads', async (t) => {
+  const failure = createDeferred()
+  @Injectable()
+  class HalfStarted extends Relay {
+    override async onLeadershipAcquired(lock: Lock) {
+      super.onLeadershipAcquired(lock)
+      this.stopping = once(lock.signal, 'abort').then(() => {})
+      await failure.promise
+      // This looks like a consequence of the aborted signal, but it comes first.
+      throw new DOMException('no broker', 'AbortError')
+    }
+  }
+
+  const nodes = memory()
+  const logger = new Recorder()
+  const first = (await application(t, HalfStarted, nodes, logger)).get(HalfStarted)
+  await waitFor(() => first.lock)
+  const other = await application(t, Relay, nodes)
+  await waitFor(() => other.get(RedlockService).stats().waiting === 1)
+
+  failure.resolve()
+  await waitFor(() => other.get(Relay).lock)
+  assert.deepEqual(first.calls, ['acquired', 'lost'])
+  assert.match(logger.lines.join('\n'), /on Relay failed, .*: no broker/)
+  assert.doesNotMatch(logger.lines.join('\n'), /did not stop/)
+})
+
+test('a failed leader whose clean-up hangs lets go after shutdownTimeout, and campaigns again when it has ended', async (t) => {
+  const cleanedUp = createDeferred()
+  @Injectable()
+  class Hanging extends Relay {
+    override stopping = cleanedUp.promise
+
+    override onLeadershipAcquired(lock: Lock) {
+      if (super.onLeadershipAcquired(lock) === 1) throw new Error('no broker')
+    }
+  }
+
+  const logger = new Recorder()
+  const imports = [RedlockModule.forRoot({ nodes: memory(), logger, shutdownTimeout: 50 })]
+  const app = await start(t, { imports, providers: [Hanging] })
+  const relay = app.get(Hanging)
+  await waitFor(() => relay.lock?.isHeld === false)
+  assert.match(logger.lines.join('\n'), /no broker\n.*on Relay did not stop within 50 ms/)
+
+  // This is longer than the pause between two campaigns.
+  await sleep(1500)
+  assert.equal(await app.get(RedlockService).isLocked('lock:relay'), false)
+
+  cleanedUp.resolve()
+  await waitFor(() => relay.calls.length === 3)
+})
+
+test('a leader that does not stop holds up the shutdown only for shutdownTimeout', async (t) => {
+  const imports = [RedlockModule.forRoot({ nodes: memory(), logger: false, shutdownTimeout: 50 })]
+  const app = await start(t, { imports, providers: [Relay] })
+  const relay = app.get(Relay)
+  await waitFor(() => relay.lock)
+
+  relay.stopping = createDeferred().promise
+  await app.close()
+  assert.equal(relay.lock?.isHeld, false)
+})
+
+/** An application with the same hooks in every place that affects their order, from the root to a global module. */
+function withHooksEverywhere(createHooks: (place: string) => object, leader: Provider, nodes = memory()) {
+  const provide = (place: string) => ({ provide: place, useValue: createHooks(place) })
+
+  @Global()
+  @Module({ providers: [provide('global')] })
+  class GlobalModule {}
+
+  const nested = moduleOf({ providers: [provide('nested')] })
+  const feature = moduleOf({ imports: [nested], providers: [provide('sibling'), leader] })
+  const redlock = RedlockModule.forRoot({ nodes, logger: false, shutdownTimeout: 30_000 })
+  const root = moduleOf({ imports: [GlobalModule, redlock, feature], providers: [provide('root provider')] })
+  Object.assign(root.prototype, createHooks('root module'))
+  return root
+}
+
+const PLACES = ['global', 'nested', 'sibling', 'root provider', 'root module']
+
+for (const failingPlace of PLACES) {
+  test(`an application whose bootstrap fails never leads (${failingPlace})`, async (t) => {
+    const nodes = memory()
+    const broken = new Relay()
+    const createHooks = (place: string) => ({
+      async onApplicationBootstrap() {
+        await setImmediate()
+        if (place === failingPlace) throw new Error('no broker')
+      },
+    })
+    const root = withHooksEverywhere(createHooks, { provide: Relay, useValue: broken }, nodes)
+    await assert.rejects(
+      NestFactory.createApplicationContext(root, { logger: false, abortOnError: false }),
+      /no broker/,
+    )
+
+    const healthy = (await application(t, Relay, nodes)).get(Relay)
+    await waitFor(() => healthy.lock ?? broken.lock)
+    assert.deepEqual(broken.calls, [])
+  })
+}
+
+test('an application goes on leading after listen() has failed, until it is closed', async (t) => {
+  const port = await freePort()
+  const occupant = createServer().listen(port, '127.0.0.1')
+  t.after(() => occupant.close())
+  await once(occupant, 'listening')
+
+  const root = moduleOf({ imports: [RedlockModule.forRoot({ nodes: memory() })], providers: [Relay] })
+  const app = await NestFactory.create(root, { logger: false, abortOnError: false })
+  t.after(() => app.close())
+  await assert.rejects(app.listen(port, '127.0.0.1'), { code: 'EADDRINUSE' })
+
+  const relay = app.get(Relay)
+  await waitFor(() => relay.lock?.isHeld)
+  await app.close()
+  assert.equal(relay.lock?.isHeld, false)
+})
+
+test('the term has ended before any onModuleDestroy hook runs', async (t) => {
+  const events: string[] = []
+  @Injectable()
+  class Slow extends Relay {
+    override async onLeadershipLost() {
+      await sleep(50)
+      events.push('stopped')
+    }
+
+    onModuleDestroy() {
+      events.push('leader')
+    }
+  }
+
+  const root = withHooksEverywhere((place) => ({ onModuleDestroy: () => events.push(place) }), Slow)
+  const app = await NestFactory.createApplicationContext(root, { logger: false, abortOnError: false })
+  t.after(() => app.close())
+  await waitFor(() => app.get(Slow).lock)
+
+  await app.close()
+  assert.equal(events[0], 'stopped')
+  assert.deepEqual(events.slice(1).sort(), [...PLACES, 'leader'].sort())
 })
 
 test('a provider that could never lead stops the start of its application', async (t) => {

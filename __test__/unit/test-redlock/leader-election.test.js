@@ -107,6 +107,23 @@ test('an error of the function ends the campaign, even after a loss', async (t) 
   assert.equal(await redlock.isLocked('leader'), false)
 })
 
+test('the function fails: its signal aborts before another process leads', async (t) => {
+  const redlock = open(t)
+  const work = createDeferred()
+  const error = new Error('a bug')
+  const first = candidate(redlock, {}, () => work.promise.then(() => Promise.reject(error)))
+  await redlock.settled()
+  const second = candidate(open(t, { with: redlock }))
+
+  let termsAtAbort
+  first.terms[0].signal.addEventListener('abort', () => {
+    termsAtAbort = second.terms.length
+  })
+  work.resolve()
+  await redlock.advance(2000)
+  assert.deepEqual([first.end, termsAtAbort, second.terms.length], [{ state: 'rejected', error }, 0, 1])
+})
+
 test('during an outage there is no leader, even with a fallback, and afterwards there is one', async (t) => {
   const { nodes, redlock } = openWithFallback(t, 'local')
   await nodes.failNodes(2)

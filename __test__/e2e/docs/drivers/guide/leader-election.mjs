@@ -39,6 +39,28 @@ export default {
     assert.equal(steps.at(-1), 'ended')
   },
 
+  'src/search-indexer.ts': async ({ SearchIndexer }, { startApp }) => {
+    const steps = []
+    SearchIndexer.prototype.indexNextBatch = async function () {
+      steps.push({ indexer: this, event: 'began' })
+      await sleep(200)
+      steps.push({ indexer: this, event: 'ended' })
+    }
+
+    const start = async () => (await startApp({ providers: [SearchIndexer] })).get(SearchIndexer)
+    const leader = await start()
+    await until(() => steps.length > 0)
+    const follower = await start()
+
+    // On a slow machine, the follower may not be waiting yet, and the leader is then elected again.
+    const findTakeover = () => steps.findIndex(({ indexer }) => indexer === follower)
+    await until(() => {
+      leader.stepDown()
+      return findTakeover() !== -1
+    })
+    assert.equal(steps[findTakeover() - 1].event, 'ended')
+  },
+
   'relay.mjs': async ({ relayEvents }) => {
     const leaders = new Set()
     const campaign = (name) => {
