@@ -232,7 +232,8 @@ export class Lock implements PublicLock {
   [Symbol.for('nodejs.util.inspect.custom')](_depth: number, options: InspectOptions, inspect: typeof nodeInspect) {
     const { key, id, ttl, isHeld, remaining, degraded } = this
     const token = 'fencingToken' in this && { fencingToken: this.fencingToken }
-    return `${this.constructor.name} ${inspect({ key, id, ...token, ttl, isHeld, remaining, degraded }, options)}`
+    const name = token ? 'FencedLock' : 'Lock' // a minifier may have renamed the class
+    return `${name} ${inspect({ key, id, ...token, ttl, isHeld, remaining, degraded }, options)}`
   }
 
   // -- The signal

@@ -142,20 +142,23 @@ export class RedlockClosedError extends LockError {
   declare readonly code: 'ERR_REDLOCK_CLOSED'
 }
 
-brand(LockError)
-brand(LockContendedError)
-brand(QuorumUnavailableError)
-brand(LockLostError)
-brand(RedlockClosedError)
+brand(LockError, 'LockError')
+brand(LockContendedError, 'LockContendedError')
+brand(QuorumUnavailableError, 'QuorumUnavailableError')
+brand(LockLostError, 'LockLostError')
+brand(RedlockClosedError, 'RedlockClosedError')
 
 /**
  * Makes `instanceof` test for a registered symbol, so that it recognizes errors from other copies of this package and
  * from other vm contexts. A user's subclass keeps the ordinary prototype test.
+ *
+ * @param name the name of the class, which cannot be read from the class because a minifier may have renamed it
  */
-function brand(ErrorClass: typeof LockError): void {
-  const symbol = getBrand(ErrorClass.name)
+function brand(ErrorClass: typeof LockError, name: string): void {
+  const symbol = getBrand(name)
 
-  Object.defineProperty(ErrorClass.prototype, 'name', { value: ErrorClass.name, configurable: true, writable: true })
+  Object.defineProperty(ErrorClass, 'name', { value: name }) // `console.log` and loggers show this one
+  Object.defineProperty(ErrorClass.prototype, 'name', { value: name, configurable: true, writable: true })
   Object.defineProperty(ErrorClass.prototype, symbol, { value: true })
   Object.defineProperty(ErrorClass, Symbol.hasInstance, {
     configurable: true,

@@ -135,7 +135,7 @@ describe('packed by the Dockerfile', () => {
   })
 })
 
-describe('bundled with an application, with the usual loader for .node files', () => {
+describe('bundled with an application and minified, with the usual loader for .node files', () => {
   /** Each writes the bundle into the folder, and gives the name of the file. */
   const bundlers = {
     esbuild: (entry, target) => esbuild('as CommonJS', entry, path.join(target, 'bundle.js')),
@@ -147,7 +147,7 @@ describe('bundled with an application, with the usual loader for .node files', (
         entry,
         output: { path: target, filename: 'bundle.js' },
         target: 'node',
-        mode: 'none',
+        mode: 'production',
         module: { rules: [{ test: /\.node$/, loader: requireTool.resolve('node-loader') }] },
       })
       assert.deepEqual(stats.toJson({ errors: true }).errors, [])
@@ -160,20 +160,57 @@ describe('bundled with an application, with the usual loader for .node files', (
     const page = fs.readFileSync(path.join(root, 'docs/start/installation.md'), 'utf8').replaceAll('\\\n', '')
     const [, options] = page.match(new RegExp(`# ${purpose}.*\nnpx esbuild \\S+ (.*)`))
     const command = `${requireTool.resolve('esbuild/bin/esbuild')} ${entry} ${options.replace(/--outfile=\S+/, `--outfile=${outfile}`)}`
-    execSync(command, { cwd: folder, stdio: 'pipe' })
+    execSync(`${command} --minify`, { cwd: folder, stdio: 'pipe' })
     return path.basename(outfile)
   }
+
+  /** Bundles a file of the project, and resolves with what the bundle prints. */
+  async function runBundled(t, bundle, name) {
+    // Outside the project, where the bundle finds no node_modules.
+    const target = fs.mkdtempSync(`${folder}-bundle-`)
+    t.after(() => fs.rmSync(target, { recursive: true, force: true }))
+    return node(target, await bundle(path.join(folder, name), target))
+  }
+
+  const printNames = `
+    const { inspect } = require('node:util')
+    const quorlock = require('quorlock')
+    const unbundled = process.getBuiltinModule('node:module').createRequire(process.argv[1])(UNBUNDLED)
+    const firstWord = (value) => inspect(value).split(/[ :]/)[0]
+
+    async function main() {
+      const redlock = new quorlock.Redlock({ nodes: 'memory' })
+      const lock = await redlock.acquire('key', 60_000)
+      const error = await redlock.acquire('key', 60_000, { wait: 0 }).catch((error) => error)
+      const classes = Object.keys(quorlock).filter((name) => /^[A-Z].*Error$/.test(name))
+      console.log(JSON.stringify({
+        isLockError: [quorlock.isLockError(error), unbundled.isLockError(error)],
+        printed: [firstWord(lock), firstWord(error)],
+        renamed: classes.filter((name) => new quorlock[name]('').name !== name),
+        recognized: classes.filter((name) => error instanceof unbundled[name]).sort(),
+      }))
+      await redlock.close({ timeout: 0 })
+    }
+    main()
+  `
 
   for (const [bundler, bundle] of Object.entries(bundlers)) {
     for (const name of Object.keys(applications)) {
       test(`${bundler}: ${name} locks`, async (t) => {
-        // Outside the project, where the bundle finds no node_modules.
-        const target = fs.mkdtempSync(`${folder}-bundle-`)
-        t.after(() => fs.rmSync(target, { recursive: true, force: true }))
-        const file = await bundle(path.join(folder, name), target)
-        assert.equal(node(target, file), 'true')
+        assert.equal(await runBundled(t, bundle, name), 'true')
       })
     }
+
+    test(`${bundler}: errors and locks keep their names, and every copy of the package recognizes the errors`, async (t) => {
+      const unbundled = JSON.stringify(path.join(folder, 'node_modules/quorlock'))
+      fs.writeFileSync(path.join(folder, 'names.cjs'), printNames.replace('UNBUNDLED', unbundled))
+      assert.deepEqual(JSON.parse(await runBundled(t, bundle, 'names.cjs')), {
+        isLockError: [true, true],
+        printed: ['Lock', 'LockContendedError'],
+        renamed: [],
+        recognized: ['LockContendedError', 'LockError'],
+      })
+    })
   }
 })
 
