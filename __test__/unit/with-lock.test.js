@@ -44,7 +44,7 @@ test('a result that goes on without the lock is refused', async (t) => {
     new WritableStream(),
     (async function* () {})(),
     (function* () {})(),
-    { [Symbol.asyncIterator]: () => source[Symbol.asyncIterator]() },
+    { next() {}, return() {}, throw() {}, [Symbol.asyncIterator]() {} }, // an async generator, compiled for ES2017
   ]
   for (const result of going) await assert.rejects(give(result), { code: 'ERR_INVALID_ARG_VALUE', message })
   assert.ok(source.destroyed)
@@ -86,9 +86,17 @@ test("a user's own class called StreamableFile is returned untouched, and so is 
     assert.equal(await redlock.withLock(uniqueKey(), 5000, () => result), result)
 })
 
-test('an async iterable is refused, but its destroy() is not called unless it is a stream', async (t) => {
-  const table = { async *[Symbol.asyncIterator]() {}, destroy: () => assert.fail('the table was dropped') }
-  const call = createRedlock(t, 'memory').withLock(uniqueKey(), 5000, () => table)
+test('a page of results is returned untouched, although it works with for await', async (t) => {
+  const redlock = createRedlock(t, 'memory')
+  const fail = () => assert.fail('it was called')
+  const page = { data: ['a row'], [Symbol.asyncIterator]: fail, destroy: fail }
+  for (const result of [page, { ...page, next: 'https://example.com/rows?page=2' }, { ...page, next: fail }])
+    assert.equal(await redlock.withLock(uniqueKey(), 5000, () => result), result)
+})
+
+test("another package's open stream is refused, but its destroy() is not called", async (t) => {
+  const open = { pipe() {}, readable: true, async *[Symbol.asyncIterator]() {}, destroy: () => assert.fail('called') }
+  const call = createRedlock(t, 'memory').withLock(uniqueKey(), 5000, () => open)
   await assert.rejects(call, { code: 'ERR_INVALID_ARG_VALUE' })
 })
 

@@ -7,8 +7,8 @@
 
 import { Stream } from 'node:stream'
 
-/** A Node.js stream, a web stream, a NestJS `StreamableFile`, an RxJS Observable, or a generator or async iterable. */
-export type StreamKind = 'node' | 'web' | 'file' | 'observable' | 'iterator'
+/** A Node.js stream, a web stream, a NestJS `StreamableFile`, an RxJS Observable, or a generator. */
+export type StreamKind = 'node' | 'web' | 'file' | 'observable' | 'generator'
 
 /** The members of a Node.js stream that we use. Which of them exist depends on the kind of stream. */
 interface NodeStreamLike {
@@ -32,7 +32,7 @@ export const DEFER_RELEASE_BY_KIND: Readonly<Record<StreamKind, string>> = {
   web: UNTIL_FINISHED,
   file: 'async (release, file) => finished((await file).getStream(), release)',
   observable: 'async (release, rows) => (await rows).pipe(finalize(release))',
-  iterator: `${UNTIL_FINISHED}, and return Readable.from(rows)`,
+  generator: `${UNTIL_FINISHED}, and return Readable.from(rows)`,
 }
 
 /**
@@ -41,20 +41,29 @@ export const DEFER_RELEASE_BY_KIND: Readonly<Record<StreamKind, string>> = {
  */
 const STREAMED_CONTENT_TYPE = /^text\/event-stream|ndjson|^text\/plain; charset/i
 
-/** Returns undefined for ordinary data, and for a stream that has already ended. */
+/**
+ * Returns undefined for ordinary data, and for a stream that has already ended. That a value works with `for await` does
+ * not make it a stream, because many SDKs return a complete page of results that can also iterate over later pages.
+ */
 export function getStreamKind(value: object): StreamKind | undefined {
-  if (value instanceof Stream) return isOpen(value as NodeStreamLike) ? 'node' : undefined
+  if (isNodeStream(value)) return isOpen(value) ? 'node' : undefined
   if (isObservable(value)) return 'observable'
   if (isStreamableFile(value)) return 'file'
 
   const tag = getStringTag(value)
   if (tag === 'ReadableStream' || tag === 'WritableStream') return 'web'
-  if (tag === 'Generator') return 'iterator'
-  if (!(Symbol.asyncIterator in value)) return undefined
+  if (tag === 'Generator' || isAsyncGenerator(value)) return 'generator'
+  return undefined
+}
 
-  // Packages such as readable-stream have a Stream class of their own, and their streams may have ended too.
-  const hasEnded = 'pipe' in value && 'readable' in value && !isOpen(value)
-  return hasEnded ? undefined : 'iterator'
+/** Packages such as readable-stream and minipass have a `Stream` class of their own. */
+function isNodeStream(value: object): value is NodeStreamLike {
+  return value instanceof Stream || (Symbol.asyncIterator in value && 'pipe' in value && 'readable' in value)
+}
+
+/** Tests for the language's protocol, because a generator that was compiled for an older runtime has no string tag. */
+function isAsyncGenerator(value: object): boolean {
+  return Symbol.asyncIterator in value && 'next' in value && 'return' in value && 'throw' in value
 }
 
 /**
