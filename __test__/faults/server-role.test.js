@@ -9,6 +9,7 @@ const assert = require('node:assert/strict')
 const { cannotLock, startCluster, startServer, stateOf, works } = require('./fault')
 const { getUrls } = require('../helpers/cluster')
 const { connectAllNodes, createRedlock, uniqueKey, useLongNodeTimeout } = require('../helpers/quorlock')
+const { isBeforeRedis7 } = require('../helpers/redis-server')
 const { measureCall, waitFor } = require('../helpers/wait')
 const { captureWarnings } = require('../helpers/warnings')
 
@@ -71,11 +72,16 @@ describe('servers that may not vote', { concurrency: true }, () => {
     assert.match(redlock.stats().nodes[0].error, /one of a cluster.* keyPrefix: '\{locks\}:'$/)
   })
 
-  test('a server may evict keys: a warning says so, and the server has a vote', async (t) => {
+  test('a server may evict keys: a warning with a code of its own says so, and the server has a vote', async (t) => {
     const server = await startServer(t, { args: ['--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru'] })
-    const warned = captureWarnings(t, 'NODE')
+    await server.command('ACL', 'SETUSER', 'default', isBeforeRedis7() ? '-script' : '-script|load')
+    const warned = [captureWarnings(t, 'EVICTION'), captureWarnings(t, 'NODE')]
     const redlock = await connectAllNodes(t, server.url)
-    await waitFor(() => warned.some((message) => message.includes('allkeys-lru')))
+    const findOwn = (messages) => messages.find((message) => message.startsWith(`127.0.0.1:${server.port}: `))
+    await waitFor(() => warned.every(findOwn), { what: 'a warning with each code' })
+    const [eviction, other] = warned.map(findOwn)
+    assert.match(eviction, /: the server evicts keys .*allkeys-lru\), so locks may be lost$/)
+    assert.match(other, /: the server refuses SCRIPT LOAD[^;]*$/)
     const lock = await redlock.acquire(uniqueKey(), 5000)
     assert.equal(await lock.release(), 'released')
   })

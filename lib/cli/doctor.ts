@@ -9,7 +9,7 @@ import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type Json
 import { diagnoseNodes, inferRules } from './doctor/diagnose'
 import { type ExaminedNode, examineNode } from './doctor/examine'
 import { formatReport, type Report, toJson } from './doctor/report'
-import { findMembershipWarnings, findNodeWarnings, findOtherUsers } from './doctor/warnings'
+import { findEvictionNotes, findMembershipWarnings, findNodeWarnings, findOtherUsers } from './doctor/warnings'
 import { readMemberships } from './membership'
 import { connectNodes } from './nodes'
 import { print } from './print'
@@ -40,7 +40,7 @@ async function run(options: CommonOptions & JsonOption): Promise<ExitCode> {
     nodes,
     voterCount: nodes.filter(({ state }) => state === 'up').length,
     warnings: [...findNodeWarnings(nodes, rules), ...findMembershipWarnings(membershipsInUse, nodes)],
-    notes: findOtherUsers(membershipsInUse, nodes),
+    notes: [...findEvictionNotes(nodes), ...findOtherUsers(membershipsInUse, nodes)],
   }
 
   const code = getExitCode(report)

@@ -18,7 +18,7 @@ import { Completion } from './completion'
 
 /** The shapes that the addon's loosely typed `ReportDetail` can take. src/binding/detail.rs creates them. */
 type Report =
-  | { type: 'warning'; node: number; code: 'NODE'; message: string }
+  | { type: 'warning'; node: number; code: 'NODE' | 'EVICTION'; message: string }
   | { type: 'broken'; node: number; message: string }
   | { type: 'credentials'; node: number }
   | StateReport

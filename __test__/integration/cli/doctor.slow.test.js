@@ -188,6 +188,23 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.equal((await asked(urls, 'doctor')).code, 0)
   })
 
+  test('an eviction policy is only a note while memory is ample, and a warning before the server is full', async (t) => {
+    const { urls, servers } = await startCluster(t, 1)
+    const [server] = servers
+    await server.command('CONFIG', 'SET', 'maxmemory-policy', 'volatile-lru')
+    await server.command('CONFIG', 'SET', 'maxmemory', '1gb')
+    const ample = await asked(urls, 'doctor')
+    assert.deepEqual([ample.code, ample.warnings], [0, []])
+    assert.match(textsOf(ample.notes), /may evict locks if it fills up \(volatile-lru, 0 % of maxmemory in use, 0 keys/)
+
+    await server.command('SETRANGE', 'cache:large', 50_000_000, 'x')
+    const [, used] = /used_memory:(\d+)/.exec(await server.command('INFO', 'memory'))
+    await server.command('CONFIG', 'SET', 'maxmemory', Math.round(used / 0.9))
+    const short = await asked(urls, 'doctor')
+    assert.deepEqual([short.code, short.notes], [1, []])
+    assert.match(textsOf(short.warnings), /may evict locks \(volatile-lru, [89]\d % of maxmemory in use, 0 keys/)
+  })
+
   test('servers forbid CLIENT, or names: it accuses nobody, and does not count the processes there', async (t) => {
     const { urls, servers } = await startCluster(t, 2)
     await servers[1].command('ACL', 'SETUSER', 'default', isBeforeRedis7() ? '-client' : '-client|setname')
@@ -394,7 +411,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     })
     assert.match(notes[0].text, /^is used by stock@\S+\. Locks there and here do not exclude each other\.$/)
     assert.deepEqual([notes[0].about, notes[1].about], ['db 3', 'keyPrefix'])
-    assert.match((await quorlock(urls, 'doctor')).stdout, /\nAlso on these servers:\n {2}db 3 /)
+    assert.match((await quorlock(urls, 'doctor')).stdout, /\nNotes:\n {2}db 3 /)
   })
 
   test('a load balancer leads to two servers', async (t) => {

@@ -49,6 +49,8 @@ pub struct ServerInfo {
     pub identity: ServerIdentity,
     /// Describes problems that do not keep the server from voting.
     pub warning: Option<String>,
+    /// The server's `maxmemory-policy`, if it evicts keys when it is full.
+    pub eviction_policy: Option<String>,
     /// The server's wall clock in microseconds since the Unix epoch, if the server reports it.
     pub clock_us: Option<u64>,
 }
@@ -141,7 +143,8 @@ pub(super) fn decode_server_info(replies: &[Value]) -> Result<ServerInfo, NodeEr
         is_in_cluster: is_cluster_mode(replies),
     };
     let clock_us = find_field(&info, "server_time_usec").and_then(|micros| micros.parse().ok());
-    Ok(ServerInfo { identity, warning: collect_warnings(replies, &info), clock_us })
+    let eviction_policy = find_eviction_policy(&info).map(str::to_owned);
+    Ok(ServerInfo { identity, warning: collect_warnings(replies, &info), eviction_policy, clock_us })
 }
 
 /// Fails if any reply shows that the server cannot serve requests at the moment, whatever the other replies say.
@@ -229,7 +232,7 @@ fn has_mode(hello: &Value, mode: &str) -> bool {
     }
 }
 
-/// Joins all warnings about the server into one text.
+/// Joins the warnings about what the server hides or refuses into one text.
 fn collect_warnings(replies: &[Value], info: &str) -> Option<String> {
     let mut warnings = Vec::new();
     if find_run_id(info).is_none() {
@@ -241,15 +244,13 @@ fn collect_warnings(replies: &[Value], info: &str) -> Option<String> {
         warnings.push(NO_SCRIPT_LOAD_WARNING.to_owned());
     }
 
-    if let Some(policy) = find_field(info, "maxmemory_policy")
-        && policy != "noeviction"
-        && find_field(info, "maxmemory") != Some("0")
-    {
-        warnings
-            .push(format!("the server evicts keys when it is full (maxmemory-policy {policy}), so locks may be lost"));
-    }
-
     (!warnings.is_empty()).then(|| warnings.join("; "))
+}
+
+/// Returns the server's `maxmemory-policy`, unless it never evicts keys. A server without a memory limit is never full.
+fn find_eviction_policy(info: &str) -> Option<&str> {
+    let has_limit = find_field(info, "maxmemory") != Some("0");
+    find_field(info, "maxmemory_policy").filter(|policy| has_limit && *policy != "noeviction")
 }
 
 /// Returns the server's `run_id`, unless it is a placeholder of zeros. A service that reports `0` for every server
@@ -318,7 +319,8 @@ mod tests {
             uptime: Some(Duration::from_secs(7)),
             ..ServerIdentity::default()
         };
-        assert_eq!(decode_server_info(&replies), Ok(ServerInfo { identity, warning: None, clock_us: None }));
+        let expected = ServerInfo { identity, warning: None, eviction_policy: None, clock_us: None };
+        assert_eq!(decode_server_info(&replies), Ok(expected));
     }
 
     #[test]
@@ -402,12 +404,11 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_evicts_keys_gives_a_warning() {
-        let warning = |memory: &str| decode_server_info(&[bulk(&format!("run_id:abc\n{memory}"))]).unwrap().warning;
-        let text = warning("maxmemory:1000000\r\nmaxmemory_policy:allkeys-lru\r\n").unwrap();
-        assert!(text.contains("allkeys-lru"), "{text}");
-        assert_eq!(warning("maxmemory:1000000\r\nmaxmemory_policy:noeviction\r\n"), None);
-        assert_eq!(warning("maxmemory:0\r\nmaxmemory_policy:allkeys-lru\r\n"), None);
+    fn only_a_server_that_evicts_keys_has_an_eviction_policy() {
+        let policy = |memory: &str| decode_server_info(&[bulk(memory)]).unwrap().eviction_policy;
+        assert_eq!(policy("maxmemory:1000000\r\nmaxmemory_policy:allkeys-lru\r\n").as_deref(), Some("allkeys-lru"));
+        assert_eq!(policy("maxmemory:1000000\r\nmaxmemory_policy:noeviction\r\n"), None);
+        assert_eq!(policy("maxmemory:0\r\nmaxmemory_policy:allkeys-lru\r\n"), None);
     }
 
     #[test]

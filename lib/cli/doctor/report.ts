@@ -30,7 +30,7 @@ export function formatReport(report: Report): string {
     ...formatAdvice(unhealthy, nodes.length),
     formatTable(TABLE_HEADER, nodes.map(toTableRow)),
     ...formatFindings('Warnings:', warnings),
-    ...formatFindings('Also on these servers:', notes),
+    ...formatFindings('Notes:', notes),
   ]
   if (voterCount >= rules.quorum) lines.push(formatFaultTolerance(nodes.length, voterCount - rules.quorum))
 

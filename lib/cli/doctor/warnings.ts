@@ -1,6 +1,7 @@
 // The third step of `quorlock doctor`: finds risks that do not keep a node from voting, such as an eviction policy or
 // processes that disagree about the nodes.
 
+import type { InfoFields } from '../../admin/connection'
 import type { Membership } from '../membership'
 import { formatDuration, formatNames, pluralize } from '../print'
 import { getProcessLabel } from '../processes'
@@ -11,6 +12,9 @@ const MAX_CLOCK_OFFSET_MS = 5000
 
 /** We warn about a server that slow commands have blocked for longer than this during the last minute. */
 const MAX_BLOCKED_MS = 3000
+
+/** We warn about a server that evicts keys once it uses this share of its `maxmemory`. */
+const MAX_MEMORY_SHARE = 0.8
 
 /** Older servers lack some of the commands that locks need. */
 const MIN_REDIS_VERSION = 6.2
@@ -70,9 +74,9 @@ function checkTiming(node: DiagnosedNode, nodeTimeoutMs: number): string[] {
 function checkConfiguration({ info = {}, hasSentinels }: DiagnosedNode): string[] {
   const messages: string[] = []
 
-  if (info.maxmemory_policy !== undefined && info.maxmemory_policy !== 'noeviction' && info.maxmemory !== '0') {
+  if (evictsWhenFull(info) && isShortOfMemory(info)) {
     messages.push(
-      `may evict locks (${info.maxmemory_policy}, ${pluralize(Number(info.evicted_keys), 'key')} evicted). ` +
+      `may evict locks (${describeEviction(info)}). ` +
         'If it is a cache, give locks another server. Otherwise raise maxmemory, then CONFIG SET maxmemory-policy ' +
         'noeviction. Raise it first, because a full server refuses locks under that policy.',
     )
@@ -92,6 +96,43 @@ function checkConfiguration({ info = {}, hasSentinels }: DiagnosedNode): string[
   }
 
   return messages
+}
+
+/**
+ * Notes the servers that would evict locks, but have enough memory for now. These are not warnings, because some managed
+ * services do not let their users change the policy.
+ */
+export function findEvictionNotes(nodes: DiagnosedNode[]): Finding[] {
+  return nodes.flatMap(({ name, info = {} }) => {
+    if (!evictsWhenFull(info) || isShortOfMemory(info)) return []
+
+    const advice = 'Set maxmemory-policy noeviction if you can, and otherwise monitor its memory.'
+    return { about: name, text: `may evict locks if it fills up (${describeEviction(info)}). ${advice}` }
+  })
+}
+
+function evictsWhenFull({ maxmemory_policy: policy, maxmemory }: InfoFields): boolean {
+  return policy !== undefined && policy !== 'noeviction' && maxmemory !== '0'
+}
+
+/** If a server hides how full it is, the only evidence is that it has evicted keys before. */
+function isShortOfMemory(info: InfoFields): boolean {
+  const share = getMemoryShare(info)
+  return share === undefined ? Number(info.evicted_keys) > 0 : share >= MAX_MEMORY_SHARE
+}
+
+function getMemoryShare({ used_memory: used, maxmemory }: InfoFields): number | undefined {
+  return used === undefined || maxmemory === undefined ? undefined : Number(used) / Number(maxmemory)
+}
+
+function describeEviction(info: InfoFields): string {
+  const facts = [info.maxmemory_policy]
+
+  const share = getMemoryShare(info)
+  if (share !== undefined) facts.push(`${Math.floor(share * 100)} % of maxmemory in use`)
+  if (info.evicted_keys !== undefined) facts.push(`${pluralize(Number(info.evicted_keys), 'key')} evicted`)
+
+  return facts.join(', ')
 }
 
 function checkPermissions(node: DiagnosedNode): string[] {
