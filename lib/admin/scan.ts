@@ -30,12 +30,21 @@ import {
   send,
 } from './connection'
 
-/** How many keys a server examines for one SCAN, before it serves other clients again. */
-const SCAN_COUNT = 1000
+/**
+ * How many keys a server examines for one SCAN, before it serves other clients again. That takes a few milliseconds.
+ * Each page also costs a round trip, so smaller pages would make the scan of a distant server take minutes.
+ */
+const SCAN_COUNT = 5000
 
-/** The time limit of `listLocks()`. */
-const SCAN_TIMEOUT_MS = 60_000
+/** Ends a scan that would otherwise go on for ever. It is long enough for tens of millions of keys. */
+export const SCAN_TIMEOUT_MS = 600_000
 const SCAN_TIMEOUT_MESSAGE = `TIMEOUT the search has not ended within ${SCAN_TIMEOUT_MS} ms`
+
+/**
+ * Every lock has an expiry unless somebody has removed it, so the keys without one are nearly always other data. Their
+ * values are only read if a node has no more than this many.
+ */
+export const MAX_PERSISTENT_KEYS = 1000
 
 /** How much of a value is read. The value of a lock is never longer. */
 export const MAX_VALUE_BYTES = 128
@@ -84,17 +93,18 @@ export interface NodeScan {
   node: string
   /** By the name of the Redis key. */
   locks: Map<string, StoredLock>
-  /** Whether the scan ended early, at one of its `ScanLimits`. */
+  /** Whether the scan ended early, because it had found enough locks or reached `SCAN_TIMEOUT_MS`. */
   isLimited: boolean
+  /** Whether the keys without an expiry were left out, because there are more than `MAX_PERSISTENT_KEYS`. */
+  skipsPersistentKeys: boolean
   /** Whether the node is only one server of a cluster, whose other servers may have more locks. */
   isPart: boolean
   error: string | undefined
 }
 
-/** The scan of a node ends after this many milliseconds, or once it has found this many locks. */
-export interface ScanLimits {
-  ms: number
-  count?: number
+/** A Redis key that may hold a lock. */
+interface Candidate extends Pick<StoredLock, 'left'> {
+  key: string
 }
 
 // -- listLocks()
@@ -115,7 +125,7 @@ export async function listLocks(settings: Settings, pattern: string): Promise<Fo
   try {
     assertMajority(nodes)
 
-    const { locks, found } = await findLocks(nodes, keyPrefix, pattern, { ms: SCAN_TIMEOUT_MS })
+    const { locks, found } = await findLocks(nodes, keyPrefix, pattern)
     assertMajority(
       found.map(({ node, error, isLimited }) => ({ name: node, error: isLimited ? SCAN_TIMEOUT_MESSAGE : error })),
     )
@@ -179,44 +189,55 @@ function toFoundLock(lock: ScannedLock, holder: Holder, keyPrefix: string): Foun
 /**
  * Scans all nodes for locks whose keys consist of the prefix and a match of the glob pattern. Resolves with the merged
  * `locks`, and with what was `found` on each node.
+ *
+ * @param maxLocks the scan of a node ends once it has found this many
  */
 export async function findLocks(
   nodes: readonly AdminNode[],
   prefix: string,
   pattern: string,
-  limits: ScanLimits,
+  maxLocks = Infinity,
 ): Promise<{ locks: ScannedLock[]; found: NodeScan[] }> {
   const escapedPrefix = prefix.replace(/[\\*?[\]]/g, '\\$&')
-  const found = await Promise.all(nodes.map((node) => scanNode(node, escapedPrefix + pattern, limits)))
+  const found = await Promise.all(nodes.map((node) => scanNode(node, escapedPrefix + pattern, maxLocks)))
   return { locks: mergeScans(found, await readServerTime(nodes)), found }
 }
 
-async function scanNode(node: AdminNode, pattern: string, { ms, count = Infinity }: ScanLimits): Promise<NodeScan> {
-  const scan: NodeScan = { node: node.name, locks: new Map(), isLimited: false, isPart: false, error: node.error }
+async function scanNode(node: AdminNode, pattern: string, maxLocks: number): Promise<NodeScan> {
+  const scan: NodeScan = {
+    node: node.name,
+    locks: new Map(),
+    isLimited: false,
+    skipsPersistentKeys: false,
+    isPart: false,
+    error: node.error,
+  }
   if (node.admin === undefined) return scan
 
-  const deadline = now() + ms
-  // The keys of further permits begin with the lock's key, so a pattern that ends with `*` already finds them.
-  const patterns = /(?<!\\)\*$/.test(pattern) ? [pattern] : [pattern, `${pattern}${PERMIT_INFIX}*`]
+  const deadline = now() + SCAN_TIMEOUT_MS
+  const persistent: Candidate[] = []
+  const addLocks = async (candidates: Candidate[]) => {
+    for (const { key, ...lock } of await readLocks(node, candidates)) scan.locks.set(key, lock)
+  }
 
   try {
-    const [info] = await send(node, ['INFO', 'server'])
+    // Reading a value makes it look recently used, which misleads the eviction policy of a cache. NO-TOUCH prevents
+    // that from Redis 7.2 on, and the scan also works if the server refuses it.
+    const [info] = await send(node, ['INFO', 'server'], ['CLIENT', 'NO-TOUCH', 'ON'])
     scan.isPart = !node.hasHashTag && isInCluster(parseInfoFields(info))
 
-    let isFirstPage = true
-    for (const match of patterns) {
-      let cursor = '0'
-      do {
-        const hasReachedLimit = scan.locks.size >= count || now() >= deadline
-        if (hasReachedLimit && !isFirstPage) return { ...scan, isLimited: true }
-        isFirstPage = false
+    for await (const { keys, isLast } of scanPages(node, pattern)) {
+      const candidates = await readCandidates(node, keys)
+      await addLocks(candidates.filter(({ left }) => left !== Infinity))
 
-        const [nextCursor, keys] = await scanPage(node, cursor, match)
-        const candidates = keys.filter((key) => !key.endsWith(INTENT_SUFFIX) && !key.includes(TICK_INFIX))
-        for (const { key, ...lock } of await readLocks(node, candidates)) scan.locks.set(key, lock)
-        cursor = nextCursor
-      } while (cursor !== '0')
+      if (!scan.skipsPersistentKeys) persistent.push(...candidates.filter(({ left }) => left === Infinity))
+      scan.skipsPersistentKeys = persistent.length > MAX_PERSISTENT_KEYS
+
+      scan.isLimited = !isLast && (scan.locks.size >= maxLocks || now() >= deadline)
+      if (scan.isLimited) break
     }
+
+    if (!scan.skipsPersistentKeys) await addLocks(persistent)
   } catch (error) {
     return { ...scan, error: getFailureMessage(error) }
   }
@@ -224,29 +245,44 @@ async function scanNode(node: AdminNode, pattern: string, { ms, count = Infinity
   return scan
 }
 
-type ScanPage = [cursor: string, keys: string[]]
+/** Yields the names of the strings that match the pattern, and of their further permits, one page at a time. */
+async function* scanPages(node: AdminConnection, pattern: string): AsyncGenerator<{ keys: string[]; isLast: boolean }> {
+  // The keys of further permits begin with the lock's key, so a pattern that ends with `*` already finds them.
+  const patterns = /(?<!\\)\*$/.test(pattern) ? [pattern] : [pattern, `${pattern}${PERMIT_INFIX}*`]
 
-async function scanPage(node: AdminConnection, cursor: string, pattern: string): Promise<ScanPage> {
-  const [reply] = await send(node, ['SCAN', cursor, 'MATCH', pattern, 'COUNT', SCAN_COUNT, 'TYPE', 'string'])
-  if (isErrorReply(reply)) throw new Error(reply.error)
-  return reply as ScanPage
+  for (const match of patterns) {
+    let cursor = '0'
+    do {
+      const [reply] = await send(node, ['SCAN', cursor, 'MATCH', match, 'COUNT', SCAN_COUNT, 'TYPE', 'string'])
+      if (isErrorReply(reply)) throw new Error(reply.error)
+
+      const [nextCursor, keys] = reply as [string, string[]]
+      cursor = nextCursor
+      yield { keys, isLast: cursor === '0' && match === patterns.at(-1) }
+    } while (cursor !== '0')
+  }
 }
 
-/** Reads those of the keys that hold locks, and that the Redis user is allowed to read. */
-async function readLocks(node: AdminConnection, keys: readonly string[]): Promise<(StoredLock & { key: string })[]> {
-  const values = await sendForEach(node, keys, (key) => ['GETRANGE', key, 0, MAX_VALUE_BYTES - 1])
-  const locks = keys.flatMap((key, i) => {
-    const value = values[i]
-    return typeof value === 'string' && parseLockValue(value) !== null ? [{ key, value }] : []
-  })
+/** Reads the expiry of those keys that may hold locks, and that the Redis user is allowed to read. */
+async function readCandidates(node: AdminConnection, keys: readonly string[]): Promise<Candidate[]> {
+  const possible = keys.filter((key) => !key.endsWith(INTENT_SUFFIX) && !key.includes(TICK_INFIX))
+  const ttls = await sendForEach(node, possible, (key) => ['PTTL', key])
 
-  const ttls = await sendForEach(node, locks, ({ key }) => ['PTTL', key])
-  const unexpired = locks.flatMap((lock, i) => {
+  return possible.flatMap((key, i) => {
     const ttl = ttls[i]
-    return typeof ttl === 'number' && ttl !== PTTL_NO_KEY ? [{ ...lock, left: toRemainingMs(ttl) }] : []
+    return typeof ttl === 'number' && ttl !== PTTL_NO_KEY ? [{ key, left: toRemainingMs(ttl) }] : []
+  })
+}
+
+/** Reads the values of the candidates, and returns those that are locks. */
+async function readLocks(node: AdminConnection, candidates: readonly Candidate[]): Promise<(Candidate & StoredLock)[]> {
+  const values = await sendForEach(node, candidates, ({ key }) => ['GETRANGE', key, 0, MAX_VALUE_BYTES - 1])
+  const locks = candidates.flatMap(({ key, left }, i) => {
+    const value = values[i]
+    return typeof value === 'string' && parseLockValue(value) !== null ? [{ key, value, left }] : []
   })
 
-  return addSharedHolders(node, unexpired, ({ key }) => key)
+  return addSharedHolders(node, locks, ({ key }) => key)
 }
 
 /** Converts a reply to PTTL. A lock without an expiry blocks its key until an operator steps in. */

@@ -1,6 +1,6 @@
 // `quorlock list [pattern]`: scans the nodes, and shows the locks whose keys match the pattern.
 
-import { findLocks, type ScannedLock } from '../admin/scan'
+import { findLocks, MAX_PERSISTENT_KEYS, SCAN_TIMEOUT_MS, type ScannedLock } from '../admin/scan'
 import { REVOKED_ID } from '../lock-value'
 import { validateKey, validateKeyPrefix } from '../options/keys'
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
@@ -8,9 +8,8 @@ import { formatHolder } from './key-messages'
 import { connectNodes, HASH_TAG_HINT } from './nodes'
 import { formatDefinitions, formatDuration, formatTable, print } from './print'
 
-/** The scan of a node stops at whichever of these limits it reaches first. */
+/** The scan of a node stops once it has found this many locks. */
 const MAX_LOCKS = 10_000
-const SCAN_TIMEOUT_MS = 10_000
 
 export const command: Command<JsonOption> = {
   positionals: [{ name: 'pattern', isOptional: true }],
@@ -23,7 +22,7 @@ async function run(options: CommonOptions & JsonOption, pattern = '*'): Promise<
   validateKey(pattern, 'pattern')
   const prefix = validateKeyPrefix(options.prefix ?? '')
   const nodes = await connectNodes(options)
-  const { locks, found: scans } = await findLocks(nodes, prefix, pattern, { ms: SCAN_TIMEOUT_MS, count: MAX_LOCKS })
+  const { locks, found: scans } = await findLocks(nodes, prefix, pattern, MAX_LOCKS)
 
   const failures = scans.flatMap(({ node, error }): [string, string][] => (error === undefined ? [] : [[node, error]]))
   const hasMajority = failures.length < nodes.length / 2
@@ -32,8 +31,8 @@ async function run(options: CommonOptions & JsonOption, pattern = '*'): Promise<
   const code = hasMajority ? 0 : 2
 
   if (options.json) {
-    const nodeErrors = scans.map(({ node, error }) => ({ node, error }))
-    print(JSON.stringify({ locks, isLimited: isTruncated || isSingleShard, nodes: nodeErrors }))
+    const outcomes = scans.map(({ node, error, skipsPersistentKeys }) => ({ node, error, skipsPersistentKeys }))
+    print(JSON.stringify({ locks, isLimited: isTruncated || isSingleShard, nodes: outcomes }))
     return code
   }
 
@@ -49,6 +48,12 @@ async function run(options: CommonOptions & JsonOption, pattern = '*'): Promise<
 
   if (locks.some(({ left }) => left === Infinity)) {
     lines.push('A lock that never expires can block its key. For advice, run npx quorlock inspect KEY')
+  }
+  if (scans.some(({ skipsPersistentKeys }) => skipsPersistentKeys)) {
+    lines.push(
+      `More than ${MAX_PERSISTENT_KEYS} matching keys never expire, so they were not read. ` +
+        'To find a lock that has lost its expiry, pass a narrower pattern.',
+    )
   }
   if (isSingleShard)
     lines.push(`This server is part of a Redis Cluster. To see the locks on the others, ${HASH_TAG_HINT}.`)

@@ -110,11 +110,11 @@ describe('quorlock list, inspect, unlock', () => {
   test('there are more locks than list reads: it says so', async (t) => {
     const { urls, servers } = await Cluster.start(1)
     t.after(() => servers[0].stop())
-    const fill = "for i = 1, 12000 do redis.call('SET', 'lock:' .. i, ARGV[1], 'PX', 60000) end"
+    const fill = "for i = 1, 20000 do redis.call('SET', 'lock:' .. i, ARGV[1], 'PX', 60000) end"
     await servers[0].command('EVAL', fill, 0, '0123456789abcdef0123456789abcdef')
     const { stdout, code } = await quorlock(urls, 'list', 'lock:*')
     assert.equal(code, 0)
-    assert.match(stdout, /^Locks are missing: the scan of a node stops after 10000 locks or 10 s\.$/m)
+    assert.match(stdout, /^Locks are missing: the scan of a node stops after 10000 locks or 10 min\.$/m)
     assert.match((await quorlock(urls, 'list', 'lock:12000')).stdout, /^lock:12000 .* 1 of 1$/m)
   })
 

@@ -8,7 +8,7 @@ const { Cluster, useCluster } = require('../../helpers/cluster')
 const { connectRedlock, createRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { startSharded } = require('../../helpers/topologies')
 const { waitFor } = require('../../helpers/wait')
-const { asked, startProcess } = require('./command')
+const { asked, quorlock, startProcess } = require('./command')
 
 /** The ids of locks are in the order of their ms. */
 const nextMs = (since = Date.now()) => waitFor(() => Date.now() > since)
@@ -96,6 +96,61 @@ describe('listLocks()', () => {
     password = () => 'secret'
     await servers[0].command('ACL', 'SETUSER', 'app', '-scan')
     await assert.rejects(redlock.listLocks(), /NOPERM .*scan/)
+  })
+
+  describe('on a server that also holds a cache', () => {
+    /** Starts a server with one lock and this many other keys, which are set with these further arguments. */
+    async function startCache(t, keyCount, ...setArguments) {
+      const { urls, servers } = await Cluster.start(1)
+      const [server] = servers
+      t.after(() => server.stop())
+      const fill = "for i = 1, ARGV[1] do redis.call('SET', 'cache:' .. i, 'a text', unpack(ARGV, 2)) end"
+      await server.command('EVAL', fill, 0, keyCount, ...setArguments)
+      await server.command('SET', 'lock:a', LOCK_VALUE, 'PX', 600_000)
+      return { urls, server, redlock: await connectRedlock(t, urls, { connectTimeout: 20_000 }) }
+    }
+
+    const LOCK_VALUE = '0123456789abcdef0123456789abcdef'
+    const keysOf = (locks) => locks.map(({ key }) => key).sort()
+
+    async function countCalls(server, command) {
+      const stats = await server.command('INFO', 'commandstats')
+      return Number(new RegExp(`cmdstat_${command}:calls=(\\d+)`).exec(stats)?.[1] ?? 0)
+    }
+
+    test('the scan takes about 200 round trips per million keys', async (t) => {
+      const { server, redlock } = await startCache(t, 100_000)
+      assert.deepEqual(keysOf(await redlock.listLocks('lock:*')), ['lock:a'])
+      assert.ok((await countCalls(server, 'scan')) <= 25)
+    })
+
+    test('many keys without an expiry are not read, and a narrower pattern finds a lock among them', async (t) => {
+      const { urls, server, redlock } = await startCache(t, 6000)
+      await server.command('SET', 'lock:stuck', LOCK_VALUE)
+      assert.deepEqual(keysOf(await redlock.listLocks()), ['lock:a'])
+      assert.equal(await countCalls(server, 'getrange'), 1)
+
+      const { code, stdout } = await quorlock(urls, 'list')
+      assert.equal(code, 0)
+      assert.match(
+        stdout,
+        /^More than 1000 matching keys never expire, so they were not read\. .* narrower pattern\.$/m,
+      )
+      assert.equal((await asked(urls, 'list')).nodes[0].skipsPersistentKeys, true)
+      assert.deepEqual(keysOf(await redlock.listLocks('lock:*')), ['lock:a', 'lock:stuck'])
+    })
+
+    test('keys with an expiry do not look recently used afterwards, from Redis 7.2 on', async (t) => {
+      const { server, redlock } = await startCache(t, 1, 'PX', 600_000)
+      if (!(await server.command('CLIENT', 'NO-TOUCH', 'OFF').catch(() => false))) return t.skip('needs Redis 7.2')
+
+      // With this policy, a key counts its reads, and the first one always counts.
+      await server.command('CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lfu')
+      await server.command('SET', 'cache:new', 'a text', 'PX', 600_000)
+      const before = await server.command('OBJECT', 'FREQ', 'cache:new')
+      assert.deepEqual(keysOf(await redlock.listLocks()), ['lock:a'])
+      assert.ok((await server.command('OBJECT', 'FREQ', 'cache:new')) <= before)
+    })
   })
 
   test('the node is a cluster: it asks the server that has the locks', async (t) => {
