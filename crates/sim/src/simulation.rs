@@ -136,7 +136,8 @@ impl Simulation {
             .collect();
 
         let link_count = plan.processes.len() * plan.config.node_count;
-        let links = (0..link_count).map(|index| Link::new(seed, index as u64)).collect();
+        let links =
+            (0..link_count).map(|index| Link::new(seed, index as u64, index / plan.config.node_count)).collect();
 
         Self {
             now: 0,

@@ -107,7 +107,7 @@ fn draw_latency(rng: &mut Rng) -> Latency {
     let jitter_us = rng.pick(&[0, base_us / 4, base_us * 2]);
     let event_loop_us = rng.pick(&[0, 50, 2000]);
 
-    Latency { base_us, jitter_us, slow_per_mille, slow_max_us, event_loop_us }
+    Latency { base_us, jitter_us, distant_process: None, slow_per_mille, slow_max_us, event_loop_us }
 }
 
 fn draw_config(rng: &mut Rng, node_count: usize, max_ttl_ms: u64, fault_model: FaultModel) -> Config {

@@ -168,6 +168,9 @@ pub(crate) struct MinorityOutage {
 pub(crate) struct Latency {
     pub(crate) base_us: u64,
     pub(crate) jitter_us: u64,
+    /// If set, the messages of this process always get the whole jitter and those of the others none, so that it loses
+    /// every race.
+    pub(crate) distant_process: Option<usize>,
     /// How many messages in a thousand are slow.
     pub(crate) slow_per_mille: u64,
     /// The longest extra delay of a slow message.

@@ -90,7 +90,7 @@ fn vary_keys_or_modes(rng: &mut Rng, plan: &mut Plan, ops: &mut [Op]) {
 }
 
 /// Draws at most one kind of disturbance for the queue. One kind cancels calls in `ops` instead of returning faults.
-fn draw_queue_faults(rng: &mut Rng, plan: &Plan, ops: &mut [Op], server: usize, start: Time) -> Vec<Fault> {
+fn draw_queue_faults(rng: &mut Rng, plan: &mut Plan, ops: &mut [Op], server: usize, start: Time) -> Vec<Fault> {
     let process_count = plan.processes.len();
     let victim_count = rng.between(1, process_count as u64 - 2) as usize;
     let choice = rng.below(9);
@@ -133,7 +133,12 @@ fn draw_queue_faults(rng: &mut Rng, plan: &Plan, ops: &mut [Op], server: usize, 
             });
             stalls.chain(throttle(process_count - 1, start)).collect()
         }
-        6 | 7 => (0..victim_count).flat_map(|process| cut_off(process, rng.index(3), start + 4 * SECOND)).collect(),
+        6 | 7 => {
+            plan.latency.jitter_us = 2 * plan.latency.base_us;
+            plan.latency.distant_process = rng.percent(70).then(|| rng.pick(&[0, process_count - 1]));
+            let victims = 0..rng.pick(&[1, victim_count]);
+            victims.flat_map(|process| cut_off(process, rng.index(3), start + 4 * SECOND)).collect()
+        }
         _ => Vec::new(),
     }
 }

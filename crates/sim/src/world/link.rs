@@ -48,6 +48,7 @@ struct ClosedConnection {
 pub(crate) struct Link {
     /// Each link draws its latencies from a random stream of its own.
     rng: Rng,
+    process: usize,
 
     /// How many connections have closed so far.
     pub(crate) epoch: u32,
@@ -82,9 +83,10 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    pub(crate) fn new(seed: u64, index: u64) -> Self {
+    pub(crate) fn new(seed: u64, index: u64, process: usize) -> Self {
         Self {
             rng: Rng::new(seed, 10_000 + index),
+            process,
             epoch: 0,
             closed_connections: Vec::new(),
             last_request_arrival: 0,
@@ -113,7 +115,11 @@ impl Link {
     pub(crate) fn draw_delay(&mut self, latency: &Latency) -> Time {
         let is_slow = self.rng.below(1000) < latency.slow_per_mille;
         let slow_us = if is_slow { self.rng.below(latency.slow_max_us) } else { 0 };
-        let jitter_us = self.rng.below(latency.jitter_us + 1);
+        let jitter_us = match latency.distant_process {
+            None => self.rng.below(latency.jitter_us + 1),
+            Some(distant) if distant == self.process => latency.jitter_us,
+            Some(_) => 0,
+        };
         let jitter_ns = self.rng.below(1000);
 
         (latency.base_us + jitter_us + slow_us) * 1000 + jitter_ns
