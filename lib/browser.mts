@@ -17,7 +17,6 @@ function createThrowingStub(name: string): object {
 export const {
   Redlock,
   FallbackLock,
-  currentLock,
   LockError,
   LockContendedError,
   QuorumUnavailableError,
@@ -32,6 +31,7 @@ export const {
   getRedlockToken,
   WithLock,
   TryWithLock,
+  currentLock,
   OncePerTick,
   LeaderElection,
   RequestSignal,

@@ -6,7 +6,6 @@ import { loadNative } from './load-native.js'
 
 loadNative()
 
-export { currentLock } from './current-lock.js'
 export {
   isLockError,
   LockContendedError,

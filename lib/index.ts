@@ -8,9 +8,8 @@ loadNative()
 
 export { Redlock } from './redlock'
 
-// Locking with a fallback, and the lock of a decorated method
+// Locking with a fallback
 
-export { currentLock } from './current-lock'
 export { FallbackLock } from './fallback-lock'
 
 // Errors

@@ -2,7 +2,7 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { runInLockContext, currentLock } = require('../../dist/current-lock')
+const { runInLockContext, currentLock } = require('../../dist/nestjs/current-lock')
 const { createRedlock, uniqueKey } = require('../helpers/quorlock')
 const { waitFor } = require('../helpers/wait')
 

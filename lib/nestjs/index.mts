@@ -1,6 +1,7 @@
 // The entry for ES modules, which exports the same objects as `require('quorlock/nestjs')`.
 
 export {
+  currentLock,
   getRedlockToken,
   InjectRedlock,
   LeaderElection,

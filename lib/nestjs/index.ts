@@ -13,6 +13,7 @@ export type {
 export { RedlockService, InjectRedlock } from './redlock.service'
 export { getRedlockToken } from './tokens'
 export { WithLock, TryWithLock, type WithLockDecoratorOptions, type WithLockDecorator } from './with-lock.decorator'
+export { currentLock } from './current-lock'
 export { OncePerTick, type OncePerTickOptions } from './once-per-tick.decorator'
 export { LeaderElection, type LeaderElectionOptions, type LeadershipHooks } from './leader-election.decorator'
 export { RequestSignal } from './request-signal.decorator'

@@ -5,7 +5,6 @@
 // createLockDecorator().
 
 import { rejectLazyResult } from '../calls/lazy-result'
-import { type LockCall, runInLockContext } from '../current-lock'
 import { invalidArgType } from '../errors/arguments'
 import { RedlockClosedError } from '../errors/classes'
 import { validateLockKey } from '../options/keys'
@@ -21,6 +20,7 @@ import { unwrapProxy } from '../proxy'
 import { CLAIM_TICK } from '../redlock'
 import type { Lock, LockKey, WithLockOptions } from '../types'
 import { warnThrough } from '../warnings'
+import { type LockCall, runInLockContext } from './current-lock'
 import {
   type BaseDeclaration,
   closing,

@@ -7,12 +7,12 @@
 // mistake in the code.
 
 import { systemClock } from '../clock'
-import { type EnclosingLock, getEnclosingLocks, type LockCall } from '../current-lock'
 import { isContention } from '../errors/classes'
 import { formatKeys, selfDeadlockError } from '../errors/messages'
 import { unwrapProxy } from '../proxy'
 import type { Lock } from '../types'
 import { isFirstWarning, warnThrough } from '../warnings'
+import { type EnclosingLock, getEnclosingLocks, type LockCall } from './current-lock'
 import { getCurrentTransaction } from './transactions'
 
 const WARN_AFTER_MS = 1000

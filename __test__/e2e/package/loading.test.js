@@ -91,7 +91,7 @@ describe('for browsers', () => {
   }
 
   test('tests with jsdom, which call require, get the real package', () => {
-    assert.equal(node(folder, browser, '-p', "require('quorlock').currentLock()"), 'undefined')
+    assert.equal(node(folder, browser, '-p', "require('quorlock').isLockError(null)"), 'false')
   })
 })
 
@@ -116,6 +116,7 @@ const names = [
   'getRedlockToken',
   'WithLock',
   'TryWithLock',
+  'currentLock',
   'OncePerTick',
   'LeaderElection',
   'RequestSignal',

@@ -14,7 +14,7 @@ async function assertPrefix(redlock, prefix, { require, nodes }) {
 async function getDefaultTtl(AppModule, { require, startApp }) {
   class Service {
     async getTtl() {
-      return require('quorlock').currentLock().ttl
+      return require('quorlock/nestjs').currentLock().ttl
     }
   }
   const method = Object.getOwnPropertyDescriptor(Service.prototype, 'getTtl')

@@ -1,10 +1,10 @@
 // Tracks the locks of the @WithLock methods that enclose the running code. Such a method does not receive its lock as
 // an argument, so `currentLock()` returns the innermost one. The NestJS module searches all of them to detect a call
-// that waits for a lock which its own caller holds (nestjs/self-deadlock.ts).
+// that waits for a lock which its own caller holds (self-deadlock.ts).
 
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { IS_RELEASED } from './lock'
-import type { Lock, LockKey, LockOf, WithLockOptions } from './types'
+import { IS_RELEASED } from '../lock'
+import type { FencedLock, Lock, LockKey, WithLockOptions } from '../types'
 
 /** Describes the call that acquired a lock. */
 export interface LockCall {
@@ -42,7 +42,9 @@ const storage = new AsyncLocalStorage<readonly EnclosingLock[]>()
  * }
  * ```
  */
-export function currentLock<Fencing extends boolean = false>(): LockOf<Fencing> | undefined
+export function currentLock<Fencing extends boolean = false>():
+  | ([Fencing] extends [true] ? FencedLock : Lock)
+  | undefined
 export function currentLock(): Lock | undefined {
   // The locks of a user's own provider do not have the symbol.
   const lock: (Lock & { readonly [IS_RELEASED]?: boolean }) | undefined = getEnclosingLocks()[0]?.lock
