@@ -1,6 +1,5 @@
-// Tracks the locks of the @WithLock methods that enclose the running code. Such a method does not receive its lock as
-// an argument, so `currentLock()` returns the innermost one. The NestJS module searches all of them to detect a call
-// that waits for a lock which its own caller holds (self-deadlock.ts).
+// Tracks the locks of the locked methods and callbacks that enclose the running code. `currentLock()` returns the
+// innermost one, and self-deadlock.ts searches all of them for a lock that a call is about to wait for.
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { IS_RELEASED } from '../lock'
@@ -24,10 +23,12 @@ export interface EnclosingLock {
 const storage = new AsyncLocalStorage<readonly EnclosingLock[]>()
 
 /**
- * Returns the lock of the innermost `@WithLock` method in the current async context.
+ * Returns the innermost lock in the current async context: that of a method with `@WithLock`, `@TryWithLock` or
+ * `@OncePerTick`, or that of a callback of {@link RedlockService} or another instance that `RedlockModule` has created.
  *
- * The result is undefined outside such a method, and once the method's lock has been released. A lock that was lost is
- * still returned, so check `lock.signal`. A `withLock` callback receives its lock as an argument instead.
+ * The result is undefined elsewhere, and once the lock has been released. A lock that was lost is still returned, so
+ * check `lock.signal`. It never returns a lock from `acquire()`, or from a direct call to a `Redlock` or `TestRedlock`
+ * that you have created yourself.
  *
  * If the instance has `fencing: true`, write `currentLock<true>()` to get the type with `fencingToken`. Nothing checks
  * this type argument against the instance.

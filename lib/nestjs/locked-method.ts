@@ -18,9 +18,9 @@ import {
 } from '../options/validate'
 import { unwrapProxy } from '../proxy'
 import { CLAIM_TICK } from '../redlock'
-import type { Lock, LockKey, WithLockOptions } from '../types'
+import type { LockKey, WithLockOptions } from '../types'
 import { warnThrough } from '../warnings'
-import { type LockCall, runInLockContext } from './current-lock'
+import type { LockCall } from './current-lock'
 import {
   type BaseDeclaration,
   closing,
@@ -30,8 +30,8 @@ import {
   resolveRedlock,
   resolveTtl,
 } from './discovery'
+import { callWithLockContext } from './lock-context'
 import { getMethod, getSchedulerType, identifyTrigger, type Trigger } from './schedule'
-import { watchForSelfDeadlock } from './self-deadlock'
 import { DEFAULT_NAME, validateInstanceName } from './tokens'
 import type { WithLockDecoratorOptions } from './with-lock.decorator'
 
@@ -197,9 +197,9 @@ function createWrapper(
       const key = getKey.apply(this, args)
       const options = getSignal === undefined ? callOptions : { ...callOptions, signal: getSignal.apply(this, args) }
       const call: LockCall = { redlock, key, options, where }
-      const runMethod = async (lock: Lock): Promise<unknown> => {
+      const runMethod = async (): Promise<unknown> => {
         hasStarted = true
-        const result = await runInLockContext(lock, () => method.apply(this, args), call)
+        const result = await method.apply(this, args)
         return callOptions.deferRelease === undefined ? rejectLazyResult(result, `the result of ${where}`) : result
       }
 
@@ -222,7 +222,7 @@ function createWrapper(
       // tick, only a lock that lasts for its whole ttl keeps other processes from repeating it.
       const isOnlyRun = isClaimed === true || trigger.kind === 'manual'
       const lockOptions = isOnlyRun ? { ...options, holdForTtl: false } : options
-      const result = await watchForSelfDeadlock(call, runMethod, (callback) =>
+      const result = await callWithLockContext(call, runMethod, (callback) =>
         isTry
           ? redlock.tryWithLock(key, ttl, callback, lockOptions)
           : redlock.withLock(key, ttl, callback, lockOptions),

@@ -19,7 +19,6 @@ import { ApplicationConfig, ModulesContainer } from '@nestjs/core'
 import { MANUAL_CLOCK, now } from '../clock'
 import { DEFAULT_CLOSE_TIMEOUT_MS, DRAIN } from '../engine/close'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
-import { FallbackLock } from '../fallback-lock'
 import { allowedOptions } from '../options/options'
 import {
   MAX_MS,
@@ -30,7 +29,7 @@ import {
   validateObject,
 } from '../options/validate'
 import { unwrapProxy } from '../proxy'
-import type { Redlock } from '../redlock'
+import { Redlock } from '../redlock'
 import type { RedlockOptions } from '../types'
 import { closing, type ProvidedRedlock, runningApplications, validateTtls, warnOfDuplicateJobs } from './discovery'
 import { Elections, RedlockElectionsModule, RedlockElectionsShutdownModule } from './elections.module'
@@ -45,7 +44,7 @@ import type {
   RedlockOptionsFactory,
   RegistrationOptions,
 } from './module-options'
-import { RedlockService } from './redlock.service'
+import { FallbackService, RedlockService } from './redlock.service'
 import { RedlockExceptionFilter } from './redlock-exception.filter'
 import {
   DEFAULT_NAME,
@@ -400,8 +399,10 @@ function parseSettings(
     // The Redlock would reject an unknown name too, but it could not list or suggest the module's own options.
     validateKnownOptions('options', rest, knownNames)
 
-    const redlock = hasNodes ? new RedlockService(rest as RedlockOptions) : RedlockService.fromEnv(process.env, rest)
-    return fallback === undefined ? redlock : new FallbackLock(redlock, fallback)
+    // Only the instance that users call provides the async context, so that it also covers the locks of a fallback.
+    const Primary = fallback === undefined ? RedlockService : Redlock
+    const redlock = hasNodes ? new Primary(rest as RedlockOptions) : Primary.fromEnv(process.env, rest)
+    return fallback === undefined ? redlock : new FallbackService(redlock, fallback)
   }
 
   // Nest keeps this object among its providers, and code that prints those must not print the passwords, so `create` is

@@ -1,13 +1,11 @@
 // The two ways to inject a Redlock: by the class RedlockService, or by its name with @InjectRedlock(). RedlockService
-// also adds two diagnostics to withLock() and tryWithLock(), for a lock that ends before the surrounding transaction
-// (transactions.ts) and for a call that waits for its own caller (self-deadlock.ts).
+// differs from a plain Redlock in that its calls have an async context (lock-context.ts).
 
 import { Inject } from '@nestjs/common'
+import { FallbackLock } from '../fallback-lock'
 import { Redlock } from '../redlock'
-import type { LockKey, LockOf, WithLockOptions } from '../types'
-import { watchForSelfDeadlock } from './self-deadlock'
+import { addLockContext } from './lock-context'
 import { getRedlockToken } from './tokens'
-import { warnInTransaction } from './transactions'
 
 /** If a module lists the class among its own providers, Nest calls the constructor without arguments. */
 const LISTED_AS_PROVIDER_MESSAGE =
@@ -17,6 +15,10 @@ const LISTED_AS_PROVIDER_MESSAGE =
 /**
  * The default {@link Redlock} of the application, as a class that Nest can inject by its type. If the module has the
  * option `fencing`, declare it as `RedlockService<true>`, so that its locks have a `fencingToken`.
+ *
+ * Unlike a plain Redlock, it knows which locks the running code holds. {@link currentLock} works in the callbacks of
+ * `withLock`, `tryWithLock`, `runAsLeader` and `batch`. If one of these calls waits for a lock that its own caller
+ * holds, the log says so after a second (`QUORLOCK_REENTRANT`), and the call's error has `reentrant: true`.
  *
  * @example
  * ```ts
@@ -34,38 +36,18 @@ export class RedlockService<out Fencing extends boolean = boolean> extends Redlo
 
     super(...args)
   }
-
-  /** @internal */
-  override withLock<T>(
-    key: LockKey,
-    ttl: number,
-    fn: (lock: LockOf<Fencing>) => T | PromiseLike<T>,
-    options?: WithLockOptions,
-  ): Promise<T> {
-    if (releasesOnReturn(options)) warnInTransaction(key)
-
-    const call = { redlock: this, key, options, where: 'withLock()' }
-    return watchForSelfDeadlock(call, fn, (callback) => super.withLock(key, ttl, callback, options))
-  }
-
-  /** @internal */
-  override tryWithLock<T>(
-    key: LockKey,
-    ttl: number,
-    fn: (lock: LockOf<Fencing>) => T | PromiseLike<T>,
-    options?: WithLockOptions,
-  ): Promise<T | undefined> {
-    if (releasesOnReturn(options)) warnInTransaction(key)
-
-    const call = { redlock: this, key, options, where: 'tryWithLock()' }
-    return watchForSelfDeadlock(call, fn, (callback) => super.tryWithLock(key, ttl, callback, options))
-  }
 }
 
-/** Whether the lock ends as soon as the callback has finished. */
-function releasesOnReturn(options: WithLockOptions | undefined): boolean {
-  return options?.deferRelease === undefined && options?.holdForTtl !== true
-}
+addLockContext(RedlockService)
+
+/**
+ * What the module provides in place of a RedlockService if it has the option `fallback`.
+ *
+ * @internal
+ */
+export class FallbackService extends FallbackLock<boolean> {}
+
+addLockContext(FallbackService)
 
 /**
  * Injects the {@link Redlock} with this name into a constructor parameter or a property.

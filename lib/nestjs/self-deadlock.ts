@@ -1,5 +1,5 @@
-// Detects calls that wait for a lock which their own caller holds. The holder is either a @WithLock method around the
-// call, or an earlier call in the same transaction that has deferred its release.
+// Detects calls that wait for a lock which their own caller holds. The holder is either a locked method or callback
+// around the call, or an earlier call in the same transaction that has deferred its release.
 //
 // Locks are not reentrant, so if the holder awaits such a call, the call can only time out. We cannot know whether the
 // holder does, though, and a call that is not awaited is legal: it simply gets the lock next. So the call is never
@@ -23,48 +23,36 @@ interface Holder extends EnclosingLock {
   isDeferred?: boolean
 }
 
-type Callback<L, T> = (lock: L) => T
-
 /** For each transaction, the locks that stay held until it ends. */
 const deferredLocks = new WeakMap<object, Holder[]>()
 
 /**
- * True while a watched call starts. A decorator goes through `RedlockService.withLock()`, which must not watch the same
- * call again.
- */
-let isWatching = false
-
-/**
  * Starts a call, and watches it if it may be waiting for itself.
  *
- * @param callback the function that is to run under the lock
- * @param withLock starts the call, with `callback` or a wrapper around it
+ * @param callback the function that is to run under the lock, which tells apart calls with the same `where`
+ * @param start starts the call. If it receives `onGranted`, it must call that before `callback`
  */
-export function watchForSelfDeadlock<L extends Lock, T, Result>(
+export function watchForSelfDeadlock<Result>(
   call: LockCall,
-  callback: Callback<L, T>,
-  withLock: (callback: Callback<L, T>) => Promise<Result>,
+  callback: object,
+  start: (onGranted?: (lock: Lock) => void) => Promise<Result>,
 ): Promise<Result> {
-  if (isWatching) return withLock(callback)
-
   const transaction = getCurrentTransaction()
   const holders: Holder[] = [...getEnclosingLocks(), ...getDeferredLocks(transaction)]
   const holder = holders.find((candidate) => blocks(candidate, call))
   const isDeferred = transaction !== undefined && call.options?.deferRelease !== undefined
-
-  // An invalid callback must reach the validation of the arguments unwrapped, or it would pass.
-  if (!isValidCallback(callback) || (holder === undefined && !isDeferred)) return startCall(withLock, callback)
+  if (holder === undefined && !isDeferred) return start()
 
   let isGranted = false
-  const cancelWarning = holder && systemClock.after(WARN_AFTER_MS, () => warnOfWait(call, holder), { unref: true })
-  const onGranted = (lock: L): T => {
+  const cancelWarning =
+    holder && systemClock.after(WARN_AFTER_MS, () => warnOfWait(call, callback, holder), { unref: true })
+  const onGranted = (lock: Lock): void => {
     isGranted = true
     cancelWarning?.()
     if (isDeferred) deferredLocks.set(transaction, [...getDeferredLocks(transaction), { lock, call, isDeferred }])
-    return callback(lock)
   }
 
-  return Promise.resolve(startCall(withLock, onGranted))
+  return Promise.resolve(start(onGranted))
     .catch((error: unknown) => {
       const isSelfDeadlock = !isGranted && isContention(error) && holder?.lock?.isHeld
       throw isSelfDeadlock ? selfDeadlockError(error, explainDeadlock(call, holder)) : error
@@ -74,20 +62,6 @@ export function watchForSelfDeadlock<L extends Lock, T, Result>(
 
 function getDeferredLocks(transaction: object | undefined): Holder[] {
   return (transaction && deferredLocks.get(transaction)) ?? []
-}
-
-function isValidCallback(callback: unknown): boolean {
-  if (typeof callback !== 'function') return false
-  return !String(Reflect.get(callback, Symbol.toStringTag)).endsWith('GeneratorFunction')
-}
-
-function startCall<C, Result>(withLock: (callback: C) => Result, callback: C): Result {
-  isWatching = true
-  try {
-    return withLock(callback)
-  } finally {
-    isWatching = false
-  }
 }
 
 /** Whether the call cannot be granted for as long as the holder keeps its lock. */
@@ -102,8 +76,13 @@ function blocks({ lock, call: holderCall }: Holder, { redlock, key, options }: L
   return [holderCall.key].flat().some((heldKey) => requestedKeys.includes(heldKey))
 }
 
-function warnOfWait(call: LockCall, holder: Holder): void {
-  if (!holder.lock?.isHeld || !isFirstWarning(`REENTRANT ${call.where} ${holder.call.where}`)) return
+/**
+ * Warns once for each place in the code. All calls of `withLock()` have the same `where`, so the source text of the
+ * callback stands for the place. The key would not do, because an application may have any number of them.
+ */
+function warnOfWait(call: LockCall, callback: object, holder: Holder): void {
+  const source = Function.prototype.toString.call(callback)
+  if (!holder.lock?.isHeld || !isFirstWarning(`REENTRANT ${call.where} ${holder.call.where} ${source}`)) return
 
   const message = `a call has waited a second for the lock ${formatKeys(call.key)}: ${explainDeadlock(call, holder)}`
   warnThrough(call.redlock, 'REENTRANT', message)

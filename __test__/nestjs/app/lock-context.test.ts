@@ -1,0 +1,133 @@
+// The callbacks of the injected instance have what locked methods have: currentLock(), and the detection of a call that
+// waits for its own caller. `self-deadlock.test.ts` has the same for the decorators.
+
+import { strict as assert } from 'node:assert'
+import { type TestContext, test } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
+import { type Lock, Redlock } from 'quorlock'
+import { currentLock, RedlockModule, RedlockService, WithLock } from 'quorlock/nestjs'
+import { TestRedlock } from 'quorlock/testing'
+import { failureOf, freePort, memory, Recorder, start, waitFor } from './support.js'
+
+const ttl = 30_000
+
+type Work = (lock: Lock) => unknown
+
+/** Each method that takes a callback. */
+const calls = {
+  withLock: (redlock: Redlock, key: string, work: Work) => redlock.withLock(key, ttl, work),
+  tryWithLock: (redlock: Redlock, key: string, work: Work) => redlock.tryWithLock(key, ttl, work, { wait: ttl }),
+  runAsLeader: (redlock: Redlock, key: string, work: Work) => redlock.runAsLeader(key, ttl, work),
+  batch: (redlock: Redlock, key: string, work: Work) =>
+    redlock.batch(key, ttl, async (_, lock) => [await work(lock)])(),
+}
+
+class Orders {
+  @WithLock('lock:order', { ttl, wait: 10 })
+  async pay(next: () => unknown) {
+    return next()
+  }
+}
+
+async function begin(t: TestContext, fallback?: 'local', nodes = memory()) {
+  const logger = new Recorder()
+  const imports = [RedlockModule.forRoot({ nodes, keyPrefix: 'shop:', logger, fallback })]
+  const app = await start(t, { imports, providers: [Orders] })
+  const warnings = () => logger.lines.filter((line) => /has waited a second/.test(line))
+  return { redlock: app.get(RedlockService), orders: app.get(Orders), warnings }
+}
+
+for (const [method, call] of Object.entries(calls)) {
+  for (const fallback of [undefined, 'local'] as const) {
+    const subject = `${method}()${fallback ? ' with a fallback' : ''}`
+
+    test(`${subject}: currentLock() is the lock of the callback, and afterwards the outer one again`, async (t) => {
+      const { redlock, orders } = await begin(t, fallback)
+      let isCurrent = false
+
+      const outer = await orders.pay(async () => {
+        await call(redlock, 'lock:stock', async (lock) => {
+          await setImmediate()
+          isCurrent = currentLock() === lock
+        })
+        return currentLock()?.key
+      })
+      assert.deepEqual([isCurrent, outer, currentLock()], [true, 'lock:order', undefined])
+    })
+
+    test(`${subject}: a call for the same key from within the callback is marked as reentrant`, async (t) => {
+      const { redlock, orders } = await begin(t, fallback)
+
+      const error = await failureOf(call(redlock, 'lock:order', () => orders.pay(() => {})))
+      assert.equal(error.reentrant, true)
+      assert.ok(error.message.includes(`Orders.pay was called from within ${method}(), which holds it`), error.message)
+    })
+  }
+
+  test(`${method}() that waits for its own caller is named in the log, and gets the lock next`, async (t) => {
+    const { redlock, warnings } = await begin(t)
+    let inner: Promise<unknown> | undefined
+
+    await redlock.withLock('lock:order', ttl, async () => {
+      inner = call(redlock, 'lock:order', () => {})
+      await waitFor(() => warnings().length > 0, { what: 'the warning' })
+    })
+    await inner
+    assert.equal(warnings().length, 1)
+    assert.ok(warnings()[0]?.includes(`"lock:order": ${method}() was called from within withLock()`), warnings()[0])
+  })
+
+  test(`${method}() rejects a callback that is no function, or a generator`, async (t) => {
+    const { redlock } = await begin(t)
+    for (const callback of [undefined, function* () {}]) {
+      const invalid = async () => Reflect.apply(Reflect.get(redlock, method), redlock, ['lock:order', ttl, callback])
+      await assert.rejects(invalid, { name: 'TypeError', message: /\bfn\b/ })
+    }
+  })
+
+  test(`${method}() of a plain Redlock or a TestRedlock does not set currentLock()`, async (t) => {
+    for (const redlock of [new Redlock({ nodes: memory() }), new TestRedlock()]) {
+      t.after(() => redlock.close())
+      await call(redlock, 'lock:order', () => assert.equal(currentLock(), undefined))
+    }
+  })
+}
+
+test('each place in the code that waits for its own caller is logged once', async (t) => {
+  const { redlock, warnings } = await begin(t)
+  const callbacks = [() => 'ship', () => 'ship', () => 'archive']
+
+  await redlock.withLock('lock:order', ttl, () =>
+    Promise.all(
+      callbacks.map((callback) =>
+        failureOf(redlock.withLock('lock:order', ttl, callback, { signal: AbortSignal.timeout(1100) })),
+      ),
+    ),
+  )
+  assert.equal(warnings().length, 2)
+})
+
+test('a helper that checks currentLock() stops once the lock of withLock() is lost', async (t) => {
+  const { redlock } = await begin(t)
+  const work = async (lock: Lock) => {
+    await waitFor(() => lock.signal.aborted)
+    currentLock()?.signal.throwIfAborted()
+  }
+  await assert.rejects(redlock.withLock('lock:order', 1000, work, { renew: false }), { code: 'ERR_LOCK_LOST' })
+})
+
+test('a lock that the fallback has granted is current too, and its self-deadlock is detected', async (t) => {
+  const { redlock } = await begin(t, 'local', `redis://127.0.0.1:${await freePort()}`)
+
+  await redlock.withLock('lock:order', ttl, async () => {
+    assert.equal(currentLock()?.degraded, true)
+    await assert.rejects(
+      redlock.withLock('lock:order', ttl, () => {}, { wait: 10 }),
+      { reentrant: true },
+    )
+  })
+})
+
+test('the main entry does not export currentLock', async () => {
+  assert.equal('currentLock' in (await import('quorlock')), false)
+})
