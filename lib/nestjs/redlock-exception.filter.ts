@@ -3,6 +3,8 @@
 // the format of Nest's own errors. A response never contains the message of the lock error itself, because that names
 // keys and nodes.
 
+import { ServerResponse } from 'node:http'
+import { Http2ServerResponse } from 'node:http2'
 import { type ArgumentsHost, Catch, type ContextType, type Type } from '@nestjs/common'
 import { throwError } from 'rxjs'
 import {
@@ -114,16 +116,10 @@ const HandledError: object = {
 
 Catch(HandledError as Type)(RedlockExceptionFilter)
 
-/** What this file needs of the response of `node:http` or `node:http2`. */
-interface NodeResponse {
-  statusCode: number
-  headersSent: boolean
-  writableEnded: boolean
-  end(): unknown
-}
+type NodeResponse = ServerResponse | Http2ServerResponse
 
 /** The response of Express, which extends Node's, or the reply of Fastify, which wraps it as `raw`. */
-interface HttpResponse extends NodeResponse {
+interface FrameworkResponse extends ServerResponse {
   raw?: NodeResponse
   sent?: boolean
   status(code: number): unknown
@@ -131,30 +127,53 @@ interface HttpResponse extends NodeResponse {
   send(body: object): unknown
 }
 
-function sendHttpResponse(
-  response: HttpResponse | undefined,
-  body: ErrorBody,
-  error: LockError & { retryAfter?: number | undefined },
-): void {
+function sendHttpResponse(response: unknown, body: ErrorBody, error: LockError): void {
+  const { statusCode } = body
+  const headers = createHeaders(error)
+  const json = { ...body, code: error.code }
+
+  if (isFrameworkResponse(response)) {
+    const nodeResponse = response.raw ?? response
+    if (response.sent || nodeResponse.headersSent) {
+      endWithoutBody(nodeResponse, statusCode)
+      return
+    }
+
+    response.status(statusCode)
+    for (const [name, value] of Object.entries(headers)) response.header(name, value)
+    response.send(json)
+  } else if (response instanceof ServerResponse || response instanceof Http2ServerResponse) {
+    // On Fastify, middleware gets Node's own response instead of a reply.
+    if (response.headersSent) {
+      endWithoutBody(response, statusCode)
+      return
+    }
+
+    response.writeHead(statusCode, { ...headers, 'Content-Type': 'application/json; charset=utf-8' })
+    response.end(JSON.stringify(json))
+  }
   // Libraries that call handlers through Nest also report the type 'http', but have no response. Nest then throws the
   // error itself.
-  if (typeof response?.status !== 'function') return
+}
 
-  const nodeResponse = response.raw ?? response
-  if (response.sent || nodeResponse.headersSent) {
-    // It is too late for a body. Like Nest's own filters, end the response, so that the client does not wait for more
-    // data. After Fastify's hijack(), the headers may not have been sent yet, so the status can still show that the
-    // call has failed.
-    if (!nodeResponse.headersSent) nodeResponse.statusCode = body.statusCode
-    if (!nodeResponse.writableEnded) nodeResponse.end()
-    return
-  }
+function isFrameworkResponse(response: unknown): response is FrameworkResponse {
+  return typeof (response as Partial<FrameworkResponse> | undefined)?.status === 'function'
+}
 
-  response.status(body.statusCode)
-  response.header('Retry-After', formatRetryAfter(error.retryAfter ?? DEFAULT_RETRY_AFTER_MS))
+/**
+ * Like Nest's own filters, ends a response that has begun, so that the client does not wait for more data. After
+ * Fastify's hijack(), the headers may not have been sent yet, so the status can still show that the call has failed.
+ */
+function endWithoutBody(response: NodeResponse, statusCode: number): void {
+  if (!response.headersSent) response.statusCode = statusCode
+  if (!response.writableEnded) response.end()
+}
+
+function createHeaders(error: LockError & { retryAfter?: number | undefined }): Record<string, string> {
+  const headers = { 'Retry-After': formatRetryAfter(error.retryAfter ?? DEFAULT_RETRY_AFTER_MS) }
+
   // This process is shutting down, so the retry needs a new connection, which leads to another process.
-  if (error instanceof RedlockClosedError) response.header('Connection', 'close')
-  response.send({ ...body, code: error.code })
+  return error instanceof RedlockClosedError ? { ...headers, Connection: 'close' } : headers
 }
 
 /** The header takes whole seconds. It is at least 1, because 0 would invite an immediate retry. */

@@ -13,6 +13,8 @@ import {
   type ExceptionFilter,
   Get,
   type INestApplication,
+  type MiddlewareConsumer,
+  Module,
   Param,
   Post,
   type Provider,
@@ -177,6 +179,27 @@ for (const [name, adapter] of [
   test(`${name}: a controller that writes its own response: the client does not take a refusal for success`, async (t) => {
     const { request } = await begin(t)
     assert.equal((await request('hijacked')).status, 409)
+  })
+
+  test(`${name}: a lock error in middleware is answered like one in a controller`, async (t) => {
+    @Module({ imports: [RedlockModule.forRoot({ nodes: memory() })], controllers: [OwnAnswers] })
+    class App {
+      configure(consumer: MiddlewareConsumer) {
+        consumer
+          .apply(() => Promise.reject(new LockContendedError('taken', { retryAfter: 2000 })))
+          .forRoutes(OwnAnswers)
+      }
+    }
+    const app: INestApplication = await NestFactory.create(App, adapter(), silent)
+    t.after(() => app.close())
+    await app.listen(0, '127.0.0.1')
+
+    const response = await fetch(`${await app.getUrl()}/own`, { signal: AbortSignal.timeout(20_000) })
+    assert.deepEqual(
+      [response.status, response.headers.get('retry-after'), response.headers.get('content-type')],
+      [409, '2', 'application/json; charset=utf-8'],
+    )
+    assert.equal((await response.json()).code, 'ERR_LOCK_CONTENDED')
   })
 
   test(`${name}: filters of the application go first, and exceptionFilter: false leaves the answer to Nest`, async (t) => {
