@@ -1,12 +1,12 @@
 // The exception filter for requests that got no lock. Over HTTP, it responds with 409 if someone else holds the lock,
-// and with 503 if no quorum could vote or the application is shutting down. Other transports get the same messages in
-// the format of Nest's own errors. A response never contains the message of the lock error itself, because that names
-// keys and nodes.
+// and with 503 if no quorum could vote or the application is shutting down. gRPC gets the corresponding statuses, and
+// other transports get the same messages in the format of Nest's own errors. A response never contains the message of
+// the lock error itself, because that names keys and nodes.
 
 import { ServerResponse } from 'node:http'
 import { Http2ServerResponse } from 'node:http2'
 import { type ArgumentsHost, Catch, type ContextType, type Type } from '@nestjs/common'
-import { throwError } from 'rxjs'
+import { type Observable, of, throwError } from 'rxjs'
 import {
   isContention,
   LockContendedError,
@@ -33,6 +33,10 @@ const UNAVAILABLE: ErrorBody = {
   message: 'This is not available right now. Please try again in a moment.',
 }
 
+/** The status codes of gRPC that its specification maps to 409 and 503. */
+const GRPC_ABORTED = 10
+const GRPC_UNAVAILABLE = 14
+
 /** When clients may try again, unless the error has a `retryAfter` of its own. */
 const DEFAULT_RETRY_AFTER_MS = 1000
 
@@ -43,10 +47,14 @@ const DEFAULT_RETRY_AFTER_MS = 1000
  * - **HTTP,** on Express and Fastify: the status is 409 if others held the lock until the wait ended, and 503 if no
  *   quorum could vote or the application is shutting down. The body has `statusCode`, `error`, `message` and `code`.
  *   The header `Retry-After` says when enough nodes will vote again if that is known, and one second otherwise.
- * - **Microservices and WebSockets** receive `{ status: 'error', message, code }`, which gateways send as the event
- *   `exception`. Both need `@UseFilters`, except for a microservice that inherits the application's configuration.
+ * - **gRPC** clients receive the status `ABORTED` in place of 409, and `UNAVAILABLE` in place of 503.
+ * - **Other microservices and WebSockets** receive `{ status: 'error', message, code }`, which gateways send as the
+ *   event `exception`.
  * - **GraphQL** clients receive an error with the same message, and the code in `extensions`. For field resolvers, add
  *   `fieldResolverEnhancers: ['filters']` to the options of `GraphQLModule`.
+ *
+ * Nest applies no global filters to gateways, so these need `@UseFilters(RedlockExceptionFilter)`. In a hybrid
+ * application, pass `{ inheritAppConfig: true }` to `connectMicroservice`, or use the same decorator.
  *
  * Errors that are `reentrant` or `foreign` point to a mistake in the code, so Nest handles them like any unknown error.
  *
@@ -61,7 +69,7 @@ export class RedlockExceptionFilter {
    * Sends the response in the way that Nest's own filter for the transport does. Nest calls this method, and so may a
    * filter of yours.
    *
-   * @returns A failing Observable for a microservice, and otherwise nothing.
+   * @returns An Observable for a microservice, and otherwise nothing.
    * @throws {Error} For GraphQL, the error that the client receives.
    * @example
    * ```ts
@@ -84,7 +92,7 @@ export class RedlockExceptionFilter {
         return sendHttpResponse(host.switchToHttp().getResponse(), body, error)
 
       case 'rpc':
-        return throwError(() => createErrorMessage(body, error))
+        return sendRpcError(host.getArgs(), body, error)
 
       case 'ws': {
         const request = host.switchToWs()
@@ -180,6 +188,35 @@ function createHeaders(error: LockError & { retryAfter?: number | undefined }): 
 const formatRetryAfter = (ms: number): string => String(Math.max(1, Math.ceil(ms / 1000)))
 
 const createErrorMessage = ({ message }: ErrorBody, { code }: LockError) => ({ status: 'error', message, code })
+
+/** A call of `@grpc/grpc-js`, as its server sees it. */
+interface GrpcCall {
+  sendMetadata: unknown
+  emit(event: 'error', status: object): unknown
+}
+
+/**
+ * Nest does not tell a filter which transport a message came by, but only a gRPC handler has a call among its
+ * arguments. A payload cannot pass for one, since it has no methods.
+ */
+function isGrpcCall(argument: unknown): argument is GrpcCall {
+  return typeof (argument as Partial<GrpcCall> | undefined)?.sendMetadata === 'function'
+}
+
+/** @param args the arguments with which Nest has called the handler */
+function sendRpcError(args: unknown[], body: ErrorBody, error: LockError): Observable<unknown> {
+  if (!args.some(isGrpcCall)) return throwError(() => createErrorMessage(body, error))
+
+  const status = { code: body === CONFLICT ? GRPC_ABORTED : GRPC_UNAVAILABLE, message: body.message }
+  const [call, callback] = args
+  if (!isGrpcCall(call)) return throwError(() => status)
+
+  // A handler with @GrpcStreamCall gets the call as its first argument, and has to end it itself. Nest only awaits a
+  // last value from the Observable, and an error or an empty one would become an unhandled rejection.
+  if (typeof callback === 'function') callback(status)
+  else call.emit('error', status)
+  return of(undefined)
+}
 
 /** A socket of Socket.IO, or a WebSocket of the package `ws`. */
 interface GatewayClient {
