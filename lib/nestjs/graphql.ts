@@ -7,6 +7,7 @@
 
 import type { ModulesContainer } from '@nestjs/core'
 import type { WriteLog } from './logger'
+import { findClassWithMethod } from './method-metadata'
 
 const GRAPHQL_OPTIONS_TOKEN = 'GqlModuleOptions'
 const FIELD_RESOLVER_METADATA = 'graphql:resolve_property'
@@ -23,24 +24,12 @@ export function warnOfFieldResolvers(container: ModulesContainer, warn: WriteLog
   )
   if (graphqlOptions.every(({ fieldResolverEnhancers }) => fieldResolverEnhancers?.includes('filters'))) return
 
-  const classes = modules.flatMap(({ providers }) => [...providers.values()].map(({ metatype }) => metatype))
-  const resolver = classes.find((type) => hasFieldResolver(type?.prototype))
-  if (!resolver) return
+  const providers = modules.flatMap((module) => [...module.providers.values()])
+  const resolver = findClassWithMethod(providers, FIELD_RESOLVER_METADATA)
+  if (resolver === undefined) return
 
   warn(
-    `if a GraphQL field resolver, as in ${resolver.name}, fails to get a lock, clients see its key and the servers' addresses. ` +
+    `if a GraphQL field resolver, as in ${resolver}, fails to get a lock, clients see its key and the servers' addresses. ` +
       "Add fieldResolverEnhancers: ['filters'] to the options of GraphQLModule",
   )
-}
-
-/** Searches the prototype chain. It reads property descriptors, so that none of the user's getters runs. */
-function hasFieldResolver(prototype: object | null | undefined): boolean {
-  if (prototype === undefined || prototype === null || prototype === Object.prototype) return false
-
-  const descriptors = Object.values(Object.getOwnPropertyDescriptors(prototype))
-  return descriptors.some(isFieldResolver) || hasFieldResolver(Object.getPrototypeOf(prototype))
-}
-
-function isFieldResolver({ value }: PropertyDescriptor): boolean {
-  return typeof value === 'function' && Boolean(Reflect.getOwnMetadata?.(FIELD_RESOLVER_METADATA, value))
 }
