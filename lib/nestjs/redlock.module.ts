@@ -15,7 +15,7 @@ import {
   type OnModuleInit,
   type Provider,
 } from '@nestjs/common'
-import { ApplicationConfig, ModulesContainer } from '@nestjs/core'
+import { ApplicationConfig, HttpAdapterHost, ModulesContainer } from '@nestjs/core'
 import { MANUAL_CLOCK, now } from '../clock'
 import { DEFAULT_CLOSE_TIMEOUT_MS, DRAIN } from '../engine/close'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
@@ -54,6 +54,7 @@ import {
   getRedlockToken,
   validateInstanceName,
 } from './tokens'
+import { watchForUnfilteredHandlers } from './unfiltered-handlers'
 
 const EXPECTED_OPTIONS = "be an object with nodes, like { nodes: ['redis://localhost:6379'] }"
 const EXPECTED_ASYNC_OPTIONS = 'be an object with useFactory, useClass or useExisting'
@@ -179,8 +180,9 @@ function createDynamicModule(
 
   const instance: Provider = {
     provide: instanceToken,
-    useFactory: (settings: ModuleSettings) => createRedlock(name, settings),
-    inject: [getOptionsToken(name)],
+    useFactory: (settings: ModuleSettings, container: ModulesContainer, adapterHost: HttpAdapterHost) =>
+      createRedlock(name, settings, container, adapterHost),
+    inject: [getOptionsToken(name), ModulesContainer, HttpAdapterHost],
   }
 
   const lifecycle: Provider = {
@@ -233,9 +235,18 @@ function createOptionsProviders(name: string, options: RedlockModuleAsyncOptions
   ]
 }
 
-function createRedlock(name: string, { create, logger }: ModuleSettings): Redlock {
+function createRedlock(
+  name: string,
+  { create, logger, exceptionFilter }: ModuleSettings,
+  container: ModulesContainer,
+  adapterHost: HttpAdapterHost,
+): Redlock {
   const redlock = create()
-  if (logger !== false) attachLogger(redlock, createLog(name, logger))
+  if (logger === false) return redlock
+
+  const log = createLog(name, logger)
+  attachLogger(redlock, log)
+  if (exceptionFilter) watchForUnfilteredHandlers(redlock, container, adapterHost, log.warn)
   return redlock
 }
 

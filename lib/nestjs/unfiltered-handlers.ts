@@ -1,0 +1,62 @@
+// Warns if lock errors may reach clients as "Internal server error". Nest applies no global filters to gateways, nor to
+// the microservice of a hybrid application unless that has `inheritAppConfig`.
+//
+// We cannot close this gap ourselves, because a filter that we put on the user's classes would take precedence over
+// their own global ones. Nor can we check the setting at start-up, since `connectMicroservice()` keeps it where no
+// provider can read it. So we wait for a lock error that our filter does not receive. The application may have handled
+// that error itself, which is why the warning only states a condition.
+
+import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core'
+import { setImmediate } from '../clock'
+import { ACQUIRE_FAILED, type Emitter } from '../emitter'
+import type { Redlock } from '../redlock'
+import type { WriteLog } from './logger'
+import { findClassWithMethod } from './method-metadata'
+import { isUnanswered } from './redlock-exception.filter'
+
+const MESSAGE_HANDLER_METADATA = 'microservices:pattern'
+const GATEWAY_HANDLER_METADATA = 'websockets:message_mapping'
+
+const CONSEQUENCE = 'fails to get a lock, its client may see only "Internal server error"'
+
+/** Warns at most once, after the first lock error that RedlockExceptionFilter has not answered. */
+export function watchForUnfilteredHandlers(
+  redlock: Redlock,
+  container: ModulesContainer,
+  adapterHost: HttpAdapterHost,
+  warn: WriteLog,
+): void {
+  let hasChecked = false
+
+  // The public signature of `on` leaves out this event.
+  const emitter = redlock as Pick<Emitter, 'on'>
+  emitter.on(ACQUIRE_FAILED, async (error) => {
+    if (hasChecked) return
+
+    // The event comes before the call rejects, so the error has yet to reach the filter.
+    await new Promise((resolve) => setImmediate(resolve))
+    if (hasChecked || !isUnanswered(error)) return
+
+    hasChecked = true
+    for (const message of listWarnings(container, adapterHost)) await warn(message)
+  })
+}
+
+function* listWarnings(container: ModulesContainer, { httpAdapter }: HttpAdapterHost): Generator<string> {
+  const modules = [...container.values()]
+
+  const controllers = modules.flatMap((module) => [...module.controllers.values()])
+  const controller = findClassWithMethod(controllers, MESSAGE_HANDLER_METADATA)
+  // Without an HTTP server, the application is a plain microservice, which does use global filters.
+  if (controller !== undefined && httpAdapter) {
+    yield `if a message handler, as in ${controller}, ${CONSEQUENCE}. Unless you have done so, pass ` +
+      '{ inheritAppConfig: true } to connectMicroservice(), or add @UseFilters(RedlockExceptionFilter) to the controller'
+  }
+
+  const providers = modules.flatMap((module) => [...module.providers.values()])
+  const gateway = findClassWithMethod(providers, GATEWAY_HANDLER_METADATA)
+  if (gateway !== undefined) {
+    yield `if a gateway's handler, as in ${gateway}, ${CONSEQUENCE}. Unless you have done so, add ` +
+      '@UseFilters(RedlockExceptionFilter) to the gateway'
+  }
+}
