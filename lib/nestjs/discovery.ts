@@ -74,7 +74,11 @@ export function injectContainer(prototype: object): void {
   if (CONTAINER in prototype) return
 
   Object.defineProperty(prototype, CONTAINER, {
-    set(this: object, container: ModulesContainer) {
+    set(this: object, container: unknown) {
+      // Libraries for unit tests, such as Suites, inject a mock for every dependency. The object then belongs to no
+      // application, like one that was created with `new`.
+      if (!(container instanceof ModulesContainer)) return
+
       Object.defineProperty(this, CONTAINER, { value: container, writable: true, configurable: true })
       addStartupValidator(container)
     },

@@ -8,7 +8,7 @@ import { Test } from '@nestjs/testing'
 import { type Lock, Redlock } from 'quorlock'
 import { currentLock, getRedlockToken, InjectRedlock, RedlockModule, RedlockService, WithLock } from 'quorlock/nestjs'
 import { TestRedlock } from 'quorlock/testing'
-import { createDeferred, memory, moduleOf, Recorder, waitFor, withTimeout } from './support.js'
+import { createDeferred, memory, moduleOf, Recorder, required, waitFor, withTimeout } from './support.js'
 
 const closed = { code: 'ERR_REDLOCK_CLOSED' }
 
@@ -120,4 +120,16 @@ test('a mock from useMocker() serves @WithLock', async () => {
     .compile()
   assert.equal(await module.get(Injecting).place(1), 'placed 1')
   assert.equal(redlock.withLock.mock.callCount(), 1)
+})
+
+test('Suites creates a class with a locked method, which runs while the decorators are switched off', async (t) => {
+  // The ES module of Suites 3.1 fails to load its adapters.
+  const { TestBed } = required('@suites/unit')
+  const { unit } = await TestBed.solitary(Orders).compile()
+
+  WithLock.enabled = false
+  t.after(() => {
+    WithLock.enabled = true
+  })
+  assert.equal(await unit.place(1), 'placed 1')
 })

@@ -61,7 +61,8 @@ export async function postgres() {
   return { options: { host, user: 'example', database: 'postgres' }, stop }
 }
 
-const required = createRequire(join(process.cwd(), 'app.js'))
+/** The `require` of the application. */
+export const required = createRequire(join(process.cwd(), 'app.js'))
 
 /** What `require` gives after its cache was emptied, or from a second installation. */
 export function anotherCopy<T>(name: string): T {
