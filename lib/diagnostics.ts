@@ -33,8 +33,12 @@ export function disableTracing(redlock: object): void {
 }
 
 function publish<Message>(target: Channel, message: Unpublished<Message>): void {
-  const isInternalLock = message.key?.includes(RESERVED_INFIX)
+  const isInternalLock = isInternalKey(message.key)
   if (!untracedInstances.has(message.redlock) && !isInternalLock) target.publish(message)
+}
+
+function isInternalKey(key: LockKey | undefined): boolean {
+  return typeof key === 'string' ? key.includes(RESERVED_INFIX) : key?.some(isInternalKey) === true
 }
 
 // -- quorlock:acquire
@@ -188,6 +192,19 @@ export function traceWithLock<L extends Grant, T, Result>(
       throw error
     },
   )
+}
+
+/**
+ * Publishes the outcome of a scheduled run that ends at its claim, under the key of the job. Any other run goes on to
+ * acquire the job's lock, and is published then.
+ *
+ * @param claim resolves with false if another process has claimed the run
+ */
+export function traceClaim(redlock: object, request: TracedRequest, claim: Promise<boolean | undefined>): void {
+  const refusal = new Promise<null>((resolve, reject) => {
+    claim.then((isClaimed) => isClaimed === false && resolve(null), reject)
+  })
+  traceAcquire(redlock, request, refusal).catch(() => {}) // the caller handles the rejection of `claim`
 }
 
 // -- quorlock:release

@@ -787,11 +787,7 @@ export class Redlock<out Fencing extends boolean = boolean> implements LockProvi
     const request = { key: keys, keys, ttl: claimTtl, retry: null, signal: null, renew: false, callOptions }
 
     await this.#rejectEarly(key, null)
-    const isFirst = await this.#runOrSkip(request, () => true, false)
-
-    // Diagnostics leave out our own keys, so a skipped run is reported under the key of the job.
-    if (!isFirst && channels.acquire.hasSubscribers) traceAcquire(this, { key, ttl }, Promise.resolve(null))
-    return isFirst === true
+    return (await this.#runOrSkip(request, () => true, false)) === true
   }
 
   /** Implements `withLock()` and, with `isTry`, `tryWithLock()`. Only the latter can resolve without calling `fn`. */

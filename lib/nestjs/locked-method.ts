@@ -5,6 +5,7 @@
 // createLockDecorator().
 
 import { rejectLazyResult } from '../calls/lazy-result'
+import { channels, traceClaim } from '../diagnostics'
 import { invalidArgType } from '../errors/arguments'
 import { RedlockClosedError } from '../errors/classes'
 import { validateLockKey } from '../options/keys'
@@ -205,7 +206,9 @@ function createWrapper(
 
       const trigger = isOncePerTick ? identifyTrigger(getContainer(this), this, property) : UNKNOWN_TRIGGER
       if (trigger.kind === 'tick') {
-        isClaimed = await redlock[CLAIM_TICK]?.(key, trigger.nextTickAt, ttl)
+        const claim = Promise.resolve(redlock[CLAIM_TICK]?.(key, trigger.nextTickAt, ttl))
+        if (channels.acquire.hasSubscribers) traceClaim(unwrapProxy(redlock), { key, ttl }, claim)
+        isClaimed = await claim
 
         // Losing a tick to another process is normal. A late call is logged, though, because it looks just like a
         // manual call after the scheduler has left out a tick.

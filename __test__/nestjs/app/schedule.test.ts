@@ -3,15 +3,17 @@
 // Cases from other projects: nestjs/schedule#2053, lukas-krecan/ShedLock#6, lukas-krecan/ShedLock#870, kvz/cronlock#11
 
 import { strict as assert } from 'node:assert'
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { type TestContext, test } from 'node:test'
 import { Inject, type Type } from '@nestjs/common'
 import { NestFactory, REQUEST } from '@nestjs/core'
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule'
-import { Redlock } from 'quorlock'
+import { type AcquireMessage, Redlock } from 'quorlock'
 import { OncePerTick, RedlockModule, RedlockService, TryWithLock, WithLock } from 'quorlock/nestjs'
 import {
   createDeferred,
   failureOf,
+  freePort,
   memory,
   moduleOf,
   Recorder,
@@ -131,7 +133,7 @@ test('each tick has its run, though the ttl is longer than the time between two.
 })
 
 /** A job that the test fires itself, in two applications. */
-async function replicas(t: TestContext) {
+async function replicas(t: TestContext, settings: { nodes?: string; fallback?: 'local'; wait?: number } = {}) {
   const state = { runs: 0, work: Promise.resolve() }
   class Report {
     @Cron('0 0 0 1 1 *', { name: 'report' })
@@ -145,7 +147,7 @@ async function replicas(t: TestContext) {
   const nodes = memory()
   const replica = async () => {
     const logger = new Recorder()
-    const imports = [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes, logger })]
+    const imports = [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes, logger, ...settings })]
     const app = await start(t, { imports, providers: [Report] })
     const byHand = () => app.get(Report).send()
     // The scheduler notes the time, and then calls the method.
@@ -157,6 +159,41 @@ async function replicas(t: TestContext) {
   }
   return { state, first: await replica(), second: await replica() }
 }
+
+/** Collects the key and the outcome of each message, from which the metrics are built too. */
+function recordMessages(t: TestContext, channel: string): string[] {
+  const messages: string[] = []
+  const record = (message: unknown) => {
+    const { key, outcome } = message as AcquireMessage
+    messages.push(`${key} ${outcome}`)
+  }
+  subscribe(channel, record)
+  t.after(() => unsubscribe(channel, record))
+  return messages
+}
+
+test('a tick is published once in each application, under the key of the job', async (t) => {
+  const { first, second } = await replicas(t)
+  const acquired = recordMessages(t, 'quorlock:acquire')
+  const released = recordMessages(t, 'quorlock:release')
+
+  await first.tick()
+  await second.tick()
+  assert.deepEqual(acquired, ['lock:report acquired', 'lock:report skipped'])
+  assert.deepEqual(released, ['lock:report released'])
+})
+
+test('a tick without a quorum is published once, with and without a fallback', async (t) => {
+  const settings = { nodes: `redis://127.0.0.1:${await freePort()}`, wait: 0 }
+  const strict = await replicas(t, settings)
+  const lenient = await replicas(t, { ...settings, fallback: 'local' })
+  const acquired = recordMessages(t, 'quorlock:acquire')
+
+  await assert.rejects(strict.first.tick(), { code: 'ERR_QUORUM_UNAVAILABLE' })
+  assert.deepEqual(acquired.splice(0), ['lock:report unavailable'])
+  await lenient.first.tick()
+  assert.deepEqual(acquired, ['lock:report acquired'])
+})
 
 test('runs by hand before and after a tick all happen, and a late tick is still a tick', async (t) => {
   const { state, first, second } = await replicas(t)
