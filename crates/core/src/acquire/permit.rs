@@ -24,9 +24,12 @@ use crate::prelude::*;
 use crate::protocol::KeyState;
 use crate::queue::local::QueueHandle;
 
-/// How often a non-blocking call requests the same permit before it counts that permit as taken. Once is not enough,
-/// because the votes may be split between several calls, which then all give the permit back.
+/// How often a non-blocking call retries with the same free permit. Once is not enough, because the votes may be split
+/// between several calls, which then all give the permit back.
 const MAX_RETRIES_PER_PERMIT: usize = 3;
+/// How often a non-blocking call retries with any [undecided](Availability::Undecided) permit. After a node has failed,
+/// every permit that is held may look like that, and trying them all would flood the remaining nodes.
+const MAX_UNDECIDED_RETRIES: usize = 3;
 
 /// What an acquisition knows about which permits are free: the hint for its next round, and the state of its scan.
 #[derive(Clone, Debug, Default, Hash)]
@@ -39,6 +42,8 @@ pub(super) struct PermitSearch {
     scan: Vec<Vec<KeyState>>,
     /// The permits with which scans have led to an immediate retry since the last poll.
     retried: Vec<usize>,
+    /// How many of those permits were undecided.
+    undecided_retries: usize,
 }
 
 /// What a scan shows about one permit. The variants are ordered from the most promising to the least.
@@ -114,7 +119,8 @@ impl PermitSearch {
         queues: &QueueHandle,
         is_complete: bool,
     ) -> bool {
-        self.pick(context, queues, if is_complete { Availability::Undecided } else { Availability::Free })
+        let may_pick_undecided = is_complete && self.undecided_retries < MAX_UNDECIDED_RETRIES;
+        self.pick(context, queues, if may_pick_undecided { Availability::Undecided } else { Availability::Free })
     }
 
     /// Makes the most promising permit the hint, unless it is less promising than `worst`. Among equals the choice is
@@ -135,6 +141,7 @@ impl PermitSearch {
 
         let (_, permit) = candidates[(context.platform.random_u64() % candidates.len() as u64) as usize];
         self.retried.push(permit);
+        self.undecided_retries += usize::from(best == Availability::Undecided);
         self.hint = Some(permit);
         true
     }

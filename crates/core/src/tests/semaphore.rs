@@ -175,6 +175,18 @@ fn a_call_that_never_waits_gives_up_on_a_permit_whose_votes_stay_split() {
     assert_eq!(fixture.take_failure(slot).rounds, 4);
 }
 
+#[test]
+fn a_call_that_never_waits_makes_few_rounds_if_every_holder_has_lost_a_node() {
+    let mut fixture = Fixture::new(3);
+    fixture.report_down(0);
+    fixture.nodes[1].set_forever("k", OTHER_LOCK);
+    (1..50).for_each(|permit| fixture.nodes[1].set_forever(&format!("k:quorlock:permit:{permit}"), OTHER_LOCK));
+
+    let slot = fixture.acquire(semaphore_no_wait(50));
+    assert!(matches!(fixture.run_until_event(slot, ms(0)), ClientEventKind::Failed(_)));
+    assert_eq!(fixture.take_failure(slot).rounds, 4);
+}
+
 /// The process's time slice has ended by the release, so it would normally yield the permit to other processes.
 #[test]
 fn a_call_that_never_waits_gets_the_permit_that_its_process_has_just_released() {
