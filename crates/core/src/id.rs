@@ -25,10 +25,15 @@ pub const LOCK_ID_HEX_LEN: usize = 32;
 pub const SHARED_VALUE_SUFFIX: &str = " shared";
 
 /// Whether a key's value is that of a shared lock: a lock id, optionally the name of a process, and the suffix. Anything
-/// else may be an application's data. `is_shared.lua` makes the same test on the nodes.
+/// else may be an application's data. On the nodes, `is_shared.lua` decides.
 pub(crate) fn is_shared_value(value: &str) -> bool {
     let is_lock_id = |word: &str| word.len() == LOCK_ID_HEX_LEN && word.bytes().all(|byte| byte.is_ascii_hexdigit());
-    value.ends_with(SHARED_VALUE_SUFFIX) && value.split(' ').next().is_some_and(is_lock_id)
+    let is_process = |word: &str| word.contains('@') && word.contains(':') && !word.contains(' ');
+
+    value.strip_suffix(SHARED_VALUE_SUFFIX).is_some_and(|holder| match holder.split_once(' ') {
+        Some((id, process)) => is_lock_id(id) && is_process(process),
+        None => is_lock_id(holder),
+    })
 }
 
 impl LockId {

@@ -17,8 +17,8 @@ pub struct Options {
     pub db: i64,
     /// The connection's name and library name in `CLIENT LIST`, by which operators can tell which process uses it.
     pub client_name: String,
-    /// Identifies this process in the values of the locks that it holds. At most 95 visible ASCII characters, and may
-    /// be empty.
+    /// Identifies this process in the values of the locks that it holds. At most 95 visible ASCII characters. It must
+    /// be empty or have the form `service@host:pid`, or the process's shared locks are taken for other data.
     pub process_name: String,
     pub tls: Option<TlsOptions>,
     /// The prefix of the keys that the handshake uses. If several clients share the connection, this is the prefix of
