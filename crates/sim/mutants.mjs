@@ -404,11 +404,11 @@ export const mutants = {
   ],
   OvertakenWaiterStays: [
     'A waiter that has been overtaken stays in the queue of a single node, which its rivals may not use.',
-    ['acquire/remote_wait.rs', '!self.had_turn || self.scope == QueueScope::CutOff', 'true'],
+    ['acquire/remote_wait.rs', 'self.had_turn = self.was_notified;', 'let was_notified = self.was_notified; self.forget_notification(); return was_notified;'],
   ],
   CutOffWaiterIgnored: [
     'A process does not enter the queues of a waiter that cannot reach all nodes.',
-    ['held/release.rs', 'waiter.is_cut_off()', 'false'],
+    ['queue/time_slice.rs', 'marks.is_cut_off()', 'false'],
   ],
   ExpiredCountsAsLost: [
     'A late reply about a key that has simply expired is taken to mean that the key was deleted.',

@@ -1,23 +1,24 @@
 'use strict'
 
-// The queue of a key is on one node, and processes may not agree which. One process always has further callers for the
-// key, and another makes single calls, which must all get their turn.
+// One process always has further callers for a key, and another makes single calls, which must all get their turn. That
+// must hold even if the two choose different nodes for the key's queue, or if the second loses every race.
 
 const { describe, test } = require('node:test')
 const { startCluster } = require('../../faults/fault')
 const { freePort } = require('../../helpers/ports')
+const { TcpProxy } = require('../../helpers/proxy')
 const { uniqueKey } = require('../../helpers/quorlock')
 const { sleep } = require('../../helpers/wait')
 const { SOON, TTL, alone, repeat, services } = require('./helpers')
 
 /** Lets both processes ask for one key, until the one with single calls has had it five times. */
-async function expectTurns(t, busyNodes, singleNodes) {
+async function expectTurns(t, busyNodes, singleNodes, otherKeys = []) {
   const [busy] = await services(t, busyNodes, 1)
   const [, single] = await services(t, singleNodes, 2)
   const key = uniqueKey()
   const callback = alone(20)
 
-  const busyCall = () => busy.withLock(key, TTL, callback, { wait: 3 * SOON })
+  const busyCall = () => busy.withLock([key, ...otherKeys], TTL, callback, { wait: 3 * SOON })
   const singleCall = async () => {
     // The pause lets the busy process forget that anybody else wants the key.
     await sleep(130)
@@ -27,6 +28,17 @@ async function expectTurns(t, busyNodes, singleNodes) {
 }
 
 const rotate = ([first, ...rest]) => [...rest, first]
+
+/** Resolves with URLs of the servers through which a round trip takes `ms` longer. */
+const startDistantNodes = (t, { servers }, ms) =>
+  Promise.all(
+    servers.map(async ({ port }) => {
+      const proxy = await TcpProxy.start(port)
+      t.after(() => proxy.stop())
+      proxy.toClient.delay(ms)
+      return proxy.url
+    }),
+  )
 
 describe('a busy process does not starve another', { concurrency: true }, () => {
   test('if they list the nodes in different orders', async (t) => {
@@ -39,6 +51,16 @@ describe('a busy process does not starve another', { concurrency: true }, () => 
     await cluster.all('ACL', 'SETUSER', 'app', 'on', '>secret', '~*', '&*', '+@all', '-info')
     const nodes = cluster.urls.map((url) => ({ url, username: 'app', password: 'secret' }))
     await expectTurns(t, nodes, rotate(nodes))
+  })
+
+  test('if the waiting process is too far away to react within the usual time', async (t) => {
+    const cluster = await startCluster(t)
+    await expectTurns(t, cluster.urls, await startDistantNodes(t, cluster, 60))
+  })
+
+  test('if the busy process locks the key together with one that nobody else wants', async (t) => {
+    const cluster = await startCluster(t)
+    await expectTurns(t, cluster.urls, await startDistantNodes(t, cluster, 4), [uniqueKey()])
   })
 
   const withoutNode = async (urls, node) => urls.with(node, `redis://127.0.0.1:${await freePort()}`)

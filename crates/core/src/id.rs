@@ -1,6 +1,7 @@
 //! The identifiers of clients, locks and waiters, and of the channels on which waiters are notified.
 
 use core::fmt;
+use core::time::Duration;
 
 use uuid::{Builder, Uuid, Variant, Version};
 
@@ -98,8 +99,35 @@ impl ChannelId {
     }
 }
 
-/// The bit of a [`WaiterId`] that marks a waiter as cut off. No engine has enough slots to need it.
-const CUT_OFF_BIT: u64 = 1 << 63;
+/// What a waiter that has been overtaken tells other processes through its [`WaiterId`]. The
+/// [`remote`](crate::queue::remote) module explains what they do about it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct WaiterMarks(u8);
+
+impl WaiterMarks {
+    /// The reaction time is rounded up to a multiple of 10 ms, and limited to 630 ms.
+    pub(crate) fn new(is_cut_off: bool, reaction_time: Duration) -> Self {
+        let steps = reaction_time.as_millis().div_ceil(REACTION_TIME_STEP.as_millis());
+        let steps = steps.min(u128::from(REACTION_TIME_MASK)) as u8;
+        Self(if is_cut_off { CUT_OFF_BIT | steps } else { steps })
+    }
+
+    /// Whether the waiter cannot enter the queues of all nodes.
+    pub(crate) fn is_cut_off(self) -> bool {
+        self.0 & CUT_OFF_BIT != 0
+    }
+
+    /// How long the waiter needs to acquire the lock after a notification.
+    pub(crate) fn reaction_time(self) -> Duration {
+        REACTION_TIME_STEP * u32::from(self.0 & REACTION_TIME_MASK)
+    }
+}
+
+/// The marks take the bits of a waiter id's second half from this one up. No engine has enough slots to need them.
+const MARKS_SHIFT: u32 = 57;
+const CUT_OFF_BIT: u8 = 1 << 6;
+const REACTION_TIME_MASK: u8 = CUT_OFF_BIT - 1;
+const REACTION_TIME_STEP: Duration = Duration::from_millis(10);
 
 /// Identifies a waiter in a node's remote queue, and serves as the return address for its notification.
 ///
@@ -115,7 +143,7 @@ const CUT_OFF_BIT: u64 = 1 << 63;
 /// channel belongs to a connection, a call has a different id on each node, and a new one after a reconnect. Unlike a
 /// [`LockId`], the id stays the same from one round to the next.
 ///
-/// The highest bit of the slot marks a waiter that [is cut off](Self::is_cut_off).
+/// The highest seven bits of the slot are not part of it, but carry the marks of a waiter that has been overtaken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WaiterId(Uuid);
 
@@ -125,17 +153,15 @@ impl WaiterId {
         Self(Uuid::from_u64_pair(channel.with_prefix_len(key_prefix), call))
     }
 
-    /// The same waiter, marked as [cut off](Self::is_cut_off).
-    pub(crate) fn marked_as_cut_off(self) -> Self {
+    /// Adds marks to an id that has none.
+    pub(crate) fn with_marks(self, marks: WaiterMarks) -> Self {
         let (address, call) = self.0.as_u64_pair();
-        Self(Uuid::from_u64_pair(address, call | CUT_OFF_BIT))
+        Self(Uuid::from_u64_pair(address, call | u64::from(marks.0) << MARKS_SHIFT))
     }
 
-    /// Whether the waiter has been overtaken, and cannot enter the queues of all nodes. Other processes then have to
-    /// enter the queues in which it is.
-    pub(crate) fn is_cut_off(self) -> bool {
+    pub(crate) fn marks(self) -> WaiterMarks {
         let (_, call) = self.0.as_u64_pair();
-        call & CUT_OFF_BIT != 0
+        WaiterMarks((call >> MARKS_SHIFT) as u8)
     }
 
     /// Parses an id that a node has sent in a reply or a notification.
@@ -152,7 +178,7 @@ impl WaiterId {
     /// The slot of the waiting call in its engine.
     pub fn slot(self) -> u32 {
         let (_, call) = self.0.as_u64_pair();
-        ((call & !CUT_OFF_BIT) >> 32) as u32
+        ((call & ((1 << MARKS_SHIFT) - 1)) >> 32) as u32
     }
 
     /// The generation that the slot had when the call began.
@@ -192,5 +218,16 @@ mod tests {
         assert_eq!(waiter.to_string(), "00400000000000ab0000000700000002");
         assert_eq!(WaiterId::parse(&waiter.to_string()), Some(waiter));
         assert_eq!((waiter.channel(), waiter.slot(), waiter.generation()), (channel, 7, 2));
+    }
+
+    #[test]
+    fn marks_leave_the_slot_alone_and_round_the_reaction_time_up_to_their_limit() {
+        for (given_ms, stored_ms) in [(0, 0), (21, 30), (5000, 630)] {
+            let marks = WaiterMarks::new(true, Duration::from_millis(given_ms));
+            let waiter = WaiterId::new(ChannelId::new(1), "", 7, 2).with_marks(marks);
+
+            assert_eq!((waiter.marks(), waiter.slot(), waiter.generation()), (marks, 7, 2));
+            assert_eq!((marks.is_cut_off(), marks.reaction_time()), (true, Duration::from_millis(stored_ms)));
+        }
     }
 }

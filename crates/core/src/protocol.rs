@@ -50,8 +50,8 @@ pub enum RequestKind {
     /// Reads who holds the keys of the acquisition in the slot, after its round with this number has failed.
     GetHolder { round: u32 },
     /// Adds the acquisition in the slot to a remote queue, or polls its position there. `round` is the number of rounds
-    /// that the acquisition had begun by then.
-    Enqueue { round: u32 },
+    /// that the acquisition had begun by then, and `key_index` says for which of its keys the queue is.
+    Enqueue { round: u32, key_index: u8 },
     /// Notifies the head of a remote queue, on behalf of the task in the slot.
     NotifyNext,
     /// Reads who holds a key, for the `inspect()` call in the slot.
@@ -201,7 +201,7 @@ pub struct Request {
 /// server refuses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum QueueAction {
-    /// Nothing. This is also the action of a release that only gives back the grants of a failed round.
+    /// Nothing. A release normally has this action if it only gives back the grants of a failed round.
     None,
     /// With a release: notify the head of each key's remote queue, unless other shared holders remain.
     NotifyNext,

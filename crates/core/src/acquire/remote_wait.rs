@@ -7,13 +7,13 @@ use super::{EXPIRY_JITTER, MIN_RETRY_DELAY};
 use crate::api::AcquireParams;
 use crate::context::{CallContext, EngineContext};
 use crate::error::NodeErrorKind;
-use crate::id::{ClientId, WaiterId};
+use crate::id::{ClientId, WaiterId, WaiterMarks};
 use crate::keys::{KeyMask, Keys};
 use crate::nodes::mask::NodeMask;
 use crate::prelude::*;
 use crate::protocol::Reply;
 use crate::queue::local::QueueHandle;
-use crate::queue::remote::{NotifyTask, PendingEnqueue, eviction_timeout, queue_node};
+use crate::queue::remote::{NotifyTask, PendingEnqueue, eviction_timeout, queue_node, reaction_time};
 use crate::queue::time_slice::RemoteWaiters;
 use crate::redlock::round::Round;
 use crate::slab::SlotId;
@@ -30,23 +30,11 @@ const MAX_MULTI_KEY_BACKOFF_EXP: u32 = 8;
 /// Waiters stagger their polls by their position in the queue, up to this position.
 const MAX_STAGGER_STEPS: u32 = 50;
 
-/// In the queues of which nodes a call waits. The [`remote`](crate::queue::remote) module explains why one node is not
-/// always enough.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum QueueScope {
-    /// Only on the node that has each key's queue.
-    QueueNode,
-    /// On all nodes that can notify the call, because it has been overtaken or has to meet a waiter that is cut off.
-    AllNodes,
-    /// Like `AllNodes`, but the call has been overtaken and some node cannot notify it, so its id is marked.
-    CutOff,
-}
-
 /// The state of a call as a waiter in the remote queues.
 ///
-/// Normally, each key has its queue on one node. A call whose round was refused enqueues itself there and sleeps, and the node
-/// notifies it when it is the head and the key is free. The queues only provide fairness and prompt wake-ups: a
-/// notified waiter still has to win a round, and a call that cannot be notified polls instead.
+/// Normally, each key has its queue on one node. A call whose round was refused enqueues itself there and sleeps, and
+/// the node notifies it when it is the head and the key is free. The queues only provide fairness and prompt wake-ups:
+/// a notified waiter still has to win a round, and a call that cannot be notified polls instead.
 ///
 /// Enqueueing again keeps a waiter's position, so it also serves to refresh the entry and to read that position.
 ///
@@ -59,7 +47,15 @@ pub(super) struct RemoteWait {
     waiting_since: Instant,
     /// The call is in the remote queues, or the requests that enqueue it are on their way.
     is_queued: bool,
-    scope: QueueScope,
+    /// The call waits on every node that can notify it, because it has been [overtaken](crate::queue::remote) or has to
+    /// meet a waiter that is cut off.
+    uses_all_nodes: bool,
+    /// What the call's id tells other processes.
+    marks: WaiterMarks,
+    /// How long a waiter of another process, which may be ahead of this call, has said that it needs to react.
+    rival_reaction_time: Duration,
+    /// The keys for which the call has last enqueued itself.
+    awaited_keys: KeyMask,
     /// The nodes on which the call may have an entry. A key's queue moves to another node while its own is down.
     queued_on: NodeMask,
     /// How many waiters are ahead of the call, if a node has reported that since the last round or poll.
@@ -67,8 +63,8 @@ pub(super) struct RemoteWait {
     /// Since the last round, a node has reported that this call may take the key: with a notification, in its reply to
     /// an enqueue, or by notifying the delegate that this call follows.
     was_notified: bool,
-    /// The nodes that have reported so.
-    notified_by: NodeMask,
+    /// For each of the call's keys, the nodes that have reported so. Keys without any report may be missing.
+    notified_by: Vec<NodeMask>,
     /// The call had been notified when its last round began.
     had_turn: bool,
     /// How many times in a row the call was next but failed, because votes were split or another of its keys was taken.
@@ -81,11 +77,14 @@ impl RemoteWait {
             client,
             waiting_since: now,
             is_queued: false,
-            scope: QueueScope::QueueNode,
+            uses_all_nodes: false,
+            marks: WaiterMarks::default(),
+            rival_reaction_time: Duration::ZERO,
+            awaited_keys: KeyMask::NONE,
             queued_on: NodeMask::default(),
             ahead: None,
             was_notified: false,
-            notified_by: NodeMask::default(),
+            notified_by: Vec::new(),
             had_turn: false,
             backoff_exponent: 0,
         }
@@ -127,7 +126,7 @@ impl RemoteWait {
 
     pub(super) fn forget_notification(&mut self) {
         self.was_notified = false;
-        self.notified_by = NodeMask::default();
+        self.notified_by.clear();
     }
 
     /// A round begins, which uses up the notification and outdates the position. Returns whether the call was notified.
@@ -138,30 +137,31 @@ impl RemoteWait {
         self.had_turn
     }
 
-    /// A node has refused the call's round. If it was the call's turn, the winner may be waiting on another node, so the
-    /// call will enqueue itself on all nodes.
+    /// A node has refused the call's round. If it was the call's turn, the call has been overtaken.
     pub(super) fn on_round_refused(
         &mut self,
         context: &mut CallContext<'_>,
         params: &AcquireParams,
         handle: &QueueHandle,
     ) {
-        if !self.had_turn || self.scope == QueueScope::CutOff {
+        if !self.had_turn {
+            return;
+        }
+        self.uses_all_nodes = true;
+
+        let is_cut_off = context.engine.notifying_nodes(self.client).len() < context.nodes().len();
+        let marks = WaiterMarks::new(is_cut_off, reaction_time(context.nodes()));
+        if marks == self.marks {
             return;
         }
 
-        if context.engine.notifying_nodes(self.client).len() == context.nodes().len() {
-            self.scope = QueueScope::AllNodes;
-            return;
-        }
-
-        // The mark changes the call's id, so the entries under the old id must go.
+        // The marks are part of the call's id, so the entries under the old id must go.
         for node in core::mem::take(&mut self.queued_on).iter() {
             for (_, keys) in self.list_queues(context.engine, params, handle) {
                 self.notify_head(context.engine, node, keys, Some(context.call));
             }
         }
-        self.scope = QueueScope::CutOff;
+        self.marks = marks;
     }
 
     /// Enqueues the call for each key that was refused in `round`, which is its `round_number`th, or for all keys if
@@ -176,27 +176,25 @@ impl RemoteWait {
     ) -> bool {
         debug_assert!(!params.retry.wait.is_zero(), "a non-blocking call never enters a queue");
 
-        let mut queues = self.list_queues(context.engine, params, handle);
         let refused = round.tally().votes().iter().fold(KeyMask::NONE, |refused, vote| refused | vote.refused);
-        if queues.len() > 1 && !refused.is_empty() {
-            let mut indexes = 0..;
-            queues.retain(|_| indexes.next().is_some_and(|index| refused.contains(index)));
-        }
+        self.awaited_keys = if refused.is_empty() { params.keys.mask() } else { refused };
+
+        let mut queues: Vec<_> = self.list_queues(context.engine, params, handle).into_iter().enumerate().collect();
+        queues.retain(|(key_index, _)| self.awaited_keys.contains(*key_index));
 
         // A queue may have moved to a node that sends no notifications.
-        if queues.iter().any(|(node, _)| node.is_none()) {
+        if queues.iter().any(|(_, (node, _))| node.is_none()) {
             self.is_queued = false;
             return false;
         }
 
-        let must_meet_cut_off = context.engine.local_queues.time_slice(handle).remote_waiters == RemoteWaiters::CutOff;
-        if must_meet_cut_off && self.scope == QueueScope::QueueNode {
-            self.scope = QueueScope::AllNodes;
-        }
+        let time_slice = context.engine.local_queues.time_slice(handle);
+        self.uses_all_nodes |= time_slice.remote_waiters == RemoteWaiters::CutOff;
+        self.rival_reaction_time = time_slice.remote_reaction_time;
 
         let waited = context.now().saturating_duration_since(self.waiting_since);
-        for (queue_node, keys) in queues {
-            for node in self.nodes_in_scope(context.engine, queue_node).iter() {
+        for (key_index, (queue_node, keys)) in queues {
+            for node in self.nodes_to_use(context.engine, queue_node).iter() {
                 self.queued_on.insert(node);
                 let waiter = self.waiter_id(context.engine, node, context.call);
                 context.engine.pending_enqueues.push(PendingEnqueue {
@@ -204,6 +202,7 @@ impl RemoteWait {
                     node,
                     waiter,
                     keys: keys.clone(),
+                    key_index,
                     waited,
                     shared: params.mode.is_shared(),
                     round: round_number,
@@ -230,10 +229,10 @@ impl RemoteWait {
             self.notify_heads(context, params, handle, Some(call));
         }
 
-        // The call may also have entries on other nodes, because of its scope or because the queue has moved. With
-        // several keys and the normal scope, however, those are mostly the queue nodes of its other keys.
+        // The call may also have entries on other nodes, because it uses them all or because the queue has moved. With
+        // several keys, however, the other nodes are normally just those that have the queues of its other keys.
         let queued_on = core::mem::take(&mut self.queued_on);
-        if self.scope == QueueScope::QueueNode && params.keys.single().is_none() {
+        if !self.uses_all_nodes && params.keys.single().is_none() {
             return;
         }
         for node in queued_on.iter() {
@@ -282,7 +281,7 @@ impl RemoteWait {
         let unused = granted - refused;
         for (_, key) in keys.iter_arcs().enumerate().filter(|(index, _)| unused.contains(*index)) {
             let queue_node = context.engine.subscribed_queue_node(self.client, &key);
-            for node in self.nodes_in_scope(context.engine, queue_node).iter() {
+            for node in self.nodes_to_use(context.engine, queue_node).iter() {
                 let waiter = self.waiter_id(context.engine, node, context.call);
                 context.engine.watch_notified_waiter(node, key.clone(), waiter, round.sent_at());
             }
@@ -348,9 +347,15 @@ impl RemoteWait {
     /// The reply to an enqueue request shows that the call may take the key. Returns the delay before the next round.
     ///
     /// If that node `had_granted` the key in the last round, the votes were probably split, so the call backs off.
-    pub(super) fn on_key_free(&mut self, context: &EngineContext, node: usize, had_granted: bool) -> Duration {
+    pub(super) fn on_key_free(
+        &mut self,
+        context: &EngineContext,
+        node: usize,
+        key_index: usize,
+        had_granted: bool,
+    ) -> Duration {
         let backoff = if had_granted { self.back_off(MAX_SPLIT_VOTE_BACKOFF_EXP) } else { self.reset_backoff() };
-        backoff.max(self.record_turn(context, node))
+        backoff.max(self.record_turn(context, node, key_index))
     }
 
     /// A node has notified the call. Returns the delay before the next round.
@@ -361,23 +366,33 @@ impl RemoteWait {
         &mut self,
         context: &EngineContext,
         node: usize,
+        key_index: usize,
         is_blocked_by_other_key: bool,
     ) -> Duration {
         let backoff =
             if is_blocked_by_other_key { self.back_off(MAX_MULTI_KEY_BACKOFF_EXP) } else { self.reset_backoff() };
-        backoff.max(self.record_turn(context, node))
+        backoff.max(self.record_turn(context, node, key_index))
     }
 
-    /// Records that it is the call's turn on `node`, and returns how long the call should leave the key to others.
+    /// Records that it is the call's turn for a key on `node`, and returns how long the call should leave its keys to
+    /// others.
     ///
-    /// A call that waits on all nodes needs the word of a quorum, since another waiter is ahead of it otherwise. But it
-    /// tries anyway once that waiter has had its time, because the nodes may order two waiters differently.
-    fn record_turn(&mut self, context: &EngineContext, node: usize) -> Duration {
+    /// Another waiter is ahead unless the call has its turn for every key that it waits for and, if it uses all nodes,
+    /// on a quorum of them. But two queues may order two waiters differently, so the call only gives that waiter a head
+    /// start. Half the time until an eviction is two round trips, which is enough for a waiter that reacts at all.
+    fn record_turn(&mut self, context: &EngineContext, node: usize, key_index: usize) -> Duration {
         self.was_notified = true;
-        self.notified_by.insert(node);
+        self.notified_by.resize(self.notified_by.len().max(key_index + 1), NodeMask::default());
+        self.notified_by[key_index].insert(node);
 
-        let needed = self.nodes_in_scope(context, Some(node)).len().min(context.quorum());
-        if self.notified_by.len() >= needed { Duration::ZERO } else { eviction_timeout(context.nodes()) }
+        let needed = self.nodes_to_use(context, Some(node)).len().min(context.quorum());
+        let has_turn =
+            |key_index| self.notified_by.get(key_index).is_some_and(|nodes: &NodeMask| nodes.len() >= needed);
+        if self.awaited_keys.iter().all(has_turn) {
+            Duration::ZERO
+        } else {
+            eviction_timeout(context.nodes()).max(self.rival_reaction_time) / 2
+        }
     }
 
     /// How long after the key's expiry this call wakes: in the order of the queue if its position is known, and
@@ -414,16 +429,12 @@ impl RemoteWait {
     }
 
     /// The nodes on which the call waits for a key that has its queue on `queue_node`.
-    fn nodes_in_scope(&self, context: &EngineContext, queue_node: Option<usize>) -> NodeMask {
-        match self.scope {
-            QueueScope::QueueNode => queue_node.into_iter().collect(),
-            QueueScope::AllNodes | QueueScope::CutOff => context.notifying_nodes(self.client),
-        }
+    fn nodes_to_use(&self, context: &EngineContext, queue_node: Option<usize>) -> NodeMask {
+        if self.uses_all_nodes { context.notifying_nodes(self.client) } else { queue_node.into_iter().collect() }
     }
 
     fn waiter_id(&self, context: &EngineContext, node: usize, call: SlotId) -> WaiterId {
-        let id = context.waiter_id(node, self.client, call);
-        if self.scope == QueueScope::CutOff { id.marked_as_cut_off() } else { id }
+        context.waiter_id(node, self.client, call).with_marks(self.marks)
     }
 
     /// One queue for each key of the call: its node, if that can notify this client, and the keys of all its permits.

@@ -279,6 +279,7 @@ impl Acquisition {
         context: &mut CallContext<'_>,
         node: usize,
         round: u32,
+        key_index: usize,
         reply: &Reply,
     ) -> NextAction {
         if round != self.rounds || !self.is_asleep() {
@@ -298,7 +299,7 @@ impl Acquisition {
 
         log_call!(context.call, &self.params.keys, WokenByFreeKey);
         self.permits.set_hint(permit);
-        let delay = self.remote.on_key_free(context.engine, node, had_granted);
+        let delay = self.remote.on_key_free(context.engine, node, key_index, had_granted);
         self.schedule_retry(context, delay)
     }
 
@@ -342,7 +343,7 @@ impl Acquisition {
     /// A node has notified the call that `key` is free, or has only shared holders. Returns `None` if that is the key
     /// of a permit beyond the call's limit.
     pub(crate) fn on_notified(&mut self, context: &mut CallContext<'_>, node: usize, key: &str) -> Option<NextAction> {
-        let (_, permit) = parse_permit_key(key);
+        let (base, permit) = parse_permit_key(key);
         if permit >= self.params.mode.permit_count() {
             return None;
         }
@@ -353,7 +354,8 @@ impl Acquisition {
         log_call!(context.call, &self.params.keys, WokenByNotification);
         self.permits.set_hint(permit);
         let is_blocked_by_other_key = self.params.keys.single().is_none() && !self.was_refused(key);
-        let delay = self.remote.on_notified(context.engine, node, is_blocked_by_other_key);
+        let key_index = self.params.keys.iter().position(|wanted| wanted == base).unwrap_or(0);
+        let delay = self.remote.on_notified(context.engine, node, key_index, is_blocked_by_other_key);
         Some(if delay.is_zero() { self.request_admission() } else { self.schedule_retry(context, delay) })
     }
 

@@ -352,9 +352,11 @@ impl Engine {
                 // The read has failed, and its error replaces the node's vote in that round.
                 reply => self.on_late_vote(platform, node, sender, round, &reply),
             },
-            RequestKind::Enqueue { round } => self.step_acquisition(platform, sender, |acquisition, context| {
-                acquisition.on_enqueued(context, node, round, &envelope.reply)
-            }),
+            RequestKind::Enqueue { round, key_index } => {
+                self.step_acquisition(platform, sender, |acquisition, context| {
+                    acquisition.on_enqueued(context, node, round, usize::from(key_index), &envelope.reply)
+                })
+            }
             RequestKind::NotifyNext => self.on_notify_reply(sender, &envelope.reply),
             RequestKind::Inspect => {
                 if let Some(SlotState::Inspecting(inspection)) = self.slots.get_mut(sender) {

@@ -13,7 +13,6 @@ use crate::nodes::mask::NodeMask;
 use crate::prelude::*;
 use crate::protocol::{INTENT_KEY_SUFFIX, Reply, ReplyEnvelope, RequestKind};
 use crate::queue::remote::queue_node;
-use crate::queue::time_slice::RemoteWaiters;
 use crate::redlock::replication::{RecoveryKind, ReplicatedLock};
 use crate::redlock::tally::{Tally, VoteResult};
 use crate::slab::SlotId;
@@ -127,17 +126,10 @@ impl Release {
             }
 
             if let Some(time_slice) = context.local_queues.time_slice_mut(&key) {
-                time_slice.on_released(self.notified_for(index));
+                let notified = self.notified.iter().filter(|(key_index, _)| *key_index == index);
+                time_slice.on_released(notified.map(|(_, waiter)| *waiter));
             }
         }
-    }
-
-    /// What the notifications so far show about the waiters for the key with this index.
-    fn notified_for(&self, key_index: usize) -> RemoteWaiters {
-        let waiters = self.notified.iter().filter(|(index, _)| *index == key_index);
-        let kinds =
-            waiters.map(|(_, waiter)| if waiter.is_cut_off() { RemoteWaiters::CutOff } else { RemoteWaiters::Queued });
-        kinds.max().unwrap_or_default()
     }
 
     /// Handles the reply to a request that preceded the release. It may show that the node lacks the lock's fencing

@@ -6,21 +6,24 @@
 //! acquire the lock soon, a [`NotifyTask`] evicts it and notifies the next waiter. Redisson's fair lock is similar.
 //!
 //! The queue is only advisory: the votes decide who gets the lock, as if there were no queue, and a call that is in no
-//! queue, or in the wrong one, may run a round as well. That is why one node is enough, and why losing a queue costs
+//! queue, or in the wrong one, may run a round as well. That is why one node is normally enough, and why losing a queue costs
 //! only time.
 //!
-//! # When processes disagree about the node
+//! # Waiters that are overtaken
 //!
 //! A process that cannot use a key's queue node chooses another, so there can be several queues for one key. Their heads
-//! would race for the lock, and the slower one could lose every time. Three rules bring them back into one order:
+//! would race for the lock, and the slower one could lose every time. So could a distant waiter that is always evicted
+//! before its request arrives. These rules prevent that:
 //!
 //! 1. Every node notifies the head of its own queue when the key is released.
 //! 2. A waiter whose turn had come, but whose round was refused, has been *overtaken*. It then enters the queues of all
 //!    nodes that it can use. Queues are ordered by waiting time, so it is at once ahead of all later waiters there. Its
-//!    turn has come when a quorum of the nodes says so.
+//!    turn has come when a quorum of the nodes says so. If fewer do, it gives the waiter ahead a head start.
 //! 3. If such a waiter cannot use every node, it may still be missing from the queue that the others use, so it marks
-//!    itself as *cut off*. A process whose release notifies a marked waiter enters all queues with its next call, and
-//!    thus meets that waiter, because any two quorums share a node.
+//!    its id as *cut off*. A process whose release notifies that waiter enters all queues with its next call, and thus
+//!    meets the waiter, because any two quorums share a node.
+//! 4. An overtaken waiter also writes into its id how long it needs to react, judging by its own round trips, and is not
+//!    evicted before that time.
 //!
 //! Entering all queues from the start would need none of these rules, but would almost double the commands that a
 //! contended lock costs.
@@ -79,6 +82,8 @@ pub(crate) struct PendingEnqueue {
     pub(crate) waiter: WaiterId,
     /// The key, or the keys of all permits of a semaphore.
     pub(crate) keys: Keys,
+    /// The index of that key among the call's keys.
+    pub(crate) key_index: usize,
     /// How long the call has been waiting, which determines its position in the queue.
     pub(crate) waited: Duration,
     pub(crate) shared: bool,
@@ -90,7 +95,7 @@ impl PendingEnqueue {
     pub(crate) fn send(self, context: &mut RedlockContext) {
         let waited_us = self.waited.as_micros() as u64;
         let command = Command::Enqueue { waiter: self.waiter, waited_us, shared: self.shared };
-        let kind = RequestKind::Enqueue { round: self.round };
+        let kind = RequestKind::Enqueue { round: self.round, key_index: self.key_index as u8 };
         context.send_control(self.node, self.call, kind, command, &self.keys);
     }
 }
@@ -126,7 +131,7 @@ impl NotifyTask {
 
     /// A task that skips a `waiter` that has been notified already, unless it acquires in time.
     pub(crate) fn watch(nodes: &NodeTable, node: usize, key: Arc<str>, waiter: WaiterId, notified_at: Instant) -> Self {
-        let send_at = Some(notified_at + eviction_timeout(nodes));
+        let send_at = Some(notified_at + eviction_timeout(nodes).max(waiter.marks().reaction_time()));
         Self { node, keys: Keys::One(key), waiter: Some(waiter), awaits_waiter_reaction: true, notified_at, send_at }
     }
 
@@ -160,7 +165,7 @@ impl NotifyTask {
         self.waiter = Some(*waiter);
         self.awaits_waiter_reaction = true;
         self.notified_at = context.now;
-        self.send_at = Some(context.now + eviction_timeout(&context.nodes));
+        self.send_at = Some(context.now + eviction_timeout(&context.nodes).max(waiter.marks().reaction_time()));
         true
     }
 }
@@ -193,7 +198,12 @@ fn mix(bits: u64) -> u64 {
     bits ^ (bits >> 31)
 }
 
-/// How long a notified waiter has to acquire the lock.
+/// How long a notified waiter has to acquire the lock, if it is as far from the nodes as this process.
 pub(crate) fn eviction_timeout(nodes: &NodeTable) -> Duration {
-    MIN_EVICTION_TIMEOUT.max(nodes.quorum_rtt() * EVICTION_TIMEOUT_RTTS)
+    MIN_EVICTION_TIMEOUT.max(reaction_time(nodes))
+}
+
+/// How long a waiter of this process needs to acquire the lock after a notification, judging by the network alone.
+pub(crate) fn reaction_time(nodes: &NodeTable) -> Duration {
+    nodes.quorum_rtt() * EVICTION_TIMEOUT_RTTS
 }

@@ -5,6 +5,7 @@
 
 use core::time::Duration;
 
+use crate::id::WaiterId;
 use crate::time::Instant;
 
 /// What this process knows about the waiters of other processes for a key. Later variants demand more of its own calls.
@@ -35,6 +36,8 @@ pub(crate) struct TimeSlice {
     /// When handovers stop. `None` if no slice has begun, or it has been given up.
     end: Option<Instant>,
     pub(crate) remote_waiters: RemoteWaiters,
+    /// The longest reaction time that a waiter has claimed whom the last release notified.
+    pub(crate) remote_reaction_time: Duration,
     /// When the nodes last granted the key to a call of this process.
     pub(crate) granted_at: Option<Instant>,
     /// Until when this process leaves the key free for processes that poll.
@@ -47,6 +50,7 @@ impl TimeSlice {
         Self {
             end: self.end.zip(other.end).map(|(own, other)| own.min(other)),
             remote_waiters: self.remote_waiters.max(other.remote_waiters),
+            remote_reaction_time: self.remote_reaction_time.max(other.remote_reaction_time),
             yield_until: self.yield_until.max(other.yield_until),
             ..self
         }
@@ -68,10 +72,16 @@ impl TimeSlice {
         }
     }
 
-    /// The key has been released. If that has `notified` a waiter, the rest of the slice is given up.
-    pub(crate) fn on_released(&mut self, notified: RemoteWaiters) {
-        self.remote_waiters = notified;
-        if notified != RemoteWaiters::None {
+    /// The key has been released, and the nodes have `notified` these waiters. If there are any, the rest of the slice is
+    /// given up.
+    pub(crate) fn on_released(&mut self, notified: impl Iterator<Item = WaiterId>) {
+        self.remote_waiters = RemoteWaiters::None;
+        self.remote_reaction_time = Duration::ZERO;
+
+        for marks in notified.map(WaiterId::marks) {
+            let waiter = if marks.is_cut_off() { RemoteWaiters::CutOff } else { RemoteWaiters::Queued };
+            self.remote_waiters = self.remote_waiters.max(waiter);
+            self.remote_reaction_time = self.remote_reaction_time.max(marks.reaction_time());
             self.end = None;
         }
     }

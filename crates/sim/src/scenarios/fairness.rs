@@ -135,7 +135,12 @@ fn draw_queue_faults(rng: &mut Rng, plan: &mut Plan, ops: &mut [Op], server: usi
         }
         6 | 7 => {
             plan.latency.jitter_us = 2 * plan.latency.base_us;
-            plan.latency.distant_process = rng.percent(70).then(|| rng.pick(&[0, process_count - 1]));
+            let min_timeout = Duration::from_millis(2 * plan.latency.round_trip_ms());
+            plan.config.node_timeout = plan.config.node_timeout.max(min_timeout);
+
+            // Processes that poll have no order, so a distant one may well lose every time.
+            plan.latency.distant_process =
+                (plan.can_notify && rng.percent(70)).then(|| rng.pick(&[0, process_count - 1]));
             let victims = 0..rng.pick(&[1, victim_count]);
             victims.flat_map(|process| cut_off(process, rng.index(3), start + 4 * SECOND)).collect()
         }
