@@ -51,7 +51,7 @@ export function fromClient(label: string, client: ForeignClient): TranslatedOpti
     throw invalidArgType(label, expected, client)
   }
 
-  if ('isOpen' in client) return fromNodeRedis(label, options)
+  if ('isOpen' in client) return fromNodeRedisClient(label, options)
   if (!('defineCommand' in client)) return fromIoredisOptions(`${label}.options`, options) // we know only its options
   return startupNodes === undefined ? fromIoredis(label, options) : fromIoredisCluster(label, startupNodes, options)
 }
@@ -92,13 +92,11 @@ const SHARED_OPTIONS = [
   'sentinelTLS',
 ]
 
-/** The options that ioredis or BullMQ has, and we do not. Only the first four say where or how to connect. */
-const IOREDIS_ONLY_OPTIONS = [
-  'Connector',
-  'enableTLSForSentinelMode',
-  'role',
-  'updateSentinels',
+/** The options that only ioredis has, and that say where or how to connect. We follow or refuse each of them. */
+const IOREDIS_CONNECTION_OPTIONS = ['Connector', 'enableTLSForSentinelMode', 'role', 'updateSentinels']
 
+/** The options of ioredis and BullMQ that we can ignore. Some are for a cluster, but are often copied to other clients. */
+const IOREDIS_TUNING_OPTIONS = [
   'autoPipeliningIgnoredCommands',
   'autoResendUnfulfilledCommands',
   'autoResubscribe',
@@ -135,6 +133,10 @@ const IOREDIS_ONLY_OPTIONS = [
   'readOnly',
   'reconnectOnError',
   'replyMapping',
+  'retryDelayOnClusterDown',
+  'retryDelayOnFailover',
+  'retryDelayOnMoved',
+  'retryDelayOnTryAgain',
   'retryStrategy',
   'scripts',
   'sentinelCommandTimeout',
@@ -147,6 +149,7 @@ const IOREDIS_ONLY_OPTIONS = [
   'stringNumbers',
 ]
 
+const IOREDIS_ONLY_OPTIONS = [...IOREDIS_CONNECTION_OPTIONS, ...IOREDIS_TUNING_OPTIONS]
 const IOREDIS_OPTIONS = [...SHARED_OPTIONS, ...IOREDIS_ONLY_OPTIONS]
 
 /** The URLs that ioredis reads as we do: a socket path, `host:port`, or a Redis URL with at most these parameters. */
@@ -174,6 +177,10 @@ export function fromIoredisOptions(label: string, source: UnknownObject): Transl
 
   // A URL overrides all other options except `tls`.
   const { tls, ...fields } = parseIoredisUrl(`${label}.url`, url)
+  if (options.sentinels) throw invalidArgRedacted(label, 'have either a url or sentinels, not both')
+  if (tls && options.tls !== undefined && !options.tls) {
+    throw invalidArgRedacted(`${label}.tls`, 'not switch TLS off beside a rediss:// URL')
+  }
   return fromIoredis(label, { ...options, ...fields, tls: options.tls ?? tls })
 }
 
@@ -242,14 +249,16 @@ function fromIoredisSentinel(label: string, options: UnknownObject): TranslatedO
 
 function fromIoredisCluster(label: string, startupNodes: unknown, options: UnknownObject): TranslatedOptions {
   if (options.useSRVRecords) throw unsupportedError(label, 'useSRVRecords', 'name some servers of the cluster')
-  if (!isHarmlessLookup(options.dnsLookup as DnsLookup | undefined)) {
-    throw unsupportedError(label, 'dnsLookup', 'leave it out, or let it return the name itself')
-  }
 
   const defaults = omitUnset(options.redisOptions)
   const seeds = readList(`${label}.startupNodes`, startupNodes).map((seed, i) =>
     readIoredisSeed(`${label}.startupNodes[${i}]`, seed, defaults),
   )
+
+  const hosts = ['redis.invalid', ...seeds.map(({ host }) => host).filter((host) => typeof host === 'string')]
+  if (!hosts.every((host) => isHarmlessLookup(host, options.dnsLookup as DnsLookup | undefined))) {
+    throw unsupportedError(label, 'dnsLookup', 'leave it out, or let it return the name itself')
+  }
 
   // A seed's own options override the defaults, but the servers that the client discovers get the defaults.
   const servers = [...seeds.map((seed) => ({ ...defaults, ...seed })), { ...seeds[0], ...defaults }]
@@ -289,20 +298,32 @@ function readIoredisTls(label: string, tls: unknown): UnknownObject | undefined 
 type DnsLookup = (hostname: string, callback: (error: unknown, address: unknown) => void) => void
 
 /**
- * Whether a `dnsLookup` is the default, or returns each name unchanged. Users of ElastiCache with TLS set the latter so
+ * Whether a `dnsLookup` is the default, or returns this name unchanged. Users of ElastiCache with TLS set the latter so
  * that the certificate matches the name.
  */
-function isHarmlessLookup(dnsLookup: DnsLookup = dns.lookup): boolean {
+function isHarmlessLookup(hostname: string, dnsLookup: DnsLookup = dns.lookup): boolean {
   if (dnsLookup === dns.lookup) return true
 
   let result: unknown
-  dnsLookup('redis.invalid', (_error, address) => {
-    result = address
-  })
-  return result === 'redis.invalid'
+  try {
+    dnsLookup(hostname, (_error, address) => {
+      result = address
+    })
+  } catch {
+    return false
+  }
+  return result === hostname
 }
 
 // -- node-redis
+
+function fromNodeRedisClient(label: string, options: UnknownObject): TranslatedOptions {
+  const node = fromNodeRedis(label, options)
+  if (!node.host && !node.path) {
+    throw invalidArgRedacted(label, 'be a client that names its server, as in createClient({ url })')
+  }
+  return node
+}
 
 function fromNodeRedis(label: string, options: UnknownObject): TranslatedOptions {
   const url = parseNodeRedisUrl(`${label}.url`, options.url)
@@ -346,9 +367,10 @@ function readNodeRedisLogin(label: string, options: UnknownObject, url: UrlField
     throw invalidArgRedacted(label, 'have its username and password both in the url, or both beside it')
   }
 
-  // From version 5 on, the client itself wraps a password in a provider of this type.
+  // From version 5 on, the client itself wraps a login in a provider of this type.
   const provider = options.credentialsProvider
-  if (isObject(provider) && !(login.password && provider.type === 'async-credentials-provider')) {
+  const hasLogin = login.username || login.password
+  if (isObject(provider) && !(hasLogin && provider.type === 'async-credentials-provider')) {
     const hint = 'name the node { host, port, username, password }, where password can be a function'
     throw unsupportedError(label, 'credentialsProvider', hint)
   }
