@@ -62,6 +62,11 @@ test('data is a result, even a stream that has ended', async (t) => {
     assert.equal(await redlock.withLock(uniqueKey(), 5000, () => result), result)
 })
 
+test('the iterator of a web stream is rejected like the stream', async (t) => {
+  const call = createRedlock(t, 'memory').withLock(uniqueKey(), 5000, () => new ReadableStream().values())
+  await assert.rejects(call, /must not be a stream/)
+})
+
 test('a result whose methods are only named like those of a stream is returned untouched', async (t) => {
   const redlock = createRedlock(t, 'memory')
   const called = []

@@ -61,9 +61,12 @@ function isNodeStream(value: object): value is NodeStreamLike {
   return value instanceof Stream || (Symbol.asyncIterator in value && 'pipe' in value && 'readable' in value)
 }
 
-/** Tests for the language's protocol, because a generator that was compiled for an older runtime has no string tag. */
+/**
+ * Tests for the language's protocol, because a generator that was compiled for an older runtime has no string tag. That
+ * also covers the iterator of a web stream.
+ */
 function isAsyncGenerator(value: object): boolean {
-  return Symbol.asyncIterator in value && 'next' in value && 'return' in value && 'throw' in value
+  return Symbol.asyncIterator in value && 'next' in value && 'return' in value
 }
 
 /**
