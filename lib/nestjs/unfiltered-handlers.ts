@@ -7,15 +7,17 @@
 // that error itself, which is why the warning only states a condition.
 
 import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core'
+import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
 import { setImmediate } from '../clock'
 import { ACQUIRE_FAILED, type Emitter } from '../emitter'
 import type { Redlock } from '../redlock'
 import type { WriteLog } from './logger'
 import { findClassWithMethod } from './method-metadata'
-import { isUnanswered } from './redlock-exception.filter'
+import { isUnanswered, RedlockExceptionFilter } from './redlock-exception.filter'
 
 const MESSAGE_HANDLER_METADATA = 'microservices:pattern'
 const GATEWAY_HANDLER_METADATA = 'websockets:message_mapping'
+const FILTERS_METADATA = '__exceptionFilters__'
 
 const CONSEQUENCE = 'fails to get a lock, its client may see only "Internal server error"'
 
@@ -46,7 +48,7 @@ function* listWarnings(container: ModulesContainer, { httpAdapter }: HttpAdapter
   const modules = [...container.values()]
 
   const controllers = modules.flatMap((module) => [...module.controllers.values()])
-  const controller = findClassWithMethod(controllers, MESSAGE_HANDLER_METADATA)
+  const controller = findClassWithMethod(controllers.filter(lacksFilter), MESSAGE_HANDLER_METADATA)
   // Without an HTTP server, the application is a plain microservice, which does use global filters.
   if (controller !== undefined && httpAdapter) {
     yield `if a message handler, as in ${controller}, ${CONSEQUENCE}. Unless you have done so, pass ` +
@@ -54,9 +56,15 @@ function* listWarnings(container: ModulesContainer, { httpAdapter }: HttpAdapter
   }
 
   const providers = modules.flatMap((module) => [...module.providers.values()])
-  const gateway = findClassWithMethod(providers, GATEWAY_HANDLER_METADATA)
+  const gateway = findClassWithMethod(providers.filter(lacksFilter), GATEWAY_HANDLER_METADATA)
   if (gateway !== undefined) {
     yield `if a gateway's handler, as in ${gateway}, ${CONSEQUENCE}. Unless you have done so, add ` +
       '@UseFilters(RedlockExceptionFilter) to the gateway'
   }
+}
+
+/** Whether the class has no `@UseFilters()` with our filter, which may be given as a class or as an instance. */
+function lacksFilter({ metatype }: InstanceWrapper): boolean {
+  const filters: unknown[] = (metatype && Reflect.getMetadata?.(FILTERS_METADATA, metatype)) ?? []
+  return !filters.some((filter) => filter === RedlockExceptionFilter || filter instanceof RedlockExceptionFilter)
 }

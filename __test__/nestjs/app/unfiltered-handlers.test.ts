@@ -103,6 +103,12 @@ test('an application without message handlers does not warn of a lock error that
   assert.deepEqual(await warnings(), [])
 })
 
+test('a handler that has the filter causes no warning when the application catches a lock error itself', async (t) => {
+  const { redlock, warnings } = await create(t, { controllers: [FilteredStock] })
+  await failureOf(redlock.acquire('lock:stock', 5000, { wait: 0 }))
+  assert.deepEqual(await warnings(), [])
+})
+
 test('a gateway that cannot answer a lock error logs the missing decorator', async (t) => {
   const { app, warnings } = await create(t, { providers: [Gateway] })
   app.useWebSocketAdapter(new IoAdapter(app))
