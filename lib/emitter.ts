@@ -18,7 +18,7 @@ export const WARNED = 'warned'
 export interface EmitterEvents extends RedlockEvents {
   /** A call failed to acquire its lock. */
   [ACQUIRE_FAILED]: LockContendedError | QuorumUnavailableError
-  /** The message of a warning. While this event has a listener, it replaces the process warning. */
+  /** The message and the code of a warning. While this event has a listener, it replaces the process warning. */
   [WARNED]: string
 }
 
@@ -64,7 +64,7 @@ export class Emitter {
 
   /** Passes a warning to the instance's logger if it has one, and otherwise emits a process warning. */
   warn(code: string, message: string): void {
-    if (this.hasListener(WARNED)) this.emit(WARNED, message)
+    if (this.hasListener(WARNED)) this.emit(WARNED, `${message} [QUORLOCK_${code}]`)
     else warn(code, message)
   }
 }

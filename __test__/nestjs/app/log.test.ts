@@ -185,7 +185,9 @@ test('warnings of a server are in the log, and are no process warnings', async (
   }
   const logger = new Recorder()
   await started(logger)
-  await waitFor(() => logger.lines.some((line) => /^warn \[Redlock\] \S+: the server evicts keys/.test(line)))
+  await waitFor(() =>
+    logger.lines.some((line) => /^warn \[Redlock\] \S+: the server evicts keys.* \[QUORLOCK_EVICTION\]$/.test(line)),
+  )
   assert.equal(told.length, 0)
   await started(false)
   await waitFor(() => told.some((text) => text.includes('the server evicts keys')))
