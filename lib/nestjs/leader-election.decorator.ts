@@ -34,7 +34,7 @@ export interface LeaderElectionOptions {
 
 /**
  * The methods of a provider with {@link LeaderElection}. At the end of a term, the lock is released when both have
- * settled, or at the latest after the module's `shutdownTimeout`.
+ * settled, or at the latest after the module's `shutdownTimeout`. Your own `lock.release()` waits for neither.
  */
 export interface LeadershipHooks {
   /**
