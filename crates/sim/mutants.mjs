@@ -396,15 +396,15 @@ export const mutants = {
   ],
   JumpsQueue: [
     'A process that has released a lock requests it again at once, although another waiter was notified.',
-    [
-      'acquire/mod.rs',
-      'self.is_blocking() && has_remote_waiters && context.engine.is_ready_for_rounds()',
-      'false',
-    ],
+    ['acquire/mod.rs', 'self.is_blocking() && has_remote_waiters && context.engine.is_ready_for_rounds()', 'false'],
   ],
   OvertakenWaiterStays: [
     'A waiter that has been overtaken stays in the queue of a single node, which its rivals may not use.',
-    ['acquire/remote_wait.rs', 'self.had_turn = self.was_notified;', 'let was_notified = self.was_notified; self.forget_notification(); return was_notified;'],
+    [
+      'acquire/remote_wait.rs',
+      'self.had_turn = self.was_notified;',
+      'let was_notified = self.was_notified; self.forget_notification(); return was_notified;',
+    ],
   ],
   CutOffWaiterIgnored: [
     'A process does not enter the queues of a waiter that cannot reach all nodes.',
