@@ -1,19 +1,21 @@
 'use strict'
 
-// The crontab script of docs/guide/scheduled-jobs.md holds its lock until all that the program has started has ended.
+// The crontab script of docs/guide/scheduled-jobs.md holds its lock until all that the program has started has ended,
+// and leaves nothing running without the lock.
 // Cases from other projects: asklokesh/loki-mode#59
 
 const assert = require('node:assert/strict')
 const { once } = require('node:events')
 const fs = require('node:fs')
 const path = require('node:path')
-const { before, describe, test } = require('node:test')
+const { before, beforeEach, describe, test } = require('node:test')
 const { Child } = require('../../helpers/child')
 const { useCluster } = require('../../helpers/cluster')
-const { withTimeout } = require('../../helpers/wait')
+const { waitFor, withTimeout } = require('../../helpers/wait')
 const { makeWorkspace, readSamples, withNodes } = require('./samples')
 
 const PROGRAM = "'df', ['-h']"
+const IGNORES_SIGTERM = "trap '' TERM; echo started; sleep 60 | cat"
 const script = readSamples(['docs/guide/scheduled-jobs.md']).find(({ code }) => code.includes(PROGRAM))
 
 describe('a program that a script runs once', { skip: process.platform === 'win32' }, () => {
@@ -24,13 +26,15 @@ describe('a program that a script runs once', { skip: process.platform === 'win3
     ;({ folder } = await makeWorkspace())
   })
 
-  function start(t, command) {
+  beforeEach(() => cluster.all('FLUSHALL'))
+
+  function start(t, command, ttlMs = 30_000) {
     const nodes = cluster.urls.map((url) => new URL(url).host)
     const file = path.join(folder, `${t.name.replaceAll(' ', '-')}.js`)
-    fs.writeFileSync(
-      file,
-      withNodes(script.code, nodes).replace(PROGRAM, JSON.stringify(['sh', ['-c', command]]).slice(1, -1)),
-    )
+    const code = withNodes(script.code, nodes)
+      .replace(PROGRAM, JSON.stringify(['sh', ['-c', command]]).slice(1, -1))
+      .replace('30_000', ttlMs)
+    fs.writeFileSync(file, code)
     const child = new Child(file, { cwd: folder })
     t.after(() => child.stop())
     return child
@@ -41,8 +45,31 @@ describe('a program that a script runs once', { skip: process.platform === 'win3
     await withTimeout(40_000, child.ended, 'nobody has its output any more')
   })
 
+  test('after SIGTERM the program can clean up', async (t) => {
+    const child = start(t, "trap 'sleep 0.2; echo clean; exit 4' TERM; kill $PPID; while :; do sleep 0.1; done")
+    const { code, stdout } = await withTimeout(40_000, child.ended, 'the script')
+    assert.deepEqual({ code, stdout }, { code: 4, stdout: 'clean\n' })
+  })
+
+  test('the program ends if the script is killed', async (t) => {
+    const child = start(t, IGNORES_SIGTERM)
+    await waitFor(() => child.stdout.includes('started'))
+
+    child.kill('SIGKILL')
+    await withTimeout(40_000, child.ended, 'nobody has its output any more')
+  })
+
+  test('the program ends if the lock is lost', async (t) => {
+    const child = start(t, IGNORES_SIGTERM, 5000)
+    await waitFor(() => child.stdout.includes('started'))
+
+    await cluster.all('SET', 'lock:disks', 'another holder')
+    const { code, stderr } = await withTimeout(50_000, child.ended, 'nobody has its output any more')
+    assert.equal(code, 1)
+    assert.match(stderr, /LockLostError/)
+  })
+
   test('the script waits for work in the background', async (t) => {
-    await cluster.all('FLUSHALL')
     const child = start(t, '(sleep 1; touch done) & exit 3')
     const [code] = await once(child.process, 'exit')
     assert.ok(fs.existsSync(path.join(folder, 'done')))
