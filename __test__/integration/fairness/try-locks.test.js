@@ -24,6 +24,19 @@ test('a reader that tries once is refused while a writer of its process waits fo
   assert.equal(await writer, 'written')
 })
 
+test('a call that tries once is skipped because of a reader, but not because of callers that poll isLocked()', async (t) => {
+  const redlock = await connectAllNodes(t, cluster.urls)
+  const key = uniqueKey()
+  const tryToWork = () => redlock.tryWithLock(key, TTL, () => 'done')
+
+  for (let round = 0; round < 30; round++) {
+    const [, result] = await Promise.all([redlock.isLocked(key), tryToWork(), redlock.isLocked(key)])
+    assert.equal(result, 'done')
+  }
+
+  assert.equal(await redlock.withLock(key, TTL, tryToWork, { shared: true }), undefined)
+})
+
 for (const nodeCount of [1, 3]) {
   test(`ten processes that try once for ten permits all get one, with ${nodeCount} of the nodes`, async (t) => {
     const keyPrefix = uniqueKey()
