@@ -6,10 +6,13 @@ const assert = require('node:assert/strict')
 const fs = require('node:fs')
 const path = require('node:path')
 const { before, describe, test } = require('node:test')
+const { pathToFileURL } = require('node:url')
 const mysql = require('mysql2/promise')
+const { QueryTypes } = require('sequelize')
 const { Client, startPostgres } = require('../../integration/fallback/postgres')
 const { RedisServer } = require('../../helpers/redis-server')
 const { createSuiteScope } = require('../../helpers/suite')
+const { readSamples } = require('../docs/samples')
 const { startMariadb } = require('./mariadb')
 
 const root = path.join(__dirname, '../../..')
@@ -23,6 +26,29 @@ function fromPage(statement) {
 }
 
 const TABLE = 'CREATE TABLE products (id int PRIMARY KEY, stock int NOT NULL, fence bigint NOT NULL DEFAULT 0)'
+
+/** `select` resolves with the rows of a statement, and `change` with the number of rows that the client reports. */
+async function createMysqlStore({ select, change }) {
+  const claim = fromPage('UPDATE products SET fence = ? WHERE id = ? AND fence <= ?;')
+  const read = fromPage('SELECT stock FROM products WHERE id = ? AND fence = ?;')
+  const write = fromPage('UPDATE products SET stock = ? WHERE id = ? AND fence = ?;')
+  await change(TABLE, [])
+  return {
+    create: (id, stock) => change('INSERT INTO products (id, stock) VALUES (?, ?)', [id, stock]),
+    async read(id, token) {
+      await change(claim, [token, id, token])
+      const rows = await select(read, [id, token])
+      return rows[0]?.stock ?? null
+    },
+    write: async (id, token, stock) => (await change(write, [stock, id, token])) === 1,
+  }
+}
+
+function importSequelizeSample() {
+  const { code } = readSamples(['docs/guide/fencing-tokens.md']).find(({ name }) => name === 'database.mjs')
+  const resolved = code.replace("'sequelize'", JSON.stringify(pathToFileURL(require.resolve('sequelize'))))
+  return import(`data:text/javascript,${encodeURIComponent(resolved)}`)
+}
 
 // Each function starts a server. `read` resolves with the stock, or with null if the store refuses. `write` resolves with
 // true, or with false if the store refuses.
@@ -43,24 +69,25 @@ const stores = {
     }
   },
 
-  async MariaDB(suite) {
-    const claim = fromPage('UPDATE products SET fence = ? WHERE id = ? AND fence <= ?;')
-    const read = fromPage('SELECT stock FROM products WHERE id = ? AND fence = ?;')
-    const write = fromPage('UPDATE products SET stock = ? WHERE id = ? AND fence = ?;')
+  async 'MariaDB with mysql2'(suite) {
     const server = await startMariadb()
     suite.after(() => server.stop())
     const db = await mysql.createConnection(server.url)
     suite.after(() => db.end())
-    await db.query(TABLE)
-    return {
-      create: (id, stock) => db.execute('INSERT INTO products (id, stock) VALUES (?, ?)', [id, stock]),
-      async read(id, token) {
-        await db.execute(claim, [token, id, token])
-        const [rows] = await db.execute(read, [id, token])
-        return rows[0]?.stock ?? null
-      },
-      write: async (id, token, stock) => (await db.execute(write, [stock, id, token]))[0].affectedRows === 1,
-    }
+    return createMysqlStore({
+      select: async (sql, values) => (await db.execute(sql, values))[0],
+      change: async (sql, values) => (await db.execute(sql, values))[0].affectedRows,
+    })
+  },
+
+  async 'MariaDB with Sequelize'(suite) {
+    const server = await startMariadb()
+    suite.after(() => server.stop())
+    process.env.DATABASE_URL = server.url
+    const { sequelize } = await importSequelizeSample()
+    suite.after(() => sequelize.close())
+    const run = (type) => (sql, replacements) => sequelize.query(sql, { type, replacements, logging: false })
+    return createMysqlStore({ select: run(QueryTypes.SELECT), change: run(QueryTypes.BULKUPDATE) })
   },
 
   async Redis(suite) {
