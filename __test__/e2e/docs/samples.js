@@ -13,7 +13,7 @@ const root = path.join(__dirname, '../../..')
 /** The packages that samples and recipes import, by the folder in which they are installed. */
 const installed = {
   '.': ['@types'],
-  '__test__/e2e/recipes': ['@fastify', 'express-session', 'mysql2', 'node-cron', 'pg'],
+  '__test__/e2e/recipes': ['@fastify', 'express-session', 'knex', 'mysql2', 'node-cron', 'pg'],
   '__test__/fixtures/peers': ['ioredis', 'redis'],
   '__test__/fixtures/peers/nest-11': [
     '@nestjs',

@@ -23,6 +23,21 @@ async function assertSoldOnce(db, buy) {
   assert.deepEqual(await db.query('SELECT book FROM sales'), [{ book: 'novel' }])
 }
 
+/** Calls `takeBook` in a transaction of `orm`, and then within one and two savepoints. `query` runs a statement. */
+async function assertLockedUntilCommit(db, orm, takeBook, query) {
+  const nest = (work) => (tx) => tx.transaction(work)
+
+  for (const work of [takeBook, nest(takeBook), nest(nest(takeBook))]) {
+    await db.query('TRUNCATE sales; UPDATE books SET stock = 1')
+    await assertSoldOnce(db, () =>
+      orm.transaction(async (tx) => {
+        await work(tx)
+        await query(tx, 'SELECT pg_sleep(0.1)') // if the lock had ended, the next buyer would get in now
+      }),
+    )
+  }
+}
+
 export default {
   'books.service.ts': async ({ BooksService }, tools) => {
     const { app, db } = await startShop(tools, [BooksService])
@@ -37,6 +52,11 @@ export default {
   'checkout.service.ts': async ({ CheckoutService }, tools) => {
     const { app, db } = await startShop(tools, [CheckoutService], { transactional: true })
     await assertSoldOnce(db, () => app.get(CheckoutService).checkOut('novel'))
+
+    const takeBook = () => app.get(CheckoutService).takeBook('novel')
+    const { runInTransaction } = tools.require('typeorm-transactional')
+    const orm = { transaction: (work) => runInTransaction(() => work(db.manager)) }
+    await assertLockedUntilCommit(db, orm, takeBook, (manager, sql) => manager.query(sql))
   },
 
   // The page shows the whole recipe as a sample of its own, so that the next sample can import it.
@@ -49,12 +69,20 @@ export default {
   'cart.service.ts': async ({ CartService }, tools) => {
     const { TransactionEnd } = await tools.load('./transaction-end.js')
     const { app, db } = await startShop(tools, [CartService, TransactionEnd])
+    const takeBook = (manager) => app.get(CartService).takeBook(manager, 'novel')
 
-    await assertSoldOnce(db, () =>
-      db.transaction(async (manager) => {
-        await app.get(CartService).takeBook(manager, 'novel')
-        await manager.query('SELECT pg_sleep(0.1)') // without `deferRelease`, the next buyer would get in now
-      }),
+    await assertLockedUntilCommit(db, db, takeBook, (manager, sql) => manager.query(sql))
+  },
+
+  'take-book.mjs': async ({ takeBook }, tools) => {
+    const { db } = await startShop(tools, [])
+    const knex = tools.require('knex')({ client: 'pg', connection: process.env.DATABASE_URL })
+
+    await assertLockedUntilCommit(
+      db,
+      knex,
+      (tx) => takeBook(tx, 'novel'),
+      (tx, sql) => tx.raw(sql),
     )
   },
 }
