@@ -39,6 +39,7 @@ export const sidebar = [
     'token-refresh': 'Token refresh',
     bullmq: 'BullMQ jobs per customer',
     sessions: 'Sessions',
+    prisma: 'Prisma',
   }),
   section('Operations', '/operations', {
     connecting: 'Connecting to Redis',

@@ -57,8 +57,8 @@ function readSamples(pages = listPages()) {
   })
 }
 
-/** Creates the project. `missing` names the packages that are not installed on this machine. */
-async function makeWorkspace() {
+/** Creates the project with these `packages`. `missing` names those that are not installed on this machine. */
+async function makeWorkspace(packages = installed) {
   // A symbolic link in the path of the temporary folder would give one module two names.
   const folder = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), 'quorlock-docs-')))
   process.on('exit', () => fs.rmSync(folder, { recursive: true, force: true }))
@@ -66,7 +66,7 @@ async function makeWorkspace() {
   copyPackage(path.relative(root, folder))
 
   const missing = []
-  for (const [prefix, names] of Object.entries(installed)) {
+  for (const [prefix, names] of Object.entries(packages)) {
     for (const name of names) {
       const target = path.join(root, prefix, 'node_modules', name)
       if (fs.existsSync(target)) fs.symlinkSync(target, path.join(folder, 'node_modules', name), 'junction')

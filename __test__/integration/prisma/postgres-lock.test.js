@@ -2,18 +2,16 @@
 
 // The work of a lock in Postgres is done by Prisma, in transactions that would lose updates without the lock.
 
-const { execFileSync } = require('node:child_process')
-const path = require('node:path')
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { openProvider, usePostgres } = require('../fallback/postgres')
+const { generateClient } = require('./generate')
 
 const server = usePostgres()
 
 /** The client for `schema.prisma`. It is written into `node_modules`. */
 function makeClient(url) {
-  const main = path.join(__dirname, 'node_modules', 'prisma', 'build', 'index.js')
-  execFileSync(process.execPath, [main, 'generate'], { cwd: __dirname, stdio: 'pipe' })
+  generateClient(__dirname)
   const { PrismaClient } = require('./node_modules/@prisma/client')
   const { PrismaPg } = require('./node_modules/@prisma/adapter-pg')
   return new PrismaClient({ adapter: new PrismaPg({ connectionString: url }) })
