@@ -41,7 +41,7 @@ const LIBRARIES: TransactionLibrary[] = [
       const host = TransactionHost.getInstance()
       return host.isTransactionActive() ? host.tx : undefined
     },
-    hint: 'Put @WithLock() above @Transactional(), or add the option deferRelease',
+    hint: 'Put @WithLock() above the outermost @Transactional(), or add the option deferRelease',
   },
 ]
 

@@ -267,7 +267,7 @@ describe('within a transaction', () => {
       assert.equal(warnings.length, 1)
       assert.match(
         `${warnings[0]}`,
-        /transaction of @nestjs-cls\/transactional.* Put @WithLock\(\) above @Transactional\(\)/,
+        /transaction of @nestjs-cls\/transactional.* Put @WithLock\(\) above the outermost @Transactional\(\)/,
       )
     })
   })
