@@ -7,7 +7,7 @@ name: Release
 # and that version has no provenance statement. Do this once:
 #
 # 1. Enable two-factor authentication for your npm account. On GitHub, create the environment `npm` for tags `v*` only.
-# 2. Remove what begins with "Until it is on npm" from README.md, docs/start/{installation,tutorial}.md and docs/reference/migration.md. Prepare the release
+# 2. Remove what begins with "Until it is on npm" from README.md and the pages in docs/. Prepare the release
 #    as CONTRIBUTING.md says and push the commit, but not yet the tag.
 # 3. Run this workflow by hand on that commit, with `release` checked. When it has passed, download and unzip its artifact
 #    `package`.
@@ -94,7 +94,7 @@ jobs:
           merge-multiple: true
       - name: The pages know of the release
         if: github.ref_type == 'tag' || inputs.release
-        run: '! grep --line-number "Until it is on npm" README.md docs/start/installation.md docs/start/tutorial.md docs/reference/migration.md'
+        run: '! grep --recursive --line-number --include="*.md" "Until it is on npm" README.md docs'
       - run: node scripts/release/pack.mjs addons
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:

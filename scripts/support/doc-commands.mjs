@@ -25,7 +25,7 @@ const excluded = [
   /^docker |@localhost:5433/, // need Docker, or the servers that it has started
   /^npm (version|trust) |scripts\/release/, // publish
   /^npm run ci/, // is CI itself
-  /^npm start$/, // __test__/e2e/docs/first-sample.test.js does that
+  /^npm start$|localhost:3000\/orders/, // __test__/e2e/docs/first-sample.test.js does that
   /^npm run (test:\w+|coverage)/, // runs tests that other stages run, too
   /^npm run compile$/, // is part of the first build, and would replace dist/ while tests use it
   /^npm run docs$/, // serves the pages that `npm run docs -- build` builds, until it is stopped

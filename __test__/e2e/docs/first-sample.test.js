@@ -1,13 +1,16 @@
 'use strict'
 
-// The quick start of README.md works in an application as `nest new` makes it, and does what the page says. With
-// QUORLOCK_TEST_NEST_CLI=latest, npm installs the newest versions of the template and of Nest.
+// The quick start of README.md works in an application as `nest new` makes it, and does what the page says. The
+// documentation has the same steps. With QUORLOCK_TEST_NEST_CLI=latest, npm installs the newest versions of the template
+// and of Nest.
 
 const assert = require('node:assert/strict')
+const { exec } = require('node:child_process')
 const fs = require('node:fs')
 const http = require('node:http')
 const path = require('node:path')
 const { test } = require('node:test')
+const { promisify } = require('node:util')
 const { linkAll, projectOf, runNode } = require('../../nestjs/consumer')
 const { pack, root, temporaryFolder } = require('../package/packed')
 const { Child } = require('../../helpers/child')
@@ -71,6 +74,7 @@ async function addSample({ shop, build }, sample, warehouse = readSample('src/wa
   await build()
 }
 
+/** @returns {Promise<string>} the application's host and port */
 async function startApplication(t, { shop }) {
   const port = await freePort()
   const child = new Child(path.join(shop, 'dist', 'main.js'), { cwd: shop, env: { PORT: port, NO_COLOR: '1' } })
@@ -79,9 +83,9 @@ async function startApplication(t, { shop }) {
   child.ended.then(() => {
     hasEnded = true
   })
-  const url = `http://127.0.0.1:${port}`
+  const address = `127.0.0.1:${port}`
   const answersNow = () =>
-    fetch(url)
+    fetch(`http://${address}`)
       .then(({ ok }) => ok)
       .catch(() => false)
   await waitFor(async () => hasEnded || (await answersNow()), {
@@ -90,11 +94,24 @@ async function startApplication(t, { shop }) {
     what: 'the application',
   })
   assert.equal(hasEnded, false, child.stdout + child.stderr)
-  return async () => {
-    const response = await fetch(`${url}/orders`, { method: 'POST' })
-    return `${response.status} ${response.ok ? await response.text() : (await response.json()).message}`
-  }
+  return address
 }
+
+async function order(address) {
+  const response = await fetch(`http://${address}/orders/book`, { method: 'POST' })
+  return `${response.status} ${response.ok ? await response.text() : (await response.json()).message}`
+}
+
+/** Runs the page's command that sends five orders at once, and returns what it prints. */
+async function sendOrders(address) {
+  const [, command] = steps.match(/^```sh\n(.*?)^```$/ms)
+  const options = { env: { ...process.env, no_proxy: '*' }, timeout: DEADLINE }
+  const { stdout } = await promisify(exec)(replaced(command, 'localhost:3000', address), options)
+  return stdout
+}
+
+const read = (page) => fs.readFileSync(path.join(root, page), 'utf8').replaceAll(/^<!-- sample: .*\n/gm, '')
+const [steps] = read('README.md').match(/^Add these two files\..*?^Now remove .*?\n\n/ms)
 
 const readSample = (file) => readSamples(['README.md']).find(({ name }) => name === file).code
 const code = readSample('src/orders.ts')
@@ -105,21 +122,40 @@ function replaced(text, from, to) {
   return text.replace(from, to)
 }
 
-/** The first application. The last test uses it again. */
+test('the NestJS quick start of the documentation has the steps of the README, word for word', () => {
+  const [, section] = read('docs/start/nestjs.md').match(/^## Lock a method\n\n(.*?)^## /ms)
+  assert.equal(section, steps)
+})
+
+/** The first application. The last tests use it again. */
 let first
 
 const repeated = (count, text) => Array(count).fill(text)
 
 for (const [name, options] of Object.entries(answers)) {
-  test(`nest new with ${name}: three books are sold to three of eight buyers, with one server`, async (t) => {
+  test(`nest new with ${name}: three books are sold to three of five buyers, with one server`, async (t) => {
     const made = await makeApplication(options)
     first ??= made
     await addSample(made, replaced(code, NODES, JSON.stringify(cluster.urls[0])))
-    const order = await startApplication(t, made)
-    const all = await withTimeout(DEADLINE, Promise.all(Array.from({ length: 8 }, order)), 'all answers')
-    assert.deepEqual(all.sort(), [...repeated(3, '201 sold'), ...repeated(5, '410 sold out')])
+    const [, shown] = steps.match(/^```text\n(.*?)^```$/ms)
+    assert.equal(await sendOrders(await startApplication(t, made)), shown)
   })
 }
+
+test('without the @WithLock line, five books are sold although there are three', async (t) => {
+  const made = await (first ?? makeApplication([]))
+  const unlocked = replaced(code, code.match(/^ *@WithLock.*\n/m)[0], '')
+  // On a busy machine, the orders can arrive far apart. So the warehouse, instead of sleeping, waits for all five.
+  const waitForAll = `
+    const waiting: Array<() => void> = []
+    const sleep = (_ms: number) =>
+      new Promise<void>((resolve) => {
+        if (waiting.push(resolve) >= 5) for (const wake of waiting) wake()
+      })`
+  const warehouse = readSample('src/warehouse.ts').replace(/^import .*/m, waitForAll)
+  await addSample(made, replaced(unlocked, NODES, JSON.stringify(cluster.urls[0])), warehouse)
+  assert.equal(await sendOrders(await startApplication(t, made)), '201\n'.repeat(5))
+})
 
 /** A service with 100 books, which two processes ask. */
 async function startWarehouse(t) {
@@ -142,7 +178,7 @@ test('two processes sell each of 100 books once, while one of three servers dies
   const sample = replaced(code, NODES, JSON.stringify(cluster.urls))
   await addSample(made, sample, `export const warehouse = ${warehouse.sample}`)
   const services = await Promise.all([startApplication(t, made), startApplication(t, made)])
-  const answers = Promise.all(Array.from({ length: 300 }, (_, i) => services[i % 2]()))
+  const answers = Promise.all(Array.from({ length: 300 }, (_, i) => order(services[i % 2])))
   await waitFor(() => warehouse.left() < 100, { deadline: DEADLINE })
   await cluster.servers[0].kill()
   const all = await withTimeout(DEADLINE, answers, 'all answers')

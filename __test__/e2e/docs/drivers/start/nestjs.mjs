@@ -1,19 +1,24 @@
 import assert from 'node:assert/strict'
 
 export default {
-  'src/shop.module.ts': async ({ ShopModule }, { startApp }) => {
-    const url = await (await startApp(ShopModule, { listen: true })).getUrl()
+  'src/orders.ts': async ({ OrdersModule }, { startApp }) => {
+    const url = await (await startApp(OrdersModule, { listen: true })).getUrl()
     const order = async () => (await fetch(`${url}/orders/book`, { method: 'POST' })).status
     const statuses = await Promise.all(Array.from({ length: 5 }, order))
     assert.deepEqual(statuses.sort(), [201, 201, 201, 410, 410])
   },
 
-  'src/restock.service.ts': async ({ RestockService }, { startApp, load }) => {
-    const { Warehouse } = await load('./warehouse.js')
-    const { OrdersService } = await load('./orders.service.js')
-    const app = await startApp({ providers: [RestockService, OrdersService, Warehouse] })
+  'src/gifts.service.ts': async ({ GiftsService }, { startApp, load }) => {
+    const { warehouse } = await load('./warehouse.js')
+    const { OrdersController } = await load('./orders.js')
+    const app = await startApp({ controllers: [OrdersController], providers: [GiftsService] })
 
-    await Promise.all([app.get(RestockService).restock('book', 10), app.get(OrdersService).place('book')])
-    assert.equal(await app.get(Warehouse).getStock('book'), 3 + 10 - 1)
+    const orderAndGift = () => [app.get(OrdersController).order('book'), app.get(GiftsService).giveAway('book')]
+    const results = await Promise.allSettled([...orderAndGift(), ...orderAndGift()])
+    assert.deepEqual(
+      results.flatMap(({ reason }) => reason?.message ?? []),
+      ['sold out'],
+    )
+    assert.equal(await warehouse.count('book'), 0)
   },
 }
