@@ -1,5 +1,5 @@
 // `npm run bench` measures quorlock and other libraries on three real Redis servers. One run writes all the results in
-// RESULTS.md, and copies them into the table and the chart of the README.
+// RESULTS.md, and copies the locks per second into the table and the chart of the README.
 
 import { parseArgs } from 'node:util'
 import { Cluster } from '../__test__/helpers/cluster.js'
@@ -44,12 +44,17 @@ for (const processes of counts) {
 
 const row = (title, cellOf) => [title, ...libraries.map(cellOf)]
 const sale = `${BUYERS} buyers, ${SHOPS} processes`
-const table = [
+const delay = `network delay of ${network.roundTripMs.toFixed(1)} ms`
+const throughput = [
   row('', titleOf),
   row('locks per second, one at a time', (id) => thousands(single.get(id))),
   row(`locks per second, ${MANY} at once`, (id) => thousands(many.get(id))),
-  row('with a network delay, one at a time', (id) => thousands(delayedSingle.get(id))),
-  row(`with a network delay, ${MANY} at once`, (id) => thousands(delayedMany.get(id))),
+  row(`locks per second, one at a time, ${delay}`, (id) => thousands(delayedSingle.get(id))),
+  row(`locks per second, ${MANY} at once, ${delay}`, (id) => thousands(delayedMany.get(id))),
+]
+// The other rows need the explanations in RESULTS.md, so the README leaves them out.
+const table = [
+  ...throughput,
   row(`${sale}: refused`, (id) => thousands(crowd.get(id).refused)),
   row(`${sale}: all served after`, (id) => `${crowd.get(id).seconds.toFixed(1)} s`),
   row(`Redis commands per lock, ${counts.join(' and ')} processes`, (id) =>
@@ -69,7 +74,7 @@ if (!options.quick) {
     fenced: many.get(FENCED),
     roundTripMs: network.roundTripMs,
   })
-  writeReadme(table)
+  writeReadme(throughput)
   writeChart({ many, machine, callers: MANY })
   console.log('written: benchmarks/RESULTS.md, the comparison in README.md, docs/bench.svg')
 }

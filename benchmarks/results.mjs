@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { cpus, loadavg } from 'node:os'
 import { getPeerVersion } from '../__test__/helpers/peers.js'
 import { getVersionLine } from '../__test__/helpers/redis-server.js'
-import { libraries, OURS } from './libraries.mjs'
+import { libraries } from './libraries.mjs'
 import { thousands } from './measurements.mjs'
 
 const RESULTS = new URL('./RESULTS.md', import.meta.url)
@@ -12,7 +12,10 @@ const README = new URL('../README.md', import.meta.url)
 
 const lineOf = (cells) => `| ${cells.join(' | ')} |`.replace('|  |', '| |')
 
-export function writeResults({ table: [header, ...rows], machine, settings, holdMs, many, fenced, roundTripMs }) {
+const tableOf = ([header, ...rows]) =>
+  [lineOf(header), `|---${'|--:'.repeat(libraries.length)}|`, ...rows.map(lineOf)].join('\n')
+
+export function writeResults({ table, machine, settings, holdMs, many, fenced, roundTripMs }) {
   const { date, cpu, cores, load, redis, versions } = machine
   const { distinct, crowds, competing } = settings
   const sections = [
@@ -20,7 +23,7 @@ export function writeResults({ table: [header, ...rows], machine, settings, hold
     '`npm run bench` measures everything on this page in one run. Each library locks on three Redis servers with its default ' +
       'retry settings, and the servers and clients all share one machine. Compare the columns with each other, because the ' +
       'absolute numbers depend on that machine.',
-    [lineOf(header), `|---${'|--:'.repeat(libraries.length)}|`, ...rows.map(lineOf)].join('\n'),
+    tableOf(table),
     [
       `- **Locks per second:** each call acquires and releases a key of its own, so nobody waits. The numbers are medians of ` +
         `${distinct.rounds} windows of ${distinct.windowMs / 1000} s, interleaved between the libraries. With ${many} calls at ` +
@@ -41,16 +44,10 @@ export function writeResults({ table: [header, ...rows], machine, settings, hold
   writeFileSync(RESULTS, `${sections.join('\n\n')}\n`)
 }
 
-/** Replaces the header of the comparison, and the rows that it shows. */
-export function writeReadme([header, ...rows]) {
-  const lines = readFileSync(README, 'utf8').split('\n')
-  const replace = (start, cells) => {
-    const index = lines.findIndex((line) => line.startsWith(start))
-    if (index >= 0) lines[index] = lineOf(cells)
-  }
-  replace(`| | ${OURS} |`, header)
-  for (const row of rows) replace(`| ${row[0]} |`, row)
-  writeFileSync(README, lines.join('\n'))
+/** Replaces the table that follows the heading "Performance". */
+export function writeReadme(table) {
+  const readme = readFileSync(README, 'utf8')
+  writeFileSync(README, readme.replace(/(?<=^## Performance\n\n)(\|.*\n)+/m, `${tableOf(table)}\n`))
 }
 
 export function describeMachine() {

@@ -10,12 +10,12 @@ const { test } = require('node:test')
 const read = (name) => fs.readFileSync(path.join(__dirname, '../../..', name), 'utf8')
 const results = read('benchmarks/RESULTS.md').split('\n')
 
-test('the figures of the comparison in the README are those of RESULTS.md', () => {
-  const [, comparison] = read('README.md').split('\n## Performance\n')
-  const table = comparison.split('\n').filter((line) => line.startsWith('|'))
-  const measured = table.filter((line) => /^\|[^|]*\| [\d.,]+/.test(line))
-  assert.equal(measured.length, results.filter((line) => /^\|[^|]*\| [\d.,]+/.test(line)).length, 'no row is left out')
-  for (const line of [table[0], ...measured]) assert.ok(results.includes(line), line)
+test('the table in the README has the locks per second of RESULTS.md, all of them and nothing else', () => {
+  const [, table] = read('README.md').match(/^## Performance\n\n(.*?)\n\n/ms)
+  const [header, alignment, ...rows] = results.filter((line) => line.startsWith('|'))
+  const throughput = rows.filter((row) => row.startsWith('| locks per second'))
+  assert.equal(throughput.length, 4)
+  assert.deepEqual(table.split('\n'), [header, alignment, ...throughput])
 })
 
 test('the figures of the chart are those of RESULTS.md', () => {
