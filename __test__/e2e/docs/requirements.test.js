@@ -1,0 +1,20 @@
+'use strict'
+
+// The pages agree with each other on what has run where.
+
+const assert = require('node:assert/strict')
+const fs = require('node:fs')
+const path = require('node:path')
+const { test } = require('node:test')
+const { root } = require('./samples')
+
+/** Returns a page without its line breaks. */
+const read = (page) => fs.readFileSync(path.join(root, page), 'utf8').replaceAll(/\s+/g, ' ')
+const installation = read('docs/start/installation.md')
+
+for (const page of ['README.md', 'SECURITY.md', 'CHANGELOG.md']) {
+  test(`${page} says what has run where, in the words of the installation page`, () => {
+    const [, sentence] = installation.match(/## What has been tested where (.+?\.) /)
+    assert.ok(read(page).includes(sentence), sentence)
+  })
+}
