@@ -1,11 +1,12 @@
 'use strict'
 
-// The pages agree with each other on what has run where.
+// The pages agree with each other on what has run where, and with the tests on what is required.
 
 const assert = require('node:assert/strict')
 const fs = require('node:fs')
 const path = require('node:path')
 const { test } = require('node:test')
+const { compilers } = require('../package/compilers')
 const { root } = require('./samples')
 
 /** Returns a page without its line breaks. */
@@ -18,3 +19,8 @@ for (const page of ['README.md', 'SECURITY.md', 'CHANGELOG.md']) {
     assert.ok(read(page).includes(sentence), sentence)
   })
 }
+
+test('the oldest TypeScript in the requirements is the oldest with which the typings are tested', () => {
+  const { versionMajorMinor } = require(compilers[0])
+  assert.equal(installation.match(/\| TypeScript \(optional\) \| (\S+) or later \|/)?.[1], versionMajorMinor)
+})
