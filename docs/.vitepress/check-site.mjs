@@ -57,6 +57,13 @@ test('the sidebar lists every page', () => {
   assert.deepEqual(listed.sort(), written.sort())
 })
 
+test('the sidebar of the API has one group for each entry of the package, under the name that users import', () => {
+  const readJson = (file) => JSON.parse(readFileSync(path.join(import.meta.dirname, file), 'utf8'))
+  const entries = Object.keys(readJson('../../package.json').exports).filter((entry) => !entry.endsWith('.json'))
+  const groups = readJson('../api/typedoc-sidebar.json').map(({ text }) => text)
+  assert.deepEqual(groups.sort(), entries.map((entry) => path.posix.join('quorlock', entry)).sort())
+})
+
 test('the table of contents for GitHub lists the same pages', () => {
   const contents = readFileSync(path.join(import.meta.dirname, '../README.md'), 'utf8')
   const listed = [...contents.matchAll(/^- \[(.+?)\]/gm)].map(([, title]) => title)

@@ -18,6 +18,7 @@ const repository = process.env.GITHUB_REPOSITORY && `https://github.com/${proces
 const PAGES_OF_FILES: Record<string, string> = {
   'README.md': '/',
   'index.d.ts': '/api/',
+  'lib/nestjs/index.ts': '/api/quorlock/nestjs/',
   'CHANGELOG.md': '/project/changelog.md',
   'CONTRIBUTING.md': '/project/contributing.md',
   'SECURITY.md': '/project/security.md',
@@ -87,6 +88,7 @@ export default defineConfig({
       { text: 'Tutorial', link: '/start/tutorial' },
       { text: 'Guides', link: '/guide/locks' },
       { text: 'API', link: '/api/' },
+      { text: 'NestJS API', link: '/nestjs/api' },
     ],
     sidebar: { '/api/': apiSidebar, '/': sidebar },
     socialLinks: repository ? [{ icon: 'github', link: repository }] : [],

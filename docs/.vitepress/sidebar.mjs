@@ -32,6 +32,7 @@ export const sidebar = [
     configuration: 'Configuration',
     'locking-requests': 'Locking requests',
     shutdown: 'Graceful shutdown',
+    api: 'NestJS API',
   }),
   section('Recipes', '/recipes', {
     'placing-orders': 'Placing orders',

@@ -52,6 +52,15 @@ test('every public method, option and decorator appears in a sample', async () =
   )
 })
 
+test('the page of the NestJS API lists what each entry for NestJS exports', () => {
+  const page = fs.readFileSync(path.join(root, 'docs/nestjs/api.md'), 'utf8')
+  for (const entry of Object.keys(entries).filter((name) => name.startsWith('./nestjs'))) {
+    const section = page.split('\n## ').find((text) => text.startsWith(`\`quorlock${entry.slice(1)}\``)) ?? ''
+    const listed = [...section.matchAll(/^\| \[`@?(\w+)`\]/gm)].map(([, name]) => name)
+    assert.deepEqual(listed.sort(), Object.keys(require(path.join(root, entries[entry].require.default))).sort(), entry)
+  }
+})
+
 /** An excerpt has no imports, so its names are resolved in a copy of the file that it quotes. */
 function saveExcerpt(folder, sample) {
   const whole = fs.readFileSync(path.join(root, sample.argument), 'utf8')
