@@ -51,6 +51,13 @@ test('the search finds the right page first', async () => {
   )
 })
 
+// If the README loses the comments around its first sample, VitePress includes all of it without a warning.
+test('the front page shows the install command and the first sample of the README, and no other code', () => {
+  const blocks = [...pages.get('index.html').matchAll(/<pre .*?<\/pre>/gs)]
+  const firstLines = blocks.map(([html]) => html.replaceAll(/<.*?>/g, '').split('\n')[0])
+  assert.deepEqual(firstLines, ['npm install quorlock', '// src/shop.module.ts'])
+})
+
 test('the sidebar lists every page', () => {
   const listed = sidebar.flatMap(({ items }) => items.map(({ link }) => `${link.slice(1)}.html`))
   const written = [...pages.keys()].filter((name) => !/^(api\/|index\.html|404\.html)/.test(name))
