@@ -28,6 +28,7 @@ updates:
       - /docs
       - /examples/flash-sale
       - /examples/game
+      - /examples/inventory
     schedule: { interval: monthly }
     cooldown: { default-days: 7 }
     groups:

@@ -44,6 +44,7 @@ jobs:
       - run: npm audit --audit-level=high --prefix __test__/e2e/recipes
       - run: npm audit --audit-level=high --prefix examples/flash-sale
       - run: npm audit --audit-level=high --prefix examples/game
+      - run: npm audit --audit-level=high --prefix examples/inventory
 
   docs:
     name: Documentation site

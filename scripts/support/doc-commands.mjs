@@ -17,6 +17,7 @@ import { StageError } from './stages.mjs'
 
 const runTimeoutMs = 10 * 60_000
 
+// The commands of examples/inventory run outside the repository, so __test__/e2e/examples/inventory.test.js covers it.
 const examples = ['flash-sale', 'game'].map((name) => `examples/${name}/README.md`)
 const pages = ['README.md', 'CONTRIBUTING.md', ...examples]
 

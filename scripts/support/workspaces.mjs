@@ -14,4 +14,5 @@ export const workspaces = [
   'docs',
   'examples/flash-sale',
   'examples/game',
+  'examples/inventory',
 ]
