@@ -101,7 +101,9 @@ impl ChannelId {
 
 /// What a waiter that has been overtaken tells other processes through its [`WaiterId`]. The
 /// [`remote`](crate::queue::remote) module explains what they do about it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+///
+/// Marks that ask more of the other processes compare as greater.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct WaiterMarks(u8);
 
 impl WaiterMarks {

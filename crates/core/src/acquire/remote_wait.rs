@@ -151,14 +151,16 @@ impl RemoteWait {
 
         let is_cut_off = context.engine.notifying_nodes(self.client).len() < context.nodes().len();
         let marks = WaiterMarks::new(is_cut_off, reaction_time(context.nodes()));
-        if marks == self.marks {
+        if marks <= self.marks {
             return;
         }
 
         // The marks are part of the call's id, so the entries under the old id must go.
         for node in core::mem::take(&mut self.queued_on).iter() {
+            let old_id = self.waiter_id(context.engine, node, context.call);
             for (_, keys) in self.list_queues(context.engine, params, handle) {
-                self.notify_head(context.engine, node, keys, Some(context.call));
+                let task = NotifyTask::notify_head(context.now(), node, keys, Some(old_id));
+                context.engine.replaced_entries.push(task);
             }
         }
         self.marks = marks;

@@ -8,6 +8,7 @@ use crate::engine::{Engine, SlotState};
 use crate::platform::Platform;
 use crate::prelude::*;
 use crate::queue::admission::RoundId;
+use crate::queue::remote::NotifyTask;
 use crate::slab::{Slab, SlotId};
 use crate::time::Instant;
 
@@ -38,17 +39,24 @@ impl Engine {
     fn flush_queue_commands(&mut self) {
         debug_assert!(self.context.pending_releases.is_empty(), "releases must precede the requests for remote queues");
 
-        while let Some(mut task) = self.context.pending_notifies.pop() {
-            let slot_id = self.context.redlock.slots.allocate(None);
-            task.tick(&mut self.context.redlock, slot_id);
-            self.timers.set(slot_id.slot, task.timer());
-            self.slots.insert(slot_id, SlotState::Notifying(task));
+        while let Some(task) = self.context.pending_notifies.pop() {
+            self.start_notify_task(task);
         }
 
-        // Enqueues come last, because a task above may dequeue the old id of a waiter that now enqueues under a new id.
+        // Enqueues come next, because a task above may dequeue a waiter that now enqueues itself again.
         for enqueue in core::mem::take(&mut self.context.pending_enqueues) {
             enqueue.send(&mut self.context.redlock);
         }
+        while let Some(task) = self.context.replaced_entries.pop() {
+            self.start_notify_task(task);
+        }
+    }
+
+    fn start_notify_task(&mut self, mut task: NotifyTask) {
+        let slot_id = self.context.redlock.slots.allocate(None);
+        task.tick(&mut self.context.redlock, slot_id);
+        self.timers.set(slot_id.slot, task.timer());
+        self.slots.insert(slot_id, SlotState::Notifying(task));
     }
 
     /// Lets a runnable waiter proceed if it is still eligible.

@@ -857,3 +857,26 @@ fn a_call_without_retries_left_still_waits_for_its_notification() {
     processes.release(holder);
     assert_eq!(processes.take_grants(), [(1, slot)]);
 }
+
+/// The polls of the waiting reader have the writer notified in vain. The writer then counts as overtaken, and changes its
+/// id because it cannot reach a node.
+#[test]
+fn a_reader_does_not_pass_a_writer_that_changes_its_id() {
+    let reader = || AcquireParams { mode: LockMode::Shared, ttl: ms(10_000), ..polling() };
+    let mut processes = Processes::new(3);
+    let holder = (0, processes.acquire(0, reader()));
+    assert_eq!(processes.take_grants(), [holder]);
+
+    let queue_host = queue_node(processes.fixtures[1].engine.context.nodes(), "k").unwrap();
+    processes.fixtures[1].step(Event::Subscribed { node: (queue_host + 1) % 3, channel: None });
+    let writer = (1, processes.acquire(1, polling()));
+    processes.advance(ms(1));
+    processes.acquire(2, reader());
+
+    for _ in 0..30 {
+        processes.advance(ms(100));
+        assert_eq!(processes.take_grants(), []);
+    }
+    processes.release(holder);
+    assert_eq!(processes.take_grants(), [writer]);
+}
