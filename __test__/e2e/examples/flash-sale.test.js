@@ -4,26 +4,54 @@ const assert = require('node:assert/strict')
 const fs = require('node:fs')
 const path = require('node:path')
 const { test } = require('node:test')
+const { sleep } = require('../../helpers/wait')
 const { load, open, soon } = require('./built')
 
 /** Stops each order between its reservation and the answer. */
 const STOP = `
   CREATE FUNCTION stop() RETURNS trigger LANGUAGE plpgsql AS
     'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NULL; END';
-  CREATE TRIGGER stop BEFORE UPDATE ON orders EXECUTE FUNCTION stop()`
+  CREATE TRIGGER stop BEFORE UPDATE OF status ON orders EXECUTE FUNCTION stop()`
+/** Also stops each clean-up between the warehouse's cancellation and the deletion of the order. */
+const STOP_CLEAN_UP = 'CREATE TRIGGER stop_clean_up BEFORE DELETE ON orders EXECUTE FUNCTION stop()'
 const STOPPED = "FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
 
 const DECREMENT = '/api/v1/test/inventory/test-decrement'
 const SHIRT = { productId: 'shirt', variant: 'M' }
 
-/** Starts the shop with `items` shirts of size M. */
-async function openShop(t, { items, processes = 1, env }) {
+/** Starts the shop with `items` shirts of each variant. */
+async function openShop(t, { items, variants = ['M'], processes = 1, workMs, env }) {
   const { startShop } = await load('flash-sale/warehouse/start.mjs')
-  const options = { processes, env: { NODE_ENV: 'test', PAYMENT_MS: '50', ...env } }
+  const options = { processes, workMs, env: { NODE_ENV: 'test', PAYMENT_MS: '50', ...env } }
   const shop = await open(t, 'flash-sale', (main) => startShop({ main, ...options }))
-  const delivery = { variants: ['M'], quantity: items }
+  const delivery = { variants, quantity: items }
   await shop.client.post('/api/v1/inventory/shirt', delivery, { 'idempotency-key': 'first' })
   return shop
+}
+
+/** Waits until a statement has run into a trigger of {@link STOP}. */
+const untilStopped = ({ sql }) =>
+  soon(async () => (await sql(`SELECT ${STOPPED}`)).length > 0, 'a statement is stopped')
+
+/** Kills the process that holds the lock, before its stopped statement has any effect. */
+async function killStoppedHolder(shop) {
+  const { Client } = await load('shared/client.mjs')
+  await untilStopped(shop)
+  const running = shop.applications.filter(({ gone }) => !gone.aborted)
+  const states = await Promise.all(running.map((one) => new Client(one).get('/api/v1/locks/status')))
+  await running[states.findIndex(({ body }) => body.locks.length > 0)].kill()
+  await shop.sql(`SELECT pg_terminate_backend(pid, 10000) ${STOPPED}`)
+}
+
+function order(client, userId, variant = 'M') {
+  return client.post('/api/v1/orders', { ...SHIRT, variant, quantity: 1, userId }, { 'idempotency-key': 'only' })
+}
+
+/** Follows Retry-After, and resolves with 'bought' or the code of the final refusal. */
+async function buyInsistently(...request) {
+  const { Journal } = await load('shared/journal.mjs')
+  const { status, body } = await new Journal().insist(() => order(...request))
+  return status === 201 ? 'bought' : body.code
 }
 
 for (const { orderPath, env, items } of [
@@ -31,24 +59,18 @@ for (const { orderPath, env, items } of [
   { orderPath: 'batch', env: {}, items: 100 },
 ]) {
   test(`${orderPath}: a process dies during a reservation, and a lock node, too: each item is sold and charged once`, async (t) => {
-    const { Client } = await load('shared/client.mjs')
     const { Journal } = await load('shared/journal.mjs')
-    const { applications, blocker, client, nodes, sql } = await openShop(t, { items, processes: 3, env })
+    const shop = await openShop(t, { items, processes: 3, env })
+    const { blocker, client, nodes, sql } = shop
     // Buyers who are served one by one may reach the acquire timeout on a slow machine, so they follow Retry-After.
     const send = (request) => (orderPath === 'batch' ? request() : new Journal().insist(request))
     await sql(STOP)
     await blocker.query('SELECT pg_advisory_lock(1)')
 
-    const buy = (i) => {
-      const order = { productId: 'shirt', variant: 'M', quantity: 1, userId: `buyer-${i}` }
-      return send(() => client.post('/api/v1/orders', order, { 'idempotency-key': 'only' }))
-    }
+    const buy = (i) => send(() => order(client, `buyer-${i}`))
     const answers = Promise.all(Array.from({ length: 3 * items }, (_, i) => buy(i)))
-    await soon(async () => (await sql(`SELECT ${STOPPED}`)).length > 0, 'a process has reserved items')
-    const states = await Promise.all(applications.map((one) => new Client(one).get('/api/v1/locks/status')))
-    await applications[states.findIndex(({ body }) => body.locks.length > 0)].kill()
+    await killStoppedHolder(shop)
     await nodes[0].kill()
-    await sql(`SELECT pg_terminate_backend(pid) ${STOPPED}`)
     await blocker.end()
 
     const results = (await answers).map(({ status, body }) => body.code ?? status)
@@ -62,10 +84,68 @@ for (const { orderPath, env, items } of [
     assert.deepEqual(await sql(payments), [{ count: items, refunded: false }])
   })
 
+  test(`${orderPath}: the last item is sold once, after a reservation and then its clean-up were killed`, async (t) => {
+    const { Client } = await load('shared/client.mjs')
+    const shop = await openShop(t, { items: 1, processes: 3, env })
+    const { applications, blocker, client, sql } = shop
+    await sql(`${STOP}; ${STOP_CLEAN_UP}`)
+    await blocker.query('SELECT pg_advisory_lock(1)')
+
+    const interrupted = order(new Client(applications[0]), 'anna')
+    await killStoppedHolder(shop)
+    await interrupted
+    await killStoppedHolder(shop)
+    assert.deepEqual((await client.get('/api/v1/inventory/shirt')).body.stock, { M: 1 })
+    await blocker.end()
+
+    assert.deepEqual(
+      [await buyInsistently(client, 'anna'), await buyInsistently(client, 'ben')],
+      ['bought', 'SOLD_OUT'],
+    )
+  })
+
+  test(`${orderPath}: the last item is sold once, although the warehouse stalls until the shop gives up`, async (t) => {
+    const variants = ['XS', 'S', 'M', 'L', 'XL']
+    const { client, warehouse } = await openShop(t, { items: 1, variants, workMs: 750, env })
+
+    // The warehouse wakes just before the first requests time out, so it still works on them when the next ones arrive.
+    warehouse.pause()
+    const buyTwice = (size) =>
+      Promise.all([0, 1000].map((ms) => sleep(ms).then(() => buyInsistently(client, `${size}-${ms}`, size))))
+    const sales = Promise.all(variants.map(buyTwice))
+    await sleep(4950)
+    warehouse.resume()
+
+    for (const results of await sales) assert.deepEqual(results.sort(), ['SOLD_OUT', 'bought'])
+  })
+
+  test(`${orderPath}: a holder changes no order that a later holder has claimed`, async (t) => {
+    const shop = await openShop(t, { items: 1, env })
+    const { blocker, client, sql } = shop
+    await sql(`${STOP}; ${STOP_CLEAN_UP}`)
+
+    // Anna's order would be marked as reserved, and Ben's would be deleted because the shirt is sold out.
+    for (const [buyer, outcome] of Object.entries({ anna: 'bought', ben: 'SOLD_OUT' })) {
+      await blocker.query('SELECT pg_advisory_lock(1)')
+      const answer = order(client, buyer)
+      await untilStopped(shop)
+      await sql(`UPDATE orders SET fence = fence + 1 WHERE user_id = '${buyer}'`)
+      await blocker.query('SELECT pg_advisory_unlock(1)')
+
+      assert.equal((await answer).body.code, 'STALE_TOKEN')
+      assert.equal(await buyInsistently(client, buyer), outcome)
+      await soon(async () => (await sql("SELECT FROM orders WHERE status <> 'paid'")).length === 0, 'the payment')
+    }
+  })
+
   test(`${orderPath}: test-decrement places real orders, and a repeated order reserves nothing`, async (t) => {
     const { client, sql } = await openShop(t, { items: 6, env })
-    const buy = (order) =>
-      client.post('/api/v1/orders', { ...SHIRT, quantity: 1, userId: 'anna', ...order }, { 'idempotency-key': 'only' })
+    const buy = (changes) =>
+      client.post(
+        '/api/v1/orders',
+        { ...SHIRT, quantity: 1, userId: 'anna', ...changes },
+        { 'idempotency-key': 'only' },
+      )
     const [first, repeated] = await Promise.all([buy(), buy()])
     assert.deepEqual([first.status, repeated.status, repeated.body.id], [201, 201, first.body.id])
     for (const other of [{ variant: 'L' }, { quantity: 2 }]) assert.equal((await buy(other)).body.code, 'KEY_USED')
@@ -107,7 +187,7 @@ test('test-decrement does not exist in production', async (t) => {
 test('the README shows the order path as it is', () => {
   const read = (file) => fs.readFileSync(path.join(__dirname, '../../../examples/flash-sale', file), 'utf8')
   const unindent = (code) => code.replace(/^ +/gm, '')
-  const excerpts = [...read('README.md').matchAll(/```ts\n\/\/ (\S+)\n(.+?)```/gs)]
-  assert.equal(excerpts.length, read('README.md').match(/```ts/g).length)
+  const excerpts = [...read('README.md').matchAll(/```[jt]s\n\/\/ (\S+)\n(.+?)```/gs)]
+  assert.equal(excerpts.length, read('README.md').match(/```[jt]s$/gm).length)
   for (const [, file, shown] of excerpts) assert.ok(unindent(read(file)).includes(unindent(shown)), file)
 })

@@ -4,7 +4,8 @@
 import { OrdersService } from '../dist/orders/orders.service.js'
 import { ReservationService } from '../dist/orders/reservation.service.js'
 
-const withoutLock = { withLock: (_key, _ttl, work) => work({}) }
+// Only a lock hands out increasing tokens. Without one, all requests have the same token, and none is ever stale.
+const withoutLock = { withLock: (_key, _ttl, work) => work({ fencingToken: 0 }) }
 
 const { place } = OrdersService.prototype
 OrdersService.prototype.place = function (request, signal) {

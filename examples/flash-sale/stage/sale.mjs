@@ -54,7 +54,7 @@ export class Sale {
   /** Each sale has its own product, so that late orders from the previous sale cannot affect it. */
   async begin({ isLocked }) {
     const product = `shirt-${++this.#number}${isLocked ? '' : '-unlocked'}`
-    const first = { method: 'POST', body: JSON.stringify({ first: -SHIRTS }) }
+    const first = { method: 'POST', headers: { 'fencing-token': '0' }, body: JSON.stringify({ first: -SHIRTS }) }
     await Promise.all(SIZES.map((size) => fetch(`${this.#warehouse}/${product}/${size}`, first)))
     const counts = { ofEach: SHIRTS, buyers: 0, sold: 0, refused: 0, waiting: 0 }
     const crowd = { hasCrowd: false, isRestocking: false, sentAt: 0, boughtAt: 0, sent: 0 }

@@ -17,5 +17,5 @@ export async function startShop({ workMs = 20, env, ...options }) {
   const WAREHOUSE_URL = warehouse.url
   const service = await startService({ ...options, env: { ...env, WAREHOUSE_URL } })
   const close = () => service.close().finally(() => warehouse.stop())
-  return { ...service, env: { ...service.env, WAREHOUSE_URL }, close }
+  return { ...service, warehouse, env: { ...service.env, WAREHOUSE_URL }, close }
 }

@@ -13,6 +13,7 @@ export class Tables1766000000000 implements MigrationInterface {
         quantity integer NOT NULL CHECK (quantity > 0),
         "left" integer,
         status text NOT NULL DEFAULT 'new' CHECK (status IN ('new', 'reserved', 'paid', 'refunding', 'cancelled')),
+        fence bigint NOT NULL DEFAULT 0,
         created_at timestamptz NOT NULL DEFAULT now(),
         UNIQUE (user_id, idempotency_key)
       );

@@ -25,6 +25,7 @@ class LocksController {
     RedlockModule.forRoot({
       nodes: settings.lockNodes,
       maxTtl: LOCK_TTL_MS, // a low maximum lets a restarted node vote again sooner
+      fencing: true, // gives each lock a token, with which the warehouse refuses stale requests
       clientName: 'flash-sale',
     }),
   ],

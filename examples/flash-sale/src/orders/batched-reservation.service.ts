@@ -5,23 +5,24 @@ import { Injectable } from '@nestjs/common'
 import { RedlockService } from 'quorlock/nestjs'
 import { DataSource, In } from 'typeorm'
 import { LOCK_TTL_MS } from '../settings.js'
+import { claim, type Held, staleToken } from './fencing.js'
 import { Order, type OrderRequest } from './order.entity.js'
 import { needsStock, soldOut } from './reservation.service.js'
-import { type Held, keyOf, WarehouseService } from './warehouse.service.js'
+import { keyOf, WarehouseService } from './warehouse.service.js'
 
 type Requests = readonly OrderRequest[]
 
-/** `$1` is the warehouse's reply, which maps each order's id to the stock that was left after it. */
+/** `$1` is the warehouse's reply, which maps each order's id to the stock that was left after it. `$2` is the token. */
 const MARK_RESERVED = `
   UPDATE orders SET status = 'reserved', "left" = value::int FROM json_each_text($1)
-    WHERE id = key::uuid AND status = 'new'`
+    WHERE id = key::uuid AND fence = $2`
 
 @Injectable()
 export class BatchedReservationService {
   private readonly reserveInBatch
 
   constructor(
-    redlock: RedlockService,
+    redlock: RedlockService<true>,
     private readonly database: DataSource,
     private readonly warehouse: WarehouseService,
   ) {
@@ -37,9 +38,11 @@ export class BatchedReservationService {
     await this.createMissing(requests)
     const orders = (await this.find(requests)).filter((order) => needsStock(order, item))
 
+    const ids = orders.map(({ id }) => id)
+    if (!(await claim(this.database.manager, ids, lock))) throw staleToken()
     const quantities = Object.fromEntries(orders.map(({ id, quantity }) => [id, quantity]))
     const booked = await this.warehouse.book(item, quantities, lock)
-    await this.saveOutcome(orders, booked)
+    await this.saveOutcome(ids, booked, lock)
 
     const saved = await this.find(requests)
     return requests.map((request) => saved.find((order) => belongsTo(order, request)) ?? soldOut())
@@ -60,9 +63,11 @@ export class BatchedReservationService {
   }
 
   /** Marks the booked orders as reserved, and deletes those for which there was not enough stock. */
-  private async saveOutcome(orders: Order[], booked: Record<string, number>) {
-    await this.database.query(MARK_RESERVED, [booked])
-    await this.database.manager.delete(Order, { id: In(orders.map(({ id }) => id)), status: 'new' })
+  private async saveOutcome(ids: string[], booked: Record<string, number>, { fencingToken }: Held) {
+    const [, reserved] = await this.database.query(MARK_RESERVED, [booked, fencingToken])
+    const unbooked = ids.filter((id) => booked[id] === undefined)
+    const { affected } = await this.database.manager.delete(Order, { id: In(unbooked), fence: fencingToken })
+    if (reserved + affected !== ids.length) throw staleToken() // a later holder has claimed the others
   }
 }
 

@@ -36,7 +36,7 @@ class Stock extends ProductName {
 @Controller('inventory')
 export class InventoryController {
   constructor(
-    private readonly redlock: RedlockService,
+    private readonly redlock: RedlockService<true>,
     private readonly warehouse: WarehouseService,
   ) {}
 

@@ -32,6 +32,10 @@ export class Order {
   @Column({ type: 'text' })
   status!: 'new' | 'reserved' | 'paid' | 'refunding' | 'cancelled'
 
+  /** The fencing token of the latest lock under which the order was claimed. See fencing.ts. */
+  @Column({ type: 'bigint', select: false })
+  fence!: number
+
   @CreateDateColumn({ name: 'created_at', type: 'timestamptz' })
   createdAt!: Date
 }

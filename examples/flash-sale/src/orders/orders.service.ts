@@ -5,6 +5,7 @@ import { ConflictException, Injectable } from '@nestjs/common'
 import { RedlockService } from 'quorlock/nestjs'
 import { DataSource, In, Raw } from 'typeorm'
 import { LOCK_TTL_MS } from '../settings.js'
+import { claim } from './fencing.js'
 import { Order, type OrderRequest } from './order.entity.js'
 import { OrderQueue } from './order.queue.js'
 import { PaymentsService } from './payments.service.js'
@@ -14,7 +15,7 @@ import { keyOf, WarehouseService } from './warehouse.service.js'
 @Injectable()
 export class OrdersService {
   constructor(
-    private readonly redlock: RedlockService,
+    private readonly redlock: RedlockService<true>,
     private readonly database: DataSource,
     private readonly reservations: ReservationService,
     private readonly queue: OrderQueue,
@@ -79,9 +80,9 @@ export class OrdersService {
     const { manager } = this.database
     const { id } = order
     await this.redlock.withLock(keyOf(order), LOCK_TTL_MS, async (lock) => {
-      if (!(await manager.existsBy(Order, { id, status: 'new' }))) return // the process was only slow
+      if (!(await claim(manager, [id], lock))) return // the process was only slow
       await this.warehouse.book(order, { [id]: 0 }, lock)
-      await manager.delete(Order, { id })
+      await manager.delete(Order, { id, fence: lock.fencingToken })
     })
   }
 }

@@ -5,8 +5,9 @@ import { ConflictException, Injectable } from '@nestjs/common'
 import { RedlockService } from 'quorlock/nestjs'
 import { DataSource } from 'typeorm'
 import { LOCK_TTL_MS } from '../settings.js'
+import { claim, type Held, staleToken } from './fencing.js'
 import { Order, type OrderRequest } from './order.entity.js'
-import { type Held, type Item, keyOf, WarehouseService } from './warehouse.service.js'
+import { type Item, keyOf, WarehouseService } from './warehouse.service.js'
 
 export const soldOut = () => new ConflictException({ code: 'SOLD_OUT', message: 'There are not enough items left.' })
 
@@ -16,7 +17,7 @@ export const needsStock = (order: Order, item: Item) => order.status === 'new' &
 @Injectable()
 export class ReservationService {
   constructor(
-    private readonly redlock: RedlockService,
+    private readonly redlock: RedlockService<true>,
     private readonly database: DataSource,
     private readonly warehouse: WarehouseService,
   ) {}
@@ -31,15 +32,21 @@ export class ReservationService {
     const order = await this.findOrCreate(request)
     if (!needsStock(order, request)) return order
 
+    const { manager } = this.database
     const { id, quantity } = order
+    if (!(await claim(manager, [id], lock))) throw staleToken()
     const booked = await this.warehouse.book(order, { [id]: quantity }, lock)
     const left = booked[id]
+
+    // This matches nothing if a later holder of the lock has claimed the order meanwhile.
+    const ours = { id, fence: lock.fencingToken }
     if (left === undefined) {
-      await this.database.manager.delete(Order, { id, status: 'new' })
-      throw soldOut()
+      const { affected } = await manager.delete(Order, ours)
+      throw affected ? soldOut() : staleToken()
     }
 
-    await this.database.manager.update(Order, { id, status: 'new' }, { status: 'reserved', left })
+    const { affected } = await manager.update(Order, ours, { status: 'reserved', left })
+    if (!affected) throw staleToken()
     return { ...order, status: 'reserved', left }
   }
 

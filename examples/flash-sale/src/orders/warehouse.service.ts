@@ -1,10 +1,9 @@
 import { Injectable } from '@nestjs/common'
-import type { Lock } from 'quorlock'
 import { Refusal } from 'shared-nest/refusals/refusal'
 import { settings } from '../settings.js'
+import { type Held, staleToken } from './fencing.js'
 
 export type Item = { productId: string; variant: string }
-export type Held = Pick<Lock, 'signal'>
 
 export const keyOf = ({ productId, variant }: Item) => `lock:item:${productId}:${variant}`
 
@@ -23,19 +22,28 @@ export class WarehouseService {
 
   /**
    * Books a quantity under each id. Repeating an id has no effect, except that a quantity of 0 cancels its booking. A
-   * negative quantity is a delivery. Resolves with the stock that was left after each booking, and omits the ids for
-   * which there was not enough.
+   * negative quantity is a delivery. Resolves with the stock that was left after each booking, and omits the ids that
+   * are not booked. Rejects if a later holder of the lock has reached the warehouse.
    */
-  book({ productId, variant }: Item, quantities: Record<string, number>, { signal }: Held) {
-    return this.ask(`${productId}/${variant}`, { method: 'POST', body: JSON.stringify(quantities), signal })
+  book({ productId, variant }: Item, quantities: Record<string, number>, { signal, fencingToken }: Held) {
+    const headers = { 'fencing-token': String(fencingToken) }
+    return this.ask(`${productId}/${variant}`, { method: 'POST', headers, body: JSON.stringify(quantities), signal })
   }
 
-  private async ask(path: string, { signal, ...request }: RequestInit = {}): Promise<Record<string, number>> {
+  private async ask(path: string, request: RequestInit = {}): Promise<Record<string, number>> {
+    const { status, text } = await this.send(path, request)
+    if (status === 409) throw staleToken()
+    if (status !== 200) throw new Error(`the warehouse answered with status ${status}: ${text}`)
+    return JSON.parse(text)
+  }
+
+  /** Giving up on a request does not stop it, so the warehouse may still work on it after we have released the lock. */
+  private async send(path: string, { signal, ...request }: RequestInit) {
     const signals = signal ? [signal] : []
     const limited = { ...request, signal: AbortSignal.any([AbortSignal.timeout(LIMIT_MS), ...signals]) }
     try {
       const response = await fetch(`${settings.warehouseUrl}/${path}`, limited)
-      return (await response.json()) as Record<string, number>
+      return { status: response.status, text: await response.text() }
     } catch (cause) {
       signal?.throwIfAborted() // the lock was lost
       throw new Refusal(503, 'WAREHOUSE_UNAVAILABLE', 'Please try again in a moment.', 1, { cause })

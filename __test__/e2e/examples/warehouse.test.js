@@ -1,0 +1,68 @@
+'use strict'
+
+// The flash sale's warehouse, without the shop.
+
+const assert = require('node:assert/strict')
+const fs = require('node:fs')
+const os = require('node:os')
+const path = require('node:path')
+const { test } = require('node:test')
+const { load, soon } = require('./built')
+
+const MAIN = path.join(__dirname, '../../../examples/flash-sale/warehouse/main.mjs')
+const FOREVER_MS = 600_000
+
+/** Starts a warehouse that has one shirt, and has seen the token 1. */
+async function openWarehouse(t, WORK_MS) {
+  const { Application } = await load('shared/application.mjs')
+  const { Client } = await load('shared/client.mjs')
+  const FOLDER = fs.mkdtempSync(path.join(os.tmpdir(), 'warehouse-'))
+  const file = path.join(FOLDER, 'shirt:M')
+  fs.writeFileSync(file, JSON.stringify({ stock: 1, bookings: [], fence: 1 }))
+  const warehouse = new Application(MAIN, { HOST: '127.0.0.1', FOLDER, WORK_MS })
+  t.after(async () => {
+    await warehouse.kill()
+    fs.rmSync(FOLDER, { recursive: true })
+  })
+  await warehouse.launch()
+
+  const client = new Client(warehouse)
+  return {
+    warehouse,
+    book: (quantities, token) => client.post('/shirt/M', quantities, { 'fencing-token': String(token) }),
+    readStock: async () => (await client.get('/shirt')).body.M,
+    untilSeen: (token) => soon(() => JSON.parse(fs.readFileSync(file, 'utf8')).fence === token, `token ${token}`),
+  }
+}
+
+test('a cancelled booking is not reported as booked, and takes stock again if it is repeated', async (t) => {
+  const { book, readStock } = await openWarehouse(t, 1)
+  assert.deepEqual((await book({ anna: 1 }, 2)).body, { anna: 0 })
+  assert.deepEqual((await book({ anna: 0 }, 3)).body, {})
+  assert.deepEqual((await book({ anna: 1 }, 4)).body, { anna: 0 })
+  assert.equal(await readStock(), 0)
+
+  await book({ anna: 0 }, 5)
+  assert.deepEqual((await book({ ben: 1, anna: 1 }, 6)).body, { ben: 0 })
+})
+
+test('a request is refused if a larger token arrives while the warehouse works on it', async (t) => {
+  const { book, readStock, untilSeen } = await openWarehouse(t, 4000)
+  const earlier = book({ anna: 1 }, 2)
+  await untilSeen(2)
+  assert.equal((await book({}, 3)).status, 200)
+  assert.equal((await earlier).status, 409)
+  assert.equal(await readStock(), 1)
+})
+
+test('a request with a stale token or none is refused, even after a crash of the warehouse', async (t) => {
+  const { warehouse, book, untilSeen } = await openWarehouse(t, FOREVER_MS)
+  const interrupted = book({ anna: 1 }, 10)
+  await untilSeen(10)
+  await warehouse.kill()
+  await interrupted
+  await warehouse.launch()
+
+  assert.equal((await book({ ben: 1 }, 9)).status, 409)
+  assert.equal((await book({ ben: 1 }, undefined)).status, 400)
+})
