@@ -18,7 +18,8 @@ const COMMON = new URL('./page/', import.meta.url)
 const isFromHere = ({ headers }) => /^(localhost|127\.0\.0\.1):\d+$/.test(headers.host)
 
 /**
- * Resolves with the page's URL. If the port is in use, a free one is chosen instead.
+ * Resolves with the page's URL. If the port is in use, a free one is chosen instead. If `look` or an action fails, the
+ * error is printed and shown on the page.
  *
  * @param {object} stage
  *   `page`: the URL of the folder with the page
@@ -27,6 +28,12 @@ const isFromHere = ({ headers }) => /^(localhost|127\.0\.0\.1):\d+$/.test(header
  */
 export async function openStage({ page, port, look, actions }) {
   const streams = new Set()
+  /** The message of the latest error, which a page that connects later must show, too. */
+  let failure
+  const report = (error) => {
+    if (error.message !== failure) console.error(error) // `look` may fail in the same way ten times a second
+    failure = error.message
+  }
   const answer = async (request, response) => {
     const { pathname } = new URL(request.url, 'http://stage')
     if (!isFromHere(request)) return response.writeHead(403).end()
@@ -38,7 +45,7 @@ export async function openStage({ page, port, look, actions }) {
     const action = actions[pathname.slice('/do/'.length)]
     if (request.method === 'POST' && action) {
       // Browsers do not let other sites send this content type without CORS, which prevents request forgery.
-      if (request.headers['content-type'] !== 'application/json') throw new Error('not from here')
+      if (request.headers['content-type'] !== 'application/json') return response.writeHead(403).end()
       await action(JSON.parse(Buffer.concat(await request.toArray()).toString()))
       return response.writeHead(204).end()
     }
@@ -49,7 +56,10 @@ export async function openStage({ page, port, look, actions }) {
     return response.writeHead(200, headers).end(await readFile(file))
   }
   const server = createServer((request, response) => {
-    answer(request, response).catch(({ message }) => response.writeHead(500).end(message))
+    answer(request, response).catch((error) => {
+      report(error)
+      response.writeHead(500).end(error.message)
+    })
   })
   const listen = (on) => new Promise((resolve, reject) => server.once('error', reject).listen(on, HOST, resolve))
   await listen(port).catch((error) => {
@@ -60,8 +70,11 @@ export async function openStage({ page, port, look, actions }) {
   const tell = async () => {
     for (;;) {
       await sleep(EVERY_MS)
-      const data = await look().catch(() => undefined) // the next poll tries again
-      if (data) for (const stream of streams) stream.write(`data: ${JSON.stringify(data)}\n\n`)
+      const data = await look().catch(report)
+      for (const stream of streams) {
+        if (data) stream.write(`data: ${JSON.stringify(data)}\n\n`)
+        if (failure !== undefined) stream.write(`event: failure\ndata: ${JSON.stringify(failure)}\n\n`)
+      }
     }
   }
   tell()

@@ -161,6 +161,8 @@ function driveExamplePage(command, { press, isDone }) {
     }
     const { body } = await fetch(`${url}/events`)
     for await (const event of body.pipeThrough(new TextDecoderStream())) {
+      const [, failure] = event.match(/^event: failure\ndata: (.*)/m) ?? []
+      if (failure) throw new StageError(`${command}: the page shows the error ${failure}`)
       const [, data] = event.match(/^data: (.*)\n\n/m) ?? []
       if (data && isDone(JSON.parse(data))) break
     }

@@ -1,4 +1,4 @@
-// A card for each lock server and shop process, with the buttons that break it.
+// A card for each lock server, each shop process and the warehouse, with the buttons that break it.
 
 import { act, allow, byId, say } from './page.js'
 
@@ -22,7 +22,7 @@ export function showCards(machines) {
     const card = cards.get(name) ?? newCard(machine)
     const [, news, freeze, kill] = card.children
     card.className = `${state} ${isBusy && state === 'running' ? 'busy' : ''}`
-    if (kind === 'server') say(news, state)
+    if (kind !== 'process') say(news, state)
     else say(news, state === 'running' ? `sold ${sold}` : `${state}, sold ${sold}`)
     say(freeze, state === 'frozen' ? 'Wake' : 'Freeze')
     say(kill, state === 'killed' ? 'Start' : 'Kill')

@@ -5,24 +5,48 @@ const PAUSE_MS = 2000
 const isUp = ({ state }) => state === 'running'
 const QUORUM = 2
 
+const count = (number, one, many) => `${number} ${number === 1 ? one : many}`
+
+/** Returns a sentence and a hint if the counts do not add up. The rules are the same with and without the lock. */
+export function findFault({ ofEach, sold, people, left, refusedWithOrder, shelf, stock }) {
+  const shirts = SIZES * ofEach - left
+  if (sold > shirts) {
+    return [`${count(sold - shirts, 'person', 'people')} paid for nothing.`, `${sold} paid for only ${shirts} shirts.`]
+  }
+  if (people !== sold) return ['Somebody has two orders.', `${sold} shirts were sold to ${people} people.`]
+  if (refusedWithOrder > 0) {
+    return [`${count(refusedWithOrder, 'buyer', 'buyers')} heard "sold out", but paid.`, 'They know of no order.']
+  }
+  const miscounted = stock && shelf.find(({ size, sold }) => sold + stock[size] !== ofEach)
+  if (miscounted) {
+    const { size, sold } = miscounted
+    return [
+      `Size ${size} does not add up.`,
+      `Of ${ofEach} shirts, ${sold} were sold and the warehouse has ${stock[size]}.`,
+    ]
+  }
+  return undefined
+}
+
 /** Returns a sentence and a hint that describe the current state of the sale. */
 export function news({ sale, machines, locks }) {
-  const { isLocked, hasCrowd, isRestocking, ofEach, sold, refused, waiting, left, yours, sentAt, boughtAt } = sale
-  const shirts = SIZES * ofEach
+  const { isLocked, hasCrowd, isRestocking, sold, refused, waiting, left, stock, yours, sentAt, boughtAt } = sale
+  // Without the lock, a fault is no surprise, so it is only announced at the end.
+  const fault = findFault(sale)
+  if (fault && (isLocked || waiting === 0)) return fault
+  if (!machines.some((machine) => machine.kind === 'warehouse' && isUp(machine))) {
+    return ['The warehouse is not running.', 'No shirt is booked or counted until it runs again.']
+  }
   if (!hasCrowd) {
     if (yours) return [`You have a shirt in ${yours.size}.`, 'Now send 500 buyers.']
     return ['Send 500 buyers.', isLocked ? 'Then break something.' : 'See what happens when nobody takes turns.']
   }
   if (waiting === 0) {
-    const others = yours === null ? 'You came too late, and paid nothing.' : `The other ${refused} paid nothing.`
-    if (!isLocked)
-      return [`${sold - shirts} people paid for nothing.`, `${sold} paid, but there were only ${shirts} shirts.`]
     if (isRestocking) return ['New shirts are coming.', 'Everybody has an answer.']
-    if (sold + left === shirts) {
-      const exactly = left === 0 ? 'Exactly ' : ''
-      return [`${exactly}${sold} shirts sold, to ${sold} people.`, `${others} Now try it without the lock.`]
-    }
-    return [`Something is wrong: ${sold} shirts were sold.`, 'Please report this.']
+    if (!stock) return ['Everybody has an answer.', 'The shirts are being counted.']
+    const others = yours === null ? 'You came too late, and paid nothing.' : `The other ${refused} paid nothing.`
+    const next = isLocked ? 'Now try it without the lock.' : 'That was luck.'
+    return [`${left === 0 ? 'Exactly ' : ''}${sold} shirts sold, to ${sold} people.`, `${others} ${next}`]
   }
   if (!machines.some((machine) => machine.kind === 'process' && isUp(machine))) {
     return ['No shop process is running.', 'The buyers wait until one runs again.']

@@ -1,7 +1,7 @@
 // Displays the progress of the sale, and suggests what to try next.
 
 import { showCards } from './cards.js'
-import { news } from './news.js'
+import { findFault, news } from './news.js'
 import { act, allow, byId, follow, say, showRule } from './page.js'
 
 /** More of each size would be too small to see. */
@@ -16,7 +16,9 @@ function show(seen) {
   const [sentence, hint] = news(seen)
   say(result.children[0], sentence)
   say(result.children[1], hint)
-  result.classList.toggle('over', hasCrowd && waiting === 0)
+  const isWrong = findFault(sale) !== undefined
+  document.documentElement.classList.toggle('wrong', isWrong)
+  result.classList.toggle('over', isWrong || (hasCrowd && waiting === 0))
   for (const id of ['left', 'sold', 'refused', 'waiting']) say(byId(id), sale[id])
   showShelf(sale)
   showCards(machines)

@@ -1,7 +1,6 @@
 // Starts the shop and its web page. This process serves the page, so that it stays up when a shop process is killed.
 
 import { fileURLToPath } from 'node:url'
-import pg from 'pg'
 import { openStage } from '../../shared/stage.mjs'
 import { startShop } from '../warehouse/start.mjs'
 import { Machines } from './machines.mjs'
@@ -10,17 +9,17 @@ import { Sale } from './sale.mjs'
 /** The warehouse is slowed down, because the sale would otherwise be over before a visitor could break anything. */
 const WORK_MS = 750
 
+/** Resolves with the page's `url`, and the `service` behind it. */
 export async function openShop(port) {
   const main = fileURLToPath(new URL('./process.mjs', import.meta.url))
   const service = await startShop({ main, processes: 3, workMs: WORK_MS, env: { NODE_ENV: 'test' } })
-  const { nodes, applications, env } = service
+  const { nodes, applications, warehouse } = service
   const machines = new Machines([
     ...nodes.map((target, i) => ({ kind: 'server', name: `Lock server ${'ABC'[i]}`, target })),
     ...applications.map((target, i) => ({ kind: 'process', name: `Shop process ${i + 1}`, target })),
+    { kind: 'warehouse', name: 'Warehouse', target: warehouse },
   ])
-  const database = new pg.Pool({ connectionString: env.DATABASE_URL, max: 4 })
-  database.on('error', () => {}) // when the servers end
-  const sale = await Sale.open({ service, database, machines })
+  const sale = await Sale.open({ service, machines })
   const url = await openStage({
     page: new URL('../page/', import.meta.url),
     port,
@@ -37,4 +36,5 @@ Open ${url}, send the buyers, and break something.
 
 The shop itself: ${applications[0].url}/api/docs
 Ctrl-C ends everything.`)
+  return { url, service }
 }

@@ -1,7 +1,9 @@
 // Runs the sale for the web page: it sends the buyers, and reports their progress.
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Redlock } from 'quorlock'
+import pg from 'pg'
+import { QuorumUnavailableError, Redlock } from 'quorlock'
+import { Client } from '../../shared/client.mjs'
 
 const SIZES = ['XS', 'S', 'M', 'L', 'XL']
 /** How many shirts there are in each size, and how many a restock brings. */
@@ -11,8 +13,9 @@ const CROWD = 500
 /** How many buyers send requests at once. The rest follow later, so that a restarted process gets its share. */
 const SERVED = 15
 
-const LOOK = `SELECT id, variant, "left" FROM orders
-  WHERE product_id = $1 AND status IN ('reserved', 'paid') ORDER BY created_at, "left" DESC`
+const LOOK = `SELECT user_id AS buyer, variant, status FROM orders
+  WHERE product_id = $1 AND status <> 'cancelled' ORDER BY created_at, "left" DESC`
+const isSold = ({ status }) => status === 'reserved' || status === 'paid'
 
 export class Sale {
   #database
@@ -25,14 +28,18 @@ export class Sale {
   /** For each lock of the sale, the processes that hold it. */
   #locks = []
   #asking
+  /** Errors of work in the background, which `look()` throws. */
+  #errors = []
+  #fail = (error) => this.#errors.push(error)
 
-  /** @param {{ service: object, database: import('pg').Pool, machines: object }} shop */
-  static async open({ service, database, machines }) {
+  /** @param {{ service: object, machines: object }} shop */
+  static async open({ service, machines }) {
     const sale = new Sale()
-    sale.#database = database
+    sale.#database = new pg.Pool({ connectionString: service.env.DATABASE_URL, max: 4 })
+    sale.#database.on('error', sale.#fail)
     sale.#machines = machines
     sale.#client = service.client
-    sale.#warehouse = service.env.WAREHOUSE_URL
+    sale.#warehouse = new Client(service.warehouse)
     sale.#redlock = new Redlock({ nodes: service.env.QUORLOCK_NODES.split(','), maxTtl: 5000 })
     await sale.begin({ isLocked: true })
     return sale
@@ -54,11 +61,11 @@ export class Sale {
   /** Each sale has its own product, so that late orders from the previous sale cannot affect it. */
   async begin({ isLocked }) {
     const product = `shirt-${++this.#number}${isLocked ? '' : '-unlocked'}`
-    const first = { method: 'POST', headers: { 'fencing-token': '0' }, body: JSON.stringify({ first: -SHIRTS }) }
-    await Promise.all(SIZES.map((size) => fetch(`${this.#warehouse}/${product}/${size}`, first)))
-    const counts = { ofEach: SHIRTS, buyers: 0, sold: 0, refused: 0, waiting: 0 }
+    const deliver = (size) => this.#warehouse.post(`/${product}/${size}`, { first: -SHIRTS }, { 'fencing-token': '0' })
+    await Promise.all(SIZES.map((size) => insist(() => deliver(size))))
+    const counts = { ofEach: SHIRTS, buyers: 0, sold: 0, waiting: 0 }
     const crowd = { hasCrowd: false, isRestocking: false, sentAt: 0, boughtAt: 0, sent: 0 }
-    this.now = { product, isLocked, ...counts, ...crowd, soldBy: new Map() }
+    this.now = { product, isLocked, ...counts, ...crowd, soldBy: new Map(), answers: new Map() }
   }
 
   /** A sale has only one crowd, so sending another starts a new sale. */
@@ -70,7 +77,7 @@ export class Sale {
     const serve = async () => {
       while (coming-- > 0) await this.#buy(sale)
     }
-    for (let i = 0; i < SERVED; i++) serve()
+    for (let i = 0; i < SERVED; i++) serve().catch(this.#fail)
   }
 
   /** Buys a shirt for the visitor, who does not have to wait behind the crowd. */
@@ -79,7 +86,7 @@ export class Sale {
     sale.buyers++
     this.#buy(sale).then((order) => {
       sale.yours = order
-    })
+    }, this.#fail)
   }
 
   /** Delivers more shirts of each size during the sale. */
@@ -89,63 +96,67 @@ export class Sale {
     sale.isRestocking = true
     sale.ofEach += RESTOCKED
     const change = { variants: SIZES, quantity: RESTOCKED }
-    await this.#insist(sale, `inventory/${sale.product}`, change, `until-${sale.ofEach}`)
+    await this.#post(sale, `inventory/${sale.product}`, change, `until-${sale.ofEach}`)
     Object.assign(sale, { isRestocking: false, sentAt: Date.now() })
   }
 
   /** Resolves with the order, or null if the size is sold out. */
   async #buy(sale) {
     const number = ++sale.sent
-    const order = {
-      userId: `buyer-${number}`,
-      productId: sale.product,
-      variant: SIZES[number % SIZES.length],
-      quantity: 1,
-    }
-    const answer = await this.#insist(sale, 'orders', order, sale.product)
+    const buyer = `buyer-${number}`
+    const order = { userId: buyer, productId: sale.product, variant: SIZES[number % SIZES.length], quantity: 1 }
+    sale.answers.set(buyer, 'none')
+    const answer = await this.#post(sale, 'orders', order, sale.product)
     if (!answer) return null
     const { status, body, application } = answer
-    if (status === 409) {
-      sale.refused++
-      return null
-    }
+    sale.answers.set(buyer, status === 409 ? 'refused' : 'bought')
+    if (status === 409) return null
     sale.soldBy.set(application.url, (sale.soldBy.get(application.url) ?? 0) + 1)
-    return { size: body.variant, id: body.id }
+    return { size: body.variant, buyer }
   }
 
-  /** Retries a request until it gets a final response, or another sale begins. */
-  async #insist(sale, path, body, key) {
-    while (sale === this.now) {
-      const answer = await this.#client.post(`/api/v1/${path}`, body, { 'idempotency-key': key })
-      if (answer.status < 300 || answer.body.code === 'SOLD_OUT') return answer
-      await sleep(200 + 600 * Math.random())
-    }
+  /** Resolves with the shop's final response, or with undefined if another sale begins first. */
+  #post(sale, path, body, key) {
+    const send = () => this.#client.post(`/api/v1/${path}`, body, { 'idempotency-key': key })
+    return insist(send, () => sale === this.now)
   }
 
-  /** Resolves with the state that the page displays. */
+  /** Resolves with the state that the page displays. It counts in the same way with and without the lock. */
   async look() {
+    if (this.#errors.length > 0) throw this.#errors.shift()
     const { now: sale } = this
     // Do not await this, because a paused node replies late and the page must keep updating.
-    this.#asking ??= this.#askForHolders(sale).then((locks) => {
-      this.#locks = locks
-      this.#asking = undefined
-    })
+    this.#asking ??= this.#askForHolders(sale)
+      .then((locks) => {
+        this.#locks = locks
+      }, this.#fail)
+      .finally(() => {
+        this.#asking = undefined
+      })
+
+    // Copy the sale before the query, so that the rows include the order of every buyer who has an answer.
+    const { soldBy, answers: _, ...shown } = sale
+    const answers = [...sale.answers]
     const { rows } = await this.#database.query(LOOK, [sale.product])
-    const shelf = SIZES.map((size) => {
-      const shirts = Array.from({ length: sale.ofEach }, () => [])
-      // With the lock, shirts are sold in order. Without it, two buyers may have been sold the same one.
-      const sold = rows.filter(({ variant }) => variant === size)
-      for (const [i, { id, left }] of sold.entries()) shirts[sale.isLocked ? i : SHIRTS - 1 - left].push(id)
-      const yours = shirts.findIndex((ids) => ids.includes(sale.yours?.id))
-      return { size, buyers: shirts.map((ids) => ids.length), yours }
-    })
-    if (rows.length !== sale.sold) sale.boughtAt = Date.now()
-    // Derive all counts from one query, so that they are consistent with each other.
-    Object.assign(sale, { sold: rows.length, waiting: sale.buyers - rows.length - sale.refused })
+    const orders = rows.filter(isSold)
+    const owners = new Set(orders.map(({ buyer }) => buyer))
+    const refused = answers.flatMap(([buyer, answer]) => (answer === 'refused' ? buyer : []))
+    const waiting = shown.buyers - answers.filter(([buyer, answer]) => answer !== 'none' || owners.has(buyer)).length
+    if (orders.length !== sale.sold) sale.boughtAt = Date.now()
+    Object.assign(sale, { sold: orders.length, waiting })
+
+    const shelf = SIZES.map((size) => fillShelf(size, orders, shown))
     const left = shelf.flatMap(({ buyers }) => buyers).filter((count) => count === 0).length
-    const { soldBy, ...shown } = sale
+    // The warehouse and the orders only have to agree while no booking is under way.
+    const isSettled = waiting === 0 && !shown.isRestocking && rows.length === orders.length
     return {
-      sale: { ...shown, left, shelf },
+      sale: {
+        ...shown,
+        ...{ sold: orders.length, people: owners.size, refused: refused.length, waiting, left, shelf },
+        boughtAt: sale.boughtAt,
+        refusedWithOrder: refused.filter((buyer) => owners.has(buyer)).length,
+        stock: isSettled && shown.hasCrowd ? await this.#askForStock(sale) : undefined,
+      },
       machines: this.#machines.all.map(({ target, ...machine }) => ({
         ...machine,
         sold: soldBy.get(target.url) ?? 0,
@@ -155,15 +166,47 @@ export class Sale {
     }
   }
 
+  /** Resolves with the warehouse's stock of each size, or with undefined while the warehouse is down. */
+  async #askForStock({ product }) {
+    const { status, body } = await this.#warehouse.get(`/${product}`)
+    if (body.code === 'UNREACHABLE') return undefined
+    if (status !== 200) throw unexpected({ status, body })
+    return body
+  }
+
   async #askForHolders({ product }) {
     const processOf = ({ heldBy }) => {
       return this.#machines.all.find(({ target }) => heldBy.endsWith(`:${target.pid}`))?.name ?? heldBy
     }
-    const found = await this.#redlock.listLocks(`lock:*:${product}*`).catch(() => undefined)
-    if (!found) return [] // fewer than two lock servers answer
-    return SIZES.map((size) => `lock:item:${product}:${size}`).map((key) => {
-      const held = found.filter((lock) => lock.key === key && lock.heldBy && lock.nodes > 1)
-      return { key, holders: held.map(processOf) }
-    })
+    try {
+      const found = await this.#redlock.listLocks(`lock:*:${product}*`)
+      return SIZES.map((size) => `lock:item:${product}:${size}`).map((key) => {
+        const held = found.filter((lock) => lock.key === key && lock.heldBy && lock.nodes > 1)
+        return { key, holders: held.map(processOf) }
+      })
+    } catch (error) {
+      if (error instanceof QuorumUnavailableError) return [] // fewer than two lock servers answer
+      throw error
+    }
+  }
+}
+
+/** Gives each order of a size the next shirt. After the last shirt, it starts again with those that are sold already. */
+function fillShelf(size, orders, { ofEach, yours }) {
+  const sold = orders.filter(({ variant }) => variant === size)
+  const buyers = Array.from({ length: ofEach }, (_, shirt) => sold.filter((_, i) => i % ofEach === shirt).length)
+  const position = sold.findIndex(({ buyer }) => buyer === yours?.buyer)
+  return { size, sold: sold.length, buyers, yours: position === -1 ? -1 : position % ofEach }
+}
+
+const unexpected = ({ status, body }) => new Error(`unexpected response ${status}: ${JSON.stringify(body)}`)
+
+/** Repeats a request while the response has `Retry-After` and `isWanted()`. Rejects on any other error but "sold out". */
+async function insist(send, isWanted = () => true) {
+  while (isWanted()) {
+    const answer = await send()
+    if (answer.status < 300 || answer.body.code === 'SOLD_OUT') return answer
+    if (!(answer.retryAfter > 0)) throw unexpected(answer)
+    await sleep(200 + 600 * Math.random())
   }
 }

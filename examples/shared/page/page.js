@@ -30,9 +30,19 @@ export function showRule(isLocked, rule) {
   if (!isSwitching) byId('unlocked').checked = !isLocked
 }
 
+/** Shows an error of the launcher above the page, because the numbers below may no longer be true. */
+function showFailure(message) {
+  if (!byId('failure')) {
+    const banner = Object.assign(document.createElement('p'), { id: 'failure', role: 'alert' })
+    document.querySelector('main').prepend(banner)
+  }
+  say(byId('failure'), `Something failed, so this page may be wrong. Your terminal has the details: ${message}`)
+}
+
 /** Calls `show` with the data of each event, and `away` when the program has ended. */
 export function follow(show, away) {
   const events = new EventSource('/events')
   events.onmessage = ({ data }) => show(JSON.parse(data))
+  events.addEventListener('failure', ({ data }) => showFailure(JSON.parse(data)))
   events.onerror = away
 }

@@ -1,0 +1,174 @@
+'use strict'
+
+// What the flash sale's page says about a real sale, and about faults that are planted in its database and warehouse.
+
+const assert = require('node:assert/strict')
+const path = require('node:path')
+const { test } = require('node:test')
+const { Child } = require('../../helpers/child')
+const { waitFor } = require('../../helpers/wait')
+const { load, open } = require('./built')
+
+/** A whole sale takes much longer than the steps of other tests. */
+const soon = (condition, what) => waitFor(condition, { deadline: 300_000, every: 50, what })
+
+/** Starts the page's program, and keeps its latest events in `page.seen` and `page.failure`, as a browser would. */
+async function startPage() {
+  const child = new Child(path.join(__dirname, 'open-page.mjs'))
+  const { url, env } = await child.message(undefined, 240_000)
+  const page = {}
+  const leave = new AbortController()
+  const follow = async () => {
+    const { body } = await fetch(`${url}/events`, { signal: leave.signal })
+    let unread = ''
+    for await (const chunk of body.pipeThrough(new TextDecoderStream())) {
+      const events = `${unread}${chunk}`.split('\n\n')
+      unread = events.pop()
+      for (const event of events) {
+        const [, name = 'seen', data] = event.match(/^(?:event: (.*)\n)?data: (.*)$/)
+        page[name] = JSON.parse(data)
+      }
+    }
+  }
+  const following = assert.rejects(follow(), { name: 'AbortError' })
+
+  const press = (name, body = {}) => {
+    const headers = { 'content-type': 'application/json' }
+    return fetch(`${url}/do/${name}`, { method: 'POST', headers, body: JSON.stringify(body) })
+  }
+  const close = async () => {
+    leave.abort()
+    child.process.disconnect()
+    await soon(() => child.process.exitCode !== null, 'the program has ended')
+    await following
+  }
+  return { child, close, env, page, press }
+}
+
+test('the page of the flash sale', async (t) => {
+  const { findFault, news } = await load('flash-sale/page/news.js')
+  const { child, env, page, press, sql } = await open(t, 'flash-sale', startPage)
+  const says = (expected) => soon(() => assert.match(news(page.seen).join(' '), expected) ?? true, 'the page says it')
+  const isRed = () => findFault(page.seen.sale) !== undefined
+  const EXACT = /^Exactly 100 shirts sold, to 100 people\. The other 400 paid nothing\./
+
+  await t.test('says that the sale waits for a frozen warehouse, and that exactly the stock was sold', async () => {
+    await press('change', { name: 'Warehouse', state: 'frozen' })
+    await press('buy', { buyers: 500 })
+    await says(/^The warehouse is not running/)
+    assert.equal(page.seen.sale.sold, 0)
+
+    await press('change', { name: 'Warehouse', state: 'running' })
+    await says(EXACT)
+    assert.deepEqual([isRed(), page.failure], [false, undefined])
+  })
+
+  const { product } = page.seen.sale
+  const [first, second] = await sql('SELECT id, user_id FROM orders LIMIT 2')
+  const update = (change) => sql(`UPDATE orders SET ${change} WHERE id = '${first.id}'`)
+  const giveTo = (buyer) => update(`user_id = '${buyer}', idempotency_key = 'planted'`)
+  const [{ refused }] = await sql(`
+    SELECT 'buyer-' || n AS refused FROM generate_series(1, 500) AS n EXCEPT SELECT user_id FROM orders`)
+  const book = (planted) => {
+    const headers = { 'fencing-token': String(Number.MAX_SAFE_INTEGER) }
+    return fetch(`${env.WAREHOUSE_URL}/${product}/M`, { method: 'POST', headers, body: JSON.stringify({ planted }) })
+  }
+
+  for (const { fault, plant, undo, verdict } of [
+    {
+      fault: 'one shirt too many is sold',
+      plant: () =>
+        sql(`INSERT INTO orders (user_id, idempotency_key, product_id, variant, quantity, status)
+          VALUES ('extra', 'planted', '${product}', 'M', 1, 'paid')`),
+      undo: () => sql("DELETE FROM orders WHERE user_id = 'extra'"),
+      verdict: /^1 person paid for nothing\. 101 paid for only 100 shirts\./,
+    },
+    {
+      fault: 'a buyer has two orders',
+      plant: () => giveTo(second.user_id),
+      undo: () => giveTo(first.user_id),
+      verdict: /^Somebody has two orders\. 100 shirts were sold to 99 people\./,
+    },
+    {
+      fault: 'a buyer who was refused has paid',
+      plant: () => giveTo(refused),
+      undo: () => giveTo(first.user_id),
+      verdict: /^1 buyer heard "sold out", but paid\./,
+    },
+    {
+      fault: 'a shirt has left the warehouse without an order',
+      plant: () => update("status = 'cancelled'"),
+      undo: () => update("status = 'paid'"),
+      verdict: /^Size \w+ does not add up\. Of 20 shirts, 19 were sold and the warehouse has 0\./,
+    },
+    {
+      fault: 'the warehouse still has a shirt that was sold',
+      plant: () => book(-1),
+      undo: () => book(0),
+      verdict: /^Size M does not add up\. Of 20 shirts, 20 were sold and the warehouse has 1\./,
+    },
+  ]) {
+    await t.test(`turns red with the lock on if ${fault}`, async () => {
+      await plant()
+      await says(verdict)
+      assert.equal(isRed(), true)
+      await undo()
+      await says(EXACT)
+    })
+  }
+
+  await t.test('turns red without the lock, although nothing is planted', async () => {
+    await press('open', { isLocked: false })
+    await press('buy', { buyers: 500 })
+    await soon(() => !page.seen.sale.isLocked && page.seen.sale.sold > 100, 'the shop oversells')
+    assert.equal(isRed(), true)
+    assert.ok(page.seen.sale.shelf.some(({ buyers }) => buyers[0] > 1))
+    await press('open', { isLocked: true })
+  })
+
+  await t.test('shows and prints the error if a buyer gets a 500', async () => {
+    await sql('ALTER TABLE orders ADD CHECK (quantity > 1) NOT VALID')
+    await press('buy', { buyers: 1 })
+    await soon(() => /unexpected response 500/.test(page.failure), 'the page shows the error')
+    await soon(() => /unexpected response 500/.test(child.stderr), 'the error is printed')
+  })
+
+  await t.test('shows and prints the error if it cannot count the orders', async () => {
+    await sql('ALTER TABLE orders RENAME TO gone')
+    await soon(() => /"orders" does not exist/.test(page.failure), 'the page shows the error')
+    await soon(() => /"orders" does not exist/.test(child.stderr), 'the error is printed')
+  })
+})
+
+/** The state of a healthy sale that is under way, in which the named machines have just been frozen. */
+function createState({ frozen = [], holders = [], ...sale }) {
+  const kinds = { A: 'server', B: 'server', C: 'server', P: 'process', Q: 'process', W: 'warehouse' }
+  const since = Date.now()
+  const counts = { ofEach: 20, sold: 10, people: 10, left: 90, waiting: 490, refusedWithOrder: 0 }
+  return {
+    sale: { isLocked: true, hasCrowd: true, sentAt: 0, boughtAt: since + 60_000, ...counts, ...sale },
+    machines: Object.entries(kinds).map(([name, kind]) => {
+      return { name, kind, since, state: frozen.includes(name) ? 'frozen' : 'running' }
+    }),
+    locks: [{ holders }],
+  }
+}
+
+for (const [situation, state, expected] of [
+  ['all is well', {}, /^The shop processes take turns/],
+  ['one lock server is frozen', { frozen: ['A'] }, /^A was frozen\. The sale goes on\./],
+  ['nobody has bought since a fault', { frozen: ['A'], boughtAt: 0, sentAt: Infinity }, /^A was frozen\. $/],
+  ['nobody has bought for a while', { boughtAt: 0 }, /^The sale pauses/],
+  ['two lock servers are frozen', { frozen: ['A', 'B'] }, /^Too few lock servers/],
+  ['all processes are frozen', { frozen: ['P', 'Q'] }, /^No shop process is running/],
+  ['a holder is frozen', { frozen: ['P'], holders: ['P'] }, /^A shop process stopped during its turn/],
+  ['the stock is sold', { sold: 100, people: 100, left: 0 }, /^All shirts are sold/],
+  ['one size is oversold early', { sold: 21, people: 21, left: 80 }, /^1 person paid for nothing/],
+  ['the stock has not been counted', { sold: 100, people: 100, left: 0, waiting: 0 }, /being counted/],
+  ['a sale without the lock ends', { isLocked: false, sold: 260, left: 0, waiting: 0 }, /^160 people paid for nothing/],
+]) {
+  test(`the page's news if ${situation}`, async () => {
+    const { news } = await load('flash-sale/page/news.js')
+    assert.match(news(createState(state)).join(' '), expected)
+  })
+}
