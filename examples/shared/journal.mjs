@@ -11,9 +11,7 @@ export class Journal {
   #openedAt = performance.now()
   /** `{ at, ms, status, code }`, one for each request. */
   answers = []
-  /** The time of each order. */
-  sales = []
-  /** `{ name, from, to, soldFrom, soldTo }`; `to` and `soldTo` are missing while the fault lasts. */
+  /** `{ name, from, to }`; `to` is missing while the fault lasts. */
   faults = []
 
   now() {
@@ -41,11 +39,13 @@ export class Journal {
     }
   }
 
+  /** Records how long `happen` takes, and resolves with that entry of {@link Journal.faults}. */
   async during(name, happen) {
-    const fault = { name, from: this.now(), soldFrom: this.sales.length }
+    const fault = { name, from: this.now() }
     this.faults.push(fault)
     await happen()
-    Object.assign(fault, { to: this.now(), soldTo: this.sales.length })
+    fault.to = this.now()
+    return fault
   }
 
   /**

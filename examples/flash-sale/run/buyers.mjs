@@ -6,26 +6,27 @@ import { setTimeout as sleep } from 'node:timers/promises'
 const TWICE_EVERY = 10
 
 /**
- * @param {{ buyers: number, order(buyer: number): Promise<object>, journal: object, during: number }} sale `order` sends the buyer's
- * order, always the same, and resolves with the client's answer. The buyers arrive one after the other, within `during` ms
- * @returns {Promise<{ ended: string, orderIds: string[] }[]>} `ended` is 'bought' or the code of the final refusal. It
- * names both if two copies of one request ended differently.
+ * Sends the buyers with the numbers from `first` up to, but not including, `end`.
+ *
+ * @param {{ first: number, end: number, order(buyer: number): Promise<object>, journal: object, during: number }} group
+ * `order` sends the buyer's order, always the same, and resolves with the client's answer. The buyers arrive one after
+ * the other, within `during` ms
+ * @returns {Promise<{ ended: string, orderIds: string[], from: number, to: number }>[]} a promise for each buyer. `ended`
+ * is 'bought' or the code of the final refusal, and names both if two copies of one request ended differently. `from`
+ * is when the buyer arrived, and `to` when the final response did.
  */
-export function sendBuyers({ buyers, order, journal, during }) {
-  async function buy(buyer, isCopy) {
+export function sendBuyers({ first, end, order, journal, during }) {
+  async function buy(buyer) {
     const { status, body } = await journal.insist(() => order(buyer))
-    if (status >= 300) return { ended: body.code ?? `answer ${status}` }
-    if (!isCopy) journal.sales.push(journal.now())
-    return { ended: 'bought', orderId: body.id }
+    return status < 300 ? { ended: 'bought', orderId: body.id } : { ended: body.code ?? `answer ${status}` }
   }
 
-  return Promise.all(
-    Array.from({ length: buyers }, async (_, buyer) => {
-      await sleep((during * buyer) / buyers)
-      const copies = buyer % TWICE_EVERY === 0 ? [false, true] : [false]
-      const ends = await Promise.all(copies.map((isCopy) => buy(buyer, isCopy)))
-      const ended = [...new Set(ends.map(({ ended }) => ended))].join(' and ')
-      return { ended, orderIds: ends.flatMap(({ orderId }) => orderId ?? []) }
-    }),
-  )
+  return Array.from({ length: end - first }, async (_, i) => {
+    await sleep((during * i) / (end - first))
+    const buyer = first + i
+    const from = journal.now()
+    const ends = await Promise.all(buyer % TWICE_EVERY === 0 ? [buy(buyer), buy(buyer)] : [buy(buyer)])
+    const ended = [...new Set(ends.map(({ ended }) => ended))].join(' and ')
+    return { ended, orderIds: ends.flatMap(({ orderId }) => orderId ?? []), from, to: journal.now() }
+  })
 }

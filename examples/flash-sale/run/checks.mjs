@@ -2,25 +2,64 @@
 
 import { checkAnswers } from '../../shared/journal.mjs'
 
+/** Counts the buyers who both arrived and bought within a period. */
+export function countSales(outcomes, { from = 0, to = Infinity }) {
+  return outcomes.filter((buyer) => buyer.ended === 'bought' && buyer.from >= from && buyer.to <= to).length
+}
+
 /**
- * @param {{ items: number, orders: { id: string, userId: string }[], outcomes: object[], journal: object }} sale
- *   `orders` is what the service has in the end; `outcomes` is what the buyers were told
+ * @param {object} sale
+ *   `delivered`, `stock`: how many items of each size the warehouse had at the start, and has in the end
+ *   `orders`: what the shop has in the end, as `{ id, userId, variant, status }`
+ *   `charged`: the ids of the orders that were charged and not refunded
+ *   `outcomes`: what the buyers were told
+ *   `faults`: `{ name, from, to, repairedAt }`. The repair begins at `to`
+ *   `exitCodes`: how the shop's processes ended
  * @returns {{ name: string, ok: boolean, found: unknown }[]}
  */
-export function checkSale({ items, orders, outcomes, journal }) {
+export function checkSale({ delivered, stock, orders, charged, outcomes, faults, exitCodes, journal }) {
+  const sizes = Object.keys(delivered)
+  const items = Object.values(delivered).reduce((sum, count) => sum + count)
+  const soldIn = (size) => orders.filter(({ variant }) => variant === size).length
+  const isExact = orders.length === items && sizes.every((size) => soldIn(size) === delivered[size])
+  const bySize = (count) => sizes.map((size) => `${size} ${count(size)}`).join(', ')
+  const areTheOrders = (ids) => ids.size === orders.length && orders.every(({ id }) => ids.has(id))
+
   const buyers = new Set(orders.map(({ userId }) => userId)).size
   const told = new Set(outcomes.flatMap(({ orderIds }) => orderIds))
-  const isTold = told.size === orders.length && orders.every(({ id }) => told.has(id))
   const twoOrders = outcomes.filter(({ orderIds }) => new Set(orderIds).size > 1).length
   const open = outcomes.filter(({ ended }) => ended !== 'bought' && ended !== 'SOLD_OUT')
-  const unfinished = journal.faults.filter(({ soldTo }) => soldTo === undefined)
+  const unpaid = orders.filter(({ status }) => status !== 'paid').length
   return [
-    { name: `exactly ${items} sold`, ok: orders.length === items, found: orders.length },
+    { name: `exactly ${items} sold`, ok: isExact, found: bySize(soldIn) },
+    {
+      name: 'the warehouse is empty',
+      ok: sizes.every((size) => stock[size] === 0),
+      found: bySize((size) => stock[size]),
+    },
     { name: 'nobody has two orders', ok: buyers === orders.length, found: `${buyers} buyers` },
     { name: 'the same request gave the same order', ok: twoOrders === 0, found: `${twoOrders} did not` },
-    { name: 'buyers were told of exactly these orders', ok: isTold, found: `${told.size} orders` },
+    { name: 'buyers were told of exactly these orders', ok: areTheOrders(told), found: `${told.size} orders` },
     { name: 'every buyer has bought, or heard "sold out"', ok: open.length === 0, found: open[0]?.ended ?? 'all' },
     checkAnswers(journal),
-    { name: 'every fault was over before the end', ok: unfinished.length === 0, found: journal.faults.length },
+    { name: 'every order is paid', ok: unpaid === 0, found: `${unpaid} are not` },
+    { name: 'each order was charged, and no other', ok: areTheOrders(new Set(charged)), found: charged.length },
+    ...faults.map((fault, i) => checkFault(outcomes, fault, { previous: faults[i - 1], next: faults[i + 1] })),
+    {
+      name: 'processes end when they are told to',
+      ok: exitCodes.every((code) => code === 0),
+      found: exitCodes.join(', '),
+    },
   ]
+}
+
+/** A fault proves nothing unless it hits a running sale. Sales during other faults count neither as before nor as after. */
+function checkFault(outcomes, { name, from, to, repairedAt }, { previous, next }) {
+  const periods = [
+    { from: previous?.repairedAt, to: from },
+    { from, to },
+    { from: repairedAt, to: next?.from },
+  ]
+  const sales = periods.map((period) => countSales(outcomes, period))
+  return { name: `sales before, while and after ${name}`, ok: sales.every((sold) => sold > 0), found: sales.join(', ') }
 }

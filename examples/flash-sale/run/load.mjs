@@ -1,48 +1,69 @@
-// The load test (`--load`). While the buyers arrive, it injects one fault after another, and each fault lasts until a
-// further share of the items has been sold.
+// The load test (`--load`). It injects one fault after another, and sends a group of buyers before, during and after
+// each. Only the last group is larger than the remaining stock, so the sale cannot end before the faults do.
 
 import { fileURLToPath } from 'node:url'
 import pg from 'pg'
+import { getStateAfter, sleep } from '../../../__test__/helpers/wait.js'
 import { Journal, TIMES } from '../../shared/journal.mjs'
-import { soon } from '../../shared/service.mjs'
 import { bar, countAnswers, listChecks, startProgress, table } from '../../shared/text.mjs'
 import { startShop } from '../warehouse/start.mjs'
 import { sendBuyers } from './buyers.mjs'
-import { checkSale } from './checks.mjs'
+import { checkSale, countSales } from './checks.mjs'
 
 const MAIN = fileURLToPath(new URL('../dist/main.js', import.meta.url))
 const PRODUCT = 'shirt'
 const SIZES = ['XS', 'S', 'M', 'L', 'XL']
-const ARRIVALS_MS = 10_000
+/** The buyers of a group arrive within this time. */
+const ARRIVALS_MS = 1000
 
-/** Resolves with the exit code. */
-export async function runLoad({ buyers, items }) {
+/** Each of these begins a fault, and resolves with the function that repairs it. */
+const FAULTS = {
+  'a lock node is frozen': ({ nodes }) => {
+    nodes[0].pause()
+    return () => nodes[0].resume()
+  },
+  'a lock node is killed, and loses its data': async ({ nodes }) => {
+    await nodes[1].kill()
+    return () => nodes[1].launch()
+  },
+  'a process is killed': async ({ applications }) => {
+    await applications[1].kill()
+    return () => applications[1].launch()
+  },
+}
+
+/**
+ * Resolves with the exit code. `patienceMs` is how long the run waits for a group's responses or for the payments,
+ * before it goes on and lets the checks say what is missing.
+ */
+export async function runLoad({ buyers, items, main = MAIN, patienceMs = 120_000 }) {
   console.log(`${buyers} buyers, ${items} items, payments of 0.5 s, 3 processes, 3 lock nodes`)
-  const shop = await startShop({ main: MAIN, processes: 3, env: { NODE_ENV: 'production' } })
+  const shop = await startShop({ main, processes: 3, env: { NODE_ENV: 'production' } })
   const database = new pg.Pool({ connectionString: shop.env.DATABASE_URL, max: 1 })
+  const query = async (text) => (await database.query(text)).rows
   try {
-    const { journal, outcomes } = await sell({ shop, buyers, items })
-    const ended = journal.now()
-    const readOrders = async () => (await database.query('SELECT id, user_id AS "userId", status FROM orders')).rows
-    await soon(async () => (await readOrders()).every(({ status }) => status === 'paid'), 'the payments')
-    const { stock } = (await shop.client.get(`/api/v1/inventory/${PRODUCT}`)).body
-    const left = Object.values(stock).reduce((sum, count) => sum + count)
-    const codes = await Promise.all(shop.applications.map((application) => application.stop()))
+    const delivered = await deliver(shop, items)
+    const { journal, outcomes, faults } = await sell(shop, { buyers, items, patienceMs })
+    const whole = { name: 'the whole sale', from: 0, to: journal.now() }
 
-    const orders = await readOrders()
-    const [{ charged }] = (await database.query('SELECT count(*)::int AS charged FROM payments')).rows
-    const checks = [
-      ...checkSale({ items, orders, outcomes, journal }),
-      { name: 'each order was charged, and no other', ok: charged === items, found: charged },
-      { name: 'the warehouse is empty', ok: left === 0, found: `${left} left` },
-      { name: 'processes end when they are told to', ok: codes.every((code) => code === 0), found: codes.join(', ') },
-    ]
-    const whole = { name: 'the whole sale', from: 0, to: ended, soldFrom: 0, soldTo: journal.sales.length }
-    const rows = [...journal.faults, whole].map(({ name, from, to, soldFrom, soldTo }) => {
-      const sold = soldTo - soldFrom
-      return [name, sold, Math.round((1000 * sold) / (to - from)), ...journal.responseTimes({ from, to })]
+    const isPaying = async () => (await query("SELECT FROM orders WHERE status <> 'paid'")).length > 0
+    while (journal.now() < whole.to + patienceMs && (await isPaying())) await sleep(50)
+    const { stock } = (await shop.client.get(`/api/v1/inventory/${PRODUCT}`)).body
+    const exitCodes = await Promise.all(shop.applications.map((application) => application.stop()))
+    const orders = await query('SELECT id, user_id AS "userId", variant, status FROM orders')
+    const charged = (await query('SELECT order_id AS id FROM payments WHERE NOT refunded')).map(({ id }) => id)
+
+    const rows = [...faults, whole].map((period) => {
+      const sold = countSales(outcomes, period)
+      return [
+        period.name,
+        sold,
+        Math.round((1000 * sold) / (period.to - period.from)),
+        ...journal.responseTimes(period),
+      ]
     })
     console.log(`\n${countAnswers(journal.answers)}\n\n${table([['while', 'sold', 'a second', ...TIMES], ...rows])}\n`)
+    const checks = checkSale({ delivered, stock, orders, charged, outcomes, faults, exitCodes, journal })
     console.log(listChecks(checks))
     if (checks.every(({ ok }) => ok)) return 0
     for (const { output } of shop.applications) console.error(output)
@@ -53,49 +74,46 @@ export async function runLoad({ buyers, items }) {
   }
 }
 
-async function sell({ shop: { applications, nodes, client }, buyers, items }) {
-  const deliver = (variant, i) => {
-    const delivery = { variants: [variant], quantity: Math.ceil((items - i) / SIZES.length) }
-    return client.post(`/api/v1/inventory/${PRODUCT}`, delivery, { 'idempotency-key': variant })
-  }
-  await Promise.all(SIZES.map(deliver))
+/** Spreads the items over the sizes, and resolves with the number of each. */
+async function deliver({ client }, items) {
+  const quantities = SIZES.map((size, i) => [size, Math.ceil((items - i) / SIZES.length)])
+  const send = (size, quantity) =>
+    client.post(`/api/v1/inventory/${PRODUCT}`, { variants: [size], quantity }, { 'idempotency-key': size })
+  await Promise.all(quantities.map(([size, quantity]) => new Journal().insist(() => send(size, quantity))))
+  return Object.fromEntries(quantities)
+}
+
+async function sell(shop, { buyers, items, patienceMs }) {
   const journal = new Journal()
-  const progress = startProgress(
-    () =>
-      `${bar(journal.sales.length / items)}  ${journal.sales.length}/${items} sold, ${journal.answers.length} answers`,
-  )
   const order = (buyer) => {
     const body = { userId: `buyer-${buyer}`, productId: PRODUCT, variant: SIZES[buyer % SIZES.length], quantity: 1 }
-    return client.post('/api/v1/orders', body, { 'idempotency-key': 'sale' })
+    return shop.client.post('/api/v1/orders', body, { 'idempotency-key': 'sale' })
   }
-  const parts = {
-    'all is well': () => {},
-    'one lock node is frozen': () => {
-      nodes[0].pause()
-      return () => nodes[0].resume()
-    },
-    'one lock node is killed, and starts without its data': async () => {
-      await nodes[1].kill()
-      return () => nodes[1].launch()
-    },
-    'one process is killed in the middle of orders': async () => {
-      await applications[1].kill()
-      return () => applications[1].launch()
-    },
+  const crowd = []
+  const outcomes = []
+  const progress = startProgress(() => {
+    const sold = countSales(outcomes, {})
+    return `${bar(sold / items)}  ${sold}/${items} sold, ${journal.answers.length} answers`
+  })
+
+  /** Resolves when half of the group has its response, so that whatever comes next hits the orders of the others. */
+  const sendGroup = async (size) => {
+    const group = sendBuyers({ first: crowd.length, end: crowd.length + size, order, journal, during: ARRIVALS_MS })
+    crowd.push(...group.map(async (outcome) => outcomes.push(await outcome)))
+    await getStateAfter(patienceMs, Promise.all(group.slice(0, Math.ceil(size / 2))))
   }
-  const crowd = sendBuyers({ buyers, order, journal, during: ARRIVALS_MS })
-  const names = Object.keys(parts)
-  const repaired = []
-  for (const [i, [name, begin]] of Object.entries(parts).entries()) {
-    const sold = Math.round((items * (i + 1)) / names.length)
-    await journal.during(name, async () => {
-      const end = await begin()
-      await soon(() => journal.sales.length >= sold, `${sold} sold`)
-      repaired.push(end?.()) // the sale goes on while a process starts
-    })
+
+  const groupSize = Math.floor(items / (2 * Object.keys(FAULTS).length + 1))
+  const faults = []
+  for (const [name, begin] of Object.entries(FAULTS)) {
+    await sendGroup(groupSize)
+    const repair = await begin(shop)
+    const fault = await journal.during(name, () => sendGroup(groupSize))
+    await repair()
+    faults.push({ ...fault, repairedAt: journal.now() })
   }
-  const outcomes = await crowd
-  await Promise.all(repaired)
+  await sendGroup(buyers - crowd.length)
+  await Promise.all(crowd)
   progress.end()
-  return { journal, outcomes }
+  return { journal, outcomes, faults }
 }

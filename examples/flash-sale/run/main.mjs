@@ -7,7 +7,7 @@ const HELP = `Usage: npm run example -- flash-sale [options]
   --port <n>     where the page is (default 3000; if it is in use, any free one)
 
   --load         many buyers and faults, without a page
-  --buyers <n>   how many come, all at once (default 1000)
+  --buyers <n>   how many come (default 1000)
   --items <n>    how many there are to buy (default 500)`
 
 // With fewer buyers than items the sale would not end.
