@@ -76,9 +76,10 @@ function listTestFiles(folder) {
  * @param {object} [options]
  * @param {keyof modes} [options.mode]
  * @param {number} [options.concurrency] how many files run in parallel, up to `maxConcurrency`
+ * @param {number} [options.timeoutMs] the timeout for one file
  */
-export function nodeTests(files, { mode, concurrency = defaultConcurrency } = {}) {
+export function nodeTests(files, { mode, concurrency = defaultConcurrency, timeoutMs = fileTimeoutMs } = {}) {
   const limit = Math.min(concurrency, maxConcurrency)
-  const options = [`--test-concurrency=${limit}`, `--test-timeout=${fileTimeoutMs}`, '--test-reporter=spec']
+  const options = [`--test-concurrency=${limit}`, `--test-timeout=${timeoutMs}`, '--test-reporter=spec']
   return { command: [process.execPath, '--test', ...options, ...files], env: modes[mode] ?? {} }
 }
