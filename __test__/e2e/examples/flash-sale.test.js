@@ -1,10 +1,11 @@
 'use strict'
 
 const assert = require('node:assert/strict')
+const { once } = require('node:events')
 const fs = require('node:fs')
+const { createServer } = require('node:http')
 const path = require('node:path')
 const { test } = require('node:test')
-const { sleep } = require('../../helpers/wait')
 const { load, open, soon } = require('./built')
 
 /** Stops each order between its reservation and the answer. */
@@ -20,13 +21,37 @@ const DECREMENT = '/api/v1/test/inventory/test-decrement'
 const SHIRT = { productId: 'shirt', variant: 'M' }
 
 /** Starts the shop with `items` shirts of each variant. */
-async function openShop(t, { items, variants = ['M'], processes = 1, workMs, env }) {
+async function openShop(t, { items, variants = ['M'], processes = 1, workMs, relay, env }) {
   const { startShop } = await load('flash-sale/warehouse/start.mjs')
-  const options = { processes, workMs, env: { NODE_ENV: 'test', PAYMENT_MS: '50', ...env } }
+  const options = { processes, workMs, env: { NODE_ENV: 'test', PAYMENT_MS: '50', ...relay?.env, ...env } }
   const shop = await open(t, 'flash-sale', (main) => startShop({ main, ...options }))
+  if (relay) relay.target = shop.warehouse.url
   const delivery = { variants, quantity: items }
   await shop.client.post('/api/v1/inventory/shirt', delivery, { 'idempotency-key': 'first' })
   return shop
+}
+
+/**
+ * Stands between the shop and the warehouse. While `relay.stalled` is a list, requests wait there as functions that
+ * pass them on, even if the shop has given up on them. Freezing the warehouse has that effect only with lucky timing.
+ */
+async function startRelay(t) {
+  const relay = {}
+  const server = createServer(async (request, response) => {
+    const body = Buffer.concat(await request.toArray())
+    if (relay.stalled) await new Promise((passOn) => relay.stalled.push(passOn))
+    const headers = { 'fencing-token': request.headers['fencing-token'] }
+    const passed = fetch(
+      `${relay.target}${request.url}`,
+      request.method === 'POST' ? { method: 'POST', headers, body } : {},
+    )
+    await passed
+      .then(async (answer) => response.writeHead(answer.status).end(await answer.text()))
+      .catch(() => response.destroy()) // the test has stopped the warehouse
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  t.after(() => server.close().closeAllConnections())
+  return Object.assign(relay, { env: { WAREHOUSE_URL: `http://127.0.0.1:${server.address().port}` } })
 }
 
 /** Waits until a statement has run into a trigger of {@link STOP}. */
@@ -105,16 +130,24 @@ for (const { orderPath, env, items } of [
   })
 
   test(`${orderPath}: the last item is sold once, although the warehouse stalls until the shop gives up`, async (t) => {
-    const variants = ['XS', 'S', 'M', 'L', 'XL']
-    const { client, warehouse } = await openShop(t, { items: 1, variants, workMs: 750, env })
+    // Without tokens, it depends on the order of two writes whether a size is oversold, so try several.
+    const variants = ['XXS', 'XS', 'S', 'M', 'L', 'XL', 'XXL']
+    const relay = await startRelay(t)
+    const { client } = await openShop(t, { items: 1, variants, workMs: 750, relay, env })
 
-    // The warehouse wakes just before the first requests time out, so it still works on them when the next ones arrive.
-    warehouse.pause()
+    const stalled = []
+    relay.stalled = stalled
     const buyTwice = (size) =>
-      Promise.all([0, 1000].map((ms) => sleep(ms).then(() => buyInsistently(client, `${size}-${ms}`, size))))
+      Promise.all(
+        ['anna', 'ben'].map(async (buyer, i) => {
+          await soon(() => stalled.length >= i * variants.length, 'the first requests are stalled')
+          return buyInsistently(client, `${buyer}-${size}`, size)
+        }),
+      )
     const sales = Promise.all(variants.map(buyTwice))
-    await sleep(4950)
-    warehouse.resume()
+    await soon(() => stalled.length >= 2 * variants.length, 'the next holders have sent their requests')
+    relay.stalled = undefined
+    for (const passOn of stalled) passOn()
 
     for (const results of await sales) assert.deepEqual(results.sort(), ['SOLD_OUT', 'bought'])
   })

@@ -15,7 +15,7 @@ export async function startShop({ workMs = 20, env, ...options }) {
   const warehouse = new Application(main, { HOST: '127.0.0.1', FOLDER, WORK_MS: workMs })
   await warehouse.launch()
   const WAREHOUSE_URL = warehouse.url
-  const service = await startService({ ...options, env: { ...env, WAREHOUSE_URL } })
+  const service = await startService({ ...options, env: { WAREHOUSE_URL, ...env } })
   const close = () => service.close().finally(() => warehouse.stop())
   return { ...service, warehouse, env: { ...service.env, WAREHOUSE_URL }, close }
 }
