@@ -79,7 +79,7 @@ test('a run against a shop with every bug prints only failed checks, and ends wi
   const log = t.mock.method(console, 'log', () => {})
   t.mock.method(console, 'error', () => {})
 
-  const main = path.join(__dirname, 'faulty-shop.mjs')
+  const main = path.join(__dirname, 'planted', 'shop.mjs')
   assert.equal(await runLoad({ buyers: 21, items: 21, main, patienceMs: 2000 }), 1)
 
   const checks = stripVTControlCharacters(log.mock.calls.at(-1).arguments[0])

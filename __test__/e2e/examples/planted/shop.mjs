@@ -1,9 +1,9 @@
 // The flash sale's shop, with a bug for each check of `--load`.
 
 import { randomUUID } from 'node:crypto'
-import { OrdersService } from '../../../examples/flash-sale/dist/orders/orders.service.js'
-import { PaymentsService } from '../../../examples/flash-sale/dist/orders/payments.service.js'
-import { soldOut } from '../../../examples/flash-sale/dist/orders/reservation.service.js'
+import { OrdersService } from '../../../../examples/flash-sale/dist/orders/orders.service.js'
+import { PaymentsService } from '../../../../examples/flash-sale/dist/orders/payments.service.js'
+import { soldOut } from '../../../../examples/flash-sale/dist/orders/reservation.service.js'
 
 const { place } = OrdersService.prototype
 OrdersService.prototype.place = async function (request) {
@@ -22,4 +22,4 @@ process.on('exit', () => {
   process.exitCode = 3
 })
 
-await import('../../../examples/flash-sale/dist/main.js')
+await import('../../../../examples/flash-sale/dist/main.js')
