@@ -1,9 +1,12 @@
 'use strict'
 
-// How `npm test` adapts to a contributor's machine: one with many cores, or one without redis-server or /proc.
+// How `npm test` adapts to a contributor's machine: one with many cores, or one without redis-server or /proc. Also how
+// it counts the tests.
 
 const assert = require('node:assert/strict')
 const { spawnSync } = require('node:child_process')
+const fs = require('node:fs')
+const os = require('node:os')
 const path = require('node:path')
 const { describe, test } = require('node:test')
 
@@ -77,5 +80,55 @@ describe('npm test', { skip: process.platform === 'win32' && 'on Windows, contri
     assert.match(stdout, /first +skipped: no server$/m)
     assert.match(stdout, /^stages: 1 passed, 0 failed, 1 skipped$/m)
     assert.equal(runWith(['first']).status, 1)
+  })
+
+  test('it ends with the counts of node --test, also if tests fail and the output is coloured', (t) => {
+    const folder = fs.mkdtempSync(path.join(os.tmpdir(), 'quorlock-counts-'))
+    t.after(() => fs.rmSync(folder, { recursive: true }))
+    const file = path.join(folder, 'mixed.test.js')
+    fs.writeFileSync(
+      file,
+      `const { test } = require('node:test')
+      test('passes', () => {})
+      test('prints a summary', () => console.log('\\nℹ pass 70\\nℹ fail 0\\nℹ cancelled 0\\nℹ skipped 0'))
+      test('fails', () => { throw new Error('planted') })
+      test('times out', { timeout: 1 }, () => new Promise((resolve) => setTimeout(resolve, 100)))
+      test('is skipped', { skip: true }, () => {})`,
+    )
+    const { status, stdout } = run(
+      `import { nodeTests } from './node-tests.mjs'
+      import { runStages } from './stages.mjs'
+      const stage = { language: 'JavaScript', ...nodeTests([${JSON.stringify(file)}]) }
+      process.exitCode = await runStages([
+        { ...stage, name: 'plain' },
+        { ...stage, name: 'coloured', env: { FORCE_COLOR: '1' } },
+      ])`,
+      { NODE_TEST_CONTEXT: undefined }, // or the inner runner would report to ours
+    )
+    assert.equal(status, 1)
+    assert.equal(stdout.split('\n').at(-1), 'JavaScript tests: 4 passed, 4 failed, 2 skipped')
+  })
+
+  test('it adds up the test binaries of cargo, and names the stages whose results are missing', () => {
+    const passed = 'test result: ok. 82 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; finished in 2.84s'
+    const failed = 'test result: FAILED. 5 passed; 1 failed; 2 ignored; 0 measured; 0 filtered out; finished in 0.01s'
+    const printing = (lines, code) => ({
+      command: [
+        process.execPath,
+        '--eval',
+        `console.log(${JSON.stringify(lines.join('\n'))}); process.exitCode = ${code}`,
+      ],
+    })
+    const count = (stage) => {
+      const { stdout } = run(`
+        import { runStages } from './stages.mjs'
+        await runStages([${JSON.stringify({ name: 'cargo', language: 'Rust', ...stage })}])`)
+      return stdout.split('\n').at(-1)
+    }
+    const missing = '0 failed, 0 skipped (results are missing from "cargo")'
+    assert.equal(count(printing([passed, passed], 0)), 'Rust tests: 164 passed, 0 failed, 0 skipped')
+    assert.equal(count(printing([failed, passed], 101)), 'Rust tests: 87 passed, 1 failed, 2 skipped')
+    assert.equal(count(printing([passed, 'error: test failed'], 101)), `Rust tests: 82 passed, ${missing}`)
+    assert.equal(count({ skip: 'no compiler' }), `Rust tests: 0 passed, ${missing}`)
   })
 })

@@ -43,7 +43,13 @@ const expectations = [
   [/^npm run build -- --quick$/, { isLast: true }],
   [/^npm run demo/, { prints: /With the lock exactly 100 were sold\. .* [1-9]\d* people paid/ }],
   // These tests have short deadlines, so they must not compete with the installation of packages.
-  [/^npm test$/, { prints: /^stages: \d+ passed, 0 failed, 0 skipped$/m, needs: ['all packages'] }],
+  [
+    /^npm test$/,
+    {
+      prints: /^stages: \d+ passed, 0 failed, 0 skipped\nJavaScript tests: [1-9].*\nRust tests: [1-9]/m,
+      needs: ['all packages'],
+    },
+  ],
   [/npm test/, { prints: /^stages: \d+ passed, 0 failed, 0 skipped$/m }],
   [/^npm run example .*--load/, { prints: /✔/, needs: ['services'] }],
   [/^npm run example -- flash-sale/, { run: sellOut, needs: ['services'] }],

@@ -4,6 +4,7 @@
 import { EventEmitter, once } from 'node:events'
 import { styleText } from 'node:util'
 import { runCommand } from './command.mjs'
+import { formatTestCounts } from './test-counts.mjs'
 
 /** A failure whose message says what to do. It is printed without a stack. */
 export class StageError extends Error {}
@@ -14,6 +15,7 @@ export class StageError extends Error {}
  * @property {string[]} [command] the program and its arguments; or `run`
  * @property {(name: string) => Promise<unknown>} [run]
  * @property {RegExp} [prints] what the command must print
+ * @property {'JavaScript' | 'Rust'} [language] counts the command's tests for this language; not with `stream`
  * @property {Record<string, string>} [env] for the command
  * @property {number} [minutes] the timeout of the command. @default 20
  * @property {string[]} [needs] the stages that must pass first; if one does not, this stage is skipped
@@ -32,7 +34,7 @@ export class StageError extends Error {}
  */
 export async function runStages(stages) {
   const started = performance.now()
-  /** name -> { result: 'passed' | 'failed' | 'skipped', note } */
+  /** name -> { result: 'passed' | 'failed' | 'skipped', note, output, fullOutput } */
   const ended = new Map()
   const changes = new EventEmitter()
 
@@ -66,6 +68,7 @@ export async function runStages(stages) {
   const [failed, skipped] = [count('failed'), count('skipped')]
   process.stdout.write(`\n${seconds(performance.now() - started)} total\n`)
   process.stdout.write(`stages: ${count('passed')} passed, ${failed} failed, ${skipped} skipped\n`)
+  process.stdout.write(formatTestCounts(stages.map((stage) => ({ ...stage, ...ended.get(stage.name) }))))
   return unfinished.every(({ skip }) => skip) ? 0 : 1
 }
 
@@ -73,8 +76,8 @@ async function runStage(stage) {
   const start = performance.now()
   // Shows which stage hangs in CI.
   if (process.env.CI) process.stdout.write(` … ${stage.name}\n`)
-  const { ok, output } = await (stage.run ? runFunction(stage) : runProgram(stage))
-  return { result: ok ? 'passed' : 'failed', note: seconds(performance.now() - start), output }
+  const { ok, ...outputs } = await (stage.run ? runFunction(stage) : runProgram(stage))
+  return { result: ok ? 'passed' : 'failed', note: seconds(performance.now() - start), ...outputs }
 }
 
 async function runFunction({ name, run }) {
@@ -89,14 +92,14 @@ async function runFunction({ name, run }) {
 async function runProgram({ name, command, env, minutes = 20, background, stream, prints }) {
   const [program, ...args] = background && process.platform !== 'win32' ? ['nice', ...command] : command
   const { code, output, timedOut } = await runCommand(program, args, { env, stream, timeoutMs: minutes * 60_000 })
-  if (timedOut) return { ok: false, output: `${output}\n${name}: timed out after ${minutes} minutes` }
-  if (code === 0 && prints && !prints.test(output))
-    return { ok: false, output: `${output}\n${name}: must print ${prints}` }
+  const fail = (reason) => ({ ok: false, output: `${output}\n${name}: ${reason}`, fullOutput: output })
+  if (timedOut) return fail(`timed out after ${minutes} minutes`)
+  if (code === 0 && prints && !prints.test(output)) return fail(`must print ${prints}`)
   // node --test repeats the failures at its end.
   const failures = command.includes('--test')
     ? output.slice(Math.max(0, output.lastIndexOf('✖ failing tests:')))
     : output
-  return { ok: code === 0, output: `${failures}\n${name}: exit code ${code}` }
+  return { ok: code === 0, output: `${failures}\n${name}: exit code ${code}`, fullOutput: output }
 }
 
 function report(stage, end) {
