@@ -22,15 +22,11 @@ async function sell() {
   return { sold: 1 }
 }
 
-process.on('message', async ({ arrivals, isLocked }) => {
-  const buy = async (arrival) => {
-    await sleep(arrival)
-    const from = performance.now()
-    const answer = await (isLocked ? sellInTurn() : sell()).catch((error) => ({ sold: 0, failure: String(error) }))
-    process.send({ ...answer, ms: performance.now() - from })
-  }
-  await Promise.all(arrivals.map(buy))
-  process.send('done')
+// Each message is one buyer.
+process.on('message', async ({ isLocked }) => {
+  const from = performance.now()
+  const answer = await (isLocked ? sellInTurn() : sell()).catch((error) => ({ sold: 0, failure: String(error) }))
+  process.send({ ...answer, ms: performance.now() - from })
 })
 process.on('disconnect', () => process.exit())
 redlock.on('nodeDown', ({ node }) => process.send({ nodeDown: node }))

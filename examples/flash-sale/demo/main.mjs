@@ -1,12 +1,14 @@
 // `npm run demo`: many buyers, few items, four processes and three Redis nodes. One node is killed when half of the items
 // are sold. The sale runs twice: with the lock, and without it.
 
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { Child } from '../../../__test__/helpers/child.js'
 import { RedisServer } from '../../../__test__/helpers/redis-server.js'
+import { waitFor } from '../../../__test__/helpers/wait.js'
 import { findProgram } from '../../../scripts/support/programs.mjs'
 import { readOptions } from '../../shared/command.mjs'
 import { percentile } from '../../shared/journal.mjs'
@@ -29,6 +31,7 @@ const FIGURES = {
   sold: ({ sold }) => sold,
   'refused (sold out)': ({ sold, failures }) => buyers - sold - failures.length,
   oversold: ({ sold }) => verdict(Math.max(0, sold - items)),
+  'error in the stock': ({ sold, left }) => verdict(Math.abs(sold + left - items)),
   failed: ({ failures }) => verdict(failures.length),
   'wait p50': ({ waits }) => `${percentile(waits, 0.5).toFixed(1)} ms`,
   'wait p99': ({ waits }) => `${percentile(waits, 0.99).toFixed(1)} ms`,
@@ -40,6 +43,7 @@ const verdict = (count) => ({ text: String(count), style: count === 0 ? 'green' 
 const MOST = 1_000_000
 const numbers = { buyers: [1000, 1, MOST], items: [100, 1, MOST], processes: [4, 1, 100] }
 const { buyers, items, memory, ...options } = readOptions(HELP, numbers, ['memory'])
+const expected = Math.min(items, buyers)
 
 console.log(paint('bold', `Flash sale: ${buyers} buyers, ${items} items`))
 const { nodes, servers = [] } = await chooseNodes()
@@ -52,15 +56,11 @@ process.on('exit', () => rmSync(folder, { recursive: true, force: true }))
 const STOCK = join(folder, 'stock')
 const script = fileURLToPath(new URL('./buyers.mjs', import.meta.url))
 const children = Array.from({ length: processes }, () => new Child(script, { env: { QUORLOCK_NODES: nodes, STOCK } }))
-const allSay = (word) => Promise.all(children.map((child) => child.message((said) => said === word, LIMIT_MS)))
-await allSay('ready')
+const readStock = () => Number(readFileSync(STOCK, 'utf8'))
+await Promise.all(children.map((child) => child.message((said) => said === 'ready', LIMIT_MS)))
 
-const locked = await runSale('with quorlock', (note) => {
-  if (servers.length === 0) return
-  servers[1].kill()
-  note(paint('yellow', 'Redis node 2 of 3 killed; the sale goes on'))
-})
-const unlocked = await runSale('without a lock', () => {})
+const locked = await runSale('with quorlock', servers[1])
+const unlocked = await runSale('without a lock')
 await Promise.all([...children, ...servers].map((each) => each.stop()))
 const rows = Object.entries(FIGURES).map(([name, figure]) => [name, figure(locked), figure(unlocked)])
 console.log(`\n${table([['', 'with quorlock', 'without a lock'], ...rows])}\n`)
@@ -87,7 +87,8 @@ async function chooseNodes() {
   return { nodes: 'memory' }
 }
 
-async function runSale(name, onHalfSold) {
+/** `victim` is the Redis node to kill in the middle of the sale, if any. */
+async function runSale(name, victim) {
   writeFileSync(STOCK, String(items))
   const openedAt = performance.now()
   const seconds = () => (performance.now() - openedAt) / 1000
@@ -105,31 +106,55 @@ async function runSale(name, onHalfSold) {
     if (failure) failures.push(failure)
     if (one) {
       soldAfter = seconds()
-      if (++sold === Math.ceil(items / 2)) onHalfSold(progress.note)
+      sold++
     }
   }
-  for (const [i, child] of children.entries()) {
-    child.process.on('message', hear)
-    child.send({ arrivals: arrivals.filter((_, buyer) => buyer % processes === i), isLocked: name === 'with quorlock' })
+  const answered = (count) => waitFor(() => waits.length >= count, { deadline: LIMIT_MS, what: `${count} answers` })
+  const killVictim = async () => {
+    await answered(Math.floor(expected / 2))
+    await victim.kill()
+    progress.note(paint('yellow', `Redis node 2 of 3 killed, with ${readStock()} items left`))
   }
-  await allSay('done')
+  const sendBuyers = async () => {
+    const killed = victim && killVictim()
+    for (const [buyer, arrival] of arrivals.entries()) {
+      const earlyMs = openedAt + arrival - performance.now()
+      if (earlyMs > 0) await sleep(earlyMs)
+      // However slow this process is, the last item must not be sold before the node is dead.
+      if (buyer === expected - 1) await killed
+      // A message only fails if the process has ended, and rejectOnExit() then says why.
+      children[buyer % processes].process.send({ isLocked: name === 'with quorlock' }, () => {})
+    }
+    await answered(buyers)
+  }
+
+  for (const child of children) child.process.on('message', hear)
+  await Promise.race([sendBuyers(), ...children.map(rejectOnExit)])
   for (const child of children) child.process.off('message', hear)
   progress.end()
-  return { sold, soldAfter, waits, failures, seconds: seconds() }
+  return { sold, left: readStock(), soldAfter, waits, failures, seconds: seconds() }
+}
+
+async function rejectOnExit(child) {
+  const { code, signal, stderr } = await child.ended
+  throw new Error(`A process of the demo ended with ${code ?? signal} during the sale.\n${stderr}`)
 }
 
 function conclude() {
-  const { sold, failures } = locked
-  const expected = Math.min(items, buyers)
+  const { sold, left, failures } = locked
+  for (const { stderr } of children) process.stderr.write(stderr)
   for (const failure of failures.slice(0, FAILURES_SHOWN)) console.error(paint('red', failure))
-  if (sold !== expected || failures.length > 0) {
-    const found = `${sold} sold, ${expected} expected, ${failures.length} failed.`
-    console.error(paint('red', `The lock did not do its work: ${found}`))
+  // With fewer buyers than items nothing can be oversold, so only the stock shows that an update was lost.
+  if (sold !== expected || left !== items - expected || failures.length > 0) {
+    const found = `${sold} sold, ${expected} expected, ${left} of ${items} left, ${failures.length} failed.`
+    console.error(paint('red', `The sale with the lock went wrong: ${found}`))
     return 1
   }
+  const oversold = unlocked.sold - items
+  const harm =
+    oversold > 0 ? `${oversold} people paid for something that is not there` : 'nothing was oversold this time'
   console.log(
-    `${paint('green', `With the lock exactly ${sold} were sold.`)} ` +
-      `Without it ${unlocked.sold} were: ${Math.max(0, unlocked.sold - items)} people paid for something that is not there.`,
+    `${paint('green', `With the lock exactly ${sold} were sold.`)} Without it ${unlocked.sold} were: ${harm}.`,
   )
   return 0
 }
