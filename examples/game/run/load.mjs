@@ -10,6 +10,7 @@ import { checkGame } from './checks.mjs'
 
 const PROCESSES = 3
 const PLAYERS = 1000
+const COMBATS_DURING_FAULTS = 20
 const TWICE_EVERY = 10 // one client in ten sends each request twice at the same time
 const NAME = 'the load run' // identifies the test's own database connections, which it must not cut
 const ms = (time) => `(extract(epoch FROM ${time}) * 1000)::float8`
@@ -21,9 +22,10 @@ const BEGIN_COMBATS = `
   )
   INSERT INTO seats SELECT id, seat, 'player-' || (id * 10 + seat) % ${PLAYERS} FROM made, generate_series(1, 10) AS seat
     RETURNING combat_id AS id, ${ms('now()')} AS due`
-const UNPAID = `
-  SELECT count(*)::int AS count FROM combats
-   WHERE next_turn_at IS NOT NULL OR NOT EXISTS (SELECT FROM rewards WHERE combat_id = combats.id)`
+const RUNNING = 'SELECT count(*)::int AS count FROM combats WHERE next_turn_at IS NOT NULL'
+/** Whether the game has nothing left to do. Whether it has done the right thing is for the checks to say. */
+const IS_IDLE = `
+  SELECT (${RUNNING}) = 0 AND NOT EXISTS (SELECT FROM pgboss.job WHERE name = 'rewards' AND state < 'completed') AS "isIdle"`
 const END_CONNECTION = `
   SELECT pg_terminate_backend(pid) FROM pg_stat_activity
    WHERE backend_type = 'client backend' AND application_name <> '${NAME}' ORDER BY random() LIMIT 1`
@@ -33,33 +35,45 @@ const PAYING = `
    WHERE cardinality(pg_blocking_pids(pid)) > 0 AND query LIKE '%INSERT INTO rewards%'`
 
 /** Resolves with the exit code. */
-export async function runLoad(main, { patience }) {
+export async function runLoad(main, options) {
   const game = await startService({ main, processes: PROCESSES })
-  const database = new pg.Pool({ connectionString: game.env.DATABASE_URL, application_name: NAME })
+  let code = 1
   try {
-    const found = await play(game, database)
-    const checks = checkGame(found, { patience })
-    const { journal } = found
-    const rows = journal.faults.map((phase) => {
-      return [phase.name, Math.round(phase.to - phase.from), ...journal.responseTimes(phase)]
-    })
-    console.log(`\n${countAnswers(journal.answers)}\n\n${table([['phase', 'took ms', ...TIMES], ...rows])}\n`)
-    console.log('One by one, 50 turns of 500 ms take 25 s, and ten at once 2.5 s. Of 2 s: 100 s, and 10 s.\n')
-    console.log(listChecks(checks))
-    if (checks.every(({ ok }) => ok)) return 0
-    for (const { output } of game.applications) console.error(output)
-    return 1
+    code = report(await play(game), options)
+    return code
   } finally {
-    await database.end()
+    if (code !== 0) for (const { output } of game.applications) console.error(output)
     await game.close()
   }
 }
 
-/** Plays the game, and resolves with the observations that {@link checkGame} verifies. */
-export async function play({ applications, nodes }, database) {
+/** Prints the observations and the checks, and returns the exit code. */
+export function report(found, { patience }) {
+  const checks = checkGame(found, { patience })
+  const { journal } = found
+  const rows = journal.faults.map((phase) => {
+    return [phase.name, Math.round(phase.to - phase.from), ...journal.responseTimes(phase)]
+  })
+  console.log(`\n${countAnswers(journal.answers)}\n\n${table([['phase', 'took ms', ...TIMES], ...rows])}\n`)
+  console.log('One by one, 50 turns of 500 ms take 25 s, and ten at once 2.5 s. Of 2 s: 100 s, and 10 s.\n')
+  console.log(listChecks(checks))
+  return checks.every(({ ok }) => ok) ? 0 : 1
+}
+
+/** Plays the game, stops its processes, and resolves with the observations that {@link checkGame} verifies. */
+export async function play(game) {
+  const database = new pg.Pool({ connectionString: game.env.DATABASE_URL, application_name: NAME })
+  try {
+    return await playPhases(game, database)
+  } finally {
+    await database.end()
+  }
+}
+
+async function playPhases({ applications, nodes }, database) {
   const client = new Client(...applications)
   const journal = new Journal()
-  const found = { journal }
+  const found = { journal, codes: [] }
   const sql = async (text, values) => (await database.query(text, values)).rows
   const ask = (path, body) => journal.insist(() => client.post(`/api/v1/${path}`, body))
   /** All clients ask at once. Resolves with the final answers. */
@@ -67,7 +81,15 @@ export async function play({ applications, nodes }, database) {
     const copies = Array.from({ length: count }, (_, i) => (i % TWICE_EVERY === 0 ? [i, i] : [i])).flat()
     return Promise.all(copies.map(async (i) => ({ i, ...(await send(i)) })))
   }
-  const allPaid = () => soon(async () => (await sql(UNPAID))[0].count === 0, 'the rewards')
+  const allPaid = () => soon(async () => (await sql(IS_IDLE))[0].isIdle, 'the last turns and rewards')
+  /** Waits until a turn has been played that had not yet begun. */
+  const nextTurn = async (when) => {
+    const [{ now }] = await sql('SELECT now()::text')
+    await soon(async () => (await sql('SELECT FROM turns WHERE began_at > $1 LIMIT 1', [now]))[0], `a turn ${when}`)
+  }
+  const stopAll = async () => {
+    found.codes.push(...(await Promise.all(applications.map((application) => application.stop()))))
+  }
   const successful = (answers) => new Set(answers.flatMap(({ status, i }) => (status < 300 ? i : []))).size
 
   const crowds = {
@@ -122,6 +144,7 @@ export async function play({ applications, nodes }, database) {
   const faults = {
     async 'a lock node is killed, and started again'() {
       await nodes[0].kill()
+      await nextTurn('while a lock node is down')
       await sleep(2000 * Math.random())
       await nodes[0].launch()
     },
@@ -150,7 +173,7 @@ export async function play({ applications, nodes }, database) {
 
     async 'all processes restart'() {
       const from = journal.now()
-      found.codes = await Promise.all(applications.map((application) => application.stop()))
+      await stopAll()
       await Promise.all(applications.map((application) => application.launch()))
       found.restartMs = journal.now() - from
     },
@@ -161,14 +184,32 @@ export async function play({ applications, nodes }, database) {
     () => `${bar(journal.faults.length / count)}  ${journal.faults.at(-1)?.name}, ${journal.answers.length} answers`,
   )
   for (const [name, run] of Object.entries(crowds)) await journal.during(name, run)
-  for (const [name, run] of Object.entries(faults)) {
-    await sql(BEGIN_COMBATS, [40, 2, 100])
-    await sleep(500 * Math.random()) // varies when the fault strikes
-    await journal.during(name, run)
+
+  // New combats begin for as long as the faults last, so that no fault strikes an idle game.
+  let areFaultsOver = false
+  const keepPlaying = async () => {
+    while (!areFaultsOver) {
+      const [running] = await sql(RUNNING)
+      await sql(BEGIN_COMBATS, [COMBATS_DURING_FAULTS - running.count, 2, 100])
+      await sleep(100)
+    }
   }
+  const injectFaults = async () => {
+    await nextTurn('before the faults')
+    for (const [name, run] of Object.entries(faults)) {
+      await sleep(500 * Math.random()) // varies when the fault strikes
+      await journal.during(name, run)
+      await nextTurn(`after ${name}`)
+    }
+    areFaultsOver = true
+  }
+  await Promise.all([keepPlaying(), injectFaults()])
+
   await journal.during('the last rewards are paid', allPaid)
   progress.end()
-  return Object.assign(found, await look(sql))
+  Object.assign(found, await look(sql))
+  await stopAll() // also reveals a process that has crashed since the restart
+  return found
 }
 
 /** Reads the final state from the database. */
@@ -181,17 +222,19 @@ async function look(sql) {
        FROM zones ORDER BY id`,
   )
   const [{ late }] = await sql(
-    'SELECT max(extract(epoch FROM happened_at - due_at) * 1000)::int AS late FROM zone_events',
+    `SELECT coalesce(round(max(${ms('happened_at - due_at')})), 'Infinity') AS late FROM zone_events`,
   )
   const [{ failed }] = await sql(`SELECT count(*)::int AS failed FROM pgboss.job WHERE name = 'rewards-failed'`)
   const lines = await sql('SELECT written_at AS at FROM chronicle')
+  const [period] = await sql(`SELECT ${ms('pg_postmaster_start_time()')} AS "startedAt", ${ms('now()')} AS "endedAt"`)
   return {
+    ...period,
     players: await sql(
       `SELECT id, gold::int, trips, coalesce((SELECT sum(gold)::int FROM rewards WHERE player_id = id), 0) AS rewards
          FROM players ORDER BY id`,
     ),
-    won: await sql(
-      'SELECT id, (SELECT count(*)::int FROM rewards WHERE combat_id = id) AS paid FROM combats WHERE turn = turns',
+    payments: await sql(
+      'SELECT id, (SELECT count(*)::int FROM rewards WHERE combat_id = id) AS paid FROM combats ORDER BY id',
     ),
     ...{ zones, late, failed, chronicle: lines.map(({ at }) => at.getTime()) },
   }
