@@ -28,7 +28,10 @@ const LOOK = `
             'hasBegun', turn > 0 OR next_turn_at IS NOT NULL) AS combat,
          (SELECT name FROM zones WHERE zones.id = 1 + combats.id % 81) AS place,
          ARRAY(SELECT player_id FROM seats WHERE combat_id = combats.id ORDER BY seat) AS seats,
-         (SELECT gold::int FROM treasuries WHERE guild_id = 1) AS gold,
+         (SELECT count(DISTINCT seat)::int FROM seats WHERE combat_id = combats.id) AS "placesTaken",
+         ARRAY(SELECT pid FROM turns WHERE combat_id = combats.id ORDER BY turn) AS "turnPids",
+         (SELECT json_build_object('gold', (SELECT gold FROM treasuries WHERE guild_id = 1), 'withdrawn', coalesce(sum(gold), 0),
+            'withdrawals', count(*), 'days', count(DISTINCT day)) FROM withdrawals WHERE guild_id = 1) AS treasury,
          (SELECT json_agg(last) FROM (SELECT player_id AS player, rewards.gold, name AS place
             FROM rewards JOIN zones ON zones.id = 1 + combat_id % 81 ORDER BY combat_id DESC, player_id LIMIT 5) AS last) AS rewards,
          (SELECT json_build_object('all', count(*), 'planned', count(*) FILTER (WHERE next_event_at > now() - interval '3 s'),
@@ -36,28 +39,35 @@ const LOOK = `
             (SELECT * FROM zone_events WHERE zone_id = zones.id ORDER BY due_at DESC LIMIT 1) AS last ON true) AS zones,
          ARRAY(SELECT event || ' in ' || name FROM zones ORDER BY next_event_at, id LIMIT 3) AS next
     FROM combats ORDER BY id DESC LIMIT 1`
-/** The process in the middle of a turn. Its transaction waits meanwhile. */
+/** The process in the middle of a turn of the latest combat. Its waiting transaction has locked the combat's row. */
 const PLAYING = `
-  SELECT application_name AS name FROM pg_stat_activity
-   WHERE state = 'idle in transaction' AND query LIKE '%next_turn_at <= now()%SKIP LOCKED%' LIMIT 1`
+  SELECT application_name AS name, turn + 1 AS turn FROM combats JOIN pg_stat_activity ON backend_xid = combats.xmax
+   WHERE id = (SELECT max(id) FROM combats) AND state = 'idle in transaction'`
 
+/** Resolves with the page's `url`, and the servers' addresses in `env`. */
 export async function openGame(port) {
   const main = fileURLToPath(new URL('./process.mjs', import.meta.url))
   const { applications, client, env } = await startService({ main, processes: 3 })
   const database = new pg.Pool({ connectionString: env.DATABASE_URL, max: 4 })
-  database.on('error', () => {}) // when the servers end
-  const ask = (path, body) => new Journal().insist(() => client.post(`/api/v1/${path}`, body))
+  database.on('error', ({ message }) => console.error(`A connection to the database ended: ${message}`))
+  /** Resolves with the body of the answer, or with undefined if the game refuses with the code `refusal`. */
+  const ask = async (path, request, refusal) => {
+    const { status, body } = await new Journal().insist(() => client.post(`/api/v1/${path}`, request))
+    if (status < 300) return body
+    if (refusal && body.code === refusal) return undefined
+    throw new Error(`POST /api/v1/${path} was answered with ${status}: ${body.message}`)
+  }
   await Promise.all(PLAYERS.map((playerId) => ask('players', { playerId })))
-  /** The latest result of each button. */
-  const news = { battle: '', treasury: '', turns: '' }
+  /** The latest result of each button that has been pressed: `joined`, `withdrawn` and `killed`. */
+  const news = {}
   let officers = PLAYERS
-  const join = (combat, playerId) => ask(`combats/${combat}/seats`, { playerId })
+  const join = (combat, playerId) => ask(`combats/${combat}/seats`, { playerId }, 'FULL')
   const actions = {
     /** Twenty players want the ten places of a new battle. */
     async open({ isLocked, turns = 20 }) {
-      const { id } = (await ask('combats', { turns, turnMs: 2000 })).body
+      const { id } = await ask('combats', { turns, turnMs: 2000 })
       await database.query('UPDATE combats SET is_locked = $2 WHERE id = $1', [id, isLocked])
-      Object.assign(news, { battle: '', turns: '' })
+      Object.assign(news, { joined: undefined, killed: undefined })
       const crowd = PLAYERS.slice(0, 20).sort(() => Math.random() - 0.5)
       await Promise.all(crowd.map((player, i) => sleep(i * NEXT_MS).then(() => join(id, player))))
       // The tenth seat starts the battle, but without the lock, it is possible that nobody took that seat.
@@ -68,19 +78,18 @@ export async function openGame(port) {
     },
 
     async join() {
-      const { status, body } = await join((await look()).combat.id, 'You')
-      news.battle = status < 300 ? `place ${body.seat}` : 'refused'
+      const answer = await join((await look()).combat.id, 'You')
+      news.joined = { seat: answer?.seat }
     },
 
     /** Two officers withdraw at once. The winner then drops out, because repeating the request would succeed again. */
     async withdraw() {
-      const withdraw = (officerId) => ask('guilds/1/withdrawals', { officerId, gold: 100 })
-      const [first, second] = officers
-      const [answer, other] = await Promise.all([withdraw(first), withdraw(second)])
-      const [winner, loser] = answer.status < 300 ? [first, second] : [second, first]
-      const isPaid = answer.status < 300 || other.status < 300
-      if (isPaid) officers = officers.filter((name) => name !== winner)
-      news.treasury = isPaid ? `${winner} ${loser}` : 'refused'
+      const withdraw = (officerId) => ask('guilds/1/withdrawals', { officerId, gold: 100 }, 'WITHDRAWN_TODAY')
+      const both = officers.slice(0, 2)
+      const answers = await Promise.all(both.map(withdraw))
+      const paid = both.filter((_, i) => answers[i])
+      officers = officers.filter((name) => !paid.includes(name))
+      news.withdrawn = { paid, refused: both.filter((name) => !paid.includes(name)) }
     },
 
     /** Kills the process that plays a turn now. It starts again after a while. */
@@ -92,19 +101,20 @@ export async function openGame(port) {
           await sleep(50)
           continue
         }
-        const { played } = (await look()).combat
         await applications[index].kill()
-        news.turns = `${index + 1} ${played + 1}`
+        news.killed = { number: index + 1, pid: applications[index].pid, turn: rows[0].turn }
         await sleep(RESTART_MS)
         return applications[index].launch()
       }
+      news.killed ??= {} // no process was in the middle of a turn
       return undefined
     },
   }
 
   async function look() {
+    const earlierNews = { ...news } // must not be newer than the rows that the page compares it with
     const [found] = (await database.query(LOOK)).rows
-    return found && { ...found, news, isOneAway: applications.some(({ gone }) => gone.aborted) }
+    return found && { ...found, news: earlierNews, isOneAway: applications.some(({ gone }) => gone.aborted) }
   }
 
   await database.query(PREPARE)
@@ -115,4 +125,5 @@ Open ${url}, take the lock away, and kill a process in the middle of a turn.
 The game itself: ${applications[0].url}/api/docs
 Ctrl-C ends everything.`)
   await actions.open({ isLocked: true }) // so that visitors see the seats fill
+  return { url, env }
 }

@@ -1,0 +1,136 @@
+'use strict'
+
+// Each verdict on the game's page must turn red when its fault is planted in the database. The tests press the page's
+// buttons over HTTP, and pass the state that it receives to the module that words its verdicts.
+
+const assert = require('node:assert/strict')
+const { createRequire } = require('node:module')
+const { after, before, describe, test } = require('node:test')
+const { Child } = require('../../helpers/child')
+const { load, soon } = require('./built')
+
+const { Client } = createRequire(require.resolve('../../../examples/game/package.json'))('pg')
+
+const LATEST = '(SELECT max(id) FROM combats)'
+
+describe("the game's page", () => {
+  let launcher
+  let url
+  let database
+  let judge
+
+  before(async () => {
+    judge = (await load('game/page/verdicts.js')).judge
+    launcher = new Child(require.resolve('./planted/game-page.mjs'))
+    const opened = await launcher.message(undefined, 300_000)
+    url = opened.url
+    database = new Client({ connectionString: opened.env.DATABASE_URL })
+    await database.connect()
+  })
+
+  after(async () => {
+    await database?.end()
+    launcher.kill('SIGTERM')
+    await launcher.ended
+  })
+
+  const sql = (text) => database.query(text)
+
+  function press(button, body = {}) {
+    const headers = { 'content-type': 'application/json' }
+    return fetch(`${url}/do/${button}`, { method: 'POST', headers, body: JSON.stringify(body) })
+  }
+
+  async function readVerdicts() {
+    const { body } = await fetch(`${url}/events`)
+    let received = ''
+    for await (const chunk of body.pipeThrough(new TextDecoderStream())) {
+      received += chunk
+      const [, data] = received.match(/^data: (.*)\n\n/m) ?? []
+      if (data) return judge(JSON.parse(data))
+    }
+    throw new Error('the stream of events has ended')
+  }
+
+  const shows = (isRed) => (name, pattern) =>
+    soon(async () => {
+      const { text, isWrong = false } = (await readVerdicts())[name]
+      assert.match(text, pattern)
+      assert.equal(isWrong, isRed)
+      return true
+    }, `the verdict on the ${name}`)
+  const [showsGreen, showsRed] = [shows(false), shows(true)]
+
+  /** A battle that does not end during a test. */
+  const openBattle = (isLocked) => press('open', { isLocked, turns: 100 })
+
+  test('the battle turns red with the lock on, if a player is too many or missing, or shares a place', async () => {
+    await openBattle(true)
+    await showsGreen('battle', /^Ten are in, ten are not/)
+    await showsGreen('rule', /^The lock gives it to one/)
+    await press('join')
+    await showsGreen('battle', /^All ten places are taken/)
+
+    await sql(`INSERT INTO seats VALUES (${LATEST}, 10, 'You')`)
+    await showsRed('battle', /^11 players are in a battle for ten/)
+    await showsRed('rule', /^The lock is on/)
+
+    await sql(`DELETE FROM seats WHERE combat_id = ${LATEST} AND seat = 1`)
+    await showsRed('battle', /^Some players share a place/)
+
+    await sql(`DELETE FROM seats WHERE combat_id = ${LATEST} AND player_id = 'You'`)
+    await showsRed('battle', /^9 players are in a battle for ten/)
+  })
+
+  test('the battle turns red without the lock, and stays red when it is over', async () => {
+    await press('open', { isLocked: false, turns: 1 })
+    await showsGreen('turns', /^The battle is over/)
+    await showsRed('battle', /players are in a battle for ten|share a place/)
+  })
+
+  test('a request that fails is reported as an error, and not as a refusal', async () => {
+    await sql('ALTER TABLE withdrawals RENAME officer_id TO planted')
+    const response = await press('withdraw')
+    await sql('ALTER TABLE withdrawals RENAME planted TO officer_id')
+    assert.equal(response.status, 500)
+    assert.match(await response.text(), /withdrawals was answered with 500/)
+    await showsGreen('treasury', /^One withdrawal a day is allowed/)
+  })
+
+  test('the treasury turns red if gold is missing, a withdrawal is lost, or the guild withdraws twice', async () => {
+    await press('withdraw')
+    await showsGreen('treasury', /^\w+ has 100 gold\. \w+ asked at the same moment and was refused/)
+
+    await sql('DELETE FROM withdrawals')
+    await showsRed('treasury', /^0 of 1000 gold were withdrawn, but 900 are left/)
+
+    await sql('UPDATE treasuries SET gold = 1000')
+    await showsRed('treasury', /^Officers paid: 1 of 2\. Withdrawals in the database: 0/)
+
+    await sql('ALTER TABLE withdrawals DROP CONSTRAINT withdrawals_pkey')
+    await press('withdraw')
+    await showsRed('treasury', /more than once in a day/)
+  })
+
+  test('the zones turn red if one of them misses its event', async (t) => {
+    await showsGreen('zones', /^All 81 zones/)
+    // The game skips a zone whose row is locked.
+    await sql('BEGIN')
+    t.after(() => sql('ROLLBACK'))
+    await sql('SELECT FROM zones WHERE id = 1 FOR UPDATE')
+    await showsRed('zones', /^80 of 81 zones/)
+  })
+
+  test('the turns stay green if a process is killed, and turn red if a turn is played twice', async () => {
+    await openBattle(true)
+    await soon(async () => {
+      await press('kill')
+      return /^Game process \d was killed/.test((await readVerdicts()).turns.text)
+    }, 'a process in the middle of a turn')
+    await showsGreen('turns', /Another one played it again, and it counts once|just after it had finished/)
+
+    await sql('ALTER TABLE turns DROP CONSTRAINT turns_pkey')
+    await sql(`INSERT INTO turns SELECT * FROM turns WHERE combat_id = ${LATEST} AND turn = 1`)
+    await showsRed('turns', /^Turns counted: \d+\. Turns in the database: \d+/)
+  })
+})
