@@ -171,6 +171,21 @@ for (const { orderPath, env, items } of [
     }
   })
 
+  test(`${orderPath}: an order that another holder deletes or creates again gets no wrong answer`, async (t) => {
+    const { client, sql } = await openShop(t, { items: 1, env })
+    const interfere = (when, statement) =>
+      sql(`
+        CREATE FUNCTION interfere() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN ${statement}; RETURN NULL; END $$;
+        CREATE TRIGGER interfere AFTER ${when} ON orders FOR EACH ROW EXECUTE FUNCTION interfere()`)
+
+    await interfere('INSERT', 'DELETE FROM orders WHERE id = NEW.id')
+    assert.equal((await order(client, 'anna')).body.code, 'STALE_TOKEN')
+    await sql('DROP FUNCTION interfere CASCADE')
+
+    await interfere('DELETE', 'INSERT INTO orders SELECT OLD.*')
+    assert.equal(await buyInsistently(client, 'ben', 'L'), 'SOLD_OUT')
+  })
+
   test(`${orderPath}: test-decrement places real orders, and a repeated order reserves nothing`, async (t) => {
     const { client, sql } = await openShop(t, { items: 6, env })
     const buy = (changes) =>

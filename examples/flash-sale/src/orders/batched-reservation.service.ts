@@ -44,8 +44,9 @@ export class BatchedReservationService {
     const booked = await this.warehouse.book(item, quantities, lock)
     await this.saveOutcome(ids, booked, lock)
 
+    const refused = orders.filter(({ id }) => booked[id] === undefined)
     const saved = await this.find(requests)
-    return requests.map((request) => saved.find((order) => belongsTo(order, request)) ?? soldOut())
+    return requests.map((request) => findOutcome(request, refused, saved))
   }
 
   private async createMissing(requests: Requests) {
@@ -71,6 +72,11 @@ export class BatchedReservationService {
   }
 }
 
-function belongsTo(order: Order, { userId, idempotencyKey }: OrderRequest) {
-  return order.userId === userId && order.idempotencyKey === idempotencyKey
+/** If an order is missing or still `new` although the warehouse did not refuse it, another holder has interfered. */
+function findOutcome(request: OrderRequest, refused: Order[], saved: Order[]): Order | Error {
+  const isOwn = (order: Order) => order.userId === request.userId && order.idempotencyKey === request.idempotencyKey
+  if (refused.some(isOwn)) return soldOut()
+
+  const order = saved.find(isOwn)
+  return order && !needsStock(order, request) ? order : staleToken()
 }
