@@ -227,6 +227,20 @@ for (const { orderPath, env, items } of [
   })
 }
 
+test('an order that was created long before its reservation is still charged, and a failed charge is logged', async (t) => {
+  const { applications, client, sql } = await openShop(t, { items: 1 })
+  await sql(`
+    ALTER TABLE orders ALTER created_at SET DEFAULT now() - interval '1 hour';
+    ALTER TABLE payments ADD CONSTRAINT broken CHECK (false)`)
+
+  assert.equal(await buyInsistently(client, 'anna'), 'bought')
+  await soon(() => /is settled later: .*"broken"/.test(applications[0].output), 'the failure is logged')
+
+  await sql('ALTER TABLE payments DROP CONSTRAINT broken')
+  await soon(async () => (await sql("SELECT FROM orders WHERE status = 'reserved'")).length === 0, 'the payment')
+  assert.deepEqual(await sql('SELECT status FROM orders'), [{ status: 'paid' }])
+})
+
 test('test-decrement does not exist in production', async (t) => {
   const { client } = await openShop(t, { items: 1, env: { NODE_ENV: 'production' } })
   assert.equal((await client.post(DECREMENT, { ...SHIRT, requests: 1 })).status, 404)

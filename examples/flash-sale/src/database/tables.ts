@@ -14,6 +14,7 @@ export class Tables1766000000000 implements MigrationInterface {
         "left" integer,
         status text NOT NULL DEFAULT 'new' CHECK (status IN ('new', 'reserved', 'paid', 'refunding', 'cancelled')),
         fence bigint NOT NULL DEFAULT 0,
+        claimed_at timestamptz,
         created_at timestamptz NOT NULL DEFAULT now(),
         UNIQUE (user_id, idempotency_key)
       );

@@ -17,6 +17,6 @@ export const staleToken = () => new Refusal(503, 'STALE_TOKEN', 'Please try agai
  */
 export async function claim(manager: EntityManager, ids: string[], { fencingToken }: Held): Promise<boolean> {
   const unclaimed = { id: In(ids), status: 'new' as const, fence: LessThanOrEqual(fencingToken) }
-  const { affected } = await manager.update(Order, unclaimed, { fence: fencingToken })
+  const { affected } = await manager.update(Order, unclaimed, { fence: fencingToken, claimedAt: () => 'now()' })
   return affected === ids.length
 }

@@ -36,6 +36,10 @@ export class Order {
   @Column({ type: 'bigint', select: false })
   fence!: number
 
+  /** When that was. The time for the payment counts from here, because an order can stay `new` during a long outage. */
+  @Column({ name: 'claimed_at', type: 'timestamptz', select: false })
+  claimedAt!: Date
+
   @CreateDateColumn({ name: 'created_at', type: 'timestamptz' })
   createdAt!: Date
 }

@@ -37,6 +37,11 @@ export class OrderProcessor extends WorkerHost implements OnApplicationBootstrap
     await Promise.race([this.worker.close(true), sleep(END_LIMIT_MS)]).catch(() => {})
   }
 
+  @OnWorkerEvent('failed')
+  onFailed(job: Job<{ id: string }> | undefined, { message }: Error) {
+    this.logger.warn(`order ${job?.data.id} is settled later: ${message}`)
+  }
+
   @OnWorkerEvent('error')
   onError({ message }: Error) {
     this.logger.warn(`orders are paid later: ${message}`)

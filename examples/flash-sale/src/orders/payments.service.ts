@@ -19,7 +19,7 @@ export class PaymentsService {
   async charge({ id, userId }: Order): Promise<boolean> {
     await sleep(settings.paymentMs)
     const charge = `INSERT INTO payments SELECT id FROM orders
-      WHERE id = $1 AND $2 <> 'broke' AND created_at > now() - interval '1 minute' ON CONFLICT DO NOTHING`
+      WHERE id = $1 AND $2 <> 'broke' AND claimed_at > now() - interval '1 minute' ON CONFLICT DO NOTHING`
     await this.database.query(charge, [id, userId])
     const paid = await this.database.query('SELECT FROM payments WHERE order_id = $1 AND NOT refunded', [id])
     return paid.length === 1
