@@ -64,14 +64,18 @@ test('the page of the flash sale', async (t) => {
   })
 
   const { product } = page.seen.sale
-  const [first, second] = await sql('SELECT id, user_id FROM orders LIMIT 2')
+  const [first, second] = await sql("SELECT id, user_id FROM orders WHERE variant = 'M' LIMIT 2")
   const update = (change) => sql(`UPDATE orders SET ${change} WHERE id = '${first.id}'`)
   const giveTo = (buyer) => update(`user_id = '${buyer}', idempotency_key = 'planted'`)
   const [{ refused }] = await sql(`
     SELECT 'buyer-' || n AS refused FROM generate_series(1, 500) AS n EXCEPT SELECT user_id FROM orders`)
-  const book = (planted) => {
+  const book = (quantity, id = 'planted') => {
     const headers = { 'fencing-token': String(Number.MAX_SAFE_INTEGER) }
-    return fetch(`${env.WAREHOUSE_URL}/${product}/M`, { method: 'POST', headers, body: JSON.stringify({ planted }) })
+    return fetch(`${env.WAREHOUSE_URL}/${product}/M`, {
+      method: 'POST',
+      headers,
+      body: JSON.stringify({ [id]: quantity }),
+    })
   }
 
   for (const { fault, plant, undo, verdict } of [
@@ -106,6 +110,18 @@ test('the page of the flash sale', async (t) => {
       plant: () => book(-1),
       undo: () => book(0),
       verdict: /^Size M does not add up\. Of 20 shirts, 20 were sold and the warehouse has 1\./,
+    },
+    {
+      fault: 'a shirt is left although buyers were refused',
+      plant: () => Promise.all([update("status = 'cancelled'"), book(0, first.id)]),
+      undo: () => Promise.all([update("status = 'paid'"), book(1, first.id)]),
+      verdict: /^1 shirt is left over\. Yet 400 buyers heard "sold out"\./,
+    },
+    {
+      fault: 'a buyer who has bought has no order',
+      plant: () => giveTo('a stranger'),
+      undo: () => giveTo(first.user_id),
+      verdict: /^1 buyer was promised a shirt\./,
     },
   ]) {
     await t.test(`turns red with the lock on if ${fault}`, async () => {

@@ -8,7 +8,8 @@ const QUORUM = 2
 const count = (number, one, many) => `${number} ${number === 1 ? one : many}`
 
 /** Returns a sentence and a hint if the counts do not add up. The rules are the same with and without the lock. */
-export function findFault({ ofEach, sold, people, left, refusedWithOrder, shelf, stock }) {
+export function findFault(sale) {
+  const { ofEach, sold, people, left, refused, refusedWithOrder, boughtWithoutOrder, wasRestocked, shelf, stock } = sale
   const shirts = SIZES * ofEach - left
   if (sold > shirts) {
     return [`${count(sold - shirts, 'person', 'people')} paid for nothing.`, `${sold} paid for only ${shirts} shirts.`]
@@ -24,6 +25,13 @@ export function findFault({ ofEach, sold, people, left, refusedWithOrder, shelf,
       `Size ${size} does not add up.`,
       `Of ${ofEach} shirts, ${sold} were sold and the warehouse has ${stock[size]}.`,
     ]
+  }
+  // A restock may come too late for the buyers.
+  if (stock && left > 0 && !wasRestocked) {
+    return [`${count(left, 'shirt is', 'shirts are')} left over.`, `Yet ${refused} buyers heard "sold out".`]
+  }
+  if (boughtWithoutOrder > 0) {
+    return [`${count(boughtWithoutOrder, 'buyer was', 'buyers were')} promised a shirt.`, 'There is no such order.']
   }
   return undefined
 }

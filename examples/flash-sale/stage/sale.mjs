@@ -64,7 +64,7 @@ export class Sale {
     const deliver = (size) => this.#warehouse.post(`/${product}/${size}`, { first: -SHIRTS }, { 'fencing-token': '0' })
     await Promise.all(SIZES.map((size) => insist(() => deliver(size))))
     const counts = { ofEach: SHIRTS, buyers: 0, sold: 0, waiting: 0 }
-    const crowd = { hasCrowd: false, isRestocking: false, sentAt: 0, boughtAt: 0, sent: 0 }
+    const crowd = { hasCrowd: false, isRestocking: false, wasRestocked: false, sentAt: 0, boughtAt: 0, sent: 0 }
     this.now = { product, isLocked, ...counts, ...crowd, soldBy: new Map(), answers: new Map() }
   }
 
@@ -94,6 +94,7 @@ export class Sale {
     const sale = this.now
     if (!sale.isLocked || sale.isRestocking || sale.waiting === 0) return
     sale.isRestocking = true
+    sale.wasRestocked = true
     sale.ofEach += RESTOCKED
     const change = { variants: SIZES, quantity: RESTOCKED }
     await this.#post(sale, `inventory/${sale.product}`, change, `until-${sale.ofEach}`)
@@ -155,6 +156,7 @@ export class Sale {
         ...{ sold: orders.length, people: owners.size, refused: refused.length, waiting, left, shelf },
         boughtAt: sale.boughtAt,
         refusedWithOrder: refused.filter((buyer) => owners.has(buyer)).length,
+        boughtWithoutOrder: answers.filter(([buyer, answer]) => answer === 'bought' && !owners.has(buyer)).length,
         stock: isSettled && shown.hasCrowd ? await this.#askForStock(sale) : undefined,
       },
       machines: this.#machines.all.map(({ target, ...machine }) => ({
