@@ -5,6 +5,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 /** The columns of {@link Journal.responseTimes}. */
 export const TIMES = ['median ms', '99 % within ms', 'slowest ms']
 const ASK_AGAIN_MOST_S = 8
+/** A service that has not recovered by then must fail the run instead of hanging it. */
+const GIVE_UP_AFTER_MS = 10 * 60_000
 const STATUSES = new Set([200, 201, 409, 503])
 
 export class Journal {
@@ -27,12 +29,13 @@ export class Journal {
     return answer
   }
 
-  /** Retries a request for as long as the response has `Retry-After`, and resolves with the final response. */
+  /** Retries a request while the response has `Retry-After`, for ten minutes at most. Resolves with the last response. */
   async insist(send) {
+    const deadline = this.now() + GIVE_UP_AFTER_MS
     for (let attempt = 0; ; attempt++) {
       const answer = await this.ask(send)
       const { retryAfter } = answer
-      if (!(retryAfter > 0)) return answer
+      if (!(retryAfter > 0) || this.now() > deadline) return answer
       // Exponential backoff with jitter, so that clients who were rejected together do not retry together.
       const seconds = Math.min(ASK_AGAIN_MOST_S, retryAfter * 1.3 ** attempt)
       await sleep(seconds * 1000 * (0.5 + Math.random()))
