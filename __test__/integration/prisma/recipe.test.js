@@ -165,6 +165,7 @@ describe('the Prisma recipe', () => {
     await db.query('UPDATE "Book" SET fence = $1', [Number.MAX_SAFE_INTEGER])
 
     await assert.rejects(stock.change('novel', assert.fail), /Taken over/)
+    await assert.rejects(stock.change(undefined, assert.fail), /no id/)
   })
 
   test('without a token the service refuses to write, whereas Prisma would drop the condition', async (t) => {
