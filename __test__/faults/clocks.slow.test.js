@@ -61,29 +61,6 @@ describe('the clock of one node is wrong', { concurrency: true, skip }, () => {
     })
   }
 
-  for (const seconds of [6, 60, 7200]) {
-    test(`one clock is ${seconds} s behind, with tokens: a call gets a free key in one round`, async (t) => {
-      const { clocks, cluster } = await startServersWithClocks(t)
-      clocks[0].step(-seconds * 1000)
-      const between = await startProxies(t, cluster)
-      between[1].toClient.delay(5)
-      between[2].toClient.delay(40)
-      const redlock = await connectAllNodes(t, getUrls(between), { fencing: true, retryCount: 0 })
-      for (let i = 0; i < 5; i += 1) {
-        const key = uniqueKey()
-        // The token of a holder whose clock is a little ahead.
-        const fence = String((Date.now() + 200) * 1000)
-        for (const server of cluster.servers.slice(1)) await server.command('SET', `${key}:quorlock:token`, fence)
-        const lock = await redlock.acquire(key, 10_000)
-        assert.ok(lock.fencingToken > Number(fence))
-        assert.equal(await lock.release(), 'released')
-      }
-      const lock = await redlock.acquire(uniqueKey(), 10_000)
-      assert.ok(Math.abs(lock.fencingToken / 1000 - Date.now()) < 5000, 'the token has the time of the other nodes')
-      assert.equal(await lock.release(), 'released')
-    })
-  }
-
   for (const rate of [1.1, 0.9]) {
     test(`one clock runs ${rate} times as fast: processes exclude each other`, async (t) => {
       const { cluster, clocks } = await startServersWithClocks(t)
@@ -108,6 +85,33 @@ describe('the clock of one node is wrong', { concurrency: true, skip }, () => {
     await waitFor(() => hasWarned(`${ahead}: the server's clock is (59|6\\d)\\.\\d s ahead of`))
     await waitFor(() => hasWarned(`${behind}: the server's clock is (59|6\\d)\\.\\d s behind`))
   })
+})
+
+// The proxies run on this event loop, which starting a process can block for longer than a round may take. So these tests
+// must not run beside others.
+describe('the clock of the nearest node is behind', { skip }, () => {
+  for (const seconds of [6, 60, 7200]) {
+    test(`one clock is ${seconds} s behind, with tokens: a call gets a free key in one round`, async (t) => {
+      const { clocks, cluster } = await startServersWithClocks(t)
+      clocks[0].step(-seconds * 1000)
+      const between = await startProxies(t, cluster)
+      between[1].toClient.delay(5)
+      between[2].toClient.delay(40)
+      const redlock = await connectAllNodes(t, getUrls(between), { fencing: true, retryCount: 0 })
+      for (let i = 0; i < 5; i += 1) {
+        const key = uniqueKey()
+        // The token of a holder whose clock is a little ahead.
+        const fence = String((Date.now() + 200) * 1000)
+        for (const server of cluster.servers.slice(1)) await server.command('SET', `${key}:quorlock:token`, fence)
+        const lock = await redlock.acquire(key, 10_000)
+        assert.ok(lock.fencingToken > Number(fence))
+        assert.equal(await lock.release(), 'released')
+      }
+      const lock = await redlock.acquire(uniqueKey(), 10_000)
+      assert.ok(Math.abs(lock.fencingToken / 1000 - Date.now()) < 5000, 'the token has the time of the other nodes')
+      assert.equal(await lock.release(), 'released')
+    })
+  }
 })
 
 describe('the clocks of several nodes are wrong', { concurrency: true, skip }, () => {
