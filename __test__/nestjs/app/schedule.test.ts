@@ -209,7 +209,7 @@ test('runs by hand before and after a tick all happen, and a late tick is still 
   assert.deepEqual([state.runs, first.skipped()], [5, []])
   assert.match(
     second.skipped().join(),
-    /^[^,]*a late call of Report\.send was skipped, because another process has run its tick$/,
+    /^[^,]*a late call of Report\.send was skipped, because another process has run its tick \[QUORLOCK_SKIPPED\]$/,
   )
 })
 
