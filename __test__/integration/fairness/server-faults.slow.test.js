@@ -30,9 +30,12 @@ describe('servers refuse commands', { concurrency: true }, () => {
       const key = uniqueKey()
       await lockByHand(cluster.servers, key)
       const areServed = await enqueueWaiters(redlocks, key)
+      const since = performance.now()
       const before = await commandsOf(cluster)
       await sleep(2000)
-      const count = (await commandsOf(cluster)) - before
+      const total = (await commandsOf(cluster)) - before
+      // On a busy machine, the two readings are more than two seconds apart.
+      const count = Math.round((total * 2000) / (performance.now() - since))
       t.diagnostic(`${count} commands in two seconds`)
       assert.ok(count <= most, `${count} commands in two seconds`)
       await cluster.all('DEL', key)
