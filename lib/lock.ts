@@ -4,12 +4,14 @@
 
 import { randomFillSync } from 'node:crypto'
 import type { InspectOptions, inspect as nodeInspect } from 'node:util'
+import { setTimeout } from './clock'
 import { channels, traceRelease } from './diagnostics'
 import type { Emitter } from './emitter'
 import { Completion } from './engine/completion'
 import { type LockLostError, rejectWithAsyncStack } from './errors/classes'
 import { extendFailedError, type Loss, lostBeforeReleaseError, lostError } from './errors/messages'
 import { checkBeforeThrowing } from './lock-signal'
+import { TIMING } from './options/options'
 import { validateTtl } from './options/validate'
 import type { LockKey, LostReason, FencedLock as PublicFencedLock, Lock as PublicLock, Vote } from './types'
 import { NO_VOTES } from './votes'
@@ -100,7 +102,7 @@ interface LockInternals {
   /** Warns about a loss that the user would otherwise never learn of. */
   warnIfUnobserved(lock: Lock): void
   /**
-   * Holds that warning back, because `throwIfLost` is going to reject the call instead. Like `signalOf`, it accepts any
+   * Holds that warning back for a while, because `throwIfLost` is going to reject the call instead. Like `signalOf`, it accepts any
    * lock.
    */
   suspendWarning(lock: PublicLock): void
@@ -124,8 +126,8 @@ export let internals: LockInternals
 
 const LOSS_HINT = 'To hear of the next loss, use lock.signal, the event "lost", or throwIfLost: true'
 const LOSS_HINT_WITH_THROW_IF_LOST =
-  'throwIfLost could not report this, because the call has failed with another error or had already returned. ' +
-  'To hear of the next loss, use lock.signal or the event "lost"'
+  'throwIfLost could not report this, because the call is still running, has failed with another error, or had already ' +
+  'returned. To hear of the next loss, use lock.signal or the event "lost"'
 
 const HELD = 0
 const LOST = 1
@@ -401,6 +403,7 @@ export class Lock implements PublicLock {
 
     const reason = this.#lossError?.reason ?? 'expired'
     const votes = this.#lossError?.votes ?? NO_VOTES
+    this.#isObserved = true
     throw lostBeforeReleaseError(this.#describeLoss(reason, votes), result)
   }
 
@@ -409,7 +412,13 @@ export class Lock implements PublicLock {
    * see all further losses.
    */
   #warnIfUnobserved(): void {
-    if (this.#isObserved || this.#canThrowLoss || !isFirstWarning('LOST')) return
+    if (this.#isObserved) return
+    if (this.#canThrowLoss) {
+      // The error has to wait for the end of the callback, which may never come.
+      setTimeout(() => internals.resumeWarning(this), TIMING.lossWarningDelay).unref()
+      return
+    }
+    if (!isFirstWarning('LOST')) return
 
     const loss = this.#createLossError(this.#lossError?.reason ?? 'expired', NO_VOTES)
     const hint = this.#canThrowLoss === null ? LOSS_HINT : LOSS_HINT_WITH_THROW_IF_LOST

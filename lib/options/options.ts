@@ -135,6 +135,9 @@ export const TIMING = {
    * then need no request to the nodes, and the other processes still wait only briefly.
    */
   handoverLimit: 50,
+
+  /** How long the warning about a lost lock waits for the callback to end, so that `throwIfLost` can report it instead. */
+  lossWarningDelay: 10_000,
 }
 
 export const DEFAULT_RETRY = Object.freeze({

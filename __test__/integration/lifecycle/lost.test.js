@@ -7,7 +7,7 @@ const { execFile } = require('node:child_process')
 const path = require('node:path')
 const { describe, test } = require('node:test')
 const { promisify } = require('node:util')
-const { describeThrowIfLost } = require('./throw-if-lost')
+const { describeThrowIfLost, runScenario } = require('./throw-if-lost')
 
 const SCRIPT = path.join(__dirname, 'fixtures', 'lost.js')
 
@@ -36,4 +36,13 @@ describe('two locks are lost', { concurrency: 2 }, () => {
 
 for (const method of ['withLock', 'tryWithLock', 'FallbackLock on its nodes', 'FallbackLock on its fallback']) {
   describeThrowIfLost(method)
+}
+
+for (const method of ['withLock', 'FallbackLock on its nodes', 'FallbackLock on its fallback']) {
+  for (const scenario of ['goes on', 'deferred, goes on']) {
+    test(`${method} with throwIfLost warns while a callback outlives its lock (callback: ${scenario})`, async () => {
+      const { outcome, warnings } = await runScenario(method, scenario)
+      assert.deepEqual([outcome, warnings.length], ['ERR_LOCK_LOST', 1])
+    })
+  }
 }

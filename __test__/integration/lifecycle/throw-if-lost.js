@@ -20,12 +20,14 @@ const WARNED = {
   'deferred, has returned a stream': 'result',
 }
 
+async function runScenario(method, scenario, postgresUrl = '') {
+  const args = ['--no-warnings', SCRIPT, method, scenario, postgresUrl]
+  return JSON.parse((await promisify(execFile)(process.execPath, args)).stdout)
+}
+
 /** @param {{ url: string }} [postgres] */
 function describeThrowIfLost(method, postgres) {
-  const run = async (scenario) => {
-    const args = ['--no-warnings', SCRIPT, method, scenario, postgres?.url ?? '']
-    return JSON.parse((await promisify(execFile)(process.execPath, args)).stdout)
-  }
+  const run = (scenario) => runScenario(method, scenario, postgres?.url)
 
   describe(`${method} with throwIfLost`, { concurrency: 2 }, () => {
     for (const scenario of ['returns', 'deferred, returns']) {
@@ -44,4 +46,4 @@ function describeThrowIfLost(method, postgres) {
   })
 }
 
-module.exports = { describeThrowIfLost }
+module.exports = { describeThrowIfLost, runScenario }
