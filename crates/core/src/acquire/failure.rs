@@ -6,7 +6,7 @@ use crate::api::VoteReport;
 use crate::keys::KeyMask;
 use crate::prelude::*;
 use crate::protocol::KeyState;
-use crate::redlock::tally::{Tally, Vote};
+use crate::redlock::tally::{Tally, TallyEntry};
 use crate::time::Instant;
 
 /// One report for each node, in the order of the configuration.
@@ -14,7 +14,7 @@ pub(crate) fn report_votes(tally: &Tally, now: Instant) -> Vec<VoteReport> {
     tally.votes().iter().map(|vote| report_vote(vote, tally.all_keys, now)).collect()
 }
 
-fn report_vote(vote: &Vote, all_keys: KeyMask, now: Instant) -> VoteReport {
+fn report_vote(vote: &TallyEntry, all_keys: KeyMask, now: Instant) -> VoteReport {
     if let Some(error) = &vote.error {
         return VoteReport::Error(error.clone());
     }

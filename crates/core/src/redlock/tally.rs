@@ -14,7 +14,7 @@ use crate::prelude::*;
 use crate::protocol::KeyState;
 use crate::time::Instant;
 
-/// One [`Vote`] for each node.
+/// One [`TallyEntry`] for each node.
 ///
 /// A round fills the tally as the replies arrive. If the round succeeds, the tally moves to the lock, and from then on
 /// records which keys each node still has. If the round fails, the call adds who holds the keys on each node.
@@ -23,7 +23,7 @@ pub(crate) struct Tally {
     /// All keys of the lock.
     pub(crate) all_keys: KeyMask,
     /// Indexed by node.
-    pub(crate) votes: Box<[Vote]>,
+    pub(crate) votes: Box<[TallyEntry]>,
     /// If the round failed because too few nodes voted: when the first round of this outage began.
     pub(crate) unavailable_since: Option<Instant>,
     /// If the round failed because too few nodes voted: when it ended.
@@ -42,7 +42,7 @@ pub(crate) enum VoteResult {
 
 impl Tally {
     pub(crate) fn new(node_count: usize, all_keys: KeyMask) -> Self {
-        Self { all_keys, votes: vec![Vote::default(); node_count].into(), ..Self::default() }
+        Self { all_keys, votes: vec![TallyEntry::default(); node_count].into(), ..Self::default() }
     }
 
     /// Records a node's vote in place of any earlier one. Keys that the lock does not have are ignored.
@@ -66,17 +66,18 @@ impl Tally {
 
     /// A copy with only the votes of the nodes that granted nothing. All other nodes count as not having replied.
     pub(crate) fn refusals_only(&self) -> Self {
-        let copy_refusal =
-            |vote: &Vote| if vote.replied && vote.granted.is_empty() { vote.clone() } else { Vote::default() };
+        let copy_refusal = |vote: &TallyEntry| {
+            if vote.replied && vote.granted.is_empty() { vote.clone() } else { TallyEntry::default() }
+        };
         Self { all_keys: self.all_keys, votes: self.votes.iter().map(copy_refusal).collect(), ..Self::default() }
     }
 
-    pub(crate) fn votes(&self) -> &[Vote] {
+    pub(crate) fn votes(&self) -> &[TallyEntry] {
         &self.votes
     }
 
     /// The nodes whose vote satisfies `predicate`.
-    pub(crate) fn nodes(&self, predicate: impl Fn(&Vote) -> bool) -> NodeMask {
+    pub(crate) fn nodes(&self, predicate: impl Fn(&TallyEntry) -> bool) -> NodeMask {
         self.votes.iter().enumerate().filter(|(_, vote)| predicate(vote)).map(|(node, _)| node).collect()
     }
 
@@ -113,7 +114,7 @@ impl Tally {
     /// Tightens `quorum_result` for a membership conflict, in which another process's quorum may not intersect ours.
     /// A single refusal then rejects the lock, and a grant needs a reply from every node that is not down.
     pub(crate) fn unanimous_result(&self, quorum_result: VoteResult, is_down: impl Fn(usize) -> bool) -> VoteResult {
-        let is_unresponsive = |(node, vote): &(usize, &Vote)| match &vote.error {
+        let is_unresponsive = |(node, vote): &(usize, &TallyEntry)| match &vote.error {
             Some(error) => error.kind == NodeErrorKind::Timeout && !is_down(*node),
             None => !vote.replied && !is_down(*node),
         };
@@ -149,7 +150,7 @@ impl Tally {
     }
 
     /// Counts for each key the votes in whose `select_keys` it appears, and returns the smallest count.
-    fn min_count_per_key(&self, select_keys: impl Fn(&Vote) -> KeyMask) -> usize {
+    fn min_count_per_key(&self, select_keys: impl Fn(&TallyEntry) -> KeyMask) -> usize {
         let mut min_count = self.votes.len();
         for key in self.all_keys.iter() {
             min_count = min_count.min(self.count_votes(|vote| select_keys(vote).contains(key)));
@@ -157,7 +158,7 @@ impl Tally {
         min_count
     }
 
-    fn count_votes(&self, predicate: impl Fn(&Vote) -> bool) -> usize {
+    fn count_votes(&self, predicate: impl Fn(&TallyEntry) -> bool) -> usize {
         self.votes.iter().filter(|vote| predicate(vote)).count()
     }
 
@@ -221,7 +222,7 @@ impl Tally {
     /// When the keys will have expired on a quorum, which is the quorum-th earliest expiry. `None` if that is unknown,
     /// if they never expire, or if they are free already.
     pub(crate) fn free_at(&self, quorum: usize) -> Option<Instant> {
-        let mut expiries: Vec<Instant> = self.votes.iter().filter_map(Vote::free_at).collect();
+        let mut expiries: Vec<Instant> = self.votes.iter().filter_map(TallyEntry::free_at).collect();
         expiries.sort_unstable();
         expiries.get(quorum - 1).copied().filter(|expiry| *expiry > Instant::ZERO)
     }
@@ -229,7 +230,7 @@ impl Tally {
 
 /// One node's vote on each key of a lock. No key is both granted and refused.
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Vote {
+pub(crate) struct TallyEntry {
     /// The keys that the node granted or, for a held lock, still has.
     pub(crate) granted: KeyMask,
     pub(crate) refused: KeyMask,
@@ -242,7 +243,7 @@ pub(crate) struct Vote {
     pub(crate) holders: Option<Box<(Instant, Vec<KeyState>)>>,
 }
 
-impl Vote {
+impl TallyEntry {
     /// When all keys are free on this node: the origin of the clock if they are free already, and `None` if that is
     /// unknown.
     fn free_at(&self) -> Option<Instant> {
