@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorlock_core::{MembershipReply, NodeError, NodeErrorKind, Reply, TokenRejection};
+use quorlock_core::{MembershipReply, NodeError, NodeErrorKind, Reply, TokenRejection, Vote};
 use quorlock_redis::ServerInfo;
 
 /// The clock skew between this process and a server above which the user is warned. A smaller skew at worst costs
@@ -61,8 +61,8 @@ pub(super) const MEMBERSHIP_CONFLICT_WARNING: &str = "for half an hour, other pr
 /// clock, in microseconds since the Unix epoch.
 pub(super) fn from_reply(reply: &Reply, local_us: impl FnOnce() -> u64) -> Option<(WarningTopic, String)> {
     match reply {
-        Reply::Voted { error: Some(error), .. } => from_error(error),
-        Reply::TokensRejected { rejection: TokenRejection { clock: Some(clock), .. }, .. } => {
+        Reply::Vote(Vote { error: Some(error), .. }) => from_error(error),
+        Reply::Vote(Vote { token_rejection: Some(TokenRejection { clock: Some(clock), .. }), .. }) => {
             from_clock(*clock, local_us())
         }
         Reply::Membership(membership) if !membership.version_barrier_for.is_zero() => {
@@ -106,20 +106,14 @@ fn from_clock(clock: u64, local_us: u64) -> Option<(WarningTopic, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorlock_core::KeyMask;
+    use quorlock_core::KeyReply;
 
     const LOCAL_US: u64 = 1_750_000_000_000_000;
 
     const THRESHOLD_US: u64 = CLOCK_SKEW_THRESHOLD.as_micros() as u64;
 
     fn tokens_rejected(clock: Option<u64>) -> Reply {
-        Reply::TokensRejected {
-            granted: KeyMask::FIRST,
-            refused: KeyMask::NONE,
-            error: None,
-            recorded: KeyMask::NONE,
-            rejection: TokenRejection { fence: 2 * LOCAL_US, clock },
-        }
+        Reply::from_iter([KeyReply::TokensRejected(TokenRejection { fence: 2 * LOCAL_US, clock })])
     }
 
     fn topic(reply: &Reply) -> Option<WarningTopic> {
@@ -131,7 +125,7 @@ mod tests {
         let error_reply = |kind| Reply::from_error(NodeError::new(kind, "no permission"));
         assert_eq!(topic(&error_reply(NodeErrorKind::NoPerm)), Some(WarningTopic::Permissions));
         assert_eq!(topic(&error_reply(NodeErrorKind::Timeout)), None);
-        assert_eq!(topic(&Reply::Voted { granted: KeyMask::FIRST, refused: KeyMask::NONE, error: None }), None);
+        assert_eq!(topic(&Reply::from_iter([KeyReply::Granted])), None);
 
         assert_eq!(topic(&tokens_rejected(None)), None);
         for clock in [LOCAL_US - THRESHOLD_US - 1, LOCAL_US + THRESHOLD_US + 1] {

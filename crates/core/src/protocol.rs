@@ -311,43 +311,86 @@ impl fmt::Display for NotALockReason {
 }
 
 /// A node's reply to one request.
-///
-/// Almost all replies are [`Self::Voted`]. The next four variants are votes with further details, and [`Self::votes`]
-/// reads all five alike. A request that fails as a whole also yields `Voted`, whatever its command: see
-/// [`Self::from_error`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {
-    /// The node's vote on each key. It has acquired, extended or released the keys in `granted`, and the keys in
-    /// `refused` are held by another lock or missing. A key in neither set has failed with `error`, or was released by
-    /// a request that was sent twice.
-    Voted { granted: KeyMask, refused: KeyMask, error: Option<NodeError> },
-    /// A vote in which the node has granted some keys without recording the proposed tokens for them.
-    TokensRejected {
-        granted: KeyMask,
-        refused: KeyMask,
-        error: Option<NodeError>,
-        /// The keys in `granted` whose tokens the node did record.
-        recorded: KeyMask,
-        rejection: TokenRejection,
-    },
-    /// A vote without an error, in which an operator has revoked some of the keys in `refused`.
-    Revoked { granted: KeyMask, refused: KeyMask },
-    /// A vote without an error, in which the node has not restored the keys in `refused` because it has a
-    /// [`GrantMark`].
-    Superseded { granted: KeyMask, refused: KeyMask },
-    /// A vote without an error, after which the node has notified the head of at least one remote queue.
-    Notified {
-        granted: KeyMask,
-        refused: KeyMask,
-        /// The index of each such key, and the waiter that was notified for it.
-        waiters: Vec<(usize, WaiterId)>,
-    },
+    /// The reply to most commands, and to any request that has [failed as a whole](Self::from_error).
+    Vote(Vote),
     /// The reply to [`Command::GetHolder`], in the order of the request's keys.
     Holders(Vec<KeyState>),
     /// The reply to [`Command::Enqueue`].
     Enqueued(QueueStatus),
     /// The reply to [`Command::SyncMembership`] and [`Command::ReadRecords`].
     Membership(MembershipReply),
+}
+
+/// A node's vote on each key of a request.
+///
+/// A key that is neither granted nor refused has failed with `error`, or was released by a request that was sent twice.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Vote {
+    /// The keys that the node has acquired, extended or released.
+    pub granted: KeyMask,
+    /// The keys that are held by another lock, or missing.
+    pub refused: KeyMask,
+    pub error: Option<NodeError>,
+    /// The keys in `granted` for which the node has not recorded the proposed fencing tokens.
+    pub unrecorded: KeyMask,
+    /// Why those tokens were rejected.
+    pub token_rejection: Option<TokenRejection>,
+    /// An operator has revoked one of the refused keys.
+    pub is_revoked: bool,
+    /// The node has not restored one of the refused keys, because it has a [`GrantMark`].
+    pub is_superseded: bool,
+    /// The index of each key whose remote queue the node has notified, and the waiter that it has notified.
+    pub notified: Vec<(usize, WaiterId)>,
+}
+
+impl Vote {
+    /// A vote without an error or any further detail.
+    pub const fn new(granted: KeyMask, refused: KeyMask) -> Self {
+        Self {
+            granted,
+            refused,
+            error: None,
+            unrecorded: KeyMask::NONE,
+            token_rejection: None,
+            is_revoked: false,
+            is_superseded: false,
+            notified: Vec::new(),
+        }
+    }
+
+    /// The granted keys whose tokens the node has recorded. If no tokens were proposed, these are all granted keys.
+    pub fn recorded(&self) -> KeyMask {
+        self.granted - self.unrecorded
+    }
+
+    /// Adds the node's reply for the key with this index.
+    fn add(&mut self, key: usize, reply: KeyReply) {
+        match reply {
+            KeyReply::Granted => self.granted.insert(key),
+            KeyReply::Refused => self.refused.insert(key),
+            KeyReply::Revoked => {
+                self.refused.insert(key);
+                self.is_revoked = true;
+            }
+            KeyReply::Superseded => {
+                self.refused.insert(key);
+                self.is_superseded = true;
+            }
+            KeyReply::Notified(waiter) => {
+                self.granted.insert(key);
+                self.notified.push((key, waiter));
+            }
+            KeyReply::TokensRejected(latest) => {
+                self.granted.insert(key);
+                self.unrecorded.insert(key);
+                let fence = self.token_rejection.map_or(0, |earlier| earlier.fence).max(latest.fence);
+                self.token_rejection = Some(TokenRejection { fence, ..latest });
+            }
+            KeyReply::Error(error) => self.error = Some(error),
+        }
+    }
 }
 
 /// A waiter's position in a remote queue, and the state of the lock that it waits for.
@@ -404,84 +447,26 @@ pub enum KeyReply {
 impl Reply {
     /// The reply to a request that has failed as a whole. It neither grants nor refuses any key.
     pub fn from_error(error: NodeError) -> Self {
-        Self::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(error) }
+        Self::Vote(Vote { error: Some(error), ..Vote::new(KeyMask::NONE, KeyMask::NONE) })
     }
 
-    /// The granted keys, the refused keys and the error, or `None` if the reply is not a vote. A key counts as granted
-    /// even if its tokens were rejected.
-    pub fn votes(&self) -> Option<(KeyMask, KeyMask, &Option<NodeError>)> {
-        match self {
-            Self::Voted { granted, refused, error } | Self::TokensRejected { granted, refused, error, .. } => {
-                Some((*granted, *refused, error))
-            }
-            Self::Revoked { granted, refused }
-            | Self::Superseded { granted, refused }
-            | Self::Notified { granted, refused, .. } => Some((*granted, *refused, &None)),
-            Self::Holders(_) | Self::Enqueued(_) | Self::Membership(_) => None,
-        }
+    pub fn vote(&self) -> Option<&Vote> {
+        if let Self::Vote(vote) = self { Some(vote) } else { None }
     }
 
-    /// The granted keys whose tokens the node has recorded. If no tokens were proposed, these are all granted keys.
-    pub fn recorded(&self) -> KeyMask {
-        match self {
-            Self::Voted { granted, .. }
-            | Self::Revoked { granted, .. }
-            | Self::Superseded { granted, .. }
-            | Self::Notified { granted, .. } => *granted,
-            Self::TokensRejected { recorded, .. } => *recorded,
-            Self::Holders(_) | Self::Enqueued(_) | Self::Membership(_) => KeyMask::NONE,
-        }
+    /// The error with which the request, or one of its keys, has failed.
+    pub fn error(&self) -> Option<&NodeError> {
+        self.vote()?.error.as_ref()
     }
 }
 
 impl FromIterator<KeyReply> for Reply {
     fn from_iter<T: IntoIterator<Item = KeyReply>>(replies: T) -> Self {
-        let mut granted = KeyMask::NONE;
-        let mut refused = KeyMask::NONE;
-        let mut recorded = KeyMask::NONE;
-        let mut error = None;
-        let mut rejection = None::<TokenRejection>;
-        let mut is_revoked = false;
-        let mut is_superseded = false;
-        let mut waiters = Vec::new();
-
-        for (index, reply) in replies.into_iter().enumerate() {
-            match reply {
-                KeyReply::Granted => {
-                    granted.insert(index);
-                    recorded.insert(index);
-                }
-                KeyReply::Refused => refused.insert(index),
-                KeyReply::Revoked => {
-                    refused.insert(index);
-                    is_revoked = true;
-                }
-                KeyReply::Superseded => {
-                    refused.insert(index);
-                    is_superseded = true;
-                }
-                KeyReply::Notified(waiter) => {
-                    granted.insert(index);
-                    recorded.insert(index);
-                    waiters.push((index, waiter));
-                }
-                KeyReply::TokensRejected(latest) => {
-                    granted.insert(index);
-                    let fence = rejection.map_or(0, |earlier| earlier.fence).max(latest.fence);
-                    rejection = Some(TokenRejection { fence, ..latest });
-                }
-                KeyReply::Error(key_error) => error = Some(key_error),
-            }
+        let mut vote = Vote::new(KeyMask::NONE, KeyMask::NONE);
+        for (key, reply) in replies.into_iter().enumerate() {
+            vote.add(key, reply);
         }
-
-        // A reply has room for one kind of detail, so the first that applies wins.
-        match rejection {
-            Some(rejection) => Self::TokensRejected { granted, refused, error, recorded, rejection },
-            None if is_revoked && error.is_none() => Self::Revoked { granted, refused },
-            None if is_superseded && error.is_none() => Self::Superseded { granted, refused },
-            None if !waiters.is_empty() && error.is_none() => Self::Notified { granted, refused, waiters },
-            None => Self::Voted { granted, refused, error },
-        }
+        Self::Vote(vote)
     }
 }
 
@@ -497,4 +482,18 @@ pub struct ReplyEnvelope {
 pub struct Notification {
     pub waiter: WaiterId,
     pub key: Arc<str>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_vote_keeps_the_details_of_all_its_keys() {
+        let reply: Reply =
+            [KeyReply::Superseded, KeyReply::Revoked, KeyReply::Error(NodeError::timeout())].into_iter().collect();
+
+        let vote = reply.vote().unwrap();
+        assert!(vote.is_superseded && vote.is_revoked && vote.error.is_some(), "{vote:?}");
+    }
 }

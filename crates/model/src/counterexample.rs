@@ -3,7 +3,7 @@
 //! The search remembers only the actions, so this module replays them, and describes each by comparing the states
 //! before and after it. Processes are called A, B and C, and servers are numbered from 1.
 
-use quorlock_core::{Command, KeyMask};
+use quorlock_core::Command;
 
 use crate::action::{Action, ActionKind};
 use crate::clock::MS;
@@ -43,9 +43,9 @@ fn describe_action(before: &World<'_>, after: &World<'_>, Action { kind, target 
     Some(match kind {
         ActionKind::DeliverRequest => {
             let Inbound::Reply(envelope) = after.links[target].inbound.back()? else { return None };
-            let outcome = match envelope.reply.votes() {
-                Some((_, _, Some(_))) => "error",
-                Some((KeyMask::NONE, _, _)) => "no",
+            let outcome = match envelope.reply.vote() {
+                Some(vote) if vote.error.is_some() => "error",
+                Some(vote) if vote.granted.is_empty() => "no",
                 Some(_) => "yes",
                 None => "it replies",
             };

@@ -18,7 +18,7 @@ use std::time::Duration;
 use quorlock_core::{
     ChannelId, Command, GrantMark, INTENT_KEY_SUFFIX, Instant, Keys, LockId, MAX_TOKEN_SKEW_US, Membership,
     MembershipRecord, MemoryServer, QueueAction, Reply, ReplyEnvelope, Request, RequestId, RequestKind,
-    SHARED_VALUE_SUFFIX, SharedCommand, StoredKey, StoredValue, TokenRange, WaiterId,
+    SHARED_VALUE_SUFFIX, SharedCommand, StoredKey, StoredValue, TokenRange, Vote, WaiterId,
 };
 use quorlock_redis::{Address, Options, RedisNode, connect};
 use tokio::time::timeout;
@@ -482,7 +482,7 @@ fn format_value(entry: &StoredKey) -> String {
 /// Blanks the error message in a reply. The two servers must agree on the kind of an error, but not on its wording.
 fn without_error_message(reply: &Reply) -> Reply {
     let mut reply = reply.clone();
-    if let Reply::Voted { error: Some(error), .. } | Reply::TokensRejected { error: Some(error), .. } = &mut reply {
+    if let Reply::Vote(Vote { error: Some(error), .. }) = &mut reply {
         error.message = "".into();
     }
     reply

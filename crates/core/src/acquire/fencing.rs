@@ -40,8 +40,8 @@ pub(super) enum TokenDecision {
 
 impl TokenNegotiation {
     pub(super) fn on_reply(&mut self, node: usize, reply: &Reply) {
-        if let Reply::TokensRejected { rejection, .. } = reply {
-            self.record_rejection(node, *rejection);
+        if let Some(rejection) = reply.vote().and_then(|vote| vote.token_rejection) {
+            self.record_rejection(node, rejection);
         }
     }
 

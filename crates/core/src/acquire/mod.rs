@@ -557,14 +557,14 @@ impl Acquisition {
         if round != self.rounds || !self.is_between_rounds() {
             return;
         }
-        let Some((granted, refused, error)) = reply.votes() else { return };
+        let Some(vote) = reply.vote() else { return };
 
-        self.round.on_late_reply(node, (granted, refused, error.clone()));
+        self.round.on_late_vote(node, vote);
         let Some(tally) = &mut self.last_failed_tally else { return };
-        tally.record(node, granted, refused, error.clone());
+        tally.record_vote(node, vote);
 
         // A scan of the permits has already sent its request to this node.
-        if !refused.is_empty() && !self.permits.is_scanning() {
+        if !vote.refused.is_empty() && !self.permits.is_scanning() {
             let kind = RequestKind::GetHolder { round: self.rounds };
             context.engine.redlock.send_get_holder(node, context.call, kind, &self.keys);
         }

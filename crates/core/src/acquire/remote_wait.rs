@@ -323,7 +323,7 @@ impl RemoteWait {
 
     /// A node has replied to an enqueue request with an error. Returns whether the call should retry soon.
     pub(super) fn on_enqueue_failed(&mut self, context: &mut EngineContext, node: usize, reply: &Reply) -> bool {
-        let kind = reply.votes().and_then(|(_, _, error)| Some(error.as_ref()?.kind));
+        let kind = reply.error().map(|error| error.kind);
 
         // A call that still counts as queued is enqueued again as soon as the connection is back.
         self.is_queued &= kind == Some(NodeErrorKind::Connect);

@@ -58,12 +58,8 @@ impl Inspection {
     pub(crate) fn on_reply(&mut self, node: usize, reply: Reply) {
         self.key_states[node] = match reply {
             Reply::Holders(key_states) => key_states.into_iter().next(),
-            Reply::Voted { error, .. } | Reply::TokensRejected { error, .. } => error.map(KeyState::Error),
-            Reply::Revoked { .. }
-            | Reply::Superseded { .. }
-            | Reply::Notified { .. }
-            | Reply::Enqueued(_)
-            | Reply::Membership(_) => None,
+            Reply::Vote(vote) => vote.error.map(KeyState::Error),
+            Reply::Enqueued(_) | Reply::Membership(_) => None,
         };
     }
 

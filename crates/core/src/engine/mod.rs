@@ -38,7 +38,7 @@ use crate::held::release::Release;
 use crate::id::ClientId;
 use crate::platform::Platform;
 use crate::prelude::*;
-use crate::protocol::{MembershipReply, Notification, Reply, ReplyEnvelope, RequestId, RequestKind};
+use crate::protocol::{MembershipReply, Notification, Reply, ReplyEnvelope, RequestId, RequestKind, Vote};
 use crate::queue::remote::NotifyTask;
 use crate::queue::time_slice::TimeSlice;
 use crate::redlock::context::RedlockContext;
@@ -337,7 +337,7 @@ impl Engine {
         let sender = SlotId { slot, generation };
 
         // An error may come from this process's end of the connection, so it does not show that the node is alive.
-        if !matches!(envelope.reply, Reply::Voted { error: Some(_), .. }) {
+        if envelope.reply.error().is_none() {
             self.context.redlock.nodes.note_reply(node, self.context.redlock.now);
         }
 
@@ -407,7 +407,7 @@ impl Engine {
         lock: SlotId,
         envelope: &ReplyEnvelope,
     ) {
-        let Some((_, _, error)) = envelope.reply.votes() else { return };
+        let Some(vote) = envelope.reply.vote() else { return };
         let kind = envelope.request_id.kind;
 
         let sets_keys = match self.slots.get(lock) {
@@ -422,7 +422,7 @@ impl Engine {
         };
 
         let now = self.context.now();
-        if sets_keys && let Some(change) = self.context.redlock.nodes.note_vote(node, error.as_ref(), now) {
+        if sets_keys && let Some(change) = self.context.redlock.nodes.note_vote(node, vote.error.as_ref(), now) {
             self.apply_node_changes(platform, &[change]);
         }
     }
@@ -448,7 +448,7 @@ impl Engine {
     /// Arranges for a grant mark that has failed to be sent again before the client's next round, unless the error is
     /// permanent, such as a denial by an ACL.
     fn on_mark_reply(&mut self, node: usize, client: ClientId, reply: &Reply) {
-        if let Reply::Voted { error: Some(error), .. } = reply
+        if let Some(error) = reply.error()
             && !error.is_permanent()
             && let Some(client) = self.context.clients.get_mut(usize::from(client))
         {
@@ -462,7 +462,7 @@ impl Engine {
         // An ACL may deny the record and allow locks, or the reverse, so this reply neither sets nor clears a denial.
         let is_denied = |error: &NodeError| error.kind == NodeErrorKind::NoPerm;
         let (counts_as_vote, error) = match &reply {
-            Reply::Voted { error: Some(error), .. } => (!is_denied(error), Some(error)),
+            Reply::Vote(Vote { error: Some(error), .. }) => (!is_denied(error), Some(error)),
             Reply::Membership(_) => (!self.context.nodes().write_refusal(node).is_some_and(is_denied), None),
             _ => (false, None),
         };
@@ -481,7 +481,7 @@ impl Engine {
                 Some(records)
             }
             // The server will never store a record for this user, for example because of an ACL.
-            Reply::Voted { error: Some(error), .. } if error.is_permanent() => Some(Vec::new()),
+            Reply::Vote(Vote { error: Some(error), .. }) if error.is_permanent() => Some(Vec::new()),
             _ => None,
         };
 

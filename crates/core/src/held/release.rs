@@ -99,8 +99,8 @@ impl Release {
         if self.lock.meta.notifies_waiters {
             self.track_waiters(context, node, &envelope.reply);
         }
-        match envelope.reply.votes() {
-            Some((released, missing, None)) => self.record_reply(context, node, released, missing),
+        match envelope.reply.vote() {
+            Some(vote) if vote.error.is_none() => self.record_reply(context, node, vote.granted, vote.refused),
             _ => self.record_error(node),
         }
 
@@ -110,7 +110,7 @@ impl Release {
 
     /// Watches the waiters that a node has notified with this release, and updates the time slice of each key.
     fn track_waiters(&mut self, context: &mut EngineContext, node: usize, reply: &Reply) {
-        let waiters: &[_] = if let Reply::Notified { waiters, .. } = reply { waiters } else { &[] };
+        let waiters = reply.vote().map_or(&[][..], |vote| &vote.notified);
         if waiters.is_empty() && !self.queue_nodes.contains(node) {
             return;
         }
@@ -138,13 +138,13 @@ impl Release {
         if envelope.request_id.kind == RequestKind::RaiseFence {
             return;
         }
-        let Some((_, _, error)) = envelope.reply.votes() else { return };
+        let Some(vote) = envelope.reply.vote() else { return };
 
-        if envelope.reply.recorded() != self.lock.keys.mask() {
-            raise_fence(context, &self.lock, node, error.is_none());
+        if vote.recorded() != self.lock.keys.mask() {
+            raise_fence(context, &self.lock, node, vote.error.is_none());
         }
 
-        let has_no_mark = error.is_none() && !matches!(envelope.reply, Reply::Superseded { .. });
+        let has_no_mark = vote.error.is_none() && !vote.is_superseded;
         if let Some(caller) = &mut self.caller
             && has_no_mark
             && self.lock.is_restoring(&context.redlock, node)

@@ -159,8 +159,7 @@ impl NotifyTask {
     /// Begins to watch the waiter that the node has notified. Returns false if there is none, for example because the
     /// key is taken or the queue is empty, which ends the task.
     pub(crate) fn on_reply(&mut self, context: &RedlockContext, reply: &Reply) -> bool {
-        let Reply::Notified { waiters, .. } = reply else { return false };
-        let Some((_, waiter)) = waiters.first() else { return false };
+        let Some((_, waiter)) = reply.vote().and_then(|vote| vote.notified.first()) else { return false };
 
         self.waiter = Some(*waiter);
         self.awaits_waiter_reaction = true;

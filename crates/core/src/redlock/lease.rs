@@ -7,7 +7,7 @@
 use core::time::Duration;
 
 use crate::api::LossReason;
-use crate::protocol::{Reply, ReplyEnvelope, RequestMeta};
+use crate::protocol::{ReplyEnvelope, RequestMeta};
 use crate::redlock::context::RedlockContext;
 use crate::redlock::replication::{ANY_SEQ, RecoveryKind, ReplicatedLock, ReplyEffect};
 use crate::time::Instant;
@@ -145,7 +145,7 @@ impl QuorumLease {
         if effect.has_lost_keys && self.lost.is_none() && !self.is_kept {
             // Nodes that were repaired since this request do not count. See rule 4 in `replication`.
             if self.lock.quorum_expiry(context, effect.seq) <= context.now {
-                let is_revoked = matches!(envelope.reply, Reply::Revoked { .. });
+                let is_revoked = envelope.reply.vote().is_some_and(|vote| vote.is_revoked);
                 self.mark_lost(if is_revoked { LossReason::Revoked } else { LossReason::QuorumLost });
             } else {
                 self.lock.quorum_valid_until = self.lock.quorum_expiry(context, ANY_SEQ);

@@ -30,7 +30,7 @@ use crate::keys::{KeyMask, Keys};
 use crate::nodes::mask::{MAX_NODES, NodeMask};
 use crate::platform::Platform;
 use crate::prelude::*;
-use crate::protocol::{Command, GrantMark, Reply, ReplyEnvelope, RequestKind, RequestMeta};
+use crate::protocol::{Command, GrantMark, ReplyEnvelope, RequestKind, RequestMeta};
 use crate::redlock::context::{RedlockContext, RequestBody};
 use crate::redlock::release_log::ReleasedLock;
 use crate::redlock::tally::{Tally, VoteResult};
@@ -500,7 +500,8 @@ impl ReplicatedLock {
     ) -> Option<ReplyEffect> {
         let progress = &mut self.progress[node];
         let request = progress.in_flight.take_if(|request| request.kind == envelope.request_id.kind)?;
-        let (granted, refused, error) = envelope.reply.votes()?;
+        let vote = envelope.reply.vote()?;
+        let (granted, refused, error) = (vote.granted, vote.refused, &vote.error);
         let seq = match (self.target, request.kind) {
             (Target::Held, RequestKind::Lock { seq }) => seq,
             (Target::Released { .. }, _) => {
@@ -515,7 +516,7 @@ impl ReplicatedLock {
         let all_keys = self.keys.mask();
         let held_before = self.tally.votes()[node].granted;
         let held_now = match (progress.continuity, error) {
-            _ if matches!(envelope.reply, Reply::Superseded { .. }) => {
+            _ if vote.is_superseded => {
                 progress.continuity = Continuity::Excluded { after_seq: self.seq };
                 progress.must_shorten = false;
                 KeyMask::NONE
@@ -555,7 +556,7 @@ impl ReplicatedLock {
             progress.must_shorten = false;
             progress.needs_repair |= granted != all_keys;
         } else if error.is_none() {
-            progress.needs_repair = envelope.reply.recorded() != all_keys || request.valid_until.is_none();
+            progress.needs_repair = vote.recorded() != all_keys || request.valid_until.is_none();
         }
 
         // A node has one validity for all keys that it has, so the reply must cover each of them. These may be only

@@ -11,7 +11,7 @@ use crate::error::{NodeError, NodeErrorKind};
 use crate::keys::KeyMask;
 use crate::nodes::mask::NodeMask;
 use crate::prelude::*;
-use crate::protocol::KeyState;
+use crate::protocol::{KeyState, Vote};
 use crate::time::Instant;
 
 /// One [`TallyEntry`] for each node.
@@ -52,6 +52,10 @@ impl Tally {
         vote.refused = (refused & self.all_keys) - granted;
         vote.replied = true;
         vote.error = error;
+    }
+
+    pub(crate) fn record_vote(&mut self, node: usize, vote: &Vote) {
+        self.record(node, vote.granted, vote.refused, vote.error.clone());
     }
 
     /// Replaces the grants of each node for which `node_error` returns an error with that error.

@@ -2,7 +2,7 @@
 
 use super::fixture::{Fixture, config, ms, params};
 use crate::{
-    AcquireFailure, AcquireParams, ClientEventKind, Command, Config, Event, KeyMask, LockId, LossReason, Reply,
+    AcquireFailure, AcquireParams, ClientEventKind, Command, Config, Event, KeyReply, LockId, LossReason, Reply,
     ReplyEnvelope, RetryPolicy, Slot,
 };
 
@@ -318,7 +318,7 @@ fn a_renewal_detects_that_an_operator_has_revoked_the_lock() {
     for node in 0..2 {
         assert_eq!(take_loss(&mut fixture, slot), None);
 
-        let reply = Reply::Revoked { granted: KeyMask::NONE, refused: KeyMask::FIRST };
+        let reply = Reply::from_iter([KeyReply::Revoked]);
         let request_id = fixture.take_requests(node)[0].request_id;
         fixture.step(Event::Reply { node, envelope: ReplyEnvelope { request_id, reply } });
     }
@@ -356,7 +356,7 @@ fn a_node_that_is_repaired_during_a_renewal_does_not_acknowledge_that_renewal() 
     let before = fixture.remaining(slot);
     for _ in 0..2 {
         fixture.execute(0, &repair[0]);
-        let granted = Reply::Voted { granted: KeyMask::FIRST, refused: KeyMask::NONE, error: None };
+        let granted = Reply::from_iter([KeyReply::Granted]);
         let envelope = ReplyEnvelope { request_id: repair[0].request_id, reply: granted };
         fixture.step(Event::Reply { node: 0, envelope });
     }

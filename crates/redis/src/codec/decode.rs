@@ -80,9 +80,9 @@ pub(crate) fn decode_group(
         let mut reply = command::decode(request, request_values);
         if mode.is_resend
             && request.command.is_release()
-            && let Reply::Voted { refused, .. } | Reply::Notified { refused, .. } = &mut reply
+            && let Reply::Vote(vote) = &mut reply
         {
-            *refused = KeyMask::NONE;
+            vote.refused = KeyMask::NONE;
         }
         replies.push(ReplyEnvelope { request_id: request.request_id, reply });
     }
@@ -113,6 +113,7 @@ fn as_server_error(value: &Value) -> Option<&ServerError> {
 
 #[cfg(test)]
 mod tests {
+    use quorlock_core::Vote;
     use std::time::Duration;
 
     use quorlock_core::{Keys, NodeErrorKind, QueueAction, QueueStatus};
@@ -134,8 +135,8 @@ mod tests {
         redis::parse_redis_value(format!("-{line}\r\n").as_bytes()).unwrap()
     }
 
-    const GRANTED: Reply = Reply::Voted { granted: KeyMask::FIRST, refused: KeyMask::NONE, error: None };
-    const REFUSED: Reply = Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::FIRST, error: None };
+    const GRANTED: Reply = Reply::Vote(Vote::new(KeyMask::FIRST, KeyMask::NONE));
+    const REFUSED: Reply = Reply::Vote(Vote::new(KeyMask::NONE, KeyMask::FIRST));
 
     #[test]
     fn requests_with_separate_evals_have_one_value_each() {
@@ -147,7 +148,7 @@ mod tests {
     fn a_resent_release_does_not_report_that_the_key_was_gone() {
         let resend = SendMode { is_resend: true, ..BY_HASH };
         let group = ["k", "l"].map(|key| request(Command::Release, Keys::one(key)));
-        let no_vote = Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: None };
+        let no_vote = Reply::Vote(Vote::new(KeyMask::NONE, KeyMask::NONE));
         assert_eq!(decode_replies(&group, resend, &[Value::Int(1), Value::Int(0)]), Ok(vec![GRANTED, no_vote]));
 
         let extension = [request(EXTEND, Keys::one("k"))];
@@ -158,14 +159,7 @@ mod tests {
     fn every_key_has_its_own_bit() {
         let keys = Keys::many(vec!["a".into(), "b".into(), "c".into()]);
         let replies = decode_replies(&[request(ACQUIRE, keys)], BY_HASH, &[Value::Okay, Value::Nil, Value::Okay]);
-        assert_eq!(
-            replies,
-            Ok(vec![Reply::Voted {
-                granted: KeyMask::from_bits(0b101),
-                refused: KeyMask::from_bits(0b010),
-                error: None
-            }])
-        );
+        assert_eq!(replies, Ok(vec![Reply::Vote(Vote::new(KeyMask::from_bits(0b101), KeyMask::from_bits(0b010)))]));
     }
 
     #[test]
@@ -173,13 +167,13 @@ mod tests {
         let pair = Keys::many(vec!["a".into(), "b".into()]);
         let group = [request(EXTEND, Keys::one("k")), request(EXTEND, pair), request(EXTEND, Keys::one("l"))];
         let values = [Value::Array([1, 0, 1, 0].map(Value::Int).to_vec())];
-        let two = Reply::Voted { granted: KeyMask::from_bits(0b10), refused: KeyMask::FIRST, error: None };
+        let two = Reply::Vote(Vote::new(KeyMask::from_bits(0b10), KeyMask::FIRST));
         assert_eq!(decode_replies(&group, BY_HASH, &values), Ok(vec![GRANTED, two, REFUSED]));
     }
 
     #[test]
     fn an_extension_reports_that_an_operator_has_revoked_the_lock() {
-        let revoked = Reply::Revoked { granted: KeyMask::NONE, refused: KeyMask::FIRST };
+        let revoked = Reply::Vote(Vote { is_revoked: true, ..Vote::new(KeyMask::NONE, KeyMask::FIRST) });
         assert_eq!(
             decode_replies(&[request(EXTEND, Keys::one("k"))], BY_HASH, &[Value::Int(-1)]),
             Ok(vec![revoked.clone()])
@@ -194,7 +188,10 @@ mod tests {
         let pair = [request(EXTEND, Keys::many(vec!["a".into(), "b".into()]))];
         let replies = decode_replies(&pair, BY_HASH, &[Value::Int(-1), error("NOPERM no")]).unwrap();
         assert!(
-            matches!(replies[..], [Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::FIRST, error: Some(_) }]),
+            matches!(
+                replies[..],
+                [Reply::Vote(Vote { granted: KeyMask::NONE, refused: KeyMask::FIRST, error: Some(_), .. })]
+            ),
             "{replies:?}"
         );
     }
@@ -208,7 +205,7 @@ mod tests {
     #[test]
     fn a_release_reports_which_waiter_was_notified() {
         let waiter_id = Value::BulkString(WAITER.to_string().into());
-        let reply = Reply::Notified { granted: KeyMask::FIRST, refused: KeyMask::NONE, waiters: vec![(0, WAITER)] };
+        let reply = Reply::Vote(Vote { notified: vec![(0, WAITER)], ..Vote::new(KeyMask::FIRST, KeyMask::NONE) });
         let group = ["k", "l", "m"]
             .map(|key| Request { queue_action: QueueAction::NotifyNext, ..request(Command::Release, Keys::one(key)) });
         assert_eq!(decode_replies(&group[..1], BY_HASH, std::slice::from_ref(&waiter_id)), Ok(vec![reply.clone()]));
@@ -219,7 +216,7 @@ mod tests {
         let plain = [request(Command::Release, Keys::one("k"))];
         assert!(matches!(
             decode_replies(&plain, BY_HASH, &[waiter_id]).as_deref(),
-            Ok([Reply::Voted { error: Some(_), .. }])
+            Ok([Reply::Vote(Vote { error: Some(_), .. })])
         ));
     }
 
@@ -236,7 +233,7 @@ mod tests {
         let keys = Keys::many(vec!["a".into(), "b".into()]);
         let group = [Request { queue_action: QueueAction::NotifyNext, ..request(Command::Release, keys) }];
         let resend = decode_replies(&group, BY_HASH, &[Value::Int(1), error("NOPERM no")]).unwrap_err();
-        let reply = Reply::Voted { granted: KeyMask::from_bits(0b10), refused: KeyMask::NONE, error: None };
+        let reply = Reply::Vote(Vote::new(KeyMask::from_bits(0b10), KeyMask::NONE));
         assert_eq!(decode_replies(&group, resend, &[Value::Int(0), Value::Int(1)]), Ok(vec![reply]));
     }
 
@@ -257,7 +254,7 @@ mod tests {
             assert!(
                 matches!(
                     decode_status(invalid),
-                    Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_) }
+                    Reply::Vote(Vote { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_), .. })
                 ),
                 "{invalid:?}"
             );
@@ -281,7 +278,7 @@ mod tests {
         let last = decode_replies(&group[..1], SendMode { send_source: true, ..unbatched }, &no_script);
         assert!(matches!(
             last.as_deref(),
-            Ok([Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_) }])
+            Ok([Reply::Vote(Vote { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_), .. })])
         ));
     }
 
@@ -291,7 +288,10 @@ mod tests {
         for values in [&[Value::Array(vec![Value::Int(1)])][..], &[Value::Int(0)], &[]] {
             for reply in decode_replies(&group, BY_HASH, values).unwrap() {
                 assert!(
-                    matches!(reply, Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_) }),
+                    matches!(
+                        reply,
+                        Reply::Vote(Vote { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_), .. })
+                    ),
                     "{reply:?}"
                 );
             }
@@ -310,7 +310,7 @@ mod tests {
             let replies = decode_replies(group, mode, values).unwrap();
             matches!(
                 &replies[..],
-                [Reply::Voted { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(error) }]
+                [Reply::Vote(Vote { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(error), .. })]
                     if error.kind == NodeErrorKind::Protocol
             )
         };
@@ -342,7 +342,9 @@ mod tests {
                 assert!(!fit(command.clone(), value));
                 let group = [request(command.clone(), Keys::one("k"))];
                 let replies = decode_replies(&group, BY_HASH, std::slice::from_ref(value)).unwrap();
-                let [Reply::Voted { granted, refused, error }] = &replies[..] else { panic!("a vote was expected") };
+                let [Reply::Vote(Vote { granted, refused, error, .. })] = &replies[..] else {
+                    panic!("a vote was expected")
+                };
                 assert_eq!(
                     (*granted, *refused, error.as_ref().map(|error| error.kind)),
                     (KeyMask::NONE, KeyMask::NONE, Some(NodeErrorKind::Protocol))

@@ -187,6 +187,7 @@ fn decode_field_name(name: &str) -> Option<(Membership, u32)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorlock_core::Vote;
     use quorlock_core::{Keys, LockId, QueueAction, RequestId, RequestKind};
 
     const FIELD: &str = "3/2/60000/9f3c01aa,b41d77e0/b41d77e0";
@@ -279,7 +280,7 @@ mod tests {
     fn a_server_error_or_an_unexpected_value_fails_the_request() {
         let refused = redis::parse_redis_value(b"-NOPERM no\r\n").unwrap();
         let error_kind = |values: &[Value]| match decode(&request(), values) {
-            Reply::Voted { error: Some(error), .. } => error.kind,
+            Reply::Vote(Vote { error: Some(error), .. }) => error.kind,
             other => panic!("{other:?}"),
         };
         let others = [Value::Int(1), Value::Int(1), Value::Array(vec![]), Value::Int(-2), Value::Nil];

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorlock_core::{
     AcquireFailure, Command, Config, FailureReport, KeyMask, LockId, NodeErrorKind, Reply, RequestKind, RestartGuard,
-    VoteReport,
+    Vote, VoteReport,
 };
 
 use super::key_indices;
@@ -317,7 +317,7 @@ impl Simulation {
         request: &InFlightRequest,
         reply: &Reply,
     ) {
-        let Reply::Voted { refused: KeyMask::FIRST, .. } = reply else { return };
+        let Reply::Vote(Vote { refused: KeyMask::FIRST, .. }) = reply else { return };
         let (Command::Extend { .. } | Command::RecordTokens { .. }) = request.command else { return };
         let Some((index, hold)) = self.calls.holder(request.id) else { return };
         if request.request_id.kind != (RequestKind::Lock { seq: hold.extension_seq }) {

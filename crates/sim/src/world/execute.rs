@@ -43,7 +43,7 @@ impl Simulation {
 
         match request.command {
             Command::Acquire { .. } | Command::Shared(SharedCommand::Acquire { .. })
-                if reply.votes().is_some_and(|(granted, ..)| !granted.is_empty()) =>
+                if reply.vote().is_some_and(|vote| !vote.granted.is_empty()) =>
             {
                 state.granted_at.extend(request.keys.iter_arcs().map(|key| (key.clone(), now)));
                 state.grant_count += 1;
