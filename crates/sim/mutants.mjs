@@ -150,8 +150,8 @@ export const mutants = {
     'A waiter never polls, and relies on notifications alone.',
     [
       'acquire/waiting.rs',
-      'Phase::Sleeping { poll: Some(poll), expiry: None, wakeup: None }',
-      'Phase::Sleeping { poll: self.deadlines.overall(), expiry: None, wakeup: None }',
+      'SleepTimers::default().with(SleepTimer::Poll, Some(poll))',
+      'SleepTimers::default()',
     ],
   ],
   TextCompare: [

@@ -72,6 +72,7 @@ test('shows why a waiter gave up, but not the value of the key', async (t) => {
   await cluster.all('SET', 'taken', 'private data', 'PX', 600_000)
   const log = await readLog(start(t, 'taken'))
 
+  assert.match(log, /^"taken" woke: it checks the remote queue, /m)
   assert.match(log, /^"taken" woke: its wait is over$/m)
   assert.match(log, /^"taken" gave up after round \d+: the key is taken$/m)
   assert.match(log, /^"taken" gave up: it was aborted/m)

@@ -15,6 +15,7 @@ use crate::api::{AcquireFailure, LossReason, ReleaseResult, VoteReport};
 use crate::keys::Keys;
 use crate::nodes::status::NodeChange;
 use crate::slab::SlotId;
+use crate::sleep::SleepTimer;
 
 /// Logs a [`Step`] of a call, as in `log_call!(call, &keys, Cancelled)`.
 macro_rules! log_call {
@@ -51,8 +52,7 @@ pub(crate) enum Step<'a> {
     WokenByNotification,
     WokenByFreeKey,
     WokenByNode,
-    WokenByTimer,
-    WokenByDeadline,
+    WokenByTimer(SleepTimer),
     Acquired {
         round: u32,
         votes: &'a [VoteReport],
@@ -104,8 +104,7 @@ impl Display for Step<'_> {
             Self::WokenByNotification => f.write_str("woke: a node has notified it"),
             Self::WokenByFreeKey => f.write_str("woke: the node with the remote queue says that the key is free"),
             Self::WokenByNode => f.write_str("woke: a node votes again"),
-            Self::WokenByTimer => f.write_str("woke: it is time to check whether the key is free"),
-            Self::WokenByDeadline => f.write_str("woke: its wait is over"),
+            Self::WokenByTimer(timer) => write!(f, "woke: {}", explain_timer(timer)),
             Self::Acquired { round, votes } => write!(f, "acquired in round {round}: {}", Votes(votes)),
             Self::AcquiredByHandover => f.write_str("acquired by a handover from another call of this process"),
             Self::NotAccepted => f.write_str("gave the lock back: the event loop did not accept it in time"),
@@ -117,6 +116,17 @@ impl Display for Step<'_> {
             Self::Released(result) => f.write_str(describe_release(result)),
             Self::ReleasedByHandover => f.write_str("released by a handover to the next call of this process"),
         }
+    }
+}
+
+fn explain_timer(timer: SleepTimer) -> &'static str {
+    match timer {
+        SleepTimer::Deadline => "its wait is over",
+        SleepTimer::Poll => "its regular poll is due",
+        SleepTimer::Expiry => "the holder's key should have expired",
+        SleepTimer::Retry => "the round that it had put off is due",
+        SleepTimer::QueueCheck => "it checks the remote queue, in case the key was released without a notification",
+        SleepTimer::Yield => "it has yielded to other processes for long enough",
     }
 }
 

@@ -20,7 +20,7 @@
 //! 6. **It is notified.** When the holder releases the key, the queue's node publishes a notification to the head of
 //!    the queue, which returns to step 3. A holder that has crashed releases nothing, so the waiter also wakes when the
 //!    key expires, and checks the queue from time to time. A waiter that cannot be notified at all, for example because
-//!    an ACL forbids pub/sub, polls with exponential backoff instead.
+//!    an ACL forbids pub/sub, polls with exponential backoff instead. [`SleepTimer`] lists all reasons to wake.
 //! 7. **JavaScript accepts the grant.** The lock now belongs to a [`LocalLease`](crate::held::LocalLease), and the
 //!    acquisition ends once JavaScript has taken it. If the event loop is blocked for too long, the lock is released
 //!    for others to use, and the call returns to the front of its local queue when the loop runs again.
@@ -71,6 +71,7 @@ use crate::redlock::lease::QuorumLease;
 use crate::redlock::round::Round;
 use crate::redlock::tally::{Tally, VoteResult};
 use crate::slab::SlotId;
+use crate::sleep::{SleepTimer, SleepTimers};
 use crate::time::{Instant, earliest, is_due};
 
 /// The shortest sleep between two rounds, which prevents a busy loop whatever the retry policy says.
@@ -120,15 +121,9 @@ enum Phase {
     AwaitingAdmission,
     /// A round is in flight.
     Voting,
-    /// The call sleeps until it is notified or the earliest of its timers is due.
-    Sleeping {
-        /// The next regular poll.
-        poll: Option<Instant>,
-        /// When the holder's keys are expected to have expired.
-        expiry: Option<Instant>,
-        /// A retry or a check of the remote queue that has been scheduled apart from the regular polls.
-        wakeup: Option<Instant>,
-    },
+    /// The call sleeps until it is notified or one of its timers is due. The deadline is not stored among them, because
+    /// it can move. [`Acquisition::sleep_timers`] adds it.
+    Sleeping(SleepTimers),
     /// The final round has failed, and the call waits for the nodes to report the holders, which the error will name.
     ReadingHolders { deadline: Instant },
     /// The call has the lock in this slot, but JavaScript has not accepted it yet.
@@ -240,11 +235,11 @@ impl Acquisition {
     }
 
     pub(crate) fn is_asleep(&self) -> bool {
-        matches!(self.phase, Phase::Sleeping { .. })
+        matches!(self.phase, Phase::Sleeping(_))
     }
 
     fn is_between_rounds(&self) -> bool {
-        matches!(self.phase, Phase::Sleeping { .. } | Phase::ReadingHolders { .. })
+        matches!(self.phase, Phase::Sleeping(_) | Phase::ReadingHolders { .. })
     }
 
     /// Whether the round with this number still occupies the admission window: it is in flight, or has won a lock that
@@ -341,7 +336,7 @@ impl Acquisition {
             && yield_until < wait_end
         {
             log_call!(call, &self.params.keys, Yields(yield_until.saturating_duration_since(context.now())));
-            self.phase = Phase::Sleeping { poll: None, expiry: None, wakeup: Some(yield_until) };
+            self.phase = Phase::Sleeping(SleepTimers::default().with(SleepTimer::Yield, Some(yield_until)));
             return NextAction::Wait(self.timer());
         }
 
@@ -419,42 +414,7 @@ impl Acquisition {
             Phase::QueuedLocally => NextAction::TimedOut,
             Phase::AwaitingAdmission if self.rounds == 0 => NextAction::TimedOut,
             Phase::AwaitingAdmission => self.fail(context.engine),
-
-            Phase::Sleeping { .. } if is_due(self.effective_deadline(), context.now()) => {
-                log_call!(context.call, &self.params.keys, WokenByDeadline);
-                self.try_final_round(context)
-            }
-            // The pending membership sync may reveal a conflict, so the next round has to wait for it.
-            Phase::Sleeping { poll, expiry, wakeup } if context.engine.membership.is_syncing() => {
-                let soon = context.now() + MIN_RETRY_DELAY;
-                let postpone = |timer: Option<Instant>| timer.map(|at| at.max(soon));
-                self.phase =
-                    Phase::Sleeping { poll: postpone(poll), expiry: postpone(expiry), wakeup: postpone(wakeup) };
-                NextAction::Wait(self.timer())
-            }
-            // The key's expiry or a scheduled wake-up has come before the next poll.
-            Phase::Sleeping { poll, expiry, .. } if !is_due(poll, context.now()) => {
-                log_call!(context.call, &self.params.keys, WokenByTimer);
-                if self.remote.should_only_check_queue(is_due(expiry, context.now())) {
-                    return self.poll_remote_queues(context);
-                }
-                if self.remote.was_notified() { self.request_admission() } else { self.retry(context) }
-            }
-            // The poll is due. A waiter behind the head only refreshes its entry. The head runs a round instead,
-            // because the queue's node may be the only one that still has the key.
-            Phase::Sleeping { .. } if self.expects_notification() && self.rounds > 0 && !self.remote.is_head() => {
-                log_call!(context.call, &self.params.keys, WokenByTimer);
-                self.sleep(context);
-                self.poll_remote_queues(context)
-            }
-            Phase::Sleeping { .. } => {
-                log_call!(context.call, &self.params.keys, WokenByTimer);
-                self.polls = self.polls.saturating_add(1);
-                // The hint names a permit that has yet to expire, and another permit may be free sooner.
-                self.permits.clear_hint();
-                self.retry(context)
-            }
-
+            Phase::Sleeping(_) => self.wake(context),
             Phase::ReadingHolders { .. } => {
                 self.retry_free_permit(context, true).unwrap_or_else(|| self.fail(context.engine))
             }
@@ -469,7 +429,7 @@ impl Acquisition {
             Phase::AwaitingAdmission => self.effective_deadline(),
             Phase::AwaitingConnection { deadline } | Phase::ReadingHolders { deadline } => Some(deadline),
             Phase::Voting => Some(self.round.timer()),
-            Phase::Sleeping { poll, expiry, wakeup } => earliest([poll, expiry, wakeup, self.effective_deadline()]),
+            Phase::Sleeping(_) => self.sleep_timers().next_at(),
             Phase::Granted { .. } | Phase::Suspended { .. } => None,
         }
     }

@@ -17,7 +17,7 @@ use crate::queue::remote::{NotifyTask, PendingEnqueue, eviction_timeout, queue_n
 use crate::queue::time_slice::RemoteWaiters;
 use crate::redlock::round::Round;
 use crate::slab::SlotId;
-use crate::time::{Instant, earliest};
+use crate::time::Instant;
 
 /// How often the head of a queue checks whether the key is free, because some programs release a key without notifying
 /// anyone. The first checks come sooner, since many locks are short.
@@ -406,17 +406,17 @@ impl RemoteWait {
         }
     }
 
-    /// When the call wakes to check the queue, given that it has `planned` to wake anyway.
+    /// When the call wakes to check the queue, if it does.
     ///
     /// The first entry may belong to the holder, so the second waiter checks, too. Waiters further back rely on their
     /// regular polls, which keeps the traffic low.
-    pub(super) fn next_check(&self, now: Instant, last_round_at: Instant, planned: Option<Instant>) -> Option<Instant> {
+    pub(super) fn next_check(&self, now: Instant, last_round_at: Instant) -> Option<Instant> {
         let shortest = *HEAD_CHECK_INTERVAL.start();
         let longest = *HEAD_CHECK_INTERVAL.end();
         match self.ahead {
             Some(0) => Some(now + now.saturating_duration_since(last_round_at).clamp(shortest, longest)),
-            Some(1) => earliest([planned, Some(now + longest)]),
-            _ => planned,
+            Some(1) => Some(now + longest),
+            _ => None,
         }
     }
 

@@ -11,7 +11,8 @@ use crate::prelude::*;
 use crate::protocol::{KeyState, QueueStatus, Reply};
 use crate::queue::local::parse_permit_key;
 use crate::redlock::tally::Tally;
-use crate::time::{Instant, earliest, is_due};
+use crate::sleep::{SleepTimer, SleepTimers};
+use crate::time::{Instant, is_due};
 
 /// A waiter refreshes its entry in a remote queue at least this often, in case the entry has been lost. Each refresh
 /// also renews the queue, which expires after a minute.
@@ -20,6 +21,61 @@ const QUEUE_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 const REENQUEUE_DELAY: Duration = Duration::from_millis(20);
 
 impl Acquisition {
+    /// The timers that can wake the call, including its deadline. Empty unless it sleeps.
+    pub(super) fn sleep_timers(&self) -> SleepTimers {
+        let Phase::Sleeping(timers) = self.phase else { return SleepTimers::default() };
+        timers.with(SleepTimer::Deadline, self.effective_deadline())
+    }
+
+    /// Handles the timer that is due while the call sleeps.
+    pub(super) fn wake(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        let Some(timer) = self.sleep_timers().due(context.now()) else { return NextAction::Wait(self.timer()) };
+
+        // The pending membership sync may reveal a conflict, so the next round has to wait for it.
+        if timer != SleepTimer::Deadline
+            && context.engine.membership.is_syncing()
+            && let Phase::Sleeping(timers) = &mut self.phase
+        {
+            timers.postpone_until(context.now() + MIN_RETRY_DELAY);
+            return NextAction::Wait(self.timer());
+        }
+
+        log_call!(context.call, &self.params.keys, WokenByTimer(timer));
+        match timer {
+            SleepTimer::Deadline => self.try_final_round(context),
+            SleepTimer::Poll => self.poll(context),
+            SleepTimer::Expiry | SleepTimer::Retry | SleepTimer::QueueCheck | SleepTimer::Yield => {
+                if self.remote.should_only_check_queue(timer == SleepTimer::Expiry) {
+                    self.poll_remote_queues(context)
+                } else if self.remote.was_notified() {
+                    self.request_admission()
+                } else {
+                    self.retry(context)
+                }
+            }
+        }
+    }
+
+    /// The regular poll. A waiter behind the head only refreshes its entry. The head runs a round instead, because the
+    /// queue's node may be the only one that still has the key.
+    fn poll(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        if self.expects_notification() && self.rounds > 0 && !self.remote.is_head() {
+            self.sleep(context);
+            return self.poll_remote_queues(context);
+        }
+
+        self.polls = self.polls.saturating_add(1);
+        // The hint names a permit that has yet to expire, and another permit may be free sooner.
+        self.permits.clear_hint();
+        self.retry(context)
+    }
+
+    /// Makes a timer of a sleeping call fire by `at`. Returns whether that is sooner than before.
+    fn wake_by(&mut self, timer: SleepTimer, at: Instant) -> bool {
+        let Phase::Sleeping(timers) = &mut self.phase else { return false };
+        timers.fire_by(timer, at)
+    }
+
     /// Handles a node's reply to the read of the holders that followed the given round.
     pub(crate) fn on_holders(
         &mut self,
@@ -81,7 +137,7 @@ impl Acquisition {
 
         if let Some(free_at) = self.last_failed_tally.as_ref().and_then(|tally| tally.free_at(context.quorum())) {
             let at = free_at + context.random_between(Duration::ZERO, EXPIRY_JITTER);
-            if self.set_expiry_hint(at.max(context.now() + MIN_RETRY_DELAY)) {
+            if self.wake_by(SleepTimer::Expiry, at.max(context.now() + MIN_RETRY_DELAY)) {
                 self.permits.set_hint(self.queues.permit);
             }
         }
@@ -148,7 +204,7 @@ impl Acquisition {
         debug_assert!(self.round.lock().is_none(), "a call does not sleep while its round is in flight");
 
         let poll = self.next_poll(context);
-        self.phase = Phase::Sleeping { poll: Some(poll), expiry: None, wakeup: None };
+        self.phase = Phase::Sleeping(SleepTimers::default().with(SleepTimer::Poll, Some(poll)));
         NextAction::Wait(self.timer())
     }
 
@@ -197,24 +253,13 @@ impl Acquisition {
         Some(self.request_admission())
     }
 
-    /// Records when a holder's lock should have expired. Returns whether that is the earliest known expiry.
-    fn set_expiry_hint(&mut self, at: Instant) -> bool {
-        let Phase::Sleeping { expiry, .. } = &mut self.phase else { return false };
-        let is_earliest = expiry.is_none_or(|known| at < known);
-        if is_earliest {
-            *expiry = Some(at);
-        }
-        is_earliest
-    }
-
     /// Wakes a sleeping call after `delay` at the latest.
     fn schedule_retry(&mut self, context: &mut CallContext<'_>, delay: Duration) -> NextAction {
-        let Phase::Sleeping { wakeup, .. } = &mut self.phase else { return NextAction::Wait(self.timer()) };
-        if delay.is_zero() && !context.engine.membership.is_syncing() {
+        if self.is_asleep() && delay.is_zero() && !context.engine.membership.is_syncing() {
             return self.request_admission();
         }
 
-        *wakeup = earliest([*wakeup, Some(context.now() + delay.max(MIN_RETRY_DELAY))]);
+        self.wake_by(SleepTimer::Retry, context.now() + delay.max(MIN_RETRY_DELAY));
         NextAction::Wait(self.timer())
     }
 
@@ -256,9 +301,7 @@ impl Acquisition {
         }
 
         let next_poll = self.next_poll(context);
-        if let Phase::Sleeping { poll, .. } = &mut self.phase {
-            *poll = earliest([*poll, Some(next_poll)]);
-        }
+        self.wake_by(SleepTimer::Poll, next_poll);
         self.log_sleep(context);
         NextAction::Wait(self.timer())
     }
@@ -266,8 +309,8 @@ impl Acquisition {
     /// The call has been dequeued, because it was notified of a permit that it cannot use. It enqueues itself again
     /// only after a delay, since it would otherwise get the same notification at once.
     pub(crate) fn delay_enqueue(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        if let Phase::Sleeping { wakeup, .. } = &mut self.phase {
-            *wakeup = earliest([*wakeup, Some(context.now() + REENQUEUE_DELAY)]);
+        if self.is_asleep() {
+            self.wake_by(SleepTimer::QueueCheck, context.now() + REENQUEUE_DELAY);
             self.remote.treat_as_behind_head();
         }
         NextAction::Wait(self.timer())
@@ -318,14 +361,21 @@ impl Acquisition {
         // TTL as this call.
         let has_no_known_expiry = remaining == Duration::MAX;
         let remaining = if has_no_known_expiry { self.params.ttl.max(*HEAD_CHECK_INTERVAL.end()) } else { remaining };
-        self.set_expiry_hint(context.now() + remaining + self.remote.stagger_delay(context));
+        let expiry = context.now() + remaining + self.remote.stagger_delay(context);
+        self.wake_by(SleepTimer::Expiry, expiry);
 
         if ahead == 0 && self.rounds == 0 {
             // The node may still have the key of a process that has died, while it is free on a quorum.
             return self.schedule_retry(context, Duration::ZERO);
         }
-        if let Phase::Sleeping { wakeup, .. } = &mut self.phase {
-            *wakeup = self.remote.next_check(context.now(), self.round.sent_at(), *wakeup);
+        if ahead == 0
+            && let Phase::Sleeping(timers) = &mut self.phase
+        {
+            // The head has just seen that the key is taken, so an earlier round or check would be in vain.
+            *timers = timers.with(SleepTimer::Retry, None).with(SleepTimer::QueueCheck, None);
+        }
+        if let Some(next_check) = self.remote.next_check(context.now(), self.round.sent_at()) {
+            self.wake_by(SleepTimer::QueueCheck, next_check);
         }
 
         // Unless this process has just passed the key on, the head may be a holder whose lock has expired.
@@ -368,9 +418,8 @@ impl Acquisition {
     /// Checks the remote queues without beginning a round, and refreshes the call's entries.
     pub(super) fn poll_remote_queues(&mut self, context: &mut CallContext<'_>) -> NextAction {
         self.remote.begin_poll(context.engine, &self.params, &self.queues);
-        if let Phase::Sleeping { expiry, wakeup, .. } = &mut self.phase {
-            *expiry = None;
-            *wakeup = None;
+        if let Phase::Sleeping(timers) = &mut self.phase {
+            timers.keep_only_poll();
         }
 
         self.enqueue_remote(context);
