@@ -1,12 +1,12 @@
 // The votes of the nodes, which explain why a call failed or a lock was lost. This file decodes the addon's votes into
 // the public `Vote`s that errors carry, draws conclusions from them, and formats them for messages.
 
-import type { VoteDetail } from '../src/binding/binding'
+import type { BlockerDetail, VoteDetail } from '../src/binding/binding'
 import { parseLockValue, REVOKED_ID } from './lock-value'
 import type { LockKey, Vote, VoteCode } from './types'
 
-/** A vote that says who holds the key. */
-export type HolderVote = Vote & { readonly holder: string }
+/** Who holds a key, as a vote names them. */
+export type Holder = Pick<Vote, 'heldBy' | 'key' | 'shared'> & { readonly holder: string }
 
 export const NO_VOTES: readonly Vote[] = Object.freeze([])
 
@@ -46,37 +46,50 @@ export function decodeVotes(
   names: readonly string[],
   requestedKey?: LockKey,
 ): readonly Vote[] {
-  const keys = Array.isArray(requestedKey) ? sortByBytes(requestedKey) : []
+  const keys = sortByBytes(requestedKey)
   return Object.freeze(details.map((detail) => decodeVote(detail, names, keys)))
 }
 
-/** The addon refers to the keys of a call by their index in this order. */
-function sortByBytes(keys: readonly string[]): string[] {
-  return [...new Set(keys)]
-    .map((key) => Buffer.from(key))
+/** Returns the holder that a call has waited for in its own process, if it has. */
+export function decodeLocalHolder(blocker: BlockerDetail | undefined, requestedKey: LockKey): Holder | undefined {
+  return blocker?.kind === 'holder' ? (decodeHolder(blocker, sortByBytes(requestedKey)) as Holder) : undefined
+}
+
+/** The addon refers to the keys of a call by their index in this order. A single key needs no index. */
+function sortByBytes(key: LockKey | undefined): string[] {
+  if (!Array.isArray(key)) return []
+
+  return [...new Set(key)]
+    .map((name) => Buffer.from(name))
     .sort(Buffer.compare)
     .map(String)
 }
 
+type Writable<T> = { -readonly [Field in keyof T]: T[Field] }
+
 function decodeVote(detail: VoteDetail, names: readonly string[], keys: readonly string[]): Vote {
-  const { code, message, holder, remaining } = detail
-  const value = parseLockValue(holder)
-  const key = keys.length > 1 && detail.key != null ? keys[detail.key] : undefined
+  const { code, message, remaining } = detail
 
   // The casts rely on the addon, which reports only valid indexes and known codes.
-  const vote: { -readonly [Field in keyof Vote]: Vote[Field] } = {
-    node: names[detail.node] as string,
-    vote: VOTE_KINDS[detail.vote] as Vote['vote'],
-  }
+  const vote: Writable<Vote> = { node: names[detail.node] as string, vote: VOTE_KINDS[detail.vote] as Vote['vote'] }
   if (code != null) vote.code = code as VoteCode
   if (message != null) vote.message = message
-  if (key !== undefined) vote.key = key
-  if (value !== null) vote.holder = value.id
-  if (value?.heldBy !== undefined) vote.heldBy = value.heldBy
-  if (value?.shared) vote.shared = true
+  Object.assign(vote, decodeHolder(detail, keys))
   if (remaining != null) vote.remaining = remaining
 
   return Object.freeze(vote)
+}
+
+function decodeHolder(detail: Pick<VoteDetail, 'holder' | 'key'>, keys: readonly string[]): Partial<Holder> {
+  const value = parseLockValue(detail.holder)
+  const key = keys.length > 1 && detail.key != null ? keys[detail.key] : undefined
+
+  const holder: Writable<Partial<Holder>> = {}
+  if (key !== undefined) holder.key = key
+  if (value !== null) holder.holder = value.id
+  if (value?.heldBy !== undefined) holder.heldBy = value.heldBy
+  if (value?.shared) holder.shared = true
+  return holder
 }
 
 // -- Counting
@@ -100,17 +113,17 @@ export function quorumNamesHolder(votes: readonly { holder?: string | null | und
   return holders.some((holder) => holders.filter((other) => other === holder).length >= quorum)
 }
 
-/** Returns a vote for the holder that is named most often, or undefined if no vote names one. */
-export function findMajorityHolder(votes: readonly Vote[] = NO_VOTES): HolderVote | undefined {
-  const named = votes.filter((vote): vote is HolderVote => vote.holder !== undefined)
+/** Returns the holder that is named most often, or undefined if no vote names one. */
+export function findMajorityHolder(votes: readonly Vote[] = NO_VOTES): Holder | undefined {
+  const named = votes.filter((vote): vote is Vote & Holder => vote.holder !== undefined)
   if (named.length === 0) return undefined
 
-  const count = ({ holder }: HolderVote) => named.filter((vote) => vote.holder === holder).length
+  const count = ({ holder }: Holder) => named.filter((vote) => vote.holder === holder).length
   return named.reduce((best, vote) => (count(vote) > count(best) ? vote : best))
 }
 
 /** Whether an operator has force-released the lock. An id that a process wrote would have its name beside it. */
-export function isRevoked({ holder, heldBy }: Vote): boolean {
+export function isRevoked({ holder, heldBy }: Partial<Holder>): boolean {
   return holder === REVOKED_ID && heldBy === undefined
 }
 
@@ -120,9 +133,9 @@ export function isRevoked({ holder, heldBy }: Vote): boolean {
  * For example: `redis-1 refused, held by orders@pod-7f9c:17 for another 1840 ms; redis-2 granted; redis-3 failed:
  * CONNECT connection refused`.
  *
- * @param mentioned a vote whose holder the message has named already, and which the list need not repeat
+ * @param mentioned a holder whom the message has named already, and whom the list need not repeat
  */
-export function formatVotes(votes: readonly Vote[], mentioned?: Vote): string {
+export function formatVotes(votes: readonly Vote[], mentioned?: Holder): string {
   return votes.map((vote) => formatVote(vote, mentioned?.heldBy)).join('; ')
 }
 
@@ -146,6 +159,6 @@ export function formatFault(fault: { code?: string | undefined; message?: string
   return message.startsWith(code) ? message : `${code} ${message}`.trim()
 }
 
-export function formatMode(vote: Vote | undefined): 'shared' | 'held' {
+export function formatMode(vote: Partial<Holder> | undefined): 'shared' | 'held' {
   return vote?.shared ? 'shared' : 'held'
 }

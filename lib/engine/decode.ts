@@ -7,7 +7,7 @@ import { closedError, connectTimeoutError, contendedError, noReplyError, unavail
 import { parseLockValue } from '../lock-value'
 import type { Settings } from '../options/options'
 import type { Inspection, LockKey, NodeStats, Stats } from '../types'
-import { countVotes, decodeVotes, findMajorityHolder, quorumNamesHolder } from '../votes'
+import { countVotes, decodeLocalHolder, decodeVotes, findMajorityHolder, quorumNamesHolder } from '../votes'
 import { warnInternal } from '../warnings'
 import type { Call, Client } from './client'
 import { Completion, type FailureKind } from './completion'
@@ -17,7 +17,6 @@ export const NO_DETAIL: binding.CallDetail = {
   attempts: 0,
   foreign: false,
   connecting: false,
-  unanswered: false,
   votes: [],
   inspections: [],
 }
@@ -57,15 +56,17 @@ export function decodeFailure(client: Client, call: Call, kind: FailureKind, det
     return detail.connecting ? markUnprovenOutage(error) : error
   }
 
-  const isHeld = quorumNamesHolder(detail.votes, native.quorum)
-  const { holder, shared } = findMajorityHolder(votes) ?? {}
+  const behind = detail.blocker?.kind
+  const localHolder = decodeLocalHolder(detail.blocker, key)
+  const isHeld = behind === 'holder' || behind === 'writer' || quorumNamesHolder(detail.votes, native.quorum)
+  const { holder, shared } = localHolder ?? findMajorityHolder(votes) ?? {}
   const isOwn = client.findSlot(key, shared ? undefined : holder, shared) !== undefined
   const waited = client.clock.now() - call.startedAt
 
   // Blame the silent nodes only if none has refused. A holder that they named earlier is still the best explanation.
-  if (detail.unanswered && countVotes(votes, 'refused') === 0) return noReplyError(key, failure, waited)
+  if (behind === 'silent round' && countVotes(votes, 'refused') === 0) return noReplyError(key, failure, waited)
 
-  const contention = { ...failure, isHeld, isOwn, idTime, waited }
+  const contention = { ...failure, behind, localHolder, isHeld, isOwn, idTime, waited }
   return contendedError(key, contention, names.length, native.nodes[0]?.memory, call.callOptions)
 }
 

@@ -6,6 +6,7 @@
 // cause is known, and gives advice only if it fits every call that can get the message. Users search their logs for the
 // prefixes `could not lock "key": ` and `lost the lock "key"`, so those have to stay as they are.
 
+import type { BlockerDetail } from '../../src/binding/binding'
 import { quote, redactErrorMessage } from '../format'
 import { computeHeldFor } from '../lock-value'
 import type { LockKey, LostReason, Vote } from '../types'
@@ -16,7 +17,7 @@ import {
   formatFault,
   formatMode,
   formatVotes,
-  type HolderVote,
+  type Holder,
   isRevoked,
 } from '../votes'
 import {
@@ -51,7 +52,11 @@ export interface ContentionDetails extends FailureDetails {
   foreign?: boolean | undefined
   /** How long the call has waited, in milliseconds. */
   waited?: number | undefined
-  /** Whether a quorum of nodes names the same holder. Otherwise the votes were split. */
+  /** Set if the call gave up behind another call of this process, without asking the nodes. */
+  behind?: BlockerDetail['kind'] | undefined
+  /** That other call, if it holds the lock. */
+  localHolder?: Holder | undefined
+  /** Whether the lock is known to be held, by this process or by a quorum's word. Otherwise the votes were split. */
   isHeld?: boolean | undefined
   /**
    * Whether the holder is a lock of the caller's own client. The holder's name cannot prove that, because a container
@@ -76,20 +81,26 @@ export function contendedError(
   memoryName?: string,
   { limit = 1, shared = false }: LockMode = {},
 ): LockContendedError {
-  const { attempts, foreign, votes, waited, isHeld, isOwn, idTime } = details
+  const { attempts, foreign, votes, waited, behind, localHolder, isHeld, isOwn, idTime } = details
   const refusals = countVotes(votes, 'refused')
-  const holder = limit > 1 || foreign ? undefined : findMajorityHolder(votes)
+  const holder = limit > 1 || foreign ? undefined : (localHolder ?? findMajorityHolder(votes))
   const holdsData = foreign || (refusals > 0 && countVotes(votes, 'refused', 'NOT_A_LOCK') === refusals)
 
   let obstacle: string
   if (holdsData) obstacle = formatForeignValue(votes)
   else if (limit > 1) obstacle = `all ${limit} permits are held`
   // Nodes also refuse a shared lock on a key that nobody holds, while an exclusive waiter is queued for it.
-  else if (shared && !votes.some(isExplainedRefusal)) obstacle = 'a shared lock was refused'
+  else if (shared && holder === undefined && !votes.some(isExplainedRefusal)) obstacle = 'a shared lock was refused'
   else obstacle = formatHolder(holder, idTime, isOwn)
 
   const onNodes = nodeCount === 1 ? '' : ` on ${refusals} of ${nodeCount} nodes`
-  const problem = refusals > 0 ? obstacle + onNodes : 'the lock was not granted in time'
+  let problem: string
+  if (refusals > 0) problem = obstacle + onNodes
+  else if (behind === 'holder') problem = obstacle
+  else if (behind === 'writer') problem = 'new readers must queue behind a writer of this process'
+  else if (behind === 'waiter') problem = 'earlier calls of this process were still waiting for it'
+  else problem = 'the lock was not granted in time'
+
   const hint = holdsData ? FOREIGN_VALUE_HINT : getHolderHint(holder, isOwn, memoryName)
   const explanation = `${problem}${formatAttempts(attempts, waited)}${hint}${formatVoteList(votes, holder)}`
 
@@ -106,7 +117,7 @@ function formatForeignValue(votes: readonly Vote[]): string {
   return `${key === undefined ? 'the key' : formatKeys(key)} already holds other data`
 }
 
-function formatHolder(vote: HolderVote | undefined, idTime: number | null | undefined, isOwn = false): string {
+function formatHolder(vote: Holder | undefined, idTime: number | null | undefined, isOwn = false): string {
   if (vote === undefined) return `held by ${UNKNOWN_HOLDER}`
 
   const key = vote.key === undefined ? undefined : formatKeys(vote.key)
@@ -118,7 +129,7 @@ function formatHolder(vote: HolderVote | undefined, idTime: number | null | unde
   return `${subject}${formatMode(vote)} by ${formatHolderName(vote, isOwn)}${duration}`
 }
 
-function formatHolderName({ heldBy, shared }: HolderVote, isOwn: boolean): string {
+function formatHolderName({ heldBy, shared }: Holder, isOwn: boolean): string {
   // A vote names only one of the holders of a shared lock, which need not be the one in this process.
   if (!isOwn || shared) return heldBy ?? UNKNOWN_HOLDER
   return heldBy === undefined ? 'this process' : `${heldBy} (this process)`
@@ -132,7 +143,7 @@ const FOREIGN_VALUE_HINT = '. Give the lock a key of its own'
 const UNNAMED_MEMORY_HINT =
   ". All instances on 'memory' in this process share their locks. To isolate tests, use 'memory:<unique name>' or a TestRedlock"
 
-function getHolderHint(holder: Vote | undefined, isOwn: boolean | undefined, memoryName: string | undefined): string {
+function getHolderHint(holder: Holder | undefined, isOwn: boolean | undefined, memoryName: string | undefined): string {
   if (holder === undefined) return ''
 
   if (isOwn) {
@@ -375,6 +386,6 @@ function formatSeconds(ms: number): string {
   return `${(ms / 1000).toFixed(1)} s`
 }
 
-function formatVoteList(votes: readonly Vote[], mentioned?: Vote): string {
+function formatVoteList(votes: readonly Vote[], mentioned?: Holder): string {
   return votes.length === 0 ? '' : ` (${formatVotes(votes, mentioned)})`
 }

@@ -125,10 +125,7 @@ test('the error of a call says how long it has waited, and if this process has t
   const lock = await redlock.acquire('key', 60_000)
   const refused = redlock.acquire('key', 1000, { wait: 2000 }).catch(({ message }) => message)
   await redlock.advance(2000)
-  assert.match(
-    await refused,
-    /: held by this process on 3 of 3 nodes after 1 attempt in 2\.0 s\. Locks are not reentrant, .* \(.*\)$/,
-  )
+  assert.match(await refused, /: held by this process after 1 attempt in 2\.0 s\. Locks are not reentrant, [^(]*$/)
   await lock.release()
 })
 

@@ -205,12 +205,37 @@ pub struct FailureReport {
     pub retry_after: Option<Duration>,
     /// The call ended while the process was still making its first connections, so the nodes may well be healthy.
     pub is_connecting: bool,
-    /// The call has spent its wait in the local queue, behind a call whose round no node has replied to.
-    pub is_behind_silent_round: bool,
+    /// Set if the call gave up behind another call of this process, without a round of its own.
+    pub local_blocker: Option<LocalBlocker>,
     /// The call cannot acquire its keys because one of them holds something other than a lock.
     pub is_not_a_lock: bool,
     /// The vote of each node, in the order of the configuration.
     pub votes: Vec<VoteReport>,
+}
+
+/// The other call of this process that has kept a call from asking the nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum LocalBlocker {
+    /// That call holds one of the keys.
+    Holder {
+        /// The value of that key, as in [`VoteReport::Refused`].
+        value: Box<str>,
+        /// The index of that key among the failed call's keys.
+        key: Option<usize>,
+    },
+    /// That call waits for the shared holders of this process to finish, so no new reader may join them.
+    Writer,
+    /// That call is ahead in the local queue.
+    Waiter,
+    /// That call is ahead in the local queue, and no node has replied to its round during the failed call's wait.
+    SilentRound,
+}
+
+impl LocalBlocker {
+    /// Whether the key is known to be held, whatever the state of the nodes.
+    pub fn proves_holder(&self) -> bool {
+        matches!(self, Self::Holder { .. } | Self::Writer)
+    }
 }
 
 /// What an inspection found on one node.

@@ -110,6 +110,21 @@ module.exports = (backend) => {
     const error = await redlock.acquire(key, 1000, { wait: 50 }).catch((reason) => reason)
     assert.match(error.message, new RegExp(`: held by \\S+@\\S+:${process.pid} \\(this process\\) for `))
     assert.match(error.message, /\. Locks are not reentrant/)
+    assert.deepEqual(error.votes, [], 'no node was asked')
+  })
+
+  test('a reader that is refused because a writer of this process waits gets an error that says so', async (t) => {
+    const redlock = await connectAllNodes(t, backend.nodes)
+    const key = uniqueKey()
+    const reader = await redlock.acquire(key, 20_000, { shared: true })
+    const writer = redlock.withLock(key, 20_000, () => {})
+
+    const error = await redlock.acquire(key, 20_000, { shared: true, wait: 0 }).catch((reason) => reason)
+    assert.match(error.message, /: new readers must queue behind a writer of this process after 1 attempt[^(]*$/)
+    assert.deepEqual(error.votes, [], 'no node was asked')
+
+    await reader.release()
+    await writer
   })
 
   test('an error for several keys names the one that is taken', async (t) => {

@@ -58,7 +58,7 @@ use self::fencing::{TokenDecision, TokenNegotiation};
 use self::intent::IntentLock;
 use self::permit::PermitSearch;
 use self::remote_wait::RemoteWait;
-use crate::api::{AcquireFailure, AcquireParams, FailureReport};
+use crate::api::{AcquireFailure, AcquireParams, FailureReport, LocalBlocker};
 use crate::context::{CallContext, EngineContext, OrphanedLock};
 use crate::debug_log::log_call;
 use crate::fencing::TokenRange;
@@ -92,9 +92,9 @@ pub(crate) enum NextAction {
     Granted(QuorumLease),
     /// End the call with an error.
     Failed(AcquireFailure),
-    /// The call has to give up, but has no current votes of its own to report. Find the best known tally, and pass it
-    /// to [`Acquisition::fail_with`].
-    TimedOut,
+    /// The call has to give up, but has no current votes of its own to report. Find out what was in its way, and pass
+    /// that to [`Acquisition::fail_behind`].
+    GiveUp,
 }
 
 /// What an acquisition is waiting for.
@@ -166,6 +166,8 @@ pub(crate) struct Acquisition {
     needs_all_nodes: bool,
     /// The tally of the last failed round, which may have been inherited from an earlier waiter in the local queue.
     last_failed_tally: Option<Tally>,
+    /// The other call of this process behind which this one has given up.
+    local_blocker: Option<LocalBlocker>,
     /// The call has found a key taken, by this process or another.
     pub(crate) contended: bool,
 
@@ -198,6 +200,7 @@ impl Acquisition {
             rounds: 0,
             needs_all_nodes: false,
             last_failed_tally: None,
+            local_blocker: None,
             contended: false,
             polls: 0,
             retries: 0,
@@ -307,7 +310,7 @@ impl Acquisition {
         let is_non_blocking_reader = self.params.mode.is_shared() && !self.is_blocking();
         if is_non_blocking_reader && context.engine.local_queues.has_writer_behind_readers(&self.queues) {
             self.contended = true;
-            return NextAction::TimedOut;
+            return NextAction::GiveUp;
         }
 
         // A follower that starts without having become the delegate does so because the delegate has got the lock. The
@@ -411,8 +414,8 @@ impl Acquisition {
             Phase::QueuedLocally if self.is_follower && !self.may_be_notified(context.engine) => {
                 self.try_final_round(context)
             }
-            Phase::QueuedLocally => NextAction::TimedOut,
-            Phase::AwaitingAdmission if self.rounds == 0 => NextAction::TimedOut,
+            Phase::QueuedLocally => NextAction::GiveUp,
+            Phase::AwaitingAdmission if self.rounds == 0 => NextAction::GiveUp,
             Phase::AwaitingAdmission => self.fail(context.engine),
             Phase::Sleeping(_) => self.wake(context),
             Phase::ReadingHolders { .. } => {
@@ -466,7 +469,7 @@ impl Acquisition {
             let Some(key) = self.permits.reserve(context, &mut self.queues) else {
                 // Other calls of this process use all permits within this call's limit.
                 log_call!(context.call, &self.params.keys, HasNoFreePermit);
-                return if self.may_retry(context.engine) { self.sleep(context) } else { NextAction::TimedOut };
+                return if self.may_retry(context.engine) { self.sleep(context) } else { NextAction::GiveUp };
             };
             self.keys = key;
         }
@@ -776,10 +779,17 @@ impl Acquisition {
 // Giving up.
 
 impl Acquisition {
-    /// Fails the call after [`NextAction::TimedOut`], with the `tally` that the engine has found for it.
-    pub(crate) fn fail_with(&mut self, context: &EngineContext, tally: Tally) -> NextAction {
+    /// Fails the call after [`NextAction::GiveUp`], with the call that was in its way and the `earlier_round` of
+    /// another call for the same keys.
+    pub(crate) fn fail_behind(
+        &mut self,
+        context: &EngineContext,
+        blocker: Option<LocalBlocker>,
+        earlier_round: Option<Tally>,
+    ) -> NextAction {
         self.rounds = self.rounds.max(1);
-        self.last_failed_tally = Some(tally);
+        self.local_blocker = blocker;
+        self.last_failed_tally = earlier_round;
         self.fail(context)
     }
 
@@ -795,7 +805,16 @@ impl Acquisition {
     }
 
     fn fail(&self, context: &EngineContext) -> NextAction {
-        NextAction::Failed(self.tally_to_report(context).failure_kind(context.quorum()))
+        NextAction::Failed(self.failure_kind(context))
+    }
+
+    /// A call that has waited for a local holder reports contention even if no quorum can vote, because that holder is
+    /// what it has waited for.
+    fn failure_kind(&self, context: &EngineContext) -> AcquireFailure {
+        if self.local_blocker.as_ref().is_some_and(LocalBlocker::proves_holder) {
+            return AcquireFailure::Contended;
+        }
+        self.tally_to_report(context).failure_kind(context.quorum())
     }
 
     /// The tally of the last failed round or, if there is none, a tally that only shows which nodes cannot vote.
@@ -811,14 +830,14 @@ impl Acquisition {
         let tally = self.tally_to_report(context);
         let quorum = context.quorum();
         let now = context.now();
-        let is_unavailable = tally.failure_kind(quorum) == AcquireFailure::Unavailable;
+        let is_unavailable = self.failure_kind(context) == AcquireFailure::Unavailable;
         let retry_at = if is_unavailable { context.nodes().quorum_expected_at(quorum) } else { None };
 
         FailureReport {
             rounds: self.rounds,
             retry_after: retry_at.map(|at| at.saturating_duration_since(now)),
             is_connecting: is_unavailable && context.is_first_connect_pending(),
-            is_behind_silent_round: false,
+            local_blocker: self.local_blocker.clone(),
             is_not_a_lock: tally.is_blocked_by_non_lock(quorum, self.needs_all_nodes),
             votes: failure::report_votes(&tally, now),
         }

@@ -6,11 +6,13 @@
 //!
 //! - [`schedule`] runs deferred work and starts waiters.
 //! - [`handover`] passes a lock to the next local waiter, or releases it.
+//! - [`give_up`] explains why a call failed that has waited behind other calls of this process.
 //! - [`notifications`] and [`node_changes`] handle pub/sub messages and changes in the nodes' status.
 //! - [`connect`] and [`inspect`] implement the calls of those names.
 //! - [`output`] and [`queries`] let the engine's owner take results and read statistics.
 
 mod connect;
+mod give_up;
 mod handover;
 mod inspect;
 mod node_changes;
@@ -576,12 +578,7 @@ impl Engine {
             }
             NextAction::Granted(quorum_lease) => self.grant(platform, call, quorum_lease),
             NextAction::Failed(failure) => self.fail(call, failure),
-            NextAction::TimedOut => {
-                let tally = self.last_known_tally(call, acquisition);
-                self.step_acquisition(platform, call, |acquisition, context| {
-                    acquisition.fail_with(context.engine, tally)
-                });
-            }
+            NextAction::GiveUp => self.give_up(platform, call),
         }
     }
 
@@ -621,8 +618,7 @@ impl Engine {
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
         log_call!(call, &acquisition.params.keys, GaveUp { failure, rounds: acquisition.rounds });
 
-        let mut report = acquisition.failure_report(&self.context);
-        report.is_behind_silent_round = self.is_behind_silent_round(call, acquisition);
+        let report = acquisition.failure_report(&self.context);
         let Some(acquisition) = self.end_acquisition(call, SlotState::Failed(Box::new(report))) else { return };
 
         let counters = &mut self.context.client(call).counters;
@@ -709,7 +705,7 @@ impl Engine {
         self.timers.set(lock.slot, lease.timer());
 
         if lease.is_lost() && lease.is_accepted && !was_lost {
-            self.context.local_queues.on_released(lease.holder, &lease.queues, None, &mut self.runnable);
+            self.context.local_queues.on_released(lease.holder, &lease.queues, &mut self.runnable);
         }
     }
 

@@ -553,18 +553,11 @@ impl LocalQueues {
         }
     }
 
-    /// Removes a holder that is done without a handover, or has lost its lock. Its successors inherit `failed_round`.
-    pub(crate) fn on_released(
-        &mut self,
-        holder: SlotId,
-        handle: &QueueHandle,
-        failed_round: Option<&Tally>,
-        runnable: &mut Vec<SlotId>,
-    ) {
+    /// Removes a holder that is done without a handover, or has lost its lock.
+    pub(crate) fn on_released(&mut self, holder: SlotId, handle: &QueueHandle, runnable: &mut Vec<SlotId>) {
         for id in handle.ids() {
             let queue = &mut self.queues[id];
             queue.free_permit(holder, handle);
-            queue.failed_round = failed_round.cloned().or(queue.failed_round.take());
             queue.collect_successors(handle, runnable);
             self.drop_ref(id);
         }

@@ -4,8 +4,6 @@
 //! each key needs a quorum of its own. Besides the result, the tally of a failed round tells the call why it failed,
 //! and when a retry may succeed.
 
-use core::time::Duration;
-
 use crate::api::AcquireFailure;
 use crate::error::{NodeError, NodeErrorKind};
 use crate::keys::KeyMask;
@@ -199,19 +197,6 @@ impl Tally {
         self.votes[node].holders = Some(Box::new((now, states)));
     }
 
-    /// Records that a lock of this process holds the key with index `key` on a node, with `value` as its value.
-    pub(crate) fn record_local_holder(
-        &mut self,
-        node: usize,
-        now: Instant,
-        (key, value): (usize, &str),
-        remaining: Duration,
-    ) {
-        let mut states = vec![KeyState::Free; key];
-        states.push(KeyState::Held { value: value.into(), remaining });
-        self.votes[node].holders = Some(Box::new((now, states)));
-    }
-
     /// Whether a quorum has reported who holds the keys. If fewer nodes are without an error, that many are enough.
     pub(crate) fn has_quorum_of_holder_reports(&self, quorum: usize) -> bool {
         let working_count = self.count_votes(|vote| vote.error.is_none());
@@ -280,6 +265,8 @@ impl TallyEntry {
 
 #[cfg(test)]
 mod tests {
+    use core::time::Duration;
+
     use super::*;
 
     fn node_error() -> Option<NodeError> {

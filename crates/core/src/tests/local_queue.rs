@@ -59,7 +59,7 @@ impl Model {
     fn release(&mut self, index: usize) {
         let entry = self.holding.remove(index);
         let mut next = Vec::new();
-        self.queues.on_released(entry.key, &entry.handle, None, &mut next);
+        self.queues.on_released(entry.key, &entry.handle, &mut next);
         self.woken.extend(next);
     }
 
@@ -194,7 +194,7 @@ fn measure_work(count: usize, make_params: MakeParams, gives_up: bool) -> usize 
             holding.push((key, handle));
         } else {
             let (key, handle) = holding.swap_remove(random.random_u64() as usize % holding.len());
-            queues.on_released(key, &handle, None, &mut woken);
+            queues.on_released(key, &handle, &mut woken);
             shared_holders -= usize::from(handle.mode.is_shared());
             if shared_holders == 0 || !handle.mode.is_shared() {
                 free.insert(handle.permit);

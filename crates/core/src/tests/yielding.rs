@@ -2,7 +2,7 @@
 //! processes that poll get a chance to acquire.
 
 use super::fixture::{CONTENDED, Fixture, config, long_wait, ms, multi_key, params};
-use crate::{AcquireParams, ClientEventKind, Config, Event, RetryPolicy, Slot, VoteReport};
+use crate::{AcquireParams, ClientEventKind, Config, Event, LocalBlocker, RetryPolicy, Slot, VoteReport};
 
 const TIME_SLICE_MS: u64 = 20;
 
@@ -51,11 +51,14 @@ fn a_new_call_also_waits_while_its_process_yields() {
 }
 
 #[test]
-fn a_call_that_times_out_while_its_process_yields_reports_no_node_error() {
+fn a_call_that_times_out_while_its_process_yields_reports_the_waiter_ahead_and_no_votes() {
     let (mut fixture, _) = release_after_time_slice(long_wait("k"), long_wait("k"));
     let behind = fixture.acquire(AcquireParams { retry: RetryPolicy::new(ms(2), ms(50), ms(50)), ..long_wait("k") });
     assert_eq!(fixture.run_until_event(behind, ms(300)), CONTENDED);
-    assert!(!fixture.take_failure(behind).votes.iter().any(|vote| matches!(vote, VoteReport::Error(_))));
+
+    let failure = fixture.take_failure(behind);
+    assert_eq!(failure.local_blocker, Some(LocalBlocker::Waiter));
+    assert!(failure.votes.iter().all(|vote| matches!(vote, VoteReport::Pending)), "{failure:?}");
 }
 
 #[test]

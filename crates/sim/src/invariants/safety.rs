@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorlock_core::{
-    AcquireFailure, Command, Config, FailureReport, KeyMask, LockId, NodeErrorKind, Reply, RequestKind, RestartGuard,
-    Vote, VoteReport,
+    AcquireFailure, Command, Config, FailureReport, KeyMask, LocalBlocker, LockId, NodeErrorKind, Reply, RequestKind,
+    RestartGuard, Vote, VoteReport,
 };
 
 use super::key_indices;
@@ -211,7 +211,7 @@ impl Simulation {
     }
 
     /// Checks `errors_explained` for a failed call: it reports a vote for each node, and its error agrees with the
-    /// votes.
+    /// votes, unless it has waited for a holder in its own process.
     pub(crate) fn check_errors_explained(
         &mut self,
         index: usize,
@@ -223,7 +223,9 @@ impl Simulation {
         let tolerated_errors = node_count - quorum;
 
         let error_count = votes.iter().filter(|vote| matches!(vote, VoteReport::Error(_))).count();
-        let agrees_with_votes = (error_count > tolerated_errors) == (failure == AcquireFailure::Unavailable);
+        let blocker = report.and_then(|report| report.local_blocker.as_ref());
+        let is_outage = error_count > tolerated_errors && !blocker.is_some_and(LocalBlocker::proves_holder);
+        let agrees_with_votes = is_outage == (failure == AcquireFailure::Unavailable);
         if votes.len() != node_count || !agrees_with_votes {
             self.violate(
                 "errors_explained",

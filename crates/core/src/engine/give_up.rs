@@ -1,0 +1,76 @@
+//! Explains why a call gave up that had no round of its own.
+//!
+//! A waiter can spend its whole wait behind other calls of its process. No node has voted on it then, so its error
+//! names the call that was in its way. It lists votes only if the nodes have cast them for an earlier waiter.
+
+use crate::acquire::Acquisition;
+use crate::api::LocalBlocker;
+use crate::engine::{Engine, SlotState};
+use crate::held::LocalLease;
+use crate::id::SHARED_VALUE_SUFFIX;
+use crate::keys::Keys;
+use crate::platform::Platform;
+use crate::redlock::tally::Tally;
+use crate::slab::SlotId;
+
+impl Engine {
+    /// Fails a call that has no current votes of its own to report.
+    pub(super) fn give_up(&mut self, platform: &mut dyn Platform, call: SlotId) {
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
+
+        let blocker = self.find_local_blocker(call, acquisition);
+        let is_held_locally = blocker.as_ref().is_some_and(LocalBlocker::proves_holder);
+        let earlier_round = if is_held_locally { None } else { self.find_earlier_round(call, acquisition).cloned() };
+
+        self.step_acquisition(platform, call, |acquisition, context| {
+            acquisition.fail_behind(context.engine, blocker, earlier_round)
+        });
+    }
+
+    /// The other call of this process that keeps this one from the nodes, if there is one.
+    fn find_local_blocker(&self, call: SlotId, acquisition: &Acquisition) -> Option<LocalBlocker> {
+        let local_queues = &self.context.local_queues;
+        let blocker = local_queues.blocker(call, &acquisition.queues)?;
+
+        if acquisition.params.mode.is_shared() && local_queues.has_writer_behind_readers(&acquisition.queues) {
+            return Some(LocalBlocker::Writer);
+        }
+        if let Some(lease) = self.find_lease(blocker).filter(|lease| !lease.is_lost()) {
+            return Some(self.describe_holder(lease, &acquisition.params.keys));
+        }
+
+        let Some(SlotState::Acquiring(ahead)) = self.slots.get(blocker) else { return None };
+        if acquisition.is_behind_silent_round(ahead, self.context.now()) {
+            Some(LocalBlocker::SilentRound)
+        } else {
+            acquisition.is_queued_locally().then_some(LocalBlocker::Waiter)
+        }
+    }
+
+    fn describe_holder(&self, lease: &LocalLease, wanted_keys: &Keys) -> LocalBlocker {
+        let process_name = self.context.config().process_name.as_deref();
+        let suffix = if lease.queues.mode.is_shared() { SHARED_VALUE_SUFFIX } else { "" };
+        let value = lease.quorum_lease.lock().id().to_redis_value(process_name) + suffix;
+        let key = wanted_keys.iter().position(|key| lease.call_keys.iter().any(|held_key| held_key == key));
+
+        LocalBlocker::Holder { value: value.into(), key }
+    }
+
+    /// The last failed round for the call's keys: that of the waiter ahead, or else the one that the local queue
+    /// remembers.
+    fn find_earlier_round(&self, call: SlotId, acquisition: &Acquisition) -> Option<&Tally> {
+        let local_queues = &self.context.local_queues;
+        let keys = &acquisition.params.keys;
+
+        if let Some(blocker) = local_queues.blocker(call, &acquisition.queues)
+            && let Some(SlotState::Acquiring(ahead)) = self.slots.get(blocker)
+            && ahead.params.keys == *keys
+            && let Some(round) = ahead.failed_round()
+        {
+            return Some(round);
+        }
+
+        // The queue of one key may remember a round for other keys, which says nothing about a call for several.
+        local_queues.failed_round(&acquisition.queues, self.context.now()).filter(|_| keys.single().is_some())
+    }
+}
