@@ -69,7 +69,7 @@ use crate::queue::local::QueueHandle;
 use crate::queue::time_slice::RemoteWaiters;
 use crate::redlock::lease::QuorumLease;
 use crate::redlock::round::Round;
-use crate::redlock::tally::{Tally, VoteResult};
+use crate::redlock::tally::{FailedRound, Tally, VoteResult};
 use crate::slab::SlotId;
 use crate::sleep::{SleepTimer, SleepTimers};
 use crate::time::{Instant, earliest, is_due};
@@ -164,8 +164,8 @@ pub(crate) struct Acquisition {
     /// A membership conflict was seen during this round, so a quorum is not enough. This stays set even if a node fails
     /// meanwhile, because that node's vote may still count.
     needs_all_nodes: bool,
-    /// The tally of the last failed round, which may have been inherited from an earlier waiter in the local queue.
-    last_failed_tally: Option<Tally>,
+    /// The last failed round, which may have been inherited from an earlier waiter in the local queue.
+    last_failed_round: Option<FailedRound>,
     /// The other call of this process behind which this one has given up.
     local_blocker: Option<LocalBlocker>,
     /// The call has found a key taken, by this process or another.
@@ -199,7 +199,7 @@ impl Acquisition {
             round: Round::default(),
             rounds: 0,
             needs_all_nodes: false,
-            last_failed_tally: None,
+            last_failed_round: None,
             local_blocker: None,
             contended: false,
             polls: 0,
@@ -278,9 +278,13 @@ impl Acquisition {
         if let Phase::Granted { lock } = self.phase { Some(lock) } else { None }
     }
 
-    /// The tally of the last failed round, of this call or of an earlier waiter in its local queue.
-    pub(crate) fn failed_round(&self) -> Option<&Tally> {
-        self.last_failed_tally.as_ref()
+    /// The last failed round, of this call or of an earlier waiter in its local queue.
+    pub(crate) fn failed_round(&self) -> Option<&FailedRound> {
+        self.last_failed_round.as_ref()
+    }
+
+    fn failed_tally(&self) -> Option<&Tally> {
+        self.last_failed_round.as_ref().map(|round| &round.tally)
     }
 
     /// Starts a call that no other call of this process is ahead of. It heads for its first round, unless other
@@ -295,7 +299,7 @@ impl Acquisition {
         }
         if self.params.mode.is_exclusive() && self.is_blocking() {
             // If the call gives up before its first round, it reports what an earlier waiter has found.
-            self.last_failed_tally = context.engine.local_queues.failed_round(&self.queues, context.now()).cloned();
+            self.last_failed_round = context.engine.local_queues.failed_round(&self.queues, context.now()).cloned();
         }
 
         if is_due(self.effective_deadline(), context.now()) {
@@ -440,8 +444,8 @@ impl Acquisition {
     /// When the call gives up. During an outage this may be before the end of its `wait`, because a call may be willing
     /// to wait longer for other holders than for nodes that cannot vote.
     fn effective_deadline(&self) -> Option<Instant> {
-        match self.last_failed_tally.as_ref().and_then(|tally| tally.unavailable_since) {
-            Some(since) => self.deadlines.outage_wait_end(since, self.params.retry.outage_wait),
+        match self.failed_round().and_then(|round| round.outage) {
+            Some(outage) => self.deadlines.outage_wait_end(outage.since, self.params.retry.outage_wait),
             None => self.deadlines.overall(),
         }
     }
@@ -523,7 +527,7 @@ impl Acquisition {
         let Some(vote) = reply.vote() else { return };
 
         self.round.on_late_vote(node, vote);
-        let Some(tally) = &mut self.last_failed_tally else { return };
+        let Some(FailedRound { tally, .. }) = &mut self.last_failed_round else { return };
         tally.record_vote(node, vote);
 
         // A scan of the permits has already sent its request to this node.
@@ -562,7 +566,7 @@ impl Acquisition {
             }
             VoteResult::Granted => match self.round.take_lease(&mut context.engine.redlock) {
                 Some(lease) => {
-                    context.engine.outage = None;
+                    context.engine.outage.on_round_with_quorum();
                     NextAction::Granted(lease)
                 }
                 None => self.fail_round(context),
@@ -681,31 +685,21 @@ impl Acquisition {
 
     /// Saves the tally of the round that has just failed, and tracks whether the failure is part of an outage.
     fn record_failed_round(&mut self, context: &mut EngineContext) {
-        let mut tally = self.round.tally().clone();
-        if tally.failure_kind(context.quorum()) == AcquireFailure::Unavailable {
-            let known_start = self.last_failed_tally.as_ref().and_then(|previous| previous.unavailable_since);
-            let outage_start = self.record_outage(context);
-            tally.unavailable_since = known_start.or(Some(outage_start));
-            tally.failed_without_quorum_at = Some(context.now());
-        } else {
-            context.outage = None;
+        let tally = self.round.tally().clone();
+        if tally.failure_kind(context.quorum()) == AcquireFailure::Contended {
+            context.outage.on_round_with_quorum();
+            self.last_failed_round = Some(FailedRound { tally, outage: None });
+            return;
         }
 
-        self.last_failed_tally = Some(tally);
-    }
-
-    /// Records that too few nodes voted in the last round, and returns when the outage began. All calls track the
-    /// outage together, because this call may have spent the first part of it waiting for admission.
-    fn record_outage(&self, context: &mut EngineContext) -> Instant {
-        let sent_at = self.round.sent_at();
-        let outage_wait = self.params.retry.outage_wait;
-        let since = match context.outage {
-            Some((since, latest)) if sent_at.saturating_duration_since(latest) < outage_wait => since,
-            _ => sent_at,
-        };
-
-        context.outage = Some((since, sent_at));
-        since
+        // The outage may concern only this call, for example if an ACL denies its key. Other calls then keep stopping
+        // the engine's clock.
+        let now = context.now();
+        let mut outage = context.outage.on_round_without_quorum(self.round.sent_at(), now);
+        if let Some(known) = self.failed_round().and_then(|round| round.outage) {
+            outage.since = known.since;
+        }
+        self.last_failed_round = Some(FailedRound { tally, outage: Some(outage) });
     }
 }
 
@@ -785,11 +779,11 @@ impl Acquisition {
         &mut self,
         context: &EngineContext,
         blocker: Option<LocalBlocker>,
-        earlier_round: Option<Tally>,
+        earlier_round: Option<FailedRound>,
     ) -> NextAction {
         self.rounds = self.rounds.max(1);
         self.local_blocker = blocker;
-        self.last_failed_tally = earlier_round;
+        self.last_failed_round = earlier_round;
         self.fail(context)
     }
 
@@ -819,7 +813,7 @@ impl Acquisition {
 
     /// The tally of the last failed round or, if there is none, a tally that only shows which nodes cannot vote.
     fn tally_to_report(&self, context: &EngineContext) -> Cow<'_, Tally> {
-        match &self.last_failed_tally {
+        match self.failed_tally() {
             Some(tally) => Cow::Borrowed(tally),
             None => Cow::Owned(context.tally_of_errors(&self.keys)),
         }

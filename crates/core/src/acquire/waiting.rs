@@ -10,7 +10,7 @@ use crate::debug_log::log_call;
 use crate::prelude::*;
 use crate::protocol::{KeyState, QueueStatus, Reply};
 use crate::queue::local::parse_permit_key;
-use crate::redlock::tally::Tally;
+use crate::redlock::tally::{FailedRound, Tally};
 use crate::sleep::{SleepTimer, SleepTimers};
 use crate::time::{Instant, is_due};
 
@@ -95,7 +95,9 @@ impl Acquisition {
         }
 
         let states = self.permits.record_scan(states, self.queues.permit);
-        let Some(tally) = &mut self.last_failed_tally else { return NextAction::Wait(self.timer()) };
+        let Some(FailedRound { tally, .. }) = &mut self.last_failed_round else {
+            return NextAction::Wait(self.timer());
+        };
         tally.record_holders(node, context.now(), states);
 
         if let Some(next) = self.retry_free_permit(context, self.has_all_scan_replies()) {
@@ -111,7 +113,7 @@ impl Acquisition {
 
     /// Whether enough nodes have reported the holders since the last round.
     pub(super) fn knows_holders(&self, context: &EngineContext) -> bool {
-        let Some(tally) = &self.last_failed_tally else { return true };
+        let Some(tally) = self.failed_tally() else { return true };
 
         if !self.params.mode.is_semaphore() {
             tally.has_all_holder_reports()
@@ -124,7 +126,7 @@ impl Acquisition {
 
     /// Whether every node that has not failed has replied to the scan of the permits.
     fn has_all_scan_replies(&self) -> bool {
-        self.last_failed_tally.as_ref().is_some_and(|tally| tally.has_quorum_of_holder_reports(tally.votes().len()))
+        self.failed_tally().is_some_and(|tally| tally.has_quorum_of_holder_reports(tally.votes().len()))
     }
 
     /// Schedules a retry for when the keys will have expired on a quorum, if that is known.
@@ -135,7 +137,7 @@ impl Acquisition {
             return;
         }
 
-        if let Some(free_at) = self.last_failed_tally.as_ref().and_then(|tally| tally.free_at(context.quorum())) {
+        if let Some(free_at) = self.failed_tally().and_then(|tally| tally.free_at(context.quorum())) {
             let at = free_at + context.random_between(Duration::ZERO, EXPIRY_JITTER);
             if self.wake_by(SleepTimer::Expiry, at.max(context.now() + MIN_RETRY_DELAY)) {
                 self.permits.set_hint(self.queues.permit);
@@ -266,7 +268,7 @@ impl Acquisition {
     /// Whether the call sleeps, and this node could not vote in its last round.
     pub(crate) fn lacks_vote_from(&self, node: usize) -> bool {
         let has_error = |tally: &Tally| tally.votes()[node].error.is_some();
-        self.is_asleep() && self.last_failed_tally.as_ref().is_some_and(has_error)
+        self.is_asleep() && self.failed_tally().is_some_and(has_error)
     }
 
     /// A node that could not vote in the last round can vote now.
@@ -441,7 +443,7 @@ impl Acquisition {
         self.is_follower = true;
         self.remote.forget_notification();
         self.contended = true;
-        self.last_failed_tally = None;
+        self.last_failed_round = None;
         self.phase = Phase::QueuedLocally;
         Some(NextAction::Wait(self.timer()))
     }

@@ -10,7 +10,7 @@ use crate::held::LocalLease;
 use crate::id::SHARED_VALUE_SUFFIX;
 use crate::keys::Keys;
 use crate::platform::Platform;
-use crate::redlock::tally::Tally;
+use crate::redlock::tally::FailedRound;
 use crate::slab::SlotId;
 
 impl Engine {
@@ -58,7 +58,7 @@ impl Engine {
 
     /// The last failed round for the call's keys: that of the waiter ahead, or else the one that the local queue
     /// remembers.
-    fn find_earlier_round(&self, call: SlotId, acquisition: &Acquisition) -> Option<&Tally> {
+    fn find_earlier_round(&self, call: SlotId, acquisition: &Acquisition) -> Option<&FailedRound> {
         let local_queues = &self.context.local_queues;
         let keys = &acquisition.params.keys;
 

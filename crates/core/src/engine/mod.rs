@@ -506,8 +506,10 @@ impl Engine {
 
         // Fail fast if the outage has already lasted longer than this call would wait, since the nodes are then
         // unlikely to return in time.
-        let nodes = self.context.nodes();
-        if nodes.has_attempted_all_connects() && nodes.outage_duration(self.context.now()) > params.retry.outage_wait {
+        if let Some(since) = self.context.outage.unreachable_since()
+            && self.context.now() > since + params.retry.outage_wait
+            && self.context.nodes().has_attempted_all_connects()
+        {
             params.retry = RetryPolicy::NO_WAIT;
         }
 

@@ -48,7 +48,7 @@ impl Engine {
 
     /// Whether too few nodes are reachable for a quorum.
     pub fn is_unavailable(&self) -> bool {
-        self.context.nodes().is_in_outage()
+        self.context.outage.unreachable_since().is_some()
     }
 
     /// Whether the client has events or node changes to take, or owes the engine a heartbeat.

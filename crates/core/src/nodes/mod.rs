@@ -9,6 +9,7 @@
 
 pub(crate) mod identity;
 pub(crate) mod mask;
+pub(crate) mod outage;
 pub(crate) mod quarantine;
 pub(crate) mod status;
 pub(crate) mod table;

@@ -48,8 +48,6 @@ pub(crate) struct NodeTable {
     last_reply_at: Vec<Option<Instant>>,
 
     // The remaining fields serve reports only. No vote depends on them.
-    /// When the current outage began. `None` while a quorum is reachable.
-    no_quorum_since: Option<Instant>,
     /// See [`Self::write_refusal`].
     write_refusals: Vec<Option<NodeError>>,
     /// The state of each node that was last reported to the clients. `None` before the first report.
@@ -60,7 +58,7 @@ impl core::hash::Hash for NodeTable {
     /// For the model checker. Omits `write_refusals` and `last_reported`, which only affect what is reported, and
     /// `last_reply_at`, which would make nearly all states differ.
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
-        (&self.entries, self.next_quarantine_end, self.quorum_since, self.no_quorum_since).hash(state);
+        (&self.entries, self.next_quarantine_end, self.quorum_since).hash(state);
     }
 }
 
@@ -74,7 +72,6 @@ impl NodeTable {
             next_quarantine_end: None,
             quorum_since: None,
             last_reply_at: vec![None; node_count],
-            no_quorum_since: None,
             write_refusals: vec![None; node_count],
             last_reported: vec![None; node_count],
         }
@@ -270,7 +267,6 @@ impl NodeTable {
         if self.voter_count() >= self.quorum {
             self.quorum_since.get_or_insert(now);
         }
-        self.update_outage(now);
 
         debug_assert!(
             self.entries
@@ -316,15 +312,6 @@ impl NodeTable {
     fn find_duplicated_node(&self, node: usize) -> Option<usize> {
         let run_id = self.entries[node].run_id()?;
         self.entries[..node].iter().position(|earlier| earlier.run_id() == Some(run_id))
-    }
-
-    /// Notes whether an outage has begun or ended. None begins while a node is still connecting.
-    fn update_outage(&mut self, now: Instant) {
-        if (0..self.len()).filter(|node| self.is_reachable(*node)).count() >= self.quorum {
-            self.no_quorum_since = None;
-        } else if self.has_attempted_all_connects() {
-            self.no_quorum_since.get_or_insert(now);
-        }
     }
 
     /// Adds a sample to the node's smoothed RTT.
@@ -560,14 +547,9 @@ impl NodeTable {
         ends.get(quorum - voting_count - 1)?.finite()
     }
 
-    /// Whether no quorum is reachable. Quarantined nodes count as reachable.
-    pub(crate) fn is_in_outage(&self) -> bool {
-        self.no_quorum_since.is_some()
-    }
-
-    /// How long the current outage has lasted, or zero if there is none.
-    pub(crate) fn outage_duration(&self, now: Instant) -> Duration {
-        self.no_quorum_since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
+    /// Whether a quorum is reachable. Quarantined nodes count as reachable.
+    pub(crate) fn is_quorum_reachable(&self) -> bool {
+        (0..self.len()).filter(|node| self.is_reachable(*node)).count() >= self.quorum
     }
 }
 

@@ -16,14 +16,13 @@
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use core::ops::RangeBounds;
-use core::time::Duration;
 
 use crate::api::AcquireParams;
 use crate::keys::Keys;
 use crate::mode::{LockMode, MAX_PERMITS};
 use crate::prelude::*;
 use crate::queue::time_slice::TimeSlice;
-use crate::redlock::tally::Tally;
+use crate::redlock::tally::FailedRound;
 use crate::slab::SlotId;
 use crate::time::Instant;
 
@@ -31,9 +30,6 @@ const PERMIT_KEY_INFIX: &str = ":quorlock:permit";
 /// How many queues are cached after their last call has ended, so that the next call for the same key continues the
 /// time slice instead of getting a new one.
 const IDLE_QUEUE_CACHE_LEN: usize = if cfg!(feature = "model-check") { 0 } else { 64 };
-/// For how long later waiters inherit a round that failed because of an outage. After this time the outage may be over,
-/// and the round's own call would have retried.
-const OUTAGE_TALLY_MAX_AGE: Duration = Duration::from_secs(1);
 
 /// The Redis key of a permit. Permit 0 is the user's key itself, so it conflicts with exclusive and shared locks.
 fn permit_key(base: &Arc<str>, permit: usize) -> Arc<str> {
@@ -140,8 +136,8 @@ struct LocalQueue {
     delegate: Option<SlotId>,
     /// The shared waiters that send nothing until the delegate has got the lock.
     followers: BTreeMap<WaiterOrder, SlotId>,
-    /// The tally of the last failed round, for the error of a waiter that gives up without a round of its own.
-    failed_round: Option<Tally>,
+    /// The last failed round, for the error of a waiter that gives up without a round of its own.
+    failed_round: Option<FailedRound>,
     /// The queue is listed in [`LocalQueues::idle`]. It may have come into use again since.
     is_listed_idle: bool,
 }
@@ -466,7 +462,7 @@ impl LocalQueues {
         &mut self,
         call: SlotId,
         handle: &QueueHandle,
-        failed_round: Option<&Tally>,
+        failed_round: Option<&FailedRound>,
         runnable: &mut Vec<SlotId>,
     ) {
         let order = self.order(call);
@@ -573,11 +569,9 @@ impl LocalQueues {
         }
     }
 
-    /// The tally of the last failed round for one of the keys, unless it shows an outage that may be over by now.
-    pub(crate) fn failed_round(&self, handle: &QueueHandle, now: Instant) -> Option<&Tally> {
-        let is_current = |tally: &&Tally| {
-            tally.failed_without_quorum_at.is_none_or(|at| now.saturating_duration_since(at) <= OUTAGE_TALLY_MAX_AGE)
-        };
+    /// The last failed round for one of the keys, unless it shows an outage that may be over by now.
+    pub(crate) fn failed_round(&self, handle: &QueueHandle, now: Instant) -> Option<&FailedRound> {
+        let is_current = |round: &&FailedRound| round.outage.is_none_or(|outage| outage.continues_at(now));
         handle.ids().find_map(|id| self.queues[id].failed_round.as_ref().filter(is_current))
     }
 

@@ -8,6 +8,7 @@ use crate::api::AcquireFailure;
 use crate::error::{NodeError, NodeErrorKind};
 use crate::keys::KeyMask;
 use crate::nodes::mask::NodeMask;
+use crate::nodes::outage::Outage;
 use crate::prelude::*;
 use crate::protocol::{KeyState, Vote};
 use crate::time::Instant;
@@ -22,10 +23,14 @@ pub(crate) struct Tally {
     pub(crate) all_keys: KeyMask,
     /// Indexed by node.
     pub(crate) votes: Box<[TallyEntry]>,
-    /// If the round failed because too few nodes voted: when the first round of this outage began.
-    pub(crate) unavailable_since: Option<Instant>,
-    /// If the round failed because too few nodes voted: when it ended.
-    pub(crate) failed_without_quorum_at: Option<Instant>,
+}
+
+/// What remains of a round that has failed. Waiters that give up without a round of their own report it, too.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct FailedRound {
+    pub(crate) tally: Tally,
+    /// Set if the round failed because too few nodes voted.
+    pub(crate) outage: Option<Outage>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -40,7 +45,7 @@ pub(crate) enum VoteResult {
 
 impl Tally {
     pub(crate) fn new(node_count: usize, all_keys: KeyMask) -> Self {
-        Self { all_keys, votes: vec![TallyEntry::default(); node_count].into(), ..Self::default() }
+        Self { all_keys, votes: vec![TallyEntry::default(); node_count].into() }
     }
 
     /// Records a node's vote in place of any earlier one. Keys that the lock does not have are ignored.
@@ -71,7 +76,7 @@ impl Tally {
         let copy_refusal = |vote: &TallyEntry| {
             if vote.replied && vote.granted.is_empty() { vote.clone() } else { TallyEntry::default() }
         };
-        Self { all_keys: self.all_keys, votes: self.votes.iter().map(copy_refusal).collect(), ..Self::default() }
+        Self { all_keys: self.all_keys, votes: self.votes.iter().map(copy_refusal).collect() }
     }
 
     pub(crate) fn votes(&self) -> &[TallyEntry] {
