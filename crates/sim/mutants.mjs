@@ -44,9 +44,10 @@ export const mutants = {
     ],
     [
       'redlock/replication.rs',
-      'progress.valid_until.max(Some(valid_until))',
+      'progress.acknowledge(&request, seq);',
       `let rtt = context.now.saturating_duration_since(request.sent_at);
-      progress.valid_until.max(Some(if request.is_extension { valid_until + rtt } else { valid_until }))`,
+      let valid_until = request.valid_until.map(|until| if request.is_extension { until + rtt } else { until });
+      progress.acknowledge(&InFlight { valid_until, ..request }, seq);`,
     ],
   ],
   OneAckExtend: [
@@ -168,7 +169,7 @@ export const mutants = {
       'redlock/replication.rs',
       'context.note_round_trip(node, request.sent_at);',
       `context.note_round_trip(node, request.sent_at);
-      if request.is_extension && error.is_some() {
+      if request.is_extension && vote.error.is_some() {
         for node in self.maybe_held_on.iter() {
           let body = RequestBody { keys: &self.keys, id: self.id, meta: self.meta };
           context.send(node, self.slot, RequestKind::Untracked, Command::Release, body);
@@ -248,7 +249,7 @@ export const mutants = {
   RepairInsteadOfRenewal: [
     'After each timeout, the client repairs its keys on the node instead of extending them.',
     ['redlock/replication.rs', 'recovery_kind != RecoveryKind::Resumed || !has_all_keys', 'true'],
-    ['redlock/replication.rs', 'self.progress[node].acked_seq < self.extension_seq', 'false'],
+    ['redlock/replication.rs', 'self.progress[node].lacks_extension(self.extension_seq)', 'false'],
   ],
   TokenOnMajority: [
     'If a lock is released early, its token is recorded only on the nodes that granted it.',
@@ -266,8 +267,8 @@ export const mutants = {
     'A node that has lost the key still counts towards the lease.',
     [
       'redlock/replication.rs',
-      'self.tally.record(node, held_now, all_keys - held_now, error.clone());',
-      'self.tally.record(node, held_before | held_now, all_keys - (held_before | held_now), error.clone());',
+      'self.tally.record(node, held_now, all_keys - held_now, vote.error.clone());',
+      'self.tally.record(node, held_before | held_now, all_keys - (held_before | held_now), vote.error.clone());',
     ],
     ['redlock/replication.rs', '!(held_before - held_now).is_empty()', 'false'],
   ],

@@ -65,8 +65,6 @@ pub(crate) struct LocalLease {
     /// How long after the grant, or after a later heartbeat, JavaScript has to accept.
     accept_timeout: Duration,
 
-    /// Whether the holder is done and the lock is kept until its ttl has passed.
-    pub(crate) is_kept: bool,
     /// While the nodes shorten the keys of a kept lock: when the holder's call ends even without their replies.
     keep_report_deadline: Option<Instant>,
 
@@ -91,7 +89,6 @@ impl LocalLease {
             is_accepted: false,
             accept_deadline: context.now() + acquisition.time_to_accept(),
             accept_timeout: acquisition.time_to_accept(),
-            is_kept: false,
             keep_report_deadline: None,
             call_keys: acquisition.params.keys.clone(),
             queues: acquisition.queues.clone(),
@@ -108,6 +105,11 @@ impl LocalLease {
 
     pub(crate) fn is_lost(&self) -> bool {
         self.quorum_lease.lost().is_some()
+    }
+
+    /// Whether the holder is done and the lock is kept until its ttl has passed.
+    pub(crate) fn is_kept(&self) -> bool {
+        self.quorum_lease.lock().is_kept()
     }
 
     /// How much longer the holder may rely on the lock.
@@ -148,7 +150,7 @@ impl LocalLease {
         let was_lost = self.is_lost();
         let Some(effect) = self.quorum_lease.on_reply(&mut context.engine.redlock, node, envelope) else { return };
 
-        if !self.is_kept {
+        if !self.is_kept() {
             // During a membership conflict, this node may be the only one that we have in common with another process.
             // If the node keeps refusing, that process holds the lock.
             let has_other_holder = effect.has_refused && effect.backoff >= CONFLICT_BACKOFF;
@@ -177,7 +179,7 @@ impl LocalLease {
     }
 
     pub(crate) fn tick(&mut self, context: &mut CallContext<'_>) {
-        if !self.is_kept {
+        if !self.is_kept() {
             self.expire_if_due(context);
             self.renew_if_due(context);
         }
@@ -193,7 +195,7 @@ impl LocalLease {
             return accept_deadline;
         }
 
-        let end_or_renewal = if self.is_kept {
+        let end_or_renewal = if self.is_kept() {
             self.quorum_lease.lock().keep_until
         } else {
             earliest([Some(self.quorum_lease.deadline()), self.renewal.next_at])
@@ -203,7 +205,7 @@ impl LocalLease {
 
     /// Marks the lease as lost if its deadline has passed.
     pub(crate) fn expire_if_due(&mut self, context: &mut CallContext<'_>) {
-        debug_assert!(!self.is_kept, "a kept lease has no holder who could lose it");
+        debug_assert!(!self.is_kept(), "a kept lease has no holder who could lose it");
 
         if !self.is_lost() && context.now() >= self.quorum_lease.deadline() {
             self.quorum_lease.mark_lost(self.renewal.stop_reason().unwrap_or(LossReason::Expired));
@@ -233,7 +235,7 @@ impl LocalLease {
     /// Ends the lease, valid or not, because the holder has released it. The holder's call waits for the result of the
     /// returned [`Release`].
     pub(crate) fn into_release(self, context: &mut CallContext<'_>) -> Release {
-        debug_assert!(self.is_accepted && !self.is_kept, "only a lease that has a holder is released by a call");
+        debug_assert!(self.is_accepted && !self.is_kept(), "only a lease that has a holder is released by a call");
 
         let is_valid = self.is_valid(context.now());
         if !self.is_lost() {
@@ -277,7 +279,6 @@ impl LocalLease {
         debug_assert!(self.is_accepted, "only a holder that has accepted its lock can finish");
         debug_assert!(self.must_be_kept(context.now()), "only a valid lease within its ttl is kept");
 
-        self.is_kept = true;
         self.quorum_lease.keep_until_ttl(&context.engine.redlock);
         self.send_due_requests(context.engine);
 
@@ -297,7 +298,7 @@ impl LocalLease {
     /// waits for the nodes because the process may exit as soon as it ends.
     pub(crate) fn report_kept(&mut self, context: &mut EngineContext) {
         let Some(deadline) = self.keep_report_deadline else { return };
-        debug_assert!(self.is_kept, "only a kept lease is reported as kept");
+        debug_assert!(self.is_kept(), "only a kept lease is reported as kept");
 
         let may_wait = context.now() < deadline && !self.is_keep_expired(context.now());
         if may_wait && self.quorum_lease.lock().is_shortening(&context.redlock) {
@@ -311,7 +312,7 @@ impl LocalLease {
 
     /// Whether the lock is kept and its ttl has passed.
     pub(crate) fn is_keep_expired(&self, now: Instant) -> bool {
-        self.is_kept && is_due(self.quorum_lease.lock().keep_until, now)
+        self.is_kept() && is_due(self.quorum_lease.lock().keep_until, now)
     }
 }
 
@@ -341,7 +342,7 @@ impl LocalLease {
     /// Grants the lease to the `next` waiter, to which `context` belongs. A renewal in flight continues, and with
     /// fencing the new holder gets the next token of the lease's range.
     pub(crate) fn hand_over(&mut self, context: &mut CallContext<'_>, next: &mut Acquisition) {
-        debug_assert!(!self.is_lost() && !self.is_kept, "a lost or kept lease is never handed over");
+        debug_assert!(!self.is_lost() && !self.is_kept(), "a lost or kept lease is never handed over");
 
         let call = context.call;
         next.on_granted(context.engine, call, self.quorum_lease.lock().slot);

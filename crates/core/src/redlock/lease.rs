@@ -9,7 +9,7 @@ use core::time::Duration;
 use crate::api::LossReason;
 use crate::protocol::{ReplyEnvelope, RequestMeta};
 use crate::redlock::context::RedlockContext;
-use crate::redlock::replication::{ANY_SEQ, RecoveryKind, ReplicatedLock, ReplyEffect};
+use crate::redlock::replication::{RecoveryKind, ReplicatedLock, ReplyEffect};
 use crate::time::Instant;
 
 /// A granted lock with its deadline.
@@ -31,7 +31,6 @@ pub(crate) struct QuorumLease {
     /// The end of the holder's validity.
     deadline: Instant,
     lost: Option<LossReason>,
-    is_kept: bool,
     extension: Option<PendingExtension>,
 }
 
@@ -56,7 +55,7 @@ pub(crate) struct Extended {
 
 impl QuorumLease {
     pub(super) fn new(lock: ReplicatedLock, ttl: Duration, granted_at: Instant, deadline: Instant) -> Self {
-        let lease = Self { lock, ttl, granted_at, deadline, lost: None, is_kept: false, extension: None };
+        let lease = Self { lock, ttl, granted_at, deadline, lost: None, extension: None };
         lease.assert_invariants();
         lease
     }
@@ -64,7 +63,7 @@ impl QuorumLease {
     /// Whether the holder may rely on the lock.
     pub(crate) fn is_valid(&self, now: Instant) -> bool {
         self.assert_invariants();
-        self.lost.is_none() && !self.is_kept && now < self.deadline
+        self.lost.is_none() && !self.lock.is_kept() && now < self.deadline
     }
 
     /// Gives read-only access to the lock. Releasing it requires ending the lease first, with [`Self::into_lock`].
@@ -110,7 +109,6 @@ impl QuorumLease {
 
     /// Ends the holder's validity, but leaves the keys on the nodes until the time given to [`Self::set_keep_until`].
     pub(crate) fn keep_until_ttl(&mut self, context: &RedlockContext) {
-        self.is_kept = true;
         self.lock.keep_until_ttl(context, self.ttl);
     }
 
@@ -142,13 +140,13 @@ impl QuorumLease {
     ) -> Option<ReplyEffect> {
         let effect = self.lock.on_reply(context, node, envelope)?;
 
-        if effect.has_lost_keys && self.lost.is_none() && !self.is_kept {
+        if effect.has_lost_keys && self.lost.is_none() && !self.lock.is_kept() {
             // Nodes that were repaired since this request do not count. See rule 4 in `replication`.
-            if self.lock.quorum_expiry(context, effect.seq) <= context.now {
+            if self.lock.quorum_expiry(context, Some(effect.seq)) <= context.now {
                 let is_revoked = envelope.reply.vote().is_some_and(|vote| vote.is_revoked);
                 self.mark_lost(if is_revoked { LossReason::Revoked } else { LossReason::QuorumLost });
             } else {
-                self.lock.quorum_valid_until = self.lock.quorum_expiry(context, ANY_SEQ);
+                self.lock.quorum_valid_until = self.lock.quorum_expiry(context, None);
                 self.deadline = self.deadline.min(self.lock.quorum_valid_until);
             }
         }
@@ -185,7 +183,7 @@ impl QuorumLease {
 
         let extension = self.extension.take()?;
         self.lock.readmit_nodes(context, extension.seq);
-        self.lock.quorum_valid_until = self.lock.quorum_expiry(context, ANY_SEQ);
+        self.lock.quorum_valid_until = self.lock.quorum_expiry(context, None);
         if extension.is_manual {
             self.ttl = extension.ttl;
         }
@@ -215,7 +213,7 @@ impl QuorumLease {
 
     fn assert_invariants(&self) {
         debug_assert!(
-            self.is_kept || self.deadline <= self.lock.quorum_valid_until,
+            self.lock.is_kept() || self.deadline <= self.lock.quorum_valid_until,
             "a lease's deadline must not exceed the quorum's validity"
         );
         debug_assert_eq!(self.lost.is_none(), self.lock.is_held(), "a lock is replicated until its lease is lost");

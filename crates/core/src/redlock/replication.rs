@@ -30,7 +30,7 @@ use crate::keys::{KeyMask, Keys};
 use crate::nodes::mask::{MAX_NODES, NodeMask};
 use crate::platform::Platform;
 use crate::prelude::*;
-use crate::protocol::{Command, GrantMark, ReplyEnvelope, RequestKind, RequestMeta};
+use crate::protocol::{Command, GrantMark, ReplyEnvelope, RequestKind, RequestMeta, Vote};
 use crate::redlock::context::{RedlockContext, RequestBody};
 use crate::redlock::release_log::ReleasedLock;
 use crate::redlock::tally::{Tally, VoteResult};
@@ -39,10 +39,6 @@ use crate::time::{Instant, earliest, is_due};
 
 /// The sequence number of a lock's first request to each node, which is the acquire.
 pub(crate) const ACQUIRE_SEQ: u32 = 1;
-/// Later than every sequence number, so that [`ReplicatedLock::quorum_expiry`] counts nodes whenever they got the keys.
-pub(super) const ANY_SEQ: u32 = u32::MAX;
-/// The value of `extension_seq` once a lock is kept, and so is never extended again.
-const NO_EXTENSION: u32 = 0;
 
 /// A repair is often refused because another process has the key from a failed round. That process releases the key
 /// within a few round trips, so the first retries come quickly.
@@ -85,8 +81,8 @@ pub(crate) struct ReplicatedLock {
     /// The sequence number of the latest requests. A reply carries the number of its request.
     pub(crate) seq: u32,
     /// The sequence number of the latest extension, or of the grant before the first extension. A node whose
-    /// `acked_seq` is lower still has to be extended. [`NO_EXTENSION`] once the lock is kept.
-    extension_seq: u32,
+    /// `acked_seq` is lower still has to be extended. `None` once the lock is kept, and so is never extended again.
+    extension_seq: Option<u32>,
     /// Whether any extension was ever begun.
     was_extended: bool,
     /// The TTL that acquires and extensions request.
@@ -133,7 +129,7 @@ impl ReplicatedLock {
             quorum_valid_until: Instant::ZERO,
             keep_until: None,
             seq: ACQUIRE_SEQ,
-            extension_seq: ACQUIRE_SEQ,
+            extension_seq: Some(ACQUIRE_SEQ),
             was_extended: false,
             ttl,
             max_expiry: Instant::ZERO,
@@ -176,7 +172,7 @@ impl ReplicatedLock {
         debug_assert_eq!(tally.result(context.quorum()), VoteResult::Granted, "a grant needs a quorum for each key");
 
         self.quorum_valid_until = valid_until;
-        self.extension_seq = self.seq;
+        self.extension_seq = Some(self.seq);
 
         let acquire = InFlight {
             kind: self.request_kind(),
@@ -230,6 +226,11 @@ impl ReplicatedLock {
         self.target == Target::Held
     }
 
+    /// Whether the holder is done, and the keys stay until `keep_until`.
+    pub(crate) fn is_kept(&self) -> bool {
+        self.extension_seq.is_none()
+    }
+
     fn request_kind(&self) -> RequestKind {
         match self.target {
             Target::Held | Target::Abandoned => RequestKind::Lock { seq: self.seq },
@@ -264,14 +265,15 @@ impl ReplicatedLock {
 
     /// Marks all nodes as due for an extension to `ttl`. Returns the sequence number for [`Self::is_extended`].
     pub(crate) fn extend(&mut self, context: &RedlockContext, ttl: Duration) -> u32 {
-        self.extension_seq = self.seq + 1;
+        let seq = self.seq + 1;
+        self.extension_seq = Some(seq);
         self.ttl = ttl;
         self.was_extended = true;
 
         for progress in &mut self.progress {
             progress.next_send_at = Some(context.now);
         }
-        self.extension_seq
+        seq
     }
 
     /// Adopts the TTL of the next holder in this process. It also applies to the retries of a pending extension.
@@ -287,7 +289,7 @@ impl ReplicatedLock {
         debug_assert!(self.keep_until.is_some(), "only a lock with `keep_until` can be kept");
         let Some(keep_until) = self.keep_until else { return };
 
-        self.extension_seq = NO_EXTENSION;
+        self.extension_seq = None;
 
         // If the keys would expire too early, a repair makes them last until `keep_until`.
         let covered_until = self.quorum_valid_until + context.config.drift(ttl) + context.config.round_timeout(ttl);
@@ -366,11 +368,8 @@ impl ReplicatedLock {
 
     /// Sends the next request to each node that is due and has no request in flight.
     pub(crate) fn send_due_requests(&mut self, context: &mut RedlockContext) {
-        let needed_until = if self.extension_seq == NO_EXTENSION {
-            self.keep_until
-        } else {
-            self.keep_until.max(Some(self.quorum_valid_until))
-        };
+        let needed_until =
+            if self.is_kept() { self.keep_until } else { self.keep_until.max(Some(self.quorum_valid_until)) };
         let remaining = needed_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(context.now));
 
         match self.target {
@@ -444,7 +443,7 @@ impl ReplicatedLock {
                 ))
             }
             Target::Held if is_reachable && progress.needs_repair => Some(self.build_repair(context, node, remaining)),
-            Target::Held if is_reachable && self.extension_seq != NO_EXTENSION => {
+            Target::Held if is_reachable && !self.is_kept() => {
                 let ttl_ms = config.server_ttl_ms(self.ttl);
                 Some((Command::Extend { ttl_ms }, Some(context.now + config.validity(self.ttl))))
             }
@@ -483,7 +482,7 @@ impl ReplicatedLock {
 
     /// Whether the node has yet to acknowledge the latest extension.
     fn needs_extension(&self, node: usize) -> bool {
-        self.progress[node].acked_seq < self.extension_seq
+        self.progress[node].lacks_extension(self.extension_seq)
     }
 }
 
@@ -498,119 +497,118 @@ impl ReplicatedLock {
         node: usize,
         envelope: &ReplyEnvelope,
     ) -> Option<ReplyEffect> {
-        let progress = &mut self.progress[node];
-        let request = progress.in_flight.take_if(|request| request.kind == envelope.request_id.kind)?;
+        let request = self.progress[node].in_flight.take_if(|request| request.kind == envelope.request_id.kind)?;
         let vote = envelope.reply.vote()?;
-        let (granted, refused, error) = (vote.granted, vote.refused, &vote.error);
         let seq = match (self.target, request.kind) {
             (Target::Held, RequestKind::Lock { seq }) => seq,
             (Target::Released { .. }, _) => {
-                self.on_release_reply(context, node, error.is_none());
+                self.on_release_reply(context, node, vote.error.is_none());
                 return None;
             }
             (Target::Held | Target::Abandoned, _) => return None,
         };
         debug_assert!(seq <= self.seq, "a request in flight cannot be newer than the lock's sequence number");
 
-        // Work out which keys count as being on the node now.
         let all_keys = self.keys.mask();
         let held_before = self.tally.votes()[node].granted;
-        let held_now = match (progress.continuity, error) {
-            _ if vote.is_superseded => {
-                progress.continuity = Continuity::Excluded { after_seq: self.seq };
-                progress.must_shorten = false;
-                KeyMask::NONE
-            }
-            // After a restart, a refusal is no loss. Either the repair has just set the key again, or the node has the
-            // stale key of an earlier holder, whose release it missed. That holder soon repeats its release, and
-            // meanwhile the missing mark proves that nobody else was granted the key. After `stale_key_wait_end`, or if
-            // the mark cannot be checked, this is the last excused refusal: the next means that the key is taken.
-            (Continuity::Restoring { checks_mark }, None) => {
-                let may_have_stale_key = checks_mark
-                    && granted != all_keys
-                    && context.nodes.stale_key_wait_end(node).is_some_and(|end| request.sent_at < end);
-                if !may_have_stale_key {
-                    progress.continuity = Continuity::Intact;
-                    // The next request decides, and must not be delayed, since the node will soon grant locks again.
-                    progress.backoff = Duration::ZERO;
-                }
-                held_before | granted
-            }
-            // The ACL may deny access to the mark, so the next attempt goes without the check.
-            (
-                Continuity::Restoring { .. },
-                Some(NodeError { kind: NodeErrorKind::NoPerm | NodeErrorKind::KeyDenied, .. }),
-            ) => {
-                progress.continuity = Continuity::Restoring { checks_mark: false };
-                (held_before | granted) - refused
-            }
-            _ => (held_before | granted) - refused,
-        };
-        self.tally.record(node, held_now, all_keys - held_now, error.clone());
+        let held_now = self.count_held_keys(context, node, &request, vote);
+        self.tally.record(node, held_now, all_keys - held_now, vote.error.clone());
+
+        let progress = &mut self.progress[node];
         if !(held_now - held_before).is_empty() {
             progress.held_since_seq = seq;
         }
-
-        // Note what the node still needs.
-        if error.is_none() && request.is_shortening {
-            progress.must_shorten = false;
-            progress.needs_repair |= granted != all_keys;
-        } else if error.is_none() {
-            progress.needs_repair = vote.recorded() != all_keys || request.valid_until.is_none();
-        }
+        progress.note_needs(&request, vote, all_keys);
 
         // A node has one validity for all keys that it has, so the reply must cover each of them. These may be only
         // some of the lock's keys, if other processes have left theirs on the node.
-        if let Some(valid_until) = request.valid_until
-            && !granted.is_empty()
-            && granted == held_now
-        {
-            // While the lock is held, a later request never shortens a key's life.
-            progress.valid_until = progress.valid_until.max(Some(valid_until));
-            if request.is_extension {
-                progress.acked_seq = seq;
-            }
-        }
-
-        // Schedule the next request.
-        if granted != all_keys || request.valid_until.is_none() {
-            progress.schedule_retry(context, REPAIR_BACKOFF);
-
-            // The backoff must not postpone the last attempt to restore the keys beyond `stale_key_wait_end`.
-            if matches!(progress.continuity, Continuity::Restoring { .. })
-                && let Some(stale_key_wait_end) = context.nodes.stale_key_wait_end(node)
-                && request.sent_at < stale_key_wait_end
-            {
-                progress.next_send_at = earliest([progress.next_send_at, Some(stale_key_wait_end.max(context.now))]);
-            }
-        } else {
-            progress.backoff = Duration::ZERO;
-            if progress.is_behind(self.extension_seq) {
-                progress.next_send_at = Some(context.now);
-            }
+        if !held_now.is_empty() && vote.granted == held_now {
+            progress.acknowledge(&request, seq);
         }
 
         let is_key_missing = !(held_before - held_now).is_empty();
         progress.has_ever_lost_key |= is_key_missing;
-        context.note_round_trip(node, request.sent_at);
-
         // Once the node's validity has ended, a missing key may simply have expired.
         let has_lost_keys = is_key_missing && progress.valid_until.is_some_and(|until| context.now < until);
-        Some(ReplyEffect { seq, has_refused: !refused.is_empty(), backoff: progress.backoff, has_lost_keys })
+
+        self.schedule_next_request(context, node, &request, vote);
+        context.note_round_trip(node, request.sent_at);
+
+        let backoff = self.progress[node].backoff;
+        Some(ReplyEffect { seq, has_refused: !vote.refused.is_empty(), backoff, has_lost_keys })
+    }
+
+    /// Returns the keys that count as being on the node after its `vote`, and advances the node's [`Continuity`].
+    fn count_held_keys(&mut self, context: &RedlockContext, node: usize, request: &InFlight, vote: &Vote) -> KeyMask {
+        let progress = &mut self.progress[node];
+        let granted_so_far = self.tally.votes()[node].granted | vote.granted;
+
+        if vote.is_superseded {
+            progress.continuity = Continuity::Excluded { after_seq: self.seq };
+            progress.must_shorten = false;
+            return KeyMask::NONE;
+        }
+        let Continuity::Restoring { checks_mark } = progress.continuity else { return granted_so_far - vote.refused };
+
+        if let Some(error) = &vote.error {
+            // The ACL may deny access to the mark, so the next attempt goes without the check.
+            if matches!(error.kind, NodeErrorKind::NoPerm | NodeErrorKind::KeyDenied) {
+                progress.continuity = Continuity::Restoring { checks_mark: false };
+            }
+            return granted_so_far - vote.refused;
+        }
+
+        // After a restart, a refusal is no loss. Either the repair has just set the key again, or the node has the
+        // stale key of an earlier holder, whose release it missed. That holder soon repeats its release, and meanwhile
+        // the missing mark proves that nobody else was granted the key. After `stale_key_wait_end`, or if the mark
+        // cannot be checked, this is the last excused refusal: the next means that the key is taken.
+        let may_have_stale_key = checks_mark
+            && vote.granted != self.keys.mask()
+            && context.nodes.stale_key_wait_end(node).is_some_and(|end| request.sent_at < end);
+        if !may_have_stale_key {
+            progress.continuity = Continuity::Intact;
+            // The next request decides, and must not be delayed, since the node will soon grant locks again.
+            progress.backoff = Duration::ZERO;
+        }
+        granted_so_far
+    }
+
+    /// Schedules a retry if the request has not succeeded in full, and otherwise whatever else the node has missed.
+    fn schedule_next_request(&mut self, context: &RedlockContext, node: usize, request: &InFlight, vote: &Vote) {
+        let progress = &mut self.progress[node];
+
+        if vote.granted == self.keys.mask() && request.valid_until.is_some() {
+            progress.backoff = Duration::ZERO;
+            if progress.is_behind(self.extension_seq) {
+                progress.next_send_at = Some(context.now);
+            }
+            return;
+        }
+
+        progress.schedule_retry(context, REPAIR_BACKOFF);
+
+        // The backoff must not postpone the last attempt to restore the keys beyond `stale_key_wait_end`.
+        if matches!(progress.continuity, Continuity::Restoring { .. })
+            && let Some(stale_key_wait_end) = context.nodes.stale_key_wait_end(node)
+            && request.sent_at < stale_key_wait_end
+        {
+            progress.next_send_at = earliest([progress.next_send_at, Some(stale_key_wait_end.max(context.now))]);
+        }
     }
 }
 
 // Queries.
 
 impl ReplicatedLock {
-    /// Until when each key is on a quorum, counting only the nodes that have had their keys since before `before_seq`.
+    /// Until when each key is on a quorum. With `before_seq`, only the nodes count that have had their keys since
+    /// before that request.
     ///
     /// The result is a lower bound, so it is the origin of the clock if some key has no quorum at all.
-    pub(crate) fn quorum_expiry(&self, context: &RedlockContext, before_seq: u32) -> Instant {
+    pub(crate) fn quorum_expiry(&self, context: &RedlockContext, before_seq: Option<u32>) -> Instant {
         let key_expiry = |key: usize| {
             let mut expiries = [None; MAX_NODES];
             for (node, (progress, vote)) in self.progress.iter().zip(self.tally.votes()).enumerate() {
-                let has_key = vote.granted.contains(key) && progress.held_since_seq < before_seq;
+                let has_key = vote.granted.contains(key) && before_seq.is_none_or(|seq| progress.held_since_seq < seq);
                 if has_key && !context.nodes.is_duplicate(node) {
                     expiries[node] = progress.valid_until;
                 }
@@ -769,9 +767,38 @@ impl Progress {
         self.in_flight.map(|request| request.sent_at)
     }
 
+    /// Notes what the node still needs after its `vote` on the request. A request that has failed changes nothing.
+    fn note_needs(&mut self, request: &InFlight, vote: &Vote, all_keys: KeyMask) {
+        if vote.error.is_some() {
+            return;
+        }
+
+        if request.is_shortening {
+            self.must_shorten = false;
+            self.needs_repair |= vote.granted != all_keys;
+        } else {
+            self.needs_repair = vote.recorded() != all_keys || request.valid_until.is_none();
+        }
+    }
+
+    /// Counts the node for the validity of a request that it has granted, whose sequence number is `seq`.
+    fn acknowledge(&mut self, request: &InFlight, seq: u32) {
+        let Some(valid_until) = request.valid_until else { return };
+
+        // While the lock is held, a later request never shortens a key's life.
+        self.valid_until = self.valid_until.max(Some(valid_until));
+        if request.is_extension {
+            self.acked_seq = seq;
+        }
+    }
+
     /// Whether the node needs another request, given the sequence number of the lock's latest extension.
-    fn is_behind(&self, extension_seq: u32) -> bool {
-        self.needs_repair || self.must_shorten || self.acked_seq < extension_seq
+    fn is_behind(&self, extension_seq: Option<u32>) -> bool {
+        self.needs_repair || self.must_shorten || self.lacks_extension(extension_seq)
+    }
+
+    fn lacks_extension(&self, extension_seq: Option<u32>) -> bool {
+        extension_seq.is_some_and(|seq| self.acked_seq < seq)
     }
 
     fn is_excluded(&self) -> bool {
