@@ -12,7 +12,7 @@ pub const MAX_KEYS: usize = 64;
 /// The Redis keys of a lock or a request, including their key prefix. Cloning them does not allocate.
 ///
 /// [`Self::many`] sorts the keys by their bytes and removes duplicates, so two calls for the same set of keys have
-/// equal `Keys`, and each key has the same index in both.
+/// equal `Keys`, and each key has the same index in both. The keys of a semaphore's [`Self::permits`] are the exception.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Keys {
     One(Arc<str>),
@@ -33,6 +33,14 @@ impl Keys {
             [key] => Self::one(key),
             _ => Self::Many(keys.into()),
         }
+    }
+
+    /// The keys of a semaphore's permits, for a request that reads them or concerns their queue.
+    ///
+    /// They stay in the order of the permits, so that an index in the reply is that of a permit. There may be more than
+    /// [`MAX_KEYS`], because nodes do not vote on each of them.
+    pub(crate) fn permits<'a>(keys: impl Iterator<Item = &'a str>) -> Self {
+        Self::Many(keys.map(Box::from).collect())
     }
 
     #[expect(clippy::len_without_is_empty, reason = "a call has at least one key")]

@@ -713,7 +713,7 @@ impl LocalQueues {
         let limit = handle.mode.permit_count();
         match self.permits(handle) {
             [only] => Keys::One(only.key.clone()),
-            permits => Keys::Many(permits.iter().take(limit).map(|permit| Box::from(&*permit.key)).collect()),
+            permits => Keys::permits(permits.iter().take(limit).map(|permit| &*permit.key)),
         }
     }
 }

@@ -26,8 +26,8 @@ const HASH_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The part of the engine's state that the Redlock algorithm needs.
 ///
-/// The methods that can send a command with a lock's id are private to `redlock`, so that the safety argument depends
-/// on this module alone. Other modules use [`Self::send_control`] and [`Self::send_get_holder`].
+/// The methods that can send a command with a lock's id are private to `redlock`, so that no other module can set,
+/// extend or delete a lock's keys. Those use [`Self::send_control`] and [`Self::send_get_holder`].
 #[derive(Clone, Debug)]
 pub(crate) struct RedlockContext {
     pub(crate) config: Config,
