@@ -397,7 +397,7 @@ export const mutants = {
   ],
   JumpsQueue: [
     'A process that has released a lock requests it again at once, although another waiter was notified.',
-    ['acquire/mod.rs', 'self.is_blocking() && has_remote_waiters && context.engine.is_ready_for_rounds()', 'false'],
+    ['acquire/mod.rs', 'self.is_blocking() && has_remote_waiters && context.common.is_ready_for_rounds()', 'false'],
   ],
   OvertakenWaiterStays: [
     'A waiter that has been overtaken stays in the queue of a single node, which its rivals may not use.',

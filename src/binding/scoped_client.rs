@@ -57,7 +57,7 @@ impl ScopedClient {
         let retry = if has_flag(NO_WAIT) { RetryPolicy::NO_WAIT } else { retry };
 
         let mut params = AcquireParams::new(keys, duration_from_ms(ttl_ms), has_flag(RENEW), retry);
-        params.keep_until_ttl = has_flag(KEEP);
+        params.hold_for_ttl = has_flag(KEEP);
         if let Some(CallConfig { limit, max_hold }) = config {
             params.mode = LockMode::from_limit(limit.map_or(1, |limit| limit as usize));
             params.max_hold = max_hold.map(duration_from_ms);

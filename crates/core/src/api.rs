@@ -32,7 +32,7 @@ pub struct AcquireParams {
     /// For how long the lock may be renewed. `None` selects the limit in the configuration.
     pub max_hold: Option<Duration>,
     /// `holdForTtl`: the lock may be kept for its whole ttl, even if the user's function ends earlier.
-    pub keep_until_ttl: bool,
+    pub hold_for_ttl: bool,
     /// For a semaphore, `keys` is a single key.
     pub mode: LockMode,
 }
@@ -40,7 +40,7 @@ pub struct AcquireParams {
 impl AcquireParams {
     /// The arguments for an exclusive lock, without `maxHold` or `holdForTtl`.
     pub fn new(keys: Keys, ttl: Duration, renew: bool, retry: RetryPolicy) -> Self {
-        Self { keys, ttl, renew, retry, max_hold: None, keep_until_ttl: false, mode: LockMode::Exclusive }
+        Self { keys, ttl, renew, retry, max_hold: None, hold_for_ttl: false, mode: LockMode::Exclusive }
     }
 }
 

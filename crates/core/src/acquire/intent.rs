@@ -51,7 +51,7 @@ impl IntentLock {
             let intent_keys = keys.iter().map(|key| format!("{key}{INTENT_KEY_SUFFIX}").into()).collect();
             context.new_lock(Keys::many(intent_keys), RequestMeta::default(), ttl)
         });
-        lock.acquire(&mut context.engine.redlock, node);
+        lock.acquire(&mut context.common.redlock, node);
     }
 
     pub(super) fn release(&mut self, context: &mut EngineContext) {

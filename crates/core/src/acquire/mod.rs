@@ -293,17 +293,17 @@ impl Acquisition {
         debug_assert!(self.is_queued_locally(), "an acquisition starts from its local queue");
         let call = context.call;
 
-        self.discount_reclaim_period(context.engine);
+        self.discount_reclaim_period(context.common);
         if self.missed_grants == 0 && !self.is_follower {
             self.remote.begin_waiting(context.now());
         }
         if self.params.mode.is_exclusive() && self.is_blocking() {
             // If the call gives up before its first round, it reports what an earlier waiter has found.
-            self.last_failed_round = context.engine.local_queues.failed_round(&self.queues, context.now()).cloned();
+            self.last_failed_round = context.common.local_queues.failed_round(&self.queues, context.now()).cloned();
         }
 
         if is_due(self.effective_deadline(), context.now()) {
-            return self.fail(context.engine);
+            return self.fail(context.common);
         }
         if let Some(next) = self.follow_delegate(context) {
             return next;
@@ -312,7 +312,7 @@ impl Acquisition {
         // A writer that waits for local readers sends nothing, and so has no intent lock with which the nodes would
         // turn new readers away. A blocking reader queues behind that writer, and a non-blocking one must give up.
         let is_non_blocking_reader = self.params.mode.is_shared() && !self.is_blocking();
-        if is_non_blocking_reader && context.engine.local_queues.has_writer_behind_readers(&self.queues) {
+        if is_non_blocking_reader && context.common.local_queues.has_writer_behind_readers(&self.queues) {
             self.contended = true;
             return NextAction::GiveUp;
         }
@@ -320,17 +320,17 @@ impl Acquisition {
         // A follower that starts without having become the delegate does so because the delegate has got the lock. The
         // delegate has waited in the remote queue on its behalf, so the follower need not wait there again.
         let was_follower = core::mem::take(&mut self.is_follower);
-        let skips_remote_queue = was_follower && !context.engine.local_queues.is_delegate(call, &self.queues);
+        let skips_remote_queue = was_follower && !context.common.local_queues.is_delegate(call, &self.queues);
         if skips_remote_queue {
             self.remote.inherit_notification();
         }
 
         // Queue up behind the other processes that are known to be waiting.
-        let time_slice = context.engine.local_queues.time_slice(&self.queues);
+        let time_slice = context.common.local_queues.time_slice(&self.queues);
         let has_remote_waiters = time_slice.remote_waiters != RemoteWaiters::None;
-        let must_enqueue = self.is_blocking() && has_remote_waiters && context.engine.is_ready_for_rounds();
+        let must_enqueue = self.is_blocking() && has_remote_waiters && context.common.is_ready_for_rounds();
         if must_enqueue && !skips_remote_queue && self.enqueue_remote(context) {
-            context.engine.local_queues.offer_delegate(call, &self.queues);
+            context.common.local_queues.offer_delegate(call, &self.queues);
             let next = self.sleep(context);
             self.log_sleep(context);
             return next;
@@ -368,7 +368,7 @@ impl Acquisition {
 
     /// Requests admission for a call that awaits connections, once the nodes are ready or it can wait no longer.
     pub(crate) fn proceed_if_connected(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        self.discount_reclaim_period(context.engine);
+        self.discount_reclaim_period(context.common);
         let Phase::AwaitingConnection { deadline } = self.phase else { return NextAction::Wait(self.timer()) };
 
         if let Some(overall) = self.deadlines.overall()
@@ -376,12 +376,12 @@ impl Acquisition {
         {
             return self.on_deadline_while_connecting(context, overall);
         }
-        if context.engine.is_ready_for_rounds() || context.now() >= deadline {
+        if context.common.is_ready_for_rounds() || context.now() >= deadline {
             return self.request_admission();
         }
 
         // No event marks the instant at which the engine stops waiting for the slowest nodes, so it needs a timer.
-        let straggler_deadline = context.engine.straggler_deadline().filter(|at| context.now() < *at);
+        let straggler_deadline = context.common.straggler_deadline().filter(|at| context.now() < *at);
         NextAction::Wait(earliest([Some(deadline), straggler_deadline]))
     }
 
@@ -390,9 +390,9 @@ impl Acquisition {
     fn on_deadline_while_connecting(&mut self, context: &mut CallContext<'_>, overall: Instant) -> NextAction {
         let deadline = overall + context.config().round_timeout(self.params.ttl);
         if context.nodes().voter_count() < context.quorum() || context.now() >= deadline {
-            return self.fail(context.engine);
+            return self.fail(context.common);
         }
-        if !context.engine.membership.is_syncing() {
+        if !context.common.membership.is_awaiting_records() {
             return self.request_admission();
         }
 
@@ -402,7 +402,7 @@ impl Acquisition {
 
     /// Handles the call's timer.
     pub(crate) fn tick(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        self.discount_reclaim_period(context.engine);
+        self.discount_reclaim_period(context.common);
         if !is_due(self.timer(), context.now()) && !self.is_awaiting_connection() {
             return NextAction::Wait(self.timer());
         }
@@ -415,15 +415,15 @@ impl Acquisition {
             }
 
             // A delegate that has to poll may not have tried since the key became free, so its follower tries itself.
-            Phase::QueuedLocally if self.is_follower && !self.may_be_notified(context.engine) => {
+            Phase::QueuedLocally if self.is_follower && !self.may_be_notified(context.common) => {
                 self.try_final_round(context)
             }
             Phase::QueuedLocally => NextAction::GiveUp,
             Phase::AwaitingAdmission if self.rounds == 0 => NextAction::GiveUp,
-            Phase::AwaitingAdmission => self.fail(context.engine),
+            Phase::AwaitingAdmission => self.fail(context.common),
             Phase::Sleeping(_) => self.wake(context),
             Phase::ReadingHolders { .. } => {
-                self.retry_free_permit(context, true).unwrap_or_else(|| self.fail(context.engine))
+                self.retry_free_permit(context, true).unwrap_or_else(|| self.fail(context.common))
             }
             Phase::Granted { .. } | Phase::Suspended { .. } => NextAction::Wait(None),
         }
@@ -473,7 +473,7 @@ impl Acquisition {
             let Some(key) = self.permits.reserve(context, &mut self.queues) else {
                 // Other calls of this process use all permits within this call's limit.
                 log_call!(context.call, &self.params.keys, HasNoFreePermit);
-                return if self.may_retry(context.engine) { self.sleep(context) } else { NextAction::GiveUp };
+                return if self.may_retry(context.common) { self.sleep(context) } else { NextAction::GiveUp };
             };
             self.keys = key;
         }
@@ -481,11 +481,11 @@ impl Acquisition {
         let tokens = context.config().fencing.then(|| TokenRange::starting_at(context.platform.unix_micros()));
         let was_notified = self.remote.on_round_begun();
         let meta = RequestMeta { shared: self.params.mode.is_shared(), tokens, was_notified, ..RequestMeta::default() };
-        let key_ttl = self.key_ttl(context.engine);
+        let key_ttl = self.key_ttl(context.common);
         let lock = context.new_lock(self.keys.clone(), meta, key_ttl);
         context.send_grant_marks();
 
-        self.round = Round::begin(&mut context.engine.redlock, lock, self.params.ttl);
+        self.round = Round::begin(&mut context.common.redlock, lock, self.params.ttl);
         self.rounds += 1;
         self.tokens = TokenNegotiation::default();
         self.needs_all_nodes = false;
@@ -498,8 +498,8 @@ impl Acquisition {
     /// The TTL to request from the nodes. A kept lock has to last for its whole TTL counted from the grant, so it needs
     /// a margin for the duration of the round and for clock drift.
     fn key_ttl(&self, context: &EngineContext) -> Duration {
-        let AcquireParams { ttl, keep_until_ttl, .. } = self.params;
-        if keep_until_ttl { context.config().kept_ttl(ttl) + context.config().drift(ttl) } else { ttl }
+        let AcquireParams { ttl, hold_for_ttl, .. } = self.params;
+        if hold_for_ttl { context.config().kept_ttl(ttl) + context.config().drift(ttl) } else { ttl }
     }
 
     /// Handles a node's reply to the round in flight.
@@ -510,7 +510,7 @@ impl Acquisition {
         kind: RequestKind,
         reply: &Reply,
     ) -> NextAction {
-        if !self.round.on_reply(&mut context.engine.redlock, node, kind, reply) {
+        if !self.round.on_reply(&mut context.common.redlock, node, kind, reply) {
             return NextAction::Wait(self.timer());
         }
 
@@ -533,7 +533,7 @@ impl Acquisition {
         // A scan of the permits has already sent its request to this node.
         if !vote.refused.is_empty() && !self.permits.is_scanning() {
             let kind = RequestKind::GetHolder { round: self.rounds };
-            context.engine.redlock.send_get_holder(node, context.call, kind, &self.keys);
+            context.common.redlock.send_get_holder(node, context.call, kind, &self.keys);
         }
     }
 
@@ -541,9 +541,9 @@ impl Acquisition {
     fn decide(&mut self, context: &mut CallContext<'_>) -> NextAction {
         debug_assert!(matches!(self.phase, Phase::Voting), "only a round in flight can be decided");
 
-        let mut result = self.round.result(&context.engine.redlock);
+        let mut result = self.round.result(&context.common.redlock);
         let mut token_quorum = context.quorum();
-        self.needs_all_nodes |= context.engine.membership.has_conflict();
+        self.needs_all_nodes |= context.common.membership.has_conflict();
         if self.needs_all_nodes {
             // Any node may be the only one that this process has in common with the conflicting membership.
             result = self.round.tally().unanimous_result(result, |node| context.nodes().error(node).is_some());
@@ -553,7 +553,7 @@ impl Acquisition {
         if result != VoteResult::Pending {
             let now = context.now();
             let node_timeout = context.config().node_timeout;
-            context.engine.admission.on_round_finished(now, self.round.sent_at(), node_timeout);
+            context.common.admission.on_round_finished(now, self.round.sent_at(), node_timeout);
         }
 
         match result {
@@ -564,9 +564,9 @@ impl Acquisition {
             {
                 self.negotiate_tokens(context, token_quorum)
             }
-            VoteResult::Granted => match self.round.take_lease(&mut context.engine.redlock) {
+            VoteResult::Granted => match self.round.take_lease(&mut context.common.redlock) {
                 Some(lease) => {
-                    context.engine.outage.on_round_with_quorum();
+                    context.common.outage.on_round_with_quorum();
                     NextAction::Granted(lease)
                 }
                 None => self.fail_round(context),
@@ -583,7 +583,7 @@ impl Acquisition {
             TokenDecision::Propose(tokens) => {
                 let shared = self.params.mode.is_shared();
                 let meta = RequestMeta { shared, tokens: Some(tokens), ..RequestMeta::default() };
-                self.round.resend_with_tokens(&mut context.engine.redlock, meta);
+                self.round.resend_with_tokens(&mut context.common.redlock, meta);
                 self.decide(context)
             }
         }
@@ -595,7 +595,7 @@ impl Acquisition {
         let votes = || failure::report_votes(self.round.tally(), context.now());
         log_call!(call, &self.params.keys, RoundFailed { round: self.rounds, votes: &votes() });
 
-        self.abort_round(context.engine, call);
+        self.abort_round(context.common, call);
         let was_refused = self.round.tally().votes().iter().any(|vote| !vote.refused.is_empty());
         self.contended |= was_refused;
         if was_refused {
@@ -603,11 +603,11 @@ impl Acquisition {
         }
         self.remote.yield_unused_keys(context, &self.keys, &self.round);
         if self.params.mode.is_semaphore() {
-            context.engine.local_queues.unreserve_permit(call, &self.queues);
+            context.common.local_queues.unreserve_permit(call, &self.queues);
         }
 
         let reconnect_deadline =
-            context.engine.reconnect_deadline().map(|at| at.min(self.deadlines.connection_wait_end()));
+            context.common.reconnect_deadline().map(|at| at.min(self.deadlines.connection_wait_end()));
         if let Some(deadline) = reconnect_deadline
             && context.now() < deadline
             && !is_due(self.deadlines.overall(), context.now())
@@ -616,21 +616,21 @@ impl Acquisition {
             return self.await_reconnect(deadline);
         }
 
-        if was_refused && self.may_retry(context.engine) {
-            context.engine.local_queues.offer_delegate(call, &self.queues);
+        if was_refused && self.may_retry(context.common) {
+            context.common.local_queues.offer_delegate(call, &self.queues);
             if let Some(next) = self.follow_delegate(context) {
                 return next;
             }
         }
 
         self.read_holders(context);
-        self.record_failed_round(context.engine);
+        self.record_failed_round(context.common);
 
-        if self.may_retry(context.engine) {
+        if self.may_retry(context.common) {
             let next = self.sleep(context);
             // A call that is no longer eligible stays out of the remote queue: another call of this process has got
             // the lock meanwhile, and may hand it over.
-            if was_refused && context.engine.local_queues.is_eligible(call, &self.queues) {
+            if was_refused && context.common.local_queues.is_eligible(call, &self.queues) {
                 self.await_notification(context)
             } else {
                 self.log_sleep(context);
@@ -641,7 +641,7 @@ impl Acquisition {
             self.phase = Phase::ReadingHolders { deadline };
             NextAction::Wait(Some(deadline))
         } else {
-            self.fail(context.engine)
+            self.fail(context.common)
         }
     }
 
@@ -667,18 +667,18 @@ impl Acquisition {
         let can_enqueue = || {
             self.is_blocking()
                 && !is_unqueued_after_retry
-                && self.remote.is_subscribed(context.engine, &self.params.keys)
+                && self.remote.is_subscribed(context.common, &self.params.keys)
         };
         let should_scan = self.params.mode.is_semaphore() && !can_enqueue();
         self.permits.on_round_failed(should_scan);
 
-        let keys = if should_scan { context.engine.local_queues.permit_keys(&self.queues) } else { self.keys.clone() };
+        let keys = if should_scan { context.common.local_queues.permit_keys(&self.queues) } else { self.keys.clone() };
         let kind = RequestKind::GetHolder { round: self.rounds };
         for (node, vote) in self.round.tally().votes().iter().enumerate() {
             // A node that granted one permit, or has not replied yet, still knows which other permits are free.
             let should_read = if should_scan { vote.error.is_none() } else { !vote.refused.is_empty() };
             if should_read {
-                context.engine.redlock.send_get_holder(node, context.call, kind, &keys);
+                context.common.redlock.send_get_holder(node, context.call, kind, &keys);
             }
         }
     }

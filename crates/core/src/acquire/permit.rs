@@ -71,7 +71,7 @@ impl PermitSearch {
     pub(super) fn reserve(&mut self, context: &mut CallContext<'_>, queues: &mut QueueHandle) -> Option<Keys> {
         let hint = self.hint.take();
         let random = context.platform.random_u64();
-        let (permit, key) = context.engine.local_queues.reserve_permit(context.call, queues, hint, random)?;
+        let (permit, key) = context.common.local_queues.reserve_permit(context.call, queues, hint, random)?;
 
         debug_assert!(permit < queues.mode.permit_count(), "a hint beyond the call's limit must be ignored");
         queues.permit = permit;
@@ -133,7 +133,7 @@ impl PermitSearch {
         let retry_count = |permit: usize| self.retried.iter().filter(|retried| **retried == permit).count();
         let mut candidates: Vec<(Availability, usize)> = (0..queues.mode.permit_count())
             .filter(|permit| retry_count(*permit) < MAX_RETRIES_PER_PERMIT)
-            .map(|permit| (self.availability(context.engine, queues, permit), permit))
+            .map(|permit| (self.availability(context.common, queues, permit), permit))
             .collect();
 
         let Some(&(best, _)) = candidates.iter().min().filter(|(best, _)| *best <= worst) else { return false };

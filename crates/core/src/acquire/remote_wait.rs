@@ -149,7 +149,7 @@ impl RemoteWait {
         }
         self.uses_all_nodes = true;
 
-        let is_cut_off = context.engine.notifying_nodes(self.client).len() < context.nodes().len();
+        let is_cut_off = context.common.notifying_nodes(self.client).len() < context.nodes().len();
         let marks = WaiterMarks::new(is_cut_off, reaction_time(context.nodes()));
         if marks <= self.marks {
             return;
@@ -157,10 +157,10 @@ impl RemoteWait {
 
         // The marks are part of the call's id, so the entries under the old id must go.
         for node in core::mem::take(&mut self.queued_on).iter() {
-            let old_id = self.waiter_id(context.engine, node, context.call);
-            for (_, keys) in self.list_queues(context.engine, params, handle) {
+            let old_id = self.waiter_id(context.common, node, context.call);
+            for (_, keys) in self.list_queues(context.common, params, handle) {
                 let task = NotifyTask::notify_head(context.now(), node, keys, Some(old_id));
-                context.engine.replaced_entries.push(task);
+                context.common.replaced_entries.push(task);
             }
         }
         self.marks = marks;
@@ -181,7 +181,7 @@ impl RemoteWait {
         let refused = round.tally().votes().iter().fold(KeyMask::NONE, |refused, vote| refused | vote.refused);
         self.awaited_keys = if refused.is_empty() { params.keys.mask() } else { refused };
 
-        let mut queues: Vec<_> = self.list_queues(context.engine, params, handle).into_iter().enumerate().collect();
+        let mut queues: Vec<_> = self.list_queues(context.common, params, handle).into_iter().enumerate().collect();
         queues.retain(|(key_index, _)| self.awaited_keys.contains(*key_index));
 
         // A queue may have moved to a node that sends no notifications.
@@ -190,16 +190,16 @@ impl RemoteWait {
             return false;
         }
 
-        let time_slice = context.engine.local_queues.time_slice(handle);
+        let time_slice = context.common.local_queues.time_slice(handle);
         self.uses_all_nodes |= time_slice.remote_waiters == RemoteWaiters::CutOff;
         self.rival_reaction_time = time_slice.remote_reaction_time;
 
         let waited = context.now().saturating_duration_since(self.waiting_since);
         for (key_index, (queue_node, keys)) in queues {
-            for node in self.nodes_to_use(context.engine, queue_node).iter() {
+            for node in self.nodes_to_use(context.common, queue_node).iter() {
                 self.queued_on.insert(node);
-                let waiter = self.waiter_id(context.engine, node, context.call);
-                context.engine.pending_enqueues.push(PendingEnqueue {
+                let waiter = self.waiter_id(context.common, node, context.call);
+                context.common.pending_enqueues.push(PendingEnqueue {
                     call: context.call,
                     node,
                     waiter,
@@ -259,7 +259,7 @@ impl RemoteWait {
         call: SlotId,
         params: &AcquireParams,
     ) -> Option<(usize, WaiterId)> {
-        if !self.is_queued || !params.mode.is_exclusive() || params.keep_until_ttl {
+        if !self.is_queued || !params.mode.is_exclusive() || params.hold_for_ttl {
             return None;
         }
         let node = params.keys.single().and_then(|key| context.subscribed_queue_node(self.client, key))?;
@@ -282,10 +282,10 @@ impl RemoteWait {
 
         let unused = granted - refused;
         for (_, key) in keys.iter_arcs().enumerate().filter(|(index, _)| unused.contains(*index)) {
-            let queue_node = context.engine.subscribed_queue_node(self.client, &key);
-            for node in self.nodes_to_use(context.engine, queue_node).iter() {
-                let waiter = self.waiter_id(context.engine, node, context.call);
-                context.engine.watch_notified_waiter(node, key.clone(), waiter, round.sent_at());
+            let queue_node = context.common.subscribed_queue_node(self.client, &key);
+            for node in self.nodes_to_use(context.common, queue_node).iter() {
+                let waiter = self.waiter_id(context.common, node, context.call);
+                context.common.watch_notified_waiter(node, key.clone(), waiter, round.sent_at());
             }
         }
     }

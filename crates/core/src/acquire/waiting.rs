@@ -33,7 +33,7 @@ impl Acquisition {
 
         // The pending membership sync may reveal a conflict, so the next round has to wait for it.
         if timer != SleepTimer::Deadline
-            && context.engine.membership.is_syncing()
+            && context.common.membership.is_awaiting_records()
             && let Phase::Sleeping(timers) = &mut self.phase
         {
             timers.postpone_until(context.now() + MIN_RETRY_DELAY);
@@ -103,8 +103,8 @@ impl Acquisition {
         if let Some(next) = self.retry_free_permit(context, self.has_all_scan_replies()) {
             return next;
         }
-        if matches!(self.phase, Phase::ReadingHolders { .. }) && self.knows_holders(context.engine) {
-            return self.fail(context.engine);
+        if matches!(self.phase, Phase::ReadingHolders { .. }) && self.knows_holders(context.common) {
+            return self.fail(context.common);
         }
 
         self.update_expiry(context);
@@ -173,7 +173,7 @@ impl Acquisition {
             return self.poll_remote_queues(context);
         }
         if self.retries_left() == 0 {
-            return self.fail_after_reading_holders(context.engine);
+            return self.fail_after_reading_holders(context.common);
         }
 
         self.retries += 1;
@@ -186,8 +186,8 @@ impl Acquisition {
         let grace = context.config().round_timeout(self.params.ttl);
         let is_on_time = self.effective_deadline().is_none_or(|deadline| context.now() <= deadline + grace);
         let may_run_final_round = self.rounds == 0 || self.remote.was_notified() || self.retries_left() > 0;
-        if !is_on_time || !may_run_final_round || context.engine.membership.is_syncing() {
-            return self.fail_after_reading_holders(context.engine);
+        if !is_on_time || !may_run_final_round || context.common.membership.is_awaiting_records() {
+            return self.fail_after_reading_holders(context.common);
         }
 
         self.retries += u32::from(self.rounds > 0 && !self.remote.was_notified());
@@ -257,7 +257,7 @@ impl Acquisition {
 
     /// Wakes a sleeping call after `delay` at the latest.
     fn schedule_retry(&mut self, context: &mut CallContext<'_>, delay: Duration) -> NextAction {
-        if self.is_asleep() && delay.is_zero() && !context.engine.membership.is_syncing() {
+        if self.is_asleep() && delay.is_zero() && !context.common.membership.is_awaiting_records() {
             return self.request_admission();
         }
 
@@ -332,7 +332,7 @@ impl Acquisition {
         }
 
         let Reply::Enqueued(QueueStatus { ahead, free_permit, remaining }) = *reply else {
-            if self.remote.on_enqueue_failed(context.engine, node, reply) {
+            if self.remote.on_enqueue_failed(context.common, node, reply) {
                 return self.schedule_retry(context, *HEAD_CHECK_INTERVAL.end());
             }
             return NextAction::Wait(self.timer());
@@ -344,7 +344,7 @@ impl Acquisition {
 
         log_call!(context.call, &self.params.keys, WokenByFreeKey);
         self.permits.set_hint(permit);
-        let delay = self.remote.on_key_free(context.engine, node, key_index, had_granted);
+        let delay = self.remote.on_key_free(context.common, node, key_index, had_granted);
         self.schedule_retry(context, delay)
     }
 
@@ -381,13 +381,13 @@ impl Acquisition {
         }
 
         // Unless this process has just passed the key on, the head may be a holder whose lock has expired.
-        let granted_at = || context.engine.local_queues.time_slice(&self.queues).granted_at.unwrap_or(Instant::ZERO);
+        let granted_at = || context.common.local_queues.time_slice(&self.queues).granted_at.unwrap_or(Instant::ZERO);
         let is_stuck =
             has_no_known_expiry && context.now().saturating_duration_since(granted_at()) > *HEAD_CHECK_INTERVAL.end();
         // A grant to this call may have blocked the head, too. But a call for several keys may itself be the head for
         // some of them, and would notify itself endlessly.
         if (had_granted || is_stuck) && self.params.keys.single().is_some() {
-            self.remote.notify_heads(context.engine, &self.params, &self.queues, None);
+            self.remote.notify_heads(context.common, &self.params, &self.queues, None);
         }
         NextAction::Wait(self.timer())
     }
@@ -407,7 +407,7 @@ impl Acquisition {
         self.permits.set_hint(permit);
         let is_blocked_by_other_key = self.params.keys.single().is_none() && !self.was_refused(key);
         let key_index = self.params.keys.iter().position(|wanted| wanted == base).unwrap_or(0);
-        let delay = self.remote.on_notified(context.engine, node, key_index, is_blocked_by_other_key);
+        let delay = self.remote.on_notified(context.common, node, key_index, is_blocked_by_other_key);
         Some(if delay.is_zero() { self.request_admission() } else { self.schedule_retry(context, delay) })
     }
 
@@ -419,7 +419,7 @@ impl Acquisition {
 
     /// Checks the remote queues without beginning a round, and refreshes the call's entries.
     pub(super) fn poll_remote_queues(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        self.remote.begin_poll(context.engine, &self.params, &self.queues);
+        self.remote.begin_poll(context.common, &self.params, &self.queues);
         if let Phase::Sleeping(timers) = &mut self.phase {
             timers.keep_only_poll();
         }
@@ -435,7 +435,7 @@ impl Acquisition {
         let call = context.call;
         let can_wait = self.deadlines.wait_end().is_some_and(|end| context.now() < end);
         let may_follow = self.params.mode.is_shared() && can_wait;
-        if !may_follow || !context.engine.local_queues.follow_delegate(call, &self.queues) {
+        if !may_follow || !context.common.local_queues.follow_delegate(call, &self.queues) {
             return None;
         }
 

@@ -20,7 +20,7 @@ pub(crate) struct ConnectCall {
 impl ConnectCall {
     /// If the call has succeeded or timed out, emits the outcome and returns the slot's next state.
     fn try_finish(&self, context: &mut EngineContext, call: SlotId) -> Option<SlotState> {
-        if context.nodes().voter_count() >= context.quorum() && !context.membership.is_syncing() {
+        if context.nodes().voter_count() >= context.quorum() && !context.membership.is_awaiting_records() {
             context.emit(call, ClientEventKind::Connected);
             Some(SlotState::Finished)
         } else if context.now() >= self.deadline {

@@ -23,7 +23,7 @@ impl Engine {
         let earlier_round = if is_held_locally { None } else { self.find_earlier_round(call, acquisition).cloned() };
 
         self.step_acquisition(platform, call, |acquisition, context| {
-            acquisition.fail_behind(context.engine, blocker, earlier_round)
+            acquisition.fail_behind(context.common, blocker, earlier_round)
         });
     }
 

@@ -79,7 +79,7 @@ pub(crate) struct LocalLease {
 impl LocalLease {
     /// Creates the unaccepted lease for an acquisition that has won its round, and schedules the first renewal.
     pub(crate) fn new(mut quorum_lease: QuorumLease, acquisition: &Acquisition, context: &mut CallContext<'_>) -> Self {
-        if acquisition.params.keep_until_ttl {
+        if acquisition.params.hold_for_ttl {
             quorum_lease.set_keep_until(Some(context.now() + quorum_lease.ttl()));
         }
 
@@ -93,7 +93,7 @@ impl LocalLease {
             call_keys: acquisition.params.keys.clone(),
             queues: acquisition.queues.clone(),
             rounds: acquisition.rounds,
-            renewal: Renewal::new(&acquisition.params, context.engine),
+            renewal: Renewal::new(&acquisition.params, context.common),
         };
         lease.renewal.schedule(lease.quorum_lease.deadline(), context);
         lease
@@ -148,13 +148,13 @@ impl LocalLease {
     /// Handles a node's reply about this lock, which may complete an extension or show that the lock is lost.
     pub(crate) fn on_reply(&mut self, context: &mut CallContext<'_>, node: usize, envelope: &ReplyEnvelope) {
         let was_lost = self.is_lost();
-        let Some(effect) = self.quorum_lease.on_reply(&mut context.engine.redlock, node, envelope) else { return };
+        let Some(effect) = self.quorum_lease.on_reply(&mut context.common.redlock, node, envelope) else { return };
 
         if !self.is_kept() {
             // During a membership conflict, this node may be the only one that we have in common with another process.
             // If the node keeps refusing, that process holds the lock.
             let has_other_holder = effect.has_refused && effect.backoff >= CONFLICT_BACKOFF;
-            if has_other_holder && context.engine.membership.has_conflict() && !self.is_lost() {
+            if has_other_holder && context.common.membership.has_conflict() && !self.is_lost() {
                 self.quorum_lease.mark_lost(LossReason::QuorumLost);
             }
 
@@ -164,8 +164,8 @@ impl LocalLease {
             }
         }
 
-        self.report_kept(context.engine);
-        self.send_due_requests(context.engine);
+        self.report_kept(context.common);
+        self.send_due_requests(context.common);
     }
 
     /// Sends a node that is available again whatever it has missed.
@@ -184,8 +184,8 @@ impl LocalLease {
             self.renew_if_due(context);
         }
 
-        self.report_kept(context.engine);
-        self.send_due_requests(context.engine);
+        self.report_kept(context.common);
+        self.send_due_requests(context.common);
     }
 
     /// When the lease next needs the engine's attention.
@@ -245,10 +245,10 @@ impl LocalLease {
             }
         }
 
-        let lock = self.quorum_lease.into_lock(&context.engine.redlock);
+        let lock = self.quorum_lease.into_lock(&context.common.redlock);
         for (node, progress) in lock.progress.iter().enumerate() {
             if progress.is_awaiting_repair() {
-                raise_fence(context.engine, &lock, node, false);
+                raise_fence(context.common, &lock, node, false);
             }
         }
 
@@ -275,12 +275,12 @@ impl LocalLease {
 
     /// Begins to keep the lock, because the holder is done. Renewals stop, and no other call gets the lock before its
     /// ttl has passed.
-    pub(crate) fn keep_until_ttl(&mut self, context: &mut CallContext<'_>) {
+    pub(crate) fn keep(&mut self, context: &mut CallContext<'_>) {
         debug_assert!(self.is_accepted, "only a holder that has accepted its lock can finish");
         debug_assert!(self.must_be_kept(context.now()), "only a valid lease within its ttl is kept");
 
-        self.quorum_lease.keep_until_ttl(&context.engine.redlock);
-        self.send_due_requests(context.engine);
+        self.quorum_lease.keep(&context.common.redlock);
+        self.send_due_requests(context.common);
 
         let client = context.client();
         client.held -= 1;
@@ -291,7 +291,7 @@ impl LocalLease {
 
         // Allow for two requests, because a node may have to reply to a renewal before it can shorten the keys.
         self.keep_report_deadline = Some(context.now() + 2 * context.config().node_timeout);
-        self.report_kept(context.engine);
+        self.report_kept(context.common);
     }
 
     /// Ends the holder's call once the nodes have shortened the keys of a kept lock, or have taken too long. The call
@@ -336,7 +336,7 @@ impl LocalLease {
         let expires_in_time = lock.max_expiry <= context.now() + next.ttl;
         let has_token = lock.meta.tokens.is_none_or(|tokens| tokens.first < tokens.last);
 
-        lasts_long_enough && expires_in_time && !next.keep_until_ttl && has_token
+        lasts_long_enough && expires_in_time && !next.hold_for_ttl && has_token
     }
 
     /// Grants the lease to the `next` waiter, to which `context` belongs. A renewal in flight continues, and with
@@ -345,7 +345,7 @@ impl LocalLease {
         debug_assert!(!self.is_lost() && !self.is_kept(), "a lost or kept lease is never handed over");
 
         let call = context.call;
-        next.on_granted(context.engine, call, self.quorum_lease.lock().slot);
+        next.on_granted(context.common, call, self.quorum_lease.lock().slot);
         next.queues.permit = self.queues.permit;
         next.keys = self.quorum_lease.lock().keys.clone();
 
@@ -355,9 +355,9 @@ impl LocalLease {
         self.accept_deadline = context.now() + next.time_to_accept();
         self.accept_timeout = next.time_to_accept();
         self.rounds = next.rounds.max(1);
-        self.renewal = Renewal::new(&next.params, context.engine);
+        self.renewal = Renewal::new(&next.params, context.common);
 
-        self.quorum_lease.hand_over(&context.engine.redlock, next.params.ttl);
+        self.quorum_lease.hand_over(&context.common.redlock, next.params.ttl);
         self.quorum_lease.set_keep_until(None);
         if let Some(tokens) = &mut self.quorum_lease.meta_mut().tokens {
             debug_assert!(tokens.first < tokens.last, "each holder's token must lie within the recorded range");

@@ -63,8 +63,8 @@ impl LocalLease {
             return context.emit(ClientEventKind::ExtendFailed);
         }
 
-        self.quorum_lease.extend(&context.engine.redlock, ttl, true);
-        self.send_due_requests(context.engine);
+        self.quorum_lease.extend(&context.common.redlock, ttl, true);
+        self.send_due_requests(context.common);
     }
 
     /// Begins a renewal if one is due. Stops renewing for good if the lease already lasts until `max_hold`, or the
@@ -100,14 +100,14 @@ impl LocalLease {
     /// Sends a renewal, unless an extension is already in flight.
     fn begin_renewal(&mut self, context: &mut CallContext<'_>, ttl: Duration) {
         if !self.quorum_lease.is_extending() {
-            self.quorum_lease.extend(&context.engine.redlock, ttl, false);
-            self.send_due_requests(context.engine);
+            self.quorum_lease.extend(&context.common.redlock, ttl, false);
+            self.send_due_requests(context.common);
         }
     }
 
     /// Completes the extension in flight if a quorum has confirmed it, and schedules the next renewal.
     pub(super) fn check_extension(&mut self, context: &mut CallContext<'_>) {
-        let Some(Extended { is_manual, is_late }) = self.quorum_lease.check_extension(&context.engine.redlock) else {
+        let Some(Extended { is_manual, is_late }) = self.quorum_lease.check_extension(&context.common.redlock) else {
             return;
         };
 
@@ -138,7 +138,7 @@ fn detect_stall(context: &mut CallContext<'_>) -> bool {
         None if silent_for > interval => {
             client.heartbeat_requested_at = Some(now);
             client.wants_heartbeat = true;
-            context.engine.request_wake_for_call(context.call);
+            context.common.request_wake_for_call(context.call);
             false
         }
         None => false,

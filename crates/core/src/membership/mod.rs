@@ -143,7 +143,7 @@ pub(crate) struct MembershipTracker {
     /// The nodes that have [`SyncProgress::new_keys`].
     partial_write_due: NodeMask,
     /// An initial sync has begun and is not complete, so calls wait for each write that is sent now.
-    pub(crate) needs_initial_sync: bool,
+    pub(crate) is_initial_sync_open: bool,
     /// The nodes with [`SyncProgress::awaited_replies`]. No round begins while there are any.
     awaited_nodes: NodeMask,
     /// When the next periodic sync is due.
@@ -180,7 +180,7 @@ impl MembershipTracker {
             partial_write_due: NodeMask::default(),
             snapshots: vec![None; config.node_count],
             full_write_due: NodeMask::default(),
-            needs_initial_sync: false,
+            is_initial_sync_open: false,
             awaited_nodes: NodeMask::default(),
             next_sync: None,
             rereads: BTreeSet::new(),
@@ -210,7 +210,7 @@ impl MembershipTracker {
             self.keys.insert(key.clone(), 1);
             self.progress.iter_mut().for_each(|progress| _ = progress.new_keys.insert(key.clone()));
             self.partial_write_due = self.all_nodes();
-            self.needs_initial_sync = true;
+            self.is_initial_sync_open = true;
         }
         key
     }
@@ -279,7 +279,7 @@ impl MembershipTracker {
         // After a missed sync, the records may be out of date, so the call waits for them as the first call did.
         if self.last_full_write_at.is_some_and(|at| now.saturating_duration_since(at) > ACTIVE_SYNC_INTERVAL * 5 / 4) {
             self.full_write_due = self.all_nodes();
-            self.needs_initial_sync = true;
+            self.is_initial_sync_open = true;
         }
     }
 
@@ -336,7 +336,7 @@ impl MembershipTracker {
         }
 
         progress.in_flight.push_back(is_full_write.then_some(now));
-        if self.needs_initial_sync {
+        if self.is_initial_sync_open {
             progress.awaited_replies = progress.in_flight.len();
             self.awaited_nodes.insert(node);
         }
@@ -395,11 +395,11 @@ impl MembershipTracker {
     /// Notes that the engine has tried to reach every node. Unless a reply is still awaited, this completes the initial
     /// sync, so that nodes which connect later delay no call.
     pub(crate) fn on_all_connects_attempted(&mut self) {
-        self.needs_initial_sync &= !self.awaited_nodes.is_empty();
+        self.is_initial_sync_open &= !self.awaited_nodes.is_empty();
     }
 
     /// Whether calls must wait because a node has not replied to the initial sync yet.
-    pub(crate) fn is_syncing(&self) -> bool {
+    pub(crate) fn is_awaiting_records(&self) -> bool {
         !self.awaited_nodes.is_empty()
     }
 
@@ -738,23 +738,23 @@ mod tests {
         let (config, mut tracker) = new_tracker();
         let take = |tracker: &mut MembershipTracker, node| tracker.take_write(at(0), node, 1..4);
         assert!((0..3).all(|node| take(&mut tracker, node).is_some()));
-        assert!(tracker.is_syncing());
+        assert!(tracker.is_awaiting_records());
         (0..3).for_each(|node| read(&mut tracker, node, &[]));
         tracker.on_all_connects_attempted();
-        assert!(!tracker.is_syncing());
+        assert!(!tracker.is_awaiting_records());
         detects_conflict(&config, &mut tracker, &OLD_VOTERS[..2]);
         tracker.add_prefix("");
         assert!(take(&mut tracker, 0).is_none(), "nothing new");
         detects_conflict(&config, &mut tracker, &[(1, 1000), (4, 1000)]);
         assert!((0..3).all(|node| take(&mut tracker, node).is_some()));
-        assert!(!tracker.is_syncing());
+        assert!(!tracker.is_awaiting_records());
         tracker.add_prefix("a:");
         tracker.remove_prefix(":quorlock:nodes");
         assert_eq!(take(&mut tracker, 0).map(|(_, keys)| keys), Some(Keys::one("a::quorlock:nodes")));
         read(&mut tracker, 0, &[]);
-        assert!(tracker.is_syncing(), "that was the reply to the earlier request");
+        assert!(tracker.is_awaiting_records(), "that was the reply to the earlier request");
         read(&mut tracker, 0, &[]);
-        assert!(!tracker.is_syncing());
+        assert!(!tracker.is_awaiting_records());
 
         assert_eq!(tracker.next_sync_at(), Some(at(20)));
         tracker.tick(at(20), || false);

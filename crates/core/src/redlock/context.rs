@@ -18,8 +18,8 @@ use crate::redlock::release_log::{ReleaseLog, ReleasedLock};
 use crate::slab::{SlotAllocator, SlotId};
 use crate::time::Instant;
 
-/// A placeholder slot for requests that belong to no lock or call, such as those for the membership records.
-pub(crate) const MEMBERSHIP_SLOT: SlotId = SlotId { slot: Slot::MAX, generation: 0 };
+/// A placeholder slot for requests that belong to no lock or call, such as grant marks and repeated releases.
+pub(crate) const NO_SLOT: SlotId = SlotId { slot: Slot::MAX, generation: 0 };
 
 /// The multiplier of Fibonacci hashing. It is odd, so the multiplication maps different inputs to different hashes.
 const HASH_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -149,7 +149,7 @@ impl RedlockContext {
         for ReleasedLock { keys, id, shared, .. } in log.iter_unexpired(now) {
             let meta = RequestMeta { shared: *shared, ..RequestMeta::default() };
             let body = RequestBody { keys, id: *id, meta };
-            self.send(node, MEMBERSHIP_SLOT, RequestKind::Untracked, Command::Release, body);
+            self.send(node, NO_SLOT, RequestKind::Untracked, Command::Release, body);
         }
 
         self.release_log = log;

@@ -108,8 +108,8 @@ impl QuorumLease {
     }
 
     /// Ends the holder's validity, but leaves the keys on the nodes until the time given to [`Self::set_keep_until`].
-    pub(crate) fn keep_until_ttl(&mut self, context: &RedlockContext) {
-        self.lock.keep_until_ttl(context, self.ttl);
+    pub(crate) fn keep(&mut self, context: &RedlockContext) {
+        self.lock.keep(context, self.ttl);
     }
 
     /// Ends the lease, and returns the lock so that it can be released.

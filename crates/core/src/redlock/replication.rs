@@ -285,7 +285,7 @@ impl ReplicatedLock {
     ///
     /// The keys must not last longer either, because this process may exit before it can release them. A pending
     /// renewal cannot undo the shortening, since a node gets its next request only after it has replied to the last.
-    pub(crate) fn keep_until_ttl(&mut self, context: &RedlockContext, ttl: Duration) {
+    pub(crate) fn keep(&mut self, context: &RedlockContext, ttl: Duration) {
         debug_assert!(self.keep_until.is_some(), "only a lock with `keep_until` can be kept");
         let Some(keep_until) = self.keep_until else { return };
 

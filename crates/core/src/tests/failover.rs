@@ -94,7 +94,7 @@ fn a_lock_that_was_handed_over_or_kept_has_no_release_to_repeat() {
     let mut fixture = Fixture::with_primary();
     let first = fixture.hold_lock(params("handed over", TTL));
     let second = fixture.acquire(params("handed over", TTL));
-    let kept = fixture.hold_lock(AcquireParams { keep_until_ttl: true, ..params("kept", TTL) });
+    let kept = fixture.hold_lock(AcquireParams { hold_for_ttl: true, ..params("kept", TTL) });
 
     fixture.step(Event::Release { slot: first });
     fixture.step(Event::Finish { slot: kept });

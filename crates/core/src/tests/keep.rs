@@ -7,7 +7,7 @@ use crate::{AcquireParams, ClientEventKind, Config, Event, LockId, ReleaseResult
 const KEPT: ClientEventKind = ClientEventKind::Released(ReleaseResult::Kept);
 
 fn kept(ttl_ms: u64) -> AcquireParams {
-    AcquireParams { keep_until_ttl: true, ..params("k", ms(ttl_ms)) }
+    AcquireParams { hold_for_ttl: true, ..params("k", ms(ttl_ms)) }
 }
 
 impl Fixture {
@@ -85,7 +85,7 @@ fn a_kept_lock_lasts_its_whole_ttl_however_late_its_holder_accepts_the_grant() {
     const TTL: u64 = 4000;
     for accept_delay in (0..TTL).step_by(10) {
         let mut fixture = Fixture::with_config(Config { node_timeout: ms(2000), ..config(3) });
-        let slot = fixture.acquire(AcquireParams { keep_until_ttl: true, ..params("k", ms(TTL)) });
+        let slot = fixture.acquire(AcquireParams { hold_for_ttl: true, ..params("k", ms(TTL)) });
         fixture.settle();
         fixture.run_timers_for(accept_delay);
 
@@ -154,7 +154,7 @@ fn a_kept_lock_does_not_take_its_key_back_from_a_later_holder() {
 fn the_next_holder_of_a_kept_lock_also_keeps_it_for_a_whole_ttl() {
     let mut fixture = Fixture::new(3);
     let first = fixture.hold_lock(kept(1000));
-    let next = fixture.acquire(AcquireParams { keep_until_ttl: true, ..long_wait("k") });
+    let next = fixture.acquire(AcquireParams { hold_for_ttl: true, ..long_wait("k") });
 
     fixture.finish(first);
     assert_eq!(fixture.drain_events(), [(first, KEPT)]);

@@ -71,10 +71,10 @@ fn a_new_process_sends_no_acquire_to_new_nodes_before_it_has_read_their_records(
     let slot = fixture.acquire(params("k", ms(5000)));
     fixture.advance(ms(1000));
 
-    while fixture.engine.context.membership.needs_initial_sync {
+    while fixture.engine.context.membership.is_initial_sync_open {
         for node in 0..3 {
             for request in fixture.take_requests(node) {
-                assert!(!request.command.is_acquire() || !fixture.engine.context.membership.needs_initial_sync);
+                assert!(!request.command.is_acquire() || !fixture.engine.context.membership.is_initial_sync_open);
                 fixture.execute(node, &request);
             }
         }

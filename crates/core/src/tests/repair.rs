@@ -167,7 +167,7 @@ fn a_lock_is_lost_if_its_only_node_lost_the_key_while_disconnected() {
 fn a_kept_lock_is_repaired_on_every_node_before_the_engine_is_drained() {
     let mut fixture = Fixture::new(3);
     fixture.nodes[2].set("k", rival_lock(), fixture.now + ms(100_000));
-    let slot = fixture.hold_lock(AcquireParams { keep_until_ttl: true, ..params("k", ms(30_000)) });
+    let slot = fixture.hold_lock(AcquireParams { hold_for_ttl: true, ..params("k", ms(30_000)) });
     fixture.settle();
 
     fixture.step(Event::Finish { slot });

@@ -224,7 +224,7 @@ fn a_waiter_gets_a_kept_permit_when_its_ttl_ends() {
     let mut fixture = Fixture::new(3);
     let other = "k:quorlock:permit:1";
     (0..3).for_each(|node| fixture.nodes[node].set_forever(other, OTHER_LOCK));
-    let slot = fixture.hold_lock(AcquireParams { keep_until_ttl: true, ..semaphore_no_wait(2) });
+    let slot = fixture.hold_lock(AcquireParams { hold_for_ttl: true, ..semaphore_no_wait(2) });
 
     let next = fixture.acquire(semaphore(2));
     assert_eq!(fixture.collect_grants(), []);

@@ -39,7 +39,7 @@ impl Simulation {
         let op = call.op.clone();
         let params = AcquireParams {
             mode: op.mode,
-            keep_until_ttl: op.is_kept,
+            hold_for_ttl: op.is_kept,
             ..AcquireParams::new(call.keys.clone(), op.ttl, op.renew, op.retry)
         };
         self.trace.record(self.now, [10, process as u64, index as u64], || {
