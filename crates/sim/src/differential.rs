@@ -93,7 +93,7 @@ impl ServerPair {
             connect(&options, None, &[], &Default::default()).await.map_err(|error| error.message.to_string())?;
         let channel = connected.channel.unwrap_or(ChannelId::new(1));
 
-        let real = RedisNode::new(&options);
+        let real = RedisNode::default();
         real.add_prefix(&"".into());
         real.install(connected.connection, Instant::ZERO);
 
