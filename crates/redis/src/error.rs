@@ -1,8 +1,8 @@
 //! Converts the errors of the server, of redis-rs and of the operating system into [`NodeError`]s.
 //!
 //! An error is classified here, when it is parsed, so that other code can decide by its [`NodeErrorKind`] and treat the
-//! message as text for people. Messages must never contain a password: this module strips the arguments that servers
-//! quote, and code that knows the password also calls [`NodeError::redact`].
+//! message as text for people. Messages must never contain a part of a password, so [`from_login`] does not repeat
+//! the reply to a command that had one. As a second defence, code that knows the password calls [`NodeError::redact`].
 
 use std::fmt::Display;
 use std::io;
@@ -18,6 +18,31 @@ use crate::options::Options;
 const DENIED_IN_SCRIPT: [&str; 3] =
     ["user executing the script can't", "ACL failure in script", "not allowed from script"];
 
+/// The only words that are shown of a reply to a command with a password. The first match wins, so a phrase precedes
+/// its shorter forms.
+const KNOWN_LOGIN_REFUSALS: &[&str] = &[
+    "WRONGPASS invalid username-password pair or user is disabled",
+    "WRONGPASS invalid username-password pair",
+    "WRONGPASS",
+    "NOAUTH Authentication required",
+    "NOAUTH",
+    "NOPERM",
+    "NOPROTO unsupported protocol version",
+    "NOPROTO",
+    "DENIED Redis is running in protected mode",
+    "DENIED Running in protected mode",
+    "DENIED",
+    "LOADING",
+    "BUSY",
+    "ERR max number of clients reached",
+    "ERR max number of clients",
+    "ERR invalid password",
+    "ERR Client sent AUTH, but no password is set",
+    "ERR unknown command 'HELLO'",
+    "ERR unknown command 'PROXY'",
+    "ERR unknown command",
+];
+
 /// Converts the server's error reply to a command.
 pub(super) fn from_server(error: &ServerError) -> NodeError {
     let (code, details) = split_code_and_details(error);
@@ -26,6 +51,34 @@ pub(super) fn from_server(error: &ServerError) -> NodeError {
         code => format!("{code} {details}{}", hint(code, details)),
     };
     NodeError::new(classify_reply(code, details), message.trim_end())
+}
+
+/// Converts the server's refusal of `HELLO` or `AUTH`.
+///
+/// A proxy may quote the refused command, cut short or escaped, and no search for the password would find every such
+/// form. So if a password was sent, the message is built only from [`KNOWN_LOGIN_REFUSALS`], never from the reply.
+pub(super) fn from_login(error: &RedisError, password: Option<&str>) -> NodeError {
+    if error.kind() == ErrorKind::RESP3NotSupported {
+        return NodeError::new(NodeErrorKind::Protocol, "it does not know the command");
+    }
+
+    let (code, details) = (error.code().unwrap_or_default(), sanitize(error.detail().unwrap_or_default()));
+    let reply = format!("{code} {details}");
+    let shown = if password.is_some() { describe_login_refusal(&reply) } else { reply.trim_end().to_owned() };
+    NodeError::new(classify(code, details), shown + hint(code, details))
+}
+
+/// Returns the known phrase with which the reply begins, and says so if that leaves something out.
+fn describe_login_refusal(reply: &str) -> String {
+    let reply = reply.trim_end_matches(['.', ' ']);
+    let begins_with =
+        |phrase: &str| reply.strip_prefix(phrase).is_some_and(|rest| !rest.starts_with(char::is_alphanumeric));
+
+    match KNOWN_LOGIN_REFUSALS.iter().find(|phrase| begins_with(phrase)) {
+        Some(&phrase) if phrase == reply => phrase.to_owned(),
+        Some(phrase) => format!("{phrase}. The rest of the reply is not shown, because it may quote the password."),
+        None => "the reply to the login is not shown, because it may quote the password".to_owned(),
+    }
 }
 
 /// Converts an error that concerns the whole connection, during the handshake or later.
@@ -268,6 +321,31 @@ mod tests {
         assert_eq!(&*from_server(&error).message, "ERR ACL failure in script: No permissions to access a key");
         let quoted = NodeError::new(NodeErrorKind::Protocol, "no such option: secret").redact(Some("secret"));
         assert!(quoted.kind == NodeErrorKind::Protocol && !quoted.message.contains("secret"));
+    }
+
+    #[test]
+    fn a_refused_login_shows_the_same_message_whatever_it_quotes() {
+        let convert = |line: &str, password| match redis::parse_redis_value(format!("-{line}\r\n").as_bytes()).unwrap()
+        {
+            Value::ServerError(error) => from_login(&error.into(), password).message,
+            other => panic!("{other:?}"),
+        };
+
+        let command = "HELLO 3 AUTH default s3cr3t";
+        for start in KNOWN_LOGIN_REFUSALS.iter().map(|phrase| format!("{phrase} ")).chain([String::new()]) {
+            let expected = convert(&format!("{start}?"), Some("s3cr3t"));
+            for first in 0..command.len() {
+                for end in first + 1..=command.len() {
+                    let quote = command[first..end].trim();
+                    if !quote.is_empty() {
+                        assert_eq!(convert(&format!("{start}{quote}"), Some("s3cr3t")), expected, "{start}{quote}");
+                    }
+                }
+            }
+        }
+
+        assert_eq!(&*convert("ERR quota exceeded", None), "ERR quota exceeded");
+        assert_eq!(&*convert("ERR invalid password", Some("s3cr3t")), "ERR invalid password");
     }
 
     #[test]
