@@ -25,8 +25,9 @@ use crate::options::Options;
 const IS_SENTINEL_MESSAGE: &str =
     "the server is a Sentinel: give it as redis+sentinel://host:26379/mymaster, with the name of its group";
 
-/// An authenticated connection.
-pub(crate) struct Session {
+/// An authenticated connection for plain Redis commands, as in discovery and the handshake. The engine's requests need
+/// a [`Connection`](crate::connection::Connection) instead, which the handshake makes from this.
+pub(crate) struct RawConnection {
     pub(crate) connection: MultiplexedConnection,
     /// Does the I/O of `connection`, which makes progress only while this future is polled.
     pub(crate) driver: BoxFuture<'static, ()>,
@@ -38,7 +39,7 @@ pub(crate) struct Session {
     pub(crate) resp3_refusal: Option<NodeError>,
 }
 
-impl Session {
+impl RawConnection {
     /// Sends another pipeline and stores its replies. Returns `None` if the connection has failed.
     pub(crate) async fn query(mut self, commands: &Pipeline) -> Option<Self> {
         self.replies = send_pipeline(&mut self.connection, &mut self.driver, commands).await.ok()?;
@@ -49,13 +50,13 @@ impl Session {
 /// Logs in, and runs the commands that `add_commands` appends to a pipeline. It also gets the version of RESP in use.
 ///
 /// `reopen` opens another stream to the same server, and is awaited only if the server has rejected `HELLO 3`.
-pub(crate) async fn open_session<S: Stream + 'static>(
+pub(crate) async fn log_in<S: Stream + 'static>(
     options: &Options,
     password: Option<&str>,
     stream: S,
     reopen: impl Future<Output = Result<S, NodeError>>,
     add_commands: &(dyn Fn(Pipeline, u8) -> Pipeline + Sync),
-) -> Result<Session, NodeError> {
+) -> Result<RawConnection, NodeError> {
     // The setup must be a single command. A server that is full or in protected mode sends one error and closes the
     // connection, and redis-rs drops that error if it expects more replies. So `SELECT` is in our own pipeline.
     let mut resp2 = RedisConnectionInfo::default().set_skip_set_lib_name();
@@ -65,16 +66,19 @@ pub(crate) async fn open_session<S: Stream + 'static>(
     }
     let resp3 = resp2.clone().set_protocol(ProtocolVersion::RESP3);
 
-    let mut session = match set_up(&resp3, stream).await {
-        Ok(session) => session,
+    let mut raw = match set_up(&resp3, stream).await {
+        Ok(raw) => raw,
         Err(error) if error.kind() == ErrorKind::Parse => {
             let cause = probe_foreign_protocol(reopen).await;
             return Err(cause.unwrap_or_else(|| error::from_connection(&error)).redact(password));
         }
         Err(error) if may_accept_resp2(&error) => {
             let refusal = error::with_context("the server refuses HELLO 3", error::from_login(&error, password));
-            let session = set_up(&resp2, reopen.await?).await;
-            Session { resp3_refusal: Some(refusal), ..session.map_err(|error| login_error(options, password, &error))? }
+            let raw = set_up(&resp2, reopen.await?).await;
+            RawConnection {
+                resp3_refusal: Some(refusal),
+                ..raw.map_err(|error| login_error(options, password, &error))?
+            }
         }
         Err(error) => return Err(login_error(options, password, &error)),
     };
@@ -85,21 +89,20 @@ pub(crate) async fn open_session<S: Stream + 'static>(
     }
 
     let select_len = select.len();
-    let commands = add_commands(select, if session.resp3_refusal.is_none() { 3 } else { 2 });
-    let sent = send_pipeline(&mut session.connection, &mut session.driver, &commands).await;
+    let commands = add_commands(select, if raw.resp3_refusal.is_none() { 3 } else { 2 });
+    let sent = send_pipeline(&mut raw.connection, &mut raw.driver, &commands).await;
     let mut select_replies = sent.map_err(|error| error.redact(password))?;
-    session.replies = select_replies.split_off(select_len);
+    raw.replies = select_replies.split_off(select_len);
 
-    if !options.is_sentinel && session.replies.iter().any(is_sentinel) {
+    if !options.is_sentinel && raw.replies.iter().any(is_sentinel) {
         return Err(NodeError::new(NodeErrorKind::Protocol, IS_SENTINEL_MESSAGE));
     }
-    check_access(select_replies.first(), &session.replies)
-        .map_err(|error| add_auth_context(options, password, error))?;
-    Ok(session)
+    check_access(select_replies.first(), &raw.replies).map_err(|error| add_auth_context(options, password, error))?;
+    Ok(raw)
 }
 
 /// Hands the stream to redis-rs.
-async fn set_up(info: &RedisConnectionInfo, stream: impl Stream + 'static) -> RedisResult<Session> {
+async fn set_up(info: &RedisConnectionInfo, stream: impl Stream + 'static) -> RedisResult<RawConnection> {
     let mut config = AsyncConnectionConfig::new()
         .set_connection_timeout(None)
         // The engine has its own timeout for each request, and still makes use of late replies.
@@ -112,7 +115,7 @@ async fn set_up(info: &RedisConnectionInfo, stream: impl Stream + 'static) -> Re
     }
 
     let (connection, driver) = MultiplexedConnection::new_with_config(info, stream, config).await?;
-    Ok(Session { connection, driver: Box::pin(driver), replies: Vec::new(), push_messages, resp3_refusal: None })
+    Ok(RawConnection { connection, driver: Box::pin(driver), replies: Vec::new(), push_messages, resp3_refusal: None })
 }
 
 /// Whether a server that has refused `HELLO 3` with this error may work with RESP2. It would not after a wrong
@@ -245,12 +248,11 @@ pub(crate) mod tests {
     fn push_messages_arrive_with_resp3() {
         run(async |options| {
             let (client, mut server) = duplex(4096);
-            let (session, ()) =
-                tokio::join!(open_session(&options, Some("secret"), client, pending(), &add_ping), async {
-                    expect(&mut server, &[HELLO], "%0\r\n").await;
-                    expect(&mut server, &["SELECT 2", "PING"], "+OK\r\n+PONG\r\n>2\r\n+message\r\n+a\r\n").await;
-                });
-            let Session { connection: _open, driver, mut push_messages, .. } = session.unwrap();
+            let (raw, ()) = tokio::join!(log_in(&options, Some("secret"), client, pending(), &add_ping), async {
+                expect(&mut server, &[HELLO], "%0\r\n").await;
+                expect(&mut server, &["SELECT 2", "PING"], "+OK\r\n+PONG\r\n>2\r\n+message\r\n+a\r\n").await;
+            });
+            let RawConnection { connection: _open, driver, mut push_messages, .. } = raw.unwrap();
             tokio::select! {
                 () = driver => panic!("the connection has ended"),
                 push = push_messages.recv() => assert_eq!(push.unwrap().kind, PushKind::Message),
@@ -263,13 +265,13 @@ pub(crate) mod tests {
         for refusal in ["NOPROTO no", "NOAUTH no", "ERR unknown command `HELLO`", "ERR no HELLO 3 AUTH default secr"] {
             run(async |options| {
                 let ((first, mut first_server), (second, mut second_server)) = (duplex(4096), duplex(4096));
-                let login = open_session(&options, Some("secret"), first, ready(Ok(second)), &add_ping);
-                let (session, ()) = tokio::join!(login, async {
+                let login = log_in(&options, Some("secret"), first, ready(Ok(second)), &add_ping);
+                let (raw, ()) = tokio::join!(login, async {
                     expect(&mut first_server, &[HELLO], &format!("-{refusal}\r\n")).await;
                     expect(&mut second_server, &["AUTH default secret"], "+OK\r\n").await;
                     expect(&mut second_server, &["SELECT 2", "PING"], "+OK\r\n+PONG\r\n").await;
                 });
-                assert!(!session.unwrap().resp3_refusal.unwrap().message.contains("secr"), "{refusal}");
+                assert!(!raw.unwrap().resp3_refusal.unwrap().message.contains("secr"), "{refusal}");
             });
         }
     }
@@ -284,7 +286,7 @@ pub(crate) mod tests {
         ] {
             run(async |options| {
                 let (client, mut server) = duplex(4096);
-                let login = open_session(&options, Some("secret"), client, async { panic!("reopened") }, &add_ping);
+                let login = log_in(&options, Some("secret"), client, async { panic!("reopened") }, &add_ping);
                 let serve = async move { expect(&mut server, &[HELLO], &format!("-{refusal}\r\n")).await };
                 assert_eq!(tokio::join!(login, serve).0.err().unwrap().kind, kind, "{refusal}");
             });
