@@ -14,37 +14,32 @@ const { withTimeout } = require('../helpers/wait')
 
 const scripts = join(__dirname, '..', '..', 'crates', 'redis', 'src', 'scripts')
 const read = (name) => readFileSync(join(scripts, `${name}.lua`), 'utf8')
-const [release, releaseMany] = ['release', 'release_many'].map((name) => read('notify_head') + read(name))
+const release = read('read_locks') + read('notify_head') + read('release')
 const share = read('is_shared') + read('notify_head') + read('shared_lock')
 const SHARED_VALUE = `${'0'.repeat(32)} shared`
 
 const waiterId = (engine, call = 1) => `${engine}`.padStart(16, '0') + `${call}`.padStart(16, '0')
 const queueOf = (key) => `${key}:quorlock:queue`
+const firstOf = (answer) => (Array.isArray(answer) ? answer[0] : answer)
 
 /** Each releases a lock that `id` holds, and returns the answer for its key. */
 const releases = {
   'a release': async (client, key) => {
     await client.command('SET', key, 'id', 'PX', 60_000)
-    return client.command('EVAL', release, 2, key, queueOf(key), 'id', waiterId(9))
+    return firstOf(await client.command('EVAL', release, 2, key, queueOf(key), 1, 'id', 1, waiterId(9)))
   },
   'a release of several locks': async (client, key) => {
-    await client.command('SET', key, 'id', 'PX', 60_000)
-    const answer = await client.command('EVAL', releaseMany, 2, key, queueOf(key), 1, 'id', 1, waiterId(9))
-    return Array.isArray(answer) ? answer[0] : answer
+    const keys = [key, uniqueKey()]
+    for (const one of keys) await client.command('SET', one, 'id', 'PX', 60_000)
+    const args = [2, 'id', 'id', 1, waiterId(9)]
+    return firstOf(await client.command('EVAL', release, 4, ...keys, ...keys.map(queueOf), ...args))
   },
   'the end of a shared lock': async (client, key) => {
-    await client.command(
-      'EVAL',
-      share,
-      3,
-      key,
-      `${key}:quorlock:shared`,
-      `${key}:quorlock:intent`,
-      60_000,
-      SHARED_VALUE,
+    const keys = [key, `${key}:quorlock:shared`]
+    await client.command('EVAL', share, 2, ...keys, 'acquire', 1, SHARED_VALUE, 60_000)
+    return firstOf(
+      await client.command('EVAL', share, 3, ...keys, queueOf(key), 'release', 1, SHARED_VALUE, waiterId(9)),
     )
-    const keys = [key, `${key}:quorlock:shared`, queueOf(key)]
-    return (await client.command('EVAL', share, 3, ...keys, 0, SHARED_VALUE, waiterId(9)))[0]
   },
 }
 

@@ -3,23 +3,97 @@
 //! Starting a script costs the server more than the script's work for one key. Under load, a batch has long runs of
 //! releases or extensions, so serving each run with one `EVALSHA` saves much of that cost.
 //!
-//! A *group* is either a single request, or a run of requests that one eval serves. The grouping depends only on the
-//! requests and the [`SendMode`], so the connection need not store it, and computes it again when the values arrive.
+//! A *group* is either a single request, or a run of requests that one eval serves. It is decoded as a whole, and
+//! resent as a whole if necessary.
 
-use quorlock_core::{Command, LOCK_ID_HEX_LEN, Request, SharedCommand};
-use redis::{Cmd, Pipeline};
+use quorlock_core::{Command, Request, SharedCommand};
+use redis::Pipeline;
 
-use super::args::{LockValue, WaiterIdArg};
-use super::script::{EXTEND_MANY, RELEASE_MANY, SendMode};
-use super::{command, fencing, membership};
+use super::script::SendMode;
+use super::{command, fencing};
 
-/// For fewer keys, one eval per key costs the server less than a script that loops over them.
-const MIN_KEYS_TO_COALESCE: usize = 3;
 /// A script blocks all other clients of the server. With this many keys, it does so for some microseconds.
 const MAX_KEYS_PER_EVAL: usize = 64;
 
+/// How many of a batch's requests, and of the server's values, belong to one group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct GroupSize {
+    pub(crate) requests: usize,
+    pub(crate) values: usize,
+}
+
+/// One key of a request.
+#[derive(Clone, Copy)]
+pub(super) struct RequestKey<'a> {
+    pub(super) request: &'a Request,
+    pub(super) key: &'a str,
+}
+
+/// An operation whose script takes a list of [`RequestKey`]s, and returns an array with a vote on each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Operation {
+    AcquireFenced,
+    RecordTokens,
+    Repair,
+    Extend,
+    Shorten,
+    Release,
+    Shared(SharedCommand),
+}
+
+impl Operation {
+    /// Returns `None` if the request has commands of its own, and is never coalesced.
+    pub(super) fn of(request: &Request) -> Option<Self> {
+        match request.command {
+            Command::Acquire { .. } if request.tokens.is_some() => Some(Self::AcquireFenced),
+            Command::RecordTokens { .. } => Some(Self::RecordTokens),
+            Command::Repair { .. } | Command::RaiseFence => Some(Self::Repair),
+            Command::Extend { .. } => Some(Self::Extend),
+            Command::Shorten { .. } => Some(Self::Shorten),
+            Command::Release => Some(Self::Release),
+            Command::Shared(command) => Some(Self::Shared(command)),
+            Command::Acquire { .. }
+            | Command::Mark(_)
+            | Command::GetHolder
+            | Command::Enqueue { .. }
+            | Command::NotifyNext { .. }
+            | Command::SyncMembership(_)
+            | Command::ReadRecords => None,
+        }
+    }
+
+    /// How many of the group's keys each eval serves, which is either all of them or one.
+    pub(super) fn keys_per_eval(self, group: &[Request], mode: SendMode) -> usize {
+        match self {
+            _ if mode.unbatched => 1,
+            // `shared_lock.lua` serves many holders, but only one key.
+            Self::Shared(_) => group.len(),
+            _ => group.iter().map(|request| request.keys.len()).sum(),
+        }
+    }
+
+    /// Whether the script returns a single 1 in place of an array of 1s, which costs the server less.
+    pub(super) fn abbreviates_grants(self) -> bool {
+        matches!(self, Self::Extend | Self::Shorten | Self::Release)
+    }
+}
+
+/// Returns the commands for a batch of requests, and the size of each group. `process_name` becomes part of each
+/// [`LockValue`](super::args::LockValue).
+pub(crate) fn encode_batch(requests: &[Request], mode: SendMode, process_name: &str) -> (Pipeline, Vec<GroupSize>) {
+    let mut pipeline = Pipeline::with_capacity(requests.len());
+    let mut sizes = Vec::with_capacity(requests.len());
+
+    for group in coalesce(requests, mode) {
+        let earlier_commands = pipeline.len();
+        encode_group(group, mode, process_name, &mut pipeline);
+        sizes.push(GroupSize { requests: group.len(), values: pipeline.len() - earlier_commands });
+    }
+    (pipeline, sizes)
+}
+
 /// Splits requests into groups. Only adjacent requests are coalesced, so the server sees them in their original order.
-pub(crate) fn coalesce(requests: &[Request], mode: SendMode) -> impl Iterator<Item = &[Request]> {
+fn coalesce(requests: &[Request], mode: SendMode) -> impl Iterator<Item = &[Request]> {
     let mut remaining = requests;
     std::iter::from_fn(move || {
         let first = remaining.first()?;
@@ -28,11 +102,7 @@ pub(crate) fn coalesce(requests: &[Request], mode: SendMode) -> impl Iterator<It
             total_keys += request.keys.len();
             total_keys <= MAX_KEYS_PER_EVAL && can_coalesce(first, request)
         };
-        let run_len = if mode.unbatched { 1 } else { remaining.iter().take_while(fits).count().max(1) };
-
-        // A group is resent as a whole. Requests with separate commands succeed or fail separately, so they must not
-        // form a group, or the failure of one would repeat the others.
-        let group_len = if is_single_eval(&remaining[..run_len], mode) { run_len } else { 1 };
+        let group_len = if mode.unbatched { 1 } else { remaining.iter().take_while(fits).count().max(1) };
 
         let (group, rest) = remaining.split_at(group_len);
         remaining = rest;
@@ -42,161 +112,46 @@ pub(crate) fn coalesce(requests: &[Request], mode: SendMode) -> impl Iterator<It
 
 /// Whether one eval can serve both requests.
 fn can_coalesce(first: &Request, other: &Request) -> bool {
-    if first.unless_marked != other.unless_marked {
-        return false;
-    }
+    let Some(operation) = Operation::of(first) else { return false };
+    let is_alike = Operation::of(other) == Some(operation)
+        && first.unless_marked == other.unless_marked
+        && first.queue_action.is_none() == other.queue_action.is_none();
 
-    match (&first.command, &other.command) {
-        // An acquire without fencing is a plain `SET`, and needs no script.
-        (Command::Acquire { .. }, Command::Acquire { .. }) => first.tokens.is_some() && other.tokens.is_some(),
-        (Command::RecordTokens { .. }, Command::RecordTokens { .. })
-        | (Command::Repair { .. } | Command::RaiseFence, Command::Repair { .. } | Command::RaiseFence)
-        | (Command::Extend { .. }, Command::Extend { .. }) => true,
-        (Command::Release, Command::Release) => first.queue_action.may_notify() == other.queue_action.may_notify(),
-        (Command::Shared(first_command), Command::Shared(other_command)) => {
-            // `shared_lock.lua` serves many holders, but only one key. With a grant mark, it serves only one holder.
-            let is_same_key = first.keys == other.keys && first.keys.single().is_some();
-            is_same_key
-                && first.unless_marked.is_none()
-                && first_command == other_command
-                && first.queue_action.is_none() == other.queue_action.is_none()
+    match operation {
+        // With a grant mark, `shared_lock.lua` serves only one holder.
+        Operation::Shared(_) => {
+            is_alike && first.keys == other.keys && first.keys.single().is_some() && first.unless_marked.is_none()
         }
-        _ => false,
+        _ => is_alike,
     }
 }
 
-/// The command of all requests in the group, if they are for a shared lock.
-pub(super) fn shared_command(group: &[Request]) -> Option<SharedCommand> {
-    match group {
-        [Request { command: Command::Shared(command), .. }, ..] => Some(*command),
-        _ => None,
+/// Appends the commands for one group to the pipeline.
+fn encode_group(group: &[Request], mode: SendMode, process_name: &str, pipeline: &mut Pipeline) {
+    let Some(operation) = Operation::of(&group[0]) else {
+        return command::encode(&group[0], mode, process_name, pipeline);
+    };
+
+    let keys: Vec<_> =
+        group.iter().flat_map(|request| request.keys.iter().map(move |key| RequestKey { request, key })).collect();
+    for keys in keys.chunks(operation.keys_per_eval(group, mode)) {
+        pipeline.add_command(match operation {
+            Operation::AcquireFenced => fencing::encode_acquire(keys, mode, process_name),
+            Operation::RecordTokens => fencing::encode_record_tokens(keys, mode, process_name),
+            Operation::Repair => fencing::encode_repair(keys, mode, process_name),
+            Operation::Extend => command::encode_ttl_change("extend", keys, mode, process_name),
+            Operation::Shorten => command::encode_ttl_change("shorten", keys, mode, process_name),
+            Operation::Release => command::encode_release(keys, mode, process_name),
+            Operation::Shared(shared) => command::encode_shared(shared, keys, mode, process_name),
+        });
     }
-}
-
-/// Whether the group's script returns an array even for a single key.
-pub(super) fn replies_with_array(group: &[Request]) -> bool {
-    is_fenced(group) || shared_command(group).is_some()
-}
-
-/// Whether the group's script takes the fence of each key. The repair script does so even for a lock without fencing.
-fn is_fenced(group: &[Request]) -> bool {
-    let Some(first) = group.first() else { return false };
-    first.tokens.is_some() || matches!(first.command, Command::Repair { .. } | Command::RaiseFence)
-}
-
-pub(super) fn key_count(group: &[Request]) -> usize {
-    group.iter().map(|request| request.keys.len()).sum()
-}
-
-/// Whether the group is sent as one coalesced eval for all of its keys.
-pub(super) fn is_single_eval(group: &[Request], mode: SendMode) -> bool {
-    let is_coalescable = matches!(group, [first, ..] if can_coalesce(first, first));
-    is_coalescable && !mode.unbatched && (replies_with_array(group) || key_count(group) >= MIN_KEYS_TO_COALESCE)
-}
-
-/// The number of values that the server returns for a group, which is the number of commands from [`encode_group`].
-pub(crate) fn value_count(group: &[Request], mode: SendMode) -> usize {
-    match group {
-        _ if is_single_eval(group, mode) => 1,
-        [Request { command: Command::GetHolder, .. }, ..] => key_count(group) * 2,
-        [request, ..] if membership::is_membership_request(request) => membership::value_count(request),
-        [Request { command: Command::Enqueue { .. } | Command::NotifyNext { .. }, .. }] => 1,
-        _ => key_count(group),
-    }
-}
-
-/// Appends the commands for one group to the pipeline. `process_name` becomes part of each [`LockValue`].
-pub(crate) fn encode_group(group: &[Request], mode: SendMode, process_name: &str, pipeline: &mut Pipeline) {
-    if let [request] = group
-        && membership::is_membership_request(request)
-    {
-        membership::encode(request, pipeline);
-    } else if let [request @ Request { command: Command::Enqueue { waiter, waited_us, shared }, .. }] = group {
-        pipeline.add_command(command::encode_enqueue(request, *waiter, *waited_us, *shared, mode));
-    } else if let [request @ Request { command: Command::NotifyNext { waiter, evict_unresponsive }, .. }] = group {
-        pipeline.add_command(command::encode_notify_next(request, *waiter, *evict_unresponsive, mode));
-    } else if let Some(shared) = shared_command(group) {
-        for key in group[0].keys.iter() {
-            pipeline.add_command(command::encode_shared(group, key, shared, mode, process_name));
-        }
-    } else if is_fenced(group) {
-        let keys = fencing::flatten_keys(group);
-        let keys_per_eval = if is_single_eval(group, mode) { keys.len() } else { 1 };
-        for cmd in keys.chunks(keys_per_eval.max(1)).filter_map(|keys| fencing::encode(keys, mode, process_name)) {
-            pipeline.add_command(cmd);
-        }
-    } else if is_single_eval(group, mode) {
-        let encode_many = if group[0].command == Command::Release { encode_release_many } else { encode_extend_many };
-        pipeline.add_command(encode_many(group, mode, process_name));
-    } else {
-        for request in group {
-            command::encode(request, mode, process_name, pipeline);
-        }
-    }
-}
-
-/// Each key of the group, with the request that it belongs to.
-fn locks(group: &[Request]) -> impl Iterator<Item = (&str, &Request)> {
-    group.iter().flat_map(|request| request.keys.iter().map(move |key| (key, request)))
-}
-
-/// Encodes a group of extensions as one eval of `extend_many.lua`.
-fn encode_extend_many(group: &[Request], mode: SendMode, process_name: &str) -> Cmd {
-    let capacity: usize = locks(group).map(|(key, _)| key.len() + LOCK_ID_HEX_LEN + process_name.len() + 16).sum();
-    let mut cmd = EXTEND_MANY.eval(mode, key_count(group), capacity + 64);
-
-    // KEYS
-    for (key, _) in locks(group) {
-        cmd.arg(key);
-    }
-
-    // ARGV
-    for (_, request) in locks(group) {
-        cmd.arg(LockValue { id: request.id, process_name, shared: false });
-    }
-    for (_, request) in locks(group) {
-        if let Command::Extend { ttl_ms } = request.command {
-            cmd.arg(ttl_ms);
-        }
-    }
-    cmd
-}
-
-/// Encodes a group of releases as one eval of `release_many.lua`. Either all of them notify waiters, or none does.
-fn encode_release_many(group: &[Request], mode: SendMode, process_name: &str) -> Cmd {
-    let lock_count = key_count(group);
-    let has_queues = group[0].queue_action.may_notify();
-    let capacity: usize = locks(group).map(|(key, _)| 2 * key.len() + LOCK_ID_HEX_LEN + process_name.len() + 16).sum();
-    let mut cmd = RELEASE_MANY.eval(mode, if has_queues { 2 * lock_count } else { lock_count }, capacity + 64);
-
-    // KEYS
-    for (key, _) in locks(group) {
-        cmd.arg(key);
-    }
-    if has_queues {
-        for (key, _) in locks(group) {
-            cmd.arg(command::queue_key(key));
-        }
-    }
-
-    // ARGV. Indexes are counted from 1, as in Lua.
-    cmd.arg(lock_count);
-    for (_, request) in locks(group) {
-        cmd.arg(LockValue { id: request.id, process_name, shared: false });
-    }
-    for (index, (_, request)) in (1..).zip(locks(group)) {
-        if let Some(waiter) = request.queue_action.waiter_to_dequeue() {
-            cmd.arg(index).arg(WaiterIdArg(waiter));
-        }
-    }
-    cmd
 }
 
 #[cfg(test)]
 pub(super) mod tests {
-    use super::super::script::RELEASE;
+    use super::super::script::{self, RELEASE};
     use super::*;
-    use quorlock_core::{ChannelId, Keys, LockId, QueueAction, RequestId, RequestKind, WaiterId};
+    use quorlock_core::{ChannelId, GrantMark, Keys, LockId, QueueAction, RequestId, RequestKind, WaiterId};
 
     pub(crate) fn request(command: Command, keys: Keys) -> Request {
         Request {
@@ -216,12 +171,15 @@ pub(super) mod tests {
     pub(crate) const EXTEND: Command = Command::Extend { ttl_ms: 5000 };
 
     fn encode_to_text(group: &[Request], mode: SendMode) -> String {
-        let mut pipeline = Pipeline::new();
-        encode_group(group, mode, "", &mut pipeline);
+        let (pipeline, _) = encode_batch(group, mode, "");
         String::from_utf8(pipeline.get_packed_pipeline()).unwrap()
     }
 
-    fn encode_to_args(group: &[Request], mode: SendMode) -> Vec<String> {
+    fn value_count(requests: &[Request], mode: SendMode) -> usize {
+        encode_batch(requests, mode, "").1.iter().map(|size| size.values).sum()
+    }
+
+    pub(crate) fn encode_to_args(group: &[Request], mode: SendMode) -> Vec<String> {
         let text = encode_to_text(group, mode);
         text.split("\r\n").filter(|line| !line.starts_with(['*', '$'])).map(str::to_owned).collect()
     }
@@ -241,14 +199,14 @@ pub(super) mod tests {
         let release = [request(Command::Release, Keys::one("k"))];
         assert!(encode_to_text(&release, BY_HASH).contains(RELEASE.hash()));
         let source = SendMode { send_source: true, ..BY_HASH };
-        assert!(encode_to_text(&release, source).contains("redis.call('DEL', KEYS[1])"));
+        assert!(encode_to_text(&release, source).contains(RELEASE.source));
     }
 
     #[test]
-    fn two_keys_get_separate_evals() {
-        let group = ["k", "l"].map(|key| request(Command::Release, Keys::one(key)));
-        assert_eq!(value_count(&group, BY_HASH), 2);
-        assert_eq!(encode_to_text(&group, BY_HASH).matches(RELEASE.hash()).count(), 2);
+    fn two_keys_share_an_eval_unless_they_are_resent_unbatched() {
+        let pair = [request(Command::Release, Keys::many(vec!["k".into(), "l".into()]))];
+        assert_eq!(value_count(&pair, BY_HASH), 1);
+        assert_eq!(value_count(&pair, SendMode { unbatched: true, ..BY_HASH }), 2);
     }
 
     #[test]
@@ -264,7 +222,7 @@ pub(super) mod tests {
         let requests = kinds.map(|command| request(command, Keys::one("k")));
 
         let lengths = |mode| coalesce(&requests, mode).map(<[Request]>::len).collect::<Vec<_>>();
-        assert_eq!(lengths(BY_HASH), [1, 1, 3, 1, 1, 1, 3]);
+        assert_eq!(lengths(BY_HASH), [1, 1, 3, 1, 2, 3]);
         assert_eq!(lengths(SendMode { unbatched: true, ..BY_HASH }), [1; 11]);
     }
 
@@ -289,7 +247,28 @@ pub(super) mod tests {
         let args = encode_to_args(&requests[..2], BY_HASH);
         let id = format!("{} shared", "0".repeat(32));
         let keys = ["k", "k:quorlock:shared", "k:quorlock:intent"];
-        assert_eq!(args[2..], ["3", keys[0], keys[1], keys[2], "5000", &id, &id, ""]);
+        assert_eq!(args[2..], ["3", keys[0], keys[1], keys[2], "acquire", "2", &id, &id, "5000", ""]);
+    }
+
+    #[test]
+    fn a_shared_request_names_only_the_keys_and_waiters_that_it_needs() {
+        let id = format!("{} shared", "0".repeat(32));
+        let shared = |command| request(Command::Shared(command), Keys::one("k"));
+        let holders = "k:quorlock:shared";
+
+        let bypass =
+            Request { queue_action: QueueAction::BypassIntent, ..shared(SharedCommand::Acquire { ttl_ms: 70 }) };
+        assert_eq!(encode_to_args(&[bypass], BY_HASH)[2..], ["2", "k", holders, "acquire", "1", &id, "70", ""]);
+
+        let unless_marked = Some(GrantMark { key: "mark".into(), incarnation: "run".into() }.into());
+        let repair = Request { unless_marked, ..shared(SharedCommand::Extend { ttl_ms: 70 }) };
+        let args = ["3", "k", holders, "mark", "extend", "1", &id, "70", "run", ""];
+        assert_eq!(encode_to_args(&[repair], BY_HASH)[2..], args);
+
+        let releases = [QueueAction::NotifyNext, QueueAction::DequeueAndNotifyNext(WAITER)]
+            .map(|queue_action| Request { queue_action, ..shared(SharedCommand::Release) });
+        let args = ["3", "k", holders, "k:quorlock:queue", "release", "2", &id, &id, &WAITER.to_string(), ""];
+        assert_eq!(encode_to_args(&releases, BY_HASH)[2..], args);
     }
 
     #[test]
@@ -316,9 +295,12 @@ pub(super) mod tests {
         ];
 
         let waiter = "00000000000000010000000000000002";
-        assert_eq!(encode_to_args(&group[..1], BY_HASH)[2..], ["2", permit, "a:quorlock:queue", &id, ""]);
-        assert_eq!(encode_to_args(&group[1..2], BY_HASH)[2..], ["1", "b", &id, ""]);
-        assert_eq!(encode_to_args(&group[2..], BY_HASH)[2..], ["2", "c", "c:quorlock:queue", &id, waiter, ""]);
+        assert_eq!(encode_to_args(&group[..1], BY_HASH)[2..], ["2", permit, "a:quorlock:queue", "1", &id, ""]);
+        assert_eq!(encode_to_args(&group[1..2], BY_HASH)[2..], ["1", "b", "1", &id, ""]);
+        assert_eq!(
+            encode_to_args(&group[2..], BY_HASH)[2..],
+            ["2", "c", "c:quorlock:queue", "1", &id, "1", waiter, ""]
+        );
 
         let lengths: Vec<_> = coalesce(&group, BY_HASH).map(<[Request]>::len).collect();
         assert_eq!(lengths, [1, 1, 1], "a release without a queue is not coalesced with the others");
@@ -331,18 +313,26 @@ pub(super) mod tests {
         let unbatched = SendMode { unbatched: true, ..BY_HASH };
         assert_eq!(
             encode_to_args(&group[2..], unbatched)[2..],
-            ["1", "c", &id, ""],
+            ["1", "c", "1", &id, ""],
             "the server has refused the queue"
         );
     }
 
     #[test]
-    fn a_coalesced_extension_has_all_keys_then_all_ids_then_all_ttls() {
+    fn a_coalesced_extension_has_all_keys_and_then_the_value_and_ttl_of_each() {
         let pair = Keys::many(vec!["b".into(), "c".into()]);
         let group = [request(EXTEND, Keys::one("a")), request(Command::Extend { ttl_ms: 70 }, pair)];
         assert_eq!(value_count(&group, BY_HASH), 1);
         let args = encode_to_args(&group, BY_HASH);
         let id = "0".repeat(32);
-        assert_eq!(args, ["EVALSHA", EXTEND_MANY.hash(), "3", "a", "b", "c", &id, &id, &id, "5000", "70", "70", ""]);
+        assert_eq!(args[..2], ["EVALSHA", script::EXTEND.hash()]);
+        assert_eq!(args[2..], ["3", "a", "b", "c", "extend", &id, "5000", &id, "70", &id, "70", ""]);
+    }
+
+    #[test]
+    fn a_shortening_is_not_coalesced_with_an_extension() {
+        let requests = [EXTEND, Command::Shorten { ttl_ms: 70 }].map(|command| request(command, Keys::one("k")));
+        assert_eq!(value_count(&requests, BY_HASH), 2);
+        assert_eq!(encode_to_args(&requests[1..], BY_HASH)[2..], ["1", "k", "shorten", &"0".repeat(32), "70", ""]);
     }
 }

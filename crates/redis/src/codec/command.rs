@@ -13,15 +13,14 @@ use quorlock_core::{
 use redis::{Cmd, Pipeline, Value};
 
 use super::args::{LockValue, MAX_LOCK_VALUE_LEN, SuffixedKey, WaiterIdArg};
-use super::fencing;
-use super::script::{ENQUEUE, EXTEND, NOTIFY_NEXT, RELEASE, SHARED_LOCK, SHORTEN, SendMode};
+use super::coalesce::RequestKey;
+use super::script::{ENQUEUE, EXTEND, NOTIFY_NEXT, RELEASE, SHARED_LOCK, SendMode};
+use super::{fencing, membership};
 use crate::error;
 
-/// Names a key that never exists. A notified waiter passes it instead of the intent lock, and so bypasses that lock.
-const NO_INTENT_KEY_SUFFIX: &str = ":quorlock:no-intent";
 /// Names the sorted set of a shared lock's holders.
 const HOLDERS_KEY_SUFFIX: &str = ":quorlock:shared";
-/// The id of all zeros, which stands for "no waiter" in the arguments of a script.
+/// The id of all zeros, which stands for "no waiter".
 const NO_WAITER: WaiterId = WaiterId::new(ChannelId::UNUSED, "", 0, 0);
 
 /// The key of a lock's remote queue. All permits of a semaphore have the same queue.
@@ -35,61 +34,90 @@ pub(crate) fn effective_queue_action(request: &Request, mode: SendMode) -> Queue
     if mode.unbatched { QueueAction::None } else { request.queue_action }
 }
 
-/// Encodes a request without fencing tokens that is not coalesced, with separate commands for each key.
-pub(crate) fn encode(request: &Request, mode: SendMode, process_name: &str, pipeline: &mut Pipeline) {
-    let value = LockValue { id: request.id, process_name, shared: false };
-
-    for key in request.keys.iter() {
-        match request.command {
-            // `encode_group` passes these commands to their own encoders.
-            Command::RecordTokens { .. }
-            | Command::Repair { .. }
-            | Command::RaiseFence
-            | Command::SyncMembership(_)
-            | Command::ReadRecords
-            | Command::Shared(_)
-            | Command::Enqueue { .. }
-            | Command::NotifyNext { .. } => {}
-            Command::Acquire { ttl_ms } => {
+/// Appends the commands of a request that has no [`Operation`](super::coalesce::Operation).
+pub(super) fn encode(request: &Request, mode: SendMode, process_name: &str, pipeline: &mut Pipeline) {
+    match request.command {
+        Command::Acquire { ttl_ms } => {
+            let value = LockValue { id: request.id, process_name, shared: false };
+            for key in request.keys.iter() {
                 let mut cmd = Cmd::with_capacity(6, key.len() + process_name.len() + 64);
                 cmd.arg("SET").arg(key).arg(value).arg("NX").arg("PX").arg(ttl_ms);
                 pipeline.add_command(cmd);
             }
-            Command::Mark(ref incarnation) => {
+        }
+        Command::Mark(ref incarnation) => {
+            for key in request.keys.iter() {
                 pipeline.cmd("SET").arg(key).arg(&**incarnation).arg("PX").arg(MEMBERSHIP_TTL.as_millis() as u64);
             }
-            Command::Extend { ttl_ms } | Command::Shorten { ttl_ms } => {
-                let script = if matches!(request.command, Command::Extend { .. }) { &EXTEND } else { &SHORTEN };
-                let mut cmd = script.eval(mode, 1, key.len() + process_name.len() + 128);
-                cmd.arg(key).arg(value).arg(ttl_ms);
-                pipeline.add_command(cmd);
-            }
-            Command::Release => {
-                let action = effective_queue_action(request, mode);
-                let capacity = 2 * key.len() + process_name.len() + 192;
-                let mut cmd = RELEASE.eval(mode, 1 + usize::from(action.may_notify()), capacity);
-
-                cmd.arg(key);
-                if action.may_notify() {
-                    cmd.arg(queue_key(key));
-                }
-
-                cmd.arg(value);
-                if let Some(waiter) = action.waiter_to_dequeue() {
-                    cmd.arg(WaiterIdArg(waiter));
-                }
-                pipeline.add_command(cmd);
-            }
-            Command::GetHolder => {
+        }
+        Command::GetHolder => {
+            for key in request.keys.iter() {
                 // `GETRANGE` bounds the reply in case the key holds a large value that is no lock.
                 pipeline.cmd("GETRANGE").arg(key).arg(0).arg(MAX_LOCK_VALUE_LEN - 1).cmd("PTTL").arg(key);
             }
         }
+        Command::Enqueue { waiter, waited_us, shared } => {
+            pipeline.add_command(encode_enqueue(request, waiter, waited_us, shared, mode));
+        }
+        Command::NotifyNext { waiter, evict_unresponsive } => {
+            pipeline.add_command(encode_notify_next(request, waiter, evict_unresponsive, mode));
+        }
+        Command::SyncMembership(_) | Command::ReadRecords => membership::encode(request, pipeline),
+        _ => unreachable!("{:?} is encoded by its operation", request.command),
     }
 }
 
+/// Encodes one eval of `extend.lua`. The direction is `extend` or `shorten`.
+pub(super) fn encode_ttl_change(direction: &str, locks: &[RequestKey<'_>], mode: SendMode, process_name: &str) -> Cmd {
+    let capacity: usize = locks.iter().map(|lock| lock.key.len() + process_name.len() + 48).sum();
+    let mut cmd = EXTEND.eval(mode, locks.len(), capacity + 80);
+
+    // KEYS
+    for lock in locks {
+        cmd.arg(lock.key);
+    }
+
+    // ARGV
+    cmd.arg(direction);
+    for RequestKey { request, .. } in locks {
+        if let Command::Extend { ttl_ms } | Command::Shorten { ttl_ms } = request.command {
+            cmd.arg(LockValue { id: request.id, process_name, shared: false }).arg(ttl_ms);
+        }
+    }
+    cmd
+}
+
+/// Encodes one eval of `release.lua`. Either all of the releases notify waiters, or none does.
+pub(super) fn encode_release(locks: &[RequestKey<'_>], mode: SendMode, process_name: &str) -> Cmd {
+    let has_queues = effective_queue_action(locks[0].request, mode).may_notify();
+    let capacity: usize = locks.iter().map(|lock| 2 * lock.key.len() + process_name.len() + 48).sum();
+    let mut cmd = RELEASE.eval(mode, if has_queues { 2 * locks.len() } else { locks.len() }, capacity + 128);
+
+    // KEYS
+    for lock in locks {
+        cmd.arg(lock.key);
+    }
+    if has_queues {
+        for lock in locks {
+            cmd.arg(queue_key(lock.key));
+        }
+    }
+
+    // ARGV. Indexes are counted from 1, as in Lua.
+    cmd.arg(locks.len());
+    for lock in locks {
+        cmd.arg(LockValue { id: lock.request.id, process_name, shared: false });
+    }
+    for (index, lock) in (1..).zip(locks) {
+        if let Some(waiter) = effective_queue_action(lock.request, mode).waiter_to_dequeue() {
+            cmd.arg(index).arg(WaiterIdArg(waiter));
+        }
+    }
+    cmd
+}
+
 /// Encodes one eval of `enqueue.lua`. The request's keys are one lock, or the permits of one semaphore.
-pub(crate) fn encode_enqueue(request: &Request, waiter: WaiterId, waited_us: u64, shared: bool, mode: SendMode) -> Cmd {
+fn encode_enqueue(request: &Request, waiter: WaiterId, waited_us: u64, shared: bool, mode: SendMode) -> Cmd {
     let capacity = request.keys.iter().map(|key| 3 * key.len()).sum::<usize>() + 192;
     let mut cmd = ENQUEUE.eval(mode, 2 + request.keys.len(), capacity);
 
@@ -105,12 +133,7 @@ pub(crate) fn encode_enqueue(request: &Request, waiter: WaiterId, waited_us: u64
 }
 
 /// Encodes one eval of `notify_next.lua`. The request's keys are one lock, or the permits of one semaphore.
-pub(crate) fn encode_notify_next(
-    request: &Request,
-    waiter: Option<WaiterId>,
-    evict_unresponsive: bool,
-    mode: SendMode,
-) -> Cmd {
+fn encode_notify_next(request: &Request, waiter: Option<WaiterId>, evict_unresponsive: bool, mode: SendMode) -> Cmd {
     let capacity = request.keys.iter().map(|key| 2 * key.len()).sum::<usize>() + 192;
     let mut cmd = NOTIFY_NEXT.eval(mode, 1 + request.keys.len(), capacity);
 
@@ -128,57 +151,47 @@ pub(crate) fn encode_notify_next(
     cmd
 }
 
-/// Encodes one eval of `shared_lock.lua`, which applies `command` to `key` for every request of the group.
-pub(crate) fn encode_shared(
-    group: &[Request],
-    key: &str,
+/// Encodes one eval of `shared_lock.lua`. All holders have the same key, and the same kind of queue action.
+pub(super) fn encode_shared(
     command: SharedCommand,
+    holders: &[RequestKey<'_>],
     mode: SendMode,
     process_name: &str,
 ) -> Cmd {
-    let ttl_ms = match command {
-        SharedCommand::Acquire { ttl_ms } | SharedCommand::Extend { ttl_ms } => ttl_ms,
-        SharedCommand::Release => 0,
+    let RequestKey { request: first, key } = holders[0];
+    let action = effective_queue_action(first, mode);
+    let mark = first.unless_marked.as_deref();
+    debug_assert!(mark.is_none() || holders.len() == 1, "with a grant mark, the script serves only one holder");
+
+    let (operation, third_key) = match command {
+        SharedCommand::Acquire { .. } if action == QueueAction::BypassIntent => ("acquire", None),
+        SharedCommand::Acquire { .. } => ("acquire", Some(SuffixedKey(key, INTENT_KEY_SUFFIX))),
+        SharedCommand::Extend { .. } => ("extend", mark.map(|mark| SuffixedKey(&mark.key, ""))),
+        SharedCommand::Release => ("release", action.may_notify().then(|| queue_key(key))),
     };
-    let is_acquire = matches!(command, SharedCommand::Acquire { .. });
-    // The action of an acquire bypasses the intent lock, and that of a release notifies the next waiter.
-    let has_queue_action = group.iter().any(|request| !effective_queue_action(request, mode).is_none());
-    let mark = group.first().and_then(|request| request.unless_marked.as_deref());
-    debug_assert!(mark.is_none() || group.len() == 1, "with a grant mark, the script serves only one holder");
+    let capacity = 3 * key.len() + holders.len() * (process_name.len() + 128) + 128;
+    let mut cmd = SHARED_LOCK.eval(mode, 2 + usize::from(third_key.is_some()), capacity);
 
-    let key_count = if mark.is_some() { 4 } else { 2 + usize::from(is_acquire || has_queue_action) };
-    let capacity = 3 * key.len() + group.len() * (process_name.len() + 128) + 128;
-    let mut cmd = SHARED_LOCK.eval(mode, key_count, capacity);
-
-    // KEYS
-    cmd.arg(key).arg(SuffixedKey(key, HOLDERS_KEY_SUFFIX));
-    if is_acquire {
-        cmd.arg(SuffixedKey(key, if has_queue_action { NO_INTENT_KEY_SUFFIX } else { INTENT_KEY_SUFFIX }));
-    } else if has_queue_action {
-        cmd.arg(queue_key(key));
-    } else if let Some(mark) = mark {
-        // The script expects the mark as its fourth key, so the third is a placeholder.
-        cmd.arg(SuffixedKey(key, NO_INTENT_KEY_SUFFIX)).arg(&*mark.key);
-    }
+    // KEYS. An option that is `None` adds no argument.
+    cmd.arg(key).arg(SuffixedKey(key, HOLDERS_KEY_SUFFIX)).arg(third_key);
 
     // ARGV
-    cmd.arg(ttl_ms);
-    for request in group {
-        cmd.arg(LockValue { id: request.id, process_name, shared: true });
+    cmd.arg(operation).arg(holders.len());
+    for holder in holders {
+        cmd.arg(LockValue { id: holder.request.id, process_name, shared: true });
     }
-    if has_queue_action && !is_acquire {
-        for request in group {
-            cmd.arg(WaiterIdArg(request.queue_action.waiter_to_dequeue().unwrap_or(NO_WAITER)));
-        }
+    if let SharedCommand::Acquire { ttl_ms } | SharedCommand::Extend { ttl_ms } = command {
+        cmd.arg(ttl_ms).arg(mark.map(|mark| &*mark.incarnation));
     }
-    if let Some(mark) = mark {
-        cmd.arg(&*mark.incarnation);
+    for holder in holders {
+        cmd.arg(effective_queue_action(holder.request, mode).waiter_to_dequeue().map(WaiterIdArg));
     }
     cmd
 }
 
-/// Decodes the values of one request. A value that the command cannot produce becomes an error, and never a vote.
-pub(crate) fn decode(request: &Request, values: &[Value]) -> Reply {
+/// Decodes the values of the commands from [`encode`]. A value that the command cannot produce becomes an error, and
+/// never a vote.
+pub(super) fn decode(request: &Request, values: &[Value]) -> Reply {
     if request.command == Command::GetHolder {
         return Reply::Holders(values.chunks(2).take(request.keys.len()).map(decode_key_state).collect());
     }
@@ -193,7 +206,8 @@ pub(crate) fn decode(request: &Request, values: &[Value]) -> Reply {
     values.iter().map(|value| decode_key_reply(request, value)).collect()
 }
 
-fn decode_key_reply(request: &Request, value: &Value) -> KeyReply {
+/// Decodes the vote on one key of a request.
+pub(super) fn decode_key_reply(request: &Request, value: &Value) -> KeyReply {
     let reply = match (&request.command, value) {
         (_, Value::ServerError(error)) => Some(KeyReply::Error(error::from_server(error))),
         (_, Value::Int(-2)) if request.unless_marked.is_some() => Some(KeyReply::Superseded),
@@ -211,7 +225,7 @@ fn decode_key_reply(request: &Request, value: &Value) -> KeyReply {
         {
             str::from_utf8(waiter).ok().and_then(WaiterId::parse).map(KeyReply::Notified)
         }
-        (Command::Shared(SharedCommand::Release), Value::Int(-1)) => Some(KeyReply::Refused),
+        (Command::Shorten { .. } | Command::Shared(SharedCommand::Release), Value::Int(-1)) => Some(KeyReply::Refused),
         (Command::Extend { .. } | Command::Shared(_), Value::Int(-1)) => Some(KeyReply::Revoked),
         (Command::Shared(_), Value::Int(1)) | (Command::Shared(SharedCommand::Acquire { .. }), Value::Int(2)) => {
             Some(KeyReply::Granted)

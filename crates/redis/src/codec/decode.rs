@@ -4,12 +4,15 @@
 //! an eval that did more than one key strictly needs. Each resend sets a flag of the mode that is never cleared, so a
 //! request is resent at most twice on one connection.
 
-use quorlock_core::{Command, KeyMask, Reply, ReplyEnvelope, Request};
+use quorlock_core::{KeyMask, Reply, ReplyEnvelope, Request};
 use redis::{ServerError, Value};
 
-use super::coalesce::{is_single_eval, key_count, replies_with_array, shared_command};
+use super::coalesce::Operation;
 use super::script::SendMode;
 use super::{command, membership};
+
+/// Stands in for a vote that the server's value lacks. No decoder accepts it.
+static MISSING_VOTE: Value = Value::Array(Vec::new());
 
 /// Decodes the values of one group, and appends a reply for each of its requests to `replies`.
 ///
@@ -27,11 +30,13 @@ pub(crate) fn decode_group(
         return None;
     }
 
+    let operation = Operation::of(&group[0]);
+
     // If part of a release has taken effect, the resend will find those keys missing, and must not report them as lost.
     // `shared_lock.lua` can fail after it has removed a holder, so even its error does not prove that nothing happened.
     let errors = || values.iter().filter_map(as_server_error);
     let may_have_run = errors().count() < values.len()
-        || (shared_command(group).is_some() && !errors().all(is_rejected_before_running));
+        || (matches!(operation, Some(Operation::Shared(_))) && !errors().all(is_rejected_before_running));
     let resend = SendMode { is_resend: mode.is_resend || may_have_run, ..mode };
 
     // `NOSCRIPT` makes no sense once the source has been sent, so it then counts as an ordinary error.
@@ -46,38 +51,23 @@ pub(crate) fn decode_group(
         return Some(SendMode { unbatched: true, ..resend });
     }
 
-    // Bring the values into the form that they have without coalescing, with separate values for each key.
-    let is_release = matches!(group, [first, ..] if first.command == Command::Release);
-    let normalized: Vec<Value>;
-    let mut remaining = values;
-    if is_single_eval(group, mode) {
-        // A single key may have caused the error, and must not fail the other keys.
-        if errors().next().is_some() {
-            return Some(SendMode { unbatched: true, ..resend });
-        }
-        remaining = match values {
-            [Value::Array(entries)] if entries.len() == key_count(group) => entries,
-            // `release_many.lua` abbreviates an array of all 1s.
-            [released @ Value::Int(1)] if is_release => {
-                normalized = vec![released.clone(); key_count(group)];
-                &normalized
-            }
-            _ => &[],
-        };
-    } else if replies_with_array(group) {
-        // The script ran once for each key, and has returned an array with one entry each time.
-        normalized = values.iter().map(unwrap_single_entry).collect();
-        remaining = &normalized;
+    let Some(operation) = operation else {
+        replies.push(ReplyEnvelope { request_id: group[0].request_id, reply: command::decode(&group[0], values) });
+        return None;
+    };
+
+    // A single key may have caused the error, and must not fail the other keys.
+    let keys_per_eval = operation.keys_per_eval(group, mode);
+    if keys_per_eval > 1 && errors().next().is_some() {
+        return Some(SendMode { unbatched: true, ..resend });
     }
 
+    let mut votes = values.iter().flat_map(|value| split_votes(operation, value, keys_per_eval));
     for request in group {
-        // `GetHolder` has two values for each key, and is always the only request of its group.
-        let value_count = if request.command == Command::GetHolder { remaining.len() } else { request.keys.len() };
-        let (request_values, rest) = remaining.split_at(value_count.min(remaining.len()));
-        remaining = rest;
+        let decode_next_vote = |_key| command::decode_key_reply(request, votes.next().unwrap_or(&MISSING_VOTE));
+        let mut reply: Reply = request.keys.iter().map(decode_next_vote).collect();
 
         // A resent release may find keys missing because it has deleted them itself, so it casts no vote on those.
-        let mut reply = command::decode(request, request_values);
         if mode.is_resend
             && request.command.is_release()
             && let Reply::Vote(vote) = &mut reply
@@ -89,14 +79,14 @@ pub(crate) fn decode_group(
     None
 }
 
-/// Returns the only entry of a script's array, or the script's error. Anything else becomes an empty array, which no
-/// decoder accepts.
-fn unwrap_single_entry(value: &Value) -> Value {
-    match value {
-        Value::Array(entries) if entries.len() == 1 => entries[0].clone(),
-        Value::ServerError(error) => Value::ServerError(error.clone()),
-        _ => Value::Array(Vec::new()),
-    }
+/// Splits the value of one eval into the votes on its keys.
+fn split_votes(operation: Operation, value: &Value, key_count: usize) -> impl Iterator<Item = &Value> {
+    (0..key_count).map(move |index| match value {
+        Value::Array(votes) if votes.len() == key_count => &votes[index],
+        Value::Int(1) if operation.abbreviates_grants() => value,
+        Value::ServerError(_) => value,
+        _ => &MISSING_VOTE,
+    })
 }
 
 /// Whether the server has rejected a script without running any of it.
@@ -113,10 +103,9 @@ fn as_server_error(value: &Value) -> Option<&ServerError> {
 
 #[cfg(test)]
 mod tests {
-    use quorlock_core::Vote;
     use std::time::Duration;
 
-    use quorlock_core::{Keys, NodeErrorKind, QueueAction, QueueStatus};
+    use quorlock_core::{Command, Keys, NodeErrorKind, QueueAction, QueueStatus, Vote};
 
     use super::*;
     use crate::codec::coalesce::tests::{ACQUIRE, BY_HASH, EXTEND, WAITER, request};
@@ -135,13 +124,20 @@ mod tests {
         redis::parse_redis_value(format!("-{line}\r\n").as_bytes()).unwrap()
     }
 
+    /// The value of an eval with these votes.
+    fn votes<const N: usize>(votes: [i64; N]) -> Value {
+        Value::Array(votes.map(Value::Int).to_vec())
+    }
+
+    const UNBATCHED: SendMode = SendMode { unbatched: true, ..BY_HASH };
     const GRANTED: Reply = Reply::Vote(Vote::new(KeyMask::FIRST, KeyMask::NONE));
     const REFUSED: Reply = Reply::Vote(Vote::new(KeyMask::NONE, KeyMask::FIRST));
 
     #[test]
-    fn requests_with_separate_evals_have_one_value_each() {
-        let group = ["k", "l"].map(|key| request(Command::Release, Keys::one(key)));
-        assert_eq!(decode_replies(&group, BY_HASH, &[Value::Int(1), Value::Int(0)]), Ok(vec![GRANTED, REFUSED]));
+    fn keys_with_separate_evals_have_one_value_each() {
+        let pair = [request(Command::Release, Keys::many(vec!["a".into(), "b".into()]))];
+        let reply = Reply::Vote(Vote::new(KeyMask::FIRST, KeyMask::from_bits(0b10)));
+        assert_eq!(decode_replies(&pair, UNBATCHED, &[Value::Int(1), votes([0])]), Ok(vec![reply]));
     }
 
     #[test]
@@ -149,10 +145,10 @@ mod tests {
         let resend = SendMode { is_resend: true, ..BY_HASH };
         let group = ["k", "l"].map(|key| request(Command::Release, Keys::one(key)));
         let no_vote = Reply::Vote(Vote::new(KeyMask::NONE, KeyMask::NONE));
-        assert_eq!(decode_replies(&group, resend, &[Value::Int(1), Value::Int(0)]), Ok(vec![GRANTED, no_vote]));
+        assert_eq!(decode_replies(&group, resend, &[votes([1, 0])]), Ok(vec![GRANTED, no_vote]));
 
         let extension = [request(EXTEND, Keys::one("k"))];
-        assert_eq!(decode_replies(&extension, resend, &[Value::Int(0)]), Ok(vec![REFUSED]));
+        assert_eq!(decode_replies(&extension, resend, &[votes([0])]), Ok(vec![REFUSED]));
     }
 
     #[test]
@@ -175,7 +171,7 @@ mod tests {
     fn an_extension_reports_that_an_operator_has_revoked_the_lock() {
         let revoked = Reply::Vote(Vote { is_revoked: true, ..Vote::new(KeyMask::NONE, KeyMask::FIRST) });
         assert_eq!(
-            decode_replies(&[request(EXTEND, Keys::one("k"))], BY_HASH, &[Value::Int(-1)]),
+            decode_replies(&[request(EXTEND, Keys::one("k"))], BY_HASH, &[votes([-1])]),
             Ok(vec![revoked.clone()])
         );
 
@@ -186,7 +182,7 @@ mod tests {
         assert_eq!(decode_replies(&[fenced], BY_HASH, &[Value::Array(vec![Value::Int(-1)])]), Ok(vec![revoked]));
 
         let pair = [request(EXTEND, Keys::many(vec!["a".into(), "b".into()]))];
-        let replies = decode_replies(&pair, BY_HASH, &[Value::Int(-1), error("NOPERM no")]).unwrap();
+        let replies = decode_replies(&pair, UNBATCHED, &[votes([-1]), error("NOPERM no")]).unwrap();
         assert!(
             matches!(
                 replies[..],
@@ -197,9 +193,17 @@ mod tests {
     }
 
     #[test]
-    fn a_single_1_means_that_every_lock_was_released() {
-        let group = ["k", "l", "m"].map(|key| request(Command::Release, Keys::one(key)));
-        assert_eq!(decode_replies(&group, BY_HASH, &[Value::Int(1)]), Ok(vec![GRANTED, GRANTED, GRANTED]));
+    fn a_revoked_lock_refuses_to_be_shortened() {
+        let group = [request(Command::Shorten { ttl_ms: 70 }, Keys::one("k"))];
+        assert_eq!(decode_replies(&group, BY_HASH, &[votes([-1])]), Ok(vec![REFUSED]));
+    }
+
+    #[test]
+    fn a_single_1_means_that_every_lock_was_released_extended_or_shortened() {
+        for command in [Command::Release, EXTEND, Command::Shorten { ttl_ms: 70 }] {
+            let group = ["k", "l", "m"].map(|key| request(command.clone(), Keys::one(key)));
+            assert_eq!(decode_replies(&group, BY_HASH, &[Value::Int(1)]), Ok(vec![GRANTED, GRANTED, GRANTED]));
+        }
     }
 
     #[test]
@@ -208,14 +212,15 @@ mod tests {
         let reply = Reply::Vote(Vote { notified: vec![(0, WAITER)], ..Vote::new(KeyMask::FIRST, KeyMask::NONE) });
         let group = ["k", "l", "m"]
             .map(|key| Request { queue_action: QueueAction::NotifyNext, ..request(Command::Release, Keys::one(key)) });
-        assert_eq!(decode_replies(&group[..1], BY_HASH, std::slice::from_ref(&waiter_id)), Ok(vec![reply.clone()]));
+        let notified = [Value::Array(vec![waiter_id.clone()])];
+        assert_eq!(decode_replies(&group[..1], BY_HASH, &notified), Ok(vec![reply.clone()]));
 
-        let values = [Value::Array(vec![Value::Int(1), waiter_id.clone(), Value::Int(0)])];
+        let values = [Value::Array(vec![Value::Int(1), waiter_id, Value::Int(0)])];
         assert_eq!(decode_replies(&group, BY_HASH, &values), Ok(vec![GRANTED, reply, REFUSED]));
 
         let plain = [request(Command::Release, Keys::one("k"))];
         assert!(matches!(
-            decode_replies(&plain, BY_HASH, &[waiter_id]).as_deref(),
+            decode_replies(&plain, BY_HASH, &notified).as_deref(),
             Ok([Reply::Vote(Vote { error: Some(_), .. })])
         ));
     }
@@ -223,18 +228,17 @@ mod tests {
     #[test]
     fn a_release_is_resent_without_the_queue_if_the_server_refuses_that() {
         let group = [Request { queue_action: QueueAction::NotifyNext, ..request(Command::Release, Keys::one("k")) }];
-        let unbatched = SendMode { unbatched: true, ..BY_HASH };
-        assert_eq!(decode_replies(&group, BY_HASH, &[error("NOPERM No permissions to access a key")]), Err(unbatched));
-        assert_eq!(decode_replies(&group, unbatched, &[Value::Int(1)]), Ok(vec![GRANTED]));
+        assert_eq!(decode_replies(&group, BY_HASH, &[error("NOPERM No permissions to access a key")]), Err(UNBATCHED));
+        assert_eq!(decode_replies(&group, UNBATCHED, &[Value::Int(1)]), Ok(vec![GRANTED]));
     }
 
     #[test]
     fn a_release_that_has_succeeded_for_one_of_its_keys_does_not_report_that_key_as_gone_when_it_is_resent() {
         let keys = Keys::many(vec!["a".into(), "b".into()]);
-        let group = [Request { queue_action: QueueAction::NotifyNext, ..request(Command::Release, keys) }];
-        let resend = decode_replies(&group, BY_HASH, &[Value::Int(1), error("NOPERM no")]).unwrap_err();
+        let group = [request(Command::Release, keys)];
+        let resend = decode_replies(&group, UNBATCHED, &[Value::Int(1), error("NOSCRIPT no")]).unwrap_err();
         let reply = Reply::Vote(Vote::new(KeyMask::from_bits(0b10), KeyMask::NONE));
-        assert_eq!(decode_replies(&group, resend, &[Value::Int(0), Value::Int(1)]), Ok(vec![reply]));
+        assert_eq!(decode_replies(&group, resend, &[votes([0]), Value::Int(1)]), Ok(vec![reply]));
     }
 
     #[test]
@@ -264,22 +268,27 @@ mod tests {
     #[test]
     fn a_coalesced_eval_that_fails_is_resent_for_each_key() {
         let group = ["k", "l", "m"].map(|key| request(Command::Release, Keys::one(key)));
-        let unbatched = SendMode { unbatched: true, ..BY_HASH };
-        assert_eq!(decode_replies(&group, BY_HASH, &[error("NOPERM no")]), Err(unbatched));
+        assert_eq!(decode_replies(&group, BY_HASH, &[error("NOPERM no")]), Err(UNBATCHED));
 
         let no_script = [error("NOSCRIPT no")];
         assert_eq!(decode_replies(&group, BY_HASH, &no_script), Err(SendMode { send_source: true, ..BY_HASH }));
         assert_eq!(
-            decode_replies(&group[..1], unbatched, &no_script),
-            Err(SendMode { send_source: true, ..unbatched })
+            decode_replies(&group[..1], UNBATCHED, &no_script),
+            Err(SendMode { send_source: true, ..UNBATCHED })
         );
 
         // The request is not resent a third time, whatever the server replies.
-        let last = decode_replies(&group[..1], SendMode { send_source: true, ..unbatched }, &no_script);
+        let last = decode_replies(&group[..1], SendMode { send_source: true, ..UNBATCHED }, &no_script);
         assert!(matches!(
             last.as_deref(),
             Ok([Reply::Vote(Vote { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_), .. })])
         ));
+    }
+
+    #[test]
+    fn an_eval_for_one_key_that_fails_is_not_resent() {
+        let replies = decode_replies(&[request(EXTEND, Keys::one("k"))], BY_HASH, &[error("NOPERM no")]);
+        assert!(matches!(replies.as_deref(), Ok([Reply::Vote(Vote { error: Some(_), .. })])), "{replies:?}");
     }
 
     #[test]
@@ -305,7 +314,6 @@ mod tests {
             [Request { tokens, ..request(command, Keys::one("k")) }]
         };
         let array = |value: Value| [Value::Array(vec![value])];
-        let unbatched = SendMode { unbatched: true, ..BY_HASH };
         let is_error = |group: &[Request], mode, values: &[Value]| {
             let replies = decode_replies(group, mode, values).unwrap();
             matches!(
@@ -314,7 +322,7 @@ mod tests {
                     if error.kind == NodeErrorKind::Protocol
             )
         };
-        for mode in [BY_HASH, unbatched] {
+        for mode in [BY_HASH, UNBATCHED] {
             assert_eq!(decode_replies(&fenced(ACQUIRE), mode, &array(Value::Int(1))), Ok(vec![GRANTED]));
             assert_eq!(decode_replies(&fenced(ACQUIRE), mode, &array(Value::Int(0))), Ok(vec![REFUSED]));
             for invalid in

@@ -1,45 +1,49 @@
 //! Encodes and decodes the scripts that record fencing tokens: `acquire_fenced.lua`, `record_tokens.lua` and
 //! `repair.lua`.
 //!
-//! All three have the same layout of keys and arguments. One eval serves any number of locks, and gets the key of each
-//! lock's fence, which holds the highest token that the node has recorded for it.
+//! One eval serves any number of locks. It gets the key of each lock's fence, which holds the highest token that the
+//! node has recorded for it.
 
-use quorlock_core::{Command, KeyReply, LOCK_ID_HEX_LEN, Request, TOKEN_RANGE_LEN, TokenRejection};
+use quorlock_core::{Command, KeyReply, LOCK_ID_HEX_LEN, TOKEN_RANGE_LEN, TokenRejection};
 use redis::{Cmd, Value};
 
 use super::args::{LockValue, SuffixedKey};
-use super::script::{ACQUIRE_FENCED, RECORD_TOKENS, REPAIR, SendMode};
+use super::coalesce::RequestKey;
+use super::script::{ACQUIRE_FENCED, LuaScript, RECORD_TOKENS, REPAIR, SendMode};
 
 const FENCE_KEY_SUFFIX: &str = ":quorlock:token";
 
-/// One key of a request.
-#[derive(Clone, Copy)]
-pub(crate) struct RequestKey<'a> {
-    pub(crate) request: &'a Request,
-    pub(crate) key: &'a str,
+/// Encodes one eval of `acquire_fenced.lua`.
+pub(super) fn encode_acquire(locks: &[RequestKey<'_>], mode: SendMode, process_name: &str) -> Cmd {
+    encode(&ACQUIRE_FENCED, Some(TOKEN_RANGE_LEN - 1), locks, mode, process_name)
 }
 
-/// Lists the keys of all requests in the group, in order.
-pub(crate) fn flatten_keys(group: &[Request]) -> Vec<RequestKey<'_>> {
-    group.iter().flat_map(|request| request.keys.iter().map(move |key| RequestKey { request, key })).collect()
+/// Encodes one eval of `record_tokens.lua`.
+pub(super) fn encode_record_tokens(locks: &[RequestKey<'_>], mode: SendMode, process_name: &str) -> Cmd {
+    encode(&RECORD_TOKENS, Some(TOKEN_RANGE_LEN - 1), locks, mode, process_name)
 }
 
-/// Encodes one eval for keys whose requests need the same script and grant mark. Returns `None` if there are no keys.
-pub(crate) fn encode(keys: &[RequestKey<'_>], mode: SendMode, process_name: &str) -> Option<Cmd> {
-    let first_request = keys.first()?.request;
-    let script = match first_request.command {
-        Command::RecordTokens { .. } => &RECORD_TOKENS,
-        Command::Repair { .. } | Command::RaiseFence => &REPAIR,
-        _ => &ACQUIRE_FENCED,
-    };
-    let mark = first_request.unless_marked.as_deref();
+/// Encodes one eval of `repair.lua`. All requests have the same grant mark, or none.
+pub(super) fn encode_repair(locks: &[RequestKey<'_>], mode: SendMode, process_name: &str) -> Cmd {
+    encode(&REPAIR, None, locks, mode, process_name)
+}
+
+/// `range_span` is the last token of a range minus the first, for the scripts that check a proposed range.
+fn encode(
+    script: &LuaScript,
+    range_span: Option<u64>,
+    locks: &[RequestKey<'_>],
+    mode: SendMode,
+    process_name: &str,
+) -> Cmd {
+    let mark = locks[0].request.unless_marked.as_deref();
 
     let overhead_per_key = FENCE_KEY_SUFFIX.len() + LOCK_ID_HEX_LEN + process_name.len() + 64;
-    let capacity = keys.iter().map(|RequestKey { key, .. }| 2 * key.len() + overhead_per_key).sum();
-    let mut cmd = script.eval(mode, 2 * keys.len() + usize::from(mark.is_some()), capacity);
+    let capacity = locks.iter().map(|lock| 2 * lock.key.len() + overhead_per_key).sum();
+    let mut cmd = script.eval(mode, 2 * locks.len() + usize::from(mark.is_some()), capacity);
 
     // KEYS
-    for &RequestKey { key, .. } in keys {
+    for &RequestKey { key, .. } in locks {
         cmd.arg(key).arg(SuffixedKey(key, FENCE_KEY_SUFFIX));
     }
     if let Some(mark) = mark {
@@ -47,8 +51,10 @@ pub(crate) fn encode(keys: &[RequestKey<'_>], mode: SendMode, process_name: &str
     }
 
     // ARGV
-    cmd.arg(TOKEN_RANGE_LEN - 1);
-    for RequestKey { request, .. } in keys {
+    if let Some(range_span) = range_span {
+        cmd.arg(range_span);
+    }
+    for RequestKey { request, .. } in locks {
         let last_token = request.tokens.map_or(0, |tokens| tokens.last);
         let ttl_ms = match request.command {
             Command::Acquire { ttl_ms } | Command::RecordTokens { ttl_ms } | Command::Repair { ttl_ms } => ttl_ms,
@@ -61,7 +67,7 @@ pub(crate) fn encode(keys: &[RequestKey<'_>], mode: SendMode, process_name: &str
     if let Some(mark) = mark {
         cmd.arg(&*mark.incarnation);
     }
-    Some(cmd)
+    cmd
 }
 
 /// Decodes a script's value for one key. Returns `None` if the command cannot produce that value.
@@ -89,7 +95,8 @@ fn parse_u64(value: &Value) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorlock_core::{Keys, LockId, QueueAction, RequestId, RequestKind, TokenRange};
+    use crate::codec::coalesce::tests::{BY_HASH, encode_to_args, request};
+    use quorlock_core::{Keys, Request, TokenRange};
 
     const TOKENS: TokenRange = TokenRange { first: 1_750_000_000_000_000, last: 1_750_000_000_000_063 };
     const ACQUIRE: Command = Command::Acquire { ttl_ms: 70 };
@@ -101,25 +108,18 @@ mod tests {
         let last = TOKENS.last.to_string();
         for (command, script) in [(ACQUIRE, &ACQUIRE_FENCED), (RECORD, &RECORD_TOKENS)] {
             let keys = Keys::many(vec!["a".into(), "b".into()]);
-            let request_id = RequestId { slot: 0, generation: 0, kind: RequestKind::Untracked };
-            let group = [Request {
-                request_id,
-                command,
-                keys,
-                id: LockId::NIL,
-                tokens: Some(TOKENS),
-                queue_action: QueueAction::None,
-                unless_marked: None,
-            }];
-
-            let cmd = encode(&flatten_keys(&group), SendMode::default(), "").unwrap();
-            let text = String::from_utf8(cmd.get_packed_command()).unwrap();
-            let args = text.split("\r\n").filter(|line| !line.is_empty() && !line.starts_with(['*', '$']));
+            let args = encode_to_args(&[Request { tokens: Some(TOKENS), ..request(command, keys) }], BY_HASH);
 
             let keys = ["EVALSHA", script.hash(), "4", "a", "a:quorlock:token", "b", "b:quorlock:token", "63"];
             let args_per_key = [&*id, "70", &*last];
-            assert_eq!(args.collect::<Vec<_>>(), [&keys[..], &args_per_key, &args_per_key].concat());
+            assert_eq!(args, [&keys[..], &args_per_key, &args_per_key, &[""]].concat());
         }
+    }
+
+    #[test]
+    fn a_repair_has_only_the_arguments_of_its_keys() {
+        let args = encode_to_args(&[request(Command::Repair { ttl_ms: 70 }, Keys::one("a"))], BY_HASH);
+        assert_eq!(args[2..], ["2", "a", "a:quorlock:token", &"0".repeat(32), "70", "0", ""]);
     }
 
     #[test]

@@ -58,11 +58,6 @@ pub(crate) fn is_membership_request(request: &Request) -> bool {
     matches!(request.command, Command::SyncMembership(_) | Command::ReadRecords)
 }
 
-/// The number of values that the server returns for the request: those for each key, and one for `TIME`.
-pub(crate) fn value_count(request: &Request) -> usize {
-    request.keys.len() * values_per_key(request) + 1
-}
-
 fn values_per_key(request: &Request) -> usize {
     if request.command == Command::ReadRecords { READS_PER_KEY } else { WRITES_PER_KEY + READS_PER_KEY }
 }
@@ -187,8 +182,7 @@ fn decode_field_name(name: &str) -> Option<(Membership, u32)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorlock_core::Vote;
-    use quorlock_core::{Keys, LockId, QueueAction, RequestId, RequestKind};
+    use quorlock_core::{Keys, LockId, QueueAction, RequestId, RequestKind, Vote};
 
     const FIELD: &str = "3/2/60000/9f3c01aa,b41d77e0/b41d77e0";
 

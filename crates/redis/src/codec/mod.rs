@@ -2,11 +2,10 @@
 //!
 //! A connection passes each batch of requests through these steps:
 //!
-//! 1. [`coalesce::coalesce`] splits the batch into *groups*: runs of requests that one script can serve together.
-//! 2. [`coalesce::encode_group`] appends the commands of each group to a pipeline.
-//! 3. Once the server has replied, the connection forms the same groups again, and [`coalesce::value_count`] tells how
-//!    many of the values belong to each.
-//! 4. [`decode::decode_group`] turns those values into one reply per request, or asks for the group to be resent.
+//! 1. [`coalesce::encode_batch`] splits the batch into *groups*, which are runs of requests that one script can serve
+//!    together, and builds a pipeline with their commands. It notes how many commands each group has got.
+//! 2. Once the server has replied, [`decode::decode_group`] turns the values of each group into one reply per request,
+//!    or asks for the group to be resent.
 //!
 //! A *value* is what the server sends back for one command, and a *reply* is what the engine gets for one request. The
 //! decoders accept only the values that a command can produce. Anything else becomes an error, and never a vote.

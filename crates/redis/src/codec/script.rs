@@ -55,11 +55,8 @@ macro_rules! lua_script {
     }};
 }
 
-pub(crate) static EXTEND: LuaScript = lua_script!("extend.lua");
-pub(crate) static EXTEND_MANY: LuaScript = lua_script!("extend_many.lua");
-pub(crate) static SHORTEN: LuaScript = lua_script!("shorten.lua");
-pub(crate) static RELEASE: LuaScript = lua_script!("notify_head.lua", "release.lua");
-pub(crate) static RELEASE_MANY: LuaScript = lua_script!("notify_head.lua", "release_many.lua");
+pub(crate) static EXTEND: LuaScript = lua_script!("read_locks.lua", "extend.lua");
+pub(crate) static RELEASE: LuaScript = lua_script!("read_locks.lua", "notify_head.lua", "release.lua");
 
 pub(crate) static ACQUIRE_FENCED: LuaScript = lua_script!("acquire_fenced.lua");
 pub(crate) static RECORD_TOKENS: LuaScript = lua_script!("record_tokens.lua");
@@ -72,16 +69,5 @@ pub(crate) static ENQUEUE: LuaScript = lua_script!("is_shared.lua", "enqueue.lua
 pub(crate) static NOTIFY_NEXT: LuaScript = lua_script!("is_shared.lua", "notify_head.lua", "notify_next.lua");
 
 /// The scripts that the handshake loads.
-pub(crate) static SCRIPTS: [&LuaScript; 11] = [
-    &EXTEND,
-    &EXTEND_MANY,
-    &SHORTEN,
-    &RELEASE,
-    &RELEASE_MANY,
-    &ACQUIRE_FENCED,
-    &RECORD_TOKENS,
-    &REPAIR,
-    &SHARED_LOCK,
-    &ENQUEUE,
-    &NOTIFY_NEXT,
-];
+pub(crate) static SCRIPTS: [&LuaScript; 8] =
+    [&EXTEND, &RELEASE, &ACQUIRE_FENCED, &RECORD_TOKENS, &REPAIR, &SHARED_LOCK, &ENQUEUE, &NOTIFY_NEXT];

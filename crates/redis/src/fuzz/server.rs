@@ -4,11 +4,9 @@
 //! state, and sometimes returns an error.
 
 use super::rng::Rng;
-use crate::codec::script::{
-    ACQUIRE_FENCED, ENQUEUE, EXTEND, EXTEND_MANY, LuaScript, NOTIFY_NEXT, RECORD_TOKENS, RELEASE, RELEASE_MANY, REPAIR,
-};
+use crate::codec::script::{ACQUIRE_FENCED, ENQUEUE, EXTEND, LuaScript, NOTIFY_NEXT, RECORD_TOKENS, RELEASE, REPAIR};
 
-/// What a script does, regardless of whether it serves one key or many.
+/// What a script does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ScriptKind {
     Extend,
@@ -23,11 +21,9 @@ pub(super) enum ScriptKind {
 /// Identifies a script by its hash or its source.
 pub(super) fn identify_script(script: &[u8]) -> Option<ScriptKind> {
     let is_same = |known: &LuaScript| script == known.hash().as_bytes() || script == known.source.as_bytes();
-    let kinds: [(&LuaScript, ScriptKind); 9] = [
+    let kinds: [(&LuaScript, ScriptKind); 7] = [
         (&EXTEND, ScriptKind::Extend),
-        (&EXTEND_MANY, ScriptKind::Extend),
         (&RELEASE, ScriptKind::Release),
-        (&RELEASE_MANY, ScriptKind::Release),
         (&ACQUIRE_FENCED, ScriptKind::AcquireFenced),
         (&RECORD_TOKENS, ScriptKind::RecordTokens),
         (&REPAIR, ScriptKind::Repair),
@@ -35,13 +31,6 @@ pub(super) fn identify_script(script: &[u8]) -> Option<ScriptKind> {
         (&NOTIFY_NEXT, ScriptKind::NotifyNext),
     ];
     kinds.into_iter().find(|(known, _)| is_same(known)).map(|(_, kind)| kind)
-}
-
-/// Whether the script with this hash or source returns an array, however many keys it gets.
-pub(super) fn returns_array(script: &[u8]) -> bool {
-    [&EXTEND, &RELEASE, &NOTIFY_NEXT]
-        .into_iter()
-        .all(|known| script != known.hash().as_bytes() && script != known.source.as_bytes())
 }
 
 /// The keys of an `EVAL` or `EVALSHA` command, without those of queues.
@@ -100,7 +89,7 @@ fn script_reply(rng: &mut Rng, args: &[Vec<u8>]) -> String {
     if kind == ScriptKind::Enqueue {
         return format!("*3\r\n:{}\r\n:{}\r\n:{}\r\n", rng.below(3), rng.below(3), rng.below(3));
     }
-    if kind == ScriptKind::Release && rng.percent(20) {
+    if !is_fenced && rng.percent(20) {
         return ":1\r\n".to_owned();
     }
 
@@ -111,7 +100,7 @@ fn script_reply(rng: &mut Rng, args: &[Vec<u8>]) -> String {
         ScriptKind::Release if has_queues && rng.percent(20) => ":2\r\n".to_owned(),
         _ => format!(":{}\r\n", rng.below(2)),
     };
-    if !returns_array(&args[1]) {
+    if kind == ScriptKind::NotifyNext {
         return key_reply();
     }
 

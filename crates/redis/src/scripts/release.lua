@@ -1,25 +1,42 @@
--- Releases one exclusive lock, and notifies the next waiter.
+-- Releases exclusive locks, which may have different holders, and notifies the next waiters.
 --
--- KEYS   the lock; its queue, if a waiter is to be notified
--- ARGV   the lock's value; the holder's waiter id, if it is still enqueued
--- Reply  1            the key had that value, and is deleted
+-- KEYS   the locks; then the queue of each lock, if waiters are to be notified
+-- ARGV   the number of locks; the value of each lock;
+--        then for each holder that is still enqueued: the index of its lock, and its waiter id
+-- Reply  1 if every key had its value and nobody was notified; otherwise an array with one entry for each lock:
+--        1            the key had that value, and is deleted
 --        a waiter id  the same, and this waiter was notified
 --        0            the key is missing, or holds anything else
 
--- A key of another type is simply not our lock. Any other error is passed on.
-local value = redis.pcall('GET', KEYS[1])
-if type(value) == 'table' and not string.find(value.err, 'WRONGTYPE', 1, true) then
-  return value
+local keys, args = KEYS, ARGV
+local lock_count = tonumber(args[1])
+
+-- Each value is replaced by the reply for its lock, which saves a second table.
+local replies, held = read_locks(lock_count), {}
+for i = 1, lock_count do
+  if replies[i] == args[i + 1] then
+    held[#held + 1] = keys[i]
+    replies[i] = 1
+  else
+    replies[i] = 0
+  end
+end
+if #held > 0 then
+  redis.call('DEL', unpack(held))
 end
 
-local deleted = 0
-if value == ARGV[1] then
-  deleted = redis.call('DEL', KEYS[1])
+-- One EXISTS skips all queues if nobody waits.
+local has_notified = false
+if lock_count < #keys and redis.pcall('EXISTS', unpack(keys, lock_count + 1)) ~= 0 then
+  for i = lock_count + 2, #args, 2 do
+    redis.pcall('ZREM', keys[lock_count + args[i]], args[i + 1])
+  end
+  -- Notify even if another process has left its key on this node, because the lock is released on a quorum.
+  for i = 1, lock_count do
+    local notified = notify_head(keys[i], keys[lock_count + i])
+    if notified and replies[i] == 1 then
+      replies[i], has_notified = notified, true
+    end
+  end
 end
-
-if ARGV[2] then
-  redis.pcall('ZREM', KEYS[2], ARGV[2])
-end
--- Notify even if another process has left its key on this node, because the lock is released on a quorum.
-local notified = KEYS[2] and notify_head(KEYS[1], KEYS[2])
-return deleted == 1 and notified or deleted
+return #held == lock_count and not has_notified and 1 or replies

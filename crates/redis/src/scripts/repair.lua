@@ -5,8 +5,7 @@
 -- have held the lock since the restart, so a key that lacks the lock's value is left alone, and so is its fence.
 --
 -- KEYS   for each lock: its key, then the key of its fence; optionally the key of the grant mark
--- ARGV   one unused argument, for the same layout as in acquire_fenced.lua;
---        then for each lock: its value, the TTL in ms, and its last token, or 0 without fencing;
+-- ARGV   for each lock: its value, the TTL in ms, and its last token, or 0 without fencing;
 --        with a grant mark, the server's incarnation
 -- Reply  an array with one entry for each lock:
 --        1   the key already had the lock's value
@@ -21,7 +20,7 @@ local is_marked = #KEYS % 2 == 1 and values[#KEYS] == ARGV[#ARGV]
 local replies, raised_fences = {}, {}
 for i = 1, #KEYS / 2 do
   local lock, stored_value = KEYS[2 * i - 1], values[2 * i - 1]
-  local lock_value, ttl_ms, last_token = unpack(ARGV, 3 * i - 1, 3 * i + 1)
+  local lock_value, ttl_ms, last_token = unpack(ARGV, 3 * i - 2, 3 * i)
 
   replies[i] = stored_value == lock_value and 1 or 0
   if is_marked and stored_value ~= lock_value then

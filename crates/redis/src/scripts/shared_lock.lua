@@ -6,13 +6,14 @@
 -- A server that is out of memory refuses a script only at its first write, and only if that may need memory. The writes
 -- are ordered so that such a server refuses new holders, but lets the present ones extend and release.
 --
--- KEYS   the lock; its holders; and then
---        to acquire: the intent lock
+-- KEYS   the lock; its holders; and then, optionally,
+--        to acquire: the intent lock, which the new holders must respect
+--        to extend:  the key of the grant mark, if one holder is repaired after a restart
 --        to release: the queue, if a waiter is to be notified
---        to repair one holder after a restart: an unused key, and the key of the grant mark
--- ARGV   the TTL in ms, or 0 to release; the value of each holder; and then
---        with a queue: the waiter id of each holder
---        with a grant mark: the server's incarnation
+-- ARGV   "acquire", "extend" or "release"; the number of holders; the value of each holder; and then
+--        to acquire: the TTL in ms
+--        to extend:  the TTL in ms; with a grant mark, the server's incarnation
+--        to release: with a queue, the waiter id of each holder that is still enqueued
 -- Reply  an array with one entry for each holder:
 --        2            it was added to the holders
 --        1            it was a holder already
@@ -22,16 +23,22 @@
 --                     client may have held the lock since the restart
 --        0            otherwise
 
-local value, ttl_ms = redis.pcall('GET', KEYS[1]), tonumber(ARGV[1])
-local slack_ms = math.min(math.floor(ttl_ms / 8), 50)
-local mark = KEYS[4]
-local intent, queue = ttl_ms > 0 and not mark and KEYS[3], ttl_ms == 0 and KEYS[3]
-local count = mark and 1 or queue and (#ARGV - 1) / 2 or #ARGV - 1
+local operation, count = ARGV[1], tonumber(ARGV[2])
+local holders, first_extra_arg = {unpack(ARGV, 3, count + 2)}, count + 3
+
+local is_release = operation == 'release'
+local intent = operation == 'acquire' and KEYS[3]
+local mark = operation == 'extend' and KEYS[3]
+local queue = is_release and KEYS[3]
+local ttl_ms = not is_release and tonumber(ARGV[first_extra_arg])
+local slack_ms = ttl_ms and math.min(math.floor(ttl_ms / 8), 50) or 0
+
+local value = redis.pcall('GET', KEYS[1])
 local replies = {}
 
 local function reply_to_all(reply)
-  for i = 2, count + 1 do
-    replies[i - 1] = reply
+  for i = 1, count do
+    replies[i] = reply
   end
   return replies
 end
@@ -45,13 +52,13 @@ local function notify_and_reply()
   return replies
 end
 
-if queue then
-  redis.pcall('ZREM', queue, unpack(ARGV, count + 2))
+if queue and ARGV[first_extra_arg] then
+  redis.pcall('ZREM', queue, unpack(ARGV, first_extra_arg))
 end
 
 -- The grant mark, a value that is no shared lock, and the intent lock each refuse the request.
-if mark and redis.pcall('GET', mark) == ARGV[#ARGV] then
-  if not is_shared(value) or not redis.call('ZRANK', KEYS[2], ARGV[2]) then
+if mark and redis.pcall('GET', mark) == ARGV[first_extra_arg + 1] then
+  if not is_shared(value) or not redis.call('ZRANK', KEYS[2], holders[1]) then
     return reply_to_all(-2)
   end
 end
@@ -65,24 +72,24 @@ if intent and redis.call('EXISTS', intent) == 1 then
 end
 
 -- Read the clock before writing the lock, because a server that refuses TIME would not undo the write.
-local time = ttl_ms > 0 and redis.call('TIME')
+local time = not is_release and redis.call('TIME')
 if not value then
-  if ttl_ms > 0 then
-    redis.call('SET', KEYS[1], ARGV[2], 'PX', ttl_ms + slack_ms)
+  if not is_release then
+    redis.call('SET', KEYS[1], holders[1], 'PX', ttl_ms + slack_ms)
   end
   -- Any holders are stale: their key was deleted, and other clients may have held it since.
   redis.call('DEL', KEYS[2])
-elseif not intent then
+elseif operation ~= 'acquire' then
   -- Removes nothing, but is a first write that needs no memory.
   redis.call('ZREM', KEYS[2], '')
 end
 
 -- Release. The key needs no change unless it has the value of a holder that releases.
-if ttl_ms == 0 then
+if is_release then
   local is_value_stale = false
-  for i = 2, count + 1 do
-    replies[i - 1] = redis.call('ZREM', KEYS[2], ARGV[i])
-    is_value_stale = is_value_stale or value == ARGV[i]
+  for i = 1, count do
+    replies[i] = redis.call('ZREM', KEYS[2], holders[i])
+    is_value_stale = is_value_stale or value == holders[i]
   end
   if not is_value_stale then
     return value and replies or notify_and_reply()
@@ -93,9 +100,9 @@ time = time or redis.call('TIME')
 local now_ms = time[1] * 1000 + math.floor(time[2] / 1000)
 
 -- Acquire or extend. The key needs no change if it lives long enough.
-if ttl_ms > 0 then
-  for i = 2, count + 1 do
-    replies[i - 1] = 1 + redis.call('ZADD', KEYS[2], 'GT', now_ms + ttl_ms, ARGV[i])
+if not is_release then
+  for i = 1, count do
+    replies[i] = 1 + redis.call('ZADD', KEYS[2], 'GT', now_ms + ttl_ms, holders[i])
   end
   if not value then
     redis.call('PEXPIRE', KEYS[2], ttl_ms + slack_ms)
