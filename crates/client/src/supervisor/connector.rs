@@ -1,0 +1,250 @@
+//! Opens connections to one node: fetches the credentials, resolves the address, and watches it for changes.
+
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use quorlock_core::{Event, NodeError, NodeErrorKind, ServerIdentity};
+use quorlock_redis::{
+    ConnectProgress, Connected, Endpoint, Options, SentinelEvent, SentinelPool, address_changed, connect,
+    connect_timeout_error, resolve_with, watch_failovers,
+};
+use tokio::sync::Notify;
+use tokio::time::{Instant as TokioInstant, timeout, timeout_at};
+
+use super::machine::{PERMANENT_ERROR_BACKOFF_MAX, RECONNECT_BACKOFF};
+use super::report;
+use crate::credentials::Credentials;
+use crate::shared_engine::SharedEngine;
+use crate::warnings::WarningTopic;
+
+/// How often a connected node's address is resolved again. Sentinels also announce a new primary immediately. The same
+/// interval limits the age of cached credentials.
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(10);
+/// How long to keep waiting beyond `connectTimeout` for a TLS server that has accepted the connection. If many clients
+/// connect at once, starting over would only make the server repeat its expensive handshakes.
+const TLS_HANDSHAKE_GRACE: Duration = Duration::from_secs(8);
+
+/// The options and the password for one connection attempt.
+type ConnectParams = (Options, Option<String>);
+
+/// What it takes to connect to one node. Each attempt has its own clone, so several can run at once.
+#[derive(Clone)]
+pub(super) struct Connector {
+    engine: Arc<SharedEngine>,
+    node: usize,
+    options: Options,
+    credentials: Credentials,
+    connect_timeout: Duration,
+    /// The latest result of the user's callbacks and its time, until a server accepts or rejects it. Without this
+    /// cache, a long outage would run the callbacks several times a second. All clones share it.
+    cached_credentials: Arc<Mutex<Option<(TokioInstant, ConnectParams)>>>,
+}
+
+impl Connector {
+    pub(super) fn new(
+        engine: Arc<SharedEngine>,
+        node: usize,
+        options: Options,
+        credentials: Credentials,
+        connect_timeout: Duration,
+    ) -> Self {
+        Self { engine, node, options, credentials, connect_timeout, cached_credentials: Arc::default() }
+    }
+
+    /// See [`Options::mark_connected`].
+    pub(super) fn mark_connected(&mut self) {
+        self.options.mark_connected();
+    }
+
+    /// Accepts a cached DNS result. Its age may grow with the length of the outage, so that lookups become rarer, but
+    /// stays low while there is no quorum.
+    pub(super) fn allow_cached_dns(&mut self, outage: Duration) {
+        let max_age =
+            if self.engine.state().engine.is_unavailable() { PERMANENT_ERROR_BACKOFF_MAX } else { RESOLVE_INTERVAL };
+        self.options.set_dns_max_age(max_age.min(outage / 2));
+    }
+
+    /// Resolves the node's address and connects to it.
+    ///
+    /// A lookup or a TLS handshake may continue beyond `connect_timeout`. `on_overdue` then gets a timeout error, so
+    /// that calls can fail with the reason in the meantime.
+    pub(super) async fn connect(
+        &self,
+        sentinels: &mut SentinelPool,
+        on_overdue: &(dyn Fn(NodeError) + Sync),
+    ) -> Result<Connected, NodeError> {
+        let options = self.discovery_options().await?;
+        let endpoints = {
+            let mut resolving = pin!(self.resolve(&options, sentinels));
+            match timeout(self.connect_timeout, &mut resolving).await {
+                Ok(resolved) => resolved,
+                Err(_) => {
+                    on_overdue(NodeError::new(NodeErrorKind::Timeout, "look up its name: no answer yet"));
+                    resolving.await
+                }
+            }
+        };
+
+        self.connect_to(&endpoints?, sentinels, on_overdue).await
+    }
+
+    /// Returns the options for resolving the node's address. Only Sentinels need credentials for that.
+    async fn discovery_options(&self) -> Result<Options, NodeError> {
+        let deadline = TokioInstant::now() + self.connect_timeout;
+        if self.options.has_sentinels() { Ok(self.credentials(deadline).await?.0) } else { Ok(self.options.clone()) }
+    }
+
+    /// Resolves the node's address. If the Sentinels reject the client, the cached credentials are discarded.
+    async fn resolve(&self, options: &Options, sentinels: &mut SentinelPool) -> Result<Vec<Endpoint>, NodeError> {
+        let resolved = resolve_with(options, sentinels).await;
+        if resolved.as_ref().is_err_and(NodeError::is_permanent) {
+            self.lock_cached_credentials().take();
+        }
+        resolved
+    }
+
+    fn lock_cached_credentials(&self) -> MutexGuard<'_, Option<(TokioInstant, ConnectParams)>> {
+        self.cached_credentials.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the options and the password for one connection attempt, from the cache if they are recent.
+    async fn credentials(&self, deadline: TokioInstant) -> Result<ConnectParams, NodeError> {
+        if let Some((since, (options, password))) = &mut *self.lock_cached_credentials()
+            && since.elapsed() < RESOLVE_INTERVAL
+        {
+            options.set_dns_max_age(self.options.dns_max_age);
+            return Ok((options.clone(), password.clone()));
+        }
+
+        let fetched =
+            timeout_at(deadline, self.engine.fetch_credentials(self.node, &self.credentials, &self.options)).await;
+        let message = || format!("the password or tls function has not answered {}", self.timeout_text());
+        let params = fetched.unwrap_or_else(|_| Err(NodeError::new(NodeErrorKind::Timeout, message())))?;
+
+        *self.lock_cached_credentials() = Some((TokioInstant::now(), params.clone()));
+        Ok(params)
+    }
+
+    /// Connects to one of the endpoints within `connect_timeout`.
+    ///
+    /// A TLS handshake gets up to [`TLS_HANDSHAKE_GRACE`] longer, provided that the node's address stays the same.
+    /// `on_overdue` is called with a timeout error each time the wait is extended.
+    async fn connect_to(
+        &self,
+        endpoints: &[Endpoint],
+        sentinels: &mut SentinelPool,
+        on_overdue: &(dyn Fn(NodeError) + Sync),
+    ) -> Result<Connected, NodeError> {
+        let deadline = TokioInstant::now() + self.connect_timeout;
+        let (options, password) = self.credentials(deadline).await?;
+        let progress = ConnectProgress::default();
+        let mut connecting = pin!(connect(&options, password.as_deref(), endpoints, &progress));
+        let timeout_error = || connect_timeout_error(&options, endpoints, &progress, &self.timeout_text());
+
+        let mut connected = timeout_at(deadline, &mut connecting).await;
+        while connected.is_err()
+            && options.tls.is_some()
+            && progress.is_worth_waiting()
+            && deadline.elapsed() < TLS_HANDSHAKE_GRACE
+            && self
+                .resolve(&options, sentinels)
+                .await
+                .map_or_else(|error| !error.is_permanent(), |resolved| resolved == endpoints)
+        {
+            on_overdue(timeout_error());
+            connected = timeout(self.connect_timeout, &mut connecting).await;
+            if let Ok(Ok(connected)) = &mut connected {
+                // The server's clock reading may be seconds old by now, and would look like clock skew.
+                connected.info.clock_us = None;
+            }
+        }
+
+        let connected = connected.unwrap_or_else(|_| Err(timeout_error()));
+        if connected.as_ref().err().is_none_or(NodeError::is_permanent) {
+            self.lock_cached_credentials().take();
+        }
+        connected
+    }
+
+    fn timeout_text(&self) -> String {
+        format!("within {} ms (connectTimeout)", self.connect_timeout.as_millis())
+    }
+
+    /// Waits until DNS or the Sentinels point to a different server, and returns a connection to that server. Never
+    /// returns if the current connection has no IP address, as with a Unix socket.
+    pub(super) async fn await_failover(&self, peer: Option<SocketAddr>, identity: &ServerIdentity) -> Connected {
+        let Some(mut current_peer) = peer else { return std::future::pending().await };
+
+        let primary_changed = Notify::new();
+        let on_event = |event| match event {
+            SentinelEvent::ReplicaSelected => self.report_failover(true),
+            SentinelEvent::FailoverAborted => self.report_failover(false),
+            SentinelEvent::PrimaryChanged => primary_changed.notify_one(),
+        };
+        let mut retry_backoff: Option<Duration> = None;
+        let grow_backoff = |retry_backoff: Option<Duration>| {
+            retry_backoff.map_or(RECONNECT_BACKOFF, |backoff| (backoff * 2).min(RESOLVE_INTERVAL))
+        };
+
+        loop {
+            let options = self.discovery_options().await.unwrap_or_else(|_| self.options.clone());
+            let watching = watch_failovers(&options, current_peer, &on_event);
+            tokio::pin!(watching);
+
+            loop {
+                tokio::select! {
+                    () = primary_changed.notified() => {}
+                    () = tokio::time::sleep(retry_backoff.unwrap_or(RESOLVE_INTERVAL)) => {}
+                    () = &mut watching => {}
+                }
+
+                let resolved = self.resolve(&options, &mut SentinelPool::default()).await;
+                if let Err(error) = &resolved
+                    && error.is_permanent()
+                {
+                    // Start over with fresh credentials, since the user's callback may return a new password. If the
+                    // retry fails too, warn now, before the primary dies and the Sentinels are needed.
+                    if retry_backoff.is_some() {
+                        self.warn_of_sentinels(error);
+                    }
+                    retry_backoff = Some(grow_backoff(retry_backoff));
+                    break;
+                }
+                if resolved.is_ok() {
+                    self.engine.state().warnings.forget(self.node, WarningTopic::Sentinels);
+                }
+
+                let endpoints = resolved.unwrap_or_default();
+                if !address_changed(&endpoints, current_peer) {
+                    retry_backoff = None;
+                    continue;
+                }
+
+                // The current connection stays in use until the new one works, so a wrong DNS result does no harm.
+                let Ok(connected) = self.connect_to(&endpoints, &mut SentinelPool::default(), &|_| ()).await else {
+                    retry_backoff = Some(grow_backoff(retry_backoff));
+                    continue;
+                };
+                let Some(peer) = connected.peer.filter(|peer| *peer != current_peer) else { continue };
+                if !connected.info.identity.is_known_same_as(identity) {
+                    return connected;
+                }
+                // Both addresses belong to the same server, so the current connection stays.
+                current_peer = peer;
+            }
+        }
+    }
+
+    fn warn_of_sentinels(&self, error: &NodeError) {
+        let message =
+            format!("the client will not find the next primary, since the Sentinels refuse it: {}", error.message);
+        self.engine.state().warn(self.node, WarningTopic::Sentinels, message);
+        self.engine.wake_event_loops();
+    }
+
+    fn report_failover(&self, is_pending: bool) {
+        report(&self.engine, Event::Failover { node: self.node, is_pending });
+    }
+}

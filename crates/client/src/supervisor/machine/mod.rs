@@ -1,0 +1,428 @@
+//! The decisions of a supervisor, as a pure state machine.
+//!
+//! A connection can fail in three ways:
+//!
+//! - **It is closed.** Servers and load balancers close idle connections, so this need not mean that the node is down.
+//!   The supervisor buffers the requests in flight, except for acquires, and reconnects at once. If that one attempt
+//!   reaches the same server, the requests are sent again.
+//! - **It hangs:** a request gets no reply within `node_timeout`. The node is reported as down, but the connection
+//!   stays open, because the server may only be slow. It is also possible that a NAT has dropped the connection. To
+//!   tell the two apart, the supervisor opens a second connection, much like a hedged request (Dean and Barroso, "The
+//!   Tail at Scale"). If the server replies there but still not on the first, the second replaces it.
+//! - **It leads to the wrong server,** because DNS or the Sentinels now point elsewhere. The supervisor connects to the
+//!   new server before it gives up the old connection.
+//!
+//! While there is no connection, requests fail immediately, and the supervisor retries with exponential backoff and
+//! jitter.
+
+use std::time::Duration;
+
+use quorlock_core::{Instant, NodeError, NodeErrorKind, NodeStatus, ServerIdentity};
+
+/// The initial backoff before reconnecting. It doubles after each failure, and jitter shortens it by up to half.
+pub(super) const RECONNECT_BACKOFF: Duration = Duration::from_millis(20);
+/// The longest backoff for a transient error. It has to be well below the reclaim period of one second, in which
+/// holders must repair their locks on a restarted node.
+const RECONNECT_BACKOFF_MAX: Duration = Duration::from_millis(250);
+/// The longest backoff if the server rejects the password or the certificate, or has too many clients.
+pub(super) const PERMANENT_ERROR_BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// Once the hedge connection is open, the hanging connection has this long to show that the server was only busy.
+const HEDGE_GRACE: Duration = Duration::from_millis(25);
+
+/// Decides when to connect to one node, and when to give up a connection.
+///
+/// The machine does no I/O, and reads neither a clock nor a random generator. Its owner passes each [`Input`] to
+/// [`Self::handle`], and carries out the resulting [`Action`]s in order. It then waits for the next input, but no
+/// longer than until [`Self::deadline`].
+///
+/// Connection attempts run beside the machine, and each has an id. An attempt is wanted for as long as
+/// [`Self::is_waiting_for`] says so, which means that leaving a state also cancels its attempts.
+///
+/// `C` is an open connection, which the machine only keeps, drops or hands back.
+pub(super) struct Machine<C> {
+    state: State<C>,
+    backoff: Backoff,
+    last_attempt: AttemptId,
+    connect_timeout: Duration,
+    node_timeout: Duration,
+}
+
+enum State<C> {
+    /// There is no connection, and the next attempt is not yet due.
+    BackingOff { down_since: Instant, until: Instant },
+    /// There is no connection, and an attempt is running. Any server will do.
+    Connecting { down_since: Instant, attempt: AttemptId },
+    /// A connection is installed, although it may hang.
+    Connected(Link<C>),
+    /// The connection to `server` was closed with `error`, and requests are buffered. The node is only reported as down
+    /// if this attempt does not reach the same server by the deadline.
+    Resuming { server: ServerIdentity, error: NodeError, attempt: AttemptId, deadline: Instant },
+}
+
+/// What is known about the installed connection.
+struct Link<C> {
+    server: ServerIdentity,
+    installed_at: Instant,
+    health: Health<C>,
+    /// Limits the rate of hedging, so that a slow server does not get a new connection for every late reply.
+    next_hedge_at: Instant,
+}
+
+enum Health<C> {
+    /// No reply is overdue. The next one will be at `reply_due_at`, unless nothing is in flight.
+    Responsive {
+        reply_due_at: Option<Instant>,
+    },
+    Hanging(Hang<C>),
+}
+
+/// A period in which the node is reported as down, because a request got no reply within `node_timeout`.
+///
+/// It ends with a recovery once the server has replied to all requests sent before the hang. It ends with a disconnect
+/// if the hedge connection wins, or if the server makes no progress for `connect_timeout`.
+struct Hang<C> {
+    /// When the hang was detected.
+    since: Instant,
+    /// When the server last replied to a batch. Initially equal to `since`.
+    progress_at: Instant,
+    /// The number of batches to which the server had replied at `progress_at`.
+    replied_batches: u64,
+    hedge: Hedge<C>,
+}
+
+/// The second connection to a server that hangs. Any reply on the first connection resets it.
+enum Hedge<C> {
+    NotStarted,
+    Connecting(AttemptId),
+    /// The connection is open, and replaces the first one at `wins_at`.
+    Open {
+        opened: Opened<C>,
+        wins_at: Instant,
+    },
+    /// The attempt has failed, or has reached a different server. A short hang is no reason to leave the server that
+    /// has the locks.
+    Failed,
+}
+
+/// A connection that has passed the handshake, and the server that it has reached.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Opened<C> {
+    pub(super) server: ServerIdentity,
+    pub(super) connection: C,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct AttemptId(u64);
+
+impl AttemptId {
+    fn advance(&mut self) -> Self {
+        self.0 += 1;
+        *self
+    }
+}
+
+/// Why a connection attempt is made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// The node has had no connection for the length of this outage.
+    Connect { outage: Duration },
+    /// The connection has just been closed.
+    Resume,
+    /// The connection hangs.
+    Hedge,
+}
+
+/// The progress of the installed connection.
+#[derive(Clone, Copy)]
+pub(super) struct Traffic {
+    /// When the oldest request in flight was sent.
+    pub(super) oldest_sent_at: Option<Instant>,
+    /// The number of batches to which the server has replied on this connection.
+    pub(super) replied_batches: u64,
+}
+
+pub(super) enum Input<C> {
+    /// The deadline has come while no connection is installed.
+    Tick,
+    /// The installed connection has been read. This also takes the place of a tick, so that a reply that is waiting in
+    /// the socket is never taken for overdue.
+    Pumped(Traffic),
+    /// The installed connection is no longer usable.
+    Broken(NodeError),
+    /// DNS or the Sentinels point to a different server than that of the installed connection.
+    Moved(Opened<C>),
+    AttemptEnded(AttemptId, Result<Opened<C>, NodeError>),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Action<C> {
+    /// Resolve the node's address and connect to it, and then pass the result as [`Input::AttemptEnded`].
+    StartAttempt(AttemptId, Purpose),
+    /// Send all requests on this connection, beginning with the buffered ones, and report the node as up.
+    Install(Opened<C>),
+    /// Report a change of the installed connection's health.
+    Report(NodeStatus),
+    /// Drop the connection, report the node as connecting, and buffer the requests. Acquires in flight fail.
+    Buffer(NodeError),
+    /// Drop the connection if there is one, report the node as down, and fail the requests.
+    Fail(NodeError),
+}
+
+/// The time, the randomness and the output of one call of [`Machine::handle`].
+struct Step<'a, C> {
+    now: Instant,
+    random: &'a mut dyn FnMut() -> u64,
+    actions: Vec<Action<C>>,
+}
+
+impl<C> Machine<C> {
+    /// The first attempt is due at once.
+    pub(super) fn new(now: Instant, connect_timeout: Duration, node_timeout: Duration) -> Self {
+        Self {
+            state: State::BackingOff { down_since: now, until: now },
+            backoff: Backoff::INITIAL,
+            last_attempt: AttemptId(0),
+            connect_timeout,
+            node_timeout,
+        }
+    }
+
+    pub(super) fn is_connected(&self) -> bool {
+        matches!(self.state, State::Connected(_))
+    }
+
+    /// Whether the result of this attempt is still of use.
+    pub(super) fn is_waiting_for(&self, id: AttemptId) -> bool {
+        match self.state {
+            State::Connecting { attempt, .. }
+            | State::Resuming { attempt, .. }
+            | State::Connected(Link {
+                health: Health::Hanging(Hang { hedge: Hedge::Connecting(attempt), .. }), ..
+            }) => attempt == id,
+            State::BackingOff { .. } | State::Connected(_) => false,
+        }
+    }
+
+    /// When the machine needs an input even if nothing happens.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        match &self.state {
+            State::BackingOff { until, .. } => Some(*until),
+            State::Connecting { .. } => None,
+            State::Resuming { deadline, .. } => Some(*deadline),
+            State::Connected(Link { health: Health::Responsive { reply_due_at }, .. }) => *reply_due_at,
+            State::Connected(Link { health: Health::Hanging(hang), next_hedge_at, .. }) => {
+                let give_up_at = hang.progress_at + self.connect_timeout;
+                Some(match hang.hedge {
+                    Hedge::NotStarted => give_up_at.min(*next_hedge_at),
+                    Hedge::Open { wins_at, .. } => give_up_at.min(wins_at),
+                    Hedge::Connecting(_) | Hedge::Failed => give_up_at,
+                })
+            }
+        }
+    }
+
+    /// Moves to the next state, and returns what the owner must do. An input that does not concern the present state
+    /// is ignored.
+    pub(super) fn handle(&mut self, input: Input<C>, now: Instant, random: &mut dyn FnMut() -> u64) -> Vec<Action<C>> {
+        if matches!(input, Input::AttemptEnded(attempt, _) if !self.is_waiting_for(attempt)) {
+            return Vec::new();
+        }
+
+        // A transition consumes the old state, so something must stand in for it until the new one is known.
+        let state = std::mem::replace(&mut self.state, State::BackingOff { down_since: now, until: now });
+        let mut step = Step { now, random, actions: Vec::new() };
+        self.state = self.next_state(state, input, &mut step);
+        step.actions
+    }
+
+    fn next_state(&mut self, state: State<C>, input: Input<C>, step: &mut Step<'_, C>) -> State<C> {
+        let now = step.now;
+        match (state, input) {
+            (State::BackingOff { down_since, until }, Input::Tick) if now >= until => {
+                let outage = now.saturating_duration_since(down_since);
+                State::Connecting { down_since, attempt: self.start_attempt(Purpose::Connect { outage }, step) }
+            }
+
+            (State::Connecting { down_since, .. }, Input::AttemptEnded(_, result)) => match result {
+                Ok(opened) => Self::install(opened, step),
+                Err(error) => self.back_off(error, down_since, step),
+            },
+
+            (State::Connected(link), Input::Pumped(traffic)) => self.check_health(link, traffic, step),
+            (State::Connected(link), Input::Broken(error)) => self.disconnect(link, error, step),
+            (State::Connected(link), Input::Moved(opened)) => {
+                let error = NodeError::new(NodeErrorKind::Connect, "the name of the node leads to another server");
+                self.replace(link.installed_at, error, opened, step)
+            }
+            (State::Connected(mut link), Input::AttemptEnded(_, result)) => {
+                link.record_hedge(result, now);
+                State::Connected(link)
+            }
+
+            (State::Resuming { server, error, .. }, Input::AttemptEnded(_, result)) => match result {
+                Ok(opened) if server.run_id.is_some() && !opened.server.is_known_to_differ_from(&server) => {
+                    Self::install(opened, step)
+                }
+                Ok(_) => self.back_off(error, now, step),
+                Err(error) => self.back_off(error, now, step),
+            },
+            (State::Resuming { error, deadline, .. }, Input::Tick) if now >= deadline => {
+                self.back_off(error, now, step)
+            }
+
+            (state, _) => state,
+        }
+    }
+
+    fn start_attempt(&mut self, purpose: Purpose, step: &mut Step<'_, C>) -> AttemptId {
+        let attempt = self.last_attempt.advance();
+        step.actions.push(Action::StartAttempt(attempt, purpose));
+        attempt
+    }
+
+    fn install(opened: Opened<C>, step: &mut Step<'_, C>) -> State<C> {
+        let server = opened.server.clone();
+        step.actions.push(Action::Install(opened));
+
+        let health = Health::Responsive { reply_due_at: None };
+        State::Connected(Link { server, installed_at: step.now, health, next_hedge_at: step.now })
+    }
+
+    fn back_off(&mut self, error: NodeError, down_since: Instant, step: &mut Step<'_, C>) -> State<C> {
+        let until = step.now + self.backoff.delay_with_jitter((step.random)());
+        self.backoff.record_failure(&error);
+        step.actions.push(Action::Fail(error));
+        State::BackingOff { down_since, until }
+    }
+
+    /// Ends a connection for which a replacement is already open.
+    fn replace(
+        &mut self,
+        installed_at: Instant,
+        error: NodeError,
+        opened: Opened<C>,
+        step: &mut Step<'_, C>,
+    ) -> State<C> {
+        self.backoff.record_connection(step.now.saturating_duration_since(installed_at));
+        step.actions.push(Action::Fail(error));
+        Self::install(opened, step)
+    }
+
+    /// Ends a connection without a replacement.
+    fn disconnect(&mut self, link: Link<C>, error: NodeError, step: &mut Step<'_, C>) -> State<C> {
+        self.backoff.record_connection(step.now.saturating_duration_since(link.installed_at));
+        let was_closed = error.kind.general_kind() == NodeErrorKind::Connect;
+        if !was_closed || self.backoff.has_failed_recently {
+            return self.back_off(error, step.now, step);
+        }
+
+        // The connection was probably closed for being idle, which a process that was frozen notices only with its next
+        // request. It still counts as a failure, so that a server that closes the next one too gets a backoff.
+        self.backoff.record_failure(&error);
+        step.actions.push(Action::Buffer(error.clone()));
+        let attempt = self.start_attempt(Purpose::Resume, step);
+        State::Resuming { server: link.server, error, attempt, deadline: step.now + self.node_timeout }
+    }
+
+    /// Begins a hang if a reply is overdue, or follows the one that has begun.
+    fn check_health(&mut self, link: Link<C>, traffic: Traffic, step: &mut Step<'_, C>) -> State<C> {
+        let now = step.now;
+        let reply_due_at = traffic.oldest_sent_at.map(|sent_at| sent_at + self.node_timeout);
+        let responsive = Health::Responsive { reply_due_at };
+
+        let mut hang = match link.health {
+            Health::Hanging(hang) => hang,
+            Health::Responsive { .. } if reply_due_at.is_some_and(|due_at| now >= due_at) => {
+                step.actions.push(Action::Report(NodeStatus::Down(self.timeout_error())));
+                let replied_batches = traffic.replied_batches;
+                let hang = Hang { since: now, progress_at: now, replied_batches, hedge: Hedge::NotStarted };
+                return State::Connected(Link { health: Health::Hanging(hang), ..link });
+            }
+            Health::Responsive { .. } => return State::Connected(Link { health: responsive, ..link }),
+        };
+
+        // Any reply shows that the connection works, so the hedge is cancelled.
+        let mut next_hedge_at = link.next_hedge_at;
+        if traffic.replied_batches != hang.replied_batches {
+            if !matches!(hang.hedge, Hedge::NotStarted) {
+                next_hedge_at = now + self.connect_timeout;
+            }
+            hang =
+                Hang { progress_at: now, replied_batches: traffic.replied_batches, hedge: Hedge::NotStarted, ..hang };
+        }
+
+        // The node recovers only when it has caught up with all requests from before the hang. If a single reply were
+        // enough, its status would flap.
+        let has_caught_up = traffic.oldest_sent_at.is_none_or(|sent_at| sent_at > hang.since);
+        let health = match hang.hedge {
+            Hedge::Open { opened, wins_at } if now >= wins_at => {
+                return self.replace(link.installed_at, self.timeout_error(), opened, step);
+            }
+            _ if has_caught_up => {
+                step.actions.push(Action::Report(NodeStatus::Recovered));
+                responsive
+            }
+            _ if now >= hang.progress_at + self.connect_timeout => {
+                return self.disconnect(Link { health: Health::Hanging(hang), ..link }, self.timeout_error(), step);
+            }
+            Hedge::NotStarted if now >= next_hedge_at => {
+                Health::Hanging(Hang { hedge: Hedge::Connecting(self.start_attempt(Purpose::Hedge, step)), ..hang })
+            }
+            _ => Health::Hanging(hang),
+        };
+        State::Connected(Link { health, next_hedge_at, ..link })
+    }
+
+    fn timeout_error(&self) -> NodeError {
+        let message = format!("no answer within {} ms (nodeTimeout)", self.node_timeout.as_millis());
+        NodeError::new(NodeErrorKind::Timeout, message)
+    }
+}
+
+impl<C> Link<C> {
+    fn record_hedge(&mut self, result: Result<Opened<C>, NodeError>, now: Instant) {
+        let Health::Hanging(hang) = &mut self.health else { return };
+        hang.hedge = match result {
+            Ok(opened) if !opened.server.is_known_to_differ_from(&self.server) => {
+                Hedge::Open { opened, wins_at: now + HEDGE_GRACE }
+            }
+            _ => Hedge::Failed,
+        };
+    }
+}
+
+/// Exponential backoff, which starts over once a connection has lasted for a while.
+struct Backoff {
+    delay: Duration,
+    /// Whether an attempt or a connection has failed since the backoff last started over.
+    has_failed_recently: bool,
+}
+
+impl Backoff {
+    const INITIAL: Self = Self { delay: RECONNECT_BACKOFF, has_failed_recently: false };
+
+    /// Returns between half of the delay and all of it ("equal jitter").
+    fn delay_with_jitter(&self, random: u64) -> Duration {
+        self.delay / 2 + Duration::from_nanos(random % (self.delay.as_nanos() as u64 / 2 + 1))
+    }
+
+    /// Doubles the delay, up to a maximum that depends on the error.
+    fn record_failure(&mut self, error: &NodeError) {
+        // Frequent attempts would not help a server that already has too many connections.
+        let is_full = error.kind == NodeErrorKind::TooManyClients;
+        let max = if is_full || error.is_permanent() { PERMANENT_ERROR_BACKOFF_MAX } else { RECONNECT_BACKOFF_MAX };
+
+        self.delay = max.min(self.delay * 2);
+        self.has_failed_recently = true;
+    }
+
+    /// Records that a connection has ended after this time.
+    fn record_connection(&mut self, lifetime: Duration) {
+        if lifetime > RECONNECT_BACKOFF_MAX {
+            *self = Self::INITIAL;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

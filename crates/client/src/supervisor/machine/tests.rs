@@ -1,0 +1,318 @@
+use super::*;
+
+const CONNECT_TIMEOUT_MS: u64 = 1000;
+const NODE_TIMEOUT_MS: u64 = 100;
+const HEDGE_GRACE_MS: u64 = HEDGE_GRACE.as_millis() as u64;
+
+/// Drives a machine in virtual time. Its connections are empty, so only their servers tell them apart.
+struct Driver {
+    machine: Machine<()>,
+    now_ms: u64,
+    random: u64,
+}
+
+impl Driver {
+    fn new() -> Self {
+        let machine =
+            Machine::new(at(0), Duration::from_millis(CONNECT_TIMEOUT_MS), Duration::from_millis(NODE_TIMEOUT_MS));
+        Self { machine, now_ms: 0, random: 0 }
+    }
+
+    fn connected_to(server: Opened<()>) -> Self {
+        let mut driver = Self::new();
+        driver.handle(Input::Tick);
+        driver.end_attempt(Ok(server));
+        driver
+    }
+
+    /// The connection to server "a" has just been closed.
+    fn resuming() -> Self {
+        let mut driver = Self::connected_to(server("a"));
+        driver.handle(Input::Broken(closed()));
+        driver
+    }
+
+    /// A request to server "a" that was sent at 0 ms has just become overdue, and the hedge is connecting.
+    fn hedging() -> Self {
+        let mut driver = Self::connected_to(server("a"));
+        driver.wait(NODE_TIMEOUT_MS).pump(Some(0), 0);
+        driver.pump(Some(0), 0);
+        driver
+    }
+
+    fn handle(&mut self, input: Input<()>) -> Vec<Action<()>> {
+        self.machine.handle(input, at(self.now_ms), &mut || self.random)
+    }
+
+    fn pump(&mut self, oldest_sent_ms: Option<u64>, replied_batches: u64) -> Vec<Action<()>> {
+        self.handle(Input::Pumped(Traffic { oldest_sent_at: oldest_sent_ms.map(at), replied_batches }))
+    }
+
+    fn end_attempt(&mut self, result: Result<Opened<()>, NodeError>) -> Vec<Action<()>> {
+        self.handle(Input::AttemptEnded(self.machine.last_attempt, result))
+    }
+
+    fn is_attempt_wanted(&self) -> bool {
+        self.machine.is_waiting_for(self.machine.last_attempt)
+    }
+
+    fn wait(&mut self, ms: u64) -> &mut Self {
+        self.now_ms += ms;
+        self
+    }
+
+    fn ms_to_deadline(&self) -> Option<u64> {
+        Some(self.machine.deadline()?.saturating_duration_since(at(self.now_ms)).as_millis() as u64)
+    }
+
+    fn wait_for_deadline(&mut self) -> &mut Self {
+        self.wait(self.ms_to_deadline().expect("a deadline"))
+    }
+
+    /// Lets the next attempt fail, and returns the backoff after it.
+    fn fail_next_attempt(&mut self, kind: NodeErrorKind) -> u64 {
+        self.wait_for_deadline().handle(Input::Tick);
+        assert_eq!(self.end_attempt(Err(error(kind))), [Action::Fail(error(kind))]);
+        self.ms_to_deadline().expect("a backoff")
+    }
+}
+
+fn at(ms: u64) -> Instant {
+    Instant::ZERO + Duration::from_millis(ms)
+}
+
+fn server(run_id: &str) -> Opened<()> {
+    Opened { server: ServerIdentity { run_id: Some(run_id.into()), ..ServerIdentity::default() }, connection: () }
+}
+
+fn anonymous_server() -> Opened<()> {
+    Opened { server: ServerIdentity::default(), connection: () }
+}
+
+fn error(kind: NodeErrorKind) -> NodeError {
+    NodeError::new(kind, "failed")
+}
+
+fn closed() -> NodeError {
+    NodeError::new(NodeErrorKind::Connect, "the connection was closed")
+}
+
+fn timed_out() -> NodeError {
+    NodeError::new(NodeErrorKind::Timeout, "no answer within 100 ms (nodeTimeout)")
+}
+
+mod connecting {
+    use super::*;
+
+    #[test]
+    fn the_first_attempt_starts_at_once_and_its_connection_is_installed() {
+        let mut driver = Driver::new();
+        assert_eq!(driver.ms_to_deadline(), Some(0));
+        assert!(matches!(driver.handle(Input::Tick)[..], [Action::StartAttempt(_, Purpose::Connect { .. })]));
+        assert_eq!(driver.end_attempt(Ok(server("a"))), [Action::Install(server("a"))]);
+        assert!(driver.machine.is_connected());
+    }
+
+    #[test]
+    fn the_backoff_doubles_up_to_a_limit_that_depends_on_the_error() {
+        // With a random number of 0, the jitter halves each backoff.
+        let backoffs = |kind| {
+            let mut driver = Driver::new();
+            [(); 9].map(|()| driver.fail_next_attempt(kind))
+        };
+        assert_eq!(backoffs(NodeErrorKind::Connect), [10, 20, 40, 80, 125, 125, 125, 125, 125]);
+        assert_eq!(backoffs(NodeErrorKind::Auth), [10, 20, 40, 80, 160, 320, 640, 1000, 1000]);
+        assert_eq!(backoffs(NodeErrorKind::TooManyClients), backoffs(NodeErrorKind::Auth));
+    }
+
+    #[test]
+    fn the_jitter_picks_between_half_of_the_backoff_and_all_of_it() {
+        let backoff = |random| Driver { random, ..Driver::new() }.fail_next_attempt(NodeErrorKind::Connect);
+        assert_eq!([0, 5_000_000, 10_000_000, 10_000_001].map(backoff), [10, 15, 20, 10]);
+    }
+
+    #[test]
+    fn no_attempt_starts_before_the_backoff_is_over() {
+        let mut driver = Driver::new();
+        let backoff_ms = driver.fail_next_attempt(NodeErrorKind::Connect);
+        assert_eq!(driver.wait(backoff_ms - 1).handle(Input::Tick), []);
+    }
+
+    #[test]
+    fn an_outage_is_counted_from_the_end_of_the_last_connection() {
+        let mut driver = Driver::connected_to(server("a"));
+        driver.wait(5000).handle(Input::Broken(error(NodeErrorKind::Demoted)));
+        driver.fail_next_attempt(NodeErrorKind::Connect);
+
+        let actions = driver.wait_for_deadline().handle(Input::Tick);
+        let purpose = Purpose::Connect { outage: Duration::from_millis(driver.now_ms - 5000) };
+        assert_eq!(actions, [Action::StartAttempt(driver.machine.last_attempt, purpose)]);
+    }
+
+    #[test]
+    fn only_a_connection_that_has_lasted_resets_the_backoff() {
+        let backoff_after = |lifetime_ms| {
+            let mut driver = Driver::new();
+            driver.fail_next_attempt(NodeErrorKind::Connect);
+            driver.wait_for_deadline().handle(Input::Tick);
+            driver.end_attempt(Ok(server("a")));
+            driver.wait(lifetime_ms).handle(Input::Broken(error(NodeErrorKind::Demoted)));
+            driver.ms_to_deadline()
+        };
+        assert_eq!([250, 251].map(backoff_after), [Some(20), Some(10)]);
+    }
+
+    #[test]
+    fn a_connection_to_the_new_server_of_an_address_is_installed_without_a_backoff() {
+        let actions = Driver::connected_to(server("a")).handle(Input::Moved(server("b")));
+        let error = NodeError::new(NodeErrorKind::Connect, "the name of the node leads to another server");
+        assert_eq!(actions, [Action::Fail(error), Action::Install(server("b"))]);
+    }
+}
+
+mod closed_connection {
+    use super::*;
+
+    #[test]
+    fn requests_are_buffered_and_resent_to_the_same_server_without_reporting_it_as_down() {
+        let mut driver = Driver::connected_to(server("a"));
+        let actions = driver.handle(Input::Broken(closed()));
+        assert_eq!(
+            actions,
+            [Action::Buffer(closed()), Action::StartAttempt(driver.machine.last_attempt, Purpose::Resume)]
+        );
+        assert_eq!(driver.end_attempt(Ok(server("a"))), [Action::Install(server("a"))]);
+    }
+
+    #[test]
+    fn requests_are_not_resent_to_another_server() {
+        assert_eq!(Driver::resuming().end_attempt(Ok(server("b"))), [Action::Fail(closed())]);
+    }
+
+    #[test]
+    fn requests_are_not_resent_if_the_server_had_no_run_id() {
+        let mut driver = Driver::connected_to(anonymous_server());
+        driver.handle(Input::Broken(closed()));
+        assert_eq!(driver.end_attempt(Ok(anonymous_server())), [Action::Fail(closed())]);
+    }
+
+    #[test]
+    fn buffered_requests_fail_with_the_error_of_the_attempt() {
+        let refused = error(NodeErrorKind::Auth);
+        assert_eq!(Driver::resuming().end_attempt(Err(refused.clone())), [Action::Fail(refused)]);
+    }
+
+    #[test]
+    fn requests_are_buffered_for_no_longer_than_the_node_timeout() {
+        let mut driver = Driver::resuming();
+        assert_eq!(driver.wait(NODE_TIMEOUT_MS - 1).handle(Input::Tick), []);
+        assert_eq!(driver.ms_to_deadline(), Some(1));
+        assert_eq!(driver.wait(1).handle(Input::Tick), [Action::Fail(closed())]);
+        assert!(!driver.is_attempt_wanted());
+    }
+
+    #[test]
+    fn the_result_of_an_abandoned_attempt_is_ignored() {
+        let mut driver = Driver::resuming();
+        let abandoned = driver.machine.last_attempt;
+        driver.wait_for_deadline().handle(Input::Tick);
+        driver.wait_for_deadline().handle(Input::Tick);
+
+        assert_eq!(driver.handle(Input::AttemptEnded(abandoned, Ok(server("a")))), []);
+        assert!(driver.is_attempt_wanted());
+    }
+
+    #[test]
+    fn a_server_that_soon_closes_the_next_connection_too_gets_a_backoff() {
+        let close_next_after = |lifetime_ms| {
+            let mut driver = Driver::resuming();
+            driver.end_attempt(Ok(server("a")));
+            driver.wait(lifetime_ms).handle(Input::Broken(closed())).remove(0)
+        };
+        assert_eq!([250, 251].map(close_next_after), [Action::Fail(closed()), Action::Buffer(closed())]);
+    }
+
+    #[test]
+    fn any_other_failure_fails_the_requests_at_once() {
+        let demoted = error(NodeErrorKind::Demoted);
+        assert_eq!(Driver::connected_to(server("a")).handle(Input::Broken(demoted.clone())), [Action::Fail(demoted)]);
+    }
+}
+
+mod hanging_connection {
+    use super::*;
+
+    #[test]
+    fn a_node_is_reported_as_down_and_hedged_once_a_reply_is_overdue() {
+        let mut driver = Driver::connected_to(server("a"));
+        assert_eq!(driver.wait(5000).pump(None, 0), []);
+        assert_eq!(driver.ms_to_deadline(), None);
+        assert_eq!(driver.wait(NODE_TIMEOUT_MS - 1).pump(Some(5000), 0), []);
+        assert_eq!(driver.ms_to_deadline(), Some(1));
+
+        assert_eq!(driver.wait(1).pump(Some(5000), 0), [Action::Report(NodeStatus::Down(timed_out()))]);
+        assert_eq!(driver.ms_to_deadline(), Some(0));
+        assert!(matches!(driver.pump(Some(5000), 0)[..], [Action::StartAttempt(_, Purpose::Hedge)]));
+    }
+
+    #[test]
+    fn a_node_recovers_only_when_it_has_replied_to_all_requests_from_before_the_hang() {
+        let mut driver = Driver::hedging();
+        let hang_ms = driver.now_ms;
+        assert_eq!(driver.wait(5).pump(Some(hang_ms), 1), []);
+        assert_eq!(driver.pump(Some(hang_ms + 1), 2), [Action::Report(NodeStatus::Recovered)]);
+    }
+
+    #[test]
+    fn the_hedge_replaces_a_connection_that_is_still_silent_after_the_grace_period() {
+        let mut driver = Driver::hedging();
+        assert_eq!(driver.end_attempt(Ok(server("a"))), []);
+        assert_eq!(driver.wait(HEDGE_GRACE_MS - 1).pump(Some(0), 0), []);
+        assert_eq!(driver.ms_to_deadline(), Some(1));
+        assert_eq!(driver.wait(1).pump(Some(0), 0), [Action::Fail(timed_out()), Action::Install(server("a"))]);
+    }
+
+    #[test]
+    fn any_reply_cancels_the_hedge_whether_it_is_connecting_or_open() {
+        let mut connecting = Driver::hedging();
+        assert!(connecting.is_attempt_wanted());
+        connecting.pump(Some(1), 1);
+        assert!(!connecting.is_attempt_wanted());
+
+        let mut open = Driver::hedging();
+        open.end_attempt(Ok(server("a")));
+        assert_eq!(open.wait(HEDGE_GRACE_MS).pump(Some(1), 1), []);
+    }
+
+    #[test]
+    fn a_hedge_that_fails_or_reaches_another_server_is_neither_used_nor_repeated() {
+        for result in [Err(closed()), Ok(server("b"))] {
+            let mut driver = Driver::hedging();
+            assert_eq!(driver.end_attempt(result), []);
+            assert_eq!(driver.wait(CONNECT_TIMEOUT_MS - 1).pump(Some(0), 0), []);
+        }
+    }
+
+    #[test]
+    fn a_slow_server_is_hedged_at_most_once_per_connect_timeout() {
+        let mut driver = Driver::hedging();
+        driver.pump(None, 1);
+
+        // The next hang begins, and the server replies once in the middle of it.
+        let sent_ms = Some(driver.now_ms);
+        driver.wait(NODE_TIMEOUT_MS).pump(sent_ms, 1);
+        assert_eq!(driver.wait(1).pump(sent_ms, 2), []);
+        assert_eq!(driver.ms_to_deadline(), Some(CONNECT_TIMEOUT_MS - NODE_TIMEOUT_MS - 1));
+        assert!(matches!(driver.wait_for_deadline().pump(sent_ms, 2)[..], [Action::StartAttempt(_, Purpose::Hedge)]));
+    }
+
+    #[test]
+    fn a_connection_is_given_up_after_a_connect_timeout_without_any_reply() {
+        let mut driver = Driver::hedging();
+        driver.wait(CONNECT_TIMEOUT_MS - 1).pump(Some(1), 1);
+        assert_eq!(driver.wait(CONNECT_TIMEOUT_MS - 1).pump(Some(1), 1), []);
+        assert_eq!(driver.ms_to_deadline(), Some(1));
+        assert_eq!(driver.wait(1).pump(Some(1), 1), [Action::Fail(timed_out())]);
+        assert!(!driver.machine.is_connected());
+    }
+}

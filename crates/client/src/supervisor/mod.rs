@@ -1,0 +1,246 @@
+//! The task that maintains the connection to one Redis node. It connects, reads replies, detects failures, reconnects,
+//! and reports every change of the node's status to the engine.
+//!
+//! The [`machine`] decides what to do about a failure, and the [`connector`] opens connections. This module is the loop
+//! between them, the node and the engine.
+
+mod connector;
+mod machine;
+
+use std::future::poll_fn;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::future::{BoxFuture, FutureExt, OptionFuture};
+use quorlock_core::{Config, Event, Instant, NodeError, NodeErrorKind, NodeStatus, Platform, ReplyEnvelope};
+use quorlock_redis::{Connected, Options, RedisNode, SentinelPool};
+
+use self::connector::Connector;
+use self::machine::{Action, AttemptId, Input, Machine, Opened, Purpose, Traffic};
+use crate::credentials::Credentials;
+use crate::failpoint::fail_point;
+use crate::shared_engine::SharedEngine;
+use crate::timer::sleep_until;
+use crate::warnings::WarningTopic;
+use crate::{clock, warnings};
+
+/// Maintains the node's connection until the engine closes.
+pub(super) async fn run(
+    engine: Arc<SharedEngine>,
+    node: usize,
+    options: Options,
+    credentials: Credentials,
+    config: Config,
+) {
+    let Some(redis) = engine.backends.redis(node).cloned() else { return };
+    let supervisor = Supervisor {
+        machine: Machine::new(clock::now(), config.connect_timeout, config.node_timeout),
+        connector: Connector::new(engine.clone(), node, options, credentials, config.connect_timeout),
+        engine,
+        node,
+        redis,
+        node_timeout: config.node_timeout,
+        attempts: Attempts::default(),
+        failover: None,
+        recheck_at: None,
+    };
+    supervisor.run().await;
+}
+
+/// The state of one node's task.
+struct Supervisor {
+    machine: Machine<Connected>,
+    connector: Connector,
+    engine: Arc<SharedEngine>,
+    node: usize,
+    redis: Arc<RedisNode>,
+    node_timeout: Duration,
+    attempts: Attempts,
+    /// Watches the address of the installed connection, and yields a connection to its new server.
+    failover: Option<BoxFuture<'static, Connected>>,
+    /// When to pump the installed connection again if the machine has no deadline. While this is set, a new request
+    /// need not wake this task, which would cost both threads a few microseconds.
+    recheck_at: Option<Instant>,
+}
+
+impl Supervisor {
+    async fn run(mut self) {
+        loop {
+            let input = self.next_input().await;
+            let actions = self.machine.handle(input, clock::now(), &mut || self.engine.state().platform.random_u64());
+            self.attempts.running.retain(|attempt| self.machine.is_waiting_for(attempt.id));
+
+            for action in actions {
+                match action {
+                    Action::StartAttempt(id, purpose) => self.start_attempt(id, purpose),
+                    Action::Install(opened) => {
+                        if self.install(opened).is_break() {
+                            return;
+                        }
+                    }
+                    Action::Report(status) => {
+                        report(&self.engine, Event::NodeStatusChanged { node: self.node, status })
+                    }
+                    Action::Buffer(error) => {
+                        self.uninstall(NodeStatus::Connecting, &error, RedisNode::buffer_for_reconnect)
+                    }
+                    Action::Fail(error) => self.uninstall(NodeStatus::Down(error.clone()), &error, RedisNode::fail),
+                }
+            }
+        }
+    }
+
+    async fn next_input(&mut self) -> Input<Connected> {
+        let is_connected = self.machine.is_connected();
+        let failover = OptionFuture::from(self.failover.as_mut());
+
+        tokio::select! {
+            // The deadline comes last, so that nothing times out although it has finished.
+            biased;
+            input = poll_fn(|context| self.attempts.poll_next(context)) => input,
+            Some(connected) = failover => Input::Moved(connected.into()),
+            () = self.redis.woken(), if is_connected => {
+                let input = self.pump();
+                self.recheck_at = Some(clock::now() + self.node_timeout);
+                input
+            }
+            () = sleep_until(self.machine.deadline().or(self.recheck_at)) => {
+                if !is_connected {
+                    return Input::Tick;
+                }
+                // Pump only after this, because a request sent just before it has not woken this task.
+                self.redis.stop_supervising();
+                self.recheck_at = None;
+                self.pump()
+            }
+        }
+    }
+
+    /// Sends the queued requests and reads the replies on the installed connection.
+    fn pump(&self) -> Input<Connected> {
+        fail_point("a supervisor");
+        self.engine.pump_on_io_thread(self.node);
+
+        match self.redis.connection_error() {
+            Some(error) => Input::Broken(error),
+            None => Input::Pumped(Traffic {
+                replied_batches: self.redis.completed_batches(),
+                oldest_sent_at: self.redis.oldest_in_flight(),
+            }),
+        }
+    }
+
+    fn start_attempt(&mut self, id: AttemptId, purpose: Purpose) {
+        let mut connector = self.connector.clone();
+        if let Purpose::Connect { outage } = purpose {
+            connector.allow_cached_dns(outage);
+        }
+
+        // The machine reports the status of a hanging node, so a hedge must not.
+        let (engine, node) = (self.engine.clone(), self.node);
+        let on_overdue = move |error| {
+            if purpose != Purpose::Hedge {
+                report(&engine, Event::NodeStatusChanged { node, status: NodeStatus::Down(error) });
+            }
+        };
+
+        let mut sentinels = std::mem::take(&mut self.attempts.sentinels);
+        let connecting = async move { (connector.connect(&mut sentinels, &on_overdue).await, sentinels) };
+        self.attempts.running.push(Attempt { id, purpose, connecting: connecting.boxed() });
+    }
+
+    /// Breaks if the engine has closed.
+    fn install(&mut self, Opened { server, connection }: Opened<Connected>) -> ControlFlow<()> {
+        let Connected { connection, info, channel, peer } = connection;
+        for (topic, message) in warnings::from_server_info(&info, clock::unix_micros()) {
+            self.engine.state().warn(self.node, topic, message);
+        }
+
+        let now = clock::now();
+        self.redis.install(connection, now);
+        if self.engine.is_closed() {
+            // The engine may have dropped its connections just before this one was installed.
+            self.redis.fail(&NodeError::new(NodeErrorKind::Connect, "closed"), &mut Vec::new());
+            return ControlFlow::Break(());
+        }
+
+        self.engine.step(Event::NodeStatusChanged { node: self.node, status: NodeStatus::Up(server.clone()) });
+        if let Err(error) = &channel {
+            self.engine.state().warn(self.node, WarningTopic::Notifications, warnings::polling_warning(error));
+        }
+        report(&self.engine, Event::Subscribed { node: self.node, channel: channel.ok() });
+
+        self.connector.mark_connected();
+        let connector = self.connector.clone();
+        self.failover = Some(async move { connector.await_failover(peer, &server).await }.boxed());
+        // The connection wakes this task only once it has been pumped.
+        self.recheck_at = Some(now);
+        ControlFlow::Continue(())
+    }
+
+    /// Takes the connection from the node with `remove`, and delivers the replies of the requests that thereby fail.
+    fn uninstall(
+        &mut self,
+        status: NodeStatus,
+        error: &NodeError,
+        remove: fn(&RedisNode, &NodeError, &mut Vec<ReplyEnvelope>),
+    ) {
+        self.failover = None;
+        self.recheck_at = None;
+
+        // The engine must learn the new status before it sees the requests fail.
+        self.engine.step(Event::NodeStatusChanged { node: self.node, status });
+        let mut replies = Vec::new();
+        remove(&self.redis, error, &mut replies);
+        self.engine.handle_replies(self.node, &mut replies);
+        flush_and_wake(&self.engine);
+    }
+}
+
+/// The connection attempts that are running. Dropping one cancels it.
+#[derive(Default)]
+struct Attempts {
+    running: Vec<Attempt>,
+    /// The connections to the Sentinels, which each failed attempt of an outage passes on to the next.
+    sentinels: SentinelPool,
+}
+
+struct Attempt {
+    id: AttemptId,
+    purpose: Purpose,
+    connecting: BoxFuture<'static, (Result<Connected, NodeError>, SentinelPool)>,
+}
+
+impl Attempts {
+    /// Removes an attempt that has ended, and returns its result.
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Input<Connected>> {
+        for index in 0..self.running.len() {
+            let Poll::Ready((result, sentinels)) = self.running[index].connecting.poll_unpin(context) else { continue };
+            let Attempt { id, purpose, .. } = self.running.remove(index);
+            if result.is_err() && matches!(purpose, Purpose::Connect { .. }) {
+                self.sentinels = sentinels;
+            }
+            return Poll::Ready(Input::AttemptEnded(id, result.map(Opened::from)));
+        }
+        Poll::Pending
+    }
+}
+
+impl From<Connected> for Opened<Connected> {
+    fn from(connection: Connected) -> Self {
+        Self { server: connection.info.identity.clone(), connection }
+    }
+}
+
+fn report(engine: &SharedEngine, event: Event) {
+    engine.step(event);
+    flush_and_wake(engine);
+}
+
+/// Sends the requests and delivers the events that the preceding steps of the engine have queued.
+fn flush_and_wake(engine: &SharedEngine) {
+    engine.flush();
+    engine.wake_event_loops();
+}
