@@ -5,7 +5,7 @@
 
 use napi::Result;
 use napi_derive::napi;
-use quorlock_core::Event;
+use quorlock_core::EngineInput;
 
 use super::detail::to_ms;
 use super::environment::find_client;
@@ -39,7 +39,7 @@ pub fn acquire_with_retry(
 /// Releases the lock in this slot.
 #[napi]
 pub fn release(client: u32, slot: u32) -> Result<()> {
-    find_client(client)?.send_event(Event::Release { slot });
+    find_client(client)?.send_event(EngineInput::Release { slot });
     Ok(())
 }
 
@@ -47,7 +47,7 @@ pub fn release(client: u32, slot: u32) -> Result<()> {
 /// since the grant.
 #[napi]
 pub fn finish(client: u32, slot: u32) -> Result<()> {
-    find_client(client)?.send_event(Event::Finish { slot });
+    find_client(client)?.send_event(EngineInput::ReleaseOrKeep { slot });
     Ok(())
 }
 

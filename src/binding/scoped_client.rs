@@ -5,7 +5,7 @@
 use std::ops::Deref;
 use std::rc::Rc;
 
-use quorlock_core::{AcquireParams, Event, Keys, LockMode, RetryPolicy};
+use quorlock_core::{AcquireParams, EngineInput, Keys, LockMode, RetryPolicy};
 
 use super::settings::{CallConfig, duration_from_ms};
 use super::table::{KEEP, NO_WAIT, RENEW, SHARED};
@@ -67,6 +67,6 @@ impl ScopedClient {
             params.mode = LockMode::Shared;
         }
 
-        self.client.submit(|slot| Event::Acquire { slot, params })
+        self.client.submit(|slot| EngineInput::Acquire { slot, params })
     }
 }

@@ -1,9 +1,9 @@
 //! The engine's interface to its runtime: the events that drive it, and the results that it reports to clients.
 //!
-//! Every input is an [`Event`], whether it comes from the user, a node or a timer. A call begins when the client
-//! reserves a [`Slot`] and submits an event for it. The engine later emits a [`ClientEvent`] for that slot, which is
-//! small and `Copy`, so the client fetches larger results such as a [`FailureReport`] separately. The traffic with the
-//! nodes is described in [`protocol`](crate::protocol).
+//! Every input is an [`EngineInput`], whether it comes from the user, a node or a timer. A call begins when the client
+//! reserves a [`SlotIndex`] and submits an event for it. The engine later emits a [`ClientEvent`] for that slot, which
+//! is small and `Copy`, so the client fetches larger results such as a [`FailureReport`] separately. The traffic with
+//! the nodes is described in [`protocol`](crate::protocol).
 
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -19,7 +19,7 @@ use crate::protocol::{KeyState, NotALockReason, Notification, ReplyEnvelope};
 
 /// The index under which the engine stores a call, a lock or an internal task. It is reused once its occupant has
 /// ended.
-pub type Slot = u32;
+pub type SlotIndex = u32;
 
 /// The arguments of an acquire call.
 #[derive(Clone, Debug, Hash)]
@@ -48,22 +48,22 @@ impl AcquireParams {
 ///
 /// The variants with a `slot` are calls of the user, and those with a `node` come from that node's connection.
 #[derive(Clone, Debug, Hash)]
-pub enum Event {
+pub enum EngineInput {
     /// Starts to acquire a lock, in a slot that the client has reserved.
-    Acquire { slot: Slot, params: AcquireParams },
+    Acquire { slot: SlotIndex, params: AcquireParams },
     /// The user has stopped waiting, or no longer wants a lock that was just granted.
-    Cancel { slot: Slot },
+    Cancel { slot: SlotIndex },
     /// Extends a held lock at the user's request.
-    Extend { slot: Slot, ttl: Duration },
+    Extend { slot: SlotIndex, ttl: Duration },
     /// Releases a held lock.
-    Release { slot: Slot },
+    Release { slot: SlotIndex },
     /// The holder is done, or must stop. A lock with `holdForTtl` is kept until its ttl has passed since the grant, and
     /// any other lock is released.
-    Finish { slot: Slot },
+    ReleaseOrKeep { slot: SlotIndex },
     /// Waits until a quorum of the nodes can vote, for at most `timeout`.
-    Connect { slot: Slot, timeout: Duration },
+    Connect { slot: SlotIndex, timeout: Duration },
     /// Reads who holds the keys on each node.
-    Inspect { slot: Slot, keys: Keys },
+    Inspect { slot: SlotIndex, keys: Keys },
     /// A node has replied to a request, or the request has failed.
     Reply { node: usize, envelope: ReplyEnvelope },
     /// The state of a node's connection has changed.
@@ -76,7 +76,7 @@ pub enum Event {
     /// that the node will send no notifications.
     Subscribed { node: usize, channel: Option<ChannelId> },
     /// The node has refused the subscription for this key prefix. Its waiters poll until the next
-    /// [`Event::Subscribed`].
+    /// [`EngineInput::Subscribed`].
     SubscriptionRefused { node: usize, key_prefix: Arc<str> },
     /// The client's JavaScript thread is alive.
     Heartbeat { client: ClientId },
@@ -84,15 +84,15 @@ pub enum Event {
     Tick,
 }
 
-impl Event {
+impl EngineInput {
     /// The slot of the user's call, if the event is one. Such an event also counts as a heartbeat.
-    pub(crate) fn slot(&self) -> Option<Slot> {
+    pub(crate) fn slot(&self) -> Option<SlotIndex> {
         match self {
             Self::Acquire { slot, .. }
             | Self::Cancel { slot }
             | Self::Extend { slot, .. }
             | Self::Release { slot }
-            | Self::Finish { slot }
+            | Self::ReleaseOrKeep { slot }
             | Self::Connect { slot, .. }
             | Self::Inspect { slot, .. } => Some(*slot),
             _ => None,
@@ -103,7 +103,7 @@ impl Event {
 /// Reports to a client what has happened to one of its calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ClientEvent {
-    pub slot: Slot,
+    pub slot: SlotIndex,
     /// Distinguishes the call from earlier and later occupants of its slot.
     pub generation: u32,
     pub kind: ClientEventKind,

@@ -59,7 +59,7 @@ pub(crate) struct ClientState {
     /// The calls whose grants JavaScript did not accept in time. They resume at the next heartbeat.
     pub(crate) suspended: Vec<SlotId>,
     /// Whether to wake the JavaScript thread even if no event is queued. Its attempt to collect events then produces an
-    /// [`Event::Heartbeat`](crate::Event::Heartbeat).
+    /// [`EngineInput::Heartbeat`](crate::EngineInput::Heartbeat).
     pub(crate) wants_heartbeat: bool,
     /// Whether the client is already in `EngineContext::clients_to_wake`.
     pub(crate) is_wake_requested: bool,

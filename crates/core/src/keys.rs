@@ -12,7 +12,8 @@ pub const MAX_KEYS: usize = 64;
 /// The Redis keys of a lock or a request, including their key prefix. Cloning them does not allocate.
 ///
 /// [`Self::many`] sorts the keys by their bytes and removes duplicates, so two calls for the same set of keys have
-/// equal `Keys`, and each key has the same index in both. The keys of a semaphore's [`Self::permits`] are the exception.
+/// equal `Keys`, and each key has the same index in both. The keys of a semaphore's [`Self::permits`] are the
+/// exception.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Keys {
     One(Arc<str>),

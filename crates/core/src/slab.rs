@@ -3,14 +3,14 @@
 //! Requests and client events refer to their subject by a [`SlotId`], and may outlive that subject. Slots are reused,
 //! so each has a generation that increases when it is freed, and a stale id then finds nothing.
 
-use crate::api::Slot;
+use crate::api::SlotIndex;
 use crate::id::ClientId;
 use crate::prelude::*;
 
 /// A slot together with the generation of one of its occupants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct SlotId {
-    pub(crate) slot: Slot,
+    pub(crate) slot: SlotIndex,
     pub(crate) generation: u32,
 }
 
@@ -22,14 +22,14 @@ pub(crate) struct SlotId {
 pub(crate) struct SlotAllocator {
     /// The current generation of each slot, and the client if a call occupies it. Locks and tasks have no client.
     owners: Vec<(u32, Option<ClientId>)>,
-    free: Vec<Slot>,
+    free: Vec<SlotIndex>,
 }
 
 impl SlotAllocator {
     pub(crate) fn allocate(&mut self, client: Option<ClientId>) -> SlotId {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.owners.push((0, None));
-            Slot::try_from(self.owners.len() - 1).expect("fewer than 2^32 calls at once fit in memory")
+            SlotIndex::try_from(self.owners.len() - 1).expect("fewer than 2^32 calls at once fit in memory")
         });
 
         let (generation, owner) = &mut self.owners[slot as usize];
@@ -86,7 +86,7 @@ impl<T> Slab<T> {
     }
 
     /// The id of the slot's current occupant. For an empty slot, the id has generation 0 and finds nothing.
-    pub(crate) fn current_id(&self, slot: Slot) -> SlotId {
+    pub(crate) fn current_id(&self, slot: SlotIndex) -> SlotId {
         let cell = self.cells.get(slot as usize).and_then(Option::as_ref);
         SlotId { slot, generation: cell.map_or(0, |(generation, _)| *generation) }
     }

@@ -6,7 +6,7 @@
 
 use alloc::collections::BTreeSet;
 
-use crate::api::Slot;
+use crate::api::SlotIndex;
 use crate::prelude::*;
 use crate::time::{Instant, is_due};
 
@@ -21,13 +21,13 @@ struct Timer {
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Timers {
-    queue: BTreeSet<(Instant, Slot)>,
+    queue: BTreeSet<(Instant, SlotIndex)>,
     slots: Vec<Timer>,
 }
 
 impl Timers {
     /// Replaces the slot's timer. `None` cancels it, and so does an instant that will never come.
-    pub(crate) fn set(&mut self, slot: Slot, at: Option<Instant>) {
+    pub(crate) fn set(&mut self, slot: SlotIndex, at: Option<Instant>) {
         let at = at.and_then(Instant::finite);
         let index = slot as usize;
         if index >= self.slots.len() {
@@ -56,7 +56,7 @@ impl Timers {
     }
 
     /// Removes the slot's timer.
-    pub(crate) fn cancel(&mut self, slot: Slot) {
+    pub(crate) fn cancel(&mut self, slot: SlotIndex) {
         self.set(slot, None);
     }
 
@@ -66,7 +66,7 @@ impl Timers {
     }
 
     /// Clears one timer that is due, and returns its slot.
-    pub(crate) fn pop_due(&mut self, now: Instant) -> Option<Slot> {
+    pub(crate) fn pop_due(&mut self, now: Instant) -> Option<SlotIndex> {
         loop {
             let (at, slot) = *self.queue.first()?;
             if at > now {

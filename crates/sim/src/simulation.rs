@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorlock_core::{Event, NodeStatus};
+use quorlock_core::{EngineInput, NodeStatus};
 
 use crate::clock::Time;
 use crate::event::SimEvent;
@@ -178,7 +178,7 @@ impl Simulation {
                 let identity = self.servers[server].accept_connection(0, server);
 
                 self.link(process, node).is_up = true;
-                self.step(process, Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
+                self.step(process, EngineInput::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
                 self.report_subscription(process, node);
             }
         }
@@ -244,11 +244,11 @@ impl Simulation {
 
     /// Replaces the node in an event with its [index in the engine](Plan::engine_node_index). Returns `None` if the
     /// process does not use that node.
-    pub(crate) fn translate_for_engine(&self, process: usize, mut event: Event) -> Option<Event> {
-        if let Event::Reply { node, .. }
-        | Event::NodeStatusChanged { node, .. }
-        | Event::Notified { node, .. }
-        | Event::Subscribed { node, .. } = &mut event
+    pub(crate) fn translate_for_engine(&self, process: usize, mut event: EngineInput) -> Option<EngineInput> {
+        if let EngineInput::Reply { node, .. }
+        | EngineInput::NodeStatusChanged { node, .. }
+        | EngineInput::Notified { node, .. }
+        | EngineInput::Subscribed { node, .. } = &mut event
         {
             *node = self.plan.engine_node_index(process, *node)?;
         }

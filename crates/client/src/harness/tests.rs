@@ -1,6 +1,8 @@
 //! Tests of [`Client`] and the engine together, in the virtual time of a harness.
 
-use quorlock_core::{AcquireFailure, AcquireParams, ClientEventKind, Event, Keys, LossReason, RetryPolicy, Slot};
+use quorlock_core::{
+    AcquireFailure, AcquireParams, ClientEventKind, EngineInput, Keys, LossReason, RetryPolicy, SlotIndex,
+};
 
 use super::*;
 use crate::{Client, Completion, CompletionKind};
@@ -17,16 +19,16 @@ fn start_client(harness: &Arc<TestHarness>) -> Client {
     )
 }
 
-fn acquire(client: &Client, wait_ms: u64, renew: bool) -> Slot {
+fn acquire(client: &Client, wait_ms: u64, renew: bool) -> SlotIndex {
     let retry = RetryPolicy::new(ms(wait_ms), ms(50), ms(1000));
     let params = AcquireParams::new(Keys::one("k"), ms(1000), renew, retry);
-    let slot = client.submit(|slot| Event::Acquire { slot, params });
+    let slot = client.submit(|slot| EngineInput::Acquire { slot, params });
     client.flush();
     slot
 }
 
 /// Drains a client's completions, apart from reports. A grant appears as `None`.
-fn drain(client: &Client) -> Vec<(Slot, Option<ClientEventKind>)> {
+fn drain(client: &Client) -> Vec<(SlotIndex, Option<ClientEventKind>)> {
     let mut events = Vec::new();
     client.drain_completions(|Completion { slot, kind }| {
         match kind {
@@ -90,7 +92,7 @@ fn a_waiter_gets_the_lock_when_another_client_releases_it() {
     let waiter = acquire(&second_client, 5000, false);
     assert_eq!(drain(&second_client), []);
 
-    first_client.send_event(Event::Release { slot });
+    first_client.send_event(EngineInput::Release { slot });
     assert!(first_client.flush());
     assert_eq!(drain(&second_client), [(waiter, None)]);
     assert_eq!(harness.now(), Instant::ZERO);

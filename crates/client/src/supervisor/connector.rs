@@ -5,9 +5,9 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorlock_core::{Event, NodeError, NodeErrorKind, ServerIdentity};
+use quorlock_core::{EngineInput, NodeError, NodeErrorKind, ServerIdentity};
 use quorlock_redis::{
-    ConnectProgress, Connected, Endpoint, Options, SentinelEvent, SentinelPool, address_changed, connect,
+    ConnectProgress, Endpoint, Options, ReadyConnection, SentinelEvent, SentinelPool, address_changed, connect,
     connect_timeout_error, resolve_with, watch_failovers,
 };
 use tokio::sync::Notify;
@@ -74,7 +74,7 @@ impl Connector {
         &self,
         sentinels: &mut SentinelPool,
         on_overdue: &(dyn Fn(NodeError) + Sync),
-    ) -> Result<Connected, NodeError> {
+    ) -> Result<ReadyConnection, NodeError> {
         let options = self.discovery_options().await?;
         let endpoints = {
             let mut resolving = pin!(self.resolve(&options, sentinels));
@@ -136,7 +136,7 @@ impl Connector {
         endpoints: &[Endpoint],
         sentinels: &mut SentinelPool,
         on_overdue: &(dyn Fn(NodeError) + Sync),
-    ) -> Result<Connected, NodeError> {
+    ) -> Result<ReadyConnection, NodeError> {
         let deadline = TokioInstant::now() + self.connect_timeout;
         let (options, password) = self.credentials(deadline).await?;
         let progress = ConnectProgress::default();
@@ -174,7 +174,7 @@ impl Connector {
 
     /// Waits until DNS or the Sentinels point to a different server, and returns a connection to that server. Never
     /// returns if the current connection has no IP address, as with a Unix socket.
-    pub(super) async fn await_failover(&self, peer: Option<SocketAddr>, identity: &ServerIdentity) -> Connected {
+    pub(super) async fn await_failover(&self, peer: Option<SocketAddr>, identity: &ServerIdentity) -> ReadyConnection {
         let Some(mut current_peer) = peer else { return std::future::pending().await };
 
         let primary_changed = Notify::new();
@@ -245,6 +245,6 @@ impl Connector {
     }
 
     fn report_failover(&self, is_pending: bool) {
-        report(&self.engine, Event::Failover { node: self.node, is_pending });
+        report(&self.engine, EngineInput::Failover { node: self.node, is_pending });
     }
 }

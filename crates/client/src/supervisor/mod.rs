@@ -14,8 +14,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt, OptionFuture};
-use quorlock_core::{Config, Event, Instant, NodeError, NodeErrorKind, NodeStatus, Platform, ReplyEnvelope};
-use quorlock_redis::{Connected, Options, RedisNode, SentinelPool};
+use quorlock_core::{Config, EngineInput, Instant, NodeError, NodeErrorKind, NodeStatus, Platform, ReplyEnvelope};
+use quorlock_redis::{Options, ReadyConnection, RedisNode, SentinelPool};
 
 use self::connector::Connector;
 use self::machine::{Action, AttemptId, Input, Machine, Opened, Purpose, Traffic};
@@ -51,7 +51,7 @@ pub(super) async fn run(
 
 /// The state of one node's task.
 struct Supervisor {
-    machine: Machine<Connected>,
+    machine: Machine<ReadyConnection>,
     connector: Connector,
     engine: Arc<SharedEngine>,
     node: usize,
@@ -59,7 +59,7 @@ struct Supervisor {
     node_timeout: Duration,
     attempts: Attempts,
     /// Watches the address of the installed connection, and yields a connection to its new server.
-    failover: Option<BoxFuture<'static, Connected>>,
+    failover: Option<BoxFuture<'static, ReadyConnection>>,
     /// When to pump the installed connection again if the machine has no deadline. While this is set, a new request
     /// need not wake this task, which would cost both threads a few microseconds.
     recheck_at: Option<Instant>,
@@ -81,7 +81,7 @@ impl Supervisor {
                         }
                     }
                     Action::Report(status) => {
-                        report(&self.engine, Event::NodeStatusChanged { node: self.node, status })
+                        report(&self.engine, EngineInput::NodeStatusChanged { node: self.node, status })
                     }
                     Action::Buffer(error) => {
                         self.uninstall(NodeStatus::Connecting, &error, RedisNode::buffer_for_reconnect)
@@ -92,7 +92,7 @@ impl Supervisor {
         }
     }
 
-    async fn next_input(&mut self) -> Input<Connected> {
+    async fn next_input(&mut self) -> Input<ReadyConnection> {
         let is_connected = self.machine.is_connected();
         let failover = OptionFuture::from(self.failover.as_mut());
 
@@ -119,7 +119,7 @@ impl Supervisor {
     }
 
     /// Sends the queued requests and reads the replies on the installed connection.
-    fn pump(&self) -> Input<Connected> {
+    fn pump(&self) -> Input<ReadyConnection> {
         fail_point("a supervisor");
         self.engine.pump_on_io_thread(self.node);
 
@@ -142,7 +142,7 @@ impl Supervisor {
         let (engine, node) = (self.engine.clone(), self.node);
         let on_overdue = move |error| {
             if purpose != Purpose::Hedge {
-                report(&engine, Event::NodeStatusChanged { node, status: NodeStatus::Down(error) });
+                report(&engine, EngineInput::NodeStatusChanged { node, status: NodeStatus::Down(error) });
             }
         };
 
@@ -152,8 +152,8 @@ impl Supervisor {
     }
 
     /// Breaks if the engine has closed.
-    fn install(&mut self, Opened { server, connection }: Opened<Connected>) -> ControlFlow<()> {
-        let Connected { connection, info, channel, peer } = connection;
+    fn install(&mut self, Opened { server, connection }: Opened<ReadyConnection>) -> ControlFlow<()> {
+        let ReadyConnection { connection, info, channel, peer } = connection;
         for (topic, message) in warnings::from_server_info(&info, clock::unix_micros()) {
             self.engine.state().warn(self.node, topic, message);
         }
@@ -166,11 +166,11 @@ impl Supervisor {
             return ControlFlow::Break(());
         }
 
-        self.engine.step(Event::NodeStatusChanged { node: self.node, status: NodeStatus::Up(server.clone()) });
+        self.engine.step(EngineInput::NodeStatusChanged { node: self.node, status: NodeStatus::Up(server.clone()) });
         if let Err(error) = &channel {
             self.engine.state().warn(self.node, WarningTopic::Notifications, warnings::polling_warning(error));
         }
-        report(&self.engine, Event::Subscribed { node: self.node, channel: channel.ok() });
+        report(&self.engine, EngineInput::Subscribed { node: self.node, channel: channel.ok() });
 
         self.connector.mark_connected();
         let connector = self.connector.clone();
@@ -191,7 +191,7 @@ impl Supervisor {
         self.recheck_at = None;
 
         // The engine must learn the new status before it sees the requests fail.
-        self.engine.step(Event::NodeStatusChanged { node: self.node, status });
+        self.engine.step(EngineInput::NodeStatusChanged { node: self.node, status });
         let mut replies = Vec::new();
         remove(&self.redis, error, &mut replies);
         self.engine.handle_replies(self.node, &mut replies);
@@ -210,12 +210,12 @@ struct Attempts {
 struct Attempt {
     id: AttemptId,
     purpose: Purpose,
-    connecting: BoxFuture<'static, (Result<Connected, NodeError>, SentinelPool)>,
+    connecting: BoxFuture<'static, (Result<ReadyConnection, NodeError>, SentinelPool)>,
 }
 
 impl Attempts {
     /// Removes an attempt that has ended, and returns its result.
-    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Input<Connected>> {
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Input<ReadyConnection>> {
         for index in 0..self.running.len() {
             let Poll::Ready((result, sentinels)) = self.running[index].connecting.poll_unpin(context) else { continue };
             let Attempt { id, purpose, .. } = self.running.remove(index);
@@ -228,13 +228,13 @@ impl Attempts {
     }
 }
 
-impl From<Connected> for Opened<Connected> {
-    fn from(connection: Connected) -> Self {
+impl From<ReadyConnection> for Opened<ReadyConnection> {
+    fn from(connection: ReadyConnection) -> Self {
         Self { server: connection.info.identity.clone(), connection }
     }
 }
 
-fn report(engine: &SharedEngine, event: Event) {
+fn report(engine: &SharedEngine, event: EngineInput) {
     engine.step(event);
     flush_and_wake(engine);
 }

@@ -25,7 +25,9 @@ use core::time::Duration;
 
 use crate::acquire::failure::report_votes;
 use crate::acquire::{Acquisition, NextAction};
-use crate::api::{AcquireFailure, AcquireParams, ClientEventKind, Event, FailureReport, InspectedNode, Slot};
+use crate::api::{
+    AcquireFailure, AcquireParams, ClientEventKind, EngineInput, FailureReport, InspectedNode, SlotIndex,
+};
 use crate::client_state::ClientState;
 use crate::config::{Config, RetryPolicy};
 use crate::context::{CallContext, EngineContext, OrphanedLock};
@@ -88,14 +90,14 @@ pub(crate) enum SlotState {
 ///
 /// The engine does no I/O, so its owner drives it in a loop:
 ///
-/// 1. Pass in an [`Event`] and the current time with [`step`](Self::step).
+/// 1. Pass in an [`EngineInput`] and the current time with [`step`](Self::step).
 /// 2. Take each node's requests with [`take_requests`](Self::take_requests), and send them in order. The replies come
-///    back as [`Event::Reply`].
+///    back as [`EngineInput::Reply`].
 /// 3. Wake the clients that [`next_client_to_wake`](Self::next_client_to_wake) returns. Each client takes its events
 ///    with [`next_event`](Self::next_event) and [`next_node_change`](Self::next_node_change). It passes every grant to
 ///    [`accept`](Self::accept), and calls [`run_pending`](Self::run_pending) after the batch. Both can produce new
 ///    requests and timers.
-/// 4. Arrange for an [`Event::Tick`] at [`next_timer`](Self::next_timer). An early tick is harmless.
+/// 4. Arrange for an [`EngineInput::Tick`] at [`next_timer`](Self::next_timer). An early tick is harmless.
 ///
 /// A client begins with [`add_client`](Self::add_client). To close, it calls [`release_all`](Self::release_all), may
 /// wait until the engine [`is_drained`](Self::is_drained), and then calls [`remove_client`](Self::remove_client).
@@ -207,7 +209,7 @@ impl Engine {
     }
 
     /// Reserves a slot for a call that the client is about to make.
-    pub fn reserve(&mut self, client: ClientId) -> Slot {
+    pub fn reserve(&mut self, client: ClientId) -> SlotIndex {
         let call = self.context.redlock.slots.allocate(Some(client));
         debug_assert!(self.slots.get(call).is_none(), "a newly allocated slot is empty");
 
@@ -217,46 +219,48 @@ impl Engine {
 
     /// Handles one event, including all the work that follows from it. If `now` is earlier than in a previous step, the
     /// engine stays at the later time.
-    pub fn step(&mut self, now: Instant, platform: &mut dyn Platform, event: Event) {
+    pub fn step(&mut self, now: Instant, platform: &mut dyn Platform, event: EngineInput) {
         self.context.begin_step(now);
         self.record_heartbeat(platform, &event);
 
         match event {
-            Event::Acquire { slot, params } => self.acquire(platform, self.slots.current_id(slot), params),
-            Event::Cancel { slot } => self.cancel(platform, self.slots.current_id(slot)),
-            Event::Extend { slot, ttl } => self.extend(platform, self.slots.current_id(slot), ttl),
-            Event::Release { slot } => self.release(platform, self.slots.current_id(slot)),
-            Event::Finish { slot } => self.finish(platform, self.slots.current_id(slot)),
-            Event::Connect { slot, timeout } => {
+            EngineInput::Acquire { slot, params } => self.acquire(platform, self.slots.current_id(slot), params),
+            EngineInput::Cancel { slot } => self.cancel(platform, self.slots.current_id(slot)),
+            EngineInput::Extend { slot, ttl } => self.extend(platform, self.slots.current_id(slot), ttl),
+            EngineInput::Release { slot } => self.release(platform, self.slots.current_id(slot)),
+            EngineInput::ReleaseOrKeep { slot } => self.finish(platform, self.slots.current_id(slot)),
+            EngineInput::Connect { slot, timeout } => {
                 let call = self.slots.current_id(slot);
                 let deadline = self.context.now() + timeout;
                 self.slots.insert(call, SlotState::Connecting(ConnectCall { deadline }));
                 self.start_if_connected(platform, call);
             }
-            Event::Inspect { slot, keys } => {
+            EngineInput::Inspect { slot, keys } => {
                 let call = self.slots.current_id(slot);
                 self.slots.insert(call, SlotState::Inspecting(Inspection::new(&self.context, keys)));
                 self.start_if_connected(platform, call);
             }
-            Event::Reply { node, envelope } => self.on_reply(platform, node, envelope),
-            Event::NodeStatusChanged { node, status } => self.on_node_status(platform, node, status),
-            Event::Failover { node, is_pending } => self.on_failover(platform, node, is_pending),
-            Event::Notified { node, notification: Notification { waiter, key } } => {
+            EngineInput::Reply { node, envelope } => self.on_reply(platform, node, envelope),
+            EngineInput::NodeStatusChanged { node, status } => self.on_node_status(platform, node, status),
+            EngineInput::Failover { node, is_pending } => self.on_failover(platform, node, is_pending),
+            EngineInput::Notified { node, notification: Notification { waiter, key } } => {
                 self.on_notified(platform, node, waiter, key)
             }
-            Event::Subscribed { node, channel } => self.on_subscribed(platform, node, channel),
-            Event::SubscriptionRefused { node, key_prefix } => self.on_subscription_refused(platform, node, key_prefix),
-            Event::Heartbeat { .. } => {}
-            Event::Tick => self.tick(platform),
+            EngineInput::Subscribed { node, channel } => self.on_subscribed(platform, node, channel),
+            EngineInput::SubscriptionRefused { node, key_prefix } => {
+                self.on_subscription_refused(platform, node, key_prefix)
+            }
+            EngineInput::Heartbeat { .. } => {}
+            EngineInput::Tick => self.tick(platform),
         }
 
         self.run_pending(platform);
     }
 
     /// Counts any event from a client's JavaScript thread as a heartbeat, and resumes that client's suspended calls.
-    fn record_heartbeat(&mut self, platform: &mut dyn Platform, event: &Event) {
+    fn record_heartbeat(&mut self, platform: &mut dyn Platform, event: &EngineInput) {
         let sender = match event {
-            Event::Heartbeat { client } => Some(*client),
+            EngineInput::Heartbeat { client } => Some(*client),
             event => event.slot().and_then(|slot| self.context.redlock.slots.client(self.slots.current_id(slot))),
         };
         let Some(client) = sender.and_then(|id| self.context.clients.get_mut(usize::from(id))) else { return };

@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use crate::api::{ClientEvent, FailureReport, InspectedNode, Slot};
+use crate::api::{ClientEvent, FailureReport, InspectedNode, SlotIndex};
 use crate::engine::{Engine, SlotState};
 use crate::held::to_millis;
 use crate::id::{ClientId, LockId};
@@ -27,7 +27,7 @@ pub struct Grant {
 }
 
 impl Engine {
-    /// When the engine needs its next [`Event::Tick`](crate::Event::Tick), or `None` if it has no timer.
+    /// When the engine needs its next [`EngineInput::Tick`](crate::EngineInput::Tick), or `None` if it has no timer.
     pub fn next_timer(&self) -> Option<Instant> {
         earliest([
             self.timers.next_deadline(),
@@ -124,7 +124,7 @@ impl Engine {
     }
 
     /// Returns why an acquire or a `connect()` call has failed, and frees its slot.
-    pub fn take_failure(&mut self, slot: Slot) -> Option<FailureReport> {
+    pub fn take_failure(&mut self, slot: SlotIndex) -> Option<FailureReport> {
         let call = self.slots.current_id(slot);
         let Some(SlotState::Failed(_)) = self.slots.get(call) else { return None };
 
@@ -135,7 +135,7 @@ impl Engine {
     }
 
     /// Returns the result of an `inspect()` call, and frees its slot.
-    pub fn take_inspection(&mut self, slot: Slot) -> Option<Vec<InspectedNode>> {
+    pub fn take_inspection(&mut self, slot: SlotIndex) -> Option<Vec<InspectedNode>> {
         let call = self.slots.current_id(slot);
         let Some(SlotState::Inspected(_)) = self.slots.get(call) else { return None };
 
@@ -146,7 +146,7 @@ impl Engine {
     }
 
     /// How much longer the call in this slot may rely on its lock. Zero if it has no valid lock.
-    pub fn remaining(&self, now: Instant, slot: Slot) -> Duration {
+    pub fn remaining(&self, now: Instant, slot: SlotIndex) -> Duration {
         match self.find_lease(self.slots.current_id(slot)) {
             Some(lease) => lease.remaining(now),
             None => Duration::ZERO,

@@ -450,7 +450,8 @@ impl LocalQueues {
         handle.ids().all(|id| self.queues[id].is_eligible(order))
     }
 
-    /// Whether this process holds one of the keys in shared mode, while an exclusive call of its own waits for that key.
+    /// Whether this process holds one of the keys in shared mode, while an exclusive call of its own waits for that
+    /// key.
     pub(crate) fn has_writer_behind_readers(&self, handle: &QueueHandle) -> bool {
         handle.ids().map(|id| &self.queues[id]).any(|queue| {
             !queue.shared_holders.is_empty() && queue.heads().any(|(order, _)| order.mode().is_exclusive())

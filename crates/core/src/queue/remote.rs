@@ -6,14 +6,14 @@
 //! acquire the lock soon, a [`NotifyTask`] evicts it and notifies the next waiter. Redisson's fair lock is similar.
 //!
 //! The queue is only advisory: the votes decide who gets the lock, as if there were no queue, and a call that is in no
-//! queue, or in the wrong one, may run a round as well. That is why one node is normally enough, and why losing a queue costs
-//! only time.
+//! queue, or in the wrong one, may run a round as well. That is why one node is normally enough, and why losing a queue
+//! costs only time.
 //!
 //! # Waiters that are overtaken
 //!
-//! A process that cannot use a key's queue node chooses another, so there can be several queues for one key. Their heads
-//! would race for the lock, and the slower one could lose every time. So could a distant waiter that is always evicted
-//! before its request arrives. These rules prevent that:
+//! A process that cannot use a key's queue node chooses another, so there can be several queues for one key. Their
+//! heads would race for the lock, and the slower one could lose every time. So could a distant waiter that is always
+//! evicted before its request arrives. These rules prevent that:
 //!
 //! 1. Every node notifies the head of its own queue when the key is released.
 //! 2. A waiter whose turn had come, but whose round was refused, has been *overtaken*. It then enters the queues of all
@@ -22,8 +22,8 @@
 //! 3. If such a waiter cannot use every node, it may still be missing from the queue that the others use, so it marks
 //!    its id as *cut off*. A process whose release notifies that waiter enters all queues with its next call, and thus
 //!    meets the waiter, because any two quorums share a node.
-//! 4. An overtaken waiter also writes into its id how long it needs to react, judging by its own round trips, and is not
-//!    evicted before that time.
+//! 4. An overtaken waiter also writes into its id how long it needs to react, judging by its own round trips, and is
+//!    not evicted before that time.
 //!
 //! Entering all queues from the start would need none of these rules, but would almost double the commands that a
 //! contended lock costs.
@@ -51,9 +51,9 @@ const EVICTION_TIMEOUT_RTTS: u32 = 4;
 
 /// Whether a node can send pub/sub notifications to this engine.
 ///
-/// Every node begins as `Pending`. Each [`Event::Subscribed`](crate::Event::Subscribed) then sets one of the other two
-/// states, which lasts until the next such event, even if the connection ends in between. A node may also refuse single
-/// key prefixes, which `EngineContext::notification_refusals` records.
+/// Every node begins as `Pending`. Each [`EngineInput::Subscribed`](crate::EngineInput::Subscribed) then sets one of
+/// the other two states, which lasts until the next such event, even if the connection ends in between. A node may also
+/// refuse single key prefixes, which `EngineContext::notification_refusals` records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Subscription {
     /// No connection to the node has reported yet whether it can subscribe.
@@ -175,10 +175,10 @@ const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
 
 /// The node that has the remote queue for a key, or `None` if no node can vote. All permits of a key share one queue.
 ///
-/// The node is chosen by rendezvous hashing (Thaler and Ravishankar, 1998): the voting node with the highest hash of its
-/// `run_id` and the key wins. Processes therefore agree however they name and order their nodes, and a node that stops
-/// voting moves no queues but its own. A server that hides its `run_id` is represented by its index instead. Slow nodes
-/// are skipped, unless there is no other choice.
+/// The node is chosen by rendezvous hashing (Thaler and Ravishankar, 1998): the voting node with the highest hash of
+/// its `run_id` and the key wins. Processes therefore agree however they name and order their nodes, and a node that
+/// stops voting moves no queues but its own. A server that hides its `run_id` is represented by its index instead. Slow
+/// nodes are skipped, unless there is no other choice.
 pub(crate) fn queue_node(nodes: &NodeTable, key: &str) -> Option<usize> {
     let (base, _) = parse_permit_key(key);
     let key_hash = base.bytes().fold(FNV_OFFSET, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME));

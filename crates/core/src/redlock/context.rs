@@ -5,7 +5,7 @@
 
 use alloc::sync::Arc;
 
-use crate::api::Slot;
+use crate::api::SlotIndex;
 use crate::config::Config;
 use crate::error::NodeError;
 use crate::id::LockId;
@@ -19,7 +19,7 @@ use crate::slab::{SlotAllocator, SlotId};
 use crate::time::Instant;
 
 /// A placeholder slot for requests that belong to no lock or call, such as grant marks and repeated releases.
-pub(crate) const NO_SLOT: SlotId = SlotId { slot: Slot::MAX, generation: 0 };
+pub(crate) const NO_SLOT: SlotId = SlotId { slot: SlotIndex::MAX, generation: 0 };
 
 /// The multiplier of Fibonacci hashing. It is odd, so the multiplication maps different inputs to different hashes.
 const HASH_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;

@@ -2,7 +2,7 @@
 //! longer than the lock's validity.
 
 use super::fixture::{Fixture, ms, params};
-use crate::{AcquireParams, ClientEventKind, Command, Event, Request};
+use crate::{AcquireParams, ClientEventKind, Command, EngineInput, Request};
 
 #[test]
 fn a_grant_that_is_not_accepted_yet_can_be_cancelled() {
@@ -10,7 +10,7 @@ fn a_grant_that_is_not_accepted_yet_can_be_cancelled() {
     let slot = fixture.acquire(params("k", ms(1000)));
     fixture.settle();
 
-    fixture.step(Event::Cancel { slot });
+    fixture.step(EngineInput::Cancel { slot });
     assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Cancelled)]);
 
     fixture.settle();
@@ -37,7 +37,7 @@ fn late_replies_to_renewals_do_not_count_as_grants() {
 
     // The JavaScript thread is too busy to accept the grant. The engine sends a renewal, whose replies are delayed.
     fixture.advance(ms(200));
-    fixture.step(Event::Heartbeat { client: 0 });
+    fixture.step(EngineInput::Heartbeat { client: 0 });
     fixture.advance(ms(130));
     let renewals: Vec<_> = (0..3).map(|node| fixture.take_requests(node)).collect();
     fixture.advance(ms(700));
@@ -59,7 +59,7 @@ fn a_grant_that_expires_on_a_blocked_thread_does_not_hold_up_other_clients() {
     let mut fixture = Fixture::new(3);
     let other = fixture.engine.add_client(fixture.now, "").unwrap();
     let blocked = fixture.engine.reserve(other);
-    fixture.step(Event::Acquire { slot: blocked, params: params("k", ms(100)) });
+    fixture.step(EngineInput::Acquire { slot: blocked, params: params("k", ms(100)) });
 
     let slot = fixture.acquire(params("k", ms(1000)));
     assert_eq!(fixture.run_until_event(slot, ms(500)), ClientEventKind::Granted);

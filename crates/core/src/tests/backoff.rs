@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::fixture::{Fixture, OTHER_LOCK, SeededPlatform, ms, params};
-use crate::{AcquireParams, ClientEventKind, Event, LockMode, RetryPolicy};
+use crate::{AcquireParams, ClientEventKind, EngineInput, LockMode, RetryPolicy};
 
 /// Runs a call for a key that another client holds throughout. Returns when each attempt began and when the call
 /// failed, both relative to its start.
@@ -25,7 +25,7 @@ fn record_attempts(seed: u64, retry: RetryPolicy) -> (Vec<Duration>, Duration) {
             return (times, fixture.now.saturating_duration_since(start));
         }
         fixture.now = fixture.engine.next_timer().unwrap();
-        fixture.step(Event::Tick);
+        fixture.step(EngineInput::Tick);
     }
 }
 

@@ -4,8 +4,8 @@
 
 use super::fixture::{Fixture, UNAVAILABLE, ms, params};
 use crate::{
-    AcquireParams, ClientEventKind, Command, Event, Keys, LockId, NodeError, NodeErrorKind, NodeStatus, Reply,
-    ReplyEnvelope, Request, RetryPolicy, ServerIdentity, Slot,
+    AcquireParams, ClientEventKind, Command, EngineInput, Keys, LockId, NodeError, NodeErrorKind, NodeStatus, Reply,
+    ReplyEnvelope, Request, RetryPolicy, ServerIdentity, SlotIndex,
 };
 
 fn no_wait(key: &str) -> AcquireParams {
@@ -14,20 +14,20 @@ fn no_wait(key: &str) -> AcquireParams {
 
 fn connect(fixture: &mut Fixture, node: usize, connection_id: u64) {
     let identity = ServerIdentity { connection_id: Some(connection_id), ..ServerIdentity::default() };
-    fixture.step(Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
+    fixture.step(EngineInput::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
 }
 
 /// Breaks the node's connection while `requests` are in flight on it. The client begins to reconnect.
 fn break_connection(fixture: &mut Fixture, node: usize, requests: &[Request]) {
-    fixture.step(Event::NodeStatusChanged { node, status: NodeStatus::Connecting });
+    fixture.step(EngineInput::NodeStatusChanged { node, status: NodeStatus::Connecting });
     for request in requests {
         let reply = Reply::from_error(NodeError::new(NodeErrorKind::Connect, "the connection was closed"));
-        fixture.step(Event::Reply { node, envelope: ReplyEnvelope { request_id: request.request_id, reply } });
+        fixture.step(EngineInput::Reply { node, envelope: ReplyEnvelope { request_id: request.request_id, reply } });
     }
 }
 
 /// Starts a call with `wait: 0`, and breaks all connections before any node has replied.
-fn break_connections_during_a_round() -> (Fixture, Slot) {
+fn break_connections_during_a_round() -> (Fixture, SlotIndex) {
     let mut fixture = Fixture::new(3);
     let slot = fixture.acquire(no_wait("k"));
     for node in 0..3 {

@@ -1,18 +1,18 @@
 //! Explicit calls of `extend()`, and how they interact with renewal and repair.
 
 use super::fixture::{Fixture, ms, params};
-use crate::{AcquireParams, ClientEventKind, Command, Event, LossReason, NodeErrorKind};
+use crate::{AcquireParams, ClientEventKind, Command, EngineInput, LossReason, NodeErrorKind};
 
 #[test]
 fn a_short_extension_shortens_the_validity_but_never_the_key_on_a_node() {
     let mut fixture = Fixture::new(3);
     let slot = fixture.hold_lock(params("k", ms(1000)));
 
-    fixture.step(Event::Extend { slot, ttl: ms(5000) });
+    fixture.step(EngineInput::Extend { slot, ttl: ms(5000) });
     assert_eq!(fixture.run_until_event(slot, ms(100)), ClientEventKind::Extended { ttl_ms: 5000 });
     assert_eq!(fixture.remaining(slot), ms(5000 - 52));
 
-    fixture.step(Event::Extend { slot, ttl: ms(100) });
+    fixture.step(EngineInput::Extend { slot, ttl: ms(100) });
     assert_eq!(fixture.run_until_event(slot, ms(100)), ClientEventKind::Extended { ttl_ms: 100 });
     assert_eq!(fixture.remaining(slot), ms(100 - 3));
     assert_eq!(fixture.nodes[0].expiry("k"), Some(fixture.now + ms(5050)), "the node retains the later expiry");
@@ -23,7 +23,7 @@ fn an_extension_that_no_quorum_acknowledges_fails_when_the_lock_is_lost() {
     let mut fixture = Fixture::new(3);
     let slot = fixture.hold_lock(params("k", ms(1000)));
 
-    fixture.step(Event::Extend { slot, ttl: ms(5000) });
+    fixture.step(EngineInput::Extend { slot, ttl: ms(5000) });
     for node in 0..3 {
         fixture.fail_requests(node, NodeErrorKind::NoPerm);
     }
@@ -31,7 +31,7 @@ fn an_extension_that_no_quorum_acknowledges_fails_when_the_lock_is_lost() {
     let mut kinds = Vec::new();
     while !kinds.contains(&ClientEventKind::Lost(LossReason::Expired)) {
         fixture.now = fixture.engine.next_timer().unwrap();
-        fixture.step(Event::Tick);
+        fixture.step(EngineInput::Tick);
         for node in 0..3 {
             fixture.fail_requests(node, NodeErrorKind::NoPerm);
         }
@@ -47,7 +47,7 @@ fn an_extension_waits_for_a_renewal_in_flight() {
     let slot = fixture.hold_lock(AcquireParams { renew: true, ..params("k", ms(1000)) });
     fixture.advance(ms(330));
 
-    fixture.step(Event::Extend { slot, ttl: ms(3000) });
+    fixture.step(EngineInput::Extend { slot, ttl: ms(3000) });
     fixture.settle();
     assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Extended { ttl_ms: 3000 })]);
     assert_eq!(fixture.remaining(slot), ms(3000 - 32));
@@ -60,7 +60,7 @@ fn extending_a_lost_lock_fails() {
     fixture.advance(ms(100));
     fixture.drain_events();
 
-    fixture.step(Event::Extend { slot, ttl: ms(100) });
+    fixture.step(EngineInput::Extend { slot, ttl: ms(100) });
     assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::ExtendFailed)]);
 }
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 use super::fixture::{Fixture, UNAVAILABLE, config, ms, params};
 use super::node::TestNode;
 use crate::{
-    AcquireParams, ClientEventKind, Command, Config, Event, Keys, LockId, LockMode, LossReason, NodeErrorKind,
+    AcquireParams, ClientEventKind, Command, Config, EngineInput, Keys, LockId, LockMode, LossReason, NodeErrorKind,
     NodeStatus, QueueAction, ReleaseResult, Request, RequestId, RequestKind, RestartGuard, RetryPolicy, ServerIdentity,
-    Slot,
+    SlotIndex,
 };
 
 const TTL: Duration = ms(10_000);
@@ -24,7 +24,7 @@ impl Fixture {
     fn connect_to(&mut self, run_id: &str) {
         let identity =
             ServerIdentity { run_id: Some(run_id.into()), uptime: Some(ms(3_600_000)), ..Default::default() };
-        self.step(Event::NodeStatusChanged { node: 0, status: NodeStatus::Up(identity) });
+        self.step(EngineInput::NodeStatusChanged { node: 0, status: NodeStatus::Up(identity) });
     }
 
     fn promote(&mut self, replica: TestNode) {
@@ -34,12 +34,12 @@ impl Fixture {
     }
 
     /// Releases the lock, and checks that it was valid until then.
-    fn release_valid(&mut self, slot: Slot) {
-        self.step(Event::Release { slot });
+    fn release_valid(&mut self, slot: SlotIndex) {
+        self.step(EngineInput::Release { slot });
         assert_eq!(self.run_until_event(slot, ms(100)), ClientEventKind::Released(ReleaseResult::Valid));
     }
 
-    fn has_lost(&self, slot: Slot) -> bool {
+    fn has_lost(&self, slot: SlotIndex) -> bool {
         self.event_log.contains(&(slot, ClientEventKind::Lost(LossReason::QuorumLost)))
     }
 
@@ -62,7 +62,7 @@ impl Fixture {
     }
 
     /// Acquires the key `k`, and then promotes a replica on which another process's stale lock still occupies that key.
-    fn fail_over_to_stale_key(&mut self) -> Slot {
+    fn fail_over_to_stale_key(&mut self) -> SlotIndex {
         let mut replica = TestNode::default();
         replica.set("k", LockId::NIL, self.now + TTL);
         let slot = self.hold_lock(params("k", TTL));
@@ -96,8 +96,8 @@ fn a_lock_that_was_handed_over_or_kept_has_no_release_to_repeat() {
     let second = fixture.acquire(params("handed over", TTL));
     let kept = fixture.hold_lock(AcquireParams { hold_for_ttl: true, ..params("kept", TTL) });
 
-    fixture.step(Event::Release { slot: first });
-    fixture.step(Event::Finish { slot: kept });
+    fixture.step(EngineInput::Release { slot: first });
+    fixture.step(EngineInput::ReleaseOrKeep { slot: kept });
     fixture.run_for(ms(10));
     assert!(fixture.event_log.contains(&(second, ClientEventKind::Granted)));
 
@@ -198,7 +198,7 @@ fn a_release_that_finds_a_stale_key_reports_a_loss_only_if_the_server_has_a_gran
                 fixture.leave_grant_mark();
             }
 
-            fixture.step(Event::Release { slot });
+            fixture.step(EngineInput::Release { slot });
             fixture.run_for(ms(1));
             assert_eq!(fixture.event_log.last(), Some(&(slot, ClientEventKind::Released(result))), "after {after:?}");
             assert_eq!(fixture.has_lost(slot), is_marked);
@@ -211,14 +211,14 @@ fn during_a_failover_locks_are_extended_and_released_but_not_granted() {
     let mut fixture = Fixture::with_primary();
     let held = fixture.hold_lock(params("held", TTL));
 
-    fixture.step(Event::Failover { node: 0, is_pending: true });
+    fixture.step(EngineInput::Failover { node: 0, is_pending: true });
     assert_eq!(fixture.engine.node_error(fixture.now, 0).map(|error| error.kind), Some(NodeErrorKind::FailingOver));
 
     let refused = fixture.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..params("new", TTL) });
     assert_eq!(fixture.run_until_event(refused, ms(100)), UNAVAILABLE);
     assert_eq!(fixture.count_nodes_with("new"), 0);
 
-    fixture.step(Event::Extend { slot: held, ttl: TTL });
+    fixture.step(EngineInput::Extend { slot: held, ttl: TTL });
     assert_eq!(fixture.run_until_event(held, ms(100)), ClientEventKind::Extended { ttl_ms: 10_000 });
 
     fixture.release_valid(held);
@@ -230,14 +230,14 @@ fn locks_are_granted_again_when_the_failover_ends_is_aborted_or_hangs() {
         let mut fixture = Fixture::with_primary();
         let start = fixture.now;
 
-        fixture.step(Event::Failover { node: 0, is_pending: true });
+        fixture.step(EngineInput::Failover { node: 0, is_pending: true });
         let slot = fixture.acquire(params("k", TTL));
         end(&mut fixture);
         assert_eq!(fixture.run_until_event(slot, TTL), ClientEventKind::Granted);
         fixture.now.saturating_duration_since(start).as_secs()
     };
 
-    assert_eq!(seconds_until_grant(|fixture| fixture.step(Event::Failover { node: 0, is_pending: false })), 0);
+    assert_eq!(seconds_until_grant(|fixture| fixture.step(EngineInput::Failover { node: 0, is_pending: false })), 0);
     assert_eq!(seconds_until_grant(|fixture| fixture.promote(TestNode::default())), 1);
     assert_eq!(seconds_until_grant(|_| ()), 5);
 }

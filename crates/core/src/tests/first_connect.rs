@@ -1,7 +1,9 @@
 //! How long the first calls of a process wait for its connections.
 
 use super::fixture::{Fixture, UNAVAILABLE, config, ms, params};
-use crate::{AcquireParams, ClientEventKind, Config, Event, Keys, LockMode, NodeStatus, RetryPolicy, ServerIdentity};
+use crate::{
+    AcquireParams, ClientEventKind, Config, EngineInput, Keys, LockMode, NodeStatus, RetryPolicy, ServerIdentity,
+};
 
 const WAIT_MS: u64 = 300;
 
@@ -68,11 +70,11 @@ fn the_reclaim_period_of_new_servers_counts_against_no_deadline() {
     fixture.advance(ms(20));
     for node in 0..3 {
         let identity = ServerIdentity { uptime: Some(ms(0)), ..ServerIdentity::default() };
-        fixture.step(Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
+        fixture.step(EngineInput::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
     }
 
     fixture.run_for(ms(1000));
-    fixture.step(Event::Release { slot: slots[0] });
+    fixture.step(EngineInput::Release { slot: slots[0] });
     fixture.drain_events();
     assert!(
         slots.iter().all(|slot| fixture.event_log.contains(&(*slot, ClientEventKind::Granted))),
@@ -96,7 +98,7 @@ fn calls_that_never_wait_keep_their_order_while_they_wait_for_connections() {
         let mut fixture = Fixture::unconnected(config(3));
         let [second, first] = [0; 2].map(|client| fixture.engine.reserve(client));
         for slot in [first, second] {
-            fixture.step(Event::Acquire { slot, params: no_wait() });
+            fixture.step(EngineInput::Acquire { slot, params: no_wait() });
         }
 
         // With two nodes, it is a timer that ends the wait for the third.

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use super::node::{TestNode, WALL_CLOCK_START_US, wall_clock_us};
 use crate::{
-    AcquireFailure, AcquireParams, ClientEvent, ClientEventKind, Command, Config, Engine, Event, FailureReport,
+    AcquireFailure, AcquireParams, ClientEvent, ClientEventKind, Command, Config, Engine, EngineInput, FailureReport,
     Instant, Keys, LockId, NodeError, NodeErrorKind, NodeStatus, Platform, Reply, ReplyEnvelope, Request, RestartGuard,
-    RetryPolicy, ServerIdentity, Slot,
+    RetryPolicy, ServerIdentity, SlotIndex,
 };
 
 pub(super) const CONTENDED: ClientEventKind = ClientEventKind::Failed(AcquireFailure::Contended);
@@ -89,7 +89,7 @@ pub(super) struct Fixture {
     pub(super) platform: SeededPlatform,
     pub(super) now: Instant,
     /// Every event that [`Self::drain_events`] has returned so far.
-    pub(super) event_log: Vec<(Slot, ClientEventKind)>,
+    pub(super) event_log: Vec<(SlotIndex, ClientEventKind)>,
     /// How far the engine's wall clock is ahead of the correct time. Negative if it is behind.
     pub(super) clock_offset_us: i64,
 }
@@ -121,31 +121,31 @@ impl Fixture {
     }
 
     /// Feeds one event to the engine at the current time.
-    pub(super) fn step(&mut self, event: Event) {
+    pub(super) fn step(&mut self, event: EngineInput) {
         self.platform.wall_clock_us = wall_clock_us(self.now).saturating_add_signed(self.clock_offset_us);
         self.engine.step(self.now, &mut self.platform, event);
     }
 
     /// Reports a new connection to the node. Its server reveals neither a `run_id` nor an uptime.
     pub(super) fn report_up(&mut self, node: usize) {
-        self.step(Event::NodeStatusChanged { node, status: NodeStatus::Up(ServerIdentity::default()) });
+        self.step(EngineInput::NodeStatusChanged { node, status: NodeStatus::Up(ServerIdentity::default()) });
     }
 
     /// Reports that the node is unreachable. Its server retains its data.
     pub(super) fn report_down(&mut self, node: usize) {
         let error = NodeError::new(NodeErrorKind::Connect, "connection refused");
-        self.step(Event::NodeStatusChanged { node, status: NodeStatus::Down(error) });
+        self.step(EngineInput::NodeStatusChanged { node, status: NodeStatus::Down(error) });
     }
 
     /// Starts a call, without delivering any of its requests.
-    pub(super) fn acquire(&mut self, params: AcquireParams) -> Slot {
+    pub(super) fn acquire(&mut self, params: AcquireParams) -> SlotIndex {
         let slot = self.engine.reserve(0);
-        self.step(Event::Acquire { slot, params });
+        self.step(EngineInput::Acquire { slot, params });
         slot
     }
 
     /// Starts a call and runs until it is granted. Panics if the call ends in any other way.
-    pub(super) fn hold_lock(&mut self, params: AcquireParams) -> Slot {
+    pub(super) fn hold_lock(&mut self, params: AcquireParams) -> SlotIndex {
         let slot = self.acquire(params);
         assert_eq!(self.run_until_event(slot, ms(10_000)), ClientEventKind::Granted);
         slot
@@ -166,7 +166,7 @@ impl Fixture {
     /// Executes one request on the node, and feeds the reply to the engine.
     pub(super) fn execute(&mut self, node: usize, request: &Request) {
         let envelope = self.nodes[node].execute(self.now, request);
-        self.step(Event::Reply { node, envelope });
+        self.step(EngineInput::Reply { node, envelope });
     }
 
     /// Executes the node's pending requests, and feeds the replies to the engine.
@@ -187,7 +187,7 @@ impl Fixture {
     pub(super) fn fail_requests(&mut self, node: usize, kind: NodeErrorKind) {
         for request in self.take_requests(node) {
             let reply = Reply::from_error(NodeError::new(kind, "scripted"));
-            self.step(Event::Reply { node, envelope: ReplyEnvelope { request_id: request.request_id, reply } });
+            self.step(EngineInput::Reply { node, envelope: ReplyEnvelope { request_id: request.request_id, reply } });
         }
     }
 
@@ -203,7 +203,7 @@ impl Fixture {
     /// Moves the clock in one jump and fires the timers that are due. Delivers nothing.
     pub(super) fn advance(&mut self, span: Duration) {
         self.now = self.now + span;
-        self.step(Event::Tick);
+        self.step(EngineInput::Tick);
     }
 
     /// Lets `span` pass from timer to timer, with all requests delivered. Client events go to `event_log`.
@@ -214,7 +214,7 @@ impl Fixture {
             self.drain_events();
 
             self.now = self.engine.next_timer().unwrap_or(deadline).max(self.now + ms(1)).min(deadline);
-            self.step(Event::Tick);
+            self.step(EngineInput::Tick);
         }
 
         self.settle();
@@ -223,10 +223,10 @@ impl Fixture {
 
     /// Delivers requests, sends heartbeats and fires timers until `slot` has an event, and returns that event. Panics
     /// if this takes longer than `timeout`. The events of other slots go only to `event_log`.
-    pub(super) fn run_until_event(&mut self, slot: Slot, timeout: Duration) -> ClientEventKind {
+    pub(super) fn run_until_event(&mut self, slot: SlotIndex, timeout: Duration) -> ClientEventKind {
         let deadline = self.now + timeout;
         loop {
-            self.step(Event::Heartbeat { client: 0 });
+            self.step(EngineInput::Heartbeat { client: 0 });
             self.settle();
             if let Some((_, kind)) = self.drain_events().into_iter().find(|(event_slot, _)| *event_slot == slot) {
                 return kind;
@@ -235,12 +235,12 @@ impl Fixture {
             let next_timer = self.engine.next_timer().expect("a pending call must have a timer");
             assert!(next_timer <= deadline, "the slot had no event within {timeout:?}");
             self.now = self.now.max(next_timer);
-            self.step(Event::Tick);
+            self.step(EngineInput::Tick);
         }
     }
 
     /// Reads all client events, as JavaScript does. Each grant is accepted, or left out if the engine withdraws it.
-    pub(super) fn drain_events(&mut self) -> Vec<(Slot, ClientEventKind)> {
+    pub(super) fn drain_events(&mut self) -> Vec<(SlotIndex, ClientEventKind)> {
         let mut events = Vec::new();
         while let Some(event) = self.engine.next_event(0) {
             let ClientEvent { slot, kind, .. } = event;
@@ -253,12 +253,12 @@ impl Fixture {
         events
     }
 
-    pub(super) fn take_failure(&mut self, slot: Slot) -> FailureReport {
+    pub(super) fn take_failure(&mut self, slot: SlotIndex) -> FailureReport {
         self.engine.take_failure(slot).expect("the call must have failed")
     }
 
     /// The remaining validity of the lock in `slot`.
-    pub(super) fn remaining(&self, slot: Slot) -> Duration {
+    pub(super) fn remaining(&self, slot: SlotIndex) -> Duration {
         self.engine.remaining(self.now, slot)
     }
 

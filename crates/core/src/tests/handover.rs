@@ -1,7 +1,7 @@
 //! Handover: a holder passes its lease directly to the next local waiter, without releasing it on the nodes.
 
 use super::fixture::{Fixture, long_wait, ms, multi_key};
-use crate::{AcquireParams, ClientEventKind, Command, Event, LockMode, ReleaseResult, Slot};
+use crate::{AcquireParams, ClientEventKind, Command, EngineInput, LockMode, ReleaseResult, SlotIndex};
 
 impl Fixture {
     /// For each node, whether the engine has a request to send to it.
@@ -17,7 +17,7 @@ fn a_lease_is_handed_over_without_a_request() {
     fixture.settle();
     let second = fixture.acquire(long_wait("k"));
 
-    fixture.step(Event::Release { slot: first });
+    fixture.step(EngineInput::Release { slot: first });
     assert_eq!(fixture.pending_requests(), [false; 3]);
 
     let kinds: Vec<ClientEventKind> = fixture.drain_events().into_iter().map(|(_, kind)| kind).collect();
@@ -31,12 +31,12 @@ fn a_lease_is_handed_over_without_a_request() {
 #[test]
 fn a_shared_lease_is_handed_over_within_the_time_slice_to_a_call_that_waits_for_the_window() {
     let mut fixture = Fixture::new(3);
-    let slots: Vec<Slot> =
+    let slots: Vec<SlotIndex> =
         (0..3000).map(|_| fixture.acquire(AcquireParams { mode: LockMode::Shared, ..long_wait("k") })).collect();
     fixture.settle();
     assert_eq!(fixture.drain_events().len(), 1024);
 
-    fixture.step(Event::Release { slot: slots[0] });
+    fixture.step(EngineInput::Release { slot: slots[0] });
     let released = ClientEventKind::Released(ReleaseResult::Valid);
     assert_eq!(fixture.drain_events(), [(slots[2999], ClientEventKind::Granted), (slots[0], released)]);
 
@@ -44,7 +44,7 @@ fn a_shared_lease_is_handed_over_within_the_time_slice_to_a_call_that_waits_for_
     assert!(!fixture.take_commands(0).iter().any(is_release));
 
     fixture.now = fixture.now + ms(60);
-    fixture.step(Event::Release { slot: slots[1] });
+    fixture.step(EngineInput::Release { slot: slots[1] });
     assert_eq!(fixture.drain_events(), []);
     assert!(fixture.take_commands(0).iter().any(is_release));
 }
@@ -59,12 +59,12 @@ fn a_call_with_a_shorter_ttl_does_not_inherit_a_longer_lived_key() {
         fixture.settle();
         if extends {
             // Only one node acknowledges the extension, which is less than a quorum.
-            fixture.step(Event::Extend { slot: first, ttl: ms(10_000) });
+            fixture.step(EngineInput::Extend { slot: first, ttl: ms(10_000) });
             fixture.deliver(0);
         }
 
         let second = fixture.acquire(AcquireParams { ttl: ms(1000), ..long_wait("k") });
-        fixture.step(Event::Release { slot: first });
+        fixture.step(EngineInput::Release { slot: first });
         assert_eq!(fixture.run_until_event(second, ms(10)), ClientEventKind::Granted);
 
         fixture.settle();
@@ -82,7 +82,7 @@ fn a_lease_with_too_little_validity_left_is_extended_before_its_handover() {
     let second = fixture.acquire(long_wait("k"));
 
     fixture.now = fixture.now + ms(3000);
-    fixture.step(Event::Release { slot: first });
+    fixture.step(EngineInput::Release { slot: first });
     assert_eq!(fixture.pending_requests(), [true; 3], "two seconds are left, but the next call needs five");
     assert_eq!(fixture.run_until_event(second, ms(10)), ClientEventKind::Granted);
     assert!(fixture.remaining(second) > ms(4500));
@@ -97,7 +97,7 @@ fn a_lease_is_handed_over_only_to_a_call_for_the_same_keys() {
         let slot = fixture.acquire(multi_key(next));
         fixture.drain_events();
 
-        fixture.step(Event::Release { slot: first });
+        fixture.step(EngineInput::Release { slot: first });
         let granted = fixture.drain_events().contains(&(slot, ClientEventKind::Granted));
         assert_eq!((granted, fixture.engine.has_requests(0)), (is_handed_over, !is_handed_over), "{next:?}");
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::fixture::{Fixture, config, ms, params};
-use crate::{Command, Config, Event, NodeStatus, ServerIdentity};
+use crate::{Command, Config, EngineInput, NodeStatus, ServerIdentity};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -13,7 +13,7 @@ impl Fixture {
         for node in 0..3 {
             let run_id = Some(format!("{:08x}", node + 1).into());
             let identity = ServerIdentity { run_id, uptime: Some(100 * SECOND), ..ServerIdentity::default() };
-            fixture.step(Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
+            fixture.step(EngineInput::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
         }
         fixture.settle();
         fixture
@@ -35,7 +35,7 @@ impl Fixture {
 
     fn lock_once(&mut self) {
         let slot = self.hold_lock(params("k", ms(5000)));
-        self.step(Event::Release { slot });
+        self.step(EngineInput::Release { slot });
         self.settle();
         self.drain_events();
     }
@@ -64,7 +64,7 @@ fn a_process_that_uses_locks_syncs_its_membership_every_20_seconds() {
     let slot = fixture.hold_lock(params("k", ms(50_000_000)));
     assert!(fixture.count_requests_for(600) >= 29, "a held lock also counts as use");
 
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! finishes earlier.
 
 use super::fixture::{Fixture, config, long_wait, ms, params};
-use crate::{AcquireParams, ClientEventKind, Config, Event, LockId, ReleaseResult, RetryPolicy, Slot};
+use crate::{AcquireParams, ClientEventKind, Config, EngineInput, LockId, ReleaseResult, RetryPolicy, SlotIndex};
 
 const KEPT: ClientEventKind = ClientEventKind::Released(ReleaseResult::Kept);
 
@@ -12,8 +12,8 @@ fn kept(ttl_ms: u64) -> AcquireParams {
 
 impl Fixture {
     /// Reports that the holder's function has finished, and delivers the resulting requests.
-    fn finish(&mut self, slot: Slot) {
-        self.step(Event::Finish { slot });
+    fn finish(&mut self, slot: SlotIndex) {
+        self.step(EngineInput::ReleaseOrKeep { slot });
         self.settle();
     }
 
@@ -22,7 +22,7 @@ impl Fixture {
         let end = self.now + ms(span_ms);
         while self.now < end {
             self.now = self.engine.next_timer().unwrap_or(end).min(end).max(self.now);
-            self.step(Event::Tick);
+            self.step(EngineInput::Tick);
             self.settle();
         }
     }
@@ -66,7 +66,7 @@ fn the_ttl_of_a_kept_lock_begins_when_its_holder_accepts_the_grant() {
             .collect();
 
         fixture.run_timers_for(reply_delay);
-        replies.into_iter().for_each(|(node, envelope)| fixture.step(Event::Reply { node, envelope }));
+        replies.into_iter().for_each(|(node, envelope)| fixture.step(EngineInput::Reply { node, envelope }));
         fixture.run_timers_for(accept_delay);
         assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Granted)]);
 
@@ -229,7 +229,7 @@ fn an_unresponsive_node_delays_the_call_of_a_kept_lock_by_at_most_two_timeouts()
     let slot = fixture.hold_lock(AcquireParams { renew: true, ..kept(5000) });
     fixture.run_timers_for(2000);
 
-    fixture.step(Event::Finish { slot });
+    fixture.step(EngineInput::ReleaseOrKeep { slot });
     fixture.take_requests(0);
     fixture.run_timers_for(500);
     assert_eq!(fixture.drain_events(), [(slot, KEPT)]);

@@ -4,8 +4,8 @@ use core::time::Duration;
 
 use super::fixture::{Fixture, UNAVAILABLE, config, ms, params};
 use crate::{
-    AcquireParams, ClientEventKind, Config, Event, LossReason, NodeErrorKind, NodeStatus, RestartGuard, RetryPolicy,
-    ServerIdentity, Slot, VoteReport,
+    AcquireParams, ClientEventKind, Config, EngineInput, LossReason, NodeErrorKind, NodeStatus, RestartGuard,
+    RetryPolicy, ServerIdentity, SlotIndex, VoteReport,
 };
 
 /// Connects to three servers that have been running for too long to be quarantined.
@@ -19,7 +19,7 @@ fn with_uptime(uptime: Duration) -> Fixture {
     for node in 0..3 {
         let run_id = Some(format!("{:08x}", node + 1).into());
         let identity = ServerIdentity { run_id, uptime: Some(uptime), ..ServerIdentity::default() };
-        fixture.step(Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
+        fixture.step(EngineInput::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
     }
     fixture
 }
@@ -32,7 +32,7 @@ impl Fixture {
     }
 
     /// Makes a call that never waits, and returns its slot and its outcome.
-    fn try_acquire(&mut self, key: &str) -> (Slot, ClientEventKind) {
+    fn try_acquire(&mut self, key: &str) -> (SlotIndex, ClientEventKind) {
         let slot = self.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..params(key, ms(5000)) });
         (slot, self.run_until_event(slot, ms(2000)))
     }
@@ -93,7 +93,7 @@ fn a_running_process_notices_a_barrier_within_25_seconds_and_goes_on_renewing_it
     assert_eq!(fixture.try_acquire("k").1, UNAVAILABLE);
 
     fixture.run_for(ms(60_000));
-    let is_lost = |(slot, kind): &(Slot, ClientEventKind)| {
+    let is_lost = |(slot, kind): &(SlotIndex, ClientEventKind)| {
         *slot == held && matches!(kind, ClientEventKind::Lost(LossReason::Expired | LossReason::QuorumLost))
     };
     assert!(!fixture.event_log.iter().any(is_lost) && fixture.remaining(held) > ms(2000));
@@ -104,7 +104,7 @@ fn a_running_process_notices_a_barrier_within_25_seconds_and_goes_on_renewing_it
 fn an_idle_process_checks_for_a_barrier_before_its_next_acquire() {
     let mut fixture = with_old_servers();
     let slot = fixture.hold_lock(params("k", ms(5000)));
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     fixture.run_for(ms(300_000));
 
     fixture.set_version_barrier(0..3, 60_000);

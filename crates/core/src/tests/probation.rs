@@ -3,8 +3,8 @@
 
 use super::fixture::{Fixture, ms, params};
 use crate::{
-    AcquireParams, ClientEventKind, Command, Config, Event, Keys, LockId, Membership, MembershipRecord, NodeErrorKind,
-    NodeState, NodeStatus, QueueAction, Request, RequestId, RequestKind, RetryPolicy, ServerIdentity,
+    AcquireParams, ClientEventKind, Command, Config, EngineInput, Keys, LockId, Membership, MembershipRecord,
+    NodeErrorKind, NodeState, NodeStatus, QueueAction, Request, RequestId, RequestKind, RetryPolicy, ServerIdentity,
 };
 
 const OLD: Option<u64> = Some(1000);
@@ -25,7 +25,7 @@ impl Fixture {
             };
             let run_id = Some(format!("{:08x}", node + 1).into());
             let identity = ServerIdentity { run_id, uptime: Some(ms(seconds * 1000)), ..ServerIdentity::default() };
-            self.step(Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
+            self.step(EngineInput::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
         }
     }
 

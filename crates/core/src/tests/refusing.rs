@@ -2,8 +2,8 @@
 
 use super::fixture::{Fixture, config, ms, params};
 use crate::{
-    ClientEventKind, Event, MembershipReply, NodeChange, NodeError, NodeErrorKind, NodeState, Reply, ReplyEnvelope,
-    RequestId, RequestKind,
+    ClientEventKind, EngineInput, MembershipReply, NodeChange, NodeError, NodeErrorKind, NodeState, Reply,
+    ReplyEnvelope, RequestId, RequestKind,
 };
 
 impl Fixture {
@@ -25,7 +25,7 @@ impl Fixture {
         self.deliver(1);
         assert_eq!(self.drain_events(), [(slot, ClientEventKind::Granted)]);
         self.fail_requests(2, kind);
-        self.step(Event::Release { slot });
+        self.step(EngineInput::Release { slot });
     }
 }
 
@@ -63,7 +63,7 @@ fn a_vote_that_arrives_after_the_release_also_ends_the_refusing_state() {
     fixture.deliver(1);
     assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Granted)]);
 
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     fixture.deliver(2);
     assert_eq!(fixture.next_node_change(), Some((2, NodeState::Up)));
 }
@@ -83,7 +83,7 @@ fn the_reply_to_a_membership_sync_updates_the_node_state_like_a_vote() {
     let mut fixture = Fixture::without_pending_changes();
     let mut reply_to_sync = |reply: Reply| {
         let request_id = RequestId { slot: u32::MAX, generation: 0, kind: RequestKind::SyncMembership };
-        fixture.step(Event::Reply { node: 1, envelope: ReplyEnvelope { request_id, reply } });
+        fixture.step(EngineInput::Reply { node: 1, envelope: ReplyEnvelope { request_id, reply } });
         fixture.next_node_change()
     };
     let error_reply = |kind| Reply::from_error(NodeError::new(kind, "no"));
@@ -106,6 +106,6 @@ fn a_successful_membership_sync_does_not_clear_an_acl_error_for_locks() {
     let Some((node, NodeState::Refusing)) = change else { panic!("{change:?}") };
     let request_id = RequestId { slot: u32::MAX, generation: 0, kind: RequestKind::SyncMembership };
     let envelope = ReplyEnvelope { request_id, reply: Reply::Membership(MembershipReply::default()) };
-    fixture.step(Event::Reply { node, envelope });
+    fixture.step(EngineInput::Reply { node, envelope });
     assert_eq!(fixture.next_node_change(), None);
 }

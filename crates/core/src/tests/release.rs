@@ -2,12 +2,12 @@
 
 use super::fixture::{Fixture, ms, params};
 use crate::{
-    AcquireParams, ClientEventKind, Command, Event, Keys, LossReason, NodeError, NodeErrorKind, NodeStatus,
-    ReleaseResult, Reply, ReplyEnvelope, Slot,
+    AcquireParams, ClientEventKind, Command, EngineInput, Keys, LossReason, NodeError, NodeErrorKind, NodeStatus,
+    ReleaseResult, Reply, ReplyEnvelope, SlotIndex,
 };
 
-fn release(fixture: &mut Fixture, slot: Slot) -> ReleaseResult {
-    fixture.step(Event::Release { slot });
+fn release(fixture: &mut Fixture, slot: SlotIndex) -> ReleaseResult {
+    fixture.step(EngineInput::Release { slot });
     match fixture.run_until_event(slot, ms(1000)) {
         ClientEventKind::Released(outcome) => outcome,
         other => panic!("{other:?}"),
@@ -19,7 +19,7 @@ fn a_lock_is_released_once_a_quorum_has_replied() {
     let mut fixture = Fixture::new(3);
     let slot = fixture.hold_lock(params("k", ms(1000)));
 
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     fixture.deliver(0);
     assert_eq!(fixture.drain_events(), []);
 
@@ -40,7 +40,7 @@ fn releasing_a_lock_that_is_no_longer_valid_reports_expired() {
 }
 
 /// The events of a lock that was lost before its release.
-fn loss_events(slot: Slot, reason: LossReason) -> [(Slot, ClientEventKind); 2] {
+fn loss_events(slot: SlotIndex, reason: LossReason) -> [(SlotIndex, ClientEventKind); 2] {
     [(slot, ClientEventKind::Lost(reason)), (slot, ClientEventKind::Released(ReleaseResult::Expired))]
 }
 
@@ -51,7 +51,7 @@ fn a_lock_is_lost_if_too_few_nodes_had_its_key_at_the_release() {
     fixture.nodes[0].delete("k");
     fixture.nodes[2].delete("k");
 
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     fixture.deliver(0);
     fixture.deliver(1);
     assert_eq!(fixture.drain_events(), [], "the result depends on the third node");
@@ -69,7 +69,7 @@ fn a_lock_of_two_keys_is_lost_if_too_few_nodes_had_one_of_them() {
     fixture.nodes[0].delete("k");
     fixture.nodes[1].delete("l");
 
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     fixture.deliver(0);
     fixture.deliver(1);
     assert_eq!(fixture.drain_events(), []);
@@ -82,7 +82,7 @@ fn a_lock_of_two_keys_is_lost_if_too_few_nodes_had_one_of_them() {
     fixture.nodes[0].delete("l");
     fixture.nodes[1].delete("l");
 
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     fixture.settle();
     assert_eq!(fixture.drain_events(), loss_events(slot, LossReason::QuorumLost));
 }
@@ -93,7 +93,7 @@ fn a_lock_past_its_deadline_is_lost_even_if_the_release_precedes_the_timer() {
     let slot = fixture.hold_lock(params("k", ms(100)));
     fixture.now = fixture.now + ms(100);
 
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     fixture.settle();
     assert_eq!(fixture.drain_events(), loss_events(slot, LossReason::Expired));
     assert_eq!((fixture.engine.counters(0).lost, fixture.engine.held(0)), (1, 0));
@@ -110,7 +110,7 @@ fn a_node_that_fails_the_release_counts_for_the_lock_only_if_it_had_granted_it()
         fixture.report_up(2);
         fixture.nodes[0].delete("k");
 
-        fixture.step(Event::Release { slot });
+        fixture.step(EngineInput::Release { slot });
         fixture.deliver(0);
         fixture.deliver(1);
         assert_eq!(fixture.drain_events(), []);
@@ -127,7 +127,7 @@ fn a_node_that_never_got_the_keys_does_not_count_for_the_lock() {
     let slot = fixture.hold_lock(params("k", ms(1000)));
     fixture.nodes[0].delete("k");
 
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     fixture.settle();
     assert_eq!(fixture.drain_events(), loss_events(slot, LossReason::QuorumLost));
 }
@@ -139,13 +139,13 @@ fn a_repeated_release_that_finds_no_key_proves_no_loss() {
     let slot = fixture.hold_lock(params("k", ms(1000)));
     fixture.report_up(2);
 
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
 
     // Node 0 deletes the key, but the connection breaks before the reply arrives.
     let request = fixture.take_requests(0).remove(0);
     fixture.nodes[0].execute(fixture.now, &request);
     let reply = Reply::from_error(NodeError::new(NodeErrorKind::Connect, "closed"));
-    fixture.step(Event::Reply { node: 0, envelope: ReplyEnvelope { request_id: request.request_id, reply } });
+    fixture.step(EngineInput::Reply { node: 0, envelope: ReplyEnvelope { request_id: request.request_id, reply } });
 
     let others = [fixture.take_requests(1), fixture.take_requests(2)];
     fixture.advance(ms(100));
@@ -163,7 +163,7 @@ fn a_key_that_expires_before_the_release_arrives_proves_no_loss() {
     let slot = fixture.hold_lock(params("k", ms(100)));
     fixture.advance(fixture.remaining(slot) - ms(1));
 
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     fixture.advance(ms(10));
     fixture.settle();
     assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Released(ReleaseResult::Valid))]);
@@ -177,7 +177,7 @@ fn without_a_quorum_the_result_is_unknown_and_the_release_continues_in_the_backg
     fixture.report_down(1);
 
     let start = fixture.now;
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     fixture.fail_requests(0, NodeErrorKind::Connect);
     fixture.fail_requests(1, NodeErrorKind::Connect);
     assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Released(ReleaseResult::Unknown))]);
@@ -198,7 +198,7 @@ fn a_release_that_failed_just_before_its_node_went_down_is_sent_again() {
     let mut fixture = Fixture::new(3);
     let slot = fixture.hold_lock(params("k", ms(30_000)));
 
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     for node in 0..2 {
         fixture.fail_requests(node, NodeErrorKind::Connect);
         fixture.report_down(node);
@@ -218,7 +218,7 @@ fn the_result_is_unknown_if_no_node_replies_within_the_node_timeout() {
     let mut fixture = Fixture::new(3);
     let slot = fixture.hold_lock(params("k", ms(1000)));
 
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     (0..3).for_each(|node| drop(fixture.take_requests(node)));
     fixture.advance(ms(249));
     assert_eq!(fixture.drain_events(), []);
@@ -236,7 +236,7 @@ fn a_release_that_failed_on_a_connected_node_is_sent_again() {
     let mut fixture = Fixture::new(3);
     let slot = fixture.hold_lock(params("k", ms(5000)));
 
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     fixture.fail_requests(0, NodeErrorKind::NoPerm);
     fixture.settle();
     fixture.drain_events();
@@ -255,7 +255,7 @@ fn a_node_that_was_down_at_the_acquire_gets_no_release() {
     let mut fixture = Fixture::new(3);
     fixture.report_down(2);
     let slot = fixture.hold_lock(params("k", ms(1000)));
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     assert_eq!(fixture.take_commands(2), []);
 }
 
@@ -266,7 +266,7 @@ fn a_release_ignores_replies_to_an_earlier_renewal() {
     fixture.advance(ms(330));
     let renewals: Vec<_> = (0..3).map(|node| fixture.take_requests(node)).collect();
 
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     for (node, requests) in renewals.iter().enumerate() {
         fixture.execute(node, &requests[0]);
     }
@@ -281,9 +281,9 @@ fn a_release_that_failed_with_its_connection_is_sent_again_on_the_next_one() {
     let mut fixture = Fixture::new(3);
     let slot = fixture.hold_lock(params("k", ms(5000)));
 
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     fixture.fail_requests(0, NodeErrorKind::Connect);
-    fixture.step(Event::NodeStatusChanged { node: 0, status: NodeStatus::Connecting });
+    fixture.step(EngineInput::NodeStatusChanged { node: 0, status: NodeStatus::Connecting });
     fixture.report_up(0);
     assert_eq!(fixture.take_commands(0), [Command::Release]);
 }
@@ -300,6 +300,6 @@ fn a_node_that_extends_a_lost_lock_gets_the_release_even_if_it_is_down_by_then()
 
     fixture.execute(2, &renewal[0]);
     fixture.report_down(2);
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     assert_eq!(fixture.take_commands(2), [Command::Release]);
 }

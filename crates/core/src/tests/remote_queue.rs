@@ -7,8 +7,8 @@ use super::fixture::{Fixture, SeededPlatform, long_wait, ms};
 use super::node::TestNode;
 use crate::queue::remote::queue_node;
 use crate::{
-    AcquireParams, ChannelId, ClientEventKind, Command, Event, INTENT_KEY_SUFFIX, Instant, Keys, LockId, LockMode,
-    NodeErrorKind, Notification, Request, RetryPolicy, Slot,
+    AcquireParams, ChannelId, ClientEventKind, Command, EngineInput, INTENT_KEY_SUFFIX, Instant, Keys, LockId,
+    LockMode, NodeErrorKind, Notification, Request, RetryPolicy, SlotIndex,
 };
 
 /// Several engines that share three nodes. Requests, replies and notifications take no time.
@@ -41,7 +41,8 @@ impl Processes {
                 if has_pubsub {
                     processes.nodes[node].subscribe(ChannelId::new(channel_id));
                 }
-                fixture.step(Event::Subscribed { node, channel: has_pubsub.then_some(ChannelId::new(channel_id)) });
+                fixture
+                    .step(EngineInput::Subscribed { node, channel: has_pubsub.then_some(ChannelId::new(channel_id)) });
             }
             processes.fixtures.push(fixture);
         }
@@ -57,14 +58,14 @@ impl Processes {
         result
     }
 
-    fn acquire(&mut self, process: usize, params: AcquireParams) -> Slot {
+    fn acquire(&mut self, process: usize, params: AcquireParams) -> SlotIndex {
         let slot = self.on(process, |fixture| fixture.acquire(params));
         self.settle();
         slot
     }
 
-    fn release(&mut self, (process, slot): (usize, Slot)) {
-        self.on(process, |fixture| fixture.step(Event::Release { slot }));
+    fn release(&mut self, (process, slot): (usize, SlotIndex)) {
+        self.on(process, |fixture| fixture.step(EngineInput::Release { slot }));
         self.settle();
     }
 
@@ -89,7 +90,7 @@ impl Processes {
                     if !self.frozen.contains(&process) {
                         is_quiet = false;
                         self.on(process, |fixture| {
-                            fixture.step(Event::Notified { node, notification: Notification { waiter, key } })
+                            fixture.step(EngineInput::Notified { node, notification: Notification { waiter, key } })
                         });
                     }
                 }
@@ -111,7 +112,7 @@ impl Processes {
                 let fixture = &mut self.fixtures[process];
                 fixture.now = fixture.now + ms(1);
                 if !is_frozen {
-                    self.on(process, |fixture| fixture.step(Event::Tick));
+                    self.on(process, |fixture| fixture.step(EngineInput::Tick));
                 }
             }
             self.settle();
@@ -119,13 +120,13 @@ impl Processes {
     }
 
     /// Reads the events of every responsive process, and returns the process and slot of each new grant.
-    fn take_grants(&mut self) -> Vec<(usize, Slot)> {
+    fn take_grants(&mut self) -> Vec<(usize, SlotIndex)> {
         let mut granted = Vec::new();
         for process in 0..self.fixtures.len() {
             if !self.frozen.contains(&process) && !self.blocked.contains(&process) {
-                self.on(process, |fixture| fixture.step(Event::Heartbeat { client: 0 }));
+                self.on(process, |fixture| fixture.step(EngineInput::Heartbeat { client: 0 }));
                 let events = self.on(process, Fixture::drain_events);
-                let is_grant = |(_, kind): &(Slot, ClientEventKind)| *kind == ClientEventKind::Granted;
+                let is_grant = |(_, kind): &(SlotIndex, ClientEventKind)| *kind == ClientEventKind::Granted;
                 granted.extend(events.into_iter().filter(is_grant).map(|(slot, _)| (process, slot)));
             }
         }
@@ -133,7 +134,7 @@ impl Processes {
         granted
     }
 
-    fn take_only_grant(&mut self) -> (usize, Slot) {
+    fn take_only_grant(&mut self) -> (usize, SlotIndex) {
         let granted = self.take_grants();
         assert_eq!(granted.len(), 1, "{granted:?}");
         granted[0]
@@ -141,7 +142,7 @@ impl Processes {
 
     /// Process 0 holds the key, and all other processes wait for it in the order of their indices. Also returns the
     /// holder.
-    fn with_waiters(count: u64, has_pubsub: bool) -> (Self, (usize, Slot)) {
+    fn with_waiters(count: u64, has_pubsub: bool) -> (Self, (usize, SlotIndex)) {
         let mut processes = Self::with_pubsub(count, has_pubsub);
         processes.acquire(0, long_wait("k"));
         let holder = processes.take_only_grant();
@@ -257,7 +258,7 @@ fn a_call_whose_event_loop_is_blocked_does_not_occupy_a_free_key_for_long() {
     processes.advance(ms(320));
     assert_eq!(processes.take_grants(), [other]);
 
-    processes.on(0, |fixture| fixture.step(Event::Cancel { slot: slots[1] }));
+    processes.on(0, |fixture| fixture.step(EngineInput::Cancel { slot: slots[1] }));
     processes.blocked.clear();
     processes.release(other);
     for slot in [slots[0], slots[2]] {
@@ -384,7 +385,7 @@ fn waiters_stay_in_order_when_the_clocks_of_the_nodes_jump_back() {
 #[test]
 fn a_waiter_that_gives_up_as_it_is_notified_passes_the_notification_on() {
     let (mut processes, holder) = Processes::with_waiters(3, true);
-    processes.on(1, |fixture| fixture.step(Event::Cancel { slot: 0 }));
+    processes.on(1, |fixture| fixture.step(EngineInput::Cancel { slot: 0 }));
     processes.release(holder);
     assert_eq!(processes.take_only_grant().0, 2);
 }
@@ -412,7 +413,7 @@ fn the_only_process_that_uses_a_key_acquires_without_enqueueing() {
         let commands = processes.on(0, |fixture| fixture.take_commands(0));
         assert!(matches!(commands[..], [Command::Acquire { .. }]), "{commands:?}");
 
-        processes.on(0, |fixture| fixture.step(Event::Cancel { slot }));
+        processes.on(0, |fixture| fixture.step(EngineInput::Cancel { slot }));
         processes.advance(ms(10));
         let slot = processes.acquire(0, long_wait("k"));
         assert_eq!(processes.take_grants(), [(0, slot)]);
@@ -456,14 +457,14 @@ fn one_delegate_waits_in_the_remote_queue_for_all_shared_waiters_of_its_process(
     let writer = processes.take_only_grant();
 
     processes.acquire_count = 0;
-    let slots: Vec<Slot> = (0..SHARED_WAITERS)
+    let slots: Vec<SlotIndex> = (0..SHARED_WAITERS)
         .map(|_| processes.acquire(1, AcquireParams { mode: LockMode::Shared, ..long_wait("k") }))
         .collect();
     processes.advance(ms(100));
     assert_eq!(processes.acquire_count, 1);
 
     // If the delegate gives up, exactly one other waiter replaces it.
-    processes.on(1, |fixture| fixture.step(Event::Cancel { slot: slots[0] }));
+    processes.on(1, |fixture| fixture.step(EngineInput::Cancel { slot: slots[0] }));
     processes.advance(ms(100));
     assert_eq!(processes.acquire_count, 2);
 
@@ -525,7 +526,7 @@ fn a_call_for_two_contended_keys_does_not_starve() {
     let keys = Keys::many(vec!["a".into(), "b".into()]);
     processes.acquire(4, AcquireParams { keys, ..long_wait("a") });
 
-    let mut held: Vec<((usize, Slot), Instant)> = Vec::new();
+    let mut held: Vec<((usize, SlotIndex), Instant)> = Vec::new();
     for _ in 0..300 {
         for holder in processes.take_grants() {
             if holder.0 == 4 {
@@ -715,7 +716,7 @@ fn a_waiter_that_cannot_be_notified_still_acquires_the_free_key() {
 }
 
 /// Lets process 0 acquire the key. Returns the processes, the holder, and the node that has the key's remote queue.
-fn start_with_holder(count: u64) -> (Processes, (usize, Slot), usize) {
+fn start_with_holder(count: u64) -> (Processes, (usize, SlotIndex), usize) {
     let mut processes = Processes::new(count);
     let holder = (0, processes.acquire(0, AcquireParams { ttl: ms(10_000), ..long_wait("k") }));
     assert_eq!(processes.take_grants(), [holder]);
@@ -737,7 +738,7 @@ fn a_waiter_starts_polling_when_its_queue_moves_to_a_node_without_notifications(
 
     processes.frozen.push(1);
     for node in (0..3).filter(|node| *node != queue_host) {
-        processes.fixtures[2].step(Event::Subscribed { node, channel: None });
+        processes.fixtures[2].step(EngineInput::Subscribed { node, channel: None });
     }
     processes.settle();
 
@@ -759,7 +760,7 @@ fn a_waiter_enqueues_as_soon_as_a_broken_connection_is_restored() {
             }
         });
         fixture.fail_requests(queue_host, NodeErrorKind::Connect);
-        fixture.step(Event::Subscribed { node: queue_host, channel: Some(ChannelId::new(2)) });
+        fixture.step(EngineInput::Subscribed { node: queue_host, channel: Some(ChannelId::new(2)) });
     });
 
     processes.settle();
@@ -774,7 +775,7 @@ fn a_release_that_reaches_the_queues_node_late_still_notifies_the_next_waiter() 
 
     processes.on(0, |fixture| {
         fixture.report_down(queue_host);
-        fixture.step(Event::Release { slot: holder.1 });
+        fixture.step(EngineInput::Release { slot: holder.1 });
         fixture.fail_requests(queue_host, NodeErrorKind::Connect);
         fixture.settle();
         fixture.report_up(queue_host);
@@ -795,7 +796,7 @@ fn calls_that_were_not_enqueued_do_not_enqueue_when_a_node_reconnects() {
     (0..3).for_each(|node| fixture.fail_requests(node, NodeErrorKind::Timeout));
     (0..3).for_each(|node| fixture.report_down(node));
     fixture.report_up(0);
-    fixture.step(Event::Subscribed { node: 0, channel: Some(ChannelId::new(2)) });
+    fixture.step(EngineInput::Subscribed { node: 0, channel: Some(ChannelId::new(2)) });
 
     let is_enqueue = |command: &Command| matches!(command, Command::Enqueue { .. });
     assert!((0..3).all(|node| !fixture.take_commands(node).iter().any(is_enqueue)));
@@ -858,8 +859,8 @@ fn a_call_without_retries_left_still_waits_for_its_notification() {
     assert_eq!(processes.take_grants(), [(1, slot)]);
 }
 
-/// The polls of the waiting reader have the writer notified in vain. The writer then counts as overtaken, and changes its
-/// id because it cannot reach a node.
+/// The polls of the waiting reader have the writer notified in vain. The writer then counts as overtaken, and changes
+/// its id because it cannot reach a node.
 #[test]
 fn a_reader_does_not_pass_a_writer_that_changes_its_id() {
     let reader = || AcquireParams { mode: LockMode::Shared, ttl: ms(10_000), ..polling() };
@@ -868,7 +869,7 @@ fn a_reader_does_not_pass_a_writer_that_changes_its_id() {
     assert_eq!(processes.take_grants(), [holder]);
 
     let queue_host = queue_node(processes.fixtures[1].engine.context.nodes(), "k").unwrap();
-    processes.fixtures[1].step(Event::Subscribed { node: (queue_host + 1) % 3, channel: None });
+    processes.fixtures[1].step(EngineInput::Subscribed { node: (queue_host + 1) % 3, channel: None });
     let writer = (1, processes.acquire(1, polling()));
     processes.advance(ms(1));
     processes.acquire(2, reader());

@@ -2,8 +2,8 @@
 
 use super::fixture::{Fixture, config, ms, params};
 use crate::{
-    AcquireFailure, AcquireParams, ClientEventKind, Command, Config, Event, KeyReply, LockId, LossReason, Reply,
-    ReplyEnvelope, RetryPolicy, Slot,
+    AcquireFailure, AcquireParams, ClientEventKind, Command, Config, EngineInput, KeyReply, LockId, LossReason, Reply,
+    ReplyEnvelope, RetryPolicy, SlotIndex,
 };
 
 fn renewed(ttl: u64) -> AcquireParams {
@@ -14,13 +14,13 @@ fn renewed(ttl: u64) -> AcquireParams {
 fn run_with_heartbeats(fixture: &mut Fixture, span_ms: u64) {
     for _ in 0..span_ms / 5 {
         fixture.advance(ms(5));
-        fixture.step(Event::Heartbeat { client: 0 });
+        fixture.step(EngineInput::Heartbeat { client: 0 });
         fixture.settle();
     }
 }
 
 /// Reads all client events, and returns the reason if they report the loss of this lock.
-fn take_loss(fixture: &mut Fixture, slot: Slot) -> Option<LossReason> {
+fn take_loss(fixture: &mut Fixture, slot: SlotIndex) -> Option<LossReason> {
     let kinds = fixture.drain_events();
     kinds.into_iter().find_map(|(event_slot, kind)| match kind {
         ClientEventKind::Lost(reason) if event_slot == slot => Some(reason),
@@ -115,7 +115,7 @@ fn renewal_does_not_busy_loop_while_the_nodes_are_down() {
     let mut wakes = 0;
     while take_loss(&mut fixture, slot).is_none() {
         fixture.now = fixture.engine.next_timer().unwrap();
-        fixture.step(Event::Tick);
+        fixture.step(EngineInput::Tick);
         wakes += 1;
     }
     assert!(wakes < 400, "{wakes}");
@@ -185,7 +185,7 @@ fn a_node_that_replies_late_to_the_acquire_still_gets_the_extension() {
     fixture.deliver(1);
     assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Granted)]);
 
-    fixture.step(Event::Extend { slot, ttl: ms(5000) });
+    fixture.step(EngineInput::Extend { slot, ttl: ms(5000) });
     fixture.deliver(2);
     let next = fixture.take_requests(2);
     assert_eq!(next[0].command, Command::Extend { ttl_ms: 5050 });
@@ -243,7 +243,7 @@ fn a_lost_lock_stays_lost() {
     }
     assert_eq!(fixture.remaining(slot), ms(0));
 
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     fixture.settle();
     assert_eq!(fixture.count_nodes_with("k"), 0, "the release must delete keys that a late renewal has extended");
 }
@@ -290,7 +290,7 @@ fn an_idle_javascript_thread_retains_its_lock_by_sending_heartbeats_on_request()
         fixture.advance(ms(5));
         fixture.settle();
         if fixture.engine.has_events(0) {
-            fixture.step(Event::Heartbeat { client: 0 });
+            fixture.step(EngineInput::Heartbeat { client: 0 });
         }
         assert_eq!(take_loss(&mut fixture, slot), None);
     }
@@ -302,7 +302,7 @@ fn a_key_that_another_client_holds_is_not_extended() {
     let slot = fixture.hold_lock(params("k", ms(1000)));
     fixture.nodes[0].set_forever("k", LockId::from_bits(9, 9));
 
-    fixture.step(Event::Extend { slot, ttl: ms(1000) });
+    fixture.step(EngineInput::Extend { slot, ttl: ms(1000) });
     fixture.settle();
     let kinds: Vec<_> = fixture.drain_events().into_iter().map(|(_, kind)| kind).collect();
     assert_eq!(kinds, [ClientEventKind::ExtendFailed, ClientEventKind::Lost(LossReason::QuorumLost)]);
@@ -320,7 +320,7 @@ fn a_renewal_detects_that_an_operator_has_revoked_the_lock() {
 
         let reply = Reply::from_iter([KeyReply::Revoked]);
         let request_id = fixture.take_requests(node)[0].request_id;
-        fixture.step(Event::Reply { node, envelope: ReplyEnvelope { request_id, reply } });
+        fixture.step(EngineInput::Reply { node, envelope: ReplyEnvelope { request_id, reply } });
     }
     assert_eq!(take_loss(&mut fixture, slot), Some(LossReason::Revoked));
 }
@@ -358,7 +358,7 @@ fn a_node_that_is_repaired_during_a_renewal_does_not_acknowledge_that_renewal() 
         fixture.execute(0, &repair[0]);
         let granted = Reply::from_iter([KeyReply::Granted]);
         let envelope = ReplyEnvelope { request_id: repair[0].request_id, reply: granted };
-        fixture.step(Event::Reply { node: 0, envelope });
+        fixture.step(EngineInput::Reply { node: 0, envelope });
     }
     assert_eq!(fixture.remaining(slot), before, "only one node out of three has acknowledged the renewal");
 

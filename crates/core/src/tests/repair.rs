@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::fixture::{CONTENDED, Fixture, OTHER_LOCK, config, ms, params};
 use crate::{
-    AcquireParams, ClientEventKind, Command, Config, Event, INTENT_KEY_SUFFIX, Keys, LockId, LockMode, LossReason,
-    MAX_NODES, Membership, MembershipRecord, NodeStatus, QueueAction, Request, RequestId, RequestKind, RetryPolicy,
-    ServerIdentity, Slot,
+    AcquireParams, ClientEventKind, Command, Config, EngineInput, INTENT_KEY_SUFFIX, Keys, LockId, LockMode,
+    LossReason, MAX_NODES, Membership, MembershipRecord, NodeStatus, QueueAction, Request, RequestId, RequestKind,
+    RetryPolicy, ServerIdentity, SlotIndex,
 };
 
 fn rival_lock() -> LockId {
@@ -23,7 +23,7 @@ fn run_in_ms_steps(fixture: &mut Fixture, span_ms: u64) {
 }
 
 /// Acquires a lock on nodes 0 and 1, while another client has the key on node 2.
-fn hold_on_a_majority(ttl: Duration) -> (Fixture, Slot) {
+fn hold_on_a_majority(ttl: Duration) -> (Fixture, SlotIndex) {
     let mut fixture = Fixture::new(3);
     fixture.nodes[2].set("k", OTHER_LOCK, fixture.now + ms(100_000));
     let slot = fixture.hold_lock(params("k", ttl));
@@ -170,7 +170,7 @@ fn a_kept_lock_is_repaired_on_every_node_before_the_engine_is_drained() {
     let slot = fixture.hold_lock(AcquireParams { hold_for_ttl: true, ..params("k", ms(30_000)) });
     fixture.settle();
 
-    fixture.step(Event::Finish { slot });
+    fixture.step(EngineInput::ReleaseOrKeep { slot });
     fixture.settle();
     assert!(!fixture.engine.is_drained());
 
@@ -183,7 +183,7 @@ fn a_kept_lock_is_repaired_on_every_node_before_the_engine_is_drained() {
 #[test]
 fn no_repair_is_sent_after_the_release() {
     let (mut fixture, slot) = hold_on_a_majority(ms(30_000));
-    fixture.step(Event::Release { slot });
+    fixture.step(EngineInput::Release { slot });
     fixture.settle();
 
     fixture.nodes[2].delete("k");
@@ -233,7 +233,7 @@ fn servers(run_ids: &[u32]) -> [u32; MAX_NODES] {
 fn connect_to_old_server(fixture: &mut Fixture, node: usize) {
     let run_id = Some(format!("{:08x}", node + 1).into());
     let identity = ServerIdentity { run_id, uptime: Some(ms(100_000)), ..ServerIdentity::default() };
-    fixture.step(Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
+    fixture.step(EngineInput::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
 }
 
 #[test]
@@ -280,7 +280,7 @@ fn a_node_is_repaired_after_a_reconnect_but_not_after_a_mere_timeout() {
     fixture.settle();
 
     fixture.report_down(0);
-    fixture.step(Event::NodeStatusChanged { node: 0, status: NodeStatus::Recovered });
+    fixture.step(EngineInput::NodeStatusChanged { node: 0, status: NodeStatus::Recovered });
     assert_eq!(fixture.take_commands(0), []);
 
     fixture.nodes[0].delete("k");

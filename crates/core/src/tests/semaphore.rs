@@ -2,7 +2,8 @@
 
 use super::fixture::{CONTENDED, Fixture, OTHER_LOCK, config, long_wait, ms, params};
 use crate::{
-    AcquireParams, ChannelId, ClientEventKind, Config, Event, LockId, LockMode, Notification, RetryPolicy, Slot,
+    AcquireParams, ChannelId, ClientEventKind, Config, EngineInput, LockId, LockMode, Notification, RetryPolicy,
+    SlotIndex,
 };
 
 /// A call that waits for one of `limit` permits.
@@ -31,7 +32,7 @@ impl Fixture {
         self.settle();
         for node in 0..self.nodes.len() {
             if self.nodes[node].subscribe(ChannelId::new(1)) {
-                self.step(Event::Subscribed { node, channel: Some(ChannelId::new(1)) });
+                self.step(EngineInput::Subscribed { node, channel: Some(ChannelId::new(1)) });
             }
         }
 
@@ -45,13 +46,13 @@ impl Fixture {
                 return;
             }
             for (node, (waiter, key)) in published {
-                self.step(Event::Notified { node, notification: Notification { waiter, key } });
+                self.step(EngineInput::Notified { node, notification: Notification { waiter, key } });
             }
         }
     }
 
     /// Runs for 4 ms, and returns the calls that were granted since the events were last read.
-    fn collect_grants(&mut self) -> Vec<Slot> {
+    fn collect_grants(&mut self) -> Vec<SlotIndex> {
         self.settle_with_notifications();
         self.advance(ms(4));
         self.settle_with_notifications();
@@ -60,7 +61,7 @@ impl Fixture {
     }
 
     /// Runs until the call in `slot` is granted, and fails if that takes longer than `timeout_ms`.
-    fn wait_for_grant(&mut self, slot: Slot, timeout_ms: u64) {
+    fn wait_for_grant(&mut self, slot: SlotIndex, timeout_ms: u64) {
         assert!((0..timeout_ms / 4).any(|_| self.collect_grants().contains(&slot)), "the call was not granted in time");
     }
 }
@@ -69,13 +70,13 @@ impl Fixture {
 fn as_many_calls_hold_the_key_as_the_limit_allows() {
     let mut fixture = Fixture::new(3);
 
-    let slots: Vec<Slot> = (0..7).map(|_| fixture.acquire(semaphore(3))).collect();
+    let slots: Vec<SlotIndex> = (0..7).map(|_| fixture.acquire(semaphore(3))).collect();
     assert_eq!(fixture.collect_grants().len(), 3);
     assert_eq!(fixture.count_held_permits(10), 3);
 
-    let mut held: Vec<Slot> = slots[..3].to_vec();
+    let mut held: Vec<SlotIndex> = slots[..3].to_vec();
     for next in &slots[3..] {
-        fixture.step(Event::Release { slot: held.remove(0) });
+        fixture.step(EngineInput::Release { slot: held.remove(0) });
         assert_eq!(fixture.collect_grants(), [*next], "local waiters get permits in FIFO order");
 
         held.push(*next);
@@ -83,7 +84,7 @@ fn as_many_calls_hold_the_key_as_the_limit_allows() {
     }
 
     for slot in held {
-        fixture.step(Event::Release { slot });
+        fixture.step(EngineInput::Release { slot });
     }
     fixture.collect_grants();
     assert_eq!(fixture.count_held_permits(10), 0);
@@ -106,7 +107,7 @@ fn a_call_that_never_waits_finds_the_last_free_permit() {
         assert_eq!(fixture.run_until_event(other, ms(1000)), CONTENDED);
 
         fixture.take_failure(other);
-        fixture.step(Event::Release { slot });
+        fixture.step(EngineInput::Release { slot });
         fixture.collect_grants();
         assert_eq!(fixture.engine.resource_counts(), (0, 0));
     }
@@ -149,7 +150,7 @@ fn a_call_that_never_waits_goes_on_while_other_processes_take_each_permit_that_i
 }
 
 /// Permit 0 has a holder. The keys of permit 1 belong to the rounds of two other calls, neither of which has a quorum.
-fn start_with_split_permit() -> (Fixture, Slot) {
+fn start_with_split_permit() -> (Fixture, SlotIndex) {
     let mut fixture = Fixture::new(3);
     (0..3).for_each(|node| fixture.nodes[node].set_forever("k", OTHER_LOCK));
     (0..2).for_each(|node| fixture.nodes[node].set_forever("k:quorlock:permit:1", LockId::from_bits(1, node as u64)));
@@ -191,10 +192,10 @@ fn a_call_that_never_waits_makes_few_rounds_if_every_holder_has_lost_a_node() {
 #[test]
 fn a_call_that_never_waits_gets_the_permit_that_its_process_has_just_released() {
     let mut fixture = Fixture::with_config(Config { time_slice: ms(1), ..config(3) });
-    let slots: Vec<Slot> = (0..2).map(|_| fixture.acquire(semaphore(2))).collect();
+    let slots: Vec<SlotIndex> = (0..2).map(|_| fixture.acquire(semaphore(2))).collect();
     assert_eq!(fixture.collect_grants().len(), 2);
     fixture.now = fixture.now + ms(10);
-    fixture.step(Event::Release { slot: slots[0] });
+    fixture.step(EngineInput::Release { slot: slots[0] });
     let slot = fixture.acquire(semaphore_no_wait(2));
     assert_eq!(fixture.run_until_event(slot, ms(1000)), ClientEventKind::Granted);
 }
@@ -229,7 +230,7 @@ fn a_waiter_gets_a_kept_permit_when_its_ttl_ends() {
     let next = fixture.acquire(semaphore(2));
     assert_eq!(fixture.collect_grants(), []);
 
-    fixture.step(Event::Finish { slot });
+    fixture.step(EngineInput::ReleaseOrKeep { slot });
     let start = fixture.now;
     assert_eq!(fixture.collect_grants(), []);
 
@@ -251,21 +252,21 @@ fn a_free_permit_goes_to_the_first_waiter_whose_limit_covers_it() {
     let next = fixture.acquire(AcquireParams { ttl: ms(20_000), ..semaphore(2) });
     assert_eq!(fixture.collect_grants(), []);
 
-    fixture.step(Event::Release { slot: holder });
+    fixture.step(EngineInput::Release { slot: holder });
     assert_eq!(fixture.collect_grants(), [next]);
 }
 
 #[test]
 fn cancelled_calls_leave_nothing_behind() {
     let mut fixture = Fixture::with_config(Config { time_slice: ms(1), ..config(3) });
-    let slots: Vec<Slot> = (0..5).map(|_| fixture.acquire(semaphore(2))).collect();
+    let slots: Vec<SlotIndex> = (0..5).map(|_| fixture.acquire(semaphore(2))).collect();
     let held = fixture.collect_grants();
 
     for slot in slots.iter().filter(|slot| !held.contains(slot)) {
-        fixture.step(Event::Cancel { slot: *slot });
+        fixture.step(EngineInput::Cancel { slot: *slot });
     }
     for slot in held {
-        fixture.step(Event::Release { slot });
+        fixture.step(EngineInput::Release { slot });
     }
 
     fixture.collect_grants();

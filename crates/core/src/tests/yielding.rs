@@ -2,21 +2,21 @@
 //! processes that poll get a chance to acquire.
 
 use super::fixture::{CONTENDED, Fixture, config, long_wait, ms, multi_key, params};
-use crate::{AcquireParams, ClientEventKind, Config, Event, LocalBlocker, RetryPolicy, Slot, VoteReport};
+use crate::{AcquireParams, ClientEventKind, Config, EngineInput, LocalBlocker, RetryPolicy, SlotIndex, VoteReport};
 
 const TIME_SLICE_MS: u64 = 20;
 
 /// Releases `holder` after the process's time slice has ended, on nodes without pub/sub. Returns the slot of the call
 /// `next`, which began before the release.
-fn release_after_time_slice(holder: AcquireParams, next: AcquireParams) -> (Fixture, Slot) {
+fn release_after_time_slice(holder: AcquireParams, next: AcquireParams) -> (Fixture, SlotIndex) {
     let mut fixture = Fixture::with_config(Config { time_slice: ms(TIME_SLICE_MS), ..config(3) });
-    (0..3).for_each(|node| fixture.step(Event::Subscribed { node, channel: None }));
+    (0..3).for_each(|node| fixture.step(EngineInput::Subscribed { node, channel: None }));
     let first = fixture.hold_lock(holder);
     fixture.settle();
     let slot = fixture.acquire(next);
 
     fixture.advance(ms(TIME_SLICE_MS));
-    fixture.step(Event::Release { slot: first });
+    fixture.step(EngineInput::Release { slot: first });
     fixture.settle();
     fixture.drain_events();
     (fixture, slot)
@@ -42,7 +42,7 @@ fn a_process_yields_the_key_when_its_time_slice_has_ended() {
 #[test]
 fn a_new_call_also_waits_while_its_process_yields() {
     let (mut fixture, slot) = release_after_time_slice(long_wait("k"), long_wait("other"));
-    fixture.step(Event::Cancel { slot });
+    fixture.step(EngineInput::Cancel { slot });
     fixture.settle();
 
     let again = fixture.acquire(long_wait("k"));
@@ -64,7 +64,7 @@ fn a_call_that_times_out_while_its_process_yields_reports_the_waiter_ahead_and_n
 #[test]
 fn a_call_whose_wait_is_too_short_to_yield_acquires_at_once() {
     let (mut fixture, slot) = release_after_time_slice(long_wait("k"), long_wait("other"));
-    fixture.step(Event::Cancel { slot });
+    fixture.step(EngineInput::Cancel { slot });
     fixture.settle();
 
     let short_wait = AcquireParams { retry: RetryPolicy::new(ms(1), ms(50), ms(50)), ..params("k", ms(5000)) };

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use quorlock_core::{Instant, Keys, LockId, Slot};
+use quorlock_core::{Instant, Keys, LockId, SlotIndex};
 
 use crate::clock::Time;
 use crate::plan::Op;
@@ -51,7 +51,7 @@ pub(crate) struct Call {
     pub(crate) keys: Keys,
     pub(crate) state: CallState,
     /// The call's slot in the engine of its process.
-    pub(crate) slot: Slot,
+    pub(crate) slot: SlotIndex,
     /// When the call started, in true time.
     pub(crate) started_at: Time,
     /// When the call started, by the monotonic clock of its process.

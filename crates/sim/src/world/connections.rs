@@ -3,7 +3,7 @@
 //! The engine only learns the status of each node. In production, the supervisor in `quorlock-client` manages the
 //! connections and reports that status, and this module plays its part.
 
-use quorlock_core::{Event, NodeStatus, Reply, ReplyEnvelope, ServerIdentity};
+use quorlock_core::{EngineInput, NodeStatus, Reply, ReplyEnvelope, ServerIdentity};
 
 use super::link::{MAX_RECONNECT_BACKOFF, MIN_RECONNECT_BACKOFF, connection_error};
 use crate::clock::{SECOND, Time};
@@ -43,12 +43,12 @@ impl Simulation {
         // down yet. The simulation covers both statuses.
         let is_down = was_unresponsive || self.rng.percent(50);
         let status = if is_down { NodeStatus::Down(connection_error()) } else { NodeStatus::Connecting };
-        self.step(process, Event::NodeStatusChanged { node, status });
+        self.step(process, EngineInput::NodeStatusChanged { node, status });
 
         for request in in_flight {
             let envelope =
                 ReplyEnvelope { request_id: request.request_id, reply: Reply::from_error(connection_error()) };
-            self.step(process, Event::Reply { node, envelope });
+            self.step(process, EngineInput::Reply { node, envelope });
         }
 
         self.schedule_reconnect(process, node);
@@ -92,7 +92,7 @@ impl Simulation {
             return;
         }
 
-        self.step(process, Event::NodeStatusChanged { node, status: NodeStatus::Down(connection_error()) });
+        self.step(process, EngineInput::NodeStatusChanged { node, status: NodeStatus::Down(connection_error()) });
 
         // An attempt to reach a frozen or partitioned server has to time out, whereas a killed server refuses it.
         if self.servers[server].is_up {
@@ -133,7 +133,7 @@ impl Simulation {
             format!("process {process} is connected to node {node}: {identity:?}")
         });
 
-        self.step(process, Event::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
+        self.step(process, EngineInput::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
         self.processes[process].connected_at = self.now;
         self.report_subscription(process, node);
     }

@@ -1,6 +1,6 @@
 //! What the servers do: they execute requests, publish notifications to waiters, and are killed and started again.
 
-use quorlock_core::{ChannelId, Command, Event, Notification, Reply, Request, SharedCommand};
+use quorlock_core::{ChannelId, Command, EngineInput, Notification, Reply, Request, SharedCommand};
 
 use crate::clock::Time;
 use crate::event::SimEvent;
@@ -106,13 +106,13 @@ impl Simulation {
         self.trace.record(self.now, [6, process as u64, node as u64], || {
             format!("process {process} is notified by node {node}: {notification:?}")
         });
-        self.step(process, Event::Notified { node, notification });
+        self.step(process, EngineInput::Notified { node, notification });
     }
 
     /// Reports to the engine which channel a new connection has subscribed to, or that pub/sub is unavailable.
     pub(crate) fn report_subscription(&mut self, process: usize, node: usize) {
         let channel = channel_id(process, self.link(process, node).epoch);
-        self.step(process, Event::Subscribed { node, channel: self.plan.can_notify.then_some(channel) });
+        self.step(process, EngineInput::Subscribed { node, channel: self.plan.can_notify.then_some(channel) });
     }
 
     /// Kills a server, which resets all its connections, and schedules its start after `downtime`.

@@ -5,7 +5,7 @@
 //! replying.
 
 use quorlock_core::{
-    Command, Config, Event, NodeError, NodeErrorKind, NodeStatus, Reply, ReplyEnvelope, Request, RequestKind,
+    Command, Config, EngineInput, NodeError, NodeErrorKind, NodeStatus, Reply, ReplyEnvelope, Request, RequestKind,
 };
 
 use super::link::{InFlightRequest, connection_error};
@@ -20,7 +20,7 @@ fn timeout_error() -> NodeError {
 
 impl Simulation {
     /// Passes an event to the engine of a process, and acts on the engine's output.
-    pub(crate) fn step(&mut self, process: usize, event: Event) {
+    pub(crate) fn step(&mut self, process: usize, event: EngineInput) {
         let Some(event) = self.translate_for_engine(process, event) else { return };
 
         let state = &mut self.processes[process];
@@ -70,7 +70,7 @@ impl Simulation {
         let state = &mut self.processes[process];
         if state.is_live_incarnation(incarnation) && state.timer_at == at {
             state.timer_at = Time::MAX;
-            self.step(process, Event::Tick);
+            self.step(process, EngineInput::Tick);
         }
     }
 
@@ -107,7 +107,7 @@ impl Simulation {
         if !link.is_up {
             let envelope =
                 ReplyEnvelope { request_id: request.request_id, reply: Reply::from_error(connection_error()) };
-            self.step(process, Event::Reply { node, envelope });
+            self.step(process, EngineInput::Reply { node, envelope });
             return;
         }
 
@@ -209,7 +209,7 @@ impl Simulation {
         });
 
         let reply = envelope.reply.clone();
-        self.step(process, Event::Reply { node, envelope });
+        self.step(process, EngineInput::Reply { node, envelope });
         if let Some(request) = request {
             self.excuse_late_reply(local_now.saturating_duration_since(request.sent_at), &request);
             self.check_loss_detected(process, node, &request, &reply);
@@ -232,7 +232,7 @@ impl Simulation {
 
         // The scheduled check is due only when the connection would be closed, but the node may time out again sooner.
         self.schedule_timeout_check(now + 1, process, node, epoch);
-        self.step(process, Event::NodeStatusChanged { node, status: NodeStatus::Recovered });
+        self.step(process, EngineInput::NodeStatusChanged { node, status: NodeStatus::Recovered });
     }
 
     /// Schedules the next timeout check of a link, which supersedes any earlier check.
@@ -262,7 +262,7 @@ impl Simulation {
             _ if local_now < reply_deadline => reply_deadline,
             None => {
                 link.unresponsive_since = Some(local_now);
-                self.step(process, Event::NodeStatusChanged { node, status: NodeStatus::Down(timeout_error()) });
+                self.step(process, EngineInput::NodeStatusChanged { node, status: NodeStatus::Down(timeout_error()) });
                 local_now + connect_timeout
             }
             Some(since) if local_now < since + connect_timeout => since + connect_timeout,

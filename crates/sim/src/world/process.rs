@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorlock_core::{ClientId, Config, Engine, Instant, Platform, Slot};
+use quorlock_core::{ClientId, Config, Engine, Instant, Platform, SlotIndex};
 
 use crate::clock::{Clock, Time};
 use crate::event::SimEvent;
@@ -21,7 +21,7 @@ pub(crate) struct Process {
     /// The engine's only client.
     pub(crate) client: ClientId,
     /// The index of the call that has last used each slot of the engine.
-    pub(crate) call_by_slot: BTreeMap<Slot, usize>,
+    pub(crate) call_by_slot: BTreeMap<SlotIndex, usize>,
     /// When the timer is due, or `Time::MAX` if it is not set.
     pub(crate) timer_at: Time,
     /// Whether the JavaScript thread has been woken, and has not drained the engine's events yet.

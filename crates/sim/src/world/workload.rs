@@ -5,7 +5,9 @@
 
 use std::time::Duration;
 
-use quorlock_core::{AcquireFailure, AcquireParams, ClientEvent, ClientEventKind, Event, LockId, LossReason, Slot};
+use quorlock_core::{
+    AcquireFailure, AcquireParams, ClientEvent, ClientEventKind, EngineInput, LockId, LossReason, SlotIndex,
+};
 
 use super::call::{CallState, Hold};
 use crate::event::SimEvent;
@@ -48,7 +50,7 @@ impl Simulation {
                 params.keys, op.ttl, op.retry.wait
             )
         });
-        self.step(process, Event::Acquire { slot, params });
+        self.step(process, EngineInput::Acquire { slot, params });
 
         if let Some(Cancel::After(delay)) = op.cancel {
             self.schedule(self.now + delay, SimEvent::CancelCall(index));
@@ -69,7 +71,7 @@ impl Simulation {
         self.processes[process].overtake_counts = [0; 8];
 
         self.trace.record(self.now, [11, process as u64, index as u64], || format!("call {index} is cancelled"));
-        self.step(process, Event::Cancel { slot });
+        self.step(process, EngineInput::Cancel { slot });
     }
 
     /// Schedules the cancellation of each waiter of this process whose [`Cancel::AtStep`] has been reached.
@@ -100,7 +102,7 @@ impl Simulation {
 
         let client = state.client;
         let local_now = state.read_clock(self.now);
-        state.engine.step(local_now, &mut state.platform, Event::Heartbeat { client });
+        state.engine.step(local_now, &mut state.platform, EngineInput::Heartbeat { client });
 
         while let Some(event) = self.processes[process].engine.next_event(client) {
             self.on_client_event(process, event);
@@ -179,7 +181,7 @@ impl Simulation {
         self.trigger_faults(Trigger::Granted { process: op.process, nth: self.processes[op.process].grant_count });
     }
 
-    fn on_failed(&mut self, process: usize, index: usize, slot: Slot, failure: AcquireFailure) {
+    fn on_failed(&mut self, process: usize, index: usize, slot: SlotIndex, failure: AcquireFailure) {
         let report = self.processes[process].engine.take_failure(slot);
         self.check_errors_explained(index, failure, report.as_ref());
         self.check_bounded_wait(index);
@@ -222,7 +224,7 @@ impl Simulation {
         let process = call.op.process;
         let slot = call.slot;
         self.trace.record(self.now, [14, process as u64, index as u64], || format!("call {index} extends by {ttl:?}"));
-        self.step(process, Event::Extend { slot, ttl });
+        self.step(process, EngineInput::Extend { slot, ttl });
     }
 
     /// Ends the work of a holder, which may have released its lock already because the lock was lost.
@@ -247,7 +249,7 @@ impl Simulation {
         self.calls.clear_hold(index);
 
         self.trace.record(self.now, [16, process as u64, index as u64], || format!("call {index} releases"));
-        self.step(process, if is_kept { Event::Finish { slot } } else { Event::Release { slot } });
+        self.step(process, if is_kept { EngineInput::ReleaseOrKeep { slot } } else { EngineInput::Release { slot } });
     }
 
     /// Whether the application may rely on this call's lock now, as `lock.isHeld` would report.
