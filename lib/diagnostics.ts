@@ -8,7 +8,7 @@
 import { type Channel, channel } from 'node:diagnostics_channel'
 import type { AbortSignalLike } from './abort-listeners'
 import { now } from './clock'
-import { isConfirmedContention, isLockError, type LockError } from './errors/classes'
+import { getHolderId, isConfirmedContention, isLockError, type LockError } from './errors/classes'
 import { RESERVED_INFIX } from './options/keys'
 import type { AcquireMessage, Lock, LockKey, LostMessage, LostReason, NodeMessage, ReleaseMessage } from './types'
 import { findMajorityHolder } from './votes'
@@ -112,9 +112,9 @@ export async function traceAcquire<Result extends Grant | null>(
     publishOutcome('acquired', attempts, degraded === true, { id })
   }
 
-  const publishRefusal = (outcome: AcquireOutcome, { attempts, votes }: LockError) => {
-    const vote = findMajorityHolder(votes)
-    publishOutcome(outcome, attempts, false, vote && { holder: vote.holder })
+  const publishRefusal = (outcome: AcquireOutcome, error: LockError) => {
+    const holder = getHolderId(error) ?? findMajorityHolder(error.votes)?.holder
+    publishOutcome(outcome, error.attempts, false, holder === undefined ? undefined : { holder })
   }
 
   try {

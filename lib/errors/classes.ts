@@ -258,6 +258,17 @@ export function clearSplitVote(error: unknown): void {
   if (error instanceof LockError) Reflect.deleteProperty(error, SPLIT_VOTE)
 }
 
+const HOLDER_ID = Symbol.for('quorlock.holderId')
+
+/** Notes the id of the lock that was in the call's way. The votes lack it if that lock belongs to this process. */
+export function markHolder<E extends LockError>(error: E, id: string | undefined): E {
+  return Object.defineProperty(error, HOLDER_ID, { value: id })
+}
+
+export function getHolderId(error: LockError): string | undefined {
+  return Reflect.get(error, HOLDER_ID)
+}
+
 // -- Outages
 
 const UNPROVEN_OUTAGE = Symbol.for('quorlock.unprovenOutage')

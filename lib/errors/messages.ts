@@ -24,6 +24,7 @@ import {
   LockContendedError,
   type LockError,
   LockLostError,
+  markHolder,
   markSplitVote,
   markUnprovenOutage,
   QuorumUnavailableError,
@@ -101,10 +102,15 @@ export function contendedError(
   else if (behind === 'waiter') problem = 'earlier calls of this process were still waiting for it'
   else problem = 'the lock was not granted in time'
 
-  const hint = holdsData ? FOREIGN_VALUE_HINT : getHolderHint(holder, isOwn, memoryName)
+  let hint: string
+  if (holdsData) hint = FOREIGN_VALUE_HINT
+  else if (behind === 'writer') hint = NESTED_READER_HINT
+  else hint = getHolderHint(holder, isOwn, memoryName)
+
   const explanation = `${problem}${formatAttempts(attempts, waited)}${hint}${formatVoteList(votes, holder)}`
 
   const error = new LockContendedError(couldNotLock(key, explanation), { key, attempts, votes, foreign })
+  markHolder(error, localHolder?.holder)
   return isHeld || foreign ? error : markSplitVote(error)
 }
 
@@ -138,6 +144,8 @@ function formatHolderName({ heldBy, shared }: Holder, isOwn: boolean): string {
 const UNKNOWN_HOLDER = 'another caller'
 
 const FOREIGN_VALUE_HINT = '. Give the lock a key of its own'
+
+const NESTED_READER_HINT = '. That writer waits for earlier readers, so check that this call is not nested in one'
 
 /** Tests that each create their own Redlock on plain `'memory'` share their locks by mistake. */
 const UNNAMED_MEMORY_HINT =

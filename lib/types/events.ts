@@ -101,7 +101,7 @@ export interface AcquireMessage {
   /** The {@link Lock.id}, if the call acquired the lock. */
   id?: string
 
-  /** If others held the lock, the id of the holder that most nodes named. */
+  /** If others held the lock, the id of the holder in this process, or else of the one that most nodes named. */
   holder?: string
 }
 

@@ -120,7 +120,10 @@ module.exports = (backend) => {
     const writer = redlock.withLock(key, 20_000, () => {})
 
     const error = await redlock.acquire(key, 20_000, { shared: true, wait: 0 }).catch((reason) => reason)
-    assert.match(error.message, /: new readers must queue behind a writer of this process after 1 attempt[^(]*$/)
+    assert.match(
+      error.message,
+      /: new readers must queue behind a writer of this process after 1 attempt.* nested in one$/,
+    )
     assert.deepEqual(error.votes, [], 'no node was asked')
 
     await reader.release()
