@@ -32,19 +32,20 @@ pub(crate) enum OutageClock {
     /// A quorum is reachable, but rounds fail because too many nodes are quarantined, time out or reply with errors.
     /// Only rounds can show whether that goes on.
     RoundsFail(Outage),
-    /// Too few nodes are reachable. This lasts until a connection says otherwise.
-    Unreachable { since: Instant },
+    /// Too few nodes have been reachable `since` then, which lasts until a connection says otherwise. Rounds may have
+    /// begun to fail earlier.
+    Unreachable { outage_since: Instant, since: Instant },
 }
 
 impl OutageClock {
     /// The attempts to connect have left too few nodes reachable.
     pub(crate) fn on_quorum_unreachable(&mut self, now: Instant) {
-        *self = Self::Unreachable { since: self.began_by(now) };
+        *self = Self::Unreachable { outage_since: self.began_by(now), since: self.unreachable_since().unwrap_or(now) };
     }
 
     /// Enough nodes are reachable. If they were not before, the outage continues unless they also `can_vote`.
     pub(crate) fn on_quorum_reachable(&mut self, now: Instant, can_vote: bool) {
-        if let Self::Unreachable { since } = *self {
+        if let Self::Unreachable { outage_since: since, .. } = *self {
             *self = if can_vote { Self::Stopped } else { Self::RoundsFail(Outage { since, last_seen_at: now }) };
         }
     }
@@ -65,15 +66,15 @@ impl OutageClock {
         }
     }
 
-    /// When the outage began, if too few nodes are reachable now.
+    /// Since when too few nodes have been reachable. Unlike failed rounds, that is certain to concern every call.
     pub(crate) fn unreachable_since(self) -> Option<Instant> {
-        if let Self::Unreachable { since } = self { Some(since) } else { None }
+        if let Self::Unreachable { since, .. } = self { Some(since) } else { None }
     }
 
     /// The beginning of the outage that is seen at `seen_at`.
     fn began_by(self, seen_at: Instant) -> Instant {
         match self {
-            Self::Unreachable { since } => since.min(seen_at),
+            Self::Unreachable { outage_since, .. } => outage_since.min(seen_at),
             Self::RoundsFail(outage) if outage.continues_at(seen_at) => outage.since,
             Self::RoundsFail(_) | Self::Stopped => seen_at,
         }
@@ -97,7 +98,7 @@ mod tests {
         let mut clock = OutageClock::default();
         fail_round(&mut clock, 100);
         clock.on_quorum_unreachable(at(500));
-        assert_eq!(clock.unreachable_since(), Some(at(100)));
+        assert_eq!(clock.unreachable_since(), Some(at(500)));
 
         clock.on_quorum_reachable(at(9000), false);
         assert_eq!(clock.unreachable_since(), None);
