@@ -127,7 +127,7 @@ async function waitForReplies(nativeClient: binding.NativeClient, timeoutMs: num
  */
 const EXIT_HOOKS = Symbol.for('quorlock.atExit')
 
-/** How long the exit of the process may be delayed to release locks. */
+/** How long the exit of the process waits for replies to releases. Writing them can take as long again per engine. */
 const EXIT_BUDGET_MS = 100
 
 let isExitWatched = false

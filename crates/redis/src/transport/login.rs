@@ -61,7 +61,8 @@ pub(crate) async fn log_in<S: Stream + 'static>(
     // connection, and redis-rs drops that error if it expects more replies. So `SELECT` is in our own pipeline.
     let mut resp2 = RedisConnectionInfo::default().set_skip_set_lib_name();
     if let Some(password) = password {
-        // The user name is always sent, because in this form a server that needs no password accepts any.
+        // With a user name, a server that needs no password accepts any. If a server knows no user names, redis-rs
+        // repeats `AUTH` without one.
         resp2 = resp2.set_username(options.username.as_deref().unwrap_or("default")).set_password(password);
     }
     let resp3 = resp2.clone().set_protocol(ProtocolVersion::RESP3);

@@ -144,8 +144,8 @@ pub(super) struct Traffic {
 pub(super) enum Input<C> {
     /// The deadline has come while no connection is installed.
     Tick,
-    /// The installed connection has been read. This also takes the place of a tick, so that a reply that is waiting in
-    /// the socket is never taken for overdue.
+    /// The replies that the installed connection has read have been handled. This also takes the place of a tick, so
+    /// that none of them is taken for overdue.
     Pumped(Traffic),
     /// The installed connection is no longer usable.
     Broken(NodeError),
