@@ -125,9 +125,30 @@ impl ClientState {
 }
 
 impl core::hash::Hash for ClientState {
-    /// For the model checker, which merges states with equal hashes. Omits the statistics, the node changes, the
-    /// bookkeeping for heartbeats and wake-ups, and the constant keys.
+    /// For the model checker, which merges states with equal hashes. The pattern must name every field.
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
-        (self.held, self.waiting, &self.events, self.is_closed, self.nodes_sent_grant_mark).hash(state);
+        let Self {
+            // The engine never reads its statistics.
+            counters: _,
+            // Only automatic renewals and unaccepted grants depend on it, and the model has neither.
+            last_heartbeat: _,
+            // These follow from `key_prefix`.
+            record_key: _,
+            mark_key: _,
+            held,
+            waiting,
+            events,
+            node_changes,
+            heartbeat_requested_at,
+            suspended,
+            wants_heartbeat,
+            is_wake_requested,
+            is_closed,
+            key_prefix,
+            nodes_sent_grant_mark,
+        } = self;
+
+        (held, waiting, events, node_changes, is_closed, key_prefix, nodes_sent_grant_mark).hash(state);
+        (heartbeat_requested_at, suspended, wants_heartbeat, is_wake_requested).hash(state);
     }
 }

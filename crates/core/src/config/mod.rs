@@ -58,11 +58,6 @@ impl Config {
     }
 }
 
-impl core::hash::Hash for Config {
-    /// Hashes nothing, because the model checker hashes states to compare them, and the configuration is constant.
-    fn hash<H: core::hash::Hasher>(&self, _: &mut H) {}
-}
-
 /// Which restarts put a node into quarantine, and for how long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RestartGuard {

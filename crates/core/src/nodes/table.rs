@@ -37,7 +37,7 @@ const SLOW_RTT_MIN: Duration = Duration::from_millis(10);
 ///
 /// The errors are cached, and only [`Self::refresh_all`] recomputes them. So a quarantine does not end by itself: the
 /// engine refreshes the table at [`Self::next_quarantine_end`].
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct NodeTable {
     entries: Vec<NodeEntry>,
     pub(crate) quorum: usize,
@@ -52,14 +52,6 @@ pub(crate) struct NodeTable {
     write_refusals: Vec<Option<NodeError>>,
     /// The state of each node that was last reported to the clients. `None` before the first report.
     last_reported: Vec<Option<NodeState>>,
-}
-
-impl core::hash::Hash for NodeTable {
-    /// For the model checker. Omits `write_refusals` and `last_reported`, which only affect what is reported, and
-    /// `last_reply_at`, which would make nearly all states differ.
-    fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
-        (&self.entries, self.next_quarantine_end, self.quorum_since).hash(state);
-    }
 }
 
 // Updates.

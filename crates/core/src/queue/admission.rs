@@ -59,9 +59,20 @@ impl Default for Admission {
 }
 
 impl core::hash::Hash for Admission {
-    /// For the model checker. Omits the measured times, which only affect the size of the window.
+    /// For the model checker, which merges states with equal hashes. The pattern must name every field.
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
-        (&self.in_flight, &self.waiting, self.window, self.sweep_counter, self.last_arrival).hash(state);
+        let Self {
+            // These only determine the size of the window. A model has too few calls to fill even `MIN_WINDOW`.
+            window: _,
+            halved_at: _,
+            min_rtt: _,
+            in_flight,
+            waiting,
+            sweep_counter,
+            last_arrival,
+        } = self;
+
+        (in_flight, waiting, sweep_counter, last_arrival).hash(state);
     }
 }
 

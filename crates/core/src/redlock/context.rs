@@ -43,10 +43,21 @@ pub(crate) struct RedlockContext {
 }
 
 impl core::hash::Hash for RedlockContext {
-    /// For the model checker. Omits the constant configuration, the time, which each step sets anew, and the release
-    /// log, which stays empty there.
+    /// For the model checker, which merges states with equal hashes. The pattern must name every field.
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
-        (&self.nodes, &self.slots, &self.requests, self.id_entropy).hash(state);
+        let Self {
+            // It is the same in all states.
+            config: _,
+            // Each step sets it anew before anything reads it.
+            now: _,
+            nodes,
+            slots,
+            requests,
+            release_log,
+            id_entropy,
+        } = self;
+
+        (nodes, slots, requests, release_log, id_entropy).hash(state);
     }
 }
 

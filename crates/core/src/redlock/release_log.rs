@@ -24,7 +24,7 @@ const MAX_LOGGED_KEYS: usize = 10_000;
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What is needed to repeat one release.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(super) struct ReleasedLock {
     pub(super) keys: Keys,
     pub(super) id: LockId,
@@ -34,7 +34,7 @@ pub(super) struct ReleasedLock {
 }
 
 /// A bounded log of releases, which drops its oldest entries when it is full.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(super) struct ReleaseLog {
     /// Oldest first.
     entries: VecDeque<ReleasedLock>,
