@@ -54,6 +54,8 @@ pub(crate) struct Violation {
 /// Counters that show how much a history has exercised.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stats {
+    /// The histories in which the processes use the membership records.
+    pub(crate) histories_with_records: u64,
     pub(crate) events: u64,
     pub(crate) grants: u64,
     pub(crate) calls: u64,
@@ -63,6 +65,7 @@ pub(crate) struct Stats {
 
 impl Stats {
     pub(crate) fn add(&mut self, other: &Self) {
+        self.histories_with_records += other.histories_with_records;
         self.events += other.events;
         self.grants += other.grants;
         self.calls += other.calls;
@@ -150,7 +153,7 @@ impl Simulation {
             has_fault_started: vec![false; plan.faults.len()],
             is_healed: false,
             trace,
-            stats: Stats::default(),
+            stats: Stats { histories_with_records: plan.config.tracks_membership.into(), ..Stats::default() },
             violation: None,
             kept_until: BTreeMap::new(),
             tokens: BTreeMap::new(),
@@ -219,13 +222,11 @@ impl Simulation {
         }
     }
 
-    /// Whether the history is over although events are still scheduled. Processes that track membership refresh their
-    /// records forever, so such a history ends as soon as it has healed and all processes are idle.
+    /// Whether the history is over although events are still scheduled. Processes refresh their membership records
+    /// forever, so a history ends when the timers for that are all that is left.
     fn is_finished(&self) -> bool {
-        self.is_healed
-            && !self.plan.memberships.is_empty()
-            && self.calls.open.is_empty()
-            && self.processes.iter().all(|process| process.engine.resource_counts() == (0, 0))
+        self.events.values().all(|event| matches!(event, SimEvent::Timer { .. }))
+            && !self.processes.iter().any(|process| process.engine.has_timer_besides_sync())
     }
 
     pub(crate) fn schedule(&mut self, at: Time, event: SimEvent) {

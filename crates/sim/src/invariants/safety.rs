@@ -98,7 +98,6 @@ impl Simulation {
             let now = self.processes[process].clock.monotonic(self.now);
 
             !is_connected
-                || engine.awaits_membership()
                 || self
                     .plan
                     .engine_node_index(process, node)
@@ -350,10 +349,8 @@ impl Simulation {
             let process = &self.processes[index];
             let resources = process.engine.resource_counts();
             let calls = (process.engine.held(process.client), process.engine.waiting(process.client));
-            // A process that tracks membership always has a timer for its next refresh.
-            let leaks_timer = self.plan.memberships.is_empty() && process.engine.next_timer().is_some();
 
-            if resources != (0, 0) || calls != (0, 0) || leaks_timer {
+            if resources != (0, 0) || calls != (0, 0) || process.engine.has_timer_besides_sync() {
                 let message =
                     format!("process {index} still has {resources:?} slots and queues, {calls:?} holders and waiters");
                 self.violate("no_leaks", message);
