@@ -21,7 +21,7 @@ fn check_scenario(seed_count: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Ve
         let mut plan = Plan {
             seed,
             fault_model: FaultModel::WithinAssumptions,
-            config: Config { max_ttl: Duration::from_secs(2), ..Config::new(3) },
+            config: Config { max_ttl: Duration::from_secs(2), tracks_membership: true, ..Config::new(3) },
             servers: vec![clock.clone(); 3],
             addresses: vec![0, 1, 2],
             processes: vec![clock; 3],

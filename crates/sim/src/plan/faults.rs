@@ -84,7 +84,7 @@ fn draw_kind(rng: &mut Rng, plan: &Plan) -> Option<FaultKind> {
 /// Draws what a restart loses. A partial loss covers the last `rollback` nanoseconds.
 fn draw_data_loss(rng: &mut Rng, plan: &Plan, rollback: Time) -> DataLoss {
     // A process that starts after a failover cannot detect it. Within the assumptions, a failover therefore needs the
-    // `Observed` guard, with which no process starts after a restart (see `assumptions.rs`).
+    // `Observed` guard, with which no process starts after a failover (see `assumptions.rs`).
     let allows_failover =
         plan.config.restart_guard == RestartGuard::Observed || plan.fault_model != FaultModel::WithinAssumptions;
     let failover = if allows_failover { DataLoss::AsReplica } else { DataLoss::Nothing };
@@ -92,6 +92,8 @@ fn draw_data_loss(rng: &mut Rng, plan: &Plan, rollback: Time) -> DataLoss {
         rng.pick(&[DataLoss::Everything, DataLoss::Everything, DataLoss::Since(rollback), failover, DataLoss::Nothing]);
 
     match plan.fault_model {
+        // The reclaim period protects only holders that reconnect in time, which random faults would prevent.
+        FaultModel::WithinAssumptions if plan.config.restart_guard == RestartGuard::Reclaim => DataLoss::Nothing,
         // Losing data would lose the fences, which this fault model preserves.
         FaultModel::BeyondAssumptions => DataLoss::Nothing,
         FaultModel::WithinAssumptions | FaultModel::LosesFences => data_loss,

@@ -37,6 +37,8 @@ pub(crate) fn generate_plan(seed: u64) -> Plan {
     let max_ttl_ms = rng.pick(&[60, 200, 600, 2000]).max(latency.round_trip_ms() * 8);
     let mut config = draw_config(rng, node_count, max_ttl_ms, fault_model);
     config.node_timeout = config.node_timeout.max(ms(latency.round_trip_ms() * 2));
+    // Only a client with nodes in its own memory does without the membership records, so few plans do.
+    config.tracks_membership = !Rng::new(seed, 3).percent(10);
 
     let process_count = rng.pick(&[1, 2, 2, 2, 3, 3, 4]);
     let start_us = if rng.percent(10) { DIGIT_ROLLOVER_START_US } else { USUAL_START_US };
@@ -114,14 +116,17 @@ fn draw_latency(rng: &mut Rng) -> Latency {
 }
 
 fn draw_config(rng: &mut Rng, node_count: usize, max_ttl_ms: u64, fault_model: FaultModel) -> Config {
-    let majority = node_count / 2 + 1;
+    let defaults = Config::new(node_count);
+    let usual_guard = defaults.restart_guard;
     let restart_guard = match fault_model {
-        FaultModel::WithinAssumptions => rng.pick(&[RestartGuard::Observed, RestartGuard::Strict, RestartGuard::Off]),
-        _ => rng.pick(&[RestartGuard::Observed, RestartGuard::Off]),
+        FaultModel::WithinAssumptions => {
+            rng.pick(&[usual_guard, usual_guard, RestartGuard::Observed, RestartGuard::Strict, RestartGuard::Off])
+        }
+        _ => rng.pick(&[usual_guard, usual_guard, RestartGuard::Observed, RestartGuard::Off]),
     };
 
     Config {
-        quorum: if rng.percent(5) { node_count } else { majority },
+        quorum: if rng.percent(5) { node_count } else { defaults.quorum },
         node_timeout: ms(rng.pick(&[10, 50, 250])),
         connect_timeout: ms(rng.pick(&[100, 500, 2000])),
         max_hold: if rng.percent(5) { ms(800) } else { ms(600_000) },
@@ -130,7 +135,7 @@ fn draw_config(rng: &mut Rng, node_count: usize, max_ttl_ms: u64, fault_model: F
         fencing: rng.percent(50),
         max_ttl: ms(max_ttl_ms),
         restart_guard,
-        ..Config::new(node_count)
+        ..defaults
     }
 }
 
@@ -273,4 +278,26 @@ fn draw_minority_outage(rng: &mut Rng, config: &Config) -> Option<MinorityOutage
 
 fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn percent_of_plans(predicate: impl Fn(&Plan) -> bool) -> usize {
+        (0..2000).map(generate_plan).filter(predicate).count() / 20
+    }
+
+    #[test]
+    fn most_plans_use_the_membership_records_as_real_servers_do_and_some_do_not() {
+        let percent = percent_of_plans(|plan| plan.process_config(0).tracks_membership);
+        assert!((81..=95).contains(&percent), "{percent} % of the plans use the records");
+    }
+
+    #[test]
+    fn most_plans_use_the_default_restart_guard_for_their_number_of_nodes() {
+        let percent =
+            percent_of_plans(|plan| plan.config.restart_guard == Config::new(plan.config.node_count).restart_guard);
+        assert!(percent > 50, "{percent} % of the plans use the default guard");
+    }
 }

@@ -35,7 +35,7 @@ pub(crate) struct Plan {
     pub(crate) addresses: Vec<usize>,
     /// The clock of each process.
     pub(crate) processes: Vec<Clock>,
-    /// The nodes that each process uses. If this is empty, all processes use all nodes and do not track membership.
+    /// The nodes that each process uses. If this is empty, all processes use all nodes.
     pub(crate) memberships: Vec<Vec<usize>>,
     pub(crate) latency: Latency,
     pub(crate) ops: Vec<Op>,
@@ -114,7 +114,7 @@ impl Plan {
         }
 
         let Some(nodes) = self.memberships.get(process) else { return config };
-        Config { node_count: nodes.len(), quorum: nodes.len() / 2 + 1, tracks_membership: true, ..config }
+        Config { node_count: nodes.len(), quorum: nodes.len() / 2 + 1, ..config }
     }
 
     /// Returns the longest node timeout that any process may have.

@@ -1,4 +1,4 @@
-//! Scenarios in which processes track their membership in records on the nodes.
+//! Scenarios that depend on the membership records, and therefore always turn them on.
 //!
 //! The records serve three purposes, and each has its scenarios here. They reveal conflicting memberships, as in a
 //! rolling deployment that changes the nodes. They show a new process that a restarted server may have lost locks. And
@@ -21,6 +21,7 @@ use crate::simulation::Simulation;
 pub(super) fn change_membership(rng: &mut Rng, plan: &mut Plan, ops: &mut [Op]) {
     plan.latency.disable_slow_messages();
     plan.config.restart_guard = RestartGuard::Observed;
+    plan.config.tracks_membership = true;
 
     let replaces_node = rng.percent(40);
     if replaces_node {
@@ -30,8 +31,7 @@ pub(super) fn change_membership(rng: &mut Rng, plan: &mut Plan, ops: &mut [Op]) 
         plan.memberships = vec![vec![0, 1, 3]; plan.processes.len()];
         plan.memberships[0] = vec![0, 1, 2];
     } else {
-        track_membership(plan);
-        plan.memberships[0] = vec![0];
+        give_first_process_one_node(plan);
     }
 
     plan.faults.clear();
@@ -109,8 +109,8 @@ pub(super) fn discover_conflict_late(rng: &mut Rng, plan: &mut Plan, ops: &mut V
     plan.latency.disable_slow_messages();
     // Without a common node, nothing orders the tokens of the two processes.
     plan.config.fencing = false;
-    track_membership(plan);
-    plan.memberships[0] = vec![0];
+    plan.config.tracks_membership = true;
+    give_first_process_one_node(plan);
 
     let start = SECOND + rng.below(SECOND);
     let reachable_at = start + rng.between(SECOND / 2, 3 * SECOND);
@@ -133,8 +133,8 @@ pub(super) fn delay_conflicting_record(rng: &mut Rng, plan: &mut Plan, ops: &mut
     plan.latency.disable_slow_messages();
     plan.config.fencing = false;
     plan.config.node_timeout = Duration::from_millis(200);
-    track_membership(plan);
-    plan.memberships[0] = vec![0];
+    plan.config.tracks_membership = true;
+    give_first_process_one_node(plan);
 
     let start = SECOND + rng.below(SECOND);
     plan.heal_at = start + SECOND;
@@ -159,7 +159,7 @@ pub(super) fn start_process_after_restart(
     plan.latency.disable_slow_messages();
     plan.config.restart_guard = RestartGuard::Observed;
     plan.config.max_ttl = Duration::from_secs(2);
-    track_membership(plan);
+    plan.config.tracks_membership = true;
 
     // In the first seconds, a restart would look like the start of the whole cluster.
     let start = 5 * SECOND + rng.below(SECOND);
@@ -191,7 +191,7 @@ pub(super) fn restart_behind_partition(
     plan.latency.disable_slow_messages();
     plan.config.restart_guard = RestartGuard::Observed;
     plan.config.max_ttl = Duration::from_secs(8);
-    track_membership(plan);
+    plan.config.tracks_membership = true;
 
     let acquire_at = 3 * SECOND + rng.below(SECOND);
     let restart_at = acquire_at + rng.between(SECOND / 2, 2 * SECOND);
@@ -227,7 +227,7 @@ pub(super) fn restart_under_kept_lock(
     plan.config.max_ttl = Duration::from_secs(1000);
     // Over such a long time, drifting clocks would move too far apart for fencing tokens.
     plan.servers.iter_mut().chain(&mut plan.processes).for_each(|clock| clock.ppm = 0);
-    track_membership(plan);
+    plan.config.tracks_membership = true;
 
     let start = 5 * SECOND + rng.below(SECOND);
     let ttl = plan.config.max_ttl.as_nanos() as u64;
@@ -255,7 +255,7 @@ pub(super) fn restart_under_kept_lock(
 pub(super) fn wait_for_version_barrier(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.faults.clear();
     plan.latency.disable_slow_messages();
-    track_membership(plan);
+    plan.config.tracks_membership = true;
     plan.version_barrier_until = rng.between(SECOND, 20 * SECOND);
 
     let calls_until = 2 * plan.version_barrier_until;
@@ -265,9 +265,10 @@ pub(super) fn wait_for_version_barrier(rng: &mut Rng, plan: &mut Plan, ops: &mut
     plan.heal_at = calls_until + SECOND;
 }
 
-/// Gives every process a membership of all three nodes, which turns the membership records on.
-fn track_membership(plan: &mut Plan) {
+/// Gives process 0 a membership of only the first node, and the other processes one of all three.
+fn give_first_process_one_node(plan: &mut Plan) {
     plan.memberships = vec![vec![0, 1, 2]; plan.processes.len()];
+    plan.memberships[0] = vec![0];
 }
 
 /// Makes all processes except process 0 start at `start`.

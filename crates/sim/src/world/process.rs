@@ -57,7 +57,9 @@ pub(crate) struct Process {
 impl Process {
     /// Processes with the same `seed`, `stream` and `incarnation` draw the same random numbers.
     pub(crate) fn new(config: &Config, clock: &Clock, incarnation: u32, seed: u64, stream: u64, now: Time) -> Self {
-        let mut engine = Engine::new(config.clone());
+        // As in production, a client of real servers has both the membership records and a name.
+        let process_name = config.tracks_membership.then(|| "simulator".into());
+        let mut engine = Engine::new(Config { process_name, ..config.clone() });
         let client = engine.add_client(clock.monotonic(now), "").expect("a new engine has room for a client");
         let rng = Rng::new(seed, 1000 + stream * 100 + u64::from(incarnation));
 
