@@ -3,21 +3,27 @@
 //! Whether a fault breaks an assumption can depend on what has happened before, so the plan cannot rule it out in
 //! advance. The simulation asks here just before it injects a fault.
 
+use std::collections::BTreeSet;
+
 use quorlock_core::RestartGuard;
 
-use super::{FaultKind, FaultModel};
+use super::{DataLoss, FaultKind, FaultModel, Plan};
 use crate::simulation::Simulation;
 
 impl Simulation {
     /// Whether a fault may be injected now.
     ///
-    /// The `Observed` restart guard protects a process only if it was connected to a server before that server
-    /// restarted. In a random plan that must stay within the assumptions, therefore, no process crashes after a server
-    /// has restarted, and no server restarts until each new process has connected to all servers. In addition, at least
-    /// one server never restarts, because a holder that reconnects late could otherwise lose its lock.
+    /// Unless the [records reveal the restarts](Plan::do_records_reveal_restarts), the `Observed` restart guard
+    /// protects a process only if it was connected to a server before that server restarted. In a random plan that must
+    /// stay within the assumptions, no process then crashes after a server has restarted, and no server restarts until
+    /// each new process has connected to all servers. In addition, at least one server never restarts, because a holder
+    /// that reconnects late could otherwise lose its lock.
     pub(crate) fn is_fault_allowed(&self, kind: FaultKind) -> bool {
         let is_observed = self.plan.config.restart_guard == RestartGuard::Observed;
         if !is_observed || self.plan.fault_model != FaultModel::WithinAssumptions || self.plan.is_scenario {
+            return true;
+        }
+        if self.plan.do_records_reveal_restarts() {
             return true;
         }
 
@@ -35,5 +41,23 @@ impl Simulation {
             }
             _ => true,
         }
+    }
+}
+
+impl Plan {
+    /// Whether the guarantees promise that even a new process notices each restart of this plan. They do if there are
+    /// membership records and at least three servers, of which only one restarts, and never by a failover.
+    fn do_records_reveal_restarts(&self) -> bool {
+        let mut restarted_servers = BTreeSet::new();
+        for fault in &self.faults {
+            match fault.kind {
+                FaultKind::Restart { data_loss: DataLoss::AsReplica, .. } => return false,
+                FaultKind::Restart { server, .. } => _ = restarted_servers.insert(server),
+                _ => {}
+            }
+        }
+
+        let servers: BTreeSet<&usize> = self.addresses.iter().collect();
+        self.config.tracks_membership && servers.len() >= 3 && restarted_servers.len() <= 1
     }
 }
