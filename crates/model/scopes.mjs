@@ -1,24 +1,24 @@
 // The scopes that the model checker searches. A scope bounds the processes, the faults and the time of a history, so
 // that all such histories can be explored. `src/scope.rs` explains the syntax, and lists the parameters with their
-// defaults.
+// defaults. As with real servers, the processes use the membership records, unless a scope says `records=0`.
 
 /** The only server restarts while the holder is suspended, and the pause lasts until a rival has acquired the lock. */
 const lateHolder = 'servers=0 restarts=1 pauses=1 ttl=4000 longest=4000 step=1000 until=4000'
 /** A server restarts, and the processes may start at any time, each on its own side of a partition. */
 const newcomer =
-  'records=1 starts=1 partitions=2 restarts=1 pauses=1 calls=1/0 fencing=0 ttl=3000 longest=3000 step=1000 until=2000'
+  'starts=1 partitions=2 restarts=1 pauses=1 calls=1/0 fencing=0 ttl=3000 longest=3000 step=1000 until=2000'
 
 /** The scopes that CI searches. Together, they take a few minutes on one core. */
 export const scopes = [
-  // Two requests are delayed, perhaps forever, among two processes and among three.
-  'late=2',
-  'calls=1/1/1 late=2 step=250',
+  // Requests are delayed, perhaps forever: two among two processes, and one among three.
+  'late=2 step=250',
+  'calls=1/1/1 late=1 step=500',
   // Delayed requests are combined with a restart without data, an extension, a pause, or another kind of fault.
-  'late=1 restarts=1 extensions=1 step=250',
-  'late=1 restarts=1 pauses=1 step=250',
+  'late=1 restarts=1 extensions=1 step=500',
+  'late=1 restarts=1 pauses=1 step=500',
   'late=1 extensions=1',
-  'late=1 replies=1 step=250',
-  'late=1 cuts=1 step=250',
+  'late=1 replies=1 step=500',
+  'late=1 cuts=1 step=500',
   'late=1 deaths=1',
   'late=1 pauses=1',
   'late=2 pauses=1 extensions=1 calls=1',
@@ -31,10 +31,12 @@ export const scopes = [
   newcomer,
   // A restart with `restartGuard: 'strict'`.
   'guard=3 late=1 restarts=1 step=250',
+  // A restart without the membership records, as with nodes in the memory of a process.
+  'records=0 late=1 restarts=1 step=500',
   // One call hands its lock over to another call of the same process, with fencing tokens.
   'fencing=1 wait=300 calls=2/1',
   // One process locks two keys at once, while two other processes each lock one of those keys.
-  'keys=12/2/1 calls=1/1/1 late=1 step=250',
+  'keys=12/2/1 calls=1/1/1 late=1 step=500',
   // The ttl is so long that the clocks drift apart by more than the grace period for which a key outlives its ttl.
   'ttl=9000 longest=9000 until=9500',
 ]
@@ -60,6 +62,12 @@ export const nightly = [
   'late=2 extensions=1 step=100',
   'calls=1/1/1 late=2 step=100',
   'calls=2/1 late=2 step=250',
+  // Scopes of CI, with finer steps of time.
+  'late=2',
+  'late=1 restarts=1 pauses=1 step=250',
+  'late=1 replies=1 step=250',
+  'late=1 cuts=1 step=250',
+  'keys=12/2/1 calls=1/1/1 late=1 step=250',
 ]
 
 /** The mutants in `crates/sim/mutants.mjs` that the model checker must catch, each with a scope that exposes it. */

@@ -24,7 +24,7 @@ const PARAMETERS: [(&str, &str, &str); 28] = [
     ("extensions", "0", "how many times a holder extends its lock"),
     ("calls", "1/1", "calls of each process"),
     ("starts", "0", "1: the process starts at any time, instead of at the beginning"),
-    ("records", "0", "1: the servers record which nodes are in use, as they do outside the search"),
+    ("records", "1", "0: no membership records, as with nodes in the memory of a process"),
     ("keys", "1", "the keys that each process locks. 12: keys 1 and 2"),
     ("ttl", "1000/700", "`ttl`, in ms"),
     ("extend", "1000/300", "`ttl` of an extension, in ms"),
@@ -172,13 +172,15 @@ impl Values {
         let defaults = Config::new(self.all("servers").len());
         let guards = [RestartGuard::Off, RestartGuard::Reclaim, RestartGuard::Observed, RestartGuard::Strict];
         let guard = self.all("guard").first().and_then(|guard| guards.get(*guard as usize));
+        let tracks_membership = self.get("records", 0) == 1;
         let config = Config {
             node_timeout: self.duration("timeout", process),
             max_ttl: self.duration("longest", process),
             fencing: self.get("fencing", process) == 1,
             drift_factor: self.get("drift", process) as f64 / 1000.0,
             restart_guard: *guard.unwrap_or(&defaults.restart_guard),
-            tracks_membership: self.get("records", 0) == 1,
+            tracks_membership,
+            process_name: tracks_membership.then(|| "model".into()),
             ..defaults
         };
 
