@@ -70,7 +70,11 @@ export const nightly = [
   'keys=12/2/1 calls=1/1/1 late=1 step=250',
 ]
 
-/** The mutants in `crates/sim/mutants.mjs` that the model checker must catch, each with a scope that exposes it. */
+/**
+ * The mutants in `crates/sim/mutants.mjs` that the model checker must catch, each with a scope that exposes it. The
+ * nightly scopes run without the records here, which keeps them small enough for CI. `LatecomerTrusts` also needs that,
+ * because with the records, probation keeps the server in its scope from voting.
+ */
 export const mutantScopes = {
   DeadlineFromReply: 'late=2',
   OneAckExtend: 'late=1 extensions=1',
@@ -81,15 +85,15 @@ export const mutantScopes = {
   TimerOnlyValidity: 'late=1',
   ExtendShortens: 'late=2 extensions=1',
   QuarantinedGrantCounted: 'late=1 restarts=1 pauses=1 step=250',
-  ExtendsRightAfterRestart: lateVotes,
-  ExtendsAfterOwnRound: lateVotes
+  ExtendsRightAfterRestart: `${lateVotes} records=0`,
+  ExtendsAfterOwnRound: `${lateVotes} records=0`
     .replace('ttl=300', 'ttl=600')
     .replace(' fencing=0', '')
     .replace('until=350', 'until=700'),
-  LatecomerTrusts: latecomer,
+  LatecomerTrusts: `${latecomer} records=0`,
   RestoresBlindly: lateHolder,
   NewcomerTrustsBehindPartition: newcomer,
-  ShortQuarantine: shortQuarantine,
+  ShortQuarantine: `${shortQuarantine} records=0`,
   NeverRepaired: 'late=1',
   DeletedAtDeadline: 'late=1',
   NoDrift: 'ttl=9000 longest=9000 until=9500',

@@ -38,7 +38,7 @@ const PARAMETERS: [(&str, &str, &str); 28] = [
     ("ahead", "0/1", "by how many µs the wall clock is ahead"),
     ("servers", "0/0/0", "the same for each server"),
     ("together", "0", "1: several servers may be restarting at once"),
-    ("slow", "", "connections whose requests are late from the beginning. 23: of process B to server 3"),
+    ("slow", "", "connections whose requests are late from the first call on. 23: of process B to server 3"),
     ("away", "", "connections that begin late"),
     ("until", "1500", "when histories end, in ms"),
     ("step", "50", "time passes in steps of so many ms"),
@@ -54,9 +54,9 @@ pub(crate) struct Scope {
     pub(crate) programs: Vec<Program>,
     /// One clock for each server.
     pub(crate) server_clocks: Vec<Clock>,
-    /// The links whose requests are delayed from the beginning, which uses up no budget.
+    /// The links whose requests are delayed from the first call of their process on, which uses up no budget.
     pub(crate) links_delaying_requests: Vec<usize>,
-    /// The same for replies, so that these links cannot connect until their delay ends.
+    /// The links whose replies are delayed from the beginning, so that they cannot connect until their delay ends.
     pub(crate) links_delaying_replies: Vec<usize>,
     /// Whether a server may restart while another restarted server has no vote yet.
     pub(crate) allows_concurrent_restarts: bool,
