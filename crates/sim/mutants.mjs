@@ -442,5 +442,9 @@ export const mutants = {
  * becomes slow again, record the new seed here.
  */
 export const firstSeeds = {
-  DeadWaiterNotified: 19_406,
+  CopiesAlike: 4221,
+  CutOffWaiterIgnored: 5517,
+  DeadWaiterNotified: 24_177,
+  ExpiredCountsAsLost: 19_942,
+  OvertakenWaiterStays: 5517,
 }
