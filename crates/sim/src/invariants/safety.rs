@@ -19,6 +19,9 @@ use crate::simulation::Simulation;
 use crate::world::call::{CallState, KEYS, permit_index, permit_key};
 use crate::world::link::InFlightRequest;
 
+/// For `bounded_wait`: how often a call that does not wait may retry with each permit of a semaphore.
+const MAX_RETRIES_PER_PERMIT: u32 = 3;
+
 impl Simulation {
     /// Checks `mutual_exclusion` and `quorum_holds_key` for all valid locks.
     pub(super) fn check_holders(&mut self) {
@@ -205,8 +208,15 @@ impl Simulation {
         let has_reclaim_period = is_new_process && config.restart_guard != RestartGuard::Off;
         let reclaim_period = if has_reclaim_period { Duration::from_secs(1) } else { Duration::ZERO };
 
+        // Such a call also tries the other permits of a semaphore that seem free, with a round and a scan each time.
+        // That takes a noticeable time only if replies are late.
+        let may_be_late = !self.plan.faults.is_empty() || self.plan.latency.slow_per_mille > 0;
+        let retries_permits = tries_once && op.mode.is_semaphore() && may_be_late;
+        let retry_count = if retries_permits { MAX_RETRIES_PER_PERMIT * op.mode.permit_count() as u32 } else { 0 };
+        let attempts = round_timeout * 2 * (1 + retry_count);
+
         let margin = Duration::from_micros(self.plan.latency.event_loop_us) + Duration::from_millis(20);
-        op.retry.wait + connecting + reclaim_period + earlier_round + round_timeout * 2 + margin
+        op.retry.wait + connecting + reclaim_period + earlier_round + attempts + margin
     }
 
     /// Checks `errors_explained` for a failed call: it reports a vote for each node, and its error agrees with the
