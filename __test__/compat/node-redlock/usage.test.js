@@ -128,12 +128,15 @@ const uses = {
     async 'a second request is a conflict, and the votes say why'({ open, key, library }) {
       const { ExecutionError, ResourceLockedError } = library
       await open().using([key], 10_000, async () => {
-        const error = await open(taken)
-          .using([key], 10_000, async () => {})
-          .catch((reason) => reason)
-        assert.ok(error instanceof ExecutionError)
-        const [{ votesAgainst }] = await Promise.all(error.attempts)
-        assert.ok([...votesAgainst.values()].every((reason) => reason instanceof ResourceLockedError))
+        for (const settings of [taken, { retryCount: 2, retryDelay: 100 }]) {
+          const error = await open(settings)
+            .using([key], 10_000, async () => {})
+            .catch((reason) => reason)
+          assert.ok(error instanceof ExecutionError)
+          const [{ votesAgainst }] = await Promise.all(error.attempts)
+          assert.ok(votesAgainst.size > 0)
+          assert.ok([...votesAgainst.values()].every((reason) => reason instanceof ResourceLockedError))
+        }
       })
     },
     async 'using() gives the result, or the error of the routine'({ open, key }) {
