@@ -149,11 +149,7 @@ export const mutants = {
   ],
   NoPoll: [
     'A waiter never polls, and relies on notifications alone.',
-    [
-      'acquire/waiting.rs',
-      'SleepTimers::default().with(SleepTimer::Poll, Some(poll))',
-      'SleepTimers::default()',
-    ],
+    ['acquire/waiting.rs', 'SleepTimers::default().with(SleepTimer::Poll, Some(poll))', 'SleepTimers::default()'],
   ],
   TextCompare: [
     'A server compares tokens as strings rather than as numbers.',
