@@ -209,6 +209,8 @@ pub struct FailureReport {
     pub local_blocker: Option<LocalBlocker>,
     /// The call cannot acquire its keys because one of them holds something other than a lock.
     pub is_not_a_lock: bool,
+    /// Young servers have voted in the last round, which therefore needed more than a quorum.
+    pub has_young_voters: bool,
     /// The vote of each node, in the order of the configuration.
     pub votes: Vec<VoteReport>,
 }

@@ -111,14 +111,12 @@ impl NodeError {
         Self::new(NodeErrorKind::Connect, "the connection was closed")
     }
 
-    /// The node stays in quarantine for the `remaining` time.
-    pub(crate) fn quarantined(remaining: Duration) -> Self {
+    /// The node stays in quarantine for the `remaining` time. `has_changed` says that this process has seen why.
+    pub(crate) fn quarantined(has_changed: bool, remaining: Duration) -> Self {
         let seconds = remaining.as_nanos().div_ceil(1_000_000_000);
+        let cause = if has_changed { "it has restarted or been replaced" } else { "it may have restarted" };
 
-        // Restarted processes would not know that they have to wait. A short quarantine needs no such advice, because
-        // it ends before they are up.
-        let advice = if seconds > 3 { ". Do not restart your services" } else { "" };
-        let message = format!("it may lack locks that others hold, so its vote is ignored for {seconds} s{advice}");
+        let message = format!("{cause}, and may lack locks that others hold, so it is quarantined for {seconds} s");
         Self::new(NodeErrorKind::Quarantined, message)
     }
 

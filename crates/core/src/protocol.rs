@@ -60,9 +60,6 @@ pub enum RequestKind {
     Mark { client: ClientId },
     /// Reports this process's membership and reads the membership records. The request belongs to no slot.
     SyncMembership,
-    /// Only reads the membership records, so the reply does not show whether the node accepts writes. The request
-    /// belongs to no slot.
-    ReadRecords,
     /// No slot takes the reply. The release log repeats releases in this way. Code that sends requests without an
     /// engine uses this kind as well.
     Untracked,
@@ -116,7 +113,7 @@ pub enum Command {
     ///
     /// The record is boxed to keep the other commands, which are far more frequent, small.
     SyncMembership(Box<MembershipRecord>),
-    /// Only reads the membership records under each key. A process writes no record until a quorum of its nodes votes.
+    /// Only reads the membership records under each key. Diagnostic tools use it, since they must leave no record.
     ReadRecords,
 }
 

@@ -3,7 +3,7 @@
 //! A timer or deadline that may be absent is an `Option<Instant>`. `Option` orders `None` first, so its `max` yields
 //! the latest instant that is set, but its `min` does not yield the earliest: use [`earliest`] for that.
 
-use core::ops::Add;
+use core::ops::{Add, Sub};
 use core::time::Duration;
 
 /// A reading of a monotonic clock, in nanoseconds since the clock's origin.
@@ -40,6 +40,14 @@ impl Add<Duration> for Instant {
 
     fn add(self, duration: Duration) -> Instant {
         Instant(self.0.saturating_add(saturating_nanos(duration)))
+    }
+}
+
+impl Sub<Duration> for Instant {
+    type Output = Instant;
+
+    fn sub(self, duration: Duration) -> Instant {
+        Instant(self.0.saturating_sub(saturating_nanos(duration)))
     }
 }
 

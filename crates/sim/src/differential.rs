@@ -437,7 +437,6 @@ fn draw_membership_command(rng: &mut Rng) -> Command {
     let record = MembershipRecord {
         membership: membership.with_servers(1..2 + rng.below(2) as u32),
         run_id_prefix: 1,
-        first_seen_s: rng.below(9) as u32,
         last_seen_s: rng.below(9) as u32,
     };
 

@@ -64,6 +64,8 @@ use crate::debug_log::log_call;
 use crate::fencing::TokenRange;
 use crate::id::{ClientId, WaiterId};
 use crate::keys::Keys;
+use crate::nodes::outage::Outage;
+use crate::nodes::round_rule::RoundRule;
 use crate::protocol::{Reply, RequestKind, RequestMeta};
 use crate::queue::local::QueueHandle;
 use crate::queue::time_slice::RemoteWaiters;
@@ -483,9 +485,10 @@ impl Acquisition {
         let meta = RequestMeta { shared: self.params.mode.is_shared(), tokens, was_notified, ..RequestMeta::default() };
         let key_ttl = self.key_ttl(context.common);
         let lock = context.new_lock(self.keys.clone(), meta, key_ttl);
-        context.send_grant_marks();
+        let rule = self.choose_rule(context.common);
+        context.send_grant_marks(rule);
 
-        self.round = Round::begin(&mut context.common.redlock, lock, self.params.ttl);
+        self.round = Round::begin(&mut context.common.redlock, lock, self.params.ttl, rule);
         self.rounds += 1;
         self.tokens = TokenNegotiation::default();
         self.needs_all_nodes = false;
@@ -493,6 +496,19 @@ impl Acquisition {
 
         // The round is lost already if too few nodes can vote.
         self.decide(context)
+    }
+
+    /// The rule for the next round. If no round can win, a normal one finds that out without asking young servers.
+    fn choose_rule(&self, context: &EngineContext) -> RoundRule {
+        if context.nodes().young_voters().is_empty() {
+            return RoundRule::Normal;
+        }
+        context.nodes().round_rule(context.config(), self.params.ttl, context.now()).unwrap_or(RoundRule::Normal)
+    }
+
+    /// Whether the servers are too young for this call's TTL, although calls with a shorter TTL may get locks.
+    pub(crate) fn is_ttl_too_long(&self, context: &EngineContext) -> bool {
+        !context.nodes().young_voters().is_empty() && self.choose_rule(context) == RoundRule::Normal
     }
 
     /// The TTL to request from the nodes. A kept lock has to last for its whole TTL counted from the grant, so it needs
@@ -542,7 +558,7 @@ impl Acquisition {
         debug_assert!(matches!(self.phase, Phase::Voting), "only a round in flight can be decided");
 
         let mut result = self.round.result(&context.common.redlock);
-        let mut token_quorum = context.quorum();
+        let mut token_quorum = self.round.rule().votes_needed(context.config());
         self.needs_all_nodes |= context.common.membership.has_conflict();
         if self.needs_all_nodes {
             // Any node may be the only one that this process has in common with the conflicting membership.
@@ -686,20 +702,31 @@ impl Acquisition {
     /// Saves the tally of the round that has just failed, and tracks whether the failure is part of an outage.
     fn record_failed_round(&mut self, context: &mut EngineContext) {
         let tally = self.round.tally().clone();
-        if tally.failure_kind(context.quorum()) == AcquireFailure::Contended {
-            context.outage.on_round_with_quorum();
-            self.last_failed_round = Some(FailedRound { tally, outage: None });
-            return;
-        }
+        let rule = self.round.rule();
+
+        let outage = match tally.failure_kind_by(rule, context.config()) {
+            AcquireFailure::Unavailable => Some(self.record_outage(context)),
+            AcquireFailure::Contended => {
+                context.outage.on_round_with_quorum();
+                None
+            }
+        };
+        self.last_failed_round = Some(FailedRound { tally, rule, outage });
+    }
+
+    /// Records that too few nodes have voted in the last round, and returns the outage as this call has seen it.
+    fn record_outage(&self, context: &mut EngineContext) -> Outage {
+        let now = context.now();
+        let outage = if self.is_ttl_too_long(context) {
+            Outage { since: self.round.sent_at(), last_seen_at: now }
+        } else {
+            context.outage.on_round_without_quorum(self.round.sent_at(), now)
+        };
 
         // The outage may concern only this call, for example if an ACL denies its key. Other calls then keep stopping
         // the engine's clock.
-        let now = context.now();
-        let mut outage = context.outage.on_round_without_quorum(self.round.sent_at(), now);
-        if let Some(known) = self.failed_round().and_then(|round| round.outage) {
-            outage.since = known.since;
-        }
-        self.last_failed_round = Some(FailedRound { tally, outage: Some(outage) });
+        let known = self.failed_round().and_then(|round| round.outage);
+        Outage { since: known.unwrap_or(outage).since, ..outage }
     }
 }
 
@@ -808,7 +835,11 @@ impl Acquisition {
         if self.local_blocker.as_ref().is_some_and(LocalBlocker::proves_holder) {
             return AcquireFailure::Contended;
         }
-        self.tally_to_report(context).failure_kind(context.quorum())
+        self.tally_to_report(context).failure_kind_by(self.failed_rule(), context.config())
+    }
+
+    fn failed_rule(&self) -> RoundRule {
+        self.failed_round().map_or(RoundRule::Normal, |round| round.rule)
     }
 
     /// The tally of the last failed round or, if there is none, a tally that only shows which nodes cannot vote.
@@ -822,17 +853,19 @@ impl Acquisition {
     /// The details for the error of a call that has failed.
     pub(crate) fn failure_report(&self, context: &EngineContext) -> FailureReport {
         let tally = self.tally_to_report(context);
-        let quorum = context.quorum();
+        let config = context.config();
         let now = context.now();
         let is_unavailable = self.failure_kind(context) == AcquireFailure::Unavailable;
-        let retry_at = if is_unavailable { context.nodes().quorum_expected_at(quorum) } else { None };
+        let retry_at =
+            if is_unavailable { context.nodes().quorum_expected_at(config, self.params.ttl, now) } else { None };
 
         FailureReport {
             rounds: self.rounds,
             retry_after: retry_at.map(|at| at.saturating_duration_since(now)),
             is_connecting: is_unavailable && context.is_first_connect_pending(),
             local_blocker: self.local_blocker.clone(),
-            is_not_a_lock: tally.is_blocked_by_non_lock(quorum, self.needs_all_nodes),
+            is_not_a_lock: tally.is_blocked_by_non_lock(self.failed_rule().votes_needed(config), self.needs_all_nodes),
+            has_young_voters: self.failed_rule() != RoundRule::Normal,
             votes: failure::report_votes(&tally, now),
         }
     }

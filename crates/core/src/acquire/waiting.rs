@@ -137,7 +137,8 @@ impl Acquisition {
             return;
         }
 
-        if let Some(free_at) = self.failed_tally().and_then(|tally| tally.free_at(context.quorum())) {
+        let votes_needed = self.failed_rule().votes_needed(context.config());
+        if let Some(free_at) = self.failed_tally().and_then(|tally| tally.free_at(votes_needed)) {
             let at = free_at + context.random_between(Duration::ZERO, EXPIRY_JITTER);
             if self.wake_by(SleepTimer::Expiry, at.max(context.now() + MIN_RETRY_DELAY)) {
                 self.permits.set_hint(self.queues.permit);

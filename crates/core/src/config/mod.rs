@@ -1,7 +1,7 @@
 //! The settings of an engine, and the retry policy of a call.
 //!
 //! Most fields correspond to an option of the npm package, which `index.d.ts` documents for users. The durations that
-//! are derived from the settings are in [`timing`] and in [`nodes::quarantine`](crate::nodes::quarantine).
+//! are derived from the settings are in [`timing`] and in [`nodes::trust`](crate::nodes::trust).
 
 pub(crate) mod timing;
 
@@ -66,11 +66,10 @@ pub enum RestartGuard {
     /// Every restart and promotion, but only for the short reclaim period in which holders restore their keys. This
     /// suits a single server, for which no other node can stand in during a full quarantine.
     Reclaim,
-    /// A full quarantine for the restarts that this process has evidence of: a different server appears at a node's
-    /// address, or a server started while the other nodes were already voting.
+    /// A young server is quarantined, unless the membership records show that it is new. While too few other servers
+    /// are left, it votes in rounds that need more than a quorum.
     Observed,
-    /// Like [`Self::Observed`], but also for every server whose uptime at the first connection is so short that it may
-    /// have forgotten a valid lock.
+    /// A young server casts no vote at all, even if it may be new.
     Strict,
 }
 

@@ -3,6 +3,8 @@
 //! A `connect()` call waits until a quorum can vote. An inspection and the first round of an acquisition also wait
 //! until this process has reached the nodes, so that they do not fail merely because the process has just started.
 
+use core::time::Duration;
+
 use crate::api::{ClientEventKind, FailureReport, VoteReport};
 use crate::context::EngineContext;
 use crate::engine::{Engine, SlotState};
@@ -37,7 +39,8 @@ impl ConnectCall {
 
         let report_vote = |node| nodes.error_at(node, now).map_or(VoteReport::Pending, VoteReport::Error);
         let votes = (0..nodes.len()).map(report_vote).collect();
-        let retry_after = nodes.quorum_expected_at(context.quorum()).map(|at| at.saturating_duration_since(now));
+        let retry_after =
+            nodes.quorum_expected_at(context.config(), Duration::ZERO, now).map(|at| at.saturating_duration_since(now));
 
         FailureReport { retry_after, votes, ..FailureReport::default() }
     }

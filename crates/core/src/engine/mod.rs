@@ -40,12 +40,12 @@ use crate::error::{NodeError, NodeErrorKind};
 use crate::held::LocalLease;
 use crate::held::release::Release;
 use crate::id::ClientId;
+use crate::nodes::mask::NodeMask;
 use crate::platform::Platform;
 use crate::prelude::*;
 use crate::protocol::{MembershipReply, Notification, Reply, ReplyEnvelope, RequestId, RequestKind, Vote};
 use crate::queue::remote::NotifyTask;
 use crate::queue::time_slice::TimeSlice;
-use crate::redlock::context::RedlockContext;
 use crate::redlock::lease::QuorumLease;
 use crate::redlock::replication::ACQUIRE_SEQ;
 use crate::slab::{Slab, SlotId};
@@ -144,6 +144,8 @@ pub struct Engine {
     /// The acquire calls that wait for connections, in the order in which they began to. Non-blocking calls are in no
     /// local queue, so nothing else keeps their order. The list may also name calls that have moved on.
     pub(crate) awaiting_connection: Vec<SlotId>,
+    /// The young servers that voted when the waiters last heard of a change in the nodes.
+    young_voters: NodeMask,
 }
 
 impl Engine {
@@ -154,6 +156,7 @@ impl Engine {
             timers: Timers::default(),
             runnable: Vec::new(),
             awaiting_connection: Vec::new(),
+            young_voters: NodeMask::default(),
         }
     }
 
@@ -162,7 +165,7 @@ impl Engine {
     pub fn add_client(&mut self, now: Instant, key_prefix: &str) -> Option<ClientId> {
         let context = &mut self.context;
         let id = context.free_clients.pop().or_else(|| ClientId::try_from(context.clients.len()).ok())?;
-        let record_key = context.membership.add_prefix(key_prefix);
+        let record_key = context.add_prefix(now, key_prefix);
         let client = ClientState::new(context.nodes(), now, key_prefix, record_key);
 
         match context.clients.get_mut(usize::from(id)) {
@@ -278,7 +281,7 @@ impl Engine {
         self.context.sync_membership();
 
         if is_due(self.context.nodes().next_quarantine_end(), self.context.now()) {
-            self.end_quarantines(platform);
+            self.refresh_nodes(platform);
             self.run_pending(platform);
         }
 
@@ -371,10 +374,7 @@ impl Engine {
                 }
             }
             RequestKind::Mark { client } => self.on_mark_reply(node, client, &envelope.reply),
-            RequestKind::SyncMembership | RequestKind::ReadRecords => {
-                let was_write = kind == RequestKind::SyncMembership;
-                self.on_membership_reply(platform, node, envelope.reply, was_write);
-            }
+            RequestKind::SyncMembership => self.on_membership_reply(platform, node, envelope.reply),
             RequestKind::Untracked => {}
         }
     }
@@ -462,9 +462,9 @@ impl Engine {
         }
     }
 
-    /// Handles a node's membership records, which may quarantine servers or end their probation. If the request
-    /// `was_write`, the reply also shows whether the node accepts writes, just as a vote does.
-    fn on_membership_reply(&mut self, platform: &mut dyn Platform, node: usize, reply: Reply, was_write: bool) {
+    /// Handles a node's membership records, which may reveal a conflict or end a probation. The reply also shows
+    /// whether the node accepts writes, just as a vote does.
+    fn on_membership_reply(&mut self, platform: &mut dyn Platform, node: usize, reply: Reply) {
         // An ACL may deny the record and allow locks, or the reverse, so this reply neither sets nor clears a denial.
         let is_denied = |error: &NodeError| error.kind == NodeErrorKind::NoPerm;
         let (counts_as_vote, error) = match &reply {
@@ -473,14 +473,12 @@ impl Engine {
             _ => (false, None),
         };
         let now = self.context.now();
-        if counts_as_vote
-            && was_write
-            && let Some(change) = self.context.redlock.nodes.note_vote(node, error, now)
-        {
+        if counts_as_vote && let Some(change) = self.context.redlock.nodes.note_vote(node, error, now) {
             self.apply_node_changes(platform, &[change]);
         }
 
-        let EngineContext { redlock: RedlockContext { nodes, config, .. }, membership, .. } = &mut self.context;
+        let nodes = &mut self.context.redlock.nodes;
+        let membership = &mut self.context.membership;
         let records = match reply {
             Reply::Membership(MembershipReply { records, version_barrier_for, .. }) => {
                 nodes.set_version_barrier(node, now + version_barrier_for);
@@ -495,9 +493,7 @@ impl Engine {
         let Some(run_and_uptime) = nodes.run_and_uptime(node, now) else { return };
         membership.on_reply(now, node, run_and_uptime, sent_at, records);
 
-        let mut changes = nodes.check_uptimes(config, now, membership.locking_duration(now));
-        changes.extend(self.context.review_probation());
-        self.apply_node_changes(platform, &changes);
+        self.refresh_nodes(platform);
     }
 }
 
@@ -677,9 +673,12 @@ impl Engine {
 
     /// Removes a call that has ended without a lock from its local queues, which may make other waiters runnable.
     fn dequeue_local(&mut self, call: SlotId, acquisition: &Acquisition) {
+        // The next waiter may have a shorter TTL, and must not give up because of this call's outage.
+        let failed_round = acquisition.failed_round().filter(|_| !acquisition.is_ttl_too_long(&self.context));
+
         let local_queues = &mut self.context.local_queues;
         local_queues.unreserve_permit(call, &acquisition.queues);
-        local_queues.remove(call, &acquisition.queues, acquisition.failed_round(), &mut self.runnable);
+        local_queues.remove(call, &acquisition.queues, failed_round, &mut self.runnable);
     }
 }
 

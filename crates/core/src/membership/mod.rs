@@ -6,14 +6,14 @@
 //! their quorums may not intersect there is a *conflict*, and a lock needs more than a quorum.
 //!
 //! Each node stores the [`MembershipRecord`]s of one key prefix under one key. A process writes its record to every
-//! node before its first lock, then every 20 s, and whenever a further server begins to vote. Each write is followed by
-//! a read of all records, so if two processes start together, at least one of them sees the other. An idle process
-//! writes only every ten minutes, because some providers bill for each command, and then syncs before its next lock as
-//! it did before its first.
+//! node before its first lock, then every 20 s, and whenever it reaches or trusts a further server. Each write is
+//! followed by a read of all records, so if two processes start together, at least one of them sees the other. An idle
+//! process writes only every ten minutes, because some providers bill for each command, and then syncs before its next
+//! lock as it did before its first.
 //!
 //! Servers are compared by their `run_id` and not by their address, because one host name can resolve to two servers,
 //! and one server can have two names. In this module, a `run` is the first eight hex digits of a `run_id`. The records
-//! also show since when locking has been possible, which the quarantine and [`probation`] rely on.
+//! also show whether a young server is new, which [`probation`] relies on.
 
 pub(crate) mod probation;
 pub(crate) mod record;
@@ -23,19 +23,16 @@ use alloc::sync::Arc;
 use core::cmp::Reverse;
 use core::time::Duration;
 
-use crate::config::{Config, RestartGuard};
+use crate::config::Config;
 use crate::keys::Keys;
 use crate::membership::record::{Membership, MembershipRecord};
 use crate::nodes::mask::NodeMask;
-use crate::nodes::quarantine::UPTIME_RESOLUTION;
 use crate::nodes::table::Voter;
 use crate::prelude::*;
 use crate::time::{Instant, earliest, is_due};
 
 /// How often an active process writes its record and reads the others.
 const ACTIVE_SYNC_INTERVAL: Duration = Duration::from_secs(20);
-/// How often the records are read while no quorum votes because servers are on [`probation`].
-const PROBATION_READ_INTERVAL: Duration = Duration::from_secs(1);
 /// Replaces [`ACTIVE_SYNC_INTERVAL`] while no call of this process wants or holds a lock.
 const IDLE_SYNC_INTERVAL: Duration = Duration::from_secs(600);
 /// A record can cause a conflict for this long after its last report, because its process may be idle and want a lock
@@ -108,6 +105,8 @@ impl RecordSnapshot {
 struct SyncProgress {
     /// The keys of new prefixes that have not been written to the node yet.
     new_keys: BTreeSet<Arc<str>>,
+    /// When the last full write was sent to the node.
+    last_full_write_at: Option<Instant>,
     /// The requests in flight, oldest first. Each is the time at which it was sent, or `None` if it only covers new
     /// keys.
     in_flight: VecDeque<Option<Instant>>,
@@ -118,7 +117,7 @@ struct SyncProgress {
 /// Schedules the membership traffic of one engine, and derives from the replies whether there is a conflict.
 ///
 /// The tracker sends nothing itself. Events mark nodes as due, and the engine then collects the requests with
-/// [`Self::take_write`] or, while no quorum votes, with [`Self::take_read`]. A *full* write covers the keys of all
+/// [`Self::take_write`]. A *full* write covers the keys of all
 /// prefixes, and a *partial* write only those of new prefixes. Each request must be completed with
 /// [`Self::on_request_finished`], in the order of sending.
 ///
@@ -138,8 +137,6 @@ pub(crate) struct MembershipTracker {
     snapshots: Vec<Option<RecordSnapshot>>,
     /// The nodes on which the records of all prefixes must be written.
     full_write_due: NodeMask,
-    /// The nodes whose records must be read, even if this process cannot write its own yet.
-    read_due: NodeMask,
     /// The nodes that have [`SyncProgress::new_keys`].
     partial_write_due: NodeMask,
     /// An initial sync has begun and is not complete, so calls wait for each write that is sent now.
@@ -148,8 +145,6 @@ pub(crate) struct MembershipTracker {
     awaited_nodes: NodeMask,
     /// When the next periodic sync is due.
     next_sync: Option<Instant>,
-    /// The instants at which all records must be read again, as evidence about a server on [`probation`].
-    rereads: BTreeSet<Instant>,
     /// A call has wanted a lock since the last full write.
     was_active: bool,
     /// Servers of other memberships that were running at the same time as all of this process's servers. None of the
@@ -176,14 +171,12 @@ impl MembershipTracker {
             last_full_write_at: None,
             keys: BTreeMap::new(),
             progress: vec![SyncProgress::default(); config.node_count],
-            read_due: NodeMask::default(),
             partial_write_due: NodeMask::default(),
             snapshots: vec![None; config.node_count],
             full_write_due: NodeMask::default(),
             is_initial_sync_open: false,
             awaited_nodes: NodeMask::default(),
             next_sync: None,
-            rereads: BTreeSet::new(),
             was_active: false,
             foreign_servers: BTreeSet::new(),
             has_conflict: false,
@@ -193,6 +186,15 @@ impl MembershipTracker {
 
     fn all_nodes(&self) -> NodeMask {
         NodeMask::all(self.snapshots.len())
+    }
+
+    /// Whether records are written and read at all.
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.own.is_some()
+    }
+
+    pub(crate) fn prefix_count(&self) -> usize {
+        self.keys.len()
     }
 
     /// Registers a client with this key prefix, and returns the key of the prefix's records.
@@ -235,25 +237,17 @@ impl MembershipTracker {
 
     /// When the tracker needs its next [`Self::tick`].
     pub(crate) fn next_sync_at(&self) -> Option<Instant> {
-        earliest([self.next_sync, self.rereads.first().copied()])
+        self.next_sync
     }
 
-    /// Schedules an additional read of all records.
-    pub(crate) fn schedule_reread(&mut self, at: Instant) {
-        self.rereads.insert(at);
-    }
-
-    pub(crate) fn start_due_rereads(&mut self, now: Instant) {
-        while self.rereads.first().is_some_and(|at| *at <= now) {
-            self.rereads.pop_first();
-            self.full_write_due = self.all_nodes();
-            self.read_due = self.all_nodes();
-        }
+    /// Schedules a full write to each node that has had none since that instant.
+    pub(crate) fn sync_unless_synced_since(&mut self, since: Instant) {
+        let is_behind = |node: &usize| self.is_enabled() && self.progress[*node].last_full_write_at < Some(since);
+        self.full_write_due |= self.all_nodes().iter().filter(is_behind).collect();
     }
 
     /// Marks all nodes as due if it is time to sync. An idle process postpones the sync instead.
     pub(crate) fn tick(&mut self, now: Instant, is_idle: impl FnOnce() -> bool) {
-        self.start_due_rereads(now);
         if !is_due(self.next_sync, now) {
             return;
         }
@@ -263,7 +257,6 @@ impl MembershipTracker {
             self.next_sync = next_idle_sync;
         } else {
             self.full_write_due = self.all_nodes();
-            self.read_due = self.all_nodes();
             self.next_sync = None;
         }
     }
@@ -287,7 +280,6 @@ impl MembershipTracker {
     pub(crate) fn on_connected(&mut self, node: usize) {
         if self.own.is_some() {
             self.full_write_due.insert(node);
-            self.read_due.insert(node);
         }
     }
 
@@ -300,13 +292,8 @@ impl MembershipTracker {
     /// Returns the membership and the keys to write on the node, if a write is due there. The caller must send the
     /// request.
     ///
-    /// `servers` are the current voters. Only a full write adopts them.
-    pub(crate) fn take_write(
-        &mut self,
-        now: Instant,
-        node: usize,
-        servers: impl Iterator<Item = u32>,
-    ) -> Option<(Membership, Keys)> {
+    /// Only a full write adopts the current `voters`.
+    pub(crate) fn take_write(&mut self, now: Instant, node: usize, voters: &[Voter]) -> Option<(Membership, Keys)> {
         let own = self.own.as_mut()?;
         if self.keys.is_empty() {
             return None;
@@ -316,17 +303,14 @@ impl MembershipTracker {
         let new_keys = core::mem::take(&mut progress.new_keys);
         self.partial_write_due.remove(node);
 
+        let are_trusted = voters.iter().all(|voter| voter.is_trusted);
         let is_full_write = self.full_write_due.remove(node);
         let keys: Vec<Box<str>> = if is_full_write {
-            if self.last_full_write_at.is_none() {
-                // A quorum votes now, so the read that was scheduled during probation would only repeat this write.
-                self.next_sync = None;
-            }
-
-            *own = own.with_servers(servers);
+            *own = own.with_servers(voters.iter().map(|voter| voter.run_id_prefix));
+            own.are_trusted = are_trusted;
             self.last_full_write_at = Some(now);
             self.was_active = false;
-            self.read_due.remove(node);
+            progress.last_full_write_at = Some(now);
             self.keys.keys().map(|key| Box::from(&**key)).collect()
         } else {
             new_keys.iter().map(|key| Box::from(&**key)).collect()
@@ -342,20 +326,8 @@ impl MembershipTracker {
         }
         self.next_sync = earliest([self.next_sync, Some(now + ACTIVE_SYNC_INTERVAL)]);
 
-        Some((*own, Keys::many(keys)))
-    }
-
-    /// Returns the keys to read on the node, if a read is due there. The caller must send the request.
-    ///
-    /// The read is repeated soon, because another process may yet vouch for a server that this process cannot trust.
-    pub(crate) fn take_read(&mut self, now: Instant, node: usize) -> Option<Keys> {
-        if self.keys.is_empty() || !self.read_due.remove(node) {
-            return None;
-        }
-
-        self.progress[node].in_flight.push_back(Some(now));
-        self.next_sync = earliest([self.next_sync, Some(now + PROBATION_READ_INTERVAL)]);
-        Some(Keys::many(self.keys.keys().map(|key| Box::from(&**key)).collect()))
+        // A new prefix must not vouch for servers that were only found to be new under other prefixes.
+        Some((Membership { are_trusted: own.are_trusted && are_trusted, ..*own }, Keys::many(keys)))
     }
 
     /// Whether this run of the node's server has replied to a request for all records that was sent at `since` or
@@ -368,25 +340,43 @@ impl MembershipTracker {
 
     /// Whether a request for the node's records is in flight or scheduled.
     pub(crate) fn will_read(&self, node: usize) -> bool {
-        self.read_due.contains(node) || !self.rereads.is_empty() || !self.progress[node].in_flight.is_empty()
+        let is_due = (self.full_write_due | self.partial_write_due).contains(node) && !self.keys.is_empty();
+        is_due || !self.progress[node].in_flight.is_empty()
     }
 
-    /// The memberships whose processes may still hold a lock.
-    pub(crate) fn live_memberships(&self, now: Instant) -> impl Iterator<Item = &Membership> {
-        self.live_records(now).map(|(record, _)| &record.membership)
+    /// Whether the node has returned the records of every key prefix in use, which an ACL may prevent.
+    pub(crate) fn has_all_records(&self, node: usize) -> bool {
+        self.snapshots[node].as_ref().is_some_and(|snapshot| snapshot.records.len() == self.keys.len())
     }
 
-    /// Whether, for every key prefix in use, a live record names this server as a voter.
+    /// The memberships whose processes may still be running, or may have left a lock behind.
+    pub(crate) fn recent_memberships(&self, now: Instant) -> impl Iterator<Item = &Membership> {
+        self.snapshots.iter().flatten().flat_map(move |snapshot| {
+            let uptime = snapshot.uptime_at(now);
+            snapshot
+                .distinct_records
+                .keys()
+                .filter(move |record| is_recent(record, uptime))
+                .map(|record| &record.membership)
+        })
+    }
+
+    /// Whether processes with the same number of nodes and the same quorum have trusted a quorum without this server.
+    pub(crate) fn was_locking_possible_without(&self, run: u32, now: Instant) -> bool {
+        self.recent_memberships(now).any(|membership| {
+            let is_alike = self.own.is_some_and(|own| own.size_and_quorum() == membership.size_and_quorum());
+            is_alike && membership.are_trusted && !membership.servers().contains(&run)
+        })
+    }
+
+    /// Whether, for every key prefix in use, a record shows that some process trusts this server.
     ///
     /// A process only vouches for a server under its own prefix, because it has not read the records of other prefixes.
-    pub(crate) fn is_recorded_voter(&self, run: u32, now: Instant) -> bool {
+    pub(crate) fn is_trusted_by_others(&self, run: u32) -> bool {
         let is_recorded = |key: &Arc<str>| {
-            self.snapshots.iter().flatten().any(|snapshot| {
-                let mut records = snapshot.records.get(key).into_iter().flatten();
-                records.any(|record| {
-                    is_live(record, snapshot.uptime_at(now)) && record.membership.servers().contains(&run)
-                })
-            })
+            let mut records =
+                self.snapshots.iter().flatten().filter_map(|snapshot| snapshot.records.get(key)).flatten();
+            records.any(|record| record.membership.are_trusted && record.membership.servers().contains(&run))
         };
 
         !self.keys.is_empty() && self.keys.keys().all(is_recorded)
@@ -440,25 +430,21 @@ impl MembershipTracker {
         }
     }
 
-    /// Compares the recorded memberships with the servers that currently vote for this process.
+    /// Compares the recorded memberships with the servers that this process currently reaches.
     ///
     /// Two quorums can be disjoint if their sizes add up to no more than the union of both sets of servers. The
     /// difficulty is that a restart changes a server's `run_id`, so that one server can look like two.
     ///
     /// A conflict begins and ends only here, so this must be called whenever the records or the voters have changed.
-    /// `in_use` is for how long this process has been able to lock.
-    pub(crate) fn detect_conflict(&mut self, config: &Config, now: Instant, voters: &[Voter], in_use: Duration) {
+    pub(crate) fn detect_conflict(&mut self, now: Instant, voters: &[Voter]) {
         let Some(own) = self.own else { return };
-        let in_use = in_use.max(self.locking_duration(now));
+        let has_all_nodes = voters.len() == usize::from(own.node_count);
 
-        // A server that started together with the other servers has probably not replaced an earlier run.
-        let may_be_replacement = |voter: &Voter| {
-            matches!(config.restart_guard, RestartGuard::Off | RestartGuard::Reclaim)
-                || voter.uptime.saturating_add(UPTIME_RESOLUTION) <= in_use
-        };
-
-        // Other processes must learn of a new voter before they meet a lock that relies on it.
-        if voters.iter().any(|voter| !own.servers().contains(&voter.run_id_prefix)) {
+        // Other processes must learn of a new voter before they meet a lock that relies on it. And once the voters are
+        // trusted, new processes need not wait to find that out for themselves.
+        let has_new_voter = voters.iter().any(|voter| !own.servers().contains(&voter.run_id_prefix));
+        let have_become_trusted = !own.are_trusted && !voters.is_empty() && voters.iter().all(|voter| voter.is_trusted);
+        if has_new_voter || have_become_trusted {
             self.full_write_due = self.all_nodes();
         }
 
@@ -475,16 +461,12 @@ impl MembershipTracker {
                 // Count the voters that the record may know under the `run_id` of an earlier run.
                 let started_since_report = |voter: &Voter| voter.uptime.as_secs() < age + UPTIME_SLACK_S;
                 let is_unrecorded = |voter: &&Voter| !membership.servers().contains(&voter.run_id_prefix);
-                let restarted = voters
-                    .iter()
-                    .filter(is_unrecorded)
-                    .filter(|voter| started_since_report(voter) && may_be_replacement(voter))
-                    .count();
+                let restarted = voters.iter().filter(is_unrecorded).filter(|voter| started_since_report(voter)).count();
                 let other_servers =
                     membership.servers().iter().filter(|run| voters.iter().all(|voter| voter.run_id_prefix != **run));
 
                 // If all nodes vote and none has restarted, the record's other servers cannot be this process's.
-                let are_proven_foreign = voters.len() == config.node_count && restarted == 0;
+                let are_proven_foreign = has_all_nodes && restarted == 0;
                 self.foreign_servers
                     .extend(other_servers.clone().filter(|run| are_proven_foreign || known_foreign.contains(run)));
 
@@ -497,7 +479,7 @@ impl MembershipTracker {
 
         if self.has_conflict {
             self.conflict_since.get_or_insert(now);
-        } else if voters.len() == config.node_count {
+        } else if has_all_nodes {
             self.conflict_since = None;
         }
     }
@@ -511,33 +493,13 @@ impl MembershipTracker {
     pub(crate) fn has_lasting_conflict(&self, now: Instant) -> bool {
         self.conflict_since.is_some_and(|since| now.saturating_duration_since(since) > CONFLICT_WARNING_DELAY)
     }
-
-    /// For how long processes with the same number of nodes and the same quorum have been able to lock. A process that
-    /// has ended still counts until its last lock may have expired.
-    pub(crate) fn locking_duration(&self, now: Instant) -> Duration {
-        let Some(own) = self.own else { return Duration::ZERO };
-
-        let same =
-            self.live_records(now).filter(|(record, _)| record.membership.size_and_quorum() == own.size_and_quorum());
-        let in_use =
-            same.map(|(record, uptime)| uptime.saturating_sub(Duration::from_secs(record.first_seen_s.into())));
-        in_use.max().unwrap_or_default()
-    }
-
-    /// The records whose processes may still hold a lock, each with the current uptime of the server that stores it.
-    fn live_records(&self, now: Instant) -> impl Iterator<Item = (&MembershipRecord, Duration)> {
-        let all = self.snapshots.iter().flatten().flat_map(move |snapshot| {
-            let uptime = snapshot.uptime_at(now);
-            snapshot.distinct_records.keys().map(move |record| (record, uptime))
-        });
-        all.filter(|(record, uptime)| is_live(record, *uptime))
-    }
 }
 
-/// Whether the record's process may still hold a lock. `uptime` is that of the server that stores the record.
-fn is_live(record: &MembershipRecord, uptime: Duration) -> bool {
+/// Whether the record's process may still be running, or may have left a lock behind. `uptime` is that of the server
+/// that stores the record.
+fn is_recent(record: &MembershipRecord, uptime: Duration) -> bool {
     let max_ttl_s = u64::from(record.membership.max_ttl_ms).div_ceil(1000);
-    uptime.as_secs().saturating_sub(record.last_seen_s.into()) <= ACTIVE_RECORD_MAX_AGE_S + max_ttl_s
+    uptime.as_secs().saturating_sub(record.last_seen_s.into()) <= RECORD_MAX_AGE_S + max_ttl_s
 }
 
 #[cfg(test)]
@@ -545,7 +507,7 @@ mod tests {
     use super::*;
 
     const THREE_NODES: Membership =
-        Membership { node_count: 3, quorum: 2, max_ttl_ms: 60_000, servers: [0; crate::MAX_NODES] };
+        Membership { node_count: 3, quorum: 2, max_ttl_ms: 60_000, servers: [0; crate::MAX_NODES], are_trusted: false };
     const ONE_NODE: Membership = Membership { node_count: 1, quorum: 1, ..THREE_NODES };
     /// The uptime of the nodes, in seconds.
     const UPTIME: u32 = 1000;
@@ -555,19 +517,18 @@ mod tests {
     }
 
     /// The tracker of a process with three nodes. In most tests, their servers are 1, 2 and 3.
-    fn new_tracker() -> (Config, MembershipTracker) {
+    fn new_tracker() -> MembershipTracker {
         let config = Config { tracks_membership: true, ..Config::new(3) };
         let mut tracker = MembershipTracker::new(&config);
         tracker.add_prefix("");
-        (config, tracker)
+        tracker
     }
 
-    /// A record that was first reported at the uptime `since`, and last `ago` seconds before it is read.
-    fn record(membership: Membership, servers: &[u32], since: u32, ago: u32) -> MembershipRecord {
+    /// A record that was last reported `ago` seconds before it is read.
+    fn record(membership: Membership, servers: &[u32], ago: u32) -> MembershipRecord {
         MembershipRecord {
             membership: membership.with_servers(servers.iter().copied()),
             run_id_prefix: 1,
-            first_seen_s: since,
             last_seen_s: UPTIME - ago,
         }
     }
@@ -578,10 +539,13 @@ mod tests {
         tracker.on_reply(at(0), node, (1, Duration::from_secs(UPTIME.into())), requested_at, Some(records));
     }
 
-    /// Each voter is given as its run and its uptime in seconds.
-    fn detects_conflict(config: &Config, tracker: &mut MembershipTracker, voters: &[(u32, u64)]) -> bool {
-        let voter = |(run, uptime): &(u32, u64)| Voter { run_id_prefix: *run, uptime: Duration::from_secs(*uptime) };
-        tracker.detect_conflict(config, at(0), &voters.iter().map(voter).collect::<Vec<_>>(), Duration::ZERO);
+    /// A voter with this run and this uptime in seconds.
+    fn voter((run, uptime): (u32, u64)) -> Voter {
+        Voter { run_id_prefix: run, uptime: Duration::from_secs(uptime), is_trusted: true }
+    }
+
+    fn detects_conflict(tracker: &mut MembershipTracker, voters: &[(u32, u64)]) -> bool {
+        tracker.detect_conflict(at(0), &voters.iter().copied().map(voter).collect::<Vec<_>>());
         tracker.has_conflict()
     }
 
@@ -589,7 +553,7 @@ mod tests {
 
     #[test]
     fn memberships_conflict_if_their_quorums_may_not_intersect() {
-        let (config, mut tracker) = new_tracker();
+        let mut tracker = new_tracker();
         let five = Membership { node_count: 5, quorum: 3, ..THREE_NODES };
         for (membership, servers, quorums_intersect) in [
             (THREE_NODES, &[1, 2, 3][..], true),
@@ -602,85 +566,74 @@ mod tests {
             (five, &[1, 2, 3], true),
             (five, &[1, 2, 3, 4, 5], false),
         ] {
-            read(&mut tracker, 0, &[record(membership, servers, 2, 10)]);
-            assert_eq!(detects_conflict(&config, &mut tracker, &OLD_VOTERS), !quorums_intersect, "{servers:?}");
+            read(&mut tracker, 0, &[record(membership, servers, 10)]);
+            assert_eq!(detects_conflict(&mut tracker, &OLD_VOTERS), !quorums_intersect, "{servers:?}");
         }
-        read(&mut tracker, 0, &[record(THREE_NODES, &[1, 2, 4], 2, 10)]);
-        assert!(!detects_conflict(&config, &mut tracker, &OLD_VOTERS[..2]), "the third node has no vote yet");
+        read(&mut tracker, 0, &[record(THREE_NODES, &[1, 2, 4], 10)]);
+        assert!(!detects_conflict(&mut tracker, &OLD_VOTERS[..2]), "the third node has no vote yet");
     }
 
     #[test]
     fn a_server_that_has_restarted_since_the_report_is_not_counted_as_another_server() {
-        let (config, mut tracker) = new_tracker();
-        read(&mut tracker, 0, &[record(THREE_NODES, &[1, 2, 3], 2, 10)]);
+        let mut tracker = new_tracker();
+        read(&mut tracker, 0, &[record(THREE_NODES, &[1, 2, 3], 10)]);
         let restarted = |uptime| [(1, 1000), (2, 1000), (4, uptime)];
-        assert!(!detects_conflict(&config, &mut tracker, &restarted(5)));
-        assert!(!detects_conflict(&config, &mut tracker, &restarted(12)), "uptimes are not exact");
-        assert!(!detects_conflict(&config, &mut tracker, &[(1, 1000), (5, 5), (4, 5)]), "two have restarted");
-        assert!(detects_conflict(&config, &mut tracker, &restarted(13)), "both servers were up at once");
-        read(&mut tracker, 0, &[record(ONE_NODE, &[1], 2, 10)]);
-        assert!(detects_conflict(&config, &mut tracker, &[(1, 1000), (5, 5), (4, 5)]), "two are new");
+        assert!(!detects_conflict(&mut tracker, &restarted(5)));
+        assert!(!detects_conflict(&mut tracker, &restarted(12)), "uptimes are not exact");
+        assert!(!detects_conflict(&mut tracker, &[(1, 1000), (5, 5), (4, 5)]), "two have restarted");
+        assert!(detects_conflict(&mut tracker, &restarted(13)), "both servers were up at once");
+        read(&mut tracker, 0, &[record(ONE_NODE, &[1], 10)]);
+        assert!(detects_conflict(&mut tracker, &[(1, 1000), (5, 5), (4, 5)]), "two are new");
     }
 
     #[test]
     fn a_restart_of_an_own_server_does_not_hide_a_known_foreign_server() {
-        let (config, mut tracker) = new_tracker();
-        read(&mut tracker, 0, &[record(THREE_NODES, &[1, 2, 4], 2, 10)]);
-        assert!(detects_conflict(&config, &mut tracker, &OLD_VOTERS));
+        let mut tracker = new_tracker();
+        read(&mut tracker, 0, &[record(THREE_NODES, &[1, 2, 4], 10)]);
+        assert!(detects_conflict(&mut tracker, &OLD_VOTERS));
         assert!(
-            !detects_conflict(&config, &mut tracker, &OLD_VOTERS[..2]),
+            !detects_conflict(&mut tracker, &OLD_VOTERS[..2]),
             "every quorum of the other membership has one of these two"
         );
-        assert!(detects_conflict(&config, &mut tracker, &[(1, 1000), (2, 1000), (5, 5)]));
+        assert!(detects_conflict(&mut tracker, &[(1, 1000), (2, 1000), (5, 5)]));
         assert!(
-            !detects_conflict(&config, &mut tracker, &[(1, 1000), (2, 1000), (4, 1000)]),
+            !detects_conflict(&mut tracker, &[(1, 1000), (2, 1000), (4, 1000)]),
             "our address resolves to that server now"
         );
     }
 
     #[test]
-    fn in_the_first_seconds_of_all_servers_a_restart_may_be_another_server() {
-        let (config, mut tracker) = new_tracker();
-        let voters = [(1, 1000), (2, 1000), (4, 12)];
-        read(&mut tracker, 0, &[record(THREE_NODES, &[1, 2, 3], UPTIME - 12, 11)]);
-        let unguarded = Config { restart_guard: RestartGuard::Off, ..config.clone() };
-        assert!(!detects_conflict(&unguarded, &mut tracker, &voters));
-        assert!(detects_conflict(&config, &mut tracker, &voters));
-    }
-
-    #[test]
     fn records_of_an_earlier_run_or_without_a_report_for_eleven_minutes_do_not_count() {
-        let (config, mut tracker) = new_tracker();
-        let alive = record(ONE_NODE, &[1], 2, 660);
+        let mut tracker = new_tracker();
+        let alive = record(ONE_NODE, &[1], 660);
         for (record, counts) in [
             (alive, true),
-            (record(ONE_NODE, &[1], 2, 661), false),
+            (record(ONE_NODE, &[1], 661), false),
             (MembershipRecord { run_id_prefix: 2, ..alive }, false),
         ] {
             read(&mut tracker, 0, &[record]);
-            assert_eq!(detects_conflict(&config, &mut tracker, &OLD_VOTERS), counts, "{record:?}");
+            assert_eq!(detects_conflict(&mut tracker, &OLD_VOTERS), counts, "{record:?}");
         }
     }
 
     #[test]
     fn a_flood_of_records_does_not_hide_a_membership_in_use() {
-        let (config, mut tracker) = new_tracker();
+        let mut tracker = new_tracker();
         let mut records: Vec<MembershipRecord> =
-            (0..5000).map(|i| record(Membership { max_ttl_ms: i, ..THREE_NODES }, &[1, 2, 3], 2, 20)).collect();
-        records.push(record(ONE_NODE, &[1], 2, 0));
+            (0..5000).map(|i| record(Membership { max_ttl_ms: i, ..THREE_NODES }, &[1, 2, 3], 20)).collect();
+        records.push(record(ONE_NODE, &[1], 0));
         read(&mut tracker, 0, &records);
-        assert!(detects_conflict(&config, &mut tracker, &OLD_VOTERS));
+        assert!(detects_conflict(&mut tracker, &OLD_VOTERS));
     }
 
     #[test]
     fn a_conflict_counts_as_lasting_after_half_an_hour() {
-        let (config, mut tracker) = new_tracker();
+        let mut tracker = new_tracker();
         let mut is_lasting = |now: u64, membership| {
             let seen = UPTIME + now as u32;
-            read(&mut tracker, 0, &[MembershipRecord { last_seen_s: seen, ..record(membership, &[1], 2, 0) }]);
-            let voters =
-                OLD_VOTERS.map(|(run, uptime)| Voter { run_id_prefix: run, uptime: Duration::from_secs(uptime + now) });
-            tracker.detect_conflict(&config, at(now), &voters, Duration::ZERO);
+            read(&mut tracker, 0, &[MembershipRecord { last_seen_s: seen, ..record(membership, &[1], 0) }]);
+            let voters = OLD_VOTERS.map(|(run, uptime)| voter((run, uptime + now)));
+            tracker.detect_conflict(at(now), &voters);
             tracker.has_lasting_conflict(at(now))
         };
         let mixed = [
@@ -698,54 +651,28 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_use_counts_until_its_last_lock_has_ended() {
-        let (_, mut tracker) = new_tracker();
-        let locking_duration = |tracker: &MembershipTracker, now| tracker.locking_duration(at(now)).as_secs();
-        assert_eq!(locking_duration(&tracker, 0), 0);
-        read(&mut tracker, 0, &[record(THREE_NODES, &[1, 2, 3], 900, 0)]);
-        read(&mut tracker, 1, &[record(THREE_NODES, &[1, 2], 300, 100)]);
-        read(&mut tracker, 2, &[record(ONE_NODE, &[3], 2, 0)]);
-        assert_eq!(locking_duration(&tracker, 5), 705);
-        assert_eq!(locking_duration(&tracker, 20), 720);
-        assert_eq!(
-            locking_duration(&tracker, 21),
-            121,
-            "two minutes ago, a process reported the membership for the last time"
-        );
-    }
-
-    #[test]
-    fn the_frequent_reads_of_a_probation_end_with_the_first_report() {
-        let (_, mut tracker) = new_tracker();
-        tracker.on_connected(0);
-        assert!(tracker.take_read(at(5), 0).is_some());
-        assert_eq!(tracker.next_sync_at(), Some(at(6)));
-        assert!(tracker.take_write(at(5), 0, 1..4).is_some());
-        assert_eq!(tracker.next_sync_at(), Some(at(25)));
-    }
-
-    #[test]
     fn a_record_vouches_for_a_server_only_under_its_own_key_prefix() {
-        let (_, mut tracker) = new_tracker();
-        read(&mut tracker, 0, &[record(THREE_NODES, &[1, 2], 900, 0)]);
-        assert_eq!([2, 3].map(|run| tracker.is_recorded_voter(run, at(0))), [true, false]);
+        let mut tracker = new_tracker();
+        let trusting = Membership { are_trusted: true, ..THREE_NODES };
+        read(&mut tracker, 0, &[record(trusting, &[1, 2], 0), record(THREE_NODES, &[1, 2, 3], 0)]);
+        assert_eq!([2, 3].map(|run| tracker.is_trusted_by_others(run)), [true, false]);
         tracker.add_prefix("tenant:");
-        assert!(!tracker.is_recorded_voter(2, at(0)));
+        assert!(!tracker.is_trusted_by_others(2));
     }
 
     #[test]
     fn a_new_key_prefix_or_a_new_voter_is_written_to_all_nodes() {
-        let (config, mut tracker) = new_tracker();
-        let take = |tracker: &mut MembershipTracker, node| tracker.take_write(at(0), node, 1..4);
+        let mut tracker = new_tracker();
+        let take = |tracker: &mut MembershipTracker, node| tracker.take_write(at(0), node, &OLD_VOTERS.map(voter));
         assert!((0..3).all(|node| take(&mut tracker, node).is_some()));
         assert!(tracker.is_awaiting_records());
         (0..3).for_each(|node| read(&mut tracker, node, &[]));
         tracker.on_all_connects_attempted();
         assert!(!tracker.is_awaiting_records());
-        detects_conflict(&config, &mut tracker, &OLD_VOTERS[..2]);
+        detects_conflict(&mut tracker, &OLD_VOTERS[..2]);
         tracker.add_prefix("");
         assert!(take(&mut tracker, 0).is_none(), "nothing new");
-        detects_conflict(&config, &mut tracker, &[(1, 1000), (4, 1000)]);
+        detects_conflict(&mut tracker, &[(1, 1000), (4, 1000)]);
         assert!((0..3).all(|node| take(&mut tracker, node).is_some()));
         assert!(!tracker.is_awaiting_records());
         tracker.add_prefix("a:");

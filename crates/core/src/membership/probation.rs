@@ -1,123 +1,122 @@
-//! Decides whether a process may trust a server whose uptime is shorter than the quarantine when it first connects.
+//! Decides from the membership records whether a young server is *new*, so that it has forgotten no lock.
 //!
-//! Such a server has either started for the first time, or has restarted and forgotten locks that are still valid. The
-//! process was not there to see which, and the server cannot tell. Always waiting for the quarantine would delay each
-//! `docker compose up` by a minute, so the server is put on *probation*: it casts no vote until the quarantine is over,
-//! or until the nodes' [membership records](crate::membership) show that waiting is needless. They can show that in
-//! three ways:
+//! Locking does not depend on this, because young servers can vote in a [wide round](crate::nodes::round_rule). But
+//! that needs a spare node, and people who have just started three servers expect to be able to stop one. So a server
+//! that this process has not seen restart counts as new in three cases:
 //!
-//! 1. For each key prefix in use, a record names the server as a voter, so another process has already decided to trust
-//!    it.
-//! 2. The records of all nodes have been read. A forgotten lock was also held on some other node, whose records would
-//!    show that locking was under way.
-//! 3. A quorum that includes this server started within [`COLD_START_WINDOW`]. That is taken for a cold start, so that
-//!    locking can begin while a node is missing. This case is a heuristic, and `docs/explanation/guarantees.md` names
-//!    the restarts for which it is wrong.
+//! 1. **Another process trusts it,** according to a record under each key prefix in use.
+//! 2. **The records of all nodes show no earlier use.** A lock that the server has forgotten was also on another node,
+//!    where the holder's record names the server's previous run.
+//! 3. **A quorum that includes it has started together,** and the records that can be read name no previous run. That
+//!    is taken for a cold start, so that locking can begin while a node is missing. This case is a heuristic, and
+//!    `docs/explanation/guarantees.md` names the restarts for which it is wrong.
 //!
-//! In cases 2 and 3, the records must show no earlier use. [`NodeTable::check_uptimes`] quarantines a server that
-//! started after locking had begun, but because uptimes are rounded, it only detects a difference of a few seconds.
-//! This module therefore also looks for recorded voters that have disappeared.
-//!
-//! The records must be fresh, too. They are read after the first connection to the server. If the server has only just
-//! started, they are read a second later, when every round has ended in which its previous run may have voted.
+//! In cases 2 and 3, the records must have been requested after the server's reclaim period. By then, every round has
+//! ended in which its previous run may have voted.
 
 use core::time::Duration;
 
 use crate::membership::MembershipTracker;
-use crate::nodes::status::NodeChange;
+use crate::nodes::mask::NodeMask;
 use crate::nodes::table::NodeTable;
+use crate::nodes::trust::Trust;
 use crate::prelude::*;
 use crate::time::Instant;
 
-/// Servers whose uptimes differ by no more than this are considered to have started together.
+/// Servers whose uptimes differ by no more than this are taken for a cold start.
 const COLD_START_WINDOW: Duration = Duration::from_secs(2);
 
-/// Ends the probation of each node that the records vouch for, and returns the resulting changes. It must be called
-/// whenever a node or a record has changed.
-pub(crate) fn review_probation(nodes: &mut NodeTable, membership: &MembershipTracker, now: Instant) -> Vec<NodeChange> {
-    if !nodes.has_probation(now) {
-        return Vec::new();
-    }
+/// Updates the trust in each server that may be new, and requests the records that are missing for that. It must be
+/// called whenever a node or a record has changed. Returns whether any server was reviewed, in which case the table
+/// must be refreshed.
+pub(crate) fn review_probation(nodes: &mut NodeTable, membership: &mut MembershipTracker, now: Instant) -> bool {
+    let awaits_verdict = |node: &usize| nodes.trust(*node).awaits_verdict() && nodes.is_reachable(*node);
+    let reviewed: NodeMask = (0..nodes.len()).filter(awaits_verdict).collect();
 
-    for node in 0..nodes.len() {
-        if !nodes.is_on_probation(node, now) {
-            continue;
+    for node in reviewed.iter() {
+        let since = nodes.trust(node).reclaim_end();
+        let is_reclaim_over = nodes.trust(node).state() != Trust::Reclaiming;
+        if is_reclaim_over {
+            membership.sync_unless_synced_since(since);
         }
 
-        let evidence = Evidence { node_table: nodes, membership, now };
-        if evidence.is_vouched_for(node) {
-            nodes.pass_probation(node, now);
-        } else if !evidence.is_pending(node) {
-            nodes.keep_on_probation(node);
+        let evidence = Evidence { nodes, membership, now, node, since };
+        let has_fresh_records = is_reclaim_over && !evidence.is_reading();
+
+        if evidence.is_vouched_for() || (has_fresh_records && (evidence.is_unused() || evidence.is_cold_start())) {
+            nodes.trust_mut(node).on_found_new();
+        } else if has_fresh_records && nodes.has_attempted_all_connects() {
+            nodes.trust_mut(node).on_probation_failed();
         }
     }
-    nodes.refresh_all(now)
+
+    !reviewed.is_empty()
 }
 
-/// What this process knows about the servers and their records at one instant.
+/// What this process knows about the server of one `node` at one instant.
 struct Evidence<'a> {
-    node_table: &'a NodeTable,
+    nodes: &'a NodeTable,
     membership: &'a MembershipTracker,
     now: Instant,
+    node: usize,
+    /// Only records that were requested from then on are fresh enough.
+    since: Instant,
 }
 
 impl Evidence<'_> {
-    /// Whether more evidence about the node is about to arrive, from a first connection attempt or a read of records.
-    fn is_pending(&self, node: usize) -> bool {
-        let is_reading = |other: usize| self.is_unread(other, node) && self.membership.will_read(other);
-        !self.node_table.has_attempted_all_connects() || (0..self.node_table.len()).any(is_reading)
+    /// Whether records are about to arrive.
+    fn is_reading(&self) -> bool {
+        self.nodes.is_quorum_reachable() && self.recording_nodes().any(|node| self.membership.will_read(node))
     }
 
-    /// Whether `node` is reachable, but its records have not been read recently enough to judge the server on
-    /// probation.
-    fn is_unread(&self, node: usize, on_probation: usize) -> bool {
-        self.node_table.is_reachable(node) && !self.has_read(node, on_probation)
+    /// Case 1.
+    fn is_vouched_for(&self) -> bool {
+        self.nodes.run_id_prefix(self.node).is_some_and(|run| self.membership.is_trusted_by_others(run))
     }
 
-    /// Whether one of the three cases in the module's documentation applies to the node.
-    fn is_vouched_for(&self, node: usize) -> bool {
-        let Some((run, uptime)) = self.node_table.run_and_uptime(node, self.now) else { return false };
-        if self.membership.is_recorded_voter(run, self.now) {
-            return true;
-        }
+    /// Case 2.
+    fn is_unused(&self) -> bool {
+        let has_all_records =
+            (0..self.nodes.len()).all(|node| self.has_read(node) && self.membership.has_all_records(node));
+        let was_left_out = |run| self.membership.was_locking_possible_without(run, self.now);
 
-        let nodes = 0..self.node_table.len();
-        if nodes.clone().any(|other| self.is_unread(other, node)) {
-            return false;
-        }
+        has_all_records && !self.has_lost_a_server() && !self.nodes.run_id_prefix(self.node).is_some_and(was_left_out)
+    }
 
-        let has_started_together = |other: &usize| {
-            let Some((_, other_uptime)) = self.node_table.run_and_uptime(*other, self.now) else { return false };
-            self.node_table.is_reachable(*other) && other_uptime.abs_diff(uptime) <= COLD_START_WINDOW
+    /// Case 3.
+    fn is_cold_start(&self) -> bool {
+        let Some(own_uptime) = self.nodes.uptime(self.node, self.now) else { return false };
+        let has_started_together = |node: &usize| {
+            let is_close = |uptime: Duration| uptime.abs_diff(own_uptime) <= COLD_START_WINDOW;
+            self.nodes.is_reachable(*node) && self.nodes.uptime(*node, self.now).is_some_and(is_close)
         };
-        let started_together = nodes.clone().filter(has_started_together).count();
-        let has_evidence =
-            started_together >= self.node_table.quorum || nodes.clone().all(|other| self.has_read(other, node));
 
-        // If all servers have restarted, a missing voter proves nothing, because processes go on reporting the earlier
-        // runs until they notice the restart.
-        has_evidence && (started_together == nodes.len() || !self.has_lost_a_voter())
+        (0..self.nodes.len()).filter(has_started_together).count() >= self.nodes.quorum
+            && self.recording_nodes().all(|node| self.has_read(node))
+            && !self.has_lost_a_server()
     }
 
-    /// Whether this process has all the evidence that the current server of `node` can give about the server on
-    /// probation.
-    fn has_read(&self, node: usize, on_probation: usize) -> bool {
-        let since = self.node_table.records_count_from(on_probation);
-        match self.node_table.run_and_uptime(node, self.now) {
-            Some((run, _)) => self.node_table.is_duplicate(node) || self.membership.has_read(node, run, since),
-            // A server that hides its `run_id` or its uptime stores no records.
-            None => self.node_table.is_reachable(node),
-        }
+    /// The reachable nodes that store records. A server that hides its `run_id` or its uptime stores none.
+    fn recording_nodes(&self) -> impl Iterator<Item = usize> {
+        let is_recording = |node: &usize| {
+            let is_identified = self.nodes.run_and_uptime(*node, self.now).is_some();
+            self.membership.is_enabled() && is_identified && self.nodes.is_reachable(*node)
+        };
+        (0..self.nodes.len()).filter(is_recording)
     }
 
-    /// Whether a live membership has more servers unknown to this process than there are unidentified nodes. At least
-    /// one of its voters has then restarted or been replaced.
-    fn has_lost_a_voter(&self) -> bool {
-        let runs = (0..self.node_table.len()).filter_map(|node| self.node_table.run_and_uptime(node, self.now));
-        let known: Vec<u32> = runs.map(|(run, _)| run).collect();
-        let unknown_nodes = self.node_table.len() - known.len();
+    /// Whether the current server of `node` has replied to a fresh request for its records.
+    fn has_read(&self, node: usize) -> bool {
+        self.nodes.run_id_prefix(node).is_some_and(|run| self.membership.has_read(node, run, self.since))
+    }
 
-        self.membership.live_memberships(self.now).any(|membership| {
+    /// Whether a record has more servers unknown to this process than there are nodes whose server it does not know.
+    /// At least one of them has then restarted or been replaced.
+    fn has_lost_a_server(&self) -> bool {
+        let known: Vec<u32> = (0..self.nodes.len()).filter_map(|node| self.nodes.run_id_prefix(node)).collect();
+        let unknown_nodes = self.nodes.len() - known.len();
+
+        self.membership.recent_memberships(self.now).any(|membership| {
             let unknown_servers = membership.servers().iter().filter(|server| !known.contains(server)).count();
             unknown_servers > unknown_nodes
         })

@@ -12,9 +12,11 @@ pub struct Membership {
     pub quorum: u8,
     /// The process's `maxTtl`, which bounds how long its locks can outlive it.
     pub max_ttl_ms: u32,
-    /// The servers whose votes count for the process, each identified by the first eight hex digits of its `run_id`.
-    /// They are in ascending order, and padded with zeros.
+    /// The servers that may count for the process's locks, each identified by the first eight hex digits of its
+    /// `run_id`. They are in ascending order, and padded with zeros.
     pub servers: [u32; MAX_NODES],
+    /// The process counts the votes of all these servers in full, because they have forgotten no valid lock.
+    pub are_trusted: bool,
 }
 
 impl Membership {
@@ -42,15 +44,13 @@ impl Membership {
 
 /// A node's record that a membership is in use. All processes with the same membership refresh the same record.
 ///
-/// Times are in whole seconds of the uptime of the server that stores the record, so they depend on no wall clock.
+/// Its time is in whole seconds of the uptime of the server that stores the record, so it depends on no wall clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MembershipRecord {
     pub membership: Membership,
     /// The first eight hex digits of the `run_id` of the server that stores the record. A record that has survived a
-    /// restart is ignored, because its times refer to the earlier run.
+    /// restart is ignored, because its time refers to the earlier run.
     pub run_id_prefix: u32,
-    /// Since when processes with this membership have been able to lock.
-    pub first_seen_s: u32,
     /// When a process last reported this membership.
     pub last_seen_s: u32,
 }

@@ -1,7 +1,7 @@
 //! A bit set of nodes, which locks use to track nodes without allocating.
 
 use core::iter::FusedIterator;
-use core::ops::{BitOr, BitOrAssign, Sub, SubAssign};
+use core::ops::{BitAnd, BitOr, BitOrAssign, Sub, SubAssign};
 
 /// The largest number of nodes in a configuration. They must fit the 16 bits of a [`NodeMask`].
 pub const MAX_NODES: usize = 15;
@@ -62,6 +62,14 @@ impl BitOr for NodeMask {
 
     fn bitor(self, other: Self) -> Self {
         Self(self.0 | other.0)
+    }
+}
+
+impl BitAnd for NodeMask {
+    type Output = Self;
+
+    fn bitand(self, other: Self) -> Self {
+        Self(self.0 & other.0)
     }
 }
 

@@ -1,17 +1,19 @@
 //! The state of all nodes: which of them vote, which are quarantined, and what was last reported to the clients.
 //!
-//! The table combines each connection's [`NodeStatus`] with the rules of the [restart guard](super::quarantine). Rounds
+//! The table combines each connection's [`NodeStatus`] with the rules of the [restart guard](super::trust). Rounds
 //! and held locks consult it before they send a request or count a reply.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use core::time::Duration;
 
-use crate::config::Config;
+use crate::config::{Config, RestartGuard};
 use crate::error::{NodeError, NodeErrorKind};
 use crate::nodes::identity::ServerIdentity;
-use crate::nodes::quarantine::{STALE_KEY_WAIT, UPTIME_RESOLUTION};
+use crate::nodes::mask::NodeMask;
+use crate::nodes::round_rule::{Electorate, RoundRule};
 use crate::nodes::status::{NodeChange, NodeState, NodeStatus};
+use crate::nodes::trust::{Encounter, ServerTrust, Trust};
 use crate::prelude::*;
 use crate::time::{Instant, earliest};
 
@@ -29,10 +31,10 @@ const SLOW_RTT_MIN: Duration = Duration::from_millis(10);
 ///
 /// A node is in one of three conditions, which follow from its [error](Self::error):
 ///
-/// - A *voting* node has no error, and gets all requests.
-/// - A *quarantined* node is reachable, but gets no acquires. It still repairs and releases held locks, and counts for
-///   their extensions from [`Self::counts_for_extensions_from`] on. The cause is a restart, a probation, a pending
-///   failover or a version barrier.
+/// - A *voting* node has no error, and gets all requests. This includes a young server while too few are trusted, but
+///   clients see that node as quarantined, and it only counts in rounds whose [`RoundRule`] allows it.
+/// - A *quarantined* node is reachable, but gets no acquires. It still repairs, extends and releases held locks. The
+///   cause is the [`Trust`] in its server, or one of its [`Vetoes`].
 /// - Any other node is *unreachable*. It is down, has never been connected, or is the same server as an earlier node.
 ///
 /// The errors are cached, and only [`Self::refresh_all`] recomputes them. So a quarantine does not end by itself: the
@@ -42,8 +44,10 @@ pub(crate) struct NodeTable {
     entries: Vec<NodeEntry>,
     pub(crate) quorum: usize,
     next_quarantine_end: Option<Instant>,
-    /// When a quorum could first vote.
-    quorum_since: Option<Instant>,
+    /// The young servers that vote, because too few servers are trusted.
+    young_voters: NodeMask,
+    /// A quorum has been able to vote at some time.
+    has_had_quorum: bool,
     /// When each node last replied. A connection may have been dead for a long time before this process notices.
     last_reply_at: Vec<Option<Instant>>,
 
@@ -62,218 +66,134 @@ impl NodeTable {
             entries: (0..node_count).map(|_| NodeEntry::new()).collect(),
             quorum,
             next_quarantine_end: None,
-            quorum_since: None,
+            young_voters: NodeMask::default(),
+            has_had_quorum: false,
             last_reply_at: vec![None; node_count],
             write_refusals: vec![None; node_count],
             last_reported: vec![None; node_count],
         }
     }
 
-    /// Applies a node's new status, and returns the changes to report. These may concern other nodes, too, for example
-    /// if they turn out to be the same server.
-    ///
-    /// `in_use` is for how long processes have been able to lock, according to the membership records.
-    pub(crate) fn update(
-        &mut self,
-        config: &Config,
-        now: Instant,
-        node: usize,
-        status: NodeStatus,
-        in_use: Duration,
-    ) -> Vec<NodeChange> {
-        let in_use = in_use.max(self.quorum_age(now).unwrap_or_default());
+    /// Applies a node's new status, and returns whether its server may have lost keys that holders have to restore.
+    /// This takes effect with the next [`Self::refresh_all`].
+    pub(crate) fn update(&mut self, config: &Config, now: Instant, node: usize, status: NodeStatus) -> bool {
+        // A node that has recovered from a timeout is the same server, so it votes or stays quarantined as before.
+        let may_lack_keys = match &status {
+            NodeStatus::Up(identity) => self.on_connected(config, now, node, identity),
+            NodeStatus::Down(_) | NodeStatus::Connecting | NodeStatus::Recovered => false,
+        };
 
-        match &status {
-            NodeStatus::Up(identity) => self.on_connected(config, now, node, identity, in_use),
-            NodeStatus::Down(_) | NodeStatus::Connecting if self.is_connected(node) => {
-                self.entries[node].last_connected_at = Some(now);
-            }
-            // A node that has recovered from a timeout is the same server, so it votes or stays quarantined as before.
-            NodeStatus::Down(_) | NodeStatus::Connecting | NodeStatus::Recovered => {}
-        }
         self.entries[node].status = status;
-
-        if self.have_restarted_together(now)
-            && let Some(reclaim_end) = config.reclaim_end_after_full_restart(now)
-        {
-            for entry in &mut self.entries {
-                entry.quarantine_end =
-                    entry.quarantine_end.map(|end| end.min(reclaim_end.max(entry.counts_for_extensions_from)));
-            }
-        }
-
-        self.refresh_all(now)
+        may_lack_keys
     }
 
-    /// Compares the server on a new connection with the previous one, and starts a quarantine or probation if needed.
-    /// The node's entry still has its old status.
-    fn on_connected(
-        &mut self,
-        config: &Config,
-        now: Instant,
-        node: usize,
-        identity: &ServerIdentity,
-        in_use: Duration,
-    ) {
+    /// Judges the server on a new connection, unless it is the same as before. The node's entry still has its old
+    /// status.
+    fn on_connected(&mut self, config: &Config, now: Instant, node: usize, identity: &ServerIdentity) -> bool {
+        let encounter = self.classify(config, now, node, identity);
         let duplicates_disconnected_node =
             self.find_duplicated_node(node).is_some_and(|original| !self.is_connected(original));
         let entry = &mut self.entries[node];
-        let last_connected_at = entry.last_connected_at.unwrap_or(Instant::ZERO);
-        let previous = entry.identity.as_ref().map(|previous| (previous, last_connected_at));
-        let is_first_connection = previous.is_none();
-        let is_replaced = previous.is_some_and(|(previous, _)| identity.is_known_to_differ_from(previous));
 
-        let was_down = matches!(entry.status, NodeStatus::Down(_));
-        let reclaim_end =
-            if is_first_connection { config.reclaim_end_on_first_connect(now, identity, was_down) } else { None };
-
-        if let Some(end) = config.quarantined_until(now, identity, previous, in_use).max(reclaim_end) {
-            entry.quarantine_end = entry.quarantine_end.max(Some(end));
-            // If the quarantine is already over, so is every round from before the restart.
-            entry.counts_for_extensions_from = if end > now { config.counts_for_extensions_from(now) } else { now };
-            entry.stale_key_wait_end = Some(now + STALE_KEY_WAIT);
-
-            // The server has restarted, rather than been replaced, if it started after the node's last reply.
-            let last_reply_at = if is_first_connection { None } else { self.last_reply_at[node] };
-            let max_uptime = last_reply_at.map(|at| now.saturating_duration_since(at) + UPTIME_RESOLUTION);
-            entry.has_restarted = identity.promoted_replid.is_none()
-                && identity.uptime.zip(max_uptime).is_some_and(|(uptime, max_uptime)| uptime <= max_uptime);
+        if let Some(encounter) = encounter {
+            entry.trust = ServerTrust::new(config, now, identity, encounter);
         }
-
-        if is_replaced {
-            entry.probation_end = None;
-        } else if is_first_connection && let Some(end) = config.probation_end(now, identity) {
-            entry.probation_end = Some(end);
-            entry.records_count_from = reclaim_end.unwrap_or(now);
-            entry.is_under_review = true;
-            entry.counts_for_extensions_from = config.counts_for_extensions_from(now);
+        if duplicates_disconnected_node && matches!(encounter, Some(Encounter::Changed { .. })) {
+            entry.vetoes.counted_twice_until = Some(now + config.quarantine());
         }
-
-        // A quarantine that outlasts the reclaim period supersedes it.
-        entry.reclaim_end = reclaim_end.filter(|end| !is_period_running(entry.quarantine_end, *end));
-
-        // A server with two addresses has restarted, and only the second has reconnected. What the server acknowledged
-        // under its first address still counts, so it must not count again under this one until those keys expire.
-        if duplicates_disconnected_node && is_replaced {
-            let end = now + config.quarantine();
-            entry.quarantine_end = Some(end);
-            entry.counts_for_extensions_from = end;
-        }
+        entry.vetoes.failover_until = None;
 
         // An identity without a `run_id` cannot be compared, so it does not replace an earlier one.
-        if identity.run_id.is_some() || is_first_connection {
+        if identity.run_id.is_some() || entry.identity.is_none() {
             entry.identity = Some(identity.clone());
-            entry.identified_at = Some(now);
+            entry.identified_at = now;
         }
-        entry.failover_end = None;
         self.last_reply_at[node] = Some(now);
+
+        encounter.is_some() && entry.trust.stale_key_wait_end().is_some()
     }
 
-    /// Whether all nodes are quarantined because they restarted at about the same time. A server that has been running
-    /// for longer may remember a lock whose holder reconnects late.
-    fn have_restarted_together(&self, now: Instant) -> bool {
-        let has_just_restarted =
-            |entry: &NodeEntry| entry.has_restarted && is_period_running(entry.quarantine_end, now);
-        if !self.entries.iter().all(has_just_restarted) {
-            return false;
-        }
+    /// How the server on a new connection relates to the previous one. `None` if there is no sign that it differs.
+    fn classify(&self, config: &Config, now: Instant, node: usize, identity: &ServerIdentity) -> Option<Encounter> {
+        let entry = &self.entries[node];
+        let first = Encounter::First { was_down: matches!(entry.status, NodeStatus::Down(_)) };
+        let (Some(previous), Some(last_reply_at)) = (&entry.identity, self.last_reply_at[node]) else {
+            return Some(first);
+        };
 
-        let uptimes = (0..self.len()).filter_map(|node| self.identity(node, now)?.uptime);
-        let shortest = uptimes.clone().min().unwrap_or_default();
-        let longest = uptimes.max().unwrap_or_default();
-        longest - shortest < FULL_RESTART_WINDOW
+        if identity.is_known_to_differ_from(previous) {
+            return Some(Encounter::Changed { silent_for: now.saturating_duration_since(last_reply_at) });
+        }
+        // A server that hides its `run_id` may have restarted before any connection, and not only the first.
+        (config.restart_guard == RestartGuard::Strict && identity.run_id.is_none()).then_some(first)
     }
 
     pub(crate) fn note_reply(&mut self, node: usize, now: Instant) {
         self.last_reply_at[node] = Some(now);
     }
 
-    /// Quarantines the servers that started after locking had begun, since they may have forgotten locks. `in_use` is
-    /// for how long processes have been able to lock, according to the membership records.
-    pub(crate) fn check_uptimes(&mut self, config: &Config, now: Instant, in_use: Duration) -> Vec<NodeChange> {
+    /// Changes take effect with the next [`Self::refresh_all`].
+    pub(crate) fn trust_mut(&mut self, node: usize) -> &mut ServerTrust {
+        &mut self.entries[node].trust
+    }
+
+    /// Has each [new](Trust::New) server judged again. That is not reported to clients unless the verdict changes.
+    pub(crate) fn on_new_prefix(&mut self, now: Instant) {
         for node in 0..self.len() {
-            // If this process has seen the restart, the node's quarantine already accounts for it.
-            if !self.is_connected(node) || self.entries[node].has_restarted {
+            if self.trust(node).state() != Trust::New {
                 continue;
             }
-            let Some(identity) = self.identity(node, now).filter(|identity| identity.uptime.is_some()) else {
-                continue;
-            };
 
-            // A quarantine that is over must not interrupt renewals each time the records are read.
-            if let Some(end) = config.quarantined_until(now, &identity, None, in_use).filter(|end| *end > now) {
-                let entry = &mut self.entries[node];
-                if !is_period_running(entry.quarantine_end, now) {
-                    entry.counts_for_extensions_from = config.counts_for_extensions_from(now);
-                }
-                entry.quarantine_end = entry.quarantine_end.max(Some(end));
-            }
+            let entry = &mut self.entries[node];
+            entry.trust.on_new_prefix(now);
+            entry.error = entry.error.take().or_else(|| entry.quarantine_error(now));
+
+            // The engine's next tick refreshes the table, and then requests the records.
+            self.next_quarantine_end = Some(now);
         }
-
-        self.refresh_all(now)
-    }
-
-    /// Ends the node's probation, because the membership records show that its server has forgotten no lock. This takes
-    /// effect with the next [`Self::refresh_all`].
-    pub(crate) fn pass_probation(&mut self, node: usize, now: Instant) {
-        let entry = &mut self.entries[node];
-        entry.probation_end = None;
-        if !is_period_running(entry.quarantine_end, now) {
-            entry.counts_for_extensions_from = entry.counts_for_extensions_from.min(now);
-        }
-    }
-
-    /// Ends the review of a probation that the readable records cannot lift. Calls stop waiting for the review, and the
-    /// node is treated like any other quarantined node.
-    pub(crate) fn keep_on_probation(&mut self, node: usize) {
-        self.entries[node].is_under_review = false;
     }
 
     /// Keeps the node from voting while a newer protocol version may be locking there. This takes effect with the next
     /// [`Self::refresh_all`].
     pub(crate) fn set_version_barrier(&mut self, node: usize, until: Instant) {
-        self.entries[node].version_barrier_until = Some(until);
+        self.entries[node].vetoes.version_barrier_until = Some(until);
     }
 
     /// Notes that Sentinel has selected a replica to replace the node's server, or has abandoned that failover.
     ///
     /// The replica stops replicating at once, so it would not know the locks that the server grants from now on. The
-    /// node therefore stops voting, but held locks are still renewed and released on it.
-    pub(crate) fn note_failover(&mut self, node: usize, now: Instant, is_pending: bool) -> Vec<NodeChange> {
-        self.entries[node].failover_end = is_pending.then(|| now + FAILOVER_TIMEOUT);
-        self.refresh_all(now)
+    /// node therefore stops voting with the next [`Self::refresh_all`], but held locks are still renewed and released
+    /// on it.
+    pub(crate) fn note_failover(&mut self, node: usize, now: Instant, is_pending: bool) {
+        self.entries[node].vetoes.failover_until = is_pending.then(|| now + FAILOVER_TIMEOUT);
     }
 
     /// Recomputes each node's error as of `now`, and everything that depends on the errors. Returns the changes to
     /// report.
-    pub(crate) fn refresh_all(&mut self, now: Instant) -> Vec<NodeChange> {
+    pub(crate) fn refresh_all(&mut self, config: &Config, now: Instant) -> Vec<NodeChange> {
         let changes = (0..self.len()).filter_map(|node| self.refresh(node, now)).collect();
 
-        let quarantined = (0..self.len()).filter(|node| self.is_barred_from_granting(*node));
-        let ends = quarantined.map(|node| {
-            let entry = &self.entries[node];
-            entry.votes_from().max(entry.version_barrier_until).max(entry.failover_end)
-        });
+        let quarantined = self.entries.iter().filter(|entry| entry.is_quarantined());
+        let ends = quarantined.flat_map(|entry| [entry.trust.next_change_at(), entry.vetoes.end_after(now)]);
         self.next_quarantine_end = earliest(ends).and_then(Instant::finite);
 
-        if self.voter_count() >= self.quorum {
-            self.quorum_since.get_or_insert(now);
-        }
+        // Whether a round can really win also depends on its TTL.
+        let electorate = self.electorate(config, now);
+        self.young_voters = match electorate.choose_rule(config, electorate.young) {
+            None | Some(RoundRule::Normal) => NodeMask::default(),
+            Some(RoundRule::Wide { .. } | RoundRule::FullRestart) => electorate.young,
+        };
+        self.has_had_quorum |= self.voter_count() >= self.quorum;
 
-        debug_assert!(
-            self.entries
-                .iter()
-                .filter(|entry| entry.is_voter())
-                .all(|entry| !is_period_running(entry.votes_from(), now)),
-            "a node must not vote during its quarantine or probation"
-        );
         changes
     }
 
     fn refresh(&mut self, node: usize, now: Instant) -> Option<NodeChange> {
+        self.entries[node].trust = self.entries[node].trust.at(now);
+
         let error = match &self.entries[node].status {
-            // The result of the attempt to connect will decide. Until then, only a quarantine may end.
-            NodeStatus::Connecting if !self.is_barred_from_granting(node) => return None,
+            // The result of the attempt to connect will decide. Until then, only a quarantine may begin or end.
+            NodeStatus::Connecting if !self.is_reachable(node) => return None,
             NodeStatus::Down(error) => Some(error.clone()),
             NodeStatus::Up(_) | NodeStatus::Recovered | NodeStatus::Connecting => match self.find_duplicated_node(node)
             {
@@ -323,16 +243,24 @@ impl NodeTable {
 impl NodeTable {
     /// Why the node does not vote, as of the last refresh. `None` if it does.
     pub(crate) fn error(&self, node: usize) -> Option<&NodeError> {
-        self.entries[node].error.as_ref()
+        if self.young_voters.contains(node) { None } else { self.entries[node].error.as_ref() }
     }
 
     /// Like [`Self::error`], but the error of a quarantine states the time that remains at `now`.
     pub(crate) fn error_at(&self, node: usize, now: Instant) -> Option<NodeError> {
-        let error = self.error(node)?;
-        Some(match self.quarantine_end(node) {
-            Some(end) => NodeError::quarantined(end.saturating_duration_since(now)),
-            None => error.clone(),
-        })
+        self.error(node).and_then(|_| self.error_in_normal_round(node, now))
+    }
+
+    /// Like [`Self::error_at`], but a young server has its error even if it votes in other rounds.
+    pub(crate) fn error_in_normal_round(&self, node: usize, now: Instant) -> Option<NodeError> {
+        let entry = &self.entries[node];
+        let cached = entry.error.as_ref()?;
+        let current = if entry.is_quarantined() { entry.quarantine_error(now) } else { None };
+        Some(current.unwrap_or_else(|| cached.clone()))
+    }
+
+    pub(crate) fn trust(&self, node: usize) -> &ServerTrust {
+        &self.entries[node].trust
     }
 
     pub(crate) fn status(&self, node: usize) -> &NodeStatus {
@@ -355,9 +283,15 @@ impl NodeTable {
 
     /// Whether the node grants no new locks, but still repairs, extends and releases held ones.
     pub(crate) fn is_barred_from_granting(&self, node: usize) -> bool {
-        self.error(node).is_some_and(|error| {
-            matches!(error.kind, NodeErrorKind::Quarantined | NodeErrorKind::Outdated | NodeErrorKind::FailingOver)
-        })
+        self.entries[node].is_quarantined() && !self.young_voters.contains(node)
+    }
+
+    /// Whether a vote that the node has already cast must no longer count, because its server has changed or a veto
+    /// has begun. Mere youth does not suffice, because a round judges that when it begins.
+    pub(crate) fn has_withdrawn_vote(&self, node: usize, now: Instant) -> bool {
+        let entry = &self.entries[node];
+        let has_changed = entry.trust.state() == Trust::Reclaiming && !entry.trust.is_undecided();
+        entry.is_quarantined() && (has_changed || entry.vetoes.end_after(now).is_some())
     }
 
     /// Whether the node is the same server as an earlier node. Only the earlier node counts towards a quorum.
@@ -366,56 +300,31 @@ impl NodeTable {
     }
 
     /// Whether the node counts for an extension that is sent now, even if it grants no new locks.
-    pub(crate) fn may_extend(&self, node: usize, now: Instant) -> bool {
-        self.is_reachable(node) && now >= self.entries[node].counts_for_extensions_from
+    pub(crate) fn may_extend(&self, config: &Config, node: usize, now: Instant) -> bool {
+        let NodeEntry { trust, vetoes, .. } = &self.entries[node];
+        let is_counted_twice = is_period_running(vetoes.counted_twice_until, now);
+        self.is_reachable(node) && trust.counts_for_extensions(config, now) && !is_counted_twice
     }
 
-    /// From when the node counts for extensions. This changes with each restart that begins a quarantine.
-    pub(crate) fn counts_for_extensions_from(&self, node: usize) -> Instant {
-        self.entries[node].counts_for_extensions_from
-    }
-
-    /// When the node's quarantine or probation ends. `None` if neither is the reason why the node does not vote.
-    pub(crate) fn quarantine_end(&self, node: usize) -> Option<Instant> {
-        let is_timed = self.error(node).is_some_and(|error| error.kind == NodeErrorKind::Quarantined);
-        if is_timed { self.entries[node].votes_from() } else { None }
-    }
-
-    /// See [`NodeEntry::stale_key_wait_end`].
+    /// See [`ServerTrust::stale_key_wait_end`].
     pub(crate) fn stale_key_wait_end(&self, node: usize) -> Option<Instant> {
-        self.entries[node].stale_key_wait_end
+        self.trust(node).stale_key_wait_end()
     }
 
-    /// Whether a newly reached node is quarantined only briefly: for its reclaim period, or while the records that may
-    /// lift its probation are being read.
-    pub(crate) fn is_briefly_quarantined(&self, node: usize, now: Instant) -> bool {
-        let NodeEntry { reclaim_end, quarantine_end, is_under_review, .. } = self.entries[node];
-        let is_brief =
-            if self.is_on_probation(node, now) { is_under_review } else { is_period_running(reclaim_end, now) };
-        self.is_barred_from_granting(node) && is_brief && quarantine_end <= reclaim_end.max(Some(now))
+    /// Whether a newly reached node is quarantined for its reclaim period or its probation, which end in a moment.
+    fn is_briefly_quarantined(&self, node: usize) -> bool {
+        self.entries[node].is_quarantined() && self.trust(node).is_undecided()
     }
 
-    /// See [`NodeEntry::reclaim_end`].
-    pub(crate) fn reclaim_end(&self, node: usize) -> Option<Instant> {
-        self.entries[node].reclaim_end
+    /// The identity of the node's latest server, as it was when the connection was made.
+    pub(crate) fn identity(&self, node: usize) -> Option<&ServerIdentity> {
+        self.entries[node].identity.as_ref()
     }
 
-    pub(crate) fn is_on_probation(&self, node: usize, now: Instant) -> bool {
-        is_period_running(self.entries[node].probation_end, now)
-    }
-
-    /// See [`NodeEntry::records_count_from`].
-    pub(crate) fn records_count_from(&self, node: usize) -> Instant {
-        self.entries[node].records_count_from
-    }
-
-    /// The identity of the node's latest server, with its uptime advanced to `now`.
-    pub(crate) fn identity(&self, node: usize, now: Instant) -> Option<ServerIdentity> {
-        let NodeEntry { identity, identified_at, .. } = &self.entries[node];
-        let identity = identity.clone()?;
-        let elapsed = now.saturating_duration_since((*identified_at)?);
-        let uptime = identity.uptime.map(|uptime| uptime.saturating_add(elapsed));
-        Some(ServerIdentity { uptime, ..identity })
+    /// For how long the node's latest server has been running, if it reports that. This may be up to one second off.
+    pub(crate) fn uptime(&self, node: usize, now: Instant) -> Option<Duration> {
+        let elapsed = now.saturating_duration_since(self.entries[node].identified_at);
+        Some(self.identity(node)?.uptime?.saturating_add(elapsed))
     }
 
     /// See [`ServerIdentity::incarnation`].
@@ -423,10 +332,9 @@ impl NodeTable {
         self.entries[node].identity.as_ref()?.incarnation()
     }
 
-    /// The first eight hex digits of the server's `run_id`, and its uptime, if it reports both. The uptime may be up to
-    /// one second too short.
+    /// The first eight hex digits of the server's `run_id`, and its uptime, if it reports both.
     pub(crate) fn run_and_uptime(&self, node: usize, now: Instant) -> Option<(u32, Duration)> {
-        Some((self.run_id_prefix(node)?, self.identity(node, now)?.uptime?))
+        Some((self.run_id_prefix(node)?, self.uptime(node, now)?))
     }
 
     /// The first eight hex digits of the server's `run_id`, if it reports one.
@@ -451,20 +359,61 @@ impl NodeTable {
 
     /// How many nodes are connected and vote.
     pub(crate) fn voter_count(&self) -> usize {
-        self.entries.iter().filter(|entry| entry.is_voter()).count()
+        (0..self.len()).filter(|node| self.error(*node).is_none() && !self.is_connecting(*node)).count()
     }
 
-    /// The servers of the nodes without an error, as far as they report their `run_id` and their uptime.
+    pub(crate) fn young_voters(&self) -> NodeMask {
+        self.young_voters
+    }
+
+    /// The rule by which a round with this TTL can win if it begins `at` that time. `None` if it cannot.
+    pub(crate) fn round_rule(&self, config: &Config, ttl: Duration, at: Instant) -> Option<RoundRule> {
+        let old_enough = (0..self.len()).filter(|node| at >= self.trust(*node).outlasts_ttl_from(config, ttl));
+        self.electorate(config, at).choose_rule(config, old_enough.collect())
+    }
+
+    /// The servers that can vote `at` that time, if the same nodes are reachable then and no record changes.
+    fn electorate(&self, config: &Config, at: Instant) -> Electorate {
+        let mut trusted = NodeMask::default();
+        let mut young = NodeMask::default();
+
+        for (node, entry) in self.entries.iter().enumerate() {
+            if !self.is_reachable(node) || entry.vetoes.end_after(at).is_some() {
+                continue;
+            }
+            match entry.trust.at(at).state() {
+                Trust::Mature | Trust::New => trusted.insert(node),
+                Trust::Young => young.insert(node),
+                Trust::Reclaiming | Trust::Probation => {}
+            }
+        }
+
+        Electorate { trusted, young, have_started_together: !young.is_empty() && self.is_full_restart(config, at) }
+    }
+
+    /// Whether the servers of all nodes have started at about the same time, and so recently that their uptime explains
+    /// their youth. That is not so if the nodes' addresses lead to other servers, which have long been running.
+    fn is_full_restart(&self, config: &Config, now: Instant) -> bool {
+        let uptimes: Option<Vec<Duration>> = (0..self.len()).map(|node| self.uptime(node, now)).collect();
+        let Some(uptimes) = uptimes else { return false };
+
+        let shortest = uptimes.iter().copied().min().unwrap_or_default();
+        let longest = uptimes.iter().copied().max().unwrap_or_default();
+        longest - shortest < FULL_RESTART_WINDOW && shortest < config.quarantine()
+    }
+
+    /// The servers of the reachable nodes, as far as they report their `run_id` and their uptime. A young server is
+    /// among them, because it counts for extensions even while it does not vote.
     pub(crate) fn voters(&self, now: Instant) -> impl Iterator<Item = Voter> {
-        (0..self.len())
-            .filter(|node| self.error(*node).is_none())
-            .filter_map(move |node| self.run_and_uptime(node, now))
-            .map(|(run_id_prefix, uptime)| Voter { run_id_prefix, uptime })
+        (0..self.len()).filter(|node| self.is_reachable(*node)).filter_map(move |node| {
+            let (run_id_prefix, uptime) = self.run_and_uptime(node, now)?;
+            Some(Voter { run_id_prefix, uptime, is_trusted: self.trust(node).is_trusted() })
+        })
     }
 
-    /// The time since a quorum could first vote for this process. `None` if that has not happened yet.
-    pub(crate) fn quorum_age(&self, now: Instant) -> Option<Duration> {
-        self.quorum_since.map(|since| now.saturating_duration_since(since))
+    /// Whether a quorum has been able to vote for this process at some time.
+    pub(crate) fn has_had_quorum(&self) -> bool {
+        self.has_had_quorum
     }
 
     /// The time after which a quorum has usually replied, which is the quorum-th shortest smoothed RTT.
@@ -479,14 +428,9 @@ impl NodeTable {
         self.next_quarantine_end
     }
 
-    /// Whether any node is on probation.
-    pub(crate) fn has_probation(&self, now: Instant) -> bool {
-        (0..self.len()).any(|node| self.is_on_probation(node, now))
-    }
-
-    /// Whether there would be a quorum if all attempts to connect that are in progress succeeded.
+    /// Whether a quorum would be reachable if all attempts to connect that are in progress succeeded.
     fn may_reach_quorum(&self, quorum: usize) -> bool {
-        (0..self.len()).filter(|node| self.error(*node).is_none() || self.is_connecting(*node)).count() >= quorum
+        (0..self.len()).filter(|node| self.is_reachable(*node) || self.is_connecting(*node)).count() >= quorum
     }
 
     /// Whether too few nodes vote, but reconnects are in progress that may restore the quorum.
@@ -508,35 +452,37 @@ impl NodeTable {
             || (!awaits_stragglers && self.voter_count() >= quorum)
     }
 
-    /// Whether too few nodes vote, but the [briefly quarantined](Self::is_briefly_quarantined) nodes would complete a
+    /// Whether too few nodes vote, but the [briefly quarantined](Self::is_briefly_quarantined) nodes may complete a
     /// quorum. Calls wait for these nodes as they do for the first connection.
-    pub(crate) fn is_quorum_briefly_quarantined(&self, now: Instant) -> bool {
-        let count_quarantined = || (0..self.len()).filter(|node| self.is_briefly_quarantined(*node, now)).count();
-        self.voter_count() < self.quorum && self.voter_count() + count_quarantined() >= self.quorum
+    pub(crate) fn is_quorum_briefly_quarantined(&self) -> bool {
+        self.voter_count() < self.quorum
+            && self.is_quorum_reachable()
+            && (0..self.len()).any(|node| self.is_briefly_quarantined(node))
     }
 
-    /// When a quorum will vote, if it only waits for the reclaim periods of newly reached servers.
+    /// When the reclaim periods of newly reached servers end, if calls are waiting for that.
     pub(crate) fn brief_quarantine_end(&self, now: Instant) -> Option<Instant> {
-        if !self.is_quorum_briefly_quarantined(now) {
+        if !self.is_quorum_briefly_quarantined() {
             return None;
         }
 
-        let quarantined = (0..self.len()).filter(|node| self.is_briefly_quarantined(*node, now));
-        let mut ends: Vec<Option<Instant>> = quarantined.map(|node| self.reclaim_end(node)).collect();
+        let quarantined = (0..self.len()).filter(|node| self.is_briefly_quarantined(*node));
+        let mut ends: Vec<Instant> = quarantined.map(|node| self.trust(node).reclaim_end()).collect();
         ends.sort_unstable();
-        ends[self.quorum - self.voter_count() - 1].filter(|end| *end > now)
+        ends.truncate(self.quorum - self.voter_count());
+        ends.pop().filter(|end| *end > now)
     }
 
-    /// When a quorum will vote, if it only waits for quarantines to end.
-    pub(crate) fn quorum_expected_at(&self, quorum: usize) -> Option<Instant> {
-        let voting_count = (0..self.len()).filter(|node| self.error(*node).is_none()).count();
-        if voting_count >= quorum {
+    /// When a round with this TTL can win again, if that only takes the servers to grow older.
+    pub(crate) fn quorum_expected_at(&self, config: &Config, ttl: Duration, now: Instant) -> Option<Instant> {
+        if self.round_rule(config, ttl, now).is_some() {
             return None;
         }
 
-        let mut ends: Vec<Instant> = (0..self.len()).filter_map(|node| self.quarantine_end(node)).collect();
-        ends.sort_unstable();
-        ends.get(quorum - voting_count - 1)?.finite()
+        let milestones = self.entries.iter().flat_map(|NodeEntry { trust, .. }| {
+            [trust.reclaim_end(), trust.outlasts_ttl_from(config, ttl), trust.outlasts_ttl_from(config, config.max_ttl)]
+        });
+        milestones.filter(|at| *at > now && self.round_rule(config, ttl, *at).is_some()).min()
     }
 
     /// Whether a quorum is reachable. Quarantined nodes count as reachable.
@@ -569,14 +515,14 @@ impl NodeTable {
 
     /// The node's state as clients see it, and the reason why it grants no locks, if there is one.
     pub(crate) fn state(&self, node: usize, now: Instant) -> (NodeState, Option<NodeError>) {
-        match self.error_at(node, now) {
+        match self.error_in_normal_round(node, now) {
             // This includes a node that is reconnecting immediately after its connection has ended.
             None => match &self.write_refusals[node] {
                 None => (NodeState::Up, None),
                 refusal => (NodeState::Refusing, refusal.clone()),
             },
-            error if self.is_briefly_quarantined(node, now) => (NodeState::Connecting, error),
-            error if self.is_barred_from_granting(node) => (NodeState::Quarantined, error),
+            error if self.is_briefly_quarantined(node) => (NodeState::Connecting, error),
+            error if self.entries[node].is_quarantined() => (NodeState::Quarantined, error),
             // Only the first attempt is shown as connecting. During later attempts, the node remains down.
             error if *self.status(node) == NodeStatus::Connecting && self.last_reported[node].is_none() => {
                 (NodeState::Connecting, error)
@@ -599,7 +545,7 @@ impl NodeTable {
     /// Returns the node's state if it differs from the last report. The brief quarantine of a newly reached server is
     /// not reported.
     fn report_if_changed(&mut self, node: usize, now: Instant) -> Option<NodeChange> {
-        if self.is_briefly_quarantined(node, now) {
+        if self.is_briefly_quarantined(node) {
             return None;
         }
 
@@ -609,12 +555,14 @@ impl NodeTable {
     }
 }
 
-/// A server whose vote counts for this process.
+/// A server that may count for the locks of this process.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Voter {
     /// The first eight hex digits of the server's `run_id`.
     pub(crate) run_id_prefix: u32,
     pub(crate) uptime: Duration,
+    /// Its vote counts in full.
+    pub(crate) is_trusted: bool,
 }
 
 /// The state of one node.
@@ -624,33 +572,10 @@ struct NodeEntry {
     /// The latest server at this address. It outlives the connection, to be compared with the next server.
     identity: Option<ServerIdentity>,
     /// When `identity` was read, which is the time that its uptime refers to.
-    identified_at: Option<Instant>,
-    /// When the node last went from connected to disconnected.
-    last_connected_at: Option<Instant>,
-    /// The node casts no vote before then.
-    quarantine_end: Option<Instant>,
-    /// From then on the node counts for extensions, even in quarantine. Before then, another process may still count a
-    /// vote that the server cast before its restart.
-    counts_for_extensions_from: Instant,
-    /// After a restart or promotion, holders keep trying to restore their keys until then, even if stale keys are in
-    /// the way.
-    stale_key_wait_end: Option<Instant>,
-    /// Sentinel is promoting a replica of this server. The node casts no vote until then at the latest.
-    failover_end: Option<Instant>,
-    /// This process has seen the server restart. A replacement that ran beside the previous server does not count.
-    has_restarted: bool,
-    /// The server may have lost its keys just before the first connection, and holders restore them until then.
-    reclaim_end: Option<Instant>,
-    /// The server was young at the first connection, and casts no vote before then, unless the membership records vouch
-    /// for it. See [`crate::membership::probation`].
-    probation_end: Option<Instant>,
-    /// Only records that were requested from then on can lift the probation.
-    records_count_from: Instant,
-    /// The records are still being read, so the probation is not reported to clients yet.
-    is_under_review: bool,
-    /// Until then a newer protocol version may be locking on the node, so this version acquires no locks there.
-    version_barrier_until: Option<Instant>,
-    /// Why the node does not vote, or `None` if it does.
+    identified_at: Instant,
+    trust: ServerTrust,
+    vetoes: Vetoes,
+    /// Why the node does not vote in a normal round, or `None` if it does.
     error: Option<NodeError>,
     /// The smoothed round-trip time. Zero before the first reply.
     srtt: Duration,
@@ -661,47 +586,55 @@ impl NodeEntry {
         Self {
             status: NodeStatus::Connecting,
             identity: None,
-            identified_at: None,
-            last_connected_at: None,
-            quarantine_end: None,
-            counts_for_extensions_from: Instant::ZERO,
-            stale_key_wait_end: None,
-            failover_end: None,
-            has_restarted: false,
-            reclaim_end: None,
-            probation_end: None,
-            records_count_from: Instant::ZERO,
-            is_under_review: false,
-            version_barrier_until: None,
+            identified_at: Instant::ZERO,
+            trust: ServerTrust::MATURE,
+            vetoes: Vetoes::default(),
             error: Some(NodeError::new(NodeErrorKind::Connect, "still connecting")),
             srtt: Duration::ZERO,
         }
     }
 
-    fn is_voter(&self) -> bool {
-        self.error.is_none() && self.status != NodeStatus::Connecting
+    /// Whether the node is reachable, but does not vote in a normal round.
+    fn is_quarantined(&self) -> bool {
+        self.error.as_ref().is_some_and(|error| {
+            matches!(error.kind, NodeErrorKind::Quarantined | NodeErrorKind::Outdated | NodeErrorKind::FailingOver)
+        })
     }
 
     fn run_id(&self) -> Option<&str> {
         self.identity.as_ref()?.run_id.as_deref()
     }
 
-    /// When both the quarantine and the probation are over.
-    fn votes_from(&self) -> Option<Instant> {
-        self.quarantine_end.max(self.probation_end)
-    }
-
-    /// The error of a node that is reachable but must not vote at `now`.
+    /// The error of a node that is reachable but must not vote in a normal round at `now`.
     fn quarantine_error(&self, now: Instant) -> Option<NodeError> {
-        if is_period_running(self.version_barrier_until, now) {
+        let Vetoes { version_barrier_until, counted_twice_until, failover_until } = self.vetoes;
+
+        if is_period_running(version_barrier_until, now) {
             return Some(NodeError::outdated());
         }
-        if let Some(end) = self.votes_from()
-            && now < end
-        {
-            return Some(NodeError::quarantined(end.saturating_duration_since(now)));
+        if let Some(end) = counted_twice_until.filter(|end| now < *end) {
+            return Some(NodeError::quarantined(true, end.saturating_duration_since(now)));
         }
-        is_period_running(self.failover_end, now).then(NodeError::failing_over)
+        self.trust.error(now).or_else(|| is_period_running(failover_until, now).then(NodeError::failing_over))
+    }
+}
+
+/// The reasons for which a node casts no vote for a while, however old its server is.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+struct Vetoes {
+    /// A newer protocol version may be locking on the node, and would not respect the locks of this version.
+    version_barrier_until: Option<Instant>,
+    /// A server with two addresses has restarted, and only this one has reconnected. What the server acknowledged under
+    /// its other address still counts, so it must not count here, even for extensions, until those keys have expired.
+    counted_twice_until: Option<Instant>,
+    /// Sentinel is promoting a replica of this server.
+    failover_until: Option<Instant>,
+}
+
+impl Vetoes {
+    /// When the last veto ends, if any is still running.
+    fn end_after(&self, now: Instant) -> Option<Instant> {
+        self.version_barrier_until.max(self.counted_twice_until).max(self.failover_until).filter(|end| now < *end)
     }
 }
 
@@ -726,7 +659,8 @@ mod tests {
     const NOW: Instant = Instant::from_nanos(1);
 
     fn update(nodes: &mut NodeTable, node: usize, status: NodeStatus) -> Vec<NodeChange> {
-        nodes.update(&config(3), NOW, node, status, Duration::ZERO)
+        nodes.update(&config(3), NOW, node, status);
+        nodes.refresh_all(&config(3), NOW)
     }
 
     fn error_kinds(nodes: &NodeTable) -> Vec<Option<NodeErrorKind>> {
@@ -765,9 +699,9 @@ mod tests {
         update(&mut nodes, 1, up("b"));
         assert_eq!(error_kinds(&nodes)[1], Some(NodeErrorKind::Quarantined));
 
-        let end = nodes.quarantine_end(1).unwrap();
+        let end = nodes.next_quarantine_end().unwrap();
         assert!(end >= NOW + config(3).max_key_lifetime(config(3).max_ttl));
-        assert_eq!([NOW, end].map(|now| nodes.may_extend(1, now)), [false, true]);
+        assert_eq!([NOW, end].map(|now| nodes.may_extend(&config(3), 1, now)), [false, true]);
 
         update(&mut nodes, 0, up("b"));
         assert_eq!(error_kinds(&nodes)[..2], [None, Some(NodeErrorKind::Duplicate)]);

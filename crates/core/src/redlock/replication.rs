@@ -399,7 +399,7 @@ impl ReplicatedLock {
         let Some((command, valid_until)) = self.choose_command(context, node, remaining) else { return };
         debug_assert_eq!(command.is_release(), !self.is_held(), "a held lock must not be released, nor the reverse");
 
-        let valid_until = if context.nodes.may_extend(node, context.now) { valid_until } else { None };
+        let valid_until = if context.nodes.may_extend(&context.config, node, context.now) { valid_until } else { None };
         let is_shortening = matches!(command, Command::Shorten { .. });
         let may_set_keys = matches!(command, Command::Repair { .. });
         let is_extension = matches!(command, Command::Extend { .. }) || (may_set_keys && self.needs_extension(node));

@@ -5,10 +5,12 @@
 //! and when a retry may succeed.
 
 use crate::api::AcquireFailure;
+use crate::config::Config;
 use crate::error::{NodeError, NodeErrorKind};
 use crate::keys::KeyMask;
 use crate::nodes::mask::NodeMask;
 use crate::nodes::outage::Outage;
+use crate::nodes::round_rule::RoundRule;
 use crate::prelude::*;
 use crate::protocol::{KeyState, Vote};
 use crate::time::Instant;
@@ -29,6 +31,7 @@ pub(crate) struct Tally {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct FailedRound {
     pub(crate) tally: Tally,
+    pub(crate) rule: RoundRule,
     /// Set if the round failed because too few nodes voted.
     pub(crate) outage: Option<Outage>,
 }
@@ -118,6 +121,23 @@ impl Tally {
         if is_granted { VoteResult::Granted } else { VoteResult::Pending }
     }
 
+    /// Like [`Self::result`], for a round with this rule.
+    pub(crate) fn result_by(&self, rule: RoundRule, config: &Config) -> VoteResult {
+        let result = self.result(rule.votes_needed(config));
+        let RoundRule::Wide { elders } = rule else { return result };
+
+        match (result, self.only_of(elders).result(config.quorum)) {
+            (VoteResult::Rejected, _) | (_, VoteResult::Rejected) => VoteResult::Rejected,
+            (VoteResult::Granted, VoteResult::Granted) => VoteResult::Granted,
+            _ => VoteResult::Pending,
+        }
+    }
+
+    /// A tally that has only the votes of these nodes.
+    fn only_of(&self, nodes: NodeMask) -> Self {
+        Self { all_keys: self.all_keys, votes: nodes.iter().map(|node| self.votes[node].clone()).collect() }
+    }
+
     /// Tightens `quorum_result` for a membership conflict, in which another process's quorum may not intersect ours.
     /// A single refusal then rejects the lock, and a grant needs a reply from every node that is not down.
     pub(crate) fn unanimous_result(&self, quorum_result: VoteResult, is_down: impl Fn(usize) -> bool) -> VoteResult {
@@ -174,6 +194,16 @@ impl Tally {
     pub(crate) fn failure_kind(&self, quorum: usize) -> AcquireFailure {
         let error_count = self.count_votes(|vote| vote.error.is_some());
         if error_count > self.votes.len() - quorum { AcquireFailure::Unavailable } else { AcquireFailure::Contended }
+    }
+
+    /// Like [`Self::failure_kind`], for a round with this rule.
+    pub(crate) fn failure_kind_by(&self, rule: RoundRule, config: &Config) -> AcquireFailure {
+        if let RoundRule::Wide { elders } = rule
+            && self.only_of(elders).failure_kind(config.quorum) == AcquireFailure::Unavailable
+        {
+            return AcquireFailure::Unavailable;
+        }
+        self.failure_kind(rule.votes_needed(config))
     }
 
     /// Whether the call cannot get the lock because a key holds something that is not a lock. With `needs_all_nodes`,

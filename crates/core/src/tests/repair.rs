@@ -209,8 +209,9 @@ fn the_keys_of_an_expired_lock_outlive_its_ttl_by_50_ms() {
 
 /// Writes the membership record of another process to node 2. `run_ids` identifies that process's servers.
 fn write_other_membership(fixture: &mut Fixture, (node_count, quorum): (u8, u8), run_ids: &[u32]) {
-    let membership = Membership { node_count, quorum, max_ttl_ms: 60_000, servers: servers(run_ids) };
-    let record = MembershipRecord { membership, run_id_prefix: 3, first_seen_s: 2, last_seen_s: 100 };
+    let membership =
+        Membership { node_count, quorum, max_ttl_ms: 60_000, servers: servers(run_ids), are_trusted: true };
+    let record = MembershipRecord { membership, run_id_prefix: 3, last_seen_s: 100 };
     let request_id = RequestId { slot: 0, generation: 0, kind: RequestKind::Untracked };
     let command = Command::SyncMembership(Box::new(record));
     let request = Request {

@@ -3,17 +3,18 @@
 //!
 //! # Membership records
 //!
-//! `<keyPrefix>:quorlock:nodes` is a hash with one record for each membership in use. A record has two fields, whose
-//! values are in seconds of the server's uptime:
+//! `<keyPrefix>:quorlock:nodes` is a hash with one field for each membership in use. Its value is when a process last
+//! reported the membership, in seconds of the server's uptime. The fields have names like these:
 //!
 //! ```text
-//! 3/2/60000/9f3c01aa,b41d77e0/b41d77e0          when a process last reported the membership
-//! 3/2/60000/9f3c01aa,b41d77e0/b41d77e0/since    since when it has been in use
+//! 3/2/60000/9f3c01aa,b41d77e0/b41d77e0
+//! 3/2/60000/9f3c01aa,b41d77e0/b41d77e0/trusted
 //! ```
 //!
-//! This name stands for 3 nodes, a quorum of 2 and a `maxTtl` of 60000 ms. Then come the first digits of the `run_id`s
-//! of the two servers whose votes count, and those of the server that stores the record. Later versions may add fields
-//! of any other form, which this version skips. It also skips a membership with more than [`MAX_NODES`] servers.
+//! They stand for 3 nodes, a quorum of 2 and a `maxTtl` of 60000 ms. Then come the first digits of the `run_id`s of the
+//! two servers that the process reaches, and those of the server that stores the record. With `/trusted`, the process
+//! counts the votes of both servers in full. Later versions may add fields of any other form, which this version skips.
+//! It also skips a membership with more than [`MAX_NODES`] servers.
 //!
 //! # The grant mark
 //!
@@ -32,7 +33,6 @@
 //! 20 s, and requests its first lock from a server only once they have been there for 30 s. After a rollback, the
 //! earlier version resumes locking when the keys have expired.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorlock_core::{
@@ -46,11 +46,11 @@ use crate::error;
 /// The version of the keys and values that this code writes and respects.
 const PROTOCOL_VERSION: u32 = 1;
 /// The number of commands for each key that write this process's record.
-const WRITES_PER_KEY: usize = 3;
+const WRITES_PER_KEY: usize = 2;
 /// The number of commands for each key that read the records and the version barrier.
 const READS_PER_KEY: usize = 2;
-/// Ends the name of the field that holds [`MembershipRecord::first_seen_s`].
-const FIRST_SEEN_SUFFIX: &str = "/since";
+/// Ends the name of the field if [`Membership::are_trusted`] is set.
+const TRUSTED_SUFFIX: &str = "/trusted";
 /// How long a version barrier without an expiry is taken to last, each time it is read.
 const DEFAULT_VERSION_BARRIER: Duration = Duration::from_secs(60);
 
@@ -71,7 +71,6 @@ pub(crate) fn encode(request: &Request, pipeline: &mut Pipeline) {
 
     for key in request.keys.iter() {
         if let Some((field, record)) = &own_record {
-            pipeline.cmd("HSETNX").arg(key).arg(format!("{field}{FIRST_SEEN_SUFFIX}")).arg(record.first_seen_s);
             pipeline.cmd("HSET").arg(key).arg(field).arg(record.last_seen_s);
             pipeline.cmd("EXPIRE").arg(key).arg(MEMBERSHIP_TTL.as_secs());
         }
@@ -86,7 +85,8 @@ pub(crate) fn encode(request: &Request, pipeline: &mut Pipeline) {
 fn encode_field_name(MembershipRecord { membership, run_id_prefix, .. }: &MembershipRecord) -> String {
     let Membership { node_count, quorum, max_ttl_ms, .. } = membership;
     let servers: Vec<String> = membership.servers().iter().map(|server| format!("{server:08x}")).collect();
-    format!("{node_count}/{quorum}/{max_ttl_ms}/{}/{run_id_prefix:08x}", servers.join(","))
+    let suffix = if membership.are_trusted { TRUSTED_SUFFIX } else { "" };
+    format!("{node_count}/{quorum}/{max_ttl_ms}/{}/{run_id_prefix:08x}{suffix}", servers.join(","))
 }
 
 /// Decodes the values of the commands from [`encode`]. An error of any command except `TIME` fails the request.
@@ -107,9 +107,7 @@ pub(crate) fn decode(request: &Request, values: &[Value]) -> Reply {
     for (key, values) in request.keys.iter_arcs().zip(values.chunks(values_per_key(request))) {
         let (fields, barrier_ttl_ms) = match (&request.command, values) {
             (Command::ReadRecords, [fields, Value::Int(ttl)])
-            | (Command::SyncMembership(_), [Value::Int(_), Value::Int(_), Value::Int(1), fields, Value::Int(ttl)]) => {
-                (fields, *ttl)
-            }
+            | (Command::SyncMembership(_), [Value::Int(_), Value::Int(1), fields, Value::Int(ttl)]) => (fields, *ttl),
             _ => return unexpected(),
         };
         let Some(fields) = fields.as_map_iter() else { return unexpected() };
@@ -142,28 +140,22 @@ fn as_str(value: &Value) -> Option<&str> {
     }
 }
 
-/// Decodes the fields of the hash into sorted records, and skips every field that is not part of a complete record.
-///
-/// Another program may have written any number of fields, so they are paired through a map, to avoid quadratic cost.
+/// Decodes the fields of the hash into sorted records, and skips every field that is not a record.
 fn decode_records<'a>(fields: impl Iterator<Item = (&'a Value, &'a Value)>) -> Vec<MembershipRecord> {
-    let seconds_by_field: BTreeMap<&str, u32> =
-        fields.filter_map(|(name, value)| Some((as_str(name)?, as_str(value)?.parse().ok()?))).collect();
-
-    let decode_record = |(name, &first_seen_s): (&&str, &u32)| {
-        let name = name.strip_suffix(FIRST_SEEN_SUFFIX)?;
-        let (membership, run_id_prefix) = decode_field_name(name)?;
-        let last_seen_s = *seconds_by_field.get(name)?;
-        Some(MembershipRecord { membership, run_id_prefix, first_seen_s, last_seen_s })
+    let decode_record = |(name, value)| {
+        let (membership, run_id_prefix) = decode_field_name(as_str(name)?)?;
+        Some(MembershipRecord { membership, run_id_prefix, last_seen_s: as_str(value)?.parse().ok()? })
     };
 
-    let mut records: Vec<MembershipRecord> = seconds_by_field.iter().filter_map(decode_record).collect();
+    let mut records: Vec<MembershipRecord> = fields.filter_map(decode_record).collect();
     records.sort_unstable();
     records
 }
 
 /// The inverse of [`encode_field_name`]. Returns the membership and the prefix of the storing server's `run_id`.
 fn decode_field_name(name: &str) -> Option<(Membership, u32)> {
-    let parts: Vec<&str> = name.split('/').collect();
+    let without_suffix = name.strip_suffix(TRUSTED_SUFFIX);
+    let parts: Vec<&str> = without_suffix.unwrap_or(name).split('/').collect();
     let [node_count, quorum, max_ttl_ms, servers, run_id_prefix] = parts[..] else { return None };
 
     let parse_hex = |digits| u32::from_str_radix(digits, 16).ok();
@@ -174,6 +166,7 @@ fn decode_field_name(name: &str) -> Option<(Membership, u32)> {
         node_count: node_count.parse().ok()?,
         quorum: quorum.parse().ok()?,
         max_ttl_ms: max_ttl_ms.parse().ok()?,
+        are_trusted: without_suffix.is_some(),
         ..Membership::default()
     };
     Some((membership.with_servers(servers.into_iter()), parse_hex(run_id_prefix)?))
@@ -189,7 +182,7 @@ mod tests {
     fn record() -> MembershipRecord {
         let membership = Membership { node_count: 3, quorum: 2, max_ttl_ms: 60_000, ..Membership::default() };
         let membership = membership.with_servers([0xb41d_77e0, 0x9f3c_01aa].into_iter());
-        MembershipRecord { membership, run_id_prefix: 0xb41d_77e0, first_seen_s: 12, last_seen_s: 5031 }
+        MembershipRecord { membership, run_id_prefix: 0xb41d_77e0, last_seen_s: 5031 }
     }
 
     fn request() -> Request {
@@ -210,10 +203,7 @@ mod tests {
     }
 
     fn decode_reply(fields: Value, barrier_ttl_ms: i64, time: Value) -> MembershipReply {
-        match decode(
-            &request(),
-            &[Value::Int(1), Value::Int(1), Value::Int(1), fields, Value::Int(barrier_ttl_ms), time],
-        ) {
+        match decode(&request(), &[Value::Int(1), Value::Int(1), fields, Value::Int(barrier_ttl_ms), time]) {
             Reply::Membership(reply) => reply,
             other => panic!("{other:?}"),
         }
@@ -227,32 +217,29 @@ mod tests {
         let args: Vec<_> = text.split("\r\n").filter(|line| !line.starts_with(['*', '$'])).collect();
 
         let key = "a:quorlock:nodes";
-        let since = format!("{FIELD}/since");
-        let writes = ["HSETNX", key, &since, "12", "HSET", key, FIELD, "5031", "EXPIRE", key, "86460"];
+        let writes = ["HSET", key, FIELD, "5031", "EXPIRE", key, "86460"];
         let reads = ["HGETALL", key, "PTTL", "a:quorlock:newer-than:1", "TIME", ""];
         assert_eq!(args, [&writes[..], &reads].concat());
     }
 
     #[test]
-    fn only_complete_records_are_decoded() {
-        let since = format!("{FIELD}/since");
+    fn only_fields_that_are_records_are_decoded() {
         let decode_fields = |fields: &[&str]| {
             let fields = Value::Array(fields.iter().map(|text| bulk(text)).collect());
             decode_reply(fields, -2, Value::Nil).records.swap_remove(0)
         };
         let found = |records: &[MembershipRecord]| ("a:quorlock:nodes".into(), records.to_vec());
-        assert_eq!(decode_fields(&[&since, "12", FIELD, "5031", "other", "1"]), found(&[record()]));
+        assert_eq!(decode_fields(&[FIELD, "5031", "other", "1"]), found(&[record()]));
+        assert_eq!(decode_fields(&[FIELD, "5031", &format!("{FIELD}/more"), "1"]), found(&[record()]));
+        assert_eq!(decode_fields(&[FIELD, "soon"]), found(&[]));
 
-        let future_fields = [format!("{FIELD}/more"), format!("{FIELD}/more{FIRST_SEEN_SUFFIX}")];
-        assert_eq!(
-            decode_fields(&[&since, "12", FIELD, "5031", &future_fields[0], "1", &future_fields[1], "1"]),
-            found(&[record()])
-        );
-        assert_eq!(decode_fields(&[FIELD, "5031"]), found(&[]));
-        assert_eq!(decode_fields(&[FIELD, "soon", &since, "12"]), found(&[]));
+        let trusted =
+            MembershipRecord { membership: Membership { are_trusted: true, ..record().membership }, ..record() };
+        assert_eq!(encode_field_name(&trusted), format!("{FIELD}/trusted"));
+        assert_eq!(decode_fields(&[&encode_field_name(&trusted), "5031"]), found(&[trusted]));
 
         let many = format!("3/2/60000/{}/b41d77e0", ["9f3c01aa"; MAX_NODES + 1].join(","));
-        assert_eq!(decode_fields(&[&many, "5031", &format!("{many}/since"), "12"]), found(&[]));
+        assert_eq!(decode_fields(&[&many, "5031"]), found(&[]));
     }
 
     #[test]
@@ -277,7 +264,7 @@ mod tests {
             Reply::Vote(Vote { error: Some(error), .. }) => error.kind,
             other => panic!("{other:?}"),
         };
-        let others = [Value::Int(1), Value::Int(1), Value::Array(vec![]), Value::Int(-2), Value::Nil];
+        let others = [Value::Int(1), Value::Array(vec![]), Value::Int(-2), Value::Nil];
         assert_eq!(error_kind(&[vec![refused], others.to_vec()].concat()), NodeErrorKind::NoPerm);
         assert_eq!(error_kind(&[Value::Okay]), NodeErrorKind::Protocol);
         assert_eq!(error_kind(&[]), NodeErrorKind::Protocol);
