@@ -164,7 +164,8 @@ export interface NodeStats {
    * - `connecting`: the client is still connecting to the node.
    * - `up`: the node votes.
    * - `down`: the node cannot be reached or used.
-   * - `quarantined`: the node restarted recently, and grants no new locks yet. See {@link RedlockOptions.restartGuard}.
+   * - `quarantined`: the node restarted recently, and does not count towards a quorum yet. See
+   *   {@link RedlockOptions.restartGuard}.
    * - `refusing`: the node replies but grants no locks, for example because it is out of memory.
    * - `closed`: the instance has been closed.
    */
