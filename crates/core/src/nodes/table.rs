@@ -171,6 +171,9 @@ impl NodeTable {
     /// Recomputes each node's error as of `now`, and everything that depends on the errors. Returns the changes to
     /// report.
     pub(crate) fn refresh_all(&mut self, config: &Config, now: Instant) -> Vec<NodeChange> {
+        // A young voter counts as reachable, so the last result must not enter into the next.
+        self.young_voters = NodeMask::default();
+
         let changes = (0..self.len()).filter_map(|node| self.refresh(node, now)).collect();
 
         let quarantined = self.entries.iter().filter(|entry| entry.is_quarantined());
