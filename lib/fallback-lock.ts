@@ -361,6 +361,9 @@ const Implementation = class FallbackLock implements RedlockMembers {
     const { options } = call
     const userSignal = options?.signal
 
+    // Quarantined nodes begin to vote without any event.
+    if (this.#outage.signal.aborted && this.#detectOutage() === null) this.#outage = new AbortController()
+
     let signal: AbortSignalLike = this.#outage.signal
     if (userSignal !== undefined) signal = new CombinedSignal(validateAbortSignal('signal', userSignal), signal)
 
@@ -374,7 +377,7 @@ const Implementation = class FallbackLock implements RedlockMembers {
    */
   async #probePrimary<T>(call: Call<T>, outageError: QuorumUnavailableError): Promise<T | undefined> {
     const now = this.#settings.clock.now()
-    if (now < this.#nextProbeAt) throw outageError
+    if (now < this.#nextProbeAt && !this.#mayDependOnTtl(outageError)) throw outageError
     this.#nextProbeAt = now + TIMING.probeInterval
 
     try {
@@ -395,6 +398,14 @@ const Implementation = class FallbackLock implements RedlockMembers {
 
     // The nodes are back but the key is taken, so the call now waits for it like any other.
     return this.#tryPrimary(call)
+  }
+
+  /**
+   * Quarantined nodes grant locks with a short TTL before those with a long one. Other processes get such locks from
+   * the nodes, so one call's long TTL must not send the other calls to the fallback.
+   */
+  #mayDependOnTtl({ retryAfter }: QuorumUnavailableError): boolean {
+    return retryAfter !== undefined && this.#primary.stats().hasQuorum
   }
 
   async #callFallback<T>(
@@ -501,9 +512,11 @@ const Implementation = class FallbackLock implements RedlockMembers {
     this.#cancelOutageTimer ??= this.#settings.clock.after(TIMING.fallbackAfter, abortWaitingCalls, { unref: true })
   }
 
-  /** Returns the nodes that cannot vote, or null if the others still form a quorum. */
+  /** Returns the nodes that are not up, or null if there is a quorum or the first connections may still make one. */
   #detectOutage(): NodeStats[] | null {
-    const { nodes, quorum } = this.#primary.stats()
+    const { nodes, quorum, hasQuorum } = this.#primary.stats()
+    if (hasQuorum) return null
+
     const unavailable = nodes.filter(({ state }) => state !== 'up' && state !== 'connecting')
     return nodes.length - unavailable.length >= quorum ? null : unavailable
   }

@@ -619,8 +619,8 @@ export class Redlock<out Fencing extends boolean = boolean> implements LockProvi
    *
    * @example
    * ```ts
-   * const { nodes, quorum } = redlock.stats()
-   * const hasQuorum = nodes.filter(({ state }) => state === 'up').length >= quorum
+   * const { held, hasQuorum } = redlock.stats()
+   * console.log(`${held} locks held`, hasQuorum ? 'healthy' : 'no quorum')
    * ```
    */
   stats(): Stats {

@@ -176,6 +176,12 @@ class RedisServer {
     )
   }
 
+  /** Waits until the server reports an uptime of at least this many seconds. */
+  async waitForUptime(seconds) {
+    const readUptime = async () => Number(/uptime_in_seconds:(\d+)/.exec(await this.command('INFO', 'server'))[1])
+    await waitFor(async () => (await readUptime()) >= seconds, { deadline: seconds * 10_000, every: 100 })
+  }
+
   #connect() {
     const address = this.#usesSocket ? { path: this.socket } : { port: this.port }
     this.#admin ??= RespClient.connect({ ...address, password: this.#options.password }).then(

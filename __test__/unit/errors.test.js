@@ -120,6 +120,11 @@ for (const [error, text] of [
       'Try again in 500 ms (n0 failed: QUARANTINED restarted; n1 failed: QUARANTINED restarted)',
   ],
   [
+    errors.unavailableError('k', { attempts: 1, hasYoungVoters: true, votes: [faulted] }, 3, 2),
+    'could not lock "k": too few nodes are available after 1 attempt: 2 of 3 can vote, and the quorum is 2. ' +
+      'While quarantined nodes vote, a lock needs more than a quorum (n0 failed)',
+  ],
+  [
     errors.contendedError('k', { attempts: 1, votes: [refused] }, 1),
     'could not lock "k": held by another caller after 1 attempt (n0 refused)',
   ],

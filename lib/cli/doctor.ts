@@ -19,7 +19,7 @@ export const command: Command<JsonOption> = {
   options: { json: JSON_OPTION },
   exitCodes: {
     0: 'all nodes are healthy, and there are no warnings',
-    1: 'a quorum can vote, but a node is unhealthy or there are warnings',
+    1: 'locks are granted, but a node is unhealthy or there are warnings',
     2: 'no locks can be granted',
   },
   run,
@@ -34,11 +34,11 @@ async function run(options: CommonOptions & JsonOption): Promise<ExitCode> {
   const membershipsInUse = memberships.filter(({ isInUse }) => isInUse)
 
   const rules = inferRules(examined.length, memberships)
-  const nodes = diagnoseNodes(examined, rules, memberships)
+  const { nodes, forecast } = diagnoseNodes(examined, rules, memberships)
   const report: Report = {
     rules,
     nodes,
-    voterCount: nodes.filter(({ state }) => state === 'up').length,
+    forecast,
     warnings: [...findNodeWarnings(nodes, rules), ...findMembershipWarnings(membershipsInUse, nodes)],
     notes: [...findEvictionNotes(nodes), ...findOtherUsers(membershipsInUse, nodes)],
   }
@@ -48,8 +48,8 @@ async function run(options: CommonOptions & JsonOption): Promise<ExitCode> {
   return code
 }
 
-function getExitCode({ rules, nodes, voterCount, warnings }: Report): ExitCode {
-  if (voterCount < rules.quorum) return 2
-  if (voterCount < nodes.length || warnings.length > 0) return 1
+function getExitCode({ nodes, forecast, warnings }: Report): ExitCode {
+  if (forecast.longestTtl === 0) return 2
+  if (nodes.some(({ state }) => state !== 'up') || warnings.length > 0) return 1
   return 0
 }

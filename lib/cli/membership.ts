@@ -13,10 +13,10 @@ const MEMBERSHIP_SUFFIX = ':quorlock:nodes'
 const VERSION_BARRIER_SUFFIX = ':quorlock:newer-than:1'
 
 /**
- * The name of a hash field that describes a membership: node count, quorum, `maxTtl`, the ids of the voters, and the id
- * of the server that stores it. Later versions may add fields of other forms.
+ * The name of a hash field that describes a membership: node count, quorum, `maxTtl`, the ids of the servers, the id of
+ * the server that stores it, and whether the servers are trusted. Later versions may add fields of other forms.
  */
-const MEMBERSHIP_FIELD = /^(\d+)\/(\d+)\/(\d+)\/([\da-f,]*)\/([\da-f]{8})$/
+const MEMBERSHIP_FIELD = /^(\d+)\/(\d+)\/(\d+)\/([\da-f,]*)\/([\da-f]{8})(\/trusted)?$/
 
 /** How long a membership counts as in use after its last report. This is long because idle processes report rarely. */
 const IN_USE_SECONDS = 660
@@ -33,14 +33,16 @@ export interface Membership {
   quorum: number
   /** In milliseconds. */
   maxTtl: number
-  /** The servers whose votes count, in the form that `toServerId` returns. */
-  voterIds: string[]
+  /** The servers that the processes reach, in the form that `toServerId` returns. */
+  serverIds: string[]
+  /** Whether the processes count the votes of all these servers in full. */
+  areTrusted: boolean
   /** The time since a process last reported this membership. */
   ageSeconds: number
   isInUse: boolean
-  /** For how long locks have been possible with this membership. */
-  usedForSeconds: number
 }
+
+type HashField = [name: string, value: string]
 
 export interface MembershipNode extends AdminNode {
   /** Whether a newer version has set its version barrier on this node. `readMemberships` fills this in. */
@@ -81,31 +83,31 @@ async function readFromNode(node: MembershipNode, onlyPrefix: string | undefined
     const hash = hashes[i]
     if (!Array.isArray(hash)) return []
 
-    const fields = new Map(hash as [name: string, value: string][])
+    const fields = hash as HashField[]
     return parseMemberships(fields, server).map((membership) => ({ nodeName: node.name, prefix, ...membership }))
   })
 }
 
 /** The values of the fields are points in time, in seconds of the server's uptime. */
 function parseMemberships(
-  fields: Map<string, string>,
+  fields: HashField[],
   server: { id: string; uptimeSeconds: number },
 ): Omit<Membership, 'nodeName' | 'prefix'>[] {
-  return [...fields].flatMap(([name, reportedAt]) => {
-    const [, nodeCount, quorum, maxTtl, voterIds = '', storedBy] = MEMBERSHIP_FIELD.exec(name) ?? []
+  return fields.flatMap(([name, reportedAt]) => {
+    const [, nodeCount, quorum, maxTtl, serverIds = '', storedBy, trustedSuffix] = MEMBERSHIP_FIELD.exec(name) ?? []
     if (storedBy !== server.id) return []
 
     const ageSeconds = server.uptimeSeconds - Number(reportedAt)
-    if (ageSeconds > IN_USE_SECONDS + Number(maxTtl) / 1000) return []
+    if (Number.isNaN(ageSeconds) || ageSeconds > IN_USE_SECONDS + Number(maxTtl) / 1000) return []
 
     return {
       nodeCount: Number(nodeCount),
       quorum: Number(quorum),
       maxTtl: Number(maxTtl),
-      voterIds: voterIds.split(',').filter(Boolean),
+      serverIds: serverIds.split(',').filter(Boolean),
+      areTrusted: trustedSuffix !== undefined,
       ageSeconds,
       isInUse: ageSeconds <= IN_USE_SECONDS,
-      usedForSeconds: server.uptimeSeconds - Number(fields.get(`${name}/since`)),
     }
   })
 }

@@ -15,6 +15,7 @@ import { Completion, type FailureKind } from './completion'
 /** Stands in for the details of a completion that has none, or whose details cannot be read. */
 export const NO_DETAIL: binding.CallDetail = {
   attempts: 0,
+  hasYoungVoters: false,
   foreign: false,
   connecting: false,
   votes: [],
@@ -41,10 +42,10 @@ export function decodeFailure(client: Client, call: Call, kind: FailureKind, det
   if (kind === Completion.CANCELLED) return closedError('lock', call.key)
 
   const { names, native } = client.settings
-  const { attempts, foreign, idTime } = detail
+  const { attempts, waitCause, hasYoungVoters, foreign, idTime } = detail
   const retryAfter = detail.retryAfter == null ? undefined : Math.ceil(detail.retryAfter)
   const votes = decodeVotes(detail.votes, names, call.key)
-  const failure = { attempts, retryAfter, foreign, votes }
+  const failure = { attempts, retryAfter, waitCause, hasYoungVoters, foreign, votes }
 
   if (kind === Completion.CONNECT_FAILED) return connectTimeoutError(call.ttl, failure, names.length, native.quorum)
 
@@ -128,6 +129,7 @@ export function decodeStats(detail: binding.StatsDetail, { names, native }: Sett
     released: detail.released,
     degraded: false,
     quorum: native.quorum,
+    hasQuorum: detail.hasQuorum,
     nodes: detail.nodes.map((node, index) => decodeNodeStats(node, names[index] as string)),
     otherNodes: detail.otherNodes,
   }
@@ -147,6 +149,7 @@ export function toClosedStats(stats: Stats): Stats {
     ...stats,
     held: 0,
     waiting: 0,
+    hasQuorum: false,
     nodes: stats.nodes.map(({ name, rtt }) => ({ name, state: 'closed', rtt })),
   }
 }

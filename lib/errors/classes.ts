@@ -43,7 +43,7 @@ export class LockError extends Error {
   declare readonly key: LockKey | undefined
   /** How many attempts the call made. */
   declare readonly attempts: number
-  /** If nodes have restarted recently: the time in milliseconds until enough of them can vote again. */
+  /** If nodes are quarantined: the time in milliseconds until they can grant a lock with this call's TTL. */
   declare readonly retryAfter?: number
   /** How each node voted in the last attempt. A node that was not asked, or has not replied, is left out. */
   declare readonly votes: readonly Vote[]

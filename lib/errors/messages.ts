@@ -6,7 +6,7 @@
 // cause is known, and gives advice only if it fits every call that can get the message. Users search their logs for the
 // prefixes `could not lock "key": ` and `lost the lock "key"`, so those have to stay as they are.
 
-import type { BlockerDetail } from '../../src/binding/binding'
+import type { BlockerDetail, CallDetail } from '../../src/binding/binding'
 import { quote, redactErrorMessage } from '../format'
 import { computeHeldFor } from '../lock-value'
 import type { LockKey, LostReason, Vote } from '../types'
@@ -38,11 +38,23 @@ const MIN_SHOWN_WAIT_MS = 50
 
 const PANIC_HINT = 'Create a new one, and report the warning that describes the bug'
 
+/** Explains why a call has failed although a quorum may have voted for it. */
+const YOUNG_VOTERS_HINT = '. While quarantined nodes vote, a lock needs more than a quorum'
+
+const WAIT_HINTS = {
+  ttl: '. While nodes are quarantined, a lock with a shorter ttl is granted sooner',
+  maxTtl: '. A smaller maxTtl shortens the quarantine',
+}
+
 /** What is known about any call that the nodes did not grant. */
 export interface FailureDetails {
   attempts: number
   /** See `LockError.retryAfter`. */
   retryAfter?: number | undefined
+  /** The setting that would shorten `retryAfter`. */
+  waitCause?: CallDetail['waitCause']
+  /** Whether quarantined nodes have voted in the last attempt. */
+  hasYoungVoters?: boolean | undefined
   votes: readonly Vote[]
 }
 
@@ -82,7 +94,7 @@ export function contendedError(
   memoryName?: string,
   { limit = 1, shared = false }: LockMode = {},
 ): LockContendedError {
-  const { attempts, foreign, votes, waited, behind, localHolder, isHeld, isOwn, idTime } = details
+  const { attempts, foreign, votes, waited, behind, localHolder, isHeld, isOwn, idTime, hasYoungVoters } = details
   const refusals = countVotes(votes, 'refused')
   const holder = limit > 1 || foreign ? undefined : (localHolder ?? findMajorityHolder(votes))
   const holdsData = foreign || (refusals > 0 && countVotes(votes, 'refused', 'NOT_A_LOCK') === refusals)
@@ -106,6 +118,7 @@ export function contendedError(
   if (holdsData) hint = FOREIGN_VALUE_HINT
   else if (behind === 'writer') hint = NESTED_READER_HINT
   else hint = getHolderHint(holder, isOwn, memoryName)
+  if (hasYoungVoters && !isHeld) hint = YOUNG_VOTERS_HINT + hint
 
   const explanation = `${problem}${formatAttempts(attempts, waited)}${hint}${formatVoteList(votes, holder)}`
 
@@ -211,8 +224,11 @@ export function connectTimeoutError(
 }
 
 function formatOutage(details: FailureDetails, nodeCount: number, quorum: number, afterAttempts = ''): string {
-  const { retryAfter, votes } = details
-  const hint = retryAfter === undefined ? '' : `. Try again in ${retryAfter} ms`
+  const { retryAfter, waitCause, hasYoungVoters, votes } = details
+
+  let hint = hasYoungVoters ? YOUNG_VOTERS_HINT : ''
+  if (waitCause !== undefined) hint += WAIT_HINTS[waitCause]
+  if (retryAfter !== undefined) hint += `. Try again in ${retryAfter} ms`
 
   // With a single node, a count of votes would only hide the reason.
   const [first] = votes

@@ -64,16 +64,11 @@ export function attachLogger(redlock: Redlock, { log, warn }: InstanceLog): void
 
 /**
  * Whether the error concerns all keys rather than only the call's own. An ACL may deny access to just a few keys, so
- * `NOPERM` counts as an outage only if too few nodes are up.
+ * `NOPERM` counts as an outage only if too few nodes vote.
  */
 function isOutage(redlock: Redlock, error: LockError): boolean {
   if (!(error instanceof QuorumUnavailableError)) return false
-  return !error.votes.some(({ code }) => code === 'NOPERM') || !hasQuorum(redlock)
-}
-
-function hasQuorum(redlock: Redlock): boolean {
-  const { nodes, quorum } = redlock.stats()
-  return nodes.filter(({ state }) => state === 'up').length >= quorum
+  return !error.votes.some(({ code }) => code === 'NOPERM') || !redlock.stats().hasQuorum
 }
 
 const THROTTLE_MS = 10_000

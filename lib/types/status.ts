@@ -139,6 +139,12 @@ export interface Stats {
   /** How many nodes must grant a lock, see {@link RedlockOptions.quorum}. */
   quorum: number
 
+  /**
+   * Whether enough nodes vote for new locks. Use this instead of counting the nodes that are `up`, because quarantined
+   * nodes vote too if the others are too few. A call with a long TTL may then still have to wait.
+   */
+  hasQuorum: boolean
+
   /** Whether the latest call of a {@link FallbackLock} went to its fallback. */
   degraded: boolean
 
@@ -164,7 +170,7 @@ export interface NodeStats {
    * - `connecting`: the client is still connecting to the node.
    * - `up`: the node votes.
    * - `down`: the node cannot be reached or used.
-   * - `quarantined`: the node restarted recently, and does not count towards a quorum yet. See
+   * - `quarantined`: the node may lack locks that are held, so its vote does not count in full yet. See
    *   {@link RedlockOptions.restartGuard}.
    * - `refusing`: the node replies but grants no locks, for example because it is out of memory.
    * - `closed`: the instance has been closed.

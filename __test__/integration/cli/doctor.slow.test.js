@@ -91,9 +91,10 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     for (const server of servers.slice(1)) await server.command('ACL', 'SETUSER', 'default', '-eval')
     const { code, stdout } = await quorlock(urls, 'doctor')
     assert.equal(code, 2, stdout)
+    // Without a quorum, nothing shows that the remaining server is new, so it is quarantined.
     assert.match(
       stdout,
-      /^NO LOCKS with these credentials: 1 of 3 [\s\S]* NOPERM [\s\S]*\nDo +grant the permissions in quorlock\/SECURITY\.md/,
+      /^NO LOCKS with these credentials: 0 of 3 [\s\S]* NOPERM [\s\S]*\nDo +grant the permissions in quorlock\/SECURITY\.md/,
     )
   })
 
@@ -285,9 +286,11 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.equal(code, 1)
   })
 
-  test('two of three nodes restart: no locks until their votes count again', async (t) => {
+  test('two of three nodes restart: it agrees with a client on when the longest locks are granted', async (t) => {
     const { urls, servers } = await startCluster(t)
     const redlock = await connectAllNodes(t, urls, { fencing: true })
+    // Servers that start within ten seconds of each other would grant all locks.
+    await servers[0].waitForUptime(13)
     await Promise.all(servers.slice(1).map((server) => server.restart()))
     await waitFor(() =>
       redlock
@@ -295,19 +298,31 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
         .nodes.slice(1)
         .every(({ state }) => state === 'quarantined'),
     )
-    const { code, nodes } = await waitFor(async () => {
-      const found = await asked(urls, 'doctor')
-      return found.code === 2 && found
-    })
-    assert.equal(code, 2)
-    for (const { state, votesIn } of nodes.slice(1)) assert.equal(state, 'restarted', String(votesIn))
-    const timeLeft = async () => Math.max(...(await asked(urls, 'doctor')).nodes.slice(1).map(({ votesIn }) => votesIn))
+    const { nodes } = await asked(urls, 'doctor')
+    for (const { state, votesIn } of nodes.slice(1)) assert.equal(state, 'quarantined', String(votesIn))
+    const timeLeft = async () => Math.min(...(await asked(urls, 'doctor')).nodes.slice(1).map(({ votesIn }) => votesIn))
     const before = await timeLeft()
-    const { retryAfter } = await redlock.acquire('lock:a', 1000, { wait: 0 }).catch((error) => error)
+    const { retryAfter } = await redlock.acquire('lock:a', 60_000, { wait: 0 }).catch((error) => error)
     const after = await timeLeft()
     // Uptimes are in whole seconds.
     const isBetween = after - 2500 < retryAfter && retryAfter < before + 2500
     assert.ok(isBetween, `doctor says ${before} ms, then ${after} ms, and the client ${retryAfter} ms`)
+  })
+
+  test('a restarted server has outlasted its quarantine, and the next one has not: only that one is quarantined', {
+    skip: getClockSkipReason(),
+  }, async (t) => {
+    const { cluster, clocks } = await startServersWithClocks(t)
+    const { urls, servers } = cluster
+    await (await connectAllNodes(t, urls)).close()
+    for (const server of servers.slice(0, 2)) await server.restart()
+    clocks[0].step(100_000)
+    await connectRedlock(t, urls)
+    const { nodes } = await asked(urls, 'doctor')
+    assert.deepEqual(
+      nodes.map(({ state }) => state),
+      ['up', 'quarantined', 'up'],
+    )
   })
 
   test('all processes use quorlock-redlock, with locks of up to a day: the vote of a restarted server counts', async (t) => {
@@ -332,7 +347,8 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
   test('a name leads to another server, which has long been up: its vote does not count yet', {
     skip: getClockSkipReason(),
   }, async (t) => {
-    const { urls, ports } = await startCluster(t)
+    const { cluster, clocks } = await startServersWithClocks(t)
+    const { urls, ports } = cluster
     const clock = new Clock()
     const other = await RedisServer.start({ env: clock.env })
     const proxy = await TcpProxy.start(ports[2])
@@ -341,7 +357,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
       await other.stop()
       clock.stop()
     })
-    clock.step(600_000)
+    for (const each of [...clocks, clock]) each.step(600_000)
     const nodes = [urls[0], urls[1], proxy.url]
     const redlock = await connectAllNodes(t, nodes)
     assert.equal((await asked(nodes, 'doctor')).nodes[2].state, 'up')
@@ -438,12 +454,12 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     clocks[1].run(0)
     assert.match(textsOf((await asked(cluster.urls, 'doctor')).warnings), /has a stopped clock/)
     await (await connectAllNodes(t, cluster.urls)).withLock(uniqueKey(), 5000, () => {})
-    // The clock has stood still since the server started, and locks were possible before.
-    clocks[0].step(10_000)
+    // With a clock that stands still, a restarted server never outlasts its quarantine.
+    await cluster.servers[1].restart()
     const { nodes } = await asked(cluster.urls, 'doctor')
     assert.deepEqual(
       [nodes[1].state, nodes[1].problem],
-      ['restarted', 'has a stopped clock, so its keys never expire.'],
+      ['quarantined', 'has a stopped clock, so its keys never expire.'],
     )
   })
 

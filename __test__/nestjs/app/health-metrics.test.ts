@@ -89,6 +89,24 @@ test('health: up, degraded, and down without a quorum or without memory; the ind
   assert.equal((await becomes(0)).status, 'down')
 })
 
+test('health: degraded, and not down, while quarantined nodes vote', async (t) => {
+  const nodes = await servers(t)
+  const redlock = new Redlock({ nodes: nodes.map(({ url }) => url), nodeTimeout: 5000 })
+  t.after(() => redlock.close())
+  const imports = [RedlockModule.forRoot({ nodes: memory(), logger: false }), TerminusModule.forRoot({ logger: false })]
+  const indicator = (await start(t, { imports, ...parts })).get(RedlockHealthIndicator)
+  const countNodes = (wanted: string) => redlock.stats().nodes.filter(({ state }) => state === wanted).length
+  await waitFor(() => countNodes('up') === 3)
+
+  await Promise.all(nodes.slice(1).map((node) => node.restart()))
+  await waitFor(() => countNodes('quarantined') === 2)
+  await redlock.withLock('key', 1000, () => {}, { wait: 30_000 })
+
+  const { status, voting, degraded } = (await indicator.isHealthy('locks', { redlock })).locks
+  assert.deepEqual([status, degraded], nest === 12 ? ['degraded', undefined] : ['up', true])
+  assert.equal(voting, 3)
+})
+
 test('health: of an instance by its name, of a given instance, and of one that closes', async (t) => {
   const named = RedlockModule.forRoot({ nodes: memory(), name: 'orders', logger: false })
   const app = await start(t, { imports: [named, TerminusModule.forRoot({ logger: false })], ...parts })

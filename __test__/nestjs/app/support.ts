@@ -28,6 +28,7 @@ export interface Server {
   port: number
   pause(): void
   resume(): void
+  restart(): Promise<void>
   command(...words: string[]): Promise<unknown>
 }
 

@@ -47,3 +47,24 @@ test("reset() ends the locks of 'local', and the next call asks the nodes", asyn
   assert.equal((await redlock.tryAcquire('a', 1000)).degraded, false)
   assert.equal(redlock.stats().degraded, false)
 })
+
+/** Restarts two of three nodes, and waits until they vote on locks with a TTL of a second. */
+async function restartTwoNodes(nodes) {
+  await nodes.settled()
+  await nodes.restartNode(0)
+  await nodes.restartNode(1)
+  await nodes.advance(10_000)
+}
+
+test('calls stay on the nodes once quarantined nodes vote, although no event says so', async (t) => {
+  const { nodes, redlock } = openWithFallback(t, 'local')
+  await restartTwoNodes(nodes)
+  assert.equal(await redlock.withLock('a', 1000, (lock) => lock.degraded), false)
+})
+
+test('a call whose TTL is too long for quarantined nodes falls back, and takes no other call with it', async (t) => {
+  const { nodes, redlock } = openWithFallback(t, 'local')
+  await restartTwoNodes(nodes)
+  const isDegraded = (ttl) => redlock.withLock('a', ttl, (lock) => lock.degraded, { wait: 0 })
+  for (const ttl of [60_000, 60_000, 1000, 60_000, 1000]) assert.equal(await isDegraded(ttl), ttl === 60_000)
+})

@@ -13,7 +13,7 @@ use crate::error::NodeError;
 use crate::id::{ChannelId, ClientId};
 use crate::keys::Keys;
 use crate::mode::LockMode;
-use crate::nodes::status::NodeStatus;
+use crate::nodes::status::{NodeStatus, WaitCause};
 use crate::prelude::*;
 use crate::protocol::{KeyState, NotALockReason, Notification, ReplyEnvelope};
 
@@ -203,6 +203,8 @@ pub struct FailureReport {
     pub rounds: u32,
     /// The time until a quorum can vote again, if that is known.
     pub retry_after: Option<Duration>,
+    /// The setting that would shorten `retry_after`, if there is one.
+    pub wait_cause: Option<WaitCause>,
     /// The call ended while the process was still making its first connections, so the nodes may well be healthy.
     pub is_connecting: bool,
     /// Set if the call gave up behind another call of this process, without a round of its own.

@@ -1,6 +1,8 @@
 // The second step of `quorlock doctor`: decides from the collected facts whether each node can vote, and if not, why.
+// What the restart guard makes of the servers is left to the engine, which runs in virtual time for that.
 
-import { type InfoFields, isInCluster } from '../../admin/connection'
+import type { ClientConfig, ForecastDetail, ServerFacts } from '../../../src/binding/binding'
+import { isInCluster } from '../../admin/connection'
 import { loadNative } from '../../load-native'
 import { MAX_TTL_MS, parseOptions } from '../../options/options'
 import { type Membership, toServerId } from '../membership'
@@ -8,18 +10,12 @@ import { HASH_TAG_HINT } from '../nodes'
 import { formatDuration, formatTimeOfDay } from '../print'
 import { classifyError, type ErrorState, type ExaminedNode, STOPPED_CLOCK_MESSAGE } from './examine'
 
-/** Processes that use locks report their membership to each node at least this often. */
-const REPORT_INTERVAL_SECONDS = 20
-
-/** Servers whose uptimes differ by no more than this count as having started together. */
-const COLD_START_SECONDS = 2
-
 /** The settings by which the services grant locks. Durations are in milliseconds. `--json` prints these names. */
 export interface Rules {
   quorum: number
   maxTtl: number
   nodeTimeout: number
-  /** For how long after its start a restarted server casts no vote. */
+  /** For how long after its start a restarted server is quarantined. */
   quarantine: number
 }
 
@@ -30,31 +26,42 @@ interface Healthy {
 }
 
 interface Unhealthy {
-  state: ErrorState | 'duplicate' | 'cluster' | 'replica' | 'restarted' | 'quarantined'
+  state: ErrorState | 'duplicate' | 'cluster' | 'replica' | 'quarantined'
   /** What is wrong. The report prints this after the node's name. */
   problem: string
-  /** If waiting solves the problem, the longest time until the node's vote counts. */
+  /** If waiting solves the problem, the longest time until the node's vote counts in full. */
   votesInMs?: number
 }
 
-type Diagnosis = Healthy | Unhealthy
-
-export type DiagnosedNode = ExaminedNode & Diagnosis
+export type DiagnosedNode = ExaminedNode & (Healthy | Unhealthy)
 export type UnhealthyNode = ExaminedNode & Unhealthy
+
+export interface Diagnosis {
+  nodes: DiagnosedNode[]
+  /** Which locks these nodes grant, now and later. */
+  forecast: ForecastDetail
+}
 
 /** Takes the rules from the memberships that the processes report, and from the defaults where those say nothing. */
 export function inferRules(nodeCount: number, memberships: Membership[]): Rules {
-  const quorums = memberships.filter((membership) => membership.nodeCount === nodeCount).map(({ quorum }) => quorum)
+  const quorums = memberships
+    .filter((membership) => membership.nodeCount === nodeCount)
+    .map(({ quorum }) => quorum)
+    .filter((quorum) => quorum > nodeCount / 2 && quorum <= nodeCount)
   const quorum = quorums.length > 0 ? Math.min(...quorums) : Math.floor(nodeCount / 2) + 1
 
   const maxTtls = memberships.filter(usesQuarantine).map(({ maxTtl }) => maxTtl)
   const reportedMaxTtl = maxTtls.length > 0 ? Math.max(...maxTtls) : undefined
-  // The quarantine is a little longer with `fencing`, so assuming it gives an upper bound for all services.
-  const { native } = parseOptions({ nodes: 'memory', maxTtl: reportedMaxTtl, fencing: true })
+  const native = createConfig(reportedMaxTtl, 'observed')
 
   const hasQuarantine = nodeCount >= 3 && (maxTtls.length > 0 || memberships.length === 0)
   const quarantine = hasQuarantine ? loadNative().quarantine(native) : 0
   return { quorum, maxTtl: native.maxTtl, nodeTimeout: native.nodeTimeout, quarantine }
+}
+
+/** A quarantine is a little longer with `fencing`, so assuming it gives an upper bound for all services. */
+function createConfig(maxTtl: number | undefined, restartGuard: 'observed' | false): ClientConfig {
+  return parseOptions({ nodes: 'memory', maxTtl, restartGuard, fencing: true }).native
 }
 
 /**
@@ -75,11 +82,19 @@ export function isUnreachable({ state }: DiagnosedNode): boolean {
   return state === 'down' || state === 'silent'
 }
 
-export function diagnoseNodes(nodes: ExaminedNode[], rules: Rules, memberships: Membership[]): DiagnosedNode[] {
-  return nodes.map((node) => {
-    const diagnosis = findFault(node, nodes) ?? findQuarantine(node, nodes, rules, memberships)
-    return { ...node, ...(diagnosis ?? { state: 'up' }) }
+export function diagnoseNodes(examined: ExaminedNode[], rules: Rules, memberships: Membership[]): Diagnosis {
+  const faults = examined.map((node) => findFault(node, examined))
+
+  const config = { ...createConfig(rules.maxTtl, rules.quarantine > 0 && 'observed'), quorum: rules.quorum }
+  const replacements = findReplacements(examined, rules, memberships)
+  const servers = examined.map((node, i) => (faults[i] ? null : toServerFacts(node, memberships, replacements)))
+  const forecast = loadNative().forecast(config, servers)
+
+  const nodes = examined.map((node, i): DiagnosedNode => {
+    const problem = faults[i] ?? describeQuarantine(node, forecast.quarantines[i] ?? 0, rules)
+    return { ...node, ...(problem ?? { state: 'up' }) }
   })
+  return { nodes, forecast }
 }
 
 /** Looks for a problem with the connection, the topology or the server's settings. */
@@ -114,69 +129,51 @@ function findFault(node: ExaminedNode, nodes: ExaminedNode[]): Unhealthy | undef
   return undefined
 }
 
-/** Checks whether the services ignore the vote of a working node, because it may lack locks that are still held. */
-function findQuarantine(
-  node: ExaminedNode,
-  nodes: ExaminedNode[],
-  { quarantine, quorum }: Rules,
-  memberships: Membership[],
-): Unhealthy | undefined {
-  const { info = {}, warnings = [] } = node
-  const uptimeSeconds = Number(info.uptime_in_seconds)
-  const storedHere = memberships.filter(({ nodeName }) => nodeName === node.name)
-  const storedElsewhere = memberships.filter(({ nodeName }) => nodeName !== node.name)
+/** The seconds since the processes last reported that they distrust a server, by the server's id. */
+type Replacements = Map<string, number>
 
-  const ignoredForMs = computeIgnoredFor(info, storedHere, quarantine)
-  const startedAfterFirstUse = storedElsewhere.some(({ usedForSeconds }) => uptimeSeconds + 1 <= usedForSeconds)
-  const mayHaveRestarted = startedAfterFirstUse || ignoredForMs > 0 || isOnProbation(info, nodes, quorum, memberships)
-  const quarantineLeftMs = mayHaveRestarted ? quarantine - uptimeSeconds * 1000 : 0
+/**
+ * Finds the servers that the processes distrust although their uptime gives no reason for it. That happens when a host
+ * name leads them to a different server, and only their reports show it.
+ */
+function findReplacements(nodes: ExaminedNode[], { quarantine }: Rules, memberships: Membership[]): Replacements {
+  const wasOld = (id: string, secondsAgo: number) =>
+    nodes.some(
+      ({ info }) => info?.run_id?.startsWith(id) && (Number(info.uptime_in_seconds) - secondsAgo) * 1000 > quarantine,
+    )
+  const trustedIds = new Set(memberships.flatMap(({ serverIds, areTrusted }) => (areTrusted ? serverIds : [])))
 
-  const hasRestarted = quarantineLeftMs > 0
-  const votesInMs = hasRestarted ? quarantineLeftMs : ignoredForMs
-  if (votesInMs <= 0) return undefined
-  if (warnings.includes(STOPPED_CLOCK_MESSAGE)) return { state: 'restarted', problem: STOPPED_CLOCK_MESSAGE }
+  const replacements: Replacements = new Map()
+  for (const { serverIds, ageSeconds } of memberships) {
+    if (!serverIds.every((id) => wasOld(id, ageSeconds))) continue
 
-  const deadline = `by ${formatTimeOfDay(votesInMs)} (in at most ${formatDuration(votesInMs)})`
-  if (hasRestarted) {
-    const uptime = formatDuration(uptimeSeconds * 1000)
-    const problem = `restarted ${uptime} ago and may have forgotten locks. Its vote counts again ${deadline}.`
-    return { state: 'restarted', problem, votesInMs }
+    for (const id of serverIds.filter((id) => !trustedIds.has(id))) {
+      replacements.set(id, Math.min(Math.max(0, ageSeconds), replacements.get(id) ?? Infinity))
+    }
   }
+  return replacements
+}
 
-  const problem = `is new to your services and may lack held locks. Its vote counts ${deadline}.`
+function toServerFacts(node: ExaminedNode, memberships: Membership[], replacements: Replacements): ServerFacts {
+  const runId = node.info?.run_id
+  const uptimeSeconds = Number(node.info?.uptime_in_seconds)
+  if (runId === undefined || Number.isNaN(uptimeSeconds)) return { memberships: [] }
+
+  return {
+    runId,
+    // The processes count the age of a replacement from when they found it, which was before their report.
+    uptimeSeconds: replacements.get(toServerId(runId)) ?? uptimeSeconds,
+    memberships: memberships.filter(({ nodeName }) => nodeName === node.name),
+  }
+}
+
+function describeQuarantine(node: ExaminedNode, votesInMs: number, { quarantine }: Rules): Unhealthy | undefined {
+  if (votesInMs === 0) return undefined
+  if (node.warnings?.includes(STOPPED_CLOCK_MESSAGE)) return { state: 'quarantined', problem: STOPPED_CLOCK_MESSAGE }
+
+  const uptimeMs = Number(node.info?.uptime_in_seconds) * 1000
+  const event = uptimeMs < quarantine ? `started ${formatDuration(uptimeMs)} ago` : 'is new to your services'
+  const deadline = `by ${formatTimeOfDay(votesInMs)} (in at most ${formatDuration(votesInMs)})`
+  const problem = `${event} and may lack held locks. Its vote counts in full ${deadline}.`
   return { state: 'quarantined', problem, votesInMs }
-}
-
-/**
- * The longest time, in milliseconds, for which the processes will still ignore this server's vote, judging by the
- * latest memberships that it stores. They do that after the node's host name has led them to a different server, which
- * may have been up for a long time.
- */
-function computeIgnoredFor({ run_id: runId }: InfoFields, memberships: Membership[], quarantineMs: number): number {
-  if (memberships.length === 0 || runId === undefined) return 0
-
-  const minAgeSeconds = Math.min(...memberships.map(({ ageSeconds }) => ageSeconds))
-  const latest = memberships.filter(({ ageSeconds }) => ageSeconds <= minAgeSeconds + REPORT_INTERVAL_SECONDS)
-  if (isListedAsVoter(runId, latest)) return 0
-
-  return Math.max(0, quarantineMs - minAgeSeconds * 1000)
-}
-
-/**
- * Whether a new process could not rule out that this server has restarted. That is so if the memberships of some node
- * cannot be read, no membership lists the server as a voter, and no quorum started together with it.
- * `crates/core/src/membership/probation.rs` explains the rule.
- */
-function isOnProbation(info: InfoFields, nodes: ExaminedNode[], quorum: number, memberships: Membership[]): boolean {
-  if (info.run_id === undefined || nodes.every(({ error }) => error === undefined)) return false
-  if (isListedAsVoter(info.run_id, memberships)) return false
-
-  const startedTogether = nodes.filter(
-    (other) => Math.abs(Number(other.info?.uptime_in_seconds) - Number(info.uptime_in_seconds)) <= COLD_START_SECONDS,
-  )
-  return startedTogether.length < quorum
-}
-
-function isListedAsVoter(runId: string, memberships: Membership[]): boolean {
-  return memberships.some(({ voterIds }) => voterIds.includes(toServerId(runId)))
 }

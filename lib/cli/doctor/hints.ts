@@ -1,6 +1,6 @@
 // The advice that `quorlock doctor` prints below the problems of the nodes: what to do, and what not to do.
 
-import { formatDuration, formatNames } from '../print'
+import { formatNames } from '../print'
 import { isUnreachable, type UnhealthyNode } from './diagnose'
 
 interface Hint {
@@ -79,8 +79,8 @@ const HINTS: Hint[] = [
 const PERSIST_SETTING_LINE =
   'Then  change the configuration files, too, including those of replicas. Otherwise the next restart or failover undoes it.'
 
-/** Returns the lines that begin with "Do", "Then" and "Don't", as far as they apply. */
-export function formatAdvice(unhealthy: UnhealthyNode[], nodeCount: number): string[] {
+/** Returns the lines that begin with "Do", "Then" and "Don't", as far as they apply. `waitMs` is set if waiting helps. */
+export function formatAdvice(unhealthy: UnhealthyNode[], nodeCount: number, waitMs: number | undefined): string[] {
   const actions: string[] = []
   let changesSetting = false
 
@@ -92,8 +92,8 @@ export function formatAdvice(unhealthy: UnhealthyNode[], nodeCount: number): str
     if (hint.changesSetting) changesSetting = true
   }
 
-  const waitsMs = unhealthy.flatMap(({ votesInMs }) => votesInMs ?? [])
-  if (waitsMs.length > 0) actions.push(`wait ${formatDuration(Math.min(...waitsMs))}`)
+  // Rounding up keeps the advice from being too short.
+  if (waitMs !== undefined) actions.push(`wait ${Math.ceil(waitMs / 1000)} s`)
 
   const down = unhealthy.filter(({ state }) => state === 'down').map(describeServer)
   if (down.length > 0) actions.push(`bring ${down.join(' or ')} back if your services cannot connect either`)
@@ -112,7 +112,7 @@ export function formatAdvice(unhealthy: UnhealthyNode[], nodeCount: number): str
   const mayNeedRestart = unhealthy.every(isUnreachable) || unhealthy.some(({ problem }) => / BUSY /.test(problem))
   if (!mayNeedRestart) {
     // While host names do not resolve, only the services that are already connected can use locks.
-    const mustKeepServices = waitsMs.length > 0 || unhealthy.some(({ state }) => state === 'unknown')
+    const mustKeepServices = unhealthy.some(({ state }) => state === 'quarantined' || state === 'unknown')
     lines.push(
       `Don't restart ${mustKeepServices ? 'your services, or ' : ''}servers that are reachable: it does not help.`,
     )

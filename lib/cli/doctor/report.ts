@@ -3,15 +3,12 @@
 import type { InfoFields } from '../../admin/connection'
 import { formatDefinitions, formatDuration, formatTable, pluralize, type TableRow } from '../print'
 import { getProcessLabel } from '../processes'
-import { type DiagnosedNode, isUnreachable, type Rules, type UnhealthyNode } from './diagnose'
+import { type DiagnosedNode, type Diagnosis, isUnreachable, type Rules, type UnhealthyNode } from './diagnose'
 import { formatAdvice } from './hints'
 import type { Finding } from './warnings'
 
-export interface Report {
+export interface Report extends Diagnosis {
   rules: Rules
-  nodes: DiagnosedNode[]
-  /** How many of the nodes can vote. */
-  voterCount: number
   warnings: Finding[]
   notes: Finding[]
 }
@@ -19,7 +16,7 @@ export interface Report {
 const TABLE_HEADER = ['NODE', 'STATE', 'RTT', 'CLOCK', 'UP', 'VERSION', 'POLICY', 'PROCESSES']
 
 export function formatReport(report: Report): string {
-  const { rules, nodes, voterCount, warnings, notes } = report
+  const { nodes, forecast, warnings, notes } = report
   const unhealthy = nodes.filter((node) => node.state !== 'up')
 
   // Monitoring systems show only the first line, so it has both the verdict and the number of warnings.
@@ -27,20 +24,42 @@ export function formatReport(report: Report): string {
   const lines = [
     `${formatVerdict(report, unhealthy)}${warningCount}`,
     ...formatDefinitions(unhealthy.map(({ name, problem }) => [name, problem])),
-    ...formatAdvice(unhealthy, nodes.length),
+    ...formatOutlook(report),
+    ...formatAdvice(unhealthy, nodes.length, getWaitMs(report)),
     formatTable(TABLE_HEADER, nodes.map(toTableRow)),
     ...formatFindings('Warnings:', warnings),
     ...formatFindings('Notes:', notes),
   ]
-  if (voterCount >= rules.quorum) lines.push(formatFaultTolerance(nodes.length, voterCount - rules.quorum))
+  if (forecast.longestTtl > 0)
+    lines.push(formatFaultTolerance(nodes.length, countVoters(report) - forecast.votesNeeded))
 
   return lines.join('\n')
 }
 
-function formatVerdict({ rules: { quorum }, nodes, voterCount }: Report, unhealthy: UnhealthyNode[]): string {
+/** Whether quarantined nodes vote too, because too few others do. A lock then needs more than a quorum. */
+function doQuarantinedNodesVote({ rules, nodes, forecast }: Report): boolean {
+  return forecast.longestTtl > 0 && nodes.filter(({ state }) => state === 'up').length < rules.quorum
+}
+
+function countVoters(report: Report): number {
+  const votingStates = doQuarantinedNodesVote(report) ? ['up', 'quarantined'] : ['up']
+  return report.nodes.filter(({ state }) => votingStates.includes(state)).length
+}
+
+function formatVerdict(report: Report, unhealthy: UnhealthyNode[]): string {
+  const { rules, nodes, forecast } = report
+  const { quorum, maxTtl } = rules
+  const { longestTtl, votesNeeded } = forecast
+
+  if (doQuarantinedNodesVote(report)) {
+    const locks = longestTtl < maxTtl ? `Locks with a ttl of up to ${formatDuration(longestTtl)}` : 'Locks'
+    const voters = votesNeeded === nodes.length ? `all ${nodes.length}` : `${votesNeeded} of ${nodes.length}`
+    return `${locks} are granted, as long as ${voters} nodes answer.`
+  }
+
   if (unhealthy.length > 0) {
-    const voters = `${voterCount} of ${nodes.length} nodes`
-    if (voterCount >= quorum) return `Locks are granted by ${voters}, and the quorum is ${quorum}.`
+    const voters = `${countVoters(report)} of ${nodes.length} nodes`
+    if (longestTtl > 0) return `Locks are granted by ${voters}, and the quorum is ${quorum}.`
     return `NO LOCKS${formatCaveat(nodes, unhealthy)}: ${voters} can vote, and the quorum is ${quorum}.`
   }
 
@@ -53,6 +72,28 @@ function formatVerdict({ rules: { quorum }, nodes, voterCount }: Report, unhealt
 
   const isUnused = nodes.every(({ processes }) => processes?.size === 0)
   return isUnused ? 'Locks are granted. No service is connected.' : 'Locks are granted.'
+}
+
+/** Says when the quarantines stop getting in the way of locks, and what would shorten them. */
+function formatOutlook(report: Report): string[] {
+  if (getWaitMs(report) === undefined) return []
+
+  const { shortTtlWait = 0, maxTtlWait } = report.forecast
+  const lines: string[] = []
+  if (maxTtlWait !== undefined) {
+    const sooner = shortTtlWait < maxTtlWait ? ', and shorter ones sooner' : ''
+    lines.push(`Locks with any ttl are granted in at most ${formatDuration(maxTtlWait)}${sooner}.`)
+  }
+  lines.push(`A smaller maxTtl shortens a quarantine. Yours is taken to be ${formatDuration(report.rules.maxTtl)}.`)
+  return lines
+}
+
+/** The time until all locks are granted or, if they are already, until the last quarantine ends, if waiting helps. */
+function getWaitMs({ nodes, forecast }: Report): number | undefined {
+  const quarantinesMs = nodes.flatMap(({ votesInMs }) => votesInMs ?? [])
+  if (quarantinesMs.length === 0) return undefined
+
+  return forecast.maxTtlWait ?? (forecast.longestTtl > 0 ? Math.max(...quarantinesMs) : undefined)
 }
 
 /** Qualifies the verdict "NO LOCKS" if the problem may affect only this command, and not the services. */
@@ -98,7 +139,7 @@ function formatFindings(heading: string, findings: Finding[]): string[] {
   return [heading, ...formatDefinitions(findings.map(({ about, text }) => [about, text]))]
 }
 
-/** Says which failures the locks would survive. `spareCount` is the number of voters beyond the quorum. */
+/** Says which failures the locks would survive. `spareCount` is the number of voters beyond those that a lock needs. */
 function formatFaultTolerance(nodeCount: number, spareCount: number): string {
   if (nodeCount < 3) {
     return (

@@ -209,7 +209,7 @@ function describeConflict(memberships: Membership[], nodes: DiagnosedNode[]): st
 }
 
 /** Whether a membership with the right number of nodes lists a server that cannot be one of `nodes`. */
-function hasUnknownVoter({ nodeCount, voterIds, ageSeconds }: Membership, nodes: DiagnosedNode[]): boolean {
+function hasUnknownVoter({ nodeCount, serverIds, ageSeconds }: Membership, nodes: DiagnosedNode[]): boolean {
   if (nodeCount !== nodes.length) return false
   const identified = nodes.flatMap(({ info }) => (info?.run_id === undefined ? [] : [info]))
 
@@ -218,7 +218,7 @@ function hasUnknownVoter({ nodeCount, voterIds, ageSeconds }: Membership, nodes:
   const isReportCurrent = ageSeconds + STALE_REPORT_SECONDS <= minUptimeSeconds
 
   // Each node whose run_id we do not know can account for one unmatched voter.
-  const unmatched = voterIds.filter((id) => !identified.some((info) => info.run_id?.startsWith(id)))
+  const unmatched = serverIds.filter((id) => !identified.some((info) => info.run_id?.startsWith(id)))
   return isReportCurrent && unmatched.length > nodes.length - identified.length
 }
 

@@ -62,9 +62,9 @@ export class RedlockHealthIndicator {
    * Checks how many nodes can vote. The check reads once from each node, waits for at most `nodeTimeout`, and writes
    * nothing. The status is:
    *
-   * - `up` if all nodes can vote
-   * - `degraded` if only a quorum can, which still gives the HTTP status 200. Terminus 11 has no such status, so there
-   *   the status is `up`, with `degraded: true` in the details
+   * - `up` if all nodes are up
+   * - `degraded` if some are not, but locks are granted, which still gives the HTTP status 200. Terminus 11 has no such
+   *   status, so there the status is `up`, with `degraded: true` in the details
    * - `down` if there is no quorum or the application is shutting down, which gives the HTTP status 503
    *
    * The details contain `voting` (the number of nodes that can vote), `quorum`, and `nodes`, which maps the name of
@@ -108,11 +108,11 @@ export class RedlockHealthIndicator {
     }
 
     const states = Object.values(nodes)
-    const voting = states.filter((state) => state === 'up').length
+    const voting = countVoters(states, instance.stats())
     const details = { voting, quorum: instance.stats().quorum, nodes }
 
     if (voting < details.quorum) return indicator.down(details)
-    if (voting === states.length) return indicator.up(details)
+    if (states.every((state) => state === 'up')) return indicator.up(details)
     if (typeof indicator.degraded === 'function') return indicator.degraded(details)
     return indicator.up({ ...details, degraded: true })
   }
@@ -122,6 +122,12 @@ export class RedlockHealthIndicator {
 Injectable()(RedlockHealthIndicator)
 Inject(HealthIndicatorService)(RedlockHealthIndicator, undefined, 0)
 Inject(ModuleRef)(RedlockHealthIndicator, undefined, 1)
+
+/** Quarantined nodes vote if the instance has a quorum although too few nodes are up, as during a rolling restart. */
+function countVoters(states: NodeHealth[], { nodes, quorum, hasQuorum }: Stats): number {
+  const doQuarantinedVote = hasQuorum && nodes.filter(({ state }) => state === 'up').length < quorum
+  return states.filter((state) => state === 'up' || (doQuarantinedVote && state === 'quarantined')).length
+}
 
 /** The result leaves out the nodes' error messages, because health endpoints are often public. */
 function getHealthByNode(inspections: readonly Inspection[], { nodes }: Stats): Record<string, NodeHealth> {

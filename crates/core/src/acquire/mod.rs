@@ -862,6 +862,7 @@ impl Acquisition {
         FailureReport {
             rounds: self.rounds,
             retry_after: retry_at.map(|at| at.saturating_duration_since(now)),
+            wait_cause: retry_at.and_then(|_| context.nodes().wait_cause(config, self.params.ttl, now)),
             is_connecting: is_unavailable && context.is_first_connect_pending(),
             local_blocker: self.local_blocker.clone(),
             is_not_a_lock: tally.is_blocked_by_non_lock(self.failed_rule().votes_needed(config), self.needs_all_nodes),

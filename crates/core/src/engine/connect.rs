@@ -41,8 +41,9 @@ impl ConnectCall {
         let votes = (0..nodes.len()).map(report_vote).collect();
         let retry_after =
             nodes.quorum_expected_at(context.config(), Duration::ZERO, now).map(|at| at.saturating_duration_since(now));
+        let wait_cause = nodes.wait_cause(context.config(), Duration::ZERO, now);
 
-        FailureReport { retry_after, votes, ..FailureReport::default() }
+        FailureReport { retry_after, wait_cause, votes, ..FailureReport::default() }
     }
 }
 

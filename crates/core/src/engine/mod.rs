@@ -10,8 +10,10 @@
 //! - [`notifications`] and [`node_changes`] handle pub/sub messages and changes in the nodes' status.
 //! - [`connect`] and [`inspect`] implement the calls of those names.
 //! - [`output`] and [`queries`] let the engine's owner take results and read statistics.
+//! - [`forecast`] runs an engine in virtual time, for `quorlock doctor`.
 
 mod connect;
+mod forecast;
 mod give_up;
 mod handover;
 mod inspect;
@@ -33,6 +35,7 @@ use crate::config::{Config, RetryPolicy};
 use crate::context::{CallContext, EngineContext, OrphanedLock};
 use crate::debug_log::log_call;
 use crate::engine::connect::ConnectCall;
+pub use crate::engine::forecast::{Forecast, ObservedServer};
 use crate::engine::inspect::Inspection;
 pub use crate::engine::output::Grant;
 pub use crate::engine::queries::LockInfo;

@@ -44,3 +44,12 @@ pub struct NodeChange {
     /// Why the node grants no locks, or `None` if it votes.
     pub error: Option<NodeError>,
 }
+
+/// The setting that decides for how long young servers keep a call from its lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum WaitCause {
+    /// The call's own TTL, so a call with a shorter one gets its lock sooner.
+    Ttl,
+    /// `maxTtl`, because a quarantine has to end first.
+    MaxTtl,
+}

@@ -12,7 +12,7 @@ use crate::error::{NodeError, NodeErrorKind};
 use crate::nodes::identity::ServerIdentity;
 use crate::nodes::mask::NodeMask;
 use crate::nodes::round_rule::{Electorate, RoundRule};
-use crate::nodes::status::{NodeChange, NodeState, NodeStatus};
+use crate::nodes::status::{NodeChange, NodeState, NodeStatus, WaitCause};
 use crate::nodes::trust::{Encounter, ServerTrust, Trust};
 use crate::prelude::*;
 use crate::time::{Instant, earliest};
@@ -486,6 +486,19 @@ impl NodeTable {
             [trust.reclaim_end(), trust.outlasts_ttl_from(config, ttl), trust.outlasts_ttl_from(config, config.max_ttl)]
         });
         milestones.filter(|at| *at > now && self.round_rule(config, ttl, *at).is_some()).min()
+    }
+
+    /// The setting on which [`Self::quorum_expected_at`] depends, if any. A reclaim period depends on none.
+    pub(crate) fn wait_cause(&self, config: &Config, ttl: Duration, now: Instant) -> Option<WaitCause> {
+        let at = self.quorum_expected_at(config, ttl, now)?;
+        if self.quorum_expected_at(config, Duration::ZERO, now) != Some(at) {
+            return Some(WaitCause::Ttl);
+        }
+
+        let matures_then = |NodeEntry { trust, .. }: &NodeEntry| {
+            trust.outlasts_ttl_from(config, config.max_ttl) == at && trust.reclaim_end() < at
+        };
+        self.entries.iter().any(matures_then).then_some(WaitCause::MaxTtl)
     }
 
     /// Whether a quorum is reachable. Quarantined nodes count as reachable.

@@ -1,0 +1,101 @@
+'use strict'
+
+// What errors, `stats()` and `quorlock doctor` tell an operator after two of three servers have restarted.
+
+const assert = require('node:assert/strict')
+const { describe, test } = require('node:test')
+const { Cluster } = require('../../helpers/cluster')
+const { connectAllNodes, enableRestartGuard, useLongNodeTimeout } = require('../../helpers/quorlock')
+const { sleep, waitFor } = require('../../helpers/wait')
+const { quorlock } = require('./command')
+
+enableRestartGuard()
+useLongNodeTimeout()
+
+const countNodes = (redlock, wanted) => redlock.stats().nodes.filter(({ state }) => state === wanted).length
+const failureOf = (redlock, key, ttl) => redlock.acquire(key, ttl, { wait: 0 }).then(assert.fail, (error) => error)
+
+async function restartTwoServers(t, options) {
+  const cluster = await Cluster.start(3)
+  t.after(() => cluster.stop())
+  const redlock = await connectAllNodes(t, cluster.urls, options)
+
+  // Servers that start within ten seconds of each other would grant all locks.
+  await cluster.servers[0].waitForUptime(13)
+  await Promise.all(cluster.servers.slice(1).map((server) => server.restart()))
+  await waitFor(() => countNodes(redlock, 'quarantined') === 2)
+  return { redlock, urls: cluster.urls, servers: cluster.servers }
+}
+
+/** Like restartTwoServers(), but also waits until the restarted servers vote on locks with a TTL of a second. */
+async function startWideRounds(t) {
+  const setup = await restartTwoServers(t, { maxTtl: 600_000 })
+  await setup.redlock.withLock('first', 1000, () => {}, { wait: 60_000 })
+  return setup
+}
+
+describe('after two of three servers have restarted', { concurrency: true }, () => {
+  test('an error says which setting shortens the wait, and when to try again', async (t) => {
+    const { redlock, servers } = await startWideRounds(t)
+    const tooLong = await failureOf(redlock, 'a', 300_000)
+    assert.match(tooLong.message, /a lock with a shorter ttl is granted sooner\. Try again in \d+ ms \(/)
+    assert.ok(tooLong.retryAfter > 200_000 && tooLong.retryAfter < 310_000, tooLong.message)
+
+    await servers[2].kill()
+    await waitFor(() => countNodes(redlock, 'down') === 1)
+    const noSpare = await failureOf(redlock, 'a', 1000)
+    assert.match(noSpare.message, /A smaller maxTtl shortens the quarantine\. Try again in \d+ ms \(.* has restarted /)
+
+    await servers[1].kill()
+    await waitFor(() => countNodes(redlock, 'down') === 2)
+    assert.doesNotMatch((await failureOf(redlock, 'a', 1000)).message, /ttl|Try again/i)
+  })
+
+  test('an error explains why a single node can keep a call from its lock', async (t) => {
+    const { redlock, servers } = await startWideRounds(t)
+    await servers[0].command('SET', 'a', 'left behind', 'PX', 60_000)
+    assert.match((await failureOf(redlock, 'a', 1000)).message, /on 1 of 3 nodes .* a lock needs more than a quorum/)
+
+    await servers[0].command('CONFIG', 'SET', 'maxmemory', 1)
+    assert.match((await failureOf(redlock, 'b', 1000)).message, /2 of 3 can vote, .* a lock needs more than a quorum/)
+  })
+
+  test('stats() has a quorum only while all nodes grant locks', async (t) => {
+    const { redlock, servers } = await startWideRounds(t)
+    assert.deepEqual([redlock.stats().hasQuorum, countNodes(redlock, 'up')], [true, 1])
+
+    await servers[1].command('CONFIG', 'SET', 'maxmemory', 1)
+    await failureOf(redlock, 'a', 1000)
+    assert.equal(redlock.stats().hasQuorum, false)
+  })
+
+  test('doctor says which locks are granted meanwhile, and writes no record', async (t) => {
+    const { redlock, urls, servers } = await startWideRounds(t)
+    await redlock.close()
+    const readRecords = () => Promise.all(servers.map((server) => server.command('HGETALL', ':quorlock:nodes')))
+    const records = await readRecords()
+
+    const { stdout } = await waitFor(
+      async () => {
+        const report = await quorlock(urls, 'doctor')
+        return report.code === 1 && report
+      },
+      { deadline: 60_000, every: 500 },
+    )
+    assert.match(stdout, /^Locks with a ttl of up to [\d.]+ s are granted, as long as all 3 nodes answer\./)
+    assert.match(stdout, / started [\d.]+ s ago and may lack held locks\./)
+    assert.match(stdout, /\nLocks with any ttl are granted in at most .*, and shorter ones sooner\.\nA smaller maxTtl /)
+    assert.match(stdout, /\nLocks do not survive the loss of one more server\.\n$/)
+    assert.deepEqual(await readRecords(), records)
+  })
+
+  test('a lock with the longest TTL is granted after the wait that doctor advises', async (t) => {
+    const { redlock, urls } = await restartTwoServers(t, { maxTtl: 5000 })
+    const { stdout } = await quorlock(urls, 'doctor')
+
+    // On a slow machine, the quarantine may already be over.
+    const [, seconds = 0] = /\nDo +wait (\d+) s\./.exec(stdout) ?? []
+    await sleep(seconds * 1000)
+    await redlock.withLock('a', 5000, () => {}, { wait: 0 })
+  })
+})
