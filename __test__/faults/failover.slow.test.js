@@ -43,6 +43,9 @@ const PREFIX = '{locks}:'
 /** Calls outlast a failover. */
 const LONG_WAIT = { wait: 120_000 }
 
+/** An attempt to connect to a frozen server hangs for longer than the test runs. */
+const HANGING = { nodeTimeout: 1000, connectTimeout: 600_000 }
+
 /** Each test starts five servers or more. All at once, they would be too busy to answer in time. */
 const FEW = { concurrency: 4 }
 
@@ -80,6 +83,10 @@ async function getsLocksAt(redlock, server, prefix = '') {
   await redlock.withLock(uniqueKey(), 5000, () => {}, LONG_WAIT)
 }
 
+/** Resolves when the client has renewed this lock, which it cannot do at a frozen primary. */
+const isRenewed = (lock) =>
+  waitFor(() => lock.extend(60_000).then(() => true), { deadline: 50_000, what: 'the next primary renews the lock' })
+
 describe('Sentinel', FEW, () => {
   test('the primary dies: the next one gives locks, and running work keeps its lock', async (t) => {
     const servers = await startSentinels(t)
@@ -88,6 +95,23 @@ describe('Sentinel', FEW, () => {
     const redlock = await connectRedlock(t, [client])
     assert.equal(redlock.stats().nodes[0].name, GROUP)
     await failOver(redlock, servers, primary, async (lock, key) => (await replica.getLockId(key)) === lock.id)
+  })
+
+  test('the primary freezes while a holder connects to it: the holder moves on to the next one', async (t) => {
+    const { primary, replica, hosts, noticeSoon } = await startSentinels(t)
+    const proxy = await TcpProxy.start(primary.port)
+    t.after(() => proxy.stop())
+    const natMap = { [`127.0.0.1:${primary.port}`]: getAddress(proxy) }
+    const redlock = await connectRedlock(t, [{ sentinels: hosts, group: GROUP, natMap }], HANGING)
+    const lock = await redlock.acquire(uniqueKey(), 60_000)
+
+    primary.pause()
+    const { accepted } = proxy
+    proxy.reset()
+    await waitFor(() => proxy.accepted > accepted + 1, { what: 'the holder dials the frozen primary again' })
+    await noticeSoon()
+    await isRenewed(lock)
+    assert.equal(await replica.getLockId(lock.key), lock.id)
   })
 
   test('operators change the primary twice, and the earlier one goes on: the locks follow', async (t) => {
@@ -342,6 +366,17 @@ describe('cluster', FEW, () => {
       )
       return (await next.getLockId(PREFIX + key)) === lock.id
     })
+  })
+
+  test('the primary freezes: a holder moves on to the next one', async (t) => {
+    const { servers, noticeSoon } = await startSharded(t)
+    const owner = await findSlotOwner(servers, PREFIX)
+    const redlock = await connectRedlock(t, owner.url, { keyPrefix: PREFIX, ...HANGING })
+    const lock = await redlock.acquire(uniqueKey(), 60_000)
+
+    await noticeSoon()
+    owner.pause()
+    await isRenewed(lock)
   })
 
   test('operators change the primary: its replica refuses the lock that is held', async (t) => {

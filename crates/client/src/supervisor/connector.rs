@@ -13,7 +13,7 @@ use quorlock_redis::{
 use tokio::sync::Notify;
 use tokio::time::{Instant as TokioInstant, timeout, timeout_at};
 
-use super::machine::{PERMANENT_ERROR_BACKOFF_MAX, RECONNECT_BACKOFF};
+use super::machine::{Opened, PERMANENT_ERROR_BACKOFF_MAX, RECONNECT_BACKOFF};
 use super::report;
 use crate::credentials::Credentials;
 use crate::shared_engine::SharedEngine;
@@ -29,6 +29,9 @@ const TLS_HANDSHAKE_GRACE: Duration = Duration::from_secs(8);
 /// The options and the password for one connection attempt.
 type ConnectParams = (Options, Option<String>);
 
+/// Connections to the Sentinels. An attempt takes them out only while it queries, and not while it waits for a server.
+pub(super) type SharedSentinels = Mutex<SentinelPool>;
+
 /// What it takes to connect to one node. Each attempt has its own clone, so several can run at once.
 #[derive(Clone)]
 pub(super) struct Connector {
@@ -40,6 +43,8 @@ pub(super) struct Connector {
     /// The latest result of the user's callbacks and its time, until a server accepts or rejects it. Without this
     /// cache, a long outage would run the callbacks several times a second. All clones share it.
     cached_credentials: Arc<Mutex<Option<(TokioInstant, ConnectParams)>>>,
+    /// Locked while the callbacks run, so that concurrent attempts wait for the same result.
+    fetching_credentials: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Connector {
@@ -50,7 +55,15 @@ impl Connector {
         credentials: Credentials,
         connect_timeout: Duration,
     ) -> Self {
-        Self { engine, node, options, credentials, connect_timeout, cached_credentials: Arc::default() }
+        Self {
+            engine,
+            node,
+            options,
+            credentials,
+            connect_timeout,
+            cached_credentials: Arc::default(),
+            fetching_credentials: Arc::default(),
+        }
     }
 
     /// See [`Options::mark_connected`].
@@ -59,10 +72,14 @@ impl Connector {
     }
 
     /// Accepts a cached DNS result. Its age may grow with the length of the outage, so that lookups become rarer, but
-    /// stays low while there is no quorum.
+    /// stays low while there is no quorum. Held locks then depend on this node, and cannot wait for the cache at all.
     pub(super) fn allow_cached_dns(&mut self, outage: Duration) {
-        let max_age =
-            if self.engine.state().engine.is_unavailable() { PERMANENT_ERROR_BACKOFF_MAX } else { RESOLVE_INTERVAL };
+        let state = self.engine.state();
+        let max_age = match (state.engine.is_unavailable(), state.holds_locks()) {
+            (true, true) => Duration::ZERO,
+            (true, false) => PERMANENT_ERROR_BACKOFF_MAX,
+            (false, _) => RESOLVE_INTERVAL,
+        };
         self.options.set_dns_max_age(max_age.min(outage / 2));
     }
 
@@ -72,9 +89,10 @@ impl Connector {
     /// that calls can fail with the reason in the meantime.
     pub(super) async fn connect(
         &self,
-        sentinels: &mut SentinelPool,
+        sentinels: &SharedSentinels,
+        progress: &ConnectProgress,
         on_overdue: &(dyn Fn(NodeError) + Sync),
-    ) -> Result<ReadyConnection, NodeError> {
+    ) -> Result<Opened<ReadyConnection>, NodeError> {
         let options = self.discovery_options().await?;
         let endpoints = {
             let mut resolving = pin!(self.resolve(&options, sentinels));
@@ -87,7 +105,7 @@ impl Connector {
             }
         };
 
-        self.connect_to(&endpoints?, sentinels, on_overdue).await
+        self.connect_to(&endpoints?, sentinels, progress, on_overdue).await
     }
 
     /// Returns the options for resolving the node's address. Only Sentinels need credentials for that.
@@ -97,33 +115,35 @@ impl Connector {
     }
 
     /// Resolves the node's address. If the Sentinels reject the client, the cached credentials are discarded.
-    async fn resolve(&self, options: &Options, sentinels: &mut SentinelPool) -> Result<Vec<Endpoint>, NodeError> {
-        let resolved = resolve_with(options, sentinels).await;
+    async fn resolve(&self, options: &Options, sentinels: &SharedSentinels) -> Result<Vec<Endpoint>, NodeError> {
+        let mut pool = std::mem::take(&mut *lock(sentinels));
+        let resolved = resolve_with(options, &mut pool).await;
+        *lock(sentinels) = pool;
+
         if resolved.as_ref().is_err_and(NodeError::is_permanent) {
-            self.lock_cached_credentials().take();
+            lock(&self.cached_credentials).take();
         }
         resolved
     }
 
-    fn lock_cached_credentials(&self) -> MutexGuard<'_, Option<(TokioInstant, ConnectParams)>> {
-        self.cached_credentials.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the options and the password for one connection attempt, from the cache if they are recent.
     async fn credentials(&self, deadline: TokioInstant) -> Result<ConnectParams, NodeError> {
-        if let Some((since, (options, password))) = &mut *self.lock_cached_credentials()
+        let fetched = timeout_at(deadline, self.fetch_credentials()).await;
+        let message = || format!("the password or tls function has not answered {}", self.timeout_text());
+        fetched.unwrap_or_else(|_| Err(NodeError::new(NodeErrorKind::Timeout, message())))
+    }
+
+    async fn fetch_credentials(&self) -> Result<ConnectParams, NodeError> {
+        let _fetching = self.fetching_credentials.lock().await;
+        if let Some((since, (options, password))) = &mut *lock(&self.cached_credentials)
             && since.elapsed() < RESOLVE_INTERVAL
         {
             options.set_dns_max_age(self.options.dns_max_age);
             return Ok((options.clone(), password.clone()));
         }
 
-        let fetched =
-            timeout_at(deadline, self.engine.fetch_credentials(self.node, &self.credentials, &self.options)).await;
-        let message = || format!("the password or tls function has not answered {}", self.timeout_text());
-        let params = fetched.unwrap_or_else(|_| Err(NodeError::new(NodeErrorKind::Timeout, message())))?;
-
-        *self.lock_cached_credentials() = Some((TokioInstant::now(), params.clone()));
+        let params = self.engine.fetch_credentials(self.node, &self.credentials, &self.options).await?;
+        *lock(&self.cached_credentials) = Some((TokioInstant::now(), params.clone()));
         Ok(params)
     }
 
@@ -134,14 +154,14 @@ impl Connector {
     async fn connect_to(
         &self,
         endpoints: &[Endpoint],
-        sentinels: &mut SentinelPool,
+        sentinels: &SharedSentinels,
+        progress: &ConnectProgress,
         on_overdue: &(dyn Fn(NodeError) + Sync),
-    ) -> Result<ReadyConnection, NodeError> {
+    ) -> Result<Opened<ReadyConnection>, NodeError> {
         let deadline = TokioInstant::now() + self.connect_timeout;
         let (options, password) = self.credentials(deadline).await?;
-        let progress = ConnectProgress::default();
-        let mut connecting = pin!(connect(&options, password.as_deref(), endpoints, &progress));
-        let timeout_error = || connect_timeout_error(&options, endpoints, &progress, &self.timeout_text());
+        let mut connecting = pin!(connect(&options, password.as_deref(), endpoints, progress));
+        let timeout_error = || connect_timeout_error(&options, endpoints, progress, &self.timeout_text());
 
         let mut connected = timeout_at(deadline, &mut connecting).await;
         while connected.is_err()
@@ -163,9 +183,12 @@ impl Connector {
 
         let connected = connected.unwrap_or_else(|_| Err(timeout_error()));
         if connected.as_ref().err().is_none_or(NodeError::is_permanent) {
-            self.lock_cached_credentials().take();
+            lock(&self.cached_credentials).take();
         }
-        connected
+
+        let connection = connected?;
+        let is_fallback = connection.peer.is_some_and(|peer| address_changed(endpoints, peer));
+        Ok(Opened { server: connection.info.identity.clone(), is_fallback, connection })
     }
 
     fn timeout_text(&self) -> String {
@@ -174,7 +197,11 @@ impl Connector {
 
     /// Waits until DNS or the Sentinels point to a different server, and returns a connection to that server. Never
     /// returns if the current connection has no IP address, as with a Unix socket.
-    pub(super) async fn await_failover(&self, peer: Option<SocketAddr>, identity: &ServerIdentity) -> ReadyConnection {
+    pub(super) async fn await_failover(
+        &self,
+        peer: Option<SocketAddr>,
+        identity: &ServerIdentity,
+    ) -> Opened<ReadyConnection> {
         let Some(mut current_peer) = peer else { return std::future::pending().await };
 
         let primary_changed = Notify::new();
@@ -200,7 +227,7 @@ impl Connector {
                     () = &mut watching => {}
                 }
 
-                let resolved = self.resolve(&options, &mut SentinelPool::default()).await;
+                let resolved = self.resolve(&options, &SharedSentinels::default()).await;
                 if let Err(error) = &resolved
                     && error.is_permanent()
                 {
@@ -223,13 +250,14 @@ impl Connector {
                 }
 
                 // The current connection stays in use until the new one works, so a wrong DNS result does no harm.
-                let Ok(connected) = self.connect_to(&endpoints, &mut SentinelPool::default(), &|_| ()).await else {
+                let (sentinels, progress) = Default::default();
+                let Ok(opened) = self.connect_to(&endpoints, &sentinels, &progress, &|_| ()).await else {
                     retry_backoff = Some(grow_backoff(retry_backoff));
                     continue;
                 };
-                let Some(peer) = connected.peer.filter(|peer| *peer != current_peer) else { continue };
-                if !connected.info.identity.is_known_same_as(identity) {
-                    return connected;
+                let Some(peer) = opened.connection.peer.filter(|peer| *peer != current_peer) else { continue };
+                if !opened.server.is_known_same_as(identity) {
+                    return opened;
                 }
                 // Both addresses belong to the same server, so the current connection stays.
                 current_peer = peer;
@@ -247,4 +275,8 @@ impl Connector {
     fn report_failover(&self, is_pending: bool) {
         report(&self.engine, EngineInput::Failover { node: self.node, is_pending });
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -15,10 +15,10 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt, OptionFuture};
 use quorlock_core::{Config, EngineInput, Instant, NodeError, NodeErrorKind, NodeStatus, Platform, ReplyEnvelope};
-use quorlock_redis::{Options, ReadyConnection, RedisNode, SentinelPool};
+use quorlock_redis::{ConnectProgress, Options, ReadyConnection, RedisNode};
 
-use self::connector::Connector;
-use self::machine::{Action, AttemptId, Input, Machine, Opened, Purpose, Traffic};
+use self::connector::{Connector, SharedSentinels};
+use self::machine::{Action, AttemptId, Environment, Input, Machine, Opened, Purpose, Traffic};
 use crate::credentials::Credentials;
 use crate::failpoint::fail_point;
 use crate::shared_engine::SharedEngine;
@@ -59,7 +59,7 @@ struct Supervisor {
     node_timeout: Duration,
     attempts: Attempts,
     /// Watches the address of the installed connection, and yields a connection to its new server.
-    failover: Option<BoxFuture<'static, ReadyConnection>>,
+    failover: Option<BoxFuture<'static, Opened<ReadyConnection>>>,
     /// When to pump the installed connection again if the machine has no deadline. While this is set, a new request
     /// need not wake this task, which would cost both threads a few microseconds.
     recheck_at: Option<Instant>,
@@ -69,7 +69,7 @@ impl Supervisor {
     async fn run(mut self) {
         loop {
             let input = self.next_input().await;
-            let actions = self.machine.handle(input, clock::now(), &mut || self.engine.state().platform.random_u64());
+            let actions = self.machine.handle(input, clock::now(), &*self.engine);
             self.attempts.running.retain(|attempt| self.machine.is_waiting_for(attempt.id));
 
             for action in actions {
@@ -100,7 +100,7 @@ impl Supervisor {
             // The deadline comes last, so that nothing times out although it has finished.
             biased;
             input = poll_fn(|context| self.attempts.poll_next(context)) => input,
-            Some(connected) = failover => Input::Moved(connected.into()),
+            Some(opened) = failover => Input::Moved(opened),
             () = self.redis.woken(), if is_connected => {
                 let input = self.pump();
                 self.recheck_at = Some(clock::now() + self.node_timeout);
@@ -146,13 +146,16 @@ impl Supervisor {
             }
         };
 
-        let mut sentinels = std::mem::take(&mut self.attempts.sentinels);
-        let connecting = async move { (connector.connect(&mut sentinels, &on_overdue).await, sentinels) };
-        self.attempts.running.push(Attempt { id, purpose, connecting: connecting.boxed() });
+        // A hang may end without a new connection, and must not leave connections to the Sentinels behind.
+        let sentinels = if purpose == Purpose::Hedge { Arc::default() } else { self.attempts.sentinels.clone() };
+        let progress = Arc::new(ConnectProgress::default());
+        let tls_progress = Some(progress.clone());
+        let connecting = async move { connector.connect(&sentinels, &progress, &on_overdue).await };
+        self.attempts.running.push(Attempt { id, tls_progress, connecting: connecting.boxed() });
     }
 
     /// Breaks if the engine has closed.
-    fn install(&mut self, Opened { server, connection }: Opened<ReadyConnection>) -> ControlFlow<()> {
+    fn install(&mut self, Opened { server, connection, .. }: Opened<ReadyConnection>) -> ControlFlow<()> {
         let ReadyConnection { connection, info, channel, peer } = connection;
         for (topic, message) in warnings::from_server_info(&info, clock::unix_micros()) {
             self.engine.state().warn(self.node, topic, message);
@@ -172,6 +175,7 @@ impl Supervisor {
         }
         report(&self.engine, EngineInput::Subscribed { node: self.node, channel: channel.ok() });
 
+        self.attempts.sentinels = Arc::default();
         self.connector.mark_connected();
         let connector = self.connector.clone();
         self.failover = Some(async move { connector.await_failover(peer, &server).await }.boxed());
@@ -203,34 +207,39 @@ impl Supervisor {
 #[derive(Default)]
 struct Attempts {
     running: Vec<Attempt>,
-    /// The connections to the Sentinels, which each failed attempt of an outage passes on to the next.
-    sentinels: SentinelPool,
+    /// The connections to the Sentinels, which the attempts of one outage share.
+    sentinels: Arc<SharedSentinels>,
 }
 
 struct Attempt {
     id: AttemptId,
-    purpose: Purpose,
-    connecting: BoxFuture<'static, (Result<ReadyConnection, NodeError>, SentinelPool)>,
+    /// `None` once the machine has been told of the TLS handshake.
+    tls_progress: Option<Arc<ConnectProgress>>,
+    connecting: BoxFuture<'static, Result<Opened<ReadyConnection>, NodeError>>,
 }
 
 impl Attempts {
-    /// Removes an attempt that has ended, and returns its result.
+    /// Returns the next news of any attempt, and removes an attempt that has ended.
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Input<ReadyConnection>> {
-        for index in 0..self.running.len() {
-            let Poll::Ready((result, sentinels)) = self.running[index].connecting.poll_unpin(context) else { continue };
-            let Attempt { id, purpose, .. } = self.running.remove(index);
-            if result.is_err() && matches!(purpose, Purpose::Connect { .. }) {
-                self.sentinels = sentinels;
+        for (index, attempt) in self.running.iter_mut().enumerate() {
+            if let Poll::Ready(result) = attempt.connecting.poll_unpin(context) {
+                return Poll::Ready(Input::AttemptEnded(self.running.remove(index).id, result));
             }
-            return Poll::Ready(Input::AttemptEnded(id, result.map(Opened::from)));
+            if attempt.tls_progress.take_if(|progress| progress.is_secured()).is_some() {
+                return Poll::Ready(Input::AttemptSecured(attempt.id));
+            }
         }
         Poll::Pending
     }
 }
 
-impl From<ReadyConnection> for Opened<ReadyConnection> {
-    fn from(connection: ReadyConnection) -> Self {
-        Self { server: connection.info.identity.clone(), connection }
+impl Environment for SharedEngine {
+    fn random_u64(&self) -> u64 {
+        self.state().platform.random_u64()
+    }
+
+    fn holds_locks(&self) -> bool {
+        self.state().holds_locks()
     }
 }
 

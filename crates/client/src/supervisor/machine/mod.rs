@@ -3,21 +3,25 @@
 //! A connection can fail in three ways:
 //!
 //! - **It is closed.** Servers and load balancers close idle connections, so this need not mean that the node is down.
-//!   The supervisor buffers the requests in flight, except for acquires, and reconnects at once. If that one attempt
+//!   The supervisor buffers the requests in flight, except for acquires, and reconnects at once. If it thereby
 //!   reaches the same server, the requests are sent again.
 //! - **It hangs:** a request gets no reply within `node_timeout`. The node is reported as down, but the connection
 //!   stays open, because the server may only be slow. It is also possible that a NAT has dropped the connection. To
 //!   tell the two apart, the supervisor opens a second connection, much like a hedged request (Dean and Barroso, "The
-//!   Tail at Scale"). If the server replies there but still not on the first, the second replaces it.
+//!   Tail at Scale"). If there is a reply on the second but still none on the first, the second replaces it.
 //! - **It leads to the wrong server,** because DNS or the Sentinels now point elsewhere. The supervisor connects to the
 //!   new server before it gives up the old connection.
 //!
 //! While there is no connection, requests fail immediately, and the supervisor retries with exponential backoff and
-//! jitter.
+//! jitter. An attempt to connect can hang too, so a process that holds locks runs several in a [`Race`].
+
+mod race;
 
 use std::time::Duration;
 
 use quorlock_core::{Instant, NodeError, NodeErrorKind, NodeStatus, ServerIdentity};
+
+use self::race::Race;
 
 /// The initial backoff before reconnecting. It doubles after each failure, and jitter shortens it by up to half.
 pub(super) const RECONNECT_BACKOFF: Duration = Duration::from_millis(20);
@@ -50,13 +54,13 @@ pub(super) struct Machine<C> {
 enum State<C> {
     /// There is no connection, and the next attempt is not yet due.
     BackingOff { down_since: Instant, until: Instant },
-    /// There is no connection, and an attempt is running. Any server will do.
-    Connecting { down_since: Instant, attempt: AttemptId },
+    /// There is no connection, and at least one attempt is running. Any server will do.
+    Connecting { down_since: Instant, race: Race },
     /// A connection is installed, although it may hang.
     Connected(Link<C>),
     /// The connection to `server` was closed with `error`, and requests are buffered. The node is only reported as down
-    /// if this attempt does not reach the same server by the deadline.
-    Resuming { server: ServerIdentity, error: NodeError, attempt: AttemptId, deadline: Instant },
+    /// if the race does not reach the same server by the deadline.
+    Resuming { server: ServerIdentity, error: NodeError, race: Race, deadline: Instant },
 }
 
 /// What is known about the installed connection.
@@ -93,25 +97,25 @@ struct Hang<C> {
 /// The second connection to a server that hangs. Any reply on the first connection resets it.
 enum Hedge<C> {
     NotStarted,
-    Connecting(AttemptId),
+    /// The race is empty if its attempts have failed.
+    Connecting(Race),
     /// The connection is open, and replaces the first one at `wins_at`.
     Open {
         opened: Opened<C>,
         wins_at: Instant,
     },
-    /// The attempt has failed, or has reached a different server. A short hang is no reason to leave the server that
-    /// has the locks.
-    Failed,
 }
 
 /// A connection that has passed the handshake, and the server that it has reached.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Opened<C> {
     pub(super) server: ServerIdentity,
+    /// The node's name has several addresses, and this is not the one that processes try first.
+    pub(super) is_fallback: bool,
     pub(super) connection: C,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct AttemptId(u64);
 
 impl AttemptId {
@@ -151,6 +155,8 @@ pub(super) enum Input<C> {
     Broken(NodeError),
     /// DNS or the Sentinels point to a different server than that of the installed connection.
     Moved(Opened<C>),
+    /// An attempt has completed its TLS handshake, and goes on.
+    AttemptSecured(AttemptId),
     AttemptEnded(AttemptId, Result<Opened<C>, NodeError>),
 }
 
@@ -168,10 +174,17 @@ pub(super) enum Action<C> {
     Fail(NodeError),
 }
 
-/// The time, the randomness and the output of one call of [`Machine::handle`].
+/// What the machine asks its owner, on the rare occasions when it needs to know.
+pub(super) trait Environment {
+    fn random_u64(&self) -> u64;
+    /// Whether the process holds a lock, which it would have to restore quickly on a new server.
+    fn holds_locks(&self) -> bool;
+}
+
+/// The time, the environment and the output of one call of [`Machine::handle`].
 struct Step<'a, C> {
     now: Instant,
-    random: &'a mut dyn FnMut() -> u64,
+    environment: &'a dyn Environment,
     actions: Vec<Action<C>>,
 }
 
@@ -193,12 +206,12 @@ impl<C> Machine<C> {
 
     /// Whether the result of this attempt is still of use.
     pub(super) fn is_waiting_for(&self, id: AttemptId) -> bool {
-        match self.state {
-            State::Connecting { attempt, .. }
-            | State::Resuming { attempt, .. }
-            | State::Connected(Link {
-                health: Health::Hanging(Hang { hedge: Hedge::Connecting(attempt), .. }), ..
-            }) => attempt == id,
+        match &self.state {
+            State::Connecting { race, .. }
+            | State::Resuming { race, .. }
+            | State::Connected(Link { health: Health::Hanging(Hang { hedge: Hedge::Connecting(race), .. }), .. }) => {
+                race.includes(id)
+            }
             State::BackingOff { .. } | State::Connected(_) => false,
         }
     }
@@ -207,30 +220,33 @@ impl<C> Machine<C> {
     pub(super) fn deadline(&self) -> Option<Instant> {
         match &self.state {
             State::BackingOff { until, .. } => Some(*until),
-            State::Connecting { .. } => None,
-            State::Resuming { deadline, .. } => Some(*deadline),
+            State::Connecting { race, .. } => race.next_at(),
+            State::Resuming { race, deadline, .. } => race.next_at().into_iter().chain([*deadline]).min(),
             State::Connected(Link { health: Health::Responsive { reply_due_at }, .. }) => *reply_due_at,
             State::Connected(Link { health: Health::Hanging(hang), next_hedge_at, .. }) => {
                 let give_up_at = hang.progress_at + self.connect_timeout;
-                Some(match hang.hedge {
-                    Hedge::NotStarted => give_up_at.min(*next_hedge_at),
-                    Hedge::Open { wins_at, .. } => give_up_at.min(wins_at),
-                    Hedge::Connecting(_) | Hedge::Failed => give_up_at,
-                })
+                let hedge_deadline = match &hang.hedge {
+                    Hedge::NotStarted => Some(*next_hedge_at),
+                    Hedge::Connecting(race) => race.next_at(),
+                    Hedge::Open { wins_at, .. } => Some(*wins_at),
+                };
+                hedge_deadline.into_iter().chain([give_up_at]).min()
             }
         }
     }
 
     /// Moves to the next state, and returns what the owner must do. An input that does not concern the present state
     /// is ignored.
-    pub(super) fn handle(&mut self, input: Input<C>, now: Instant, random: &mut dyn FnMut() -> u64) -> Vec<Action<C>> {
-        if matches!(input, Input::AttemptEnded(attempt, _) if !self.is_waiting_for(attempt)) {
+    pub(super) fn handle(&mut self, input: Input<C>, now: Instant, environment: &dyn Environment) -> Vec<Action<C>> {
+        if let Input::AttemptSecured(attempt) | Input::AttemptEnded(attempt, _) = input
+            && !self.is_waiting_for(attempt)
+        {
             return Vec::new();
         }
 
         // A transition consumes the old state, so something must stand in for it until the new one is known.
         let state = std::mem::replace(&mut self.state, State::BackingOff { down_since: now, until: now });
-        let mut step = Step { now, random, actions: Vec::new() };
+        let mut step = Step { now, environment, actions: Vec::new() };
         self.state = self.next_state(state, input, &mut step);
         step.actions
     }
@@ -240,13 +256,25 @@ impl<C> Machine<C> {
         match (state, input) {
             (State::BackingOff { down_since, until }, Input::Tick) if now >= until => {
                 let outage = now.saturating_duration_since(down_since);
-                State::Connecting { down_since, attempt: self.start_attempt(Purpose::Connect { outage }, step) }
+                State::Connecting { down_since, race: self.start_race(Purpose::Connect { outage }, step) }
             }
 
-            (State::Connecting { down_since, .. }, Input::AttemptEnded(_, result)) => match result {
-                Ok(opened) => Self::install(opened, step),
-                Err(error) => self.back_off(error, down_since, step),
-            },
+            (State::Connecting { down_since, mut race }, Input::Tick) => {
+                let outage = now.saturating_duration_since(down_since);
+                self.advance_race(&mut race, Purpose::Connect { outage }, step);
+                State::Connecting { down_since, race }
+            }
+            (State::Connecting { .. }, Input::AttemptEnded(_, Ok(opened))) => Self::install(opened, step),
+            (State::Connecting { down_since, mut race }, Input::AttemptEnded(attempt, Err(error))) => {
+                race.remove(attempt);
+                if race.is_empty() {
+                    return self.back_off(error, down_since, step);
+                }
+
+                self.slow_race(&mut race, &error, step);
+                step.actions.push(Action::Fail(error));
+                State::Connecting { down_since, race }
+            }
 
             (State::Connected(link), Input::Pumped(traffic)) => self.check_health(link, traffic, step),
             (State::Connected(link), Input::Broken(error)) => self.disconnect(link, error, step),
@@ -254,8 +282,8 @@ impl<C> Machine<C> {
                 let error = NodeError::new(NodeErrorKind::Connect, "the name of the node leads to another server");
                 self.replace(link.installed_at, error, opened, step)
             }
-            (State::Connected(mut link), Input::AttemptEnded(_, result)) => {
-                link.record_hedge(result, now);
+            (State::Connected(mut link), Input::AttemptEnded(attempt, result)) => {
+                self.record_hedge(&mut link, attempt, result, step);
                 State::Connected(link)
             }
 
@@ -269,9 +297,47 @@ impl<C> Machine<C> {
             (State::Resuming { error, deadline, .. }, Input::Tick) if now >= deadline => {
                 self.back_off(error, now, step)
             }
+            (State::Resuming { server, error, mut race, deadline }, Input::Tick) => {
+                self.advance_race(&mut race, Purpose::Resume, step);
+                State::Resuming { server, error, race, deadline }
+            }
 
+            (mut state, Input::AttemptSecured(attempt)) => {
+                if let State::Connecting { race, .. }
+                | State::Resuming { race, .. }
+                | State::Connected(Link {
+                    health: Health::Hanging(Hang { hedge: Hedge::Connecting(race), .. }),
+                    ..
+                }) = &mut state
+                {
+                    race.record_tls_handshake(attempt);
+                }
+                state
+            }
             (state, _) => state,
         }
+    }
+
+    fn start_race(&mut self, purpose: Purpose, step: &mut Step<'_, C>) -> Race {
+        Race::new(self.start_attempt(purpose, step), step.now)
+    }
+
+    /// Adds an attempt if one is due. A process without locks is in no hurry, and spares the server.
+    fn advance_race(&mut self, race: &mut Race, purpose: Purpose, step: &mut Step<'_, C>) {
+        race.advance(step.now, || step.environment.holds_locks().then(|| self.start_attempt(purpose, step)));
+    }
+
+    /// Applies the backoff to a race in which an attempt has failed, unless that attempt has done its waiting already.
+    fn slow_race(&mut self, race: &mut Race, error: &NodeError, step: &Step<'_, C>) {
+        if error.kind != NodeErrorKind::Timeout {
+            race.back_off(self.next_retry_at(error, step));
+        }
+    }
+
+    fn next_retry_at(&mut self, error: &NodeError, step: &Step<'_, C>) -> Instant {
+        let delay = self.backoff.delay_with_jitter(step.environment.random_u64());
+        self.backoff.record_failure(error);
+        step.now + delay
     }
 
     fn start_attempt(&mut self, purpose: Purpose, step: &mut Step<'_, C>) -> AttemptId {
@@ -289,8 +355,7 @@ impl<C> Machine<C> {
     }
 
     fn back_off(&mut self, error: NodeError, down_since: Instant, step: &mut Step<'_, C>) -> State<C> {
-        let until = step.now + self.backoff.delay_with_jitter((step.random)());
-        self.backoff.record_failure(&error);
+        let until = self.next_retry_at(&error, step);
         step.actions.push(Action::Fail(error));
         State::BackingOff { down_since, until }
     }
@@ -320,8 +385,8 @@ impl<C> Machine<C> {
         // request. It still counts as a failure, so that a server that closes the next one too gets a backoff.
         self.backoff.record_failure(&error);
         step.actions.push(Action::Buffer(error.clone()));
-        let attempt = self.start_attempt(Purpose::Resume, step);
-        State::Resuming { server: link.server, error, attempt, deadline: step.now + self.node_timeout }
+        let race = self.start_race(Purpose::Resume, step);
+        State::Resuming { server: link.server, error, race, deadline: step.now + self.node_timeout }
     }
 
     /// Begins a hang if a reply is overdue, or follows the one that has begun.
@@ -366,28 +431,42 @@ impl<C> Machine<C> {
                 return self.disconnect(Link { health: Health::Hanging(hang), ..link }, self.timeout_error(), step);
             }
             Hedge::NotStarted if now >= next_hedge_at => {
-                Health::Hanging(Hang { hedge: Hedge::Connecting(self.start_attempt(Purpose::Hedge, step)), ..hang })
+                Health::Hanging(Hang { hedge: Hedge::Connecting(self.start_race(Purpose::Hedge, step)), ..hang })
+            }
+            Hedge::Connecting(ref mut race) => {
+                self.advance_race(race, Purpose::Hedge, step);
+                Health::Hanging(hang)
             }
             _ => Health::Hanging(hang),
         };
         State::Connected(Link { health, next_hedge_at, ..link })
     }
 
+    /// Records the end of an attempt to open the hedge connection.
+    ///
+    /// Another server at the node's own address has taken the place of the first, so new processes already go there.
+    /// One at a fallback address has not, and a short hang is no reason to leave the server that has the locks.
+    fn record_hedge(
+        &mut self,
+        link: &mut Link<C>,
+        attempt: AttemptId,
+        result: Result<Opened<C>, NodeError>,
+        step: &Step<'_, C>,
+    ) {
+        let Health::Hanging(hang) = &mut link.health else { return };
+        let Hedge::Connecting(race) = &mut hang.hedge else { return };
+
+        race.remove(attempt);
+        match result {
+            Ok(opened) if opened.is_fallback && opened.server.is_known_to_differ_from(&link.server) => {}
+            Ok(opened) => hang.hedge = Hedge::Open { opened, wins_at: step.now + HEDGE_GRACE },
+            Err(error) => self.slow_race(race, &error, step),
+        }
+    }
+
     fn timeout_error(&self) -> NodeError {
         let message = format!("no answer within {} ms (nodeTimeout)", self.node_timeout.as_millis());
         NodeError::new(NodeErrorKind::Timeout, message)
-    }
-}
-
-impl<C> Link<C> {
-    fn record_hedge(&mut self, result: Result<Opened<C>, NodeError>, now: Instant) {
-        let Health::Hanging(hang) = &mut self.health else { return };
-        hang.hedge = match result {
-            Ok(opened) if !opened.server.is_known_to_differ_from(&self.server) => {
-                Hedge::Open { opened, wins_at: now + HEDGE_GRACE }
-            }
-            _ => Hedge::Failed,
-        };
     }
 }
 

@@ -8,14 +8,30 @@ const HEDGE_GRACE_MS: u64 = HEDGE_GRACE.as_millis() as u64;
 struct Driver {
     machine: Machine<()>,
     now_ms: u64,
+    environment: FixedEnvironment,
+}
+
+#[derive(Default)]
+struct FixedEnvironment {
     random: u64,
+    holds_locks: bool,
+}
+
+impl Environment for FixedEnvironment {
+    fn random_u64(&self) -> u64 {
+        self.random
+    }
+
+    fn holds_locks(&self) -> bool {
+        self.holds_locks
+    }
 }
 
 impl Driver {
     fn new() -> Self {
         let machine =
             Machine::new(at(0), Duration::from_millis(CONNECT_TIMEOUT_MS), Duration::from_millis(NODE_TIMEOUT_MS));
-        Self { machine, now_ms: 0, random: 0 }
+        Self { machine, now_ms: 0, environment: FixedEnvironment::default() }
     }
 
     fn connected_to(server: Opened<()>) -> Self {
@@ -40,8 +56,26 @@ impl Driver {
         driver
     }
 
+    fn holding_locks(mut self) -> Self {
+        self.environment.holds_locks = true;
+        self
+    }
+
+    /// A holder's first attempt began at 0 ms, and it has just started the last of `count`.
+    fn racing(count: usize) -> Self {
+        let mut driver = Self::new().holding_locks();
+        for _ in 0..count {
+            assert!(matches!(driver.wait_for_deadline().handle(Input::Tick)[..], [Action::StartAttempt(..)]));
+        }
+        driver
+    }
+
+    fn wanted_attempts(&self) -> Vec<u64> {
+        (1..=self.machine.last_attempt.0).filter(|id| self.machine.is_waiting_for(AttemptId(*id))).collect()
+    }
+
     fn handle(&mut self, input: Input<()>) -> Vec<Action<()>> {
-        self.machine.handle(input, at(self.now_ms), &mut || self.random)
+        self.machine.handle(input, at(self.now_ms), &self.environment)
     }
 
     fn pump(&mut self, oldest_sent_ms: Option<u64>, replied_batches: u64) -> Vec<Action<()>> {
@@ -82,11 +116,15 @@ fn at(ms: u64) -> Instant {
 }
 
 fn server(run_id: &str) -> Opened<()> {
-    Opened { server: ServerIdentity { run_id: Some(run_id.into()), ..ServerIdentity::default() }, connection: () }
+    Opened { server: ServerIdentity { run_id: Some(run_id.into()), ..ServerIdentity::default() }, ..anonymous_server() }
+}
+
+fn at_fallback_address(opened: Opened<()>) -> Opened<()> {
+    Opened { is_fallback: true, ..opened }
 }
 
 fn anonymous_server() -> Opened<()> {
-    Opened { server: ServerIdentity::default(), connection: () }
+    Opened { server: ServerIdentity::default(), is_fallback: false, connection: () }
 }
 
 fn error(kind: NodeErrorKind) -> NodeError {
@@ -127,7 +165,11 @@ mod connecting {
 
     #[test]
     fn the_jitter_picks_between_half_of_the_backoff_and_all_of_it() {
-        let backoff = |random| Driver { random, ..Driver::new() }.fail_next_attempt(NodeErrorKind::Connect);
+        let backoff = |random| {
+            let mut driver = Driver::new();
+            driver.environment.random = random;
+            driver.fail_next_attempt(NodeErrorKind::Connect)
+        };
         assert_eq!([0, 5_000_000, 10_000_000, 10_000_001].map(backoff), [10, 15, 20, 10]);
     }
 
@@ -167,6 +209,83 @@ mod connecting {
         let actions = Driver::connected_to(server("a")).handle(Input::Moved(server("b")));
         let error = NodeError::new(NodeErrorKind::Connect, "the name of the node leads to another server");
         assert_eq!(actions, [Action::Fail(error), Action::Install(server("b"))]);
+    }
+}
+
+mod hanging_attempt {
+    use super::*;
+
+    #[test]
+    fn a_holder_starts_an_attempt_every_250_ms_and_keeps_the_oldest_and_the_four_newest() {
+        let driver = Driver::racing(9);
+        assert_eq!(driver.now_ms, 8 * 250);
+        assert_eq!(driver.wanted_attempts(), [1, 6, 7, 8, 9]);
+    }
+
+    #[test]
+    fn a_process_starts_no_further_attempt_until_it_holds_a_lock() {
+        let mut driver = Driver::new();
+        driver.handle(Input::Tick);
+        assert_eq!(driver.wait_for_deadline().handle(Input::Tick), []);
+
+        let mut driver = driver.holding_locks();
+        driver.wait_for_deadline().handle(Input::Tick);
+        assert_eq!(driver.wanted_attempts(), [1, 2]);
+    }
+
+    #[test]
+    fn the_first_connection_to_open_is_installed_and_the_other_attempts_are_cancelled() {
+        for winner in [1, 2, 3].map(AttemptId) {
+            let mut driver = Driver::racing(3);
+            assert_eq!(driver.handle(Input::AttemptEnded(winner, Ok(server("a")))), [Action::Install(server("a"))]);
+            assert!(driver.wanted_attempts().is_empty());
+        }
+    }
+
+    #[test]
+    fn a_timeout_is_reported_and_neither_cancels_nor_delays_other_attempts() {
+        let mut driver = Driver::racing(3);
+        let actions = driver.wait(249).handle(Input::AttemptEnded(AttemptId(1), Err(timed_out())));
+        assert_eq!(actions, [Action::Fail(timed_out())]);
+        assert_eq!(driver.wanted_attempts(), [2, 3]);
+        assert_eq!(driver.ms_to_deadline(), Some(1));
+    }
+
+    #[test]
+    fn a_full_server_gets_the_long_backoff_while_the_oldest_attempt_goes_on() {
+        let mut driver = Driver::racing(1);
+        let backoffs = [(); 8].map(|()| driver.fail_next_attempt(NodeErrorKind::TooManyClients));
+        assert_eq!(backoffs, [250, 250, 250, 250, 250, 320, 640, 1000]);
+        assert_eq!(driver.wanted_attempts(), [1]);
+    }
+
+    #[test]
+    fn a_slow_tls_handshake_cancels_the_later_attempts_and_none_starts_until_one_fails() {
+        let mut driver = Driver::racing(4);
+        driver.handle(Input::AttemptSecured(AttemptId(2)));
+        assert_eq!(driver.wanted_attempts(), [1, 2]);
+        assert_eq!(driver.ms_to_deadline(), None);
+
+        driver.handle(Input::AttemptEnded(AttemptId(2), Err(closed())));
+        assert_eq!(driver.ms_to_deadline(), Some(10));
+    }
+
+    #[test]
+    fn a_quick_tls_handshake_does_not_end_the_race() {
+        let mut driver = Driver::racing(2);
+        driver.handle(Input::AttemptSecured(AttemptId(2)));
+        driver.wait_for_deadline().handle(Input::Tick);
+        assert_eq!(driver.wanted_attempts(), [1, 2, 3]);
+    }
+
+    #[test]
+    fn a_holder_does_not_wait_for_a_long_node_timeout_after_its_connection_was_closed() {
+        let mut driver = Driver::connected_to(server("a")).holding_locks();
+        driver.machine.node_timeout = Duration::from_secs(5);
+        driver.handle(Input::Broken(closed()));
+
+        assert_eq!(driver.ms_to_deadline(), Some(250));
+        assert!(matches!(driver.wait(250).handle(Input::Tick)[..], [Action::StartAttempt(_, Purpose::Resume)]));
     }
 }
 
@@ -285,11 +404,31 @@ mod hanging_connection {
     }
 
     #[test]
-    fn a_hedge_that_fails_or_reaches_another_server_is_neither_used_nor_repeated() {
-        for result in [Err(closed()), Ok(server("b"))] {
+    fn a_hedge_that_fails_or_falls_back_to_another_server_is_neither_used_nor_repeated_without_locks() {
+        for result in [Err(closed()), Ok(at_fallback_address(server("b")))] {
             let mut driver = Driver::hedging();
             assert_eq!(driver.end_attempt(result), []);
             assert_eq!(driver.wait(CONNECT_TIMEOUT_MS - 1).pump(Some(0), 0), []);
+        }
+    }
+
+    #[test]
+    fn a_holder_repeats_a_hedge_that_hangs_or_fails() {
+        let mut driver = Driver::hedging().holding_locks();
+        for _ in 0..2 {
+            assert_eq!(driver.ms_to_deadline(), Some(250));
+            assert!(matches!(driver.wait(250).pump(Some(0), 0)[..], [Action::StartAttempt(_, Purpose::Hedge)]));
+            assert_eq!(driver.end_attempt(Err(closed())), []);
+        }
+    }
+
+    #[test]
+    fn the_hedge_may_reach_a_successor_or_the_same_server_at_a_fallback_address() {
+        for reached in [|| server("b"), || at_fallback_address(server("a"))] {
+            let mut driver = Driver::hedging();
+            driver.end_attempt(Ok(reached()));
+            let actions = driver.wait(HEDGE_GRACE_MS).pump(Some(0), 0);
+            assert_eq!(actions, [Action::Fail(timed_out()), Action::Install(reached())]);
         }
     }
 

@@ -1,0 +1,125 @@
+'use strict'
+
+// Attempts to connect hang while a server is away. A holder must not wait for their timeout, because it has only the
+// reclaim period to restore its keys. The timeout is longer than any test here, so that no test measures time.
+
+const { describe, test } = require('node:test')
+const assert = require('node:assert/strict')
+const { startServer, stateOf } = require('./fault')
+const { makeCertificates, readPem } = require('../helpers/pem')
+const { TcpProxy } = require('../helpers/proxy')
+const { connectRedlock, enableRestartGuard, uniqueKey } = require('../helpers/quorlock')
+const { hasTls } = require('../helpers/redis-server')
+const { sleep, waitFor } = require('../helpers/wait')
+
+enableRestartGuard()
+
+const TTL = 60_000
+const skipTls = !process.env.CI && !hasTls() && 'the server was built without TLS'
+
+async function setUp(t, { serverOptions, nodeOptions } = {}) {
+  const server = await startServer(t, serverOptions)
+  const proxy = await TcpProxy.start(server.port)
+  t.after(() => proxy.stop())
+  const node = { host: '127.0.0.1', port: proxy.port, ...nodeOptions }
+  const redlock = await connectRedlock(t, [node], { nodeTimeout: 1000, connectTimeout: 600_000 })
+  return { server, proxy, redlock }
+}
+
+/** Restarts the server. Resolves when an attempt to connect has been accepted, and its first request has been lost. */
+async function restartIntoSilence({ server, proxy, redlock }) {
+  await proxy.refuse()
+  await waitFor(() => stateOf(redlock, 0) === 'down')
+  await server.restart()
+
+  const { received } = proxy
+  proxy.toServer.swallow()
+  await proxy.accept()
+  await waitFor(() => proxy.received > received, { what: 'an attempt hangs' })
+}
+
+const isRestored = (server, lock) =>
+  waitFor(async () => (await server.getLockId(lock.key)) === lock.id, { what: 'the key is restored' })
+
+describe('attempts to connect hang', { concurrency: true }, () => {
+  async function assertRestoresKey(context) {
+    const lock = await context.redlock.acquire(uniqueKey(), TTL)
+    await restartIntoSilence(context)
+    context.proxy.toServer.pass()
+    await isRestored(context.server, lock)
+  }
+
+  test('a holder restores its key when the server answers new connections again', async (t) => {
+    await assertRestoresKey(await setUp(t))
+  })
+
+  test('a holder restores its key although a TLS handshake hangs', { skip: skipTls }, async (t) => {
+    const files = makeCertificates()
+    t.after(() => files.remove())
+    const serverOptions = { tls: { ca: files.ca, ...files.server } }
+    await assertRestoresKey(await setUp(t, { serverOptions, nodeOptions: { tls: { ca: readPem(files.ca) } } }))
+  })
+
+  test('a holder restores its key although its old connection was never closed', async (t) => {
+    const { server, proxy, redlock } = await setUp(t)
+    const lock = await redlock.acquire(uniqueKey(), TTL)
+    proxy.vanish()
+    proxy.toServer.swallow()
+    await server.restart()
+
+    const { accepted } = proxy
+    lock.extend(TTL).catch(() => {})
+    await waitFor(() => proxy.accepted > accepted + 1, { what: 'a second attempt follows the one that hangs' })
+    proxy.toServer.pass()
+    await isRestored(server, lock)
+  })
+
+  test('a holder makes at most four attempts a second, and closes the surplus ones', async (t) => {
+    const context = await setUp(t)
+    const { proxy, redlock } = context
+    await redlock.acquire(uniqueKey(), TTL)
+    const [before, since] = [proxy.accepted, performance.now()]
+    await restartIntoSilence(context)
+
+    await waitFor(() => proxy.accepted >= before + 10, { deadline: 30_000 })
+    assert.ok(performance.now() - since >= 9 * 250)
+    await waitFor(() => proxy.connections <= 5)
+  })
+
+  test('a process without locks waits for its one attempt', async (t) => {
+    const context = await setUp(t)
+    await restartIntoSilence(context)
+    const { accepted } = context.proxy
+    await sleep(1000)
+    assert.equal(context.proxy.accepted, accepted)
+  })
+})
+
+describe('connecting is slow', { concurrency: true }, () => {
+  test('a holder reaches a server that needs longer than the reclaim period for the handshake', async (t) => {
+    const { server, proxy, redlock } = await setUp(t)
+    const lock = await redlock.acquire(uniqueKey(), TTL)
+    proxy.toClient.delay(700)
+    await server.restart()
+    proxy.reset()
+    await isRestored(server, lock)
+  })
+
+  test("a holder's attempts share one call of a slow password function", async (t) => {
+    const given = { password: 'secret', calls: 0 }
+    const password = () => {
+      given.calls += 1
+      return given.password
+    }
+    const { proxy, redlock } = await setUp(t, { serverOptions: { password: 'secret' }, nodeOptions: { password } })
+    await redlock.acquire(uniqueKey(), TTL)
+
+    given.password = new Promise(() => {})
+    given.calls = 0
+    await proxy.refuse()
+    await waitFor(() => stateOf(redlock, 0) === 'down')
+    await sleep(1500)
+    // The first call was for the attempt to resume the connection, which has ended after nodeTimeout.
+    assert.ok(given.calls <= 2, `asked ${given.calls} times`)
+  })
+})
