@@ -23,6 +23,8 @@ pub struct ServerIdentity {
     pub connection_id: Option<u64>,
     /// The server is part of a Redis Cluster. All addresses of a cluster resolve to the one server that has the locks.
     pub is_in_cluster: bool,
+    /// The server is known to have taken over no keys, whether from a disk or from another server.
+    pub has_started_empty: bool,
 }
 
 impl ServerIdentity {

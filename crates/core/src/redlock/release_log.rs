@@ -5,6 +5,9 @@
 //! waiters for the rest of its TTL, and keep the current holder from restoring its own key. So whenever a different
 //! server appears at a node's address, each process repeats its recent releases there.
 //!
+//! A server that reports that it has started empty is spared, because it can have no stale key. A busy fleet would
+//! otherwise keep it occupied during the very second in which holders must restore their keys.
+//!
 //! Repeating a release is always safe. A release deletes a key only if the key still has the lock's id, and an id
 //! enters this log only when a node has acknowledged its release. By then nobody relies on the id, because a lock that
 //! is handed over or kept is not released, and no id is ever reused. The replies to repeated releases are ignored, so

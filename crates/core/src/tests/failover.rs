@@ -126,6 +126,20 @@ fn only_recent_releases_are_repeated_and_only_on_another_server() {
 }
 
 #[test]
+fn no_release_is_repeated_on_a_server_that_has_started_empty() {
+    let mut fixture = Fixture::with_primary();
+    let slot = fixture.hold_lock(params("k", TTL));
+    fixture.release_valid(slot);
+
+    let identity = ServerIdentity { run_id: Some("empty".into()), has_started_empty: true, ..Default::default() };
+    fixture.step(EngineInput::NodeStatusChanged { node: 0, status: NodeStatus::Up(identity) });
+    assert_eq!(fixture.count_repeated_releases(), 0);
+
+    fixture.connect_to("replica");
+    assert_eq!(fixture.count_repeated_releases(), 1, "the next server may have the key after all");
+}
+
+#[test]
 fn expired_entries_do_not_evict_an_older_release_from_the_log() {
     let mut fixture = Fixture::with_primary();
     let slot = fixture.hold_lock(params("long", TTL));

@@ -30,6 +30,7 @@ pub(crate) struct SimServer {
     connection_count: u64,
     /// When the server last started, by its own wall clock.
     started_at_ms: u64,
+    has_started_empty: bool,
 
     pub(crate) is_up: bool,
     pub(crate) is_frozen: bool,
@@ -62,6 +63,7 @@ impl SimServer {
             promotion_count: 0,
             connection_count: 0,
             started_at_ms: clock.wall(0) / 1000 - INITIAL_UPTIME_MS,
+            has_started_empty: true,
             is_up: true,
             is_frozen: false,
             buffered_requests: Vec::new(),
@@ -91,6 +93,7 @@ impl SimServer {
             promoted_replid: (self.promotion_count > 0).then(|| self.promotion_count.to_string().into()),
             connection_id: Some((index as u64) << 32 | self.connection_count),
             is_in_cluster: false,
+            has_started_empty: self.has_started_empty,
         }
     }
 
@@ -149,6 +152,7 @@ impl SimServer {
         // A snapshot includes the out-of-memory flag of its time, but only the present faults count.
         self.set_oom_fault_count(self.oom_fault_count);
 
+        self.has_started_empty = matches!(data_loss, DataLoss::Everything);
         self.run += 1;
         if matches!(data_loss, DataLoss::AsReplica) {
             self.promotion_count += 1;
