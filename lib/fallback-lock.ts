@@ -26,7 +26,7 @@ import { describeValue } from './format'
 import { allowedOptions, hasWait, type LockRequest, parseRequest, type Settings } from './options/options'
 import { validateAbortSignal, validateCallback, validateObject } from './options/validate'
 import { TARGET } from './proxy'
-import { CLAIM_TICK, DEFAULT_TTL, Redlock, SETTINGS } from './redlock'
+import { CLAIM_TICK, DEFAULT_TTL, PROBE_WRITES, Redlock, SETTINGS } from './redlock'
 import type {
   AcquireOptions,
   BatchOptions,
@@ -280,6 +280,10 @@ const Implementation = class FallbackLock implements RedlockMembers {
   /** Only this class knows when it is degraded, or when a call has failed for good. The primary emits the rest. */
   #getEmitter(event: string): Pick<RedlockMembers, 'on' | 'once' | 'off'> {
     return event === 'degraded' || event === ACQUIRE_FAILED ? this.#emitter : this.#primary
+  }
+
+  [PROBE_WRITES](): void {
+    this.#primary[PROBE_WRITES]()
   }
 
   [DRAIN](): void {

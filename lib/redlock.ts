@@ -92,6 +92,9 @@ export const CLAIM_TICK = Symbol.for('quorlock.claimTick')
 /** Exposes an instance's `defaultTtl` to decorators without a TTL, which may belong to another copy of this package. */
 export const DEFAULT_TTL = Symbol.for('quorlock.defaultTtl')
 
+/** The method with which the health indicator has the nodes tested for whether they accept writes. */
+export const PROBE_WRITES = Symbol.for('quorlock.probeWrites')
+
 /** Exposes an instance's settings to the `FallbackLock` that wraps it. */
 export const SETTINGS = Symbol('settings')
 
@@ -756,6 +759,11 @@ export class Redlock<out Fencing extends boolean = boolean> implements LockProvi
   /** @internal */
   get [IS_DRAINING](): boolean {
     return this.#draining
+  }
+
+  /** @internal */
+  [PROBE_WRITES](): void {
+    if (!this.#draining) this.#client.nativeClient.probeWrites()
   }
 
   /** @internal */

@@ -28,7 +28,7 @@ class Health {
 
 const parts = { providers: [RedlockHealthIndicator], controllers: [Health] }
 
-test('health: up, degraded, and down without a quorum or without memory; the indicator writes no key', async (t) => {
+test('health: up, degraded, and down without a quorum or without memory; the indicator leaves no key', async (t) => {
   const nodes = await servers(t)
   const redlock = RedlockModule.forRoot({ nodes: nodes.map(({ url }) => url), nodeTimeout: 200, logger: false })
   const module = moduleOf({ imports: [redlock, TerminusModule.forRoot({ logger: false })], ...parts })
@@ -73,20 +73,24 @@ test('health: up, degraded, and down without a quorum or without memory; the ind
   await becomes(3)
   await app.get(RedlockService, { strict: false }).connect() // writes the record of the nodes in use
   for (const node of nodes) {
-    assert.deepEqual(await node.command('KEYS', '*'), [':quorlock:nodes'])
+    const hasOnlyRecord = async () => String(await node.command('KEYS', '*')) === ':quorlock:nodes'
+    await waitFor(hasOnlyRecord, { what: 'the test lock has expired' })
   }
 
   // The user of a service may be permitted to use only the keys of its locks.
   for (const node of nodes) await node.command('ACL', 'SETUSER', 'default', 'resetkeys', '~lock:*', '~:quorlock:*')
   await app.get(RedlockService, { strict: false }).withLock('lock:a', 1000, () => {})
   await becomes(3)
-  for (const node of nodes) await node.command('ACL', 'SETUSER', 'default', 'allkeys')
 
-  // They answer and give no locks.
+  // They answer and give no locks. The check needs no call to notice that, or the end of it.
   for (const node of nodes) await node.command('CONFIG', 'SET', 'maxmemory', '1')
+  assert.equal((await becomes(0)).status, 'down')
   const refused = await failureOf(app.get(RedlockService, { strict: false }).acquire('key', 1000, { wait: 0 }))
   assert.equal(refused.code, 'ERR_QUORUM_UNAVAILABLE')
   assert.equal((await becomes(0)).status, 'down')
+
+  for (const node of nodes) await node.command('CONFIG', 'SET', 'maxmemory', '0')
+  assert.equal((await becomes(3)).status, 'up')
 })
 
 test('health: degraded, and not down, while quarantined nodes vote', async (t) => {

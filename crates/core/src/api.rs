@@ -64,6 +64,9 @@ pub enum EngineInput {
     Connect { slot: SlotIndex, timeout: Duration },
     /// Reads who holds the keys on each node.
     Inspect { slot: SlotIndex, keys: Keys },
+    /// Tests whether each reachable node accepts writes. The result shows in the node's state, by the time that the
+    /// node has replied to a later request.
+    ProbeWrites { client: ClientId },
     /// A node has replied to a request, or the request has failed.
     Reply { node: usize, envelope: ReplyEnvelope },
     /// The state of a node's connection has changed.

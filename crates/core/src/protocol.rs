@@ -56,6 +56,8 @@ pub enum RequestKind {
     NotifyNext,
     /// Reads who holds a key, for the `inspect()` call in the slot.
     Inspect,
+    /// Acquires a key that expires at once, to find out whether the node accepts writes. The request belongs to no slot.
+    WriteProbe,
     /// Leaves the [`GrantMark`] of this client. The request belongs to no slot.
     Mark { client: ClientId },
     /// Reports this process's membership and reads the membership records. The request belongs to no slot.
@@ -360,6 +362,11 @@ impl Vote {
     /// The granted keys whose tokens the node has recorded. If no tokens were proposed, these are all granted keys.
     pub fn recorded(&self) -> KeyMask {
         self.granted - self.unrecorded
+    }
+
+    /// Whether the request has failed with an error that other writes are likely to meet as well.
+    pub(crate) fn is_write_refusal(&self) -> bool {
+        self.error.as_ref().is_some_and(NodeError::rejects_all_writes)
     }
 
     /// Adds the node's reply for the key with this index.

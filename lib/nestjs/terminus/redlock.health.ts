@@ -1,5 +1,5 @@
-// The health indicator for @nestjs/terminus. It probes the nodes by inspecting a key, and combines their replies with
-// the node states that the instance already knows.
+// The health indicator for @nestjs/terminus. A write probe brings the instance's node states up to date, and an
+// inspection that follows it shows which nodes reply in time.
 
 import { Inject, Injectable } from '@nestjs/common'
 import { ModuleRef } from '@nestjs/core'
@@ -7,7 +7,7 @@ import { ModuleRef } from '@nestjs/core'
 import type { HealthIndicatorResult } from '@nestjs/terminus' with { 'resolution-mode': 'import' }
 import { HealthIndicatorService } from '@nestjs/terminus'
 import { KEY_PERMISSION_ERROR } from '../../key-layout'
-import type { Redlock } from '../../redlock'
+import { PROBE_WRITES, type Redlock } from '../../redlock'
 import type { Inspection, NodeStats, Stats } from '../../types'
 import { getRedlockToken } from '../tokens'
 
@@ -35,6 +35,9 @@ type IndicatorSession = ReturnType<HealthIndicatorService['check']> & {
   degraded?: (details: Record<string, unknown>) => HealthIndicatorResult
 }
 
+/** The option `redlock` also accepts objects that have only the public methods. */
+type CheckedInstance = NonNullable<RedlockHealthOptions['redlock']> & { [PROBE_WRITES]?(): void }
+
 const PROBE_KEY = 'quorlock-health'
 
 /**
@@ -59,8 +62,8 @@ export class RedlockHealthIndicator {
   }
 
   /**
-   * Checks how many nodes can vote. The check reads once from each node, waits for at most `nodeTimeout`, and writes
-   * nothing. The status is:
+   * Checks how many nodes can vote. On each node, the check acquires a test lock that expires after a millisecond,
+   * and reads a key. It waits for at most `nodeTimeout`. The status is:
    *
    * - `up` if all nodes are up
    * - `degraded` if some are not, but locks are granted, which still gives the HTTP status 200. Terminus 11 has no such
@@ -96,10 +99,13 @@ export class RedlockHealthIndicator {
   ): Promise<HealthIndicatorResult<Key>>
   async isHealthy(key = 'redlock', { name, redlock }: RedlockHealthOptions = {}): Promise<HealthIndicatorResult> {
     const indicator: IndicatorSession = this.#indicatorService.check(key)
-    const instance = redlock ?? this.#moduleRef.get<Redlock<boolean>>(getRedlockToken(name), { strict: false })
+    const instance: CheckedInstance =
+      redlock ?? this.#moduleRef.get<Redlock<boolean>>(getRedlockToken(name), { strict: false })
 
     let nodes: Record<string, NodeHealth>
     try {
+      // A node replies in order, so its state reflects the probe by the time that the inspection ends.
+      instance[PROBE_WRITES]?.()
       nodes = getHealthByNode(await instance.inspectLock(PROBE_KEY), instance.stats())
     } catch (error) {
       // This usually means that the instance is closing.
@@ -137,7 +143,7 @@ function getHealthByNode(inspections: readonly Inspection[], { nodes }: Stats): 
 }
 
 function getNodeHealth(state: NodeStats['state'], probeError: string | undefined): NodeHealth {
-  // A node that replies to the probe may still refuse all locks.
+  // A node that replies to a read may still refuse all locks.
   if (state === 'quarantined' || state === 'refusing') return state
 
   // If the ACL denies only the probed key, the node is still fine for the application's own keys.

@@ -8,6 +8,7 @@
 //! - [`handover`] passes a lock to the next local waiter, or releases it.
 //! - [`give_up`] explains why a call failed that has waited behind other calls of this process.
 //! - [`notifications`] and [`node_changes`] handle pub/sub messages and changes in the nodes' status.
+//! - [`write_probe`] finds out whether a node refuses writes.
 //! - [`connect`] and [`inspect`] implement the calls of those names.
 //! - [`output`] and [`queries`] let the engine's owner take results and read statistics.
 //! - [`forecast`] runs an engine in virtual time, for `quorlock doctor`.
@@ -22,7 +23,9 @@ mod notifications;
 mod output;
 mod queries;
 mod schedule;
+mod write_probe;
 
+use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use crate::acquire::failure::report_votes;
@@ -39,7 +42,6 @@ pub use crate::engine::forecast::{Forecast, ObservedServer};
 use crate::engine::inspect::Inspection;
 pub use crate::engine::output::Grant;
 pub use crate::engine::queries::LockInfo;
-use crate::error::{NodeError, NodeErrorKind};
 use crate::held::LocalLease;
 use crate::held::release::Release;
 use crate::id::ClientId;
@@ -50,7 +52,6 @@ use crate::protocol::{MembershipReply, Notification, Reply, ReplyEnvelope, Reque
 use crate::queue::remote::NotifyTask;
 use crate::queue::time_slice::TimeSlice;
 use crate::redlock::lease::QuorumLease;
-use crate::redlock::replication::ACQUIRE_SEQ;
 use crate::slab::{Slab, SlotId};
 use crate::time::{Instant, is_due};
 use crate::timers::Timers;
@@ -141,6 +142,8 @@ pub struct Engine {
     pub(crate) slots: Slab<SlotState>,
     pub(crate) context: EngineContext,
     pub(crate) timers: Timers,
+    /// The nodes that are to get a [write probe](write_probe), and when.
+    probes_due_at: BTreeMap<usize, Instant>,
     /// The waiters that may have become eligible for a round during this step. [`Self::run_pending`] starts them,
     /// beginning with the last.
     pub(crate) runnable: Vec<SlotId>,
@@ -157,6 +160,7 @@ impl Engine {
             slots: Slab::default(),
             context: EngineContext::new(config),
             timers: Timers::default(),
+            probes_due_at: BTreeMap::new(),
             runnable: Vec::new(),
             awaiting_connection: Vec::new(),
             young_voters: NodeMask::default(),
@@ -246,6 +250,7 @@ impl Engine {
                 self.slots.insert(call, SlotState::Inspecting(Inspection::new(&self.context, keys)));
                 self.start_if_connected(platform, call);
             }
+            EngineInput::ProbeWrites { client } => self.probe_all_nodes(client),
             EngineInput::Reply { node, envelope } => self.on_reply(platform, node, envelope),
             EngineInput::NodeStatusChanged { node, status } => self.on_node_status(platform, node, status),
             EngineInput::Failover { node, is_pending } => self.on_failover(platform, node, is_pending),
@@ -276,7 +281,7 @@ impl Engine {
         self.resume_suspended(platform, suspended);
     }
 
-    /// Runs everything that is due: the membership sync, the ends of quarantines, and the slots' timers.
+    /// Runs everything that is due: the membership sync, the ends of quarantines, write probes, and the slots' timers.
     fn tick(&mut self, platform: &mut dyn Platform) {
         let is_idle =
             || !self.slots.iter().any(|(_, state)| matches!(state, SlotState::Acquiring(_) | SlotState::Lease(_)));
@@ -289,6 +294,7 @@ impl Engine {
         }
 
         self.resume_acquisitions_if_ready(platform);
+        self.send_due_probes();
 
         while let Some(slot) = self.timers.pop_due(self.context.now()) {
             self.on_timer(platform, self.slots.current_id(slot));
@@ -352,6 +358,7 @@ impl Engine {
         if envelope.reply.error().is_none() {
             self.context.redlock.nodes.note_reply(node, self.context.redlock.now);
         }
+        self.track_write_refusal(platform, node, &envelope);
 
         match kind {
             RequestKind::Lock { .. } | RequestKind::Release | RequestKind::RaiseFence => {
@@ -378,7 +385,7 @@ impl Engine {
             }
             RequestKind::Mark { client } => self.on_mark_reply(node, client, &envelope.reply),
             RequestKind::SyncMembership => self.on_membership_reply(platform, node, envelope.reply),
-            RequestKind::Untracked => {}
+            RequestKind::WriteProbe | RequestKind::Untracked => {}
         }
     }
 
@@ -386,7 +393,6 @@ impl Engine {
     /// the owner may have changed since the request was sent.
     fn on_lock_reply(&mut self, platform: &mut dyn Platform, node: usize, lock: SlotId, envelope: &ReplyEnvelope) {
         let kind = envelope.request_id.kind;
-        self.track_write_refusal(platform, node, lock, envelope);
 
         match self.slots.get(lock) {
             Some(&SlotState::Voting(call)) => {
@@ -404,35 +410,6 @@ impl Engine {
                 _ => self.step_release(lock, |release, context| release.on_reply(context, node, envelope)),
             },
             _ => {}
-        }
-    }
-
-    /// Learns from a reply whether the node rejects all writes, or accepts them again. Only a request that sets keys
-    /// can show that, since a node that is out of memory, for example, still extends and releases.
-    fn track_write_refusal(
-        &mut self,
-        platform: &mut dyn Platform,
-        node: usize,
-        lock: SlotId,
-        envelope: &ReplyEnvelope,
-    ) {
-        let Some(vote) = envelope.reply.vote() else { return };
-        let kind = envelope.request_id.kind;
-
-        let sets_keys = match self.slots.get(lock) {
-            Some(SlotState::Voting(_)) => true,
-            Some(SlotState::Lease(lease)) => lease.quorum_lease.lock().is_setting_keys(node, kind),
-            // The votes of a distant node may always arrive after the release has begun.
-            Some(SlotState::Release(release)) => {
-                kind == RequestKind::Lock { seq: ACQUIRE_SEQ }
-                    || (release.origin_round.is_some() && kind != RequestKind::Release)
-            }
-            _ => false,
-        };
-
-        let now = self.context.now();
-        if sets_keys && let Some(change) = self.context.redlock.nodes.note_vote(node, vote.error.as_ref(), now) {
-            self.apply_node_changes(platform, &[change]);
         }
     }
 
@@ -465,21 +442,9 @@ impl Engine {
         }
     }
 
-    /// Handles a node's membership records, which may reveal a conflict or end a probation. The reply also shows
-    /// whether the node accepts writes, just as a vote does.
+    /// Handles a node's membership records, which may reveal a conflict or end a probation.
     fn on_membership_reply(&mut self, platform: &mut dyn Platform, node: usize, reply: Reply) {
-        // An ACL may deny the record and allow locks, or the reverse, so this reply neither sets nor clears a denial.
-        let is_denied = |error: &NodeError| error.kind == NodeErrorKind::NoPerm;
-        let (counts_as_vote, error) = match &reply {
-            Reply::Vote(Vote { error: Some(error), .. }) => (!is_denied(error), Some(error)),
-            Reply::Membership(_) => (!self.context.nodes().write_refusal(node).is_some_and(is_denied), None),
-            _ => (false, None),
-        };
         let now = self.context.now();
-        if counts_as_vote && let Some(change) = self.context.redlock.nodes.note_vote(node, error, now) {
-            self.apply_node_changes(platform, &[change]);
-        }
-
         let nodes = &mut self.context.redlock.nodes;
         let membership = &mut self.context.membership;
         let records = match reply {

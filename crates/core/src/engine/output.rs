@@ -31,6 +31,7 @@ impl Engine {
     pub fn next_timer(&self) -> Option<Instant> {
         earliest([
             self.timers.next_deadline(),
+            self.next_probe_at(),
             self.context.nodes().next_quarantine_end(),
             self.context.membership.next_sync_at(),
         ])

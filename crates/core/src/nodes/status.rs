@@ -27,7 +27,7 @@ pub enum NodeState {
     /// The node votes.
     Up,
     /// The node rejected the last acquire with an error that affects all writes, for example because it is out of
-    /// memory. It still gets requests, so its next vote ends this state.
+    /// memory. It still gets requests, and is probed until it accepts writes again.
     Refusing,
     /// The node is reachable but grants no new locks, because of a restart, a pending failover or a version barrier.
     Quarantined,

@@ -511,12 +511,12 @@ impl NodeTable {
 
 impl NodeTable {
     /// The error with which the node rejected its last acquire, if that error affects all writes. The node still gets
-    /// acquires, so its next vote clears the error.
+    /// acquires and write probes, and the first that it grants clears the error.
     pub(crate) fn write_refusal(&self, node: usize) -> Option<&NodeError> {
         self.write_refusals[node].as_ref()
     }
 
-    /// Notes the node's reply to a request that sets keys, which may begin or end a [refusal](Self::write_refusal).
+    /// Notes the node's reply to an acquire, which may begin or end a [refusal](Self::write_refusal).
     /// Returns the change to report, if there is one.
     pub(crate) fn note_vote(&mut self, node: usize, error: Option<&NodeError>, now: Instant) -> Option<NodeChange> {
         let refusal = &mut self.write_refusals[node];

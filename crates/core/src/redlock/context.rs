@@ -8,6 +8,7 @@ use alloc::sync::Arc;
 use crate::api::SlotIndex;
 use crate::config::Config;
 use crate::error::NodeError;
+use crate::fencing::TokenRange;
 use crate::id::LockId;
 use crate::keys::Keys;
 use crate::nodes::table::NodeTable;
@@ -110,6 +111,16 @@ impl RedlockContext {
     /// Requests the holder and the remaining TTL of each key.
     pub(crate) fn send_get_holder(&mut self, node: usize, slot_id: SlotId, kind: RequestKind, keys: &Keys) {
         self.send(node, slot_id, kind, Command::GetHolder, RequestBody::for_keys(keys));
+    }
+
+    /// Acquires a key of its own for a millisecond, with the same command as this engine's exclusive locks.
+    pub(crate) fn send_write_probe(&mut self, node: usize, key_prefix: &str) {
+        let keys = Keys::One(format!("{key_prefix}:quorlock:probe:write").into());
+        // A node does not record a token this far from its clock, so no fence is left behind.
+        let tokens = self.config.fencing.then(|| TokenRange::starting_at(1));
+
+        let body = RequestBody { keys: &keys, id: LockId::NIL, meta: RequestMeta { tokens, ..RequestMeta::default() } };
+        self.send(node, NO_SLOT, RequestKind::WriteProbe, Command::Acquire { ttl_ms: 1 }, body);
     }
 
     /// Sends a request that changes no lock, for example one about a remote queue or the membership records.

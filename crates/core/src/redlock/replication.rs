@@ -12,7 +12,8 @@
 //! 2. The lock is valid for as long as each of its keys is on a quorum. Different keys may have different quorums.
 //! 3. A request that was refused or has failed is retried with backoff, and at once when the node becomes available
 //!    again. An extension goes to all nodes. If a node may lack keys, its repair doubles as its extension, so that
-//!    repairs can never starve renewals.
+//!    repairs can never starve renewals. Retries are rare on a node that refuses all writes, because the engine probes
+//!    that node for all locks together.
 //! 4. When a node reports that it has lost a key before the key was due to expire, the quorum is recounted without the
 //!    nodes that were repaired since that request. If there is no such quorum, the lock is lost. Without this rule, the
 //!    lock would survive a program that deletes its key from one node after the other.
@@ -180,7 +181,6 @@ impl ReplicatedLock {
             valid_until: Some(valid_until),
             is_extension: false,
             is_shortening: false,
-            may_set_keys: true,
         };
         let nodes_to_repair = tally.nodes_to_repair();
 
@@ -409,7 +409,7 @@ impl ReplicatedLock {
 
         let kind = self.request_kind();
         self.progress[node].in_flight =
-            Some(InFlight { kind, sent_at: context.now, valid_until, is_extension, is_shortening, may_set_keys });
+            Some(InFlight { kind, sent_at: context.now, valid_until, is_extension, is_shortening });
         self.maybe_held_on.insert(node);
 
         let mark = if may_set_keys { self.mark_to_check(context, node) } else { None };
@@ -502,7 +502,7 @@ impl ReplicatedLock {
         let seq = match (self.target, request.kind) {
             (Target::Held, RequestKind::Lock { seq }) => seq,
             (Target::Released { .. }, _) => {
-                self.on_release_reply(context, node, vote.error.is_none());
+                self.on_release_reply(context, node, vote);
                 return None;
             }
             (Target::Held | Target::Abandoned, _) => return None,
@@ -587,7 +587,17 @@ impl ReplicatedLock {
 
         progress.schedule_retry(context, REPAIR_BACKOFF);
 
+        // Thousands of locks would hammer such a node in vain, so they wait for `on_node_available`. They still retry
+        // at the pace of renewals, which quickens towards the end of a lock that depends on this node.
+        if refuses_all_writes(context, node, vote) && !self.is_restoring(context, node) {
+            let remaining = self.quorum_valid_until.saturating_duration_since(context.now);
+            let progress = &mut self.progress[node];
+            progress.next_send_at = progress.next_send_at.max(Some(context.now + remaining / 3));
+            return;
+        }
+
         // The backoff must not postpone the last attempt to restore the keys beyond `stale_key_wait_end`.
+        let progress = &mut self.progress[node];
         if matches!(progress.continuity, Continuity::Restoring { .. })
             && let Some(stale_key_wait_end) = context.nodes.stale_key_wait_end(node)
             && request.sent_at < stale_key_wait_end
@@ -595,6 +605,11 @@ impl ReplicatedLock {
             progress.next_send_at = earliest([progress.next_send_at, Some(stale_key_wait_end.max(context.now))]);
         }
     }
+}
+
+/// Whether the request has failed because the node refuses all writes, as an acquire or a write probe has shown.
+fn refuses_all_writes(context: &RedlockContext, node: usize, vote: &Vote) -> bool {
+    vote.is_write_refusal() && context.nodes.write_refusal(node).is_some()
 }
 
 // Queries.
@@ -643,11 +658,6 @@ impl ReplicatedLock {
         self.progress.iter().enumerate().any(is_pending)
     }
 
-    /// Whether the request `kind` is in flight to the node and may set keys there, as an acquire or a repair does.
-    pub(crate) fn is_setting_keys(&self, node: usize, kind: RequestKind) -> bool {
-        self.progress[node].in_flight.is_some_and(|request| request.kind == kind && request.may_set_keys)
-    }
-
     /// Whether a reachable node has yet to shorten the keys of a kept lock.
     pub(crate) fn is_shortening(&self, context: &RedlockContext) -> bool {
         let is_pending =
@@ -691,15 +701,17 @@ impl ReplicatedLock {
         self.send_due_requests(context);
     }
 
-    /// A failed release is retried with backoff. If the node is down, the retry waits for [`Self::on_node_available`].
-    fn on_release_reply(&mut self, context: &mut RedlockContext, node: usize, has_succeeded: bool) {
+    /// A failed release is retried with backoff. If the node is down or refuses all writes, the retry waits for
+    /// [`Self::on_node_available`].
+    fn on_release_reply(&mut self, context: &mut RedlockContext, node: usize, vote: &Vote) {
+        let has_succeeded = vote.error.is_none();
         self.progress[node].schedule_retry(context, RELEASE_BACKOFF);
 
         if has_succeeded {
             self.maybe_held_on.remove(node);
             self.add_to_release_log(context);
         }
-        if has_succeeded || !context.nodes.is_reachable(node) {
+        if has_succeeded || !context.nodes.is_reachable(node) || refuses_all_writes(context, node, vote) {
             self.progress[node].next_send_at = None;
         }
     }
@@ -852,8 +864,6 @@ struct InFlight {
     valid_until: Option<Instant>,
     is_extension: bool,
     is_shortening: bool,
-    /// The request sets the keys that the node lacks, so it needs what an acquire needs, such as free memory.
-    may_set_keys: bool,
 }
 
 /// The parameters of an exponential backoff.

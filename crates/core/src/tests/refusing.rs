@@ -1,10 +1,14 @@
 //! Nodes that are reachable but reject all writes, for example because they are out of memory or read-only.
 
+use std::time::Duration;
+
 use super::fixture::{Fixture, config, ms, params};
 use crate::{
-    ClientEventKind, EngineInput, MembershipReply, NodeChange, NodeError, NodeErrorKind, NodeState, Reply,
-    ReplyEnvelope, RequestId, RequestKind,
+    AcquireParams, ClientEventKind, Config, EngineInput, NodeChange, NodeError, NodeErrorKind, NodeState, NodeStatus,
+    Reply, ReplyEnvelope, Request, RequestId, RequestKind, RestartGuard, ServerIdentity,
 };
+
+const PROBE_KEY: &str = ":quorlock:probe:write";
 
 impl Fixture {
     fn next_node_change(&mut self) -> Option<(usize, NodeState)> {
@@ -27,10 +31,55 @@ impl Fixture {
         self.fail_requests(2, kind);
         self.step(EngineInput::Release { slot });
     }
+
+    fn state_of(&self, node: usize) -> NodeState {
+        self.engine.node_state(self.now, node).0
+    }
+
+    /// Lets `span` pass in steps of 10 ms, and returns the requests that the last node got. With an `error`, that node
+    /// fails all of them.
+    fn watch_last_node(&mut self, span: Duration, error: Option<NodeErrorKind>) -> Vec<Request> {
+        let last = self.nodes.len() - 1;
+        let mut requests = Vec::new();
+
+        for _ in 0..span.as_millis() / 10 {
+            self.step(EngineInput::Heartbeat { client: 0 });
+            self.advance(ms(10));
+            (0..last).for_each(|node| self.deliver(node));
+
+            for request in self.take_requests(last) {
+                match error {
+                    Some(kind) => self.reply_with_error(last, request.request_id, kind),
+                    None => self.execute(last, &request),
+                }
+                requests.push(request);
+            }
+            self.drain_events();
+        }
+        requests
+    }
+
+    fn reply_with_error(&mut self, node: usize, request_id: RequestId, kind: NodeErrorKind) {
+        let reply = Reply::from_error(NodeError::new(kind, "scripted"));
+        self.step(EngineInput::Reply { node, envelope: ReplyEnvelope { request_id, reply } });
+    }
+
+    fn probe(&mut self) {
+        self.step(EngineInput::ProbeWrites { client: 0 });
+        self.settle();
+    }
+}
+
+fn renewed(key: &str, ttl: Duration) -> AcquireParams {
+    AcquireParams { renew: true, ..params(key, ttl) }
+}
+
+fn count_probes(requests: &[Request]) -> usize {
+    requests.iter().filter(|request| request.request_id.kind == RequestKind::WriteProbe).count()
 }
 
 #[test]
-fn a_node_is_refusing_from_its_first_rejected_write_until_its_next_vote() {
+fn a_node_is_refusing_from_its_first_rejected_write_until_its_next_grant() {
     let mut fixture = Fixture::without_pending_changes();
 
     fixture.lock_with_error_on_last_node(NodeErrorKind::Oom);
@@ -77,35 +126,156 @@ fn only_an_error_that_rejects_all_writes_changes_the_node_state() {
     }
 }
 
-/// This lets a process that makes no calls notice the change as well.
 #[test]
-fn the_reply_to_a_membership_sync_updates_the_node_state_like_a_vote() {
-    let mut fixture = Fixture::without_pending_changes();
-    let mut reply_to_sync = |reply: Reply| {
-        let request_id = RequestId { slot: u32::MAX, generation: 0, kind: RequestKind::SyncMembership };
-        fixture.step(EngineInput::Reply { node: 1, envelope: ReplyEnvelope { request_id, reply } });
-        fixture.next_node_change()
-    };
-    let error_reply = |kind| Reply::from_error(NodeError::new(kind, "no"));
+fn a_health_check_finds_a_full_node_without_any_call_and_leaves_nothing_behind() {
+    for fencing in [false, true] {
+        let mut fixture = Fixture::with_config(Config { fencing, ..config(3) });
+        fixture.nodes[2].set_out_of_memory(true);
 
-    assert_eq!(
-        reply_to_sync(error_reply(NodeErrorKind::NoPerm)),
-        None,
-        "locks do not need access to the membership records"
-    );
-    assert_eq!(reply_to_sync(error_reply(NodeErrorKind::ReadOnly)), Some((1, NodeState::Refusing)));
-    assert_eq!(reply_to_sync(error_reply(NodeErrorKind::ReadOnly)), None);
-    assert_eq!(reply_to_sync(Reply::Membership(MembershipReply::default())), Some((1, NodeState::Up)));
+        fixture.probe();
+        assert_eq!([0, 1, 2].map(|node| fixture.state_of(node)), [NodeState::Up, NodeState::Up, NodeState::Refusing]);
+
+        fixture.run_for(ms(2));
+        assert_eq!(fixture.count_nodes_with(PROBE_KEY), 0);
+        assert_eq!(fixture.nodes[0].fence(PROBE_KEY), fixture.nodes[2].fence(PROBE_KEY));
+    }
 }
 
 #[test]
-fn a_successful_membership_sync_does_not_clear_an_acl_error_for_locks() {
+fn an_idle_process_probes_a_refusing_node_once_a_second_until_it_accepts_writes() {
+    let mut fixture = Fixture::new(3);
+    fixture.nodes[2].set_out_of_memory(true);
+    fixture.probe();
+    assert_eq!(fixture.watch_last_node(ms(10_000), None).len(), 10);
+
+    fixture.nodes[2].set_out_of_memory(false);
+    fixture.run_for(ms(1000));
+    assert_eq!(fixture.state_of(2), NodeState::Up);
+    assert_eq!(fixture.engine.next_timer(), None, "a healthy node is not probed");
+}
+
+#[test]
+fn probes_resume_after_a_reconnect() {
+    let mut fixture = Fixture::new(3);
+    fixture.nodes[2].set_out_of_memory(true);
+    fixture.probe();
+
+    fixture.advance(ms(1000));
+    fixture.report_down(2);
+    fixture.fail_requests(2, NodeErrorKind::Connect);
+    assert_eq!(fixture.engine.next_timer(), None);
+
+    fixture.nodes[2].set_out_of_memory(false);
+    fixture.report_up(2);
+    fixture.run_for(ms(1000));
+    assert_eq!(fixture.state_of(2), NodeState::Up);
+}
+
+#[test]
+fn probes_stop_if_the_acl_denies_their_key() {
+    let mut fixture = Fixture::new(3);
+    fixture.nodes[2].set_out_of_memory(true);
+    fixture.probe();
+
+    assert_eq!(fixture.watch_last_node(ms(10_000), Some(NodeErrorKind::KeyDenied)).len(), 1);
+    assert_eq!(fixture.state_of(2), NodeState::Refusing);
+}
+
+/// This lets a process that makes no calls notice a refusal as well. But an ACL may deny the records and allow locks.
+#[test]
+fn after_a_rejected_membership_sync_a_probe_decides_whether_the_node_is_refusing() {
+    for (kind, state) in [(NodeErrorKind::Oom, NodeState::Refusing), (NodeErrorKind::NoPerm, NodeState::Up)] {
+        let mut fixture = Fixture::new(3);
+        fixture.nodes[2].set_out_of_memory(kind == NodeErrorKind::Oom);
+
+        fixture.reply_with_error(
+            2,
+            RequestId { slot: u32::MAX, generation: 0, kind: RequestKind::SyncMembership },
+            kind,
+        );
+        assert_eq!(count_probes(&fixture.watch_last_node(ms(500), None)), 1);
+        assert_eq!(fixture.state_of(2), state);
+    }
+}
+
+#[test]
+fn a_full_node_renews_the_locks_that_it_has_and_gets_few_repairs_until_it_has_room() {
     let mut fixture = Fixture::without_pending_changes();
-    fixture.lock_with_error_on_last_node(NodeErrorKind::NoPerm);
-    let change = fixture.next_node_change();
-    let Some((node, NodeState::Refusing)) = change else { panic!("{change:?}") };
-    let request_id = RequestId { slot: u32::MAX, generation: 0, kind: RequestKind::SyncMembership };
-    let envelope = ReplyEnvelope { request_id, reply: Reply::Membership(MembershipReply::default()) };
-    fixture.step(EngineInput::Reply { node, envelope });
+    fixture.hold_lock(renewed("old", ms(1000)));
+    fixture.nodes[2].set_out_of_memory(true);
+    fixture.hold_lock(renewed("new", ms(30_000)));
+
+    let requests = fixture.watch_last_node(ms(30_000), None);
+    let repairs = requests.iter().filter(|request| request.keys.iter().any(|key| key == "new")).count();
+    assert!(repairs <= 10, "{repairs} repairs");
+    assert_eq!((fixture.count_nodes_with("old"), fixture.count_nodes_with("new")), (3, 2));
+
+    fixture.nodes[2].set_out_of_memory(false);
+    fixture.run_for(ms(100));
+    assert_eq!(fixture.count_nodes_with("new"), 3);
+}
+
+#[test]
+fn replies_that_needed_no_memory_do_not_end_the_refusing_state() {
+    let mut fixture = Fixture::with_config(Config { fencing: true, ..config(3) });
+    fixture.hold_lock(params("repaired", ms(30_000)));
+    fixture.nodes[2].set("taken", crate::LockId::NIL, fixture.now + ms(30_000));
+    fixture.nodes[2].set_out_of_memory(true);
+    fixture.probe();
+    while fixture.next_node_change().is_some() {}
+
+    fixture.report_up(2);
+    fixture.hold_lock(params("taken", ms(30_000)));
+    fixture.run_for(ms(1000));
     assert_eq!(fixture.next_node_change(), None);
+}
+
+#[test]
+fn renewals_and_releases_wait_for_a_read_only_node_and_are_sent_once_it_recovers() {
+    let mut fixture = Fixture::new(3);
+    let released = fixture.hold_lock(params("released", ms(60_000)));
+    fixture.hold_lock(renewed("held", ms(30_000)));
+    fixture.watch_last_node(ms(11_000), Some(NodeErrorKind::ReadOnly));
+    assert_eq!(fixture.state_of(2), NodeState::Refusing);
+
+    fixture.step(EngineInput::Release { slot: released });
+    let requests = fixture.watch_last_node(ms(10_000), Some(NodeErrorKind::ReadOnly));
+    assert!(requests.len() - count_probes(&requests) <= 4, "{requests:?}");
+
+    fixture.run_for(ms(100));
+    assert_eq!(fixture.count_nodes_with("released"), 0);
+    assert!(fixture.nodes[2].remaining(fixture.now, "held") > Some(ms(29_000)));
+}
+
+#[test]
+fn a_short_lock_survives_if_its_only_node_accepts_writes_again_before_the_next_probe() {
+    let mut fixture = Fixture::new(1);
+    let slot = fixture.hold_lock(renewed("k", ms(90)));
+    fixture.step(EngineInput::ProbeWrites { client: 0 });
+
+    fixture.watch_last_node(ms(50), Some(NodeErrorKind::ReadOnly));
+    fixture.run_for(ms(200));
+    assert!(!fixture.remaining(slot).is_zero());
+}
+
+#[test]
+fn a_restarted_node_that_refuses_writes_at_first_is_restored_promptly() {
+    for (refuses_for, restored_within) in [(ms(120), ms(30)), (ms(2000), ms(100))] {
+        let mut fixture = Fixture::unconnected(Config { restart_guard: RestartGuard::Observed, ..config(3) });
+        let connect = |fixture: &mut Fixture, node, run_id: &str, uptime| {
+            let identity = ServerIdentity { run_id: Some(run_id.into()), uptime: Some(uptime), ..Default::default() };
+            fixture.step(EngineInput::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
+        };
+        for (node, run_id) in ["a", "b", "c"].into_iter().enumerate() {
+            connect(&mut fixture, node, run_id, ms(3_600_000));
+        }
+        fixture.hold_lock(params("k", ms(30_000)));
+
+        fixture.nodes[2].delete("k");
+        connect(&mut fixture, 2, "restarted", Duration::ZERO);
+        fixture.watch_last_node(refuses_for, Some(NodeErrorKind::ReadOnly));
+
+        fixture.run_for(restored_within);
+        assert_eq!(fixture.count_nodes_with("k"), 3, "after {refuses_for:?}");
+    }
 }

@@ -1,6 +1,6 @@
 //! What the servers do: they execute requests, publish notifications to waiters, and are killed and started again.
 
-use quorlock_core::{ChannelId, Command, EngineInput, Notification, Reply, Request, SharedCommand};
+use quorlock_core::{ChannelId, Command, EngineInput, Notification, Reply, Request, RequestKind, SharedCommand};
 
 use crate::clock::Time;
 use crate::event::SimEvent;
@@ -42,6 +42,7 @@ impl Simulation {
         let state = &mut self.servers[server];
 
         match request.command {
+            _ if request.request_id.kind == RequestKind::WriteProbe => {}
             Command::Acquire { .. } | Command::Shared(SharedCommand::Acquire { .. })
                 if reply.vote().is_some_and(|vote| !vote.granted.is_empty()) =>
             {
