@@ -6,7 +6,7 @@
 //!
 //! So the engine sends a *write probe*, which is an acquire of a key that nobody needs and that expires at once. It
 //! does so repeatedly while a node refuses, once after another request has hinted at a refusal, and whenever a health
-//! check asks. An engine never probes a healthy node of its own accord, because some providers bill for each command.
+//! check asks. It sends none without such a reason, because some providers bill for each command.
 
 use core::time::Duration;
 
