@@ -31,6 +31,8 @@ function resetSocket(socket) {
 class TcpProxy {
   #server
   #pairs = new Set()
+  /** A client's socket outlives its pair if the proxy swallows the news that the server has closed. */
+  #clients = new Set()
   #repliesToDrop = []
 
   constructor(port, target) {
@@ -136,6 +138,8 @@ class TcpProxy {
       pair.gap = true
     }
     this.#pairs.add(pair)
+    this.#clients.add(client)
+    client.on('close', () => this.#clients.delete(client))
     client.on('data', (chunk) => {
       this.received += chunk.length
       if (pair.isGone) return onDrop()
@@ -172,7 +176,9 @@ class TcpProxy {
 
   /** Ends the proxy and all its connections. */
   async stop() {
-    await this.refuse()
+    const refusing = this.refuse()
+    for (const client of this.#clients) client.destroy()
+    await refusing
   }
 }
 
