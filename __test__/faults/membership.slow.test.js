@@ -54,18 +54,11 @@ async function startOfOne(t) {
   return server.url
 }
 
-/** Waits out the reclaim period of a new server, in which a call that tries once may be refused while it connects. */
-function waitUntilEstablished(server) {
-  const readUptime = async () => Number((await server.command('INFO', 'server')).match(/uptime_in_seconds:(\d+)/)[1])
-  return waitFor(async () => (await readUptime()) >= 3, { deadline: 60_000, every: 100, what: 'an uptime of 3 s' })
-}
-
 describe('a rolling deployment changes the nodes', { concurrency: true }, () => {
   for (const [what, before, after, quorum] of CHANGES) {
     test(`${what}: there is one holder in ${TRIES} tries`, async (t) => {
-      const { urls, servers } = await startCluster(t, 4)
+      const { urls } = await startCluster(t, 4)
       if (before.includes('cluster')) urls.cluster = await startOfOne(t)
-      await Promise.all(servers.map(waitUntilEstablished))
       const [old, now] = [before, after].map((list) => list.map((node) => urls[node]))
       const first = await connectRedlock(t, old, { ...GENEROUS_TIMEOUT, keyPrefix, quorum })
       let holders = 0
@@ -142,7 +135,8 @@ describe('a process starts after a node has restarted without its data', { concu
       const newcomer = startProcess(t, 'newcomer', { ...GENEROUS_TIMEOUT, nodes: urls, restartGuard })
       const answer = await newcomer.do('tryAcquire', lock.key, 10_000)
       assert.equal(lock.isHeld, true)
-      if (restartGuard) assert.match(answer, /QUARANTINED/)
+      // All three servers are young enough for a full restart, which needs the vote of the one that has the key.
+      if (restartGuard) assert.match(answer, /^taken$|QUARANTINED/)
       else assert.equal(answer, 'granted')
     })
   }

@@ -48,7 +48,7 @@ describe('a process of another version', { concurrency: true }, () => {
   test('must not meet this one, and says so on the servers: this one takes no locks until it has gone', async (t) => {
     const keyPrefix = `${uniqueKey()}:`
     // A later version may also add to the record.
-    const record = ['later/2', 7, '3/2/60000/0123abcd/0123abcd/more', 7, '3/2/60000/0123abcd/0123abcd/more/since', 7]
+    const record = ['later/2', 7, '3/2/60000/0123abcd/0123abcd/more', 7, '3/2/60000/0123abcd/0123abcd/trusted/more', 7]
     await cluster.all('HSET', `${keyPrefix}:quorlock:nodes`, ...record)
     await cluster.all('SET', `${keyPrefix}:quorlock:newer-than:1`, 'quorlock 7.0.0', 'PX', 600_000)
     const heard = captureWarnings(t, 'NODE')
@@ -84,7 +84,10 @@ describe('a process of another version', { concurrency: true }, () => {
     }
     const record = await server.command('HGETALL', ':quorlock:nodes')
     const run = '[0-9a-f]{8}'
-    const list = new RegExp(`^3/2/60000/${run},${run},${run}/${run}$`)
-    assert.ok(record.some((field) => list.test(field)) && record.some((field) => /\/since$/.test(field)), `${record}`)
+    const list = new RegExp(`^3/2/60000/${run},${run},${run}/${run}/trusted$`)
+    assert.ok(
+      record.some((field) => list.test(field)),
+      `${record}`,
+    )
   })
 })
