@@ -1,14 +1,20 @@
 'use strict'
 
-// Starts Redis servers that each have their own fake wall clock, for tests of clock skew and drift.
+// Starts Redis servers that each have their own fake wall clock, for tests of clock skew and drift, and for tests that
+// need old servers.
 
 const { Clock } = require('./clock-shim')
 const { Cluster } = require('./cluster')
 const { RedisServer } = require('./redis-server')
 
-async function startServersWithClocks(t, count = 3) {
-  const clocks = Array.from({ length: count }, () => new Clock())
+const startServersWithClocks = (t, count = 3) => startServersWithUptimes(t, Array(count).fill(0))
+
+/** Starts one server for each uptime, in ms. It starts with a clock that is that far behind, which is then set right. */
+async function startServersWithUptimes(t, uptimes) {
+  const clocks = uptimes.map(() => new Clock())
+  for (const [i, clock] of clocks.entries()) clock.step(-uptimes[i])
   const cluster = new Cluster(await Promise.all(clocks.map(({ env }) => RedisServer.start({ env }))))
+  for (const clock of clocks) clock.real()
   t.after(async () => {
     await cluster.stop()
     for (const clock of clocks) clock.stop()
@@ -16,4 +22,4 @@ async function startServersWithClocks(t, count = 3) {
   return { cluster, clocks }
 }
 
-module.exports = { startServersWithClocks }
+module.exports = { startServersWithClocks, startServersWithUptimes }

@@ -1,0 +1,280 @@
+'use strict'
+
+// Servers are restarted one after the other, without waiting for their quarantines. Once too few servers are trusted,
+// the young ones vote in wide rounds, so locking goes on, and no lock has two holders. Processes agree on which servers
+// to trust, whatever they have seen themselves.
+
+const { describe, test } = require('node:test')
+const assert = require('node:assert/strict')
+const { isOnAllNodes, lockByHand, startCluster, GENEROUS_TIMEOUT } = require('./fault')
+const { startProcess } = require('../integration/cli/command')
+const { getClockSkipReason } = require('../helpers/clock-shim')
+const { startServersWithUptimes } = require('../helpers/clocked-servers')
+const { startProxies, getUrls } = require('../helpers/cluster')
+const {
+  connectAllNodes,
+  createRedlock,
+  enableRestartGuard,
+  uniqueKey,
+  useLongNodeTimeout,
+  AS_OTHER_PROCESS,
+} = require('../helpers/quorlock')
+const { sleep, waitFor } = require('../helpers/wait')
+
+enableRestartGuard()
+useLongNodeTimeout()
+
+/** No quarantine ends during a test, so whatever is granted after two restarts comes from young servers. */
+const MAX_TTL = 600_000
+const OPTIONS = { maxTtl: MAX_TTL }
+/** A restarted server outlasts this TTL within seconds. */
+const SHORT_TTL = 2000
+/** A lock with this TTL stays valid throughout a test, even if its holder is cut off. */
+const LONG_TTL = MAX_TTL / 2
+const PATIENTLY = { wait: 60_000 }
+const HOUR = 3_600_000
+
+const startOldServers = (t) => startServersWithUptimes(t, [HOUR, HOUR, HOUR])
+
+const statesAre = (redlock, ...states) =>
+  waitFor(() => redlock.stats().nodes.every(({ state }, node) => state === states[node]), {
+    what: `the nodes are ${states}`,
+  })
+
+/** An instance with connections of its own, which has seen nothing yet. It cannot reach the `unreachable` node. */
+async function startNewcomer(t, cluster, { unreachable, ...options } = {}) {
+  const proxies = await startProxies(t, cluster)
+  await proxies[unreachable]?.refuse()
+  return { redlock: createRedlock(t, getUrls(proxies), { ...OPTIONS, ...options }), proxies }
+}
+
+/**
+ * Resolves with the result of `acquire`, whose locks are on the second and third node only. Their holder is then cut
+ * off, so that it cannot restore them.
+ */
+async function holdOnBareQuorum(t, cluster, acquire, options) {
+  const { redlock, proxies } = await startNewcomer(t, cluster, { unreachable: 0, ...options })
+  const result = await acquire(redlock)
+  await Promise.all(proxies.map((proxy) => proxy.refuse()))
+  return result
+}
+
+const lockFreeKey = (redlock, ttl = SHORT_TTL) => redlock.withLock(uniqueKey(), ttl, () => {}, PATIENTLY)
+
+describe('restarts', { concurrency: true }, () => {
+  const withOldServers = { concurrency: true, skip: getClockSkipReason() }
+
+  describe('a rolling restart', withOldServers, () => {
+    /** Restarts each server as soon as `afterEach` has finished for the previous one. */
+    async function restartInTurn(cluster, redlock, afterEach) {
+      const states = ['up', 'up', 'up']
+      for (const [node, server] of cluster.servers.entries()) {
+        await server.restart()
+        states[node] = 'quarantined'
+        await statesAre(redlock, ...states)
+        await afterEach()
+      }
+      await statesAre(redlock, ...states)
+    }
+
+    test('running and new processes go on locking, and the leader keeps its term', async (t) => {
+      const { cluster } = await startOldServers(t)
+      const redlock = await connectAllNodes(t, cluster.urls, OPTIONS)
+      const key = uniqueKey()
+      const terms = []
+      const stop = new AbortController()
+      const lead = (lock) => {
+        terms.push(lock)
+        return new Promise((resolve) => lock.signal.addEventListener('abort', resolve))
+      }
+      const leading = redlock.runAsLeader(key, 30_000, lead, { signal: stop.signal })
+      await isOnAllNodes(cluster, key)
+
+      await restartInTurn(cluster, redlock, async () => {
+        const { redlock: newcomer } = await startNewcomer(t, cluster)
+        await Promise.all([lockFreeKey(redlock), lockFreeKey(newcomer)])
+        await isOnAllNodes(cluster, key)
+        await terms[0].extend(30_000)
+        assert.equal(await newcomer.tryAcquire(key, SHORT_TTL), null)
+      })
+
+      assert.deepEqual(
+        terms.map((lock) => lock.isHeld),
+        [true],
+      )
+      stop.abort()
+      await leading
+    })
+
+    test('fencing tokens keep growing, whichever process asks', async (t) => {
+      const { cluster } = await startOldServers(t)
+      const redlock = await connectAllNodes(t, cluster.urls, { ...OPTIONS, fencing: true })
+      const key = uniqueKey()
+      const tokens = []
+      const takeToken = (from) => from.withLock(key, SHORT_TTL, (lock) => tokens.push(lock.fencingToken), PATIENTLY)
+      await takeToken(redlock)
+
+      await restartInTurn(cluster, redlock, async () => {
+        const { redlock: newcomer } = await startNewcomer(t, cluster, { fencing: true })
+        await takeToken(newcomer)
+        await takeToken(redlock)
+      })
+
+      assert.equal(tokens.length, 7)
+      assert.ok(
+        tokens.slice(1).every((token, i) => token > tokens[i]),
+        String(tokens),
+      )
+    })
+
+    test('a shared lock stays held, admits other readers, and keeps writers out', async (t) => {
+      const { cluster } = await startOldServers(t)
+      const holder = await connectAllNodes(t, cluster.urls, { ...OPTIONS, ...AS_OTHER_PROCESS })
+      const other = await connectAllNodes(t, cluster.urls, OPTIONS)
+      const key = uniqueKey()
+      const lock = await holder.acquire(key, LONG_TTL, { shared: true })
+
+      await restartInTurn(cluster, other, async () => {
+        await isOnAllNodes(cluster, key)
+        await other.withLock(key, SHORT_TTL, () => {}, { ...PATIENTLY, shared: true })
+        assert.equal(await other.tryAcquire(key, SHORT_TTL), null)
+      })
+
+      assert.equal(await lock.release(), 'released')
+      await other.withLock(key, SHORT_TTL, () => {}, PATIENTLY)
+    })
+  })
+
+  describe('a wide round', withOldServers, () => {
+    /** Restarts these nodes, and resolves with an instance that has seen them restart. */
+    async function restartUnder(t, cluster, nodes) {
+      const { redlock, proxies } = await startNewcomer(t, cluster)
+      await statesAre(redlock, 'up', 'up', 'up')
+      await Promise.all(nodes.map((node) => cluster.servers[node].restart()))
+      await statesAre(redlock, ...[0, 1, 2].map((node) => (nodes.includes(node) ? 'quarantined' : 'up')))
+      return { rival: redlock, proxies }
+    }
+
+    test('is refused by a lock that one of its two servers has forgotten, whatever the TTLs', async (t) => {
+      const { cluster } = await startOldServers(t)
+      const [exclusive, shared] = await holdOnBareQuorum(t, cluster, (holder) =>
+        Promise.all([false, true].map((shared) => holder.acquire(uniqueKey(), LONG_TTL, { ...PATIENTLY, shared }))),
+      )
+      const { rival, proxies } = await restartUnder(t, cluster, [0, 1])
+      await lockFreeKey(rival)
+
+      assert.equal(await cluster.countHolding(exclusive.key), 1)
+      assert.equal(await rival.tryAcquire(exclusive.key, SHORT_TTL), null)
+      assert.equal(await rival.tryAcquire(exclusive.key, SHORT_TTL, { shared: true }), null)
+      assert.equal(await rival.tryAcquire(shared.key, SHORT_TTL), null)
+
+      // The two young servers would be a quorum, but the extra vote is missing.
+      await proxies[2].refuse()
+      await assert.rejects(rival.acquire(exclusive.key, SHORT_TTL, { wait: 1000 }), { code: 'ERR_QUORUM_UNAVAILABLE' })
+      assert.ok(exclusive.isHeld && shared.isHeld)
+    })
+
+    test('after both servers of a lock have forgotten it, a rival with the same TTL waits until it has expired', async (t) => {
+      const ttl = 6000
+      const { cluster } = await startOldServers(t)
+      const lock = await holdOnBareQuorum(t, cluster, (holder) => holder.acquire(uniqueKey(), ttl, PATIENTLY))
+      const { rival } = await restartUnder(t, cluster, [1, 2])
+
+      await rival.acquire(lock.key, ttl, { wait: 120_000 })
+      assert.equal(lock.isHeld, false, 'two processes hold the lock at once')
+    })
+
+    // The guarantees name this exception.
+    test('after both servers of a lock have forgotten it, only a rival with a shorter TTL becomes a second holder', async (t) => {
+      const { cluster } = await startOldServers(t)
+      const lock = await holdOnBareQuorum(t, cluster, (holder) => holder.acquire(uniqueKey(), LONG_TTL, PATIENTLY))
+      const { rival } = await restartUnder(t, cluster, [1, 2])
+      await lockFreeKey(rival)
+
+      const { code, retryAfter } = await rival.acquire(lock.key, LONG_TTL, { wait: 0 }).catch((error) => error)
+      assert.equal(code, 'ERR_QUORUM_UNAVAILABLE')
+      assert.ok(retryAfter > lock.remaining && retryAfter < MAX_TTL, `retryAfter is ${retryAfter}`)
+
+      assert.equal(await rival.withLock(lock.key, SHORT_TTL, () => lock.isHeld, PATIENTLY), true)
+    })
+  })
+
+  describe('a process that has not seen a restart', withOldServers, () => {
+    test('locks without the oldest of three servers that were started by hand', async (t) => {
+      const { cluster } = await startServersWithUptimes(t, [24_000, 12_000, 0])
+      const first = await connectAllNodes(t, cluster.urls, OPTIONS)
+      await lockFreeKey(first, MAX_TTL)
+
+      await cluster.servers[0].kill()
+      const { redlock: newcomer } = await startNewcomer(t, cluster)
+      await Promise.all([lockFreeKey(first, MAX_TTL), lockFreeKey(newcomer, MAX_TTL)])
+    })
+
+    test('reports the server as quarantined, although nobody has locked for minutes', async (t) => {
+      const { cluster, clocks } = await startOldServers(t)
+      const service = await connectAllNodes(t, cluster.urls)
+      await lockFreeKey(service)
+      await service.close()
+      for (const clock of clocks) clock.step(180_000)
+
+      await cluster.servers[0].restart()
+      const script = createRedlock(t, cluster.urls)
+      await statesAre(script, 'quarantined', 'up', 'up')
+    })
+
+    test('does not take it for a change of the nodes, so a quorum is enough', async (t) => {
+      const { cluster, clocks } = await startOldServers(t)
+      const earlier = await connectAllNodes(t, cluster.urls, { maxTtl: 5000 })
+      await lockFreeKey(earlier)
+      await earlier.close()
+      for (const clock of clocks) clock.step(5000)
+      await cluster.servers[2].restart()
+      for (const clock of clocks) clock.step(70_000)
+
+      const key = uniqueKey()
+      await lockByHand([cluster.servers[0]], key, MAX_TTL)
+      const later = await connectAllNodes(t, cluster.urls, { maxTtl: 5000 })
+      assert.equal(later.stats().otherNodes, false)
+      await later.withLock(key, 5000, () => {}, PATIENTLY)
+    })
+
+    test('does not vouch for the server under one key prefix because it is new to another', async (t) => {
+      const { cluster } = await startOldServers(t)
+      const orders = { keyPrefix: 'orders:' }
+      const lock = await holdOnBareQuorum(t, cluster, (holder) => holder.acquire('order', LONG_TTL, PATIENTLY), orders)
+      await cluster.servers[1].restart()
+
+      await lockFreeKey(await connectAllNodes(t, cluster.urls, { ...OPTIONS, keyPrefix: 'mail:' }))
+      await lockFreeKey(createRedlock(t, cluster.urls, { ...OPTIONS, ...orders }))
+
+      const { redlock: rival } = await startNewcomer(t, cluster, { unreachable: 2, ...orders })
+      await assert.rejects(rival.acquire('order', LONG_TTL, { wait: 3000 }), { code: 'ERR_QUORUM_UNAVAILABLE' })
+      await statesAre(rival, 'up', 'quarantined', 'down')
+      assert.equal(lock.isHeld, true)
+    })
+  })
+
+  const withSignals = { skip: process.platform === 'win32' && 'Windows cannot freeze a process' }
+  test('a process that was frozen until all quarantines had ended begins none of its own', withSignals, async (t) => {
+    const options = { ...GENEROUS_TIMEOUT, maxTtl: SHORT_TTL, defaultTtl: SHORT_TTL }
+    const { servers, urls } = await startCluster(t)
+    const watcher = await connectAllNodes(t, urls, options)
+    const frozen = startProcess(t, 'frozen', { ...options, nodes: urls })
+    await frozen.do('connect')
+
+    process.kill(frozen.child.pid, 'SIGSTOP')
+    await sleep(1000) // uptimes are in whole seconds
+    await Promise.all(servers.map((server) => server.restart()))
+    await statesAre(watcher, 'quarantined', 'quarantined', 'quarantined')
+    await statesAre(watcher, 'up', 'up', 'up')
+    await sleep(2000) // and so each process may be a second off, in either direction
+    process.kill(frozen.child.pid, 'SIGCONT')
+
+    const answers = []
+    await waitFor(async () => {
+      answers.push(await frozen.do('tryAcquire', uniqueKey(), SHORT_TTL))
+      return answers.at(-1) === 'granted'
+    })
+    assert.doesNotMatch(answers.join('\n'), /QUARANTINED/)
+  })
+})
