@@ -26,7 +26,8 @@ useLongNodeTimeout()
 
 /** No quarantine ends during a test, so whatever is granted after two restarts comes from young servers. */
 const MAX_TTL = 600_000
-const OPTIONS = { maxTtl: MAX_TTL }
+/** Shared locks rule out fencing, so only the test of the tokens has it. */
+const OPTIONS = { maxTtl: MAX_TTL, fencing: false }
 /** A restarted server outlasts this TTL within seconds. */
 const SHORT_TTL = 2000
 /** A lock with this TTL stays valid throughout a test, even if its holder is cut off. */
@@ -200,15 +201,22 @@ describe('restarts', { concurrency: true }, () => {
   })
 
   describe('a process that has not seen a restart', withOldServers, () => {
-    test('locks without the oldest of three servers that were started by hand', async (t) => {
-      const { cluster } = await startServersWithUptimes(t, [24_000, 12_000, 0])
-      const first = await connectAllNodes(t, cluster.urls, OPTIONS)
-      await lockFreeKey(first, MAX_TTL)
+    for (const [pace, gap] of [
+      ['seconds', 12_000],
+      ['hours', HOUR],
+    ]) {
+      test(`locks without the oldest of three servers that were started by hand, ${pace} apart`, async (t) => {
+        const { cluster } = await startServersWithUptimes(t, [2 * gap, gap, 0])
+        const proxies = await startProxies(t, cluster)
+        proxies[2].toClient.delay(30) // The youngest server is the last to connect.
+        const first = await connectAllNodes(t, getUrls(proxies), OPTIONS)
+        await lockFreeKey(first, MAX_TTL)
 
-      await cluster.servers[0].kill()
-      const { redlock: newcomer } = await startNewcomer(t, cluster)
-      await Promise.all([lockFreeKey(first, MAX_TTL), lockFreeKey(newcomer, MAX_TTL)])
-    })
+        await cluster.servers[0].kill()
+        const { redlock: newcomer } = await startNewcomer(t, cluster)
+        await Promise.all([lockFreeKey(first, MAX_TTL), lockFreeKey(newcomer, MAX_TTL)])
+      })
+    }
 
     test('reports the server as quarantined, although nobody has locked for minutes', async (t) => {
       const { cluster, clocks } = await startOldServers(t)

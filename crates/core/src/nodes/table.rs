@@ -408,9 +408,13 @@ impl NodeTable {
     /// The servers of the reachable nodes, as far as they report their `run_id` and their uptime. A young server is
     /// among them, because it counts for extensions even while it does not vote.
     pub(crate) fn voters(&self, now: Instant) -> impl Iterator<Item = Voter> {
+        // A record that trusts a quorum casts doubt on the servers that it leaves out. That must not happen to a server
+        // merely because it is the last to connect.
+        let is_settled = self.has_attempted_all_connects();
+
         (0..self.len()).filter(|node| self.is_reachable(*node)).filter_map(move |node| {
             let (run_id_prefix, uptime) = self.run_and_uptime(node, now)?;
-            Some(Voter { run_id_prefix, uptime, is_trusted: self.trust(node).is_trusted() })
+            Some(Voter { run_id_prefix, uptime, is_trusted: is_settled && self.trust(node).is_trusted() })
         })
     }
 
@@ -577,7 +581,7 @@ pub(crate) struct Voter {
     /// The first eight hex digits of the server's `run_id`.
     pub(crate) run_id_prefix: u32,
     pub(crate) uptime: Duration,
-    /// Its vote counts in full.
+    /// This process may record that the server's vote counts in full.
     pub(crate) is_trusted: bool,
 }
 

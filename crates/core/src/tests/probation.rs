@@ -117,6 +117,18 @@ fn servers_that_started_at_different_times_are_trusted_if_no_record_shows_earlie
 }
 
 #[test]
+fn a_new_server_is_trusted_although_two_old_ones_have_connected_first() {
+    let mut fixture = new_process();
+    fixture.connect_with_uptimes([OLD, OLD]);
+    fixture.run_for(ms(30));
+    fixture.connect_with_uptimes([OLD, OLD, Some(10)]);
+    fixture.run_for(ms(1000));
+
+    fixture.report_down(0);
+    assert!(fixture.try_lock());
+}
+
+#[test]
 fn a_cold_start_grants_locks_although_a_server_is_missing() {
     for uptimes in [[Some(0), Some(1), UNREACHABLE], [UNREACHABLE, Some(30), Some(32)]] {
         let mut fixture = new_process();
