@@ -303,11 +303,10 @@ impl MembershipTracker {
         let new_keys = core::mem::take(&mut progress.new_keys);
         self.partial_write_due.remove(node);
 
-        let are_trusted = voters.iter().all(|voter| voter.is_trusted);
         let is_full_write = self.full_write_due.remove(node);
         let keys: Vec<Box<str>> = if is_full_write {
             *own = own.with_servers(voters.iter().map(|voter| voter.run_id_prefix));
-            own.are_trusted = are_trusted;
+            own.are_trusted = voters.iter().all(|voter| voter.is_trusted);
             self.last_full_write_at = Some(now);
             self.was_active = false;
             progress.last_full_write_at = Some(now);
@@ -326,8 +325,11 @@ impl MembershipTracker {
         }
         self.next_sync = earliest([self.next_sync, Some(now + ACTIVE_SYNC_INTERVAL)]);
 
-        // A new prefix must not vouch for servers that were only found to be new under other prefixes.
-        Some((Membership { are_trusted: own.are_trusted && are_trusted, ..*own }, Keys::many(keys)))
+        // A new prefix must not vouch for servers that were only found to be new under other prefixes. That includes
+        // those that have become unreachable since the last full write, because the record still names them.
+        let is_trusted = |run: &u32| voters.iter().any(|voter| voter.run_id_prefix == *run && voter.is_trusted);
+        let are_trusted = own.are_trusted && own.servers().iter().all(is_trusted);
+        Some((Membership { are_trusted, ..*own }, Keys::many(keys)))
     }
 
     /// Whether this run of the node's server has replied to a request for all records that was sent at `since` or

@@ -227,6 +227,20 @@ fn a_server_that_seems_new_under_one_key_prefix_is_neither_trusted_nor_vouched_f
 }
 
 #[test]
+fn a_server_that_is_down_when_a_key_prefix_is_added_is_not_vouched_for_under_that_prefix() {
+    let mut fixture = new_process();
+    fixture.connect_with_uptimes([OLD, Some(5), OLD]);
+    fixture.run_for(ms(2000));
+    fixture.report_down(1);
+
+    fixture.engine.add_client(fixture.now, "orders:");
+    fixture.step(EngineInput::Tick);
+    let requests = fixture.take_requests(0);
+    let vouches = |request: &Request| matches!(&request.command, Command::SyncMembership(record) if record.membership.are_trusted);
+    assert!(!requests.is_empty() && !requests.iter().any(vouches), "{requests:?}");
+}
+
+#[test]
 fn new_servers_stay_up_for_clients_while_they_are_judged_for_a_further_key_prefix() {
     let mut fixture = new_process();
     fixture.connect_with_uptimes([Some(0), Some(10), Some(20)]);
