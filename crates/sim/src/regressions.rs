@@ -26,6 +26,8 @@ fn check_scenario(seed_count: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Ve
             addresses: vec![0, 1, 2],
             processes: vec![clock; 3],
             memberships: Vec::new(),
+            unanimous_processes: Vec::new(),
+            adds_prefix_late: false,
             latency: Latency {
                 base_us: 500,
                 jitter_us: 1000,
@@ -47,6 +49,7 @@ fn check_scenario(seed_count: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Ve
             heal_at: generate_plan(seed).heal_at,
             flaky_server: None,
             forbids_lock_loss: false,
+            forbids_failure: false,
             minority_outage: None,
         };
 

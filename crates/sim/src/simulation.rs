@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorlock_core::{EngineInput, NodeStatus};
+use quorlock_core::{EngineInput, NodeStatus, RoundRule};
 
 use crate::clock::Time;
 use crate::event::SimEvent;
@@ -58,6 +58,9 @@ pub(crate) struct Stats {
     pub(crate) histories_with_records: u64,
     pub(crate) events: u64,
     pub(crate) grants: u64,
+    /// The grants for which young servers have voted, by the rule of their round.
+    pub(crate) wide_grants: u64,
+    pub(crate) full_restart_grants: u64,
     pub(crate) calls: u64,
     pub(crate) requests: u64,
     pub(crate) faults: u64,
@@ -68,6 +71,8 @@ impl Stats {
         self.histories_with_records += other.histories_with_records;
         self.events += other.events;
         self.grants += other.grants;
+        self.wide_grants += other.wide_grants;
+        self.full_restart_grants += other.full_restart_grants;
         self.calls += other.calls;
         self.requests += other.requests;
         self.faults += other.faults;
@@ -101,6 +106,8 @@ pub(crate) struct Simulation {
 
     pub(crate) trace: Trace,
     pub(crate) stats: Stats,
+    /// For the statistics: the rule of each round that has asked a young server, by its lock id.
+    pub(crate) young_rounds: BTreeMap<[u8; 16], RoundRule>,
     /// The first violation.
     pub(crate) violation: Option<Violation>,
 
@@ -154,6 +161,7 @@ impl Simulation {
             is_healed: false,
             trace,
             stats: Stats { histories_with_records: plan.config.tracks_membership.into(), ..Stats::default() },
+            young_rounds: BTreeMap::new(),
             violation: None,
             kept_until: BTreeMap::new(),
             tokens: BTreeMap::new(),

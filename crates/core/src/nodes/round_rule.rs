@@ -9,7 +9,7 @@ use crate::nodes::mask::NodeMask;
 
 /// The votes that win a round. It is chosen when the round begins, and does not change with the servers' ages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum RoundRule {
+pub enum RoundRule {
     /// A quorum of trusted servers. Young servers are not asked.
     Normal,
     /// One server more than a quorum, including a quorum of the `elders`, which have outlasted the call's TTL.

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorlock_core::{
-    AcquireFailure, Command, Config, FailureReport, KeyMask, LocalBlocker, LockId, NodeErrorKind, Reply, RequestKind,
-    RestartGuard, Vote, VoteReport,
+    AcquireFailure, Command, Config, FailureReport, KeyMask, LocalBlocker, LockId, NodeErrorKind, NodeState, Reply,
+    RequestKind, RestartGuard, RoundRule, Vote, VoteReport,
 };
 
 use super::key_indices;
@@ -73,42 +73,67 @@ impl Simulation {
         servers.dedup();
 
         let valid_until = self.validity_end(index);
-        let protects = |server: &&usize| match self.plan.flaky_server {
-            Some(flaky) if flaky == **server => is_settling,
-            _ => self.servers[**server].holds_until(key, id, valid_until) || self.is_ignored_after_restart(**server),
+        let has_key = |server: usize| match self.plan.flaky_server {
+            Some(flaky) if flaky == server => is_settling,
+            _ => self.servers[server].holds_until(key, id, valid_until),
         };
-        let protecting = servers.iter().filter(protects).count();
-
-        if protecting < self.plan.process_config(process).quorum.min(servers.len()) {
-            let until_ms = valid_until as f64 / MS as f64;
-            let message = format!("call {index} is valid until {until_ms} ms, on only {protecting} servers");
-            self.violate("quorum_holds_key", message);
+        let quorum = self.plan.process_config(process).quorum.min(servers.len());
+        if servers.iter().filter(|server| has_key(**server)).count() >= quorum {
+            return;
         }
+
+        // A restarted server protects the lock as well as if it still had the key, provided that it does not count
+        // towards a quorum, and cannot complete a round that needs more votes either.
+        let protecting = servers.iter().filter(|server| has_key(**server) || self.is_distrusted(**server)).count();
+        let rival = (0..self.processes.len()).find(|rival| self.could_young_servers_grant(*rival, has_key));
+
+        let until_ms = valid_until as f64 / MS as f64;
+        let weakness = match rival {
+            _ if protecting < quorum => format!("on only {protecting} servers"),
+            Some(rival) => format!("but young servers would grant its key to process {rival}"),
+            None => return,
+        };
+        self.violate("quorum_holds_key", format!("call {index} is valid until {until_ms} ms, {weakness}"));
     }
 
-    /// Whether a server has restarted and no process counts its votes. Such a server cannot help a second holder, so it
-    /// protects a lock as well as if it still had the key.
-    fn is_ignored_after_restart(&self, server: usize) -> bool {
-        let state = &self.servers[server];
-        if self.plan.config.restart_guard == RestartGuard::Off || state.run == 0 {
+    /// Whether a server has restarted, and no process counts its vote towards a quorum.
+    fn is_distrusted(&self, server: usize) -> bool {
+        if self.plan.config.restart_guard == RestartGuard::Off || self.servers[server].run == 0 {
             return false;
         }
 
-        let ignores = |process: usize, node: usize| {
-            let link = &self.links_from(process)[node];
-            let is_connected = state.is_up && link.is_up && link.run == state.run;
-            let engine = &self.processes[process].engine;
-            let now = self.processes[process].clock.monotonic(self.now);
-
-            !is_connected
-                || self
-                    .plan
-                    .engine_node_index(process, node)
-                    .is_none_or(|index| engine.node_error(now, index).is_some())
+        let trusts = |process: usize, node: usize| {
+            let state = &self.processes[process];
+            let counts = |index| {
+                let (node_state, _) = state.engine.node_state(state.clock.monotonic(self.now), index);
+                matches!(node_state, NodeState::Up | NodeState::Refusing)
+            };
+            self.can_ask(process, node) && self.plan.engine_node_index(process, node).is_some_and(counts)
         };
 
         let mut nodes = (0..self.plan.config.node_count).filter(|node| self.plan.addresses[*node] == server);
-        nodes.all(|node| (0..self.processes.len()).all(|process| ignores(process, node)))
+        nodes.all(|node| !(0..self.processes.len()).any(|process| trusts(process, node)))
+    }
+
+    /// Whether a process could win a wide round or a full restart on the servers that lack a key, with the shortest ttl
+    /// of the history.
+    fn could_young_servers_grant(&self, process: usize, has_key: impl Fn(usize) -> bool) -> bool {
+        let nodes = self.plan.nodes_used_by(process);
+        let grants =
+            |index: &usize| self.can_ask(process, nodes[*index]) && !has_key(self.plan.addresses[nodes[*index]]);
+        let granting = (0..nodes.len()).filter(grants).collect();
+
+        let state = &self.processes[process];
+        let ttl = self.plan.ops.iter().map(|op| op.ttl).min().unwrap_or(self.plan.config.max_ttl);
+        let rule = state.engine.winning_rule(state.clock.monotonic(self.now), ttl, granting);
+        rule.is_some_and(|rule| rule != RoundRule::Normal)
+    }
+
+    /// Whether a process could ask the node's current server for a lock.
+    fn can_ask(&self, process: usize, node: usize) -> bool {
+        let server = &self.servers[self.plan.addresses[node]];
+        let link = &self.links_from(process)[node];
+        server.is_up && link.is_up && link.run == server.run && !self.processes[process].has_other_prefix
     }
 
     /// Returns the true time until which a holder believes its lock to be valid.
@@ -233,8 +258,15 @@ impl Simulation {
 
         let error_count = votes.iter().filter(|vote| matches!(vote, VoteReport::Error(_))).count();
         let blocker = report.and_then(|report| report.local_blocker.as_ref());
-        let is_outage = error_count > tolerated_errors && !blocker.is_some_and(LocalBlocker::proves_holder);
-        let agrees_with_votes = is_outage == (failure == AcquireFailure::Unavailable);
+        let is_outage = |tolerated| error_count > tolerated && !blocker.is_some_and(LocalBlocker::proves_holder);
+        let is_unavailable = failure == AcquireFailure::Unavailable;
+
+        // A round with young voters needs at least one more vote, and may depend on particular nodes, or on all.
+        let agrees_with_votes = match report.is_some_and(|report| report.has_young_voters) {
+            false => is_unavailable == is_outage(tolerated_errors),
+            true if is_unavailable => is_outage(0),
+            true => !is_outage(tolerated_errors.saturating_sub(1)),
+        };
         if votes.len() != node_count || !agrees_with_votes {
             self.violate(
                 "errors_explained",

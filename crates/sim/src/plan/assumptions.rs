@@ -13,11 +13,17 @@ use crate::simulation::Simulation;
 impl Simulation {
     /// Whether a fault may be injected now.
     ///
-    /// Unless the [records reveal the restarts](Plan::do_records_reveal_restarts), the `Observed` restart guard
-    /// protects a process only if it was connected to a server before that server restarted. In a random plan that must
-    /// stay within the assumptions, no process then crashes after a server has restarted, and no server restarts until
-    /// each new process has connected to all servers. In addition, at least one server never restarts, because a holder
-    /// that reconnects late could otherwise lose its lock.
+    /// If the [records reveal the restarts](Plan::do_records_reveal_restarts), everything is allowed. Otherwise a random
+    /// plan with the `Observed` guard has to avoid the "Restarts that go unnoticed" of `docs/explanation/guarantees.md`:
+    ///
+    /// - A false cold start, missing records and an earlier failover only mislead a process that has not seen the
+    ///   restart. So no process crashes after a server has restarted, and no server restarts until each new process has
+    ///   connected to all servers.
+    /// - After a full restart, a holder that reconnects late may lose its lock. So one server never restarts.
+    /// - A rival with a shorter ttl needs no rule, because no ttl of a random plan outlasts the reclaim period.
+    ///
+    /// Random plans last only a few seconds. The restarts that need more time to stay within the assumptions are in
+    /// [`crate::scenarios::young_servers`].
     pub(crate) fn is_fault_allowed(&self, kind: FaultKind) -> bool {
         let is_observed = self.plan.config.restart_guard == RestartGuard::Observed;
         if !is_observed || self.plan.fault_model != FaultModel::WithinAssumptions || self.plan.is_scenario {
@@ -51,7 +57,7 @@ impl Plan {
         let mut restarted_servers = BTreeSet::new();
         for fault in &self.faults {
             match fault.kind {
-                FaultKind::Restart { data_loss: DataLoss::AsReplica, .. } => return false,
+                FaultKind::Restart { data_loss: DataLoss::AsReplica | DataLoss::Replaced, .. } => return false,
                 FaultKind::Restart { server, .. } => _ = restarted_servers.insert(server),
                 _ => {}
             }

@@ -14,6 +14,7 @@ use super::{Cancel, FaultModel, Latency, MinorityOutage, Op, Plan};
 use crate::clock::{Clock, MS, SECOND, Time};
 use crate::rng::Rng;
 use crate::scenarios::pick_scenario;
+use crate::world::heal::PROBE_WAIT;
 
 const SECOND_US: i64 = 1_000_000;
 const YEAR_US: i64 = 365 * 86_400 * SECOND_US;
@@ -69,6 +70,8 @@ pub(crate) fn generate_plan(seed: u64) -> Plan {
         addresses,
         processes,
         memberships: Vec::new(),
+        unanimous_processes: Vec::new(),
+        adds_prefix_late: false,
         latency,
         ops: Vec::new(),
         faults: Vec::new(),
@@ -83,6 +86,7 @@ pub(crate) fn generate_plan(seed: u64) -> Plan {
         heal_at,
         flaky_server: None,
         forbids_lock_loss: false,
+        forbids_failure: false,
         minority_outage: None,
     };
     plan.faults = draw_faults(rng, &plan);
@@ -99,8 +103,10 @@ pub(crate) fn generate_plan(seed: u64) -> Plan {
     }
     plan.ops = ops;
 
-    // A further outage could cost the quorum if some servers are already of no use.
-    if !has_skewed_minority && !has_duplicate_server && plan.flaky_server.is_none() {
+    // A further outage could cost the quorum if some servers are already of no use. And after a full restart,
+    // locks need all nodes until the quarantine ends.
+    let needs_all_nodes = !plan.unanimous_processes.is_empty() || plan.config.quarantine() > PROBE_WAIT;
+    if !has_skewed_minority && !has_duplicate_server && plan.flaky_server.is_none() && !needs_all_nodes {
         plan.minority_outage = draw_minority_outage(rng, &plan.config);
     }
     plan
@@ -245,7 +251,7 @@ fn insert_idle_hour(rng: &mut Rng, plan: &mut Plan, ops: &mut [Op]) {
 }
 
 /// Makes the calls of some plans use semaphores or shared locks.
-fn draw_lock_modes(rng: &mut Rng, plan: &mut Plan, ops: &mut [Op]) {
+pub(crate) fn draw_lock_modes(rng: &mut Rng, plan: &mut Plan, ops: &mut [Op]) {
     if rng.percent(20) {
         plan.has_semaphores = true;
         draw_limits(rng, ops);

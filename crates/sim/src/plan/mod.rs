@@ -37,6 +37,10 @@ pub(crate) struct Plan {
     pub(crate) processes: Vec<Clock>,
     /// The nodes that each process uses. If this is empty, all processes use all nodes.
     pub(crate) memberships: Vec<Vec<usize>>,
+    /// The processes whose quorum is their whole membership, as in the safe procedure for changing the nodes.
+    pub(crate) unanimous_processes: Vec<usize>,
+    /// Whether new processes, except process 0, begin with another key prefix, and add the workload's at their first call.
+    pub(crate) adds_prefix_late: bool,
     pub(crate) latency: Latency,
     pub(crate) ops: Vec<Op>,
     pub(crate) faults: Vec<Fault>,
@@ -64,6 +68,8 @@ pub(crate) struct Plan {
     pub(crate) flaky_server: Option<usize>,
     /// Whether losing a lock counts as a violation.
     pub(crate) forbids_lock_loss: bool,
+    /// Whether a call that fails counts as a violation. Otherwise that is only so for the final probes.
+    pub(crate) forbids_failure: bool,
     /// An outage that begins when all other faults end.
     pub(crate) minority_outage: Option<MinorityOutage>,
 }
@@ -114,7 +120,8 @@ impl Plan {
         }
 
         let Some(nodes) = self.memberships.get(process) else { return config };
-        Config { node_count: nodes.len(), quorum: nodes.len() / 2 + 1, ..config }
+        let quorum = if self.unanimous_processes.contains(&process) { nodes.len() } else { nodes.len() / 2 + 1 };
+        Config { node_count: nodes.len(), quorum, ..config }
     }
 
     /// Returns the longest node timeout that any process may have.
@@ -293,6 +300,8 @@ pub(crate) enum DataLoss {
     Nothing,
     /// Everything, but in a failover: an empty replica is promoted, so its uptime shows no restart.
     AsReplica,
+    /// Everything, because the address now leads to another server, which has been running for just as long.
+    Replaced,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -10,20 +10,22 @@ pub(crate) mod fairness;
 pub(crate) mod flaky_server;
 pub(crate) mod membership;
 pub(crate) mod overload;
+pub(crate) mod probation;
 pub(crate) mod restarts;
+pub(crate) mod young_servers;
 
 use std::time::Duration;
 
 use quorlock_core::{LockMode, RestartGuard, RetryPolicy};
 
 use crate::clock::{Clock, MS, SECOND, Time};
-use crate::plan::{Fault, FaultKind, FaultModel, Op, Plan};
+use crate::plan::{DataLoss, Fault, FaultKind, FaultModel, Op, PauseLength, Plan};
 use crate::rng::Rng;
 
 /// Turns some of the eligible plans into a scenario, and leaves the rest unchanged.
 pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let choice = rng.below(100);
-    if choice >= 48 || !is_eligible(plan) {
+    if choice >= 59 || !is_eligible(plan) {
         return;
     }
 
@@ -51,6 +53,17 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         40 | 41 if has_rivals => restarts::restart_all_servers(rng, plan, ops),
         42 => membership::wait_for_version_barrier(rng, plan, ops),
         43..48 => fairness::contend_in_remote_queue(rng, plan, ops, servers),
+        48..50 if has_rivals => young_servers::restart_hastily(rng, plan, ops),
+        50 if has_rivals => young_servers::lose_one_copy(rng, plan, ops),
+        51 if has_rivals && rng.percent(50) => young_servers::restart_in_turn(rng, plan, ops),
+        52 if has_rivals => young_servers::restart_after_full_restart(rng, plan, ops),
+        53 if has_rivals => young_servers::change_nodes(rng, plan, ops),
+        54 if has_rivals && rng.percent(50) => young_servers::lose_fence_before_wide_round(rng, plan, ops, servers),
+        54 if has_rivals => young_servers::promote_during_silence(rng, plan, ops, servers),
+        55 if has_rivals => probation::start_by_hand(rng, plan, ops),
+        56 if has_rivals => probation::restart_unrecorded_server(rng, plan, ops, servers),
+        57 if has_rivals => probation::add_prefix_after_restart(rng, plan, ops, servers),
+        58 if has_rivals && rng.percent(50) => probation::restart_quorum_together(rng, plan, ops, servers),
         _ => plan.is_scenario = false,
     }
 }
@@ -111,6 +124,51 @@ fn disconnect_before(call_at: Time, process: usize, node: usize) -> Fault {
 /// Returns a fault that makes a process start only at `start`, by crashing it when the history begins.
 fn delay_start(process: usize, start: Time) -> Fault {
     Fault::at(0, FaultKind::Crash { process, duration: start })
+}
+
+/// Returns a fault that kills a server, which starts again without its data after `downtime`.
+fn restart(at: Time, server: usize, downtime: Time) -> Fault {
+    Fault::at(at, FaultKind::Restart { server, duration: downtime, data_loss: DataLoss::Everything })
+}
+
+/// Returns a fault that suspends a process.
+fn pause(at: Time, process: usize, duration: Time) -> Fault {
+    Fault::at(at, FaultKind::Pause { process, duration: PauseLength::For(duration) })
+}
+
+/// Prepares a plan for a scenario about the default restart guard. Its quarantine is long enough for servers to be
+/// young for most of the history, and it has no faults yet.
+fn use_long_quarantine(plan: &mut Plan) {
+    plan.config.restart_guard = RestartGuard::Observed;
+    plan.config.tracks_membership = true;
+    plan.config.max_ttl = Duration::from_secs(30);
+    plan.latency.disable_slow_messages();
+    plan.faults.clear();
+    allow_long_holds(plan);
+}
+
+/// Gives some plans five servers instead of three. Returns all servers in a random order.
+fn draw_servers(rng: &mut Rng, plan: &mut Plan) -> Vec<usize> {
+    if rng.percent(35) {
+        plan.config.node_count = 5;
+        plan.config.quorum = 3;
+        plan.addresses = (0..5).collect();
+        // The median clock is right even if one server's is not.
+        let mut clocks = plan.servers.clone();
+        clocks.sort_by_key(|clock| clock.wall);
+        plan.servers.resize(5, clocks[1].clone());
+    }
+
+    let mut servers = plan.addresses.clone();
+    rng.shuffle(&mut servers);
+    servers
+}
+
+/// Gives all servers and processes the same clock.
+fn synchronize_clocks(plan: &mut Plan) {
+    let clock = Clock { ppm: 0, ..plan.servers[0].clone() };
+    plan.servers.fill(clock.clone());
+    plan.processes.fill(clock);
 }
 
 /// Restores the defaults of the limits that end a long hold, which a random plan may have made very short.

@@ -10,7 +10,7 @@ use crate::plan::{DataLoss, Fault, FaultKind, Op, PauseLength, Plan, Trigger};
 use crate::rng::Rng;
 
 /// The error of the processes' wall clocks, which is slightly less than servers tolerate in a fencing token.
-const CLOCK_SKEW_US: i64 = 990_000;
+pub(super) const CLOCK_SKEW_US: i64 = 990_000;
 
 /// Tries to make fencing tokens go backward.
 ///
@@ -99,7 +99,7 @@ pub(super) fn restart_only_server(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<
     ops.sort_by_key(|op| op.at);
 }
 
-/// All servers restart together without their data while a lock is held. The other processes start at that time, so
+/// All servers restart together without their data while a lock is held. Most other processes start at that time, so
 /// they find no sign of earlier locks. The holder must repair its lock, and nobody else may acquire it.
 pub(super) fn restart_all_servers(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.config.restart_guard = RestartGuard::Observed;
@@ -123,7 +123,9 @@ pub(super) fn restart_all_servers(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<
     *ops = vec![Op { renew: true, ttl: Duration::from_secs(5), ..acquire(plan, 0, start, hold_for) }];
     for process in 1..plan.processes.len() {
         let downtime = rng.below(SECOND);
-        plan.faults.push(Fault::at(restart_at, FaultKind::Crash { process, duration: downtime }));
+        if rng.percent(70) {
+            plan.faults.push(Fault::at(restart_at, FaultKind::Crash { process, duration: downtime }));
+        }
         ops.push(acquire(plan, process, restart_at + downtime + rng.between(1, 500) * MS, MS));
     }
 }

@@ -15,7 +15,7 @@ use crate::plan::{DataLoss, FaultKind, MinorityOutage, Op};
 use crate::simulation::Simulation;
 
 /// How long a probe waits, which is long enough for every quarantine to end and every lock to expire.
-const PROBE_WAIT: Duration = Duration::from_secs(60);
+pub(crate) const PROBE_WAIT: Duration = Duration::from_secs(60);
 /// Longer than [`PROBE_WAIT`], so that a probe fails if it depends on the servers that are down.
 const OUTAGE_DURATION: Time = 70 * SECOND;
 

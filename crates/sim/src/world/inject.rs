@@ -286,6 +286,9 @@ impl Simulation {
         self.processes[process] =
             Process::new(&config, &previous.clock, incarnation, self.plan.seed, process as u64, self.now);
         self.processes[process].disrupted_at = self.now;
+        if self.plan.adds_prefix_late && process > 0 {
+            self.processes[process].use_other_prefix(&config, self.now);
+        }
 
         for node in self.plan.nodes_used_by(process) {
             self.schedule(self.now, SimEvent::Connect { process, node, incarnation });

@@ -6,6 +6,7 @@
 
 use quorlock_core::{
     Command, Config, EngineInput, NodeError, NodeErrorKind, NodeStatus, Reply, ReplyEnvelope, Request, RequestKind,
+    RoundRule, SharedCommand,
 };
 
 use super::link::{InFlightRequest, connection_error};
@@ -101,6 +102,8 @@ impl Simulation {
             self.calls.note_extension(now, request.id, seq);
         }
 
+        self.note_round_rule(process, &request);
+
         let latency = self.plan.latency.clone();
         let local_now = self.processes[process].read_clock(now);
         let link = self.link(process, node);
@@ -131,6 +134,21 @@ impl Simulation {
         if !had_timeout_check {
             let deadline = local_now + self.plan.process_config(process).node_timeout;
             self.schedule_timeout_check(self.processes[process].clock.time_of(deadline), process, node, epoch);
+        }
+    }
+
+    /// Remembers the rule of the round that a request belongs to, unless it is a normal one.
+    fn note_round_rule(&mut self, process: usize, request: &Request) {
+        let (Command::Acquire { .. } | Command::Shared(SharedCommand::Acquire { .. })) = request.command else {
+            return;
+        };
+        let state = &self.processes[process];
+        let Some(call) = state.call_by_slot.get(&request.request_id.slot) else { return };
+
+        let nodes = (0..self.plan.nodes_used_by(process).len()).collect();
+        let rule = state.engine.winning_rule(state.clock.monotonic(self.now), self.calls.all[*call].op.ttl, nodes);
+        if let Some(rule @ (RoundRule::Wide { .. } | RoundRule::FullRestart)) = rule {
+            self.young_rounds.insert(*request.id.as_bytes(), rule);
         }
     }
 

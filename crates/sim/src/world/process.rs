@@ -18,8 +18,10 @@ pub(crate) struct Process {
     pub(crate) engine: Engine,
     pub(crate) platform: SimPlatform,
     pub(crate) clock: Clock,
-    /// The engine's only client.
+    /// The client that makes the calls.
     pub(crate) client: ClientId,
+    /// Whether that client still has another key prefix than the workload, and has made no call.
+    pub(crate) has_other_prefix: bool,
     /// The index of the call that has last used each slot of the engine.
     pub(crate) call_by_slot: BTreeMap<SlotIndex, usize>,
     /// When the timer is due, or `Time::MAX` if it is not set.
@@ -57,9 +59,7 @@ pub(crate) struct Process {
 impl Process {
     /// Processes with the same `seed`, `stream` and `incarnation` draw the same random numbers.
     pub(crate) fn new(config: &Config, clock: &Clock, incarnation: u32, seed: u64, stream: u64, now: Time) -> Self {
-        // As in production, a client of real servers has both the membership records and a name.
-        let process_name = config.tracks_membership.then(|| "simulator".into());
-        let mut engine = Engine::new(Config { process_name, ..config.clone() });
+        let mut engine = new_engine(config);
         let client = engine.add_client(clock.monotonic(now), "").expect("a new engine has room for a client");
         let rng = Rng::new(seed, 1000 + stream * 100 + u64::from(incarnation));
 
@@ -68,6 +68,7 @@ impl Process {
             platform: SimPlatform { rng, unix_micros: clock.wall(now) },
             clock: clock.clone(),
             client,
+            has_other_prefix: false,
             call_by_slot: BTreeMap::new(),
             timer_at: Time::MAX,
             is_drain_scheduled: false,
@@ -85,6 +86,19 @@ impl Process {
             connected_at: 0,
             dns_changed_at: 0,
         }
+    }
+
+    /// Replaces the client of a process that has not connected yet with one that has another key prefix.
+    pub(crate) fn use_other_prefix(&mut self, config: &Config, now: Time) {
+        self.engine = new_engine(config);
+        self.add_client(now, "other:");
+    }
+
+    /// Adds a client with this key prefix, which makes the calls from now on.
+    pub(crate) fn add_client(&mut self, now: Time, key_prefix: &str) {
+        self.client =
+            self.engine.add_client(self.clock.monotonic(now), key_prefix).expect("there is room for a client");
+        self.has_other_prefix = !key_prefix.is_empty();
     }
 
     /// Whether this incarnation is still alive. If not, the events that were scheduled for it are stale.
@@ -109,6 +123,12 @@ impl Process {
         self.buffered_js_events.clear();
         self.call_by_slot.clear();
     }
+}
+
+fn new_engine(config: &Config) -> Engine {
+    // As in production, a client of real servers has both the membership records and a name.
+    let process_name = config.tracks_membership.then(|| "simulator".into());
+    Engine::new(Config { process_name, ..config.clone() })
 }
 
 /// The engine's source of randomness and wall-clock time.

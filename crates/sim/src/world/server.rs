@@ -145,7 +145,7 @@ impl SimServer {
     pub(crate) fn start(&mut self, now: Time, data_loss: DataLoss) {
         match data_loss {
             DataLoss::Nothing => {}
-            DataLoss::Everything | DataLoss::AsReplica => self.discard_writes_since(0),
+            DataLoss::Everything | DataLoss::AsReplica | DataLoss::Replaced => self.discard_writes_since(0),
             DataLoss::Since(duration) => self.discard_writes_since(now.saturating_sub(duration)),
         }
 
@@ -154,11 +154,13 @@ impl SimServer {
 
         self.has_started_empty = matches!(data_loss, DataLoss::Everything);
         self.run += 1;
-        if matches!(data_loss, DataLoss::AsReplica) {
-            self.promotion_count += 1;
-        } else {
-            self.restart_count += 1;
-            self.started_at_ms = self.wall(now) / 1000;
+        match data_loss {
+            DataLoss::AsReplica => self.promotion_count += 1,
+            DataLoss::Replaced => self.restart_count += 1,
+            DataLoss::Everything | DataLoss::Since(_) | DataLoss::Nothing => {
+                self.restart_count += 1;
+                self.started_at_ms = self.wall(now) / 1000;
+            }
         }
         self.is_up = true;
     }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use quorlock_core::{
-    AcquireFailure, AcquireParams, ClientEvent, ClientEventKind, EngineInput, LockId, LossReason, SlotIndex,
+    AcquireFailure, AcquireParams, ClientEvent, ClientEventKind, EngineInput, LockId, LossReason, RoundRule, SlotIndex,
 };
 
 use super::call::{CallState, Hold};
@@ -25,6 +25,9 @@ impl Simulation {
         self.stats.calls += 1;
 
         let state = &mut self.processes[process];
+        if state.has_other_prefix {
+            state.add_client(self.now, "");
+        }
         let local_now = state.read_clock(self.now);
         let slot = state.engine.reserve(state.client);
         state.call_by_slot.insert(slot, index);
@@ -155,6 +158,11 @@ impl Simulation {
     fn start_holding(&mut self, index: usize, id: LockId, token: u64, permit: usize) {
         self.check_bounded_wait(index);
         self.stats.grants += 1;
+        match self.young_rounds.remove(id.as_bytes()) {
+            Some(RoundRule::Wide { .. }) => self.stats.wide_grants += 1,
+            Some(RoundRule::FullRestart) => self.stats.full_restart_grants += 1,
+            Some(RoundRule::Normal) | None => {}
+        }
 
         let call = &mut self.calls.all[index];
         call.state = CallState::Held;
@@ -186,7 +194,7 @@ impl Simulation {
         self.check_errors_explained(index, failure, report.as_ref());
         self.check_bounded_wait(index);
 
-        let must_succeed = self.calls.all[index].is_probe || self.plan.has_shared_locks && self.plan.forbids_lock_loss;
+        let must_succeed = self.calls.all[index].is_probe || self.plan.forbids_failure;
         if must_succeed && !self.plan.has_large_clock_jump() {
             self.violate("liveness", format!("call {index} has failed, although the system has recovered"));
         }
