@@ -502,7 +502,7 @@ impl ReplicatedLock {
         let seq = match (self.target, request.kind) {
             (Target::Held, RequestKind::Lock { seq }) => seq,
             (Target::Released { .. }, _) => {
-                self.on_release_reply(context, node, vote);
+                self.on_release_reply(context, node, vote.error.is_none());
                 return None;
             }
             (Target::Held | Target::Abandoned, _) => return None,
@@ -701,17 +701,15 @@ impl ReplicatedLock {
         self.send_due_requests(context);
     }
 
-    /// A failed release is retried with backoff. If the node is down or refuses all writes, the retry waits for
-    /// [`Self::on_node_available`].
-    fn on_release_reply(&mut self, context: &mut RedlockContext, node: usize, vote: &Vote) {
-        let has_succeeded = vote.error.is_none();
+    /// A failed release is retried with backoff. If the node is down, the retry waits for [`Self::on_node_available`].
+    fn on_release_reply(&mut self, context: &mut RedlockContext, node: usize, has_succeeded: bool) {
         self.progress[node].schedule_retry(context, RELEASE_BACKOFF);
 
         if has_succeeded {
             self.maybe_held_on.remove(node);
             self.add_to_release_log(context);
         }
-        if has_succeeded || !context.nodes.is_reachable(node) || refuses_all_writes(context, node, vote) {
+        if has_succeeded || !context.nodes.is_reachable(node) {
             self.progress[node].next_send_at = None;
         }
     }

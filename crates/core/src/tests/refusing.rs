@@ -231,7 +231,7 @@ fn replies_that_needed_no_memory_do_not_end_the_refusing_state() {
 }
 
 #[test]
-fn renewals_and_releases_wait_for_a_read_only_node_and_are_sent_once_it_recovers() {
+fn renewals_and_releases_back_off_on_a_read_only_node_and_are_sent_once_it_recovers() {
     let mut fixture = Fixture::new(3);
     let released = fixture.hold_lock(params("released", ms(60_000)));
     fixture.hold_lock(renewed("held", ms(30_000)));
@@ -240,7 +240,9 @@ fn renewals_and_releases_wait_for_a_read_only_node_and_are_sent_once_it_recovers
 
     fixture.step(EngineInput::Release { slot: released });
     let requests = fixture.watch_last_node(ms(10_000), Some(NodeErrorKind::ReadOnly));
-    assert!(requests.len() - count_probes(&requests) <= 4, "{requests:?}");
+    let releases = requests.iter().filter(|request| request.command.is_release()).count();
+    assert!(releases <= 14, "a release is retried once a second: {requests:?}");
+    assert!(requests.len() - count_probes(&requests) - releases <= 3, "{requests:?}");
 
     fixture.run_for(ms(100));
     assert_eq!(fixture.count_nodes_with("released"), 0);
