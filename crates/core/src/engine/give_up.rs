@@ -65,6 +65,7 @@ impl Engine {
         if let Some(blocker) = local_queues.blocker(call, &acquisition.queues)
             && let Some(SlotState::Acquiring(ahead)) = self.slots.get(blocker)
             && ahead.params.keys == *keys
+            && !ahead.is_ttl_too_long(&self.context)
             && let Some(round) = ahead.failed_round()
         {
             return Some(round);
