@@ -162,7 +162,7 @@ impl MemoryServer {
                 Reply::Holders(request.keys.iter().map(|key| self.read_holder(now_us, key)).collect())
             }
             Command::SyncMembership(ref record) => self.sync_membership(now_us, &request.keys, **record),
-            Command::ReadRecords => self.read_records(now_us, &request.keys),
+            Command::ReadRecords => Reply::Membership(self.read_records(now_us, &request.keys)),
             Command::Enqueue { waiter, waited_us, shared } => self.enqueue(now_us, request, waiter, waited_us, shared),
             Command::NotifyNext { waiter, evict_unresponsive } => {
                 core::iter::once(self.notify_next(&request.keys, waiter, evict_unresponsive)).collect()
@@ -515,7 +515,7 @@ impl MemoryServer {
 
     fn sync_membership(&mut self, now_us: u64, keys: &Keys, record: MembershipRecord) -> Reply {
         if self.is_oom {
-            return Reply::from_error(NodeError::new(NodeErrorKind::Oom, "out of memory"));
+            return Reply::Membership(MembershipReply { was_write_refused: true, ..self.read_records(now_us, keys) });
         }
 
         for key in keys.iter_arcs() {
@@ -535,10 +535,10 @@ impl MemoryServer {
             records.sort_unstable();
         }
 
-        self.read_records(now_us, keys)
+        Reply::Membership(self.read_records(now_us, keys))
     }
 
-    fn read_records(&self, now_us: u64, keys: &Keys) -> Reply {
+    fn read_records(&self, now_us: u64, keys: &Keys) -> MembershipReply {
         let read = |key: Arc<str>| {
             let stored = self.records.get(&key).filter(|(expiry, _)| *expiry >= now_us / 1000);
             (key, stored.map(|(_, records)| records.clone()).unwrap_or_default())
@@ -546,7 +546,7 @@ impl MemoryServer {
         let records = keys.iter_arcs().map(read).collect();
 
         let version_barrier_for = Duration::from_micros(self.version_barrier_until_us.saturating_sub(now_us));
-        Reply::Membership(MembershipReply { records, version_barrier_for, clock: Some(now_us) })
+        MembershipReply { records, version_barrier_for, was_write_refused: false, clock: Some(now_us) }
     }
 
     fn is_above_fence(&self, key: &str, tokens: TokenRange) -> bool {

@@ -56,7 +56,8 @@ pub enum RequestKind {
     NotifyNext,
     /// Reads who holds a key, for the `inspect()` call in the slot.
     Inspect,
-    /// Acquires a key that expires at once, to find out whether the node accepts writes. The request belongs to no slot.
+    /// Acquires a key that expires at once, to find out whether the node accepts writes. The request belongs to no
+    /// slot.
     WriteProbe,
     /// Leaves the [`GrantMark`] of this client. The request belongs to no slot.
     Mark { client: ClientId },
@@ -417,6 +418,8 @@ pub struct MembershipReply {
     /// How long the version barrier lasts, or zero without one. Until it ends, this version must acquire no new locks
     /// on the node, because processes with a newer protocol version would not respect them.
     pub version_barrier_for: Duration,
+    /// The node has returned the records, but has not stored this process's, for example because it is out of memory.
+    pub was_write_refused: bool,
     /// The node's clock in microseconds since 1970, if the node reveals it.
     pub clock: Option<u64>,
 }

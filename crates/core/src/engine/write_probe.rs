@@ -14,7 +14,7 @@ use crate::engine::{Engine, SlotState};
 use crate::error::NodeErrorKind;
 use crate::id::ClientId;
 use crate::platform::Platform;
-use crate::protocol::{ReplyEnvelope, RequestKind, Vote};
+use crate::protocol::{MembershipReply, Reply, ReplyEnvelope, RequestKind, Vote};
 use crate::redlock::replication::{ACQUIRE_SEQ, RecoveryKind};
 use crate::slab::SlotId;
 use crate::time::Instant;
@@ -27,6 +27,9 @@ const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 impl Engine {
     /// Learns from a reply whether the node refuses writes, or schedules a probe if the reply only suggests so.
     pub(super) fn track_write_refusal(&mut self, platform: &mut dyn Platform, node: usize, envelope: &ReplyEnvelope) {
+        if let Reply::Membership(MembershipReply { was_write_refused: true, .. }) = envelope.reply {
+            return self.schedule_probe(node, PROBE_INTERVAL);
+        }
         let Some(vote) = envelope.reply.vote() else { return };
         let request_id = envelope.request_id;
         let sender = SlotId { slot: request_id.slot, generation: request_id.generation };

@@ -89,25 +89,27 @@ fn encode_field_name(MembershipRecord { membership, run_id_prefix, .. }: &Member
     format!("{node_count}/{quorum}/{max_ttl_ms}/{}/{run_id_prefix:08x}{suffix}", servers.join(","))
 }
 
-/// Decodes the values of the commands from [`encode`]. An error of any command except `TIME` fails the request.
+/// Decodes the values of the commands from [`encode`]. An error of any command except `TIME` fails the request,
+/// unless the server merely accepts no writes, because its records can still be read.
 pub(crate) fn decode(request: &Request, values: &[Value]) -> Reply {
     let message = "the server gave an answer that does not fit the commands for its record";
     let unexpected = || Reply::from_error(NodeError::new(NodeErrorKind::Protocol, message));
     let Some((time, values)) = values.split_last() else { return unexpected() };
 
-    let server_error = values.iter().find_map(|value| match value {
-        Value::ServerError(error) => Some(error::from_server(error)),
-        _ => None,
-    });
-    if let Some(error) = server_error {
-        return Reply::from_error(error);
+    let mut reply = MembershipReply { clock: decode_time(time), ..MembershipReply::default() };
+    for value in values {
+        let Value::ServerError(error) = value else { continue };
+        match error::from_server(error) {
+            NodeError { kind: NodeErrorKind::Oom | NodeErrorKind::ReadOnly, .. } => reply.was_write_refused = true,
+            error => return Reply::from_error(error),
+        }
     }
 
-    let mut reply = MembershipReply { clock: decode_time(time), ..MembershipReply::default() };
     for (key, values) in request.keys.iter_arcs().zip(values.chunks(values_per_key(request))) {
         let (fields, barrier_ttl_ms) = match (&request.command, values) {
             (Command::ReadRecords, [fields, Value::Int(ttl)])
             | (Command::SyncMembership(_), [Value::Int(_), Value::Int(1), fields, Value::Int(ttl)]) => (fields, *ttl),
+            (Command::SyncMembership(_), [_, _, fields, Value::Int(ttl)]) if reply.was_write_refused => (fields, *ttl),
             _ => return unexpected(),
         };
         let Some(fields) = fields.as_map_iter() else { return unexpected() };
@@ -255,6 +257,16 @@ mod tests {
         assert_eq!(clock(Value::Array(vec![bulk("1750000000"), bulk("12")])), Some(1_750_000_000_000_012));
         assert_eq!(clock(redis::parse_redis_value(b"-NOPERM no\r\n").unwrap()), None);
         assert_eq!(clock(Value::Array(vec![bulk("soon"), bulk("12")])), None);
+    }
+
+    #[test]
+    fn the_records_of_a_server_that_refuses_writes_are_still_decoded() {
+        let full = redis::parse_redis_value(b"-OOM command not allowed\r\n").unwrap();
+        let values = [full, Value::Int(0), Value::Array(vec![bulk(FIELD), bulk("5031")]), Value::Int(-2), Value::Nil];
+
+        let Reply::Membership(reply) = decode(&request(), &values) else { panic!("the records were expected") };
+        assert!(reply.was_write_refused);
+        assert_eq!(reply.records[0].1, [record()]);
     }
 
     #[test]
