@@ -7,19 +7,20 @@
 //! 1. **Another process trusts it,** according to a record under each key prefix in use.
 //! 2. **The records of all nodes show no earlier use.** A lock that the server has forgotten was also on another node,
 //!    where the holder's record names the server's previous run.
-//! 3. **A quorum that includes it has started together,** and the records that can be read name no previous run. That
-//!    is taken for a cold start, so that locking can begin while a node is missing. This case is a heuristic, and
-//!    `docs/explanation/guarantees.md` names the restarts for which it is wrong.
+//! 3. **A quorum that includes it has started together.** That is taken for a cold start, so that locking can begin
+//!    while a node is missing. This case is a heuristic, and `docs/explanation/guarantees.md` names the restarts for
+//!    which it is wrong.
 //!
-//! In cases 2 and 3, the records must have been requested after the server's reclaim period. By then, every round has
-//! ended in which its previous run may have voted.
+//! None of them applies while a record names a server that may be this one's previous run, even if that record turns up
+//! later. In cases 2 and 3, the records must have been requested after the server's reclaim period. By then, every
+//! round has ended in which its previous run may have voted.
 
 use core::time::Duration;
 
 use crate::membership::MembershipTracker;
+use crate::membership::record::Membership;
 use crate::nodes::mask::NodeMask;
 use crate::nodes::table::NodeTable;
-use crate::nodes::trust::Trust;
 use crate::prelude::*;
 use crate::time::Instant;
 
@@ -30,23 +31,27 @@ const COLD_START_WINDOW: Duration = Duration::from_secs(2);
 /// called whenever a node or a record has changed. Returns whether any server was reviewed, in which case the table
 /// must be refreshed.
 pub(crate) fn review_probation(nodes: &mut NodeTable, membership: &mut MembershipTracker, now: Instant) -> bool {
-    let awaits_verdict = |node: &usize| nodes.trust(*node).awaits_verdict() && nodes.is_reachable(*node);
-    let reviewed: NodeMask = (0..nodes.len()).filter(awaits_verdict).collect();
+    let may_be_new = |node: &usize| nodes.trust(*node).may_be_new() && nodes.is_reachable(*node);
+    let reviewed: NodeMask = (0..nodes.len()).filter(may_be_new).collect();
 
     for node in reviewed.iter() {
-        let since = nodes.trust(node).reclaim_end();
-        let is_reclaim_over = nodes.trust(node).state() != Trust::Reclaiming;
-        if is_reclaim_over {
+        let trust = *nodes.trust(node);
+        let since = trust.reclaim_end();
+        let needs_fresh_records = !trust.is_trusted() && now >= since;
+        if needs_fresh_records {
             membership.sync_unless_synced_since(since);
         }
 
         let evidence = Evidence { nodes, membership, now, node, since };
-        let has_fresh_records = is_reclaim_over && !evidence.is_reading();
+        let has_fresh_records = needs_fresh_records && !evidence.is_reading();
+        let seems_new = trust.is_trusted()
+            || evidence.is_vouched_for()
+            || (has_fresh_records && (evidence.is_unused() || evidence.is_cold_start()));
 
-        if evidence.is_vouched_for() || (has_fresh_records && (evidence.is_unused() || evidence.is_cold_start())) {
+        if seems_new && !evidence.may_have_predecessor() {
             nodes.trust_mut(node).on_found_new();
-        } else if has_fresh_records && nodes.has_attempted_all_connects() {
-            nodes.trust_mut(node).on_probation_failed();
+        } else if trust.is_trusted() || (has_fresh_records && nodes.has_attempted_all_connects()) {
+            nodes.trust_mut(node).on_found_suspect(now);
         }
     }
 
@@ -80,7 +85,7 @@ impl Evidence<'_> {
             (0..self.nodes.len()).all(|node| self.has_read(node) && self.membership.has_all_records(node));
         let was_left_out = |run| self.membership.was_locking_possible_without(run, self.now);
 
-        has_all_records && !self.has_lost_a_server() && !self.nodes.run_id_prefix(self.node).is_some_and(was_left_out)
+        has_all_records && !self.nodes.run_id_prefix(self.node).is_some_and(was_left_out)
     }
 
     /// Case 3.
@@ -93,7 +98,6 @@ impl Evidence<'_> {
 
         (0..self.nodes.len()).filter(has_started_together).count() >= self.nodes.quorum
             && self.recording_nodes().all(|node| self.has_read(node))
-            && !self.has_lost_a_server()
     }
 
     /// The reachable nodes that store records. A server that hides its `run_id` or its uptime stores none.
@@ -110,15 +114,21 @@ impl Evidence<'_> {
         self.nodes.run_id_prefix(node).is_some_and(|run| self.membership.has_read(node, run, self.since))
     }
 
-    /// Whether a record has more servers unknown to this process than there are nodes whose server it does not know.
-    /// At least one of them has then restarted or been replaced.
-    fn has_lost_a_server(&self) -> bool {
+    /// Whether a record names a server that has disappeared, and that no record names together with this one.
+    ///
+    /// A server has disappeared if its record has more servers unknown to this process than there are nodes whose
+    /// server this process does not know.
+    fn may_have_predecessor(&self) -> bool {
+        let Some(run) = self.nodes.run_id_prefix(self.node) else { return false };
         let known: Vec<u32> = (0..self.nodes.len()).filter_map(|node| self.nodes.run_id_prefix(node)).collect();
         let unknown_nodes = self.nodes.len() - known.len();
 
-        self.membership.recent_memberships(self.now).any(|membership| {
-            let unknown_servers = membership.servers().iter().filter(|server| !known.contains(server)).count();
-            unknown_servers > unknown_nodes
+        let records = || self.membership.recent_memberships(self.now).map(Membership::servers);
+        let ran_beside = |other: &u32| records().any(|servers| servers.contains(&run) && servers.contains(other));
+
+        records().any(|servers| {
+            let unknown = || servers.iter().filter(|server| !known.contains(server));
+            unknown().count() > unknown_nodes && !unknown().all(ran_beside)
         })
     }
 }

@@ -21,7 +21,7 @@ pub enum RoundRule {
     /// All servers, which have started at about the same time.
     ///
     /// None of them can remember a lock from before, so waiting would only help a holder that has missed the reclaim
-    /// period. If only some have restarted since a lock was granted, the others still refuse it.
+    /// period. A later lock is safe unless every server that has it has restarted again.
     FullRestart,
 }
 

@@ -177,22 +177,20 @@ impl ServerTrust {
         }
     }
 
-    /// Whether the membership records could still make the server [`Trust::New`].
-    pub(crate) fn awaits_verdict(&self) -> bool {
-        self.may_be_new && !self.is_trusted()
+    /// Whether the membership records decide if the server is [`Trust::New`].
+    pub(crate) fn may_be_new(&self) -> bool {
+        self.may_be_new && self.state != Trust::Mature
     }
 
     /// The records show that the server has forgotten no lock.
     pub(crate) fn on_found_new(&mut self) {
-        debug_assert!(self.awaits_verdict(), "records cannot overrule what this process has seen");
+        debug_assert!(self.may_be_new(), "records cannot overrule what this process has seen");
         self.state = Trust::New;
     }
 
-    /// The records that can be read do not show that the server is new.
-    pub(crate) fn on_probation_failed(&mut self) {
-        if self.state == Trust::Probation {
-            self.state = Trust::Young;
-        }
+    /// The records do not show that the server is new, or no longer do.
+    pub(crate) fn on_found_suspect(&mut self, now: Instant) {
+        self.state = if now < self.reclaim_end { Trust::Reclaiming } else { Trust::Young };
     }
 
     /// The process begins to use another key prefix, under which the server may have forgotten locks after all.
@@ -327,7 +325,7 @@ mod tests {
             states(trust, [2011, 2012, 62_661, 62_662]),
             [Trust::Reclaiming, Trust::Young, Trust::Young, Trust::Mature]
         );
-        assert!(!trust.awaits_verdict());
+        assert!(!trust.may_be_new());
     }
 
     #[test]
@@ -364,7 +362,7 @@ mod tests {
     fn the_strict_guard_distrusts_a_server_that_hides_its_uptime_and_ignores_the_records() {
         assert_eq!(matures_in(RestartGuard::Strict, &ServerIdentity::default(), FIRST), QUARANTINE_MS);
         assert!(judge(RestartGuard::Observed, &ServerIdentity::default(), FIRST).is_trusted());
-        assert!(!judge(RestartGuard::Strict, &server(0), FIRST).awaits_verdict());
+        assert!(!judge(RestartGuard::Strict, &server(0), FIRST).may_be_new());
     }
 
     #[test]

@@ -199,6 +199,33 @@ fn a_server_is_not_new_if_locking_has_been_possible_without_it() {
 }
 
 #[test]
+fn a_false_cold_start_ends_once_the_missing_node_is_read_and_does_not_spread() {
+    let mut fixture = new_process();
+    fixture.write_record(0, &[1, 9], true);
+    fixture.connect_with_uptimes([UNREACHABLE, Some(0), Some(1)]);
+    assert!(fixture.try_lock());
+
+    fixture.connect_with_uptimes([OLD]);
+    fixture.settle();
+    assert!(fixture.is_quarantined(1));
+
+    let mut newcomer = Fixture { nodes: fixture.nodes, ..new_process() };
+    newcomer.connect_with_uptimes([OLD, Some(1), Some(2)]);
+    newcomer.run_for(ms(2000));
+    assert!(newcomer.is_quarantined(1));
+}
+
+#[test]
+fn the_restart_of_one_new_server_casts_no_doubt_on_those_that_ran_beside_it() {
+    let mut fixture = new_process();
+    fixture.write_record(1, &[9, 2], false);
+    fixture.write_record(1, &[9, 2, 3], true);
+    fixture.connect_with_uptimes([Some(0), Some(20), Some(10)]);
+    fixture.run_for(ms(2000));
+    assert_eq!([0, 1, 2].map(|node| fixture.is_quarantined(node)), [true, false, false]);
+}
+
+#[test]
 fn the_record_of_an_idle_process_still_reveals_a_restart() {
     let mut fixture = new_process();
     fixture.write_record(0, &[1, 3, 9], true);
