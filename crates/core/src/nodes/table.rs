@@ -176,6 +176,11 @@ impl NodeTable {
 
         let changes = (0..self.len()).filter_map(|node| self.refresh(node, now)).collect();
 
+        let have_all_changed = self.entries.iter().all(|entry| entry.trust.is_young_after_change());
+        if have_all_changed && config.restart_guard == RestartGuard::Observed && self.is_full_restart(config, now) {
+            self.entries.iter_mut().for_each(|entry| entry.trust.on_full_restart());
+        }
+
         let quarantined = self.entries.iter().filter(|entry| entry.is_quarantined());
         let ends = quarantined.flat_map(|entry| [entry.trust.next_change_at(), entry.vetoes.end_after(now)]);
         self.next_quarantine_end = earliest(ends).and_then(Instant::finite);

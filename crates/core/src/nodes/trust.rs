@@ -193,6 +193,18 @@ impl ServerTrust {
         self.state = if now < self.reclaim_end { Trust::Reclaiming } else { Trust::Young };
     }
 
+    /// Whether the reclaim period is over that began when this process saw the server change.
+    pub(crate) fn is_young_after_change(&self) -> bool {
+        self.has_changed && self.state == Trust::Young
+    }
+
+    /// All servers have restarted together. A process that starts now would judge them by their records, so this one
+    /// does too. Otherwise it would need every node for a minute, while `doctor` reports a spare one.
+    pub(crate) fn on_full_restart(&mut self) {
+        self.has_changed = false;
+        self.may_be_new = true;
+    }
+
     /// The process begins to use another key prefix, under which the server may have forgotten locks after all.
     pub(crate) fn on_new_prefix(&mut self, now: Instant) {
         if self.state == Trust::New {

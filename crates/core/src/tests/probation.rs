@@ -226,6 +226,25 @@ fn the_restart_of_one_new_server_casts_no_doubt_on_those_that_ran_beside_it() {
 }
 
 #[test]
+fn after_a_restart_of_all_servers_a_running_process_trusts_them_as_a_new_process_does() {
+    let mut fixture = new_process();
+    fixture.connect_with_uptimes([OLD; 3]);
+    fixture.settle();
+
+    fixture.connect_with_uptimes([UNREACHABLE; 3]);
+    for node in 0..3 {
+        fixture.nodes[node].restart_empty();
+        let run_id = Some(format!("{:08x}", node + 4).into());
+        let identity = ServerIdentity { run_id, uptime: Some(ms(0)), ..ServerIdentity::default() };
+        fixture.step(EngineInput::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
+    }
+    fixture.run_for(ms(2012));
+
+    fixture.report_down(0);
+    assert!(fixture.try_lock());
+}
+
+#[test]
 fn the_record_of_an_idle_process_still_reveals_a_restart() {
     let mut fixture = new_process();
     fixture.write_record(0, &[1, 3, 9], true);
