@@ -7,6 +7,19 @@ const lateHolder = 'servers=0 restarts=1 pauses=1 ttl=4000 longest=4000 step=100
 /** A server restarts, and the processes may start at any time, each on its own side of a partition. */
 const newcomer =
   'starts=1 partitions=2 restarts=1 pauses=1 calls=1/0 fencing=0 ttl=3000 longest=3000 step=1000 until=2000'
+/** Servers stay young for longer than a history lasts. */
+const longQuarantine = 'longest=20000 step=1000'
+/**
+ * One server is young and lacks a lock, whose holder may be suspended when a second server restarts. A rival with a
+ * short ttl can then begin a wide round.
+ */
+const oneLostCopy = `young=1 from=6000 restarts=1 pauses=1 slow=11 ttl=4000/100 ${longQuarantine} until=9000`
+/** Both servers of a lock restart, and the rival has the same ttl. */
+const hastyRollout = `restarts=2 together=1 pauses=1 slow=13 calls=1/0 fencing=0 ttl=4000 ${longQuarantine} until=3000`
+/** All servers have restarted together and grant a lock, and two of them restart again. */
+const fullRestart = `young=3 from=3000 restarts=2 together=1 pauses=1 calls=1/0 ttl=4000 ${longQuarantine} until=6000`
+/** Like `oneLostCopy`, but the rival's quorum is all nodes, as during the safe procedure for changing the nodes. */
+const unanimousRival = `${oneLostCopy} fencing=0 quorum=2/3`
 
 /** The scopes that CI searches. Together, they take a few minutes on one core. */
 export const scopes = [
@@ -29,6 +42,15 @@ export const scopes = [
   'restarts=3 together=1 step=500 until=2500',
   lateHolder,
   newcomer,
+  // Wide rounds: with fencing tokens, beside a shared holder, with a larger quorum, and with a delayed request.
+  `${oneLostCopy} fencing=1`,
+  `${oneLostCopy} fencing=0 shared=1/0`,
+  unanimousRival,
+  hastyRollout,
+  `young=2 from=7000 late=2 fencing=1 ttl=100 ahead=900000/0 ${longQuarantine} until=9000`,
+  // Rounds after a full restart.
+  fullRestart,
+  `young=3 from=3000 late=2 fencing=1 ttl=4000 ${longQuarantine} until=4000`,
   // A restart with `restartGuard: 'strict'`.
   'guard=3 late=1 restarts=1 step=250',
   // A restart without the membership records, as with nodes in the memory of a process.
@@ -94,6 +116,9 @@ export const mutantScopes = {
   RestoresBlindly: lateHolder,
   NewcomerTrustsBehindPartition: newcomer,
   ShortQuarantine: `${shortQuarantine} records=0`,
+  NoExtraVote: `${oneLostCopy} fencing=0`,
+  TtlAgeIgnored: hastyRollout,
+  FullRestartOnQuorum: fullRestart,
   NeverRepaired: 'late=1',
   DeletedAtDeadline: 'late=1',
   NoDrift: 'ttl=9000 longest=9000 until=9500',

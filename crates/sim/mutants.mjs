@@ -8,8 +8,10 @@
 
 /** The expression that picks the clock on which the next token range is based. */
 const medianClock = 'own_clock.clamp(clock_at(last_index / 2), clock_at(clocks.len() / 2))'
-/** The instant from which a restarted server may extend leases again. */
-const afterLongestRound = 'now + MAX_ROUND_DURATION + self.drift(MAX_ROUND_DURATION)'
+/** For how long a restarted server does not count for extensions. */
+const longestRound = 'MAX_ROUND_DURATION + self.drift(MAX_ROUND_DURATION)'
+/** The condition of a cold start that no reachable node's records are missing. */
+const hasReadReachableNodes = 'self.recording_nodes().all(|node| self.has_read(node))'
 /** The loop that dequeues the waiters which the engine then enqueues again under its new channel. */
 const dequeueWaiters = `for &call in &waiters {
   if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) {
@@ -71,19 +73,15 @@ export const mutants = {
   ShortQuarantine: [
     'The quarantine allows neither for rounds in flight nor for uptimes being reported in whole seconds.',
     [
-      'nodes/quarantine.rs',
+      'nodes/trust.rs',
       'key_lifetime + fence_margin + UPTIME_RESOLUTION',
       'key_lifetime + fence_margin - MAX_ROUND_DURATION',
     ],
   ],
   QuarantineWithoutSkew: [
     'The quarantine allows neither for rounds in flight nor for skew between wall clocks.',
-    ['nodes/quarantine.rs', 'if self.fencing { FENCE_SKEW_MARGIN } else { Duration::ZERO }', 'Duration::ZERO'],
-    [
-      'nodes/quarantine.rs',
-      'self.max_key_lifetime(self.max_ttl + MAX_ROUND_DURATION)',
-      'self.max_key_lifetime(self.max_ttl)',
-    ],
+    ['nodes/trust.rs', 'if self.fencing { FENCE_SKEW_MARGIN } else { Duration::ZERO }', 'Duration::ZERO'],
+    ['nodes/trust.rs', 'self.max_key_lifetime(ttl + MAX_ROUND_DURATION)', 'self.max_key_lifetime(ttl)'],
   ],
   ForeignFenceAck: [
     'A server records a new token range for an id that does not hold the lock.',
@@ -189,18 +187,6 @@ export const mutants = {
     "An extension with a short ttl brings the key's expiry forward on the server.",
     ['memory_server.rs', 'entry.expiry.is_none_or(|current| current < expiry)', 'true'],
   ],
-  NoReclaim: [
-    'After the only server has restarted, the client acquires new locks on it without waiting for the reclaim period.',
-    ['nodes/quarantine.rs', 'replaced.map(|_| now + RECLAIM_PERIOD)', 'None'],
-  ],
-  NewcomerTrusts: [
-    'A new process immediately acquires locks on servers that have just started without their data.',
-    ['nodes/quarantine.rs', 'uptime < RECLAIM_PERIOD + UPTIME_RESOLUTION', 'uptime < Duration::ZERO'],
-  ],
-  NewcomerTrustsBehindPartition: [
-    'A new process trusts a young server although it cannot read the membership record that would reveal the restart.',
-    ['membership/probation.rs', 'nodes.clone().all(|other| self.has_read(other, node))', 'true'],
-  ],
   QuarantinedGrantCounted: [
     'The vote of a quarantined node counts.',
     ['redlock/round.rs', 'context.nodes.next_quarantine_end().is_some()', 'false'],
@@ -214,17 +200,154 @@ export const mutants = {
       false`,
     ],
   ],
+  MatureAfterReclaim: [
+    'A restarted server counts towards a quorum as soon as its reclaim period has ended.',
+    ['nodes/trust.rs', 'now + config.quarantine().saturating_sub(age)', 'reclaim_end'],
+  ],
+  LatecomerTrusts: [
+    'A process trusts a young server unless it has seen the restart for itself.',
+    ['nodes/trust.rs', '*age < config.quarantine()', 'guard == RestartGuard::Reclaim && *age < config.quarantine()'],
+  ],
+  NoReclaim: [
+    'After the only server has restarted, the client acquires new locks on it without waiting for the reclaim period.',
+    ['nodes/trust.rs', 'config.extension_delay() + RECLAIM_PERIOD', 'Duration::ZERO'],
+  ],
+  NewcomerTrusts: [
+    'A new process immediately acquires locks on servers that have just started without their data.',
+    [
+      'nodes/trust.rs',
+      'Self::reclaiming(config, now, age, RECLAIM_PERIOD)',
+      'Self::reclaiming(config, now, age, Duration::ZERO)',
+    ],
+  ],
   ExtendsRightAfterRestart: [
     'A restarted server counts towards extensions at once, although it may have voted in a round that is still in flight.',
-    ['nodes/quarantine.rs', afterLongestRound, 'now'],
+    ['nodes/trust.rs', longestRound, 'Duration::ZERO'],
   ],
   ExtendsAfterOwnRound: [
     "A restarted server counts towards extensions after this process's round timeout, although others have longer ones.",
-    ['nodes/quarantine.rs', afterLongestRound, 'now + self.node_timeout'],
+    ['nodes/trust.rs', longestRound, 'self.node_timeout'],
+  ],
+  ReplacementKeepsUptime: [
+    'A server that has taken the place of another one is as old as its uptime says.',
+    ['nodes/trust.rs', '*uptime <= silent_for', 'true'],
+  ],
+  ReplicaKeepsUptime: [
+    'A promoted replica is as old as its uptime says, if it may have started since the last reply of its node.',
+    ['nodes/trust.rs', 'identity.promoted_replid.is_none()', 'true'],
+  ],
+  NoWideRound: [
+    'Young servers never vote, so a rolling restart stops locking until they are mature.',
+    ['nodes/round_rule.rs', 'voter_count > config.quorum', 'false'],
+  ],
+  NoExtraVote: [
+    'A quorum is enough to win a wide round.',
+    ['nodes/round_rule.rs', 'config.quorum + 1', 'config.quorum'],
+  ],
+  WideRoundOfAllNodes: [
+    'If the quorum is all nodes, their votes are enough for a wide round.',
+    ['nodes/round_rule.rs', 'config.quorum + 1', '(config.quorum + 1).min(config.node_count)'],
+    [
+      'nodes/round_rule.rs',
+      'voter_count > config.quorum',
+      'voter_count > config.quorum || voter_count == config.node_count',
+    ],
+  ],
+  TtlAgeIgnored: [
+    'A wide round needs no quorum of servers that have outlasted its ttl.',
+    ['nodes/round_rule.rs', 'self.young & old_enough', 'self.young'],
+  ],
+  EldersNeedNotGrant: [
+    'A wide round begins only if a quorum has outlasted its ttl, but can win without the votes of that quorum.',
+    ['redlock/tally.rs', 'self.only_of(elders).result(config.quorum)', 'result'],
+  ],
+  WideTokensOnQuorum: [
+    'In a wide round, it is enough that a quorum records the fencing tokens.',
+    ['acquire/mod.rs', 'self.round.rule().votes_needed(context.config())', 'context.quorum()'],
   ],
   AllRestartedWait: [
-    'After all servers have restarted, running processes wait out the longest ttl while new processes do not.',
+    'After all servers have restarted, running processes wait until the servers are older than the ttl.',
     ['nodes/table.rs', 'longest - shortest < FULL_RESTART_WINDOW', 'false'],
+  ],
+  AnyRestartIsFull: [
+    'The votes of all servers are always enough, however far apart the servers have started.',
+    ['nodes/table.rs', 'longest - shortest < FULL_RESTART_WINDOW', 'true'],
+  ],
+  FailoverIsFullRestart: [
+    'Servers that started together long ago are taken for a full restart when they replace others.',
+    ['nodes/table.rs', 'shortest < config.quarantine()', 'true'],
+  ],
+  FullRestartOnQuorum: [
+    'A quorum is enough to win a round after a full restart.',
+    [
+      'redlock/tally.rs',
+      'self.result(rule.votes_needed(config))',
+      'self.result(if rule == RoundRule::FullRestart { config.quorum } else { rule.votes_needed(config) })',
+    ],
+  ],
+  SeenRestartOverruled: [
+    'The records can show that a server is new, although this process has seen it change.',
+    [
+      'nodes/trust.rs',
+      'Self { has_changed: true, ..trust }.at(now)',
+      'Self { has_changed: true, may_be_new: true, ..trust }.at(now)',
+    ],
+  ],
+  NeverVouchedFor: [
+    'A new process does not trust a young server that other processes trust.',
+    ['membership/probation.rs', 'evidence.is_vouched_for()', 'false'],
+  ],
+  NeverUnused: [
+    'Servers that were started one after the other are never found to be new.',
+    ['membership/probation.rs', 'evidence.is_unused()', 'false'],
+  ],
+  NoColdStart: [
+    'Locking cannot begin on young servers while one node is missing.',
+    ['membership/probation.rs', 'evidence.is_cold_start()', 'false'],
+  ],
+  AnyRecordVouches: [
+    'A record vouches for its servers, although its process does not trust them.',
+    ['membership/mod.rs', 'record.membership.are_trusted', 'true'],
+  ],
+  StaleRecordsCount: [
+    'A new process judges a server by records that it read before the reclaim period had ended.',
+    ['membership/probation.rs', 'nodes.trust(node).reclaim_end()', 'Instant::ZERO'],
+  ],
+  NewcomerTrustsBehindPartition: [
+    'A new process trusts a young server although it cannot read the membership record that would reveal the restart.',
+    [
+      'membership/probation.rs',
+      'self.has_read(node) && self.membership.has_all_records(node)',
+      '!self.nodes.is_reachable(node) || self.has_read(node)',
+    ],
+  ],
+  LostServerIgnored: [
+    'A server is taken to be unused, although a record names a server that has disappeared.',
+    ['membership/probation.rs', 'has_all_records && !self.has_lost_a_server()', 'has_all_records'],
+  ],
+  LeftOutServerTrusted: [
+    'A server is taken to be unused, although processes have been locking without it.',
+    ['membership/probation.rs', 'self.membership.was_locking_possible_without(run, self.now)', 'false'],
+  ],
+  AnyStartIsCold: [
+    'Any reachable quorum is taken for a cold start, however far apart its servers have started.',
+    ['membership/probation.rs', 'uptime.abs_diff(own_uptime) <= COLD_START_WINDOW', 'true'],
+  ],
+  ColdStartDespiteRecords: [
+    'A new process assumes a cold start although a record names a server that has disappeared.',
+    ['membership/probation.rs', `${hasReadReachableNodes} && !self.has_lost_a_server()`, hasReadReachableNodes],
+  ],
+  ColdStartWithoutRecords: [
+    'A new process assumes a cold start although a reachable node has not returned its records.',
+    ['membership/probation.rs', hasReadReachableNodes, 'true'],
+  ],
+  NewUnderAnyPrefix: [
+    'A server that was found to be new under one key prefix is not judged again for another.',
+    ['context.rs', 'self.redlock.nodes.on_new_prefix(self.redlock.now);', ''],
+  ],
+  VouchesUnderNewPrefix: [
+    'A process vouches under a new key prefix for a server that it cannot reach, and has not judged again.',
+    ['membership/mod.rs', 'own.servers().iter().all(is_trusted)', 'voters.iter().all(|voter| voter.is_trusted)'],
   ],
   BlockedLoopHoldsLock: [
     'A process holds on to a lock although its event loop is blocked and never accepts the grant.',
@@ -276,14 +399,6 @@ export const mutants = {
     'The validity does not allow for clock drift.',
     ['config/timing.rs', 'ttl.mul_f64(self.drift_factor) + DRIFT_FLOOR', 'Duration::ZERO'],
   ],
-  LatecomerTrusts: [
-    'A server that started while the others were already in use may vote at once.',
-    [
-      'nodes/quarantine.rs',
-      '(uptime.saturating_add(UPTIME_RESOLUTION) <= in_use).then(|| end_from_start(uptime))',
-      'None',
-    ],
-  ],
   UncontactedNodesBlamed: [
     'A call that had no time to send any request reports that the nodes timed out.',
     [
@@ -330,7 +445,7 @@ export const mutants = {
   ],
   VersionBarrierIgnored: [
     'A process acquires locks despite the version barrier of a newer protocol version.',
-    ['nodes/table.rs', 'is_period_running(self.version_barrier_until, now)', 'false'],
+    ['nodes/table.rs', 'is_period_running(version_barrier_until, now)', 'false'],
   ],
   CopiesAlike: [
     'Two processes that were restored from the same snapshot generate the same lock ids.',

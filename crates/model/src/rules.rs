@@ -4,7 +4,7 @@
 //! safety argument in `crates/core/src/redlock/mod.rs`. `__test__/property/simulator/model-checker.test.js` verifies
 //! the quotations.
 
-use quorlock_core::LockId;
+use quorlock_core::{LockId, RoundRule};
 
 use crate::action::ActionKind;
 use crate::clock::{MS, Time};
@@ -57,7 +57,9 @@ impl World<'_> {
         }
 
         let competes = |rival: &&HeldLock| rival.id != lock.id && !rival.has_missed_restart && !rival.is_superseded;
-        for rival in self.contenders(process).flat_map(|contender| &contender.locks).filter(competes) {
+        let is_shared = |process: usize| self.scope.programs[process].params.mode.is_shared();
+        let rivals = self.contender_indices(process).filter(|other| !(is_shared(process) && is_shared(*other)));
+        for rival in rivals.flat_map(|other| &self.processes[other].locks).filter(competes) {
             if rival.valid_until > self.now {
                 return Some(MUTUAL_EXCLUSION);
             }
@@ -66,14 +68,25 @@ impl World<'_> {
             }
         }
 
-        let protects = |node: &usize| {
-            self.keys_expire_at(*node, process, lock.id) >= lock.valid_until || self.is_ignored_after_restart(*node)
-        };
-        let protecting = (0..self.servers.len()).filter(protects).count();
-        if protecting < self.scope.programs[process].config.quorum {
-            return Some(QUORUM_HOLDS_KEY);
+        (!self.is_protected(process, lock)).then_some(QUORUM_HOLDS_KEY)
+    }
+
+    /// Whether a quorum has the keys of a lock until its validity ends.
+    ///
+    /// A restarted server protects the lock as well as if it still had the keys, provided that it does not count towards
+    /// a quorum, and cannot complete a round that needs more votes either.
+    fn is_protected(&self, process: usize, lock: &HeldLock) -> bool {
+        let quorum = self.scope.programs[process].config.quorum;
+        let has_keys = |node: usize| self.keys_expire_at(node, process, lock.id) >= lock.valid_until;
+        let nodes = || 0..self.servers.len();
+        if nodes().filter(|node| has_keys(*node)).count() >= quorum {
+            return true;
         }
-        None
+
+        let wins_with_young_servers =
+            |rival| self.winning_rule(rival, |node| !has_keys(node)).is_some_and(|rule| rule != RoundRule::Normal);
+        nodes().filter(|node| has_keys(*node) || self.is_distrusted(*node)).count() >= quorum
+            && !self.contender_indices(process).any(wins_with_young_servers)
     }
 
     /// Reads from the engines until when each lock is valid, and checks that no lock has become valid again.
@@ -116,10 +129,14 @@ impl World<'_> {
 
     /// Returns the processes that have a key in common with this process, including the process itself.
     fn contenders(&self, process: usize) -> impl Iterator<Item = &Process> {
+        self.contender_indices(process).map(|other| &*self.processes[other])
+    }
+
+    fn contender_indices(&self, process: usize) -> impl Iterator<Item = usize> {
         let keys = |process: usize| self.scope.programs[process].params.keys.iter();
         let has_common_key = move |other: &usize| keys(process).any(|own| keys(*other).any(|key| key == own));
 
-        (0..self.processes.len()).filter(has_common_key).map(|other| &*self.processes[other])
+        (0..self.processes.len()).filter(has_common_key)
     }
 
     /// Returns the true time at which the first of a lock's keys expires on a node, or 0 if the node lacks any of them.
@@ -131,11 +148,9 @@ impl World<'_> {
         self.scope.programs[process].params.keys.iter().map(expires_at).min().unwrap_or(0)
     }
 
-    /// Whether a server has restarted and no process counts its votes. Such a server cannot help a second holder, so it
-    /// protects a lock as well as if it still had the key.
-    fn is_ignored_after_restart(&self, node: usize) -> bool {
-        self.servers[node].restart_count > 0
-            && !(0..self.processes.len()).any(|process| self.counts_votes(process, node))
+    /// Whether a server has restarted, and no process counts its vote towards a quorum.
+    fn is_distrusted(&self, node: usize) -> bool {
+        self.servers[node].restart_count > 0 && !(0..self.processes.len()).any(|process| self.trusts(process, node))
     }
 
     /// Checks the rules that apply only once the system has recovered from all faults.
@@ -144,7 +159,9 @@ impl World<'_> {
 
         // The key need not belong to the valid lock: a process that has lost its lock may leave its own key on a server
         // until it releases that lock.
-        let has_settled = |lock: &HeldLock| lock.valid_until > self.now && lock.granted_at + RECOVERY_TIME <= self.now;
+        let has_settled = |lock: &HeldLock| {
+            lock.valid_until > self.now && lock.granted_at + RECOVERY_TIME <= self.now && !lock.may_meet_grant_mark
+        };
         if locks().any(has_settled) && self.servers.iter().any(|server| server.store.locks().is_empty()) {
             return Some(REPAIRED_ON_ALL_NODES);
         }

@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
-use quorlock_core::{AcquireParams, Config, Keys, RestartGuard, RetryPolicy};
+use quorlock_core::{AcquireParams, Config, Keys, LockMode, RestartGuard, RetryPolicy};
 
 use crate::action::{ActionKind, Budget};
 use crate::clock::{Clock, MS, Time};
 
 /// The name, the default and the help text of each parameter.
-const PARAMETERS: [(&str, &str, &str); 28] = [
+const PARAMETERS: [(&str, &str, &str); 32] = [
     // The budgets come first, in the order of `ActionKind`.
     ("late", "0", "how many requests arrive late or never. Those behind them on their connection wait, too"),
     ("replies", "0", "the same for replies and new connections"),
@@ -26,6 +26,7 @@ const PARAMETERS: [(&str, &str, &str); 28] = [
     ("starts", "0", "1: the process starts at any time, instead of at the beginning"),
     ("records", "1", "0: no membership records, as with nodes in the memory of a process"),
     ("keys", "1", "the keys that each process locks. 12: keys 1 and 2"),
+    ("shared", "0", "1: the process acquires in shared mode"),
     ("ttl", "1000/700", "`ttl`, in ms"),
     ("extend", "1000/300", "`ttl` of an extension, in ms"),
     ("wait", "0", "`wait`, in ms. 0: the call asks only once"),
@@ -33,11 +34,14 @@ const PARAMETERS: [(&str, &str, &str); 28] = [
     ("longest", "1000/1500", "`maxTtl`, in ms"),
     ("fencing", "0/1", "`fencing`: 0 or 1"),
     ("drift", "10/20", "`driftFactor`, in thousandths"),
+    ("quorum", "0", "`quorum`. 0: a majority"),
     ("guard", "", "`restartGuard`. 0: off, 1: reclaim, 2: observed, 3: strict"),
     ("speed", "-4/4", "by how many thousandths the clock is too fast. The servers' clocks are like the last process's"),
     ("ahead", "0/1", "by how many µs the wall clock is ahead"),
     ("servers", "0/0/0", "the same for each server"),
     ("together", "0", "1: several servers may be restarting at once"),
+    ("young", "0", "how many servers restart when a history begins, in addition to `restarts`"),
+    ("from", "0", "until when nothing else happens, so that those servers grow older, in ms"),
     ("slow", "", "connections whose requests are late from the first call on. 23: of process B to server 3"),
     ("away", "", "connections that begin late"),
     ("until", "1500", "when histories end, in ms"),
@@ -60,6 +64,10 @@ pub(crate) struct Scope {
     pub(crate) links_delaying_replies: Vec<usize>,
     /// Whether a server may restart while another restarted server has no vote yet.
     pub(crate) allows_concurrent_restarts: bool,
+    /// This many servers, counted from the first, restart when a history begins.
+    pub(crate) young_servers: usize,
+    /// The search has no choices before this time, which spares it all the ways in which servers can become young.
+    pub(crate) start_time: Time,
     /// Time does not advance once it has reached this point.
     pub(crate) end_time: Time,
     /// Time advances in multiples of this step. A larger step merges more states.
@@ -89,13 +97,19 @@ impl Scope {
         let link_index =
             |digits: &i64| (digits / 10 - 1) as usize * server_offsets_us.len() + (digits % 10 - 1) as usize;
 
+        let young_servers = values.get("young", 0) as usize;
+        let mut budget: Budget = std::array::from_fn(|kind| values.0[kind][0] as u8);
+        budget[ActionKind::RestartServer as usize] += young_servers as u8;
+
         Ok(Self {
-            budget: std::array::from_fn(|kind| values.0[kind][0] as u8),
+            budget,
             programs: (0..=last_process).map(|process| values.program(process)).collect(),
             server_clocks: server_offsets_us.iter().map(|offset_us| values.clock(last_process, *offset_us)).collect(),
             links_delaying_requests: values.all("slow").iter().map(link_index).collect(),
             links_delaying_replies: values.all("away").iter().map(link_index).collect(),
             allows_concurrent_restarts: values.get("together", 0) == 1,
+            young_servers,
+            start_time: values.get("from", 0) as Time * MS,
             end_time: values.get("until", 0) as Time * MS,
             time_step: values.get("step", 0) as Time * MS,
         })
@@ -107,12 +121,6 @@ impl Scope {
 
     pub(crate) fn allows_restarts(&self) -> bool {
         self.budget[ActionKind::RestartServer as usize] > 0
-    }
-
-    /// Whether a restarted server may vote again before the locks that it has forgotten have expired. Safety then
-    /// depends on the holders repairing their keys within the reclaim period.
-    pub(crate) fn has_brief_quarantine(&self) -> bool {
-        self.allows_concurrent_restarts || self.programs[0].config.restart_guard == RestartGuard::Reclaim
     }
 
     /// Returns the condition of `docs/explanation/guarantees.md` that this scope does not meet, which may explain a
@@ -174,6 +182,7 @@ impl Values {
         let guard = self.all("guard").first().and_then(|guard| guards.get(*guard as usize));
         let tracks_membership = self.get("records", 0) == 1;
         let config = Config {
+            quorum: Some(self.get("quorum", process) as usize).filter(|quorum| *quorum > 0).unwrap_or(defaults.quorum),
             node_timeout: self.duration("timeout", process),
             max_ttl: self.duration("longest", process),
             fencing: self.get("fencing", process) == 1,
@@ -189,11 +198,14 @@ impl Values {
         let wait = self.duration("wait", process);
         let retry = RetryPolicy::new(wait, Duration::from_millis(100), Duration::from_millis(400));
 
+        let mode = if self.get("shared", process) == 1 { LockMode::Shared } else { LockMode::Exclusive };
+        let params = AcquireParams::new(Keys::many(keys), self.duration("ttl", process), false, retry);
+
         Program {
             config,
             clock: self.clock(process, self.get("ahead", process)),
             max_calls: self.get("calls", process),
-            params: AcquireParams::new(Keys::many(keys), self.duration("ttl", process), false, retry),
+            params: AcquireParams { mode, ..params },
             extension_ttl: self.duration("extend", process),
             starts_late: self.get("starts", process) == 1,
         }

@@ -36,10 +36,17 @@ pub(super) fn restart_hastily(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>)
         &[DataLoss::Everything, DataLoss::AsReplica, DataLoss::Replaced]
     };
 
-    let lock_at = rng.pick(&[SECOND, SECOND, 20 * SECOND]);
-    let first_restart_at = rng.pick(&[lock_at + 100 * MS, lock_at / 2]);
     let mut started_at = vec![None; servers.len()];
-    let mut now = first_restart_at;
+    let mut lock_at = SECOND;
+    if rng.percent(50) {
+        // One server is still young when the lock is granted, but has outlasted the ttl.
+        let elder = restartable[restartable.len() - 1];
+        plan.faults.push(restart(MS, elder, MS));
+        started_at[elder] = Some(2 * MS);
+        lock_at = ttl + 6 * SECOND;
+    }
+
+    let mut now = lock_at + 100 * MS;
     for server in restartable.iter().copied().cycle().take(rng.between(2, 6) as usize) {
         let duration = rng.pick(&[20 * MS, SECOND]);
         let data_loss = rng.pick(data_losses);
@@ -55,7 +62,7 @@ pub(super) fn restart_hastily(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>)
         plan.faults.push(Fault::at(now, FaultKind::Restart { server, duration, data_loss }));
         now += duration + MS + if are_starts_apart { BEYOND_COLD_START + rng.below(ttl) } else { rng.below(SECOND) };
     }
-    plan.heal_at = now.max(lock_at) + ttl;
+    plan.heal_at = now + ttl;
 
     *ops = vec![hold_on_bare_quorum(rng, plan, &servers, lock_at, ttl)];
     add_rivals(rng, plan, ops, &[ttl]);
