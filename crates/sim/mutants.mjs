@@ -10,8 +10,6 @@
 const medianClock = 'own_clock.clamp(clock_at(last_index / 2), clock_at(clocks.len() / 2))'
 /** For how long a restarted server does not count for extensions. */
 const longestRound = 'MAX_ROUND_DURATION + self.drift(MAX_ROUND_DURATION)'
-/** The condition of a cold start that no reachable node's records are missing. */
-const hasReadReachableNodes = 'self.recording_nodes().all(|node| self.has_read(node))'
 /** The loop that dequeues the waiters which the engine then enqueues again under its new channel. */
 const dequeueWaiters = `for &call in &waiters {
   if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) {
@@ -311,7 +309,7 @@ export const mutants = {
   ],
   StaleRecordsCount: [
     'A new process judges a server by records that it read before the reclaim period had ended.',
-    ['membership/probation.rs', 'nodes.trust(node).reclaim_end()', 'Instant::ZERO'],
+    ['membership/probation.rs', 'trust.reclaim_end()', 'Instant::ZERO'],
   ],
   NewcomerTrustsBehindPartition: [
     'A new process trusts a young server although it cannot read the membership record that would reveal the restart.',
@@ -322,8 +320,8 @@ export const mutants = {
     ],
   ],
   LostServerIgnored: [
-    'A server is taken to be unused, although a record names a server that has disappeared.',
-    ['membership/probation.rs', 'has_all_records && !self.has_lost_a_server()', 'has_all_records'],
+    'A server is taken to be new, although a record names a server that may be its previous run.',
+    ['membership/probation.rs', 'evidence.may_have_predecessor()', 'false'],
   ],
   LeftOutServerTrusted: [
     'A server is taken to be unused, although processes have been locking without it.',
@@ -333,13 +331,9 @@ export const mutants = {
     'Any reachable quorum is taken for a cold start, however far apart its servers have started.',
     ['membership/probation.rs', 'uptime.abs_diff(own_uptime) <= COLD_START_WINDOW', 'true'],
   ],
-  ColdStartDespiteRecords: [
-    'A new process assumes a cold start although a record names a server that has disappeared.',
-    ['membership/probation.rs', `${hasReadReachableNodes} && !self.has_lost_a_server()`, hasReadReachableNodes],
-  ],
   ColdStartWithoutRecords: [
     'A new process assumes a cold start although a reachable node has not returned its records.',
-    ['membership/probation.rs', hasReadReachableNodes, 'true'],
+    ['membership/probation.rs', 'self.recording_nodes().all(|node| self.has_read(node))', 'true'],
   ],
   NewUnderAnyPrefix: [
     'A server that was found to be new under one key prefix is not judged again for another.',

@@ -228,10 +228,12 @@ impl Simulation {
         let connecting = if tries_once { config.connect_timeout } else { Duration::ZERO };
         let earlier_round = if tries_once { config.round_timeout(config.max_ttl) } else { round_timeout };
 
-        // The reclaim period, in which newly connected servers grant nothing, does not count against the wait.
+        // The reclaim period, in which newly connected servers grant nothing, does not count against the wait. A
+        // new process has one for each server that it first reaches after a restart.
         let is_new_process = self.processes[op.process].incarnation > 0;
         let has_reclaim_period = is_new_process && config.restart_guard != RestartGuard::Off;
-        let reclaim_period = if has_reclaim_period { Duration::from_secs(1) } else { Duration::ZERO };
+        let restarted = self.servers.iter().filter(|server| server.run > 0).count().max(1);
+        let reclaim_period = if has_reclaim_period { Duration::from_secs(restarted as u64) } else { Duration::ZERO };
 
         // Such a call also tries the other permits of a semaphore that seem free, with a round and a scan each time.
         // That takes a noticeable time only if replies are late.
@@ -363,7 +365,9 @@ impl Simulation {
         let Reply::Vote(Vote { refused: KeyMask::FIRST, .. }) = reply else { return };
         let (Command::Extend { .. } | Command::RecordTokens { .. }) = request.command else { return };
         let Some((index, hold)) = self.calls.holder(request.id) else { return };
-        if request.request_id.kind != (RequestKind::Lock { seq: hold.extension_seq }) {
+        if request.request_id.kind != (RequestKind::Lock { seq: hold.extension_seq })
+            || self.now >= hold.unextended_until
+        {
             return;
         }
 

@@ -115,7 +115,8 @@ pub(super) fn restart_in_turn(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>)
         plan.faults.push(restart(now, server, downtime));
         now += downtime + rng.between(8 * SECOND, 12 * SECOND);
     }
-    plan.heal_at = now;
+    // A minority of the servers may fail once the plan heals, which the last calls must not have to survive.
+    plan.heal_at = now + 7 * SECOND;
 
     // The reclaim period lasts 2 s, and the rest is for reconnecting and for the round.
     let wait = Duration::from_nanos(downtime + 2700 * MS);

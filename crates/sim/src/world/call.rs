@@ -80,6 +80,8 @@ pub(crate) struct Hold {
     pub(crate) extension_seq: u32,
     /// A bit for each node that has refused the latest extension, because it no longer has the key.
     pub(crate) refused_by: u16,
+    /// When the validity would have ended without the latest extension. From then on, a refusal may be a mere expiry.
+    pub(crate) unextended_until: Time,
 }
 
 /// All calls of a history. A call is identified by its index in [`Self::all`], and is never removed.
@@ -168,13 +170,14 @@ impl Calls {
 
     /// Records that the engine sends an extension request. The requests of one extension share their `seq`, and only
     /// the first of them counts.
-    pub(crate) fn note_extension(&mut self, now: Time, id: LockId, seq: u32) {
+    pub(crate) fn note_extension(&mut self, now: Time, id: LockId, seq: u32, valid_until: Time) {
         if let Some((_, hold)) = self.holder(id)
             && hold.extension_seq != seq
         {
             hold.extension_seq = seq;
             hold.extended_at = now;
             hold.refused_by = 0;
+            hold.unextended_until = valid_until;
         }
     }
 

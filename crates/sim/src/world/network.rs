@@ -99,7 +99,9 @@ impl Simulation {
         if let Command::Extend { .. } | Command::RecordTokens { .. } = request.command
             && let RequestKind::Lock { seq } = request.request_id.kind
         {
-            self.calls.note_extension(now, request.id, seq);
+            let holder = self.calls.holder(request.id).map(|(index, _)| index);
+            let remaining = holder.map_or(0, |index| self.remaining_validity(index).as_nanos() as Time);
+            self.calls.note_extension(now, request.id, seq, now + remaining);
         }
 
         self.note_round_rule(process, &request);

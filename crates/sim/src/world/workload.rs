@@ -167,8 +167,16 @@ impl Simulation {
         let call = &mut self.calls.all[index];
         call.state = CallState::Held;
         let op = call.op.clone();
-        let hold =
-            Hold { id, permit, granted_at: self.now, is_lost: false, extended_at: 0, extension_seq: 0, refused_by: 0 };
+        let hold = Hold {
+            id,
+            permit,
+            granted_at: self.now,
+            is_lost: false,
+            extended_at: 0,
+            extension_seq: 0,
+            refused_by: 0,
+            unextended_until: 0,
+        };
         self.calls.set_hold(index, hold);
         self.trace.record(self.now, [13, index as u64, token], || {
             format!("call {index} holds lock {}, token {token}", abbreviate_id(id))
@@ -262,14 +270,19 @@ impl Simulation {
 
     /// Whether the application may rely on this call's lock now, as `lock.isHeld` would report.
     pub(crate) fn is_valid(&mut self, index: usize) -> bool {
+        !self.remaining_validity(index).is_zero()
+    }
+
+    /// For how long the holder of a call may still rely on its lock, by its own clock.
+    pub(crate) fn remaining_validity(&mut self, index: usize) -> Duration {
         let call = &self.calls.all[index];
         if call.state != CallState::Held || call.hold.as_ref().is_none_or(|hold| hold.is_lost) {
-            return false;
+            return Duration::ZERO;
         }
 
         let state = &mut self.processes[call.op.process];
         let local_now = state.read_clock(self.now);
-        state.engine.remaining(local_now, call.slot) > Duration::ZERO
+        state.engine.remaining(local_now, call.slot)
     }
 
     /// Whether a call waits for exactly this set of keys in a process that is neither paused nor stalled.
