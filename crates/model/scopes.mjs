@@ -94,8 +94,7 @@ export const nightly = [
 
 /**
  * The mutants in `crates/sim/mutants.mjs` that the model checker must catch, each with a scope that exposes it. The
- * nightly scopes run without the records here, which keeps them small enough for CI. `LatecomerTrusts` also needs that,
- * because with the records, probation keeps the server in its scope from voting.
+ * nightly scopes run without the records here, which keeps them small enough for CI.
  */
 export const mutantScopes = {
   DeadlineFromReply: 'late=2',

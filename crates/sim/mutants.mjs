@@ -331,17 +331,9 @@ export const mutants = {
     'Any reachable quorum is taken for a cold start, however far apart its servers have started.',
     ['membership/probation.rs', 'uptime.abs_diff(own_uptime) <= COLD_START_WINDOW', 'true'],
   ],
-  ColdStartWithoutRecords: [
-    'A new process assumes a cold start although a reachable node has not returned its records.',
-    ['membership/probation.rs', 'self.recording_nodes().all(|node| self.has_read(node))', 'true'],
-  ],
   NewUnderAnyPrefix: [
     'A server that was found to be new under one key prefix is not judged again for another.',
     ['context.rs', 'self.redlock.nodes.on_new_prefix(self.redlock.now);', ''],
-  ],
-  VouchesUnderNewPrefix: [
-    'A process vouches under a new key prefix for a server that it cannot reach, and has not judged again.',
-    ['membership/mod.rs', 'own.servers().iter().all(is_trusted)', 'voters.iter().all(|voter| voter.is_trusted)'],
   ],
   BlockedLoopHoldsLock: [
     'A process holds on to a lock although its event loop is blocked and never accepts the grant.',
@@ -550,6 +542,9 @@ export const firstSeeds = {
   CopiesAlike: 4221,
   CutOffWaiterIgnored: 5517,
   DeadWaiterNotified: 24_177,
+  EldersNeedNotGrant: 7018,
   ExpiredCountsAsLost: 19_942,
+  FailoverIsFullRestart: 31_955,
   OvertakenWaiterStays: 5517,
+  WideRoundOfAllNodes: 5057,
 }

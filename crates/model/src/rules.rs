@@ -73,8 +73,8 @@ impl World<'_> {
 
     /// Whether a quorum has the keys of a lock until its validity ends.
     ///
-    /// A restarted server protects the lock as well as if it still had the keys, provided that it does not count towards
-    /// a quorum, and cannot complete a round that needs more votes either.
+    /// A restarted server protects the lock as well as if it still had the keys, provided that it does not count
+    /// towards a quorum, and cannot complete a round that needs more votes either.
     fn is_protected(&self, process: usize, lock: &HeldLock) -> bool {
         let quorum = self.scope.programs[process].config.quorum;
         let has_keys = |node: usize| self.keys_expire_at(node, process, lock.id) >= lock.valid_until;

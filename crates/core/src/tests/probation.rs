@@ -245,6 +245,21 @@ fn after_a_restart_of_all_servers_a_running_process_trusts_them_as_a_new_process
 }
 
 #[test]
+fn there_is_no_cold_start_while_a_reachable_node_fails_to_return_its_records() {
+    let mut fixture = new_process();
+    fixture.connect_with_uptimes([OLD, Some(0), Some(1)]);
+
+    for span in [ms(0), ms(1000)] {
+        fixture.advance(span);
+        while (0..3).any(|node| fixture.engine.has_requests(node)) {
+            fixture.fail_requests(0, NodeErrorKind::Loading);
+            (1..3).for_each(|node| fixture.deliver(node));
+        }
+    }
+    assert!(fixture.is_quarantined(1));
+}
+
+#[test]
 fn the_record_of_an_idle_process_still_reveals_a_restart() {
     let mut fixture = new_process();
     fixture.write_record(0, &[1, 3, 9], true);

@@ -13,8 +13,9 @@ use crate::simulation::Simulation;
 impl Simulation {
     /// Whether a fault may be injected now.
     ///
-    /// If the [records reveal the restarts](Plan::do_records_reveal_restarts), everything is allowed. Otherwise a random
-    /// plan with the `Observed` guard has to avoid the "Restarts that go unnoticed" of `docs/explanation/guarantees.md`:
+    /// If the [records reveal the restarts](Plan::do_records_reveal_restarts), everything is allowed. Otherwise a
+    /// random plan with the `Observed` guard has to avoid the "Restarts that go unnoticed" of
+    /// `docs/explanation/guarantees.md`:
     ///
     /// - A false cold start, missing records and an earlier failover only mislead a process that has not seen the
     ///   restart. So no process crashes after a server has restarted, and no server restarts until each new process has

@@ -92,8 +92,8 @@ pub(crate) fn generate_plan(seed: u64) -> Plan {
     plan.faults = draw_faults(rng, &plan);
     pick_scenario(rng, &mut plan, &mut ops);
 
-    // Once the fences have expired, tokens depend on the clocks of a quorum. A process with fewer nodes may have a quorum
-    // that consists of the servers with wrong clocks, and the guarantees exclude that.
+    // Once the fences have expired, tokens depend on the clocks of a quorum. A process with fewer nodes may have a
+    // quorum that consists of the servers with wrong clocks, and the guarantees exclude that.
     let may_have_skewed_quorum = has_skewed_minority && !plan.memberships.is_empty();
     if has_idle_hour && !may_have_skewed_quorum {
         insert_idle_hour(rng, &mut plan, &mut ops);

@@ -39,7 +39,8 @@ pub(crate) struct Plan {
     pub(crate) memberships: Vec<Vec<usize>>,
     /// The processes whose quorum is their whole membership, as in the safe procedure for changing the nodes.
     pub(crate) unanimous_processes: Vec<usize>,
-    /// Whether new processes, except process 0, begin with another key prefix, and add the workload's at their first call.
+    /// Whether new processes, except process 0, begin with another key prefix, and add the workload's at their first
+    /// call.
     pub(crate) adds_prefix_late: bool,
     pub(crate) latency: Latency,
     pub(crate) ops: Vec<Op>,
