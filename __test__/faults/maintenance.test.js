@@ -66,14 +66,17 @@ describe('restarts', { concurrency: true }, () => {
   const withOldServers = { concurrency: true, skip: getClockSkipReason() }
 
   describe('a rolling restart', withOldServers, () => {
-    /** Restarts each server as soon as `afterEach` has finished for the previous one. */
+    /** Servers that all start within 10 s count as one full restart, which has a rule of its own. */
+    const MIN_GAP = 6000
+
+    /** Restarts each server when `afterEach` has finished for the previous one. */
     async function restartInTurn(cluster, redlock, afterEach) {
       const states = ['up', 'up', 'up']
       for (const [node, server] of cluster.servers.entries()) {
         await server.restart()
         states[node] = 'quarantined'
         await statesAre(redlock, ...states)
-        await afterEach()
+        await Promise.all([afterEach(), sleep(MIN_GAP)])
       }
       await statesAre(redlock, ...states)
     }
@@ -266,7 +269,7 @@ describe('restarts', { concurrency: true }, () => {
   test('a process that was frozen until all quarantines had ended begins none of its own', withSignals, async (t) => {
     const options = { ...GENEROUS_TIMEOUT, maxTtl: SHORT_TTL, defaultTtl: SHORT_TTL }
     const { servers, urls } = await startCluster(t)
-    const watcher = await connectAllNodes(t, urls, options)
+    const watcher = await connectAllNodes(t, urls, { ...options, restartGuard: 'strict' }) // It shortens no quarantine.
     const frozen = startProcess(t, 'frozen', { ...options, nodes: urls })
     await frozen.do('connect')
 
