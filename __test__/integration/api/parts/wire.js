@@ -114,7 +114,7 @@ module.exports = (backend) => {
   })
 
   test('a reader that is refused because a writer of this process waits gets an error that says so', async (t) => {
-    const redlock = await connectAllNodes(t, backend.nodes)
+    const redlock = await connectAllNodes(t, backend.nodes, { fencing: false })
     const key = uniqueKey()
     const reader = await redlock.acquire(key, 20_000, { shared: true })
     const writer = redlock.withLock(key, 20_000, () => {})
