@@ -2,7 +2,7 @@
 // because on Node.js 20 an error that a CommonJS file throws while it is being imported ends the process, even if the importer
 // catches it.
 
-import { loadNative } from './load-native.js'
+import { loadNative } from './runtime/load-native.js'
 
 loadNative()
 
@@ -14,5 +14,5 @@ export {
   QuorumUnavailableError,
   RedlockClosedError,
 } from './errors/classes.js'
-export { FallbackLock } from './fallback-lock.js'
+export { FallbackLock } from './fallback/fallback-lock.js'
 export { Redlock } from './redlock.js'

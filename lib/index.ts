@@ -2,7 +2,7 @@
 // first lock. index.d.ts is generated from this file, and lists the declarations in the order in which they appear
 // here.
 
-import { loadNative } from './load-native'
+import { loadNative } from './runtime/load-native'
 
 loadNative()
 
@@ -10,7 +10,7 @@ export { Redlock } from './redlock'
 
 // Locking with a fallback
 
-export { FallbackLock } from './fallback-lock'
+export { FallbackLock } from './fallback/fallback-lock'
 
 // Errors
 

@@ -8,18 +8,15 @@
 // to the type parameter. Public signatures therefore speak of `LockOf<Fencing>` and the implementation of plain locks,
 // with an overload or a cast of the callback in between.
 
-import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from './abort-listeners'
 import { isLocked } from './admin/is-locked'
 import { listLocks } from './admin/scan'
 import { createBatch } from './calls/batch'
+import { createLock } from './calls/create-lock'
 import { type DeferredReleaseOptions, withDeferredRelease } from './calls/defer-release'
 import { type CampaignContext, campaign } from './calls/leader-election'
 import { PendingCalls } from './calls/pending-calls'
 import { runOrSkip } from './calls/try-with-lock'
 import { runWithLock } from './calls/with-lock'
-import { channels, traceAcquire, withoutTracing } from './diagnostics'
-import { createLock } from './distributed-lock'
-import { Emitter } from './emitter'
 import { Client } from './engine/client'
 import {
   closeClient,
@@ -33,8 +30,9 @@ import {
 import { decodeStats, toClosedStats } from './engine/decode'
 import { isContention } from './errors/classes'
 import { closedError } from './errors/messages'
-import { TICK_INFIX } from './key-layout'
-import type { Lock as NativeLock } from './lock'
+import { channels, traceAcquire, withoutTracing } from './events/diagnostics'
+import { Emitter } from './events/emitter'
+import type { Lock as NativeLock } from './lock/lock'
 import { nodesFromEnv } from './options/env'
 import { validateKey } from './options/keys'
 import {
@@ -58,7 +56,10 @@ import {
   validateObject,
   validateTtl,
 } from './options/validate'
-import { TARGET } from './proxy'
+import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from './runtime/abort-listeners'
+import { TARGET } from './runtime/symbols'
+import { WARN } from './runtime/warnings'
+import { TICK_INFIX } from './storage/key-layout'
 import type {
   AcquireOptions,
   BatchOptions,
@@ -80,7 +81,6 @@ import type {
   WithFencing,
   WithLockOptions,
 } from './types'
-import { WARN } from './warnings'
 
 const DEFAULT_CONNECT_TIMEOUT_MS = 10_000
 

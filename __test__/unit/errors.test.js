@@ -4,7 +4,7 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { decodeVotes, quorumNamesHolder } = require('../../dist/votes')
+const { decodeVotes, quorumNamesHolder } = require('../../dist/errors/votes')
 
 const errors = { ...require('../../dist/errors/classes'), ...require('../../dist/errors/messages') }
 const { LockError, LockLostError, isLockError } = errors

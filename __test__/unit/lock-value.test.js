@@ -8,8 +8,8 @@ const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
 const { test } = require('node:test')
-const { parseLockValue } = require('../../dist/lock-value')
-const { createClientName } = require('../../dist/client-name')
+const { parseLockValue } = require('../../dist/storage/lock-value')
+const { createClientName } = require('../../dist/storage/client-name')
 
 test('a value has at most 128 bytes, which is what a refused call reads', (t) => {
   t.mock.method(os, 'hostname', () => 'h'.repeat(200))
@@ -48,7 +48,7 @@ test('a process has the name by which operators know its service', (t) => {
   fs.mkdirSync(path.join(folder, 'dist'))
   write('package.json', '{ "name": "@acme/shop" }')
   write('dist/package.json', '{ "type": "commonjs" }')
-  const value = JSON.stringify(path.join(__dirname, '..', '..', 'dist', 'client-name.js'))
+  const value = JSON.stringify(path.join(__dirname, '..', '..', 'dist', 'storage', 'client-name.js'))
   write('dist/main.js', `process.stdout.write(require(${value}).createClientName())`)
   write('starter.js', 'require(process.env.pm_exec_path)') // as PM2 does
 

@@ -2,7 +2,7 @@
 // `listLocks()` use them to read what the nodes store, without disturbing the connections that carry locks.
 
 import type { Checkup, NativeAdmin, NodeConfig } from '../../src/binding/binding'
-import { loadNative } from '../load-native'
+import { loadNative } from '../runtime/load-native'
 
 /** The name under which these connections appear in CLIENT LIST. */
 export const ADMIN_CLIENT_NAME = 'quorlock-admin'

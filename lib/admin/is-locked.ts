@@ -3,7 +3,7 @@
 
 import type { Client } from '../engine/client'
 import { type FailedNode, formatKeys, noMajorityError } from '../errors/messages'
-import { PERMIT_INFIX } from '../key-layout'
+import { PERMIT_INFIX } from '../storage/key-layout'
 import type { Inspection } from '../types'
 
 /**

@@ -7,13 +7,13 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import type { NodeConfig } from '../../src/binding/binding'
-import { now, withTimeout } from '../clock'
 import { requestCredentials } from '../engine/node-reports'
 import { invalidArgValue } from '../errors/arguments'
 import { noMajorityError } from '../errors/messages'
-import { INTENT_SUFFIX, KEY_PERMISSION_ERROR, PERMIT_INFIX, SHARED_SUFFIX, TICK_INFIX } from '../key-layout'
-import { computeHeldFor, type LockValue, parseLockValue } from '../lock-value'
 import type { Settings } from '../options/options'
+import { now, withTimeout } from '../runtime/clock'
+import { INTENT_SUFFIX, KEY_PERMISSION_ERROR, PERMIT_INFIX, SHARED_SUFFIX, TICK_INFIX } from '../storage/key-layout'
+import { computeHeldFor, type LockValue, parseLockValue } from '../storage/lock-value'
 import type { FoundLock } from '../types'
 import {
   type AdminConnection,

@@ -6,12 +6,12 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { isNativeError } from 'node:util/types'
-import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../abort-listeners'
-import { ServedByBatch } from '../diagnostics'
 import { invalidArgValue } from '../errors/arguments'
+import { ServedByBatch } from '../events/diagnostics'
 import { validateKey } from '../options/keys'
 import { allowedOptions, parseRequest, type Settings } from '../options/options'
 import { validateAbortSignal, validateCallback, validateKnownOptions, validateObject } from '../options/validate'
+import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
 import type { AcquireOptions, BatchOptions, Lock, WithLockOptions } from '../types'
 
 const BATCH_OPTIONS = allowedOptions('batch')

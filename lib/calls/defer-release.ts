@@ -7,9 +7,9 @@
 // here, and the provider reports a later loss as it does for any call without that option.
 
 import { withResult } from '../errors/messages'
-import { internals } from '../lock'
+import { internals } from '../lock/lock'
+import { getErrorMessage, warn } from '../runtime/warnings'
 import type { Lock, WithLockOptions } from '../types'
-import { getErrorMessage, warn } from '../warnings'
 import { isObservable } from './streams'
 
 /** The options of a call that has a `deferRelease` hook. */

@@ -3,7 +3,7 @@
 // the subscription to the returned Observable that calls the controller.
 
 import { argError } from '../errors/arguments'
-import { describeValue } from '../format'
+import { describeValue } from '../errors/describe'
 import { DEFER_RELEASE_BY_KIND, destroyStream, getStreamKind, isStreamingResponse } from './streams'
 
 let hasWarnedAboutResponse = false

@@ -2,14 +2,14 @@
 // other candidates wait in the lock's queue without a deadline. A term lasts as long as the user's callback runs, so
 // the lock is never released while the callback may still be acting as the leader.
 
-import { getAbortReason, listenForAbort, stopListeningForAbort } from '../abort-listeners'
-import type { Clock } from '../clock'
 import { isContention, isOutage, LockLostError, QuorumUnavailableError } from '../errors/classes'
 import { lostError } from '../errors/messages'
-import { internals, type Lock } from '../lock'
+import { NO_VOTES } from '../errors/votes'
+import { internals, type Lock } from '../lock/lock'
 import { MAX_MS } from '../options/validate'
+import { getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
+import type { Clock } from '../runtime/clock'
 import type { WithLockOptions } from '../types'
-import { NO_VOTES } from '../votes'
 
 /** The delay before the next campaign, after a call has failed in spite of its infinite wait. */
 const RETRY_DELAY_MS = 1000

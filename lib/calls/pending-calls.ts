@@ -1,6 +1,6 @@
 // Tracks the calls that are waiting for something outside the native engine, which therefore cannot cancel them.
 
-import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../abort-listeners'
+import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
 import type { LockKey } from '../types'
 
 interface PendingCall {

@@ -4,13 +4,13 @@
 // node, and if all three skipped the work, it would never be done. So a call is skipped only once a quorum of nodes
 // names the same holder. Until then it retries, with exponential backoff and full jitter.
 
-import { channels, traceWithLock } from '../diagnostics'
 import type { Client } from '../engine/client'
 import { clearSplitVote, isConfirmedContention, isSplitVote, QuorumUnavailableError } from '../errors/classes'
 import { closedError } from '../errors/messages'
-import type { Lock } from '../lock'
+import { quorumNamesHolder } from '../errors/votes'
+import { channels, traceWithLock } from '../events/diagnostics'
+import type { Lock } from '../lock/lock'
 import { DEFAULT_RETRY, type LockRequest, type RetryPolicy } from '../options/options'
-import { quorumNamesHolder } from '../votes'
 import type { PendingCalls } from './pending-calls'
 
 /** A call whose outcome is inconclusive keeps retrying for at least this long. */

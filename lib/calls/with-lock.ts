@@ -7,12 +7,12 @@
 //
 // This file is on the hot path, so the common case avoids closures and additional async functions.
 
-import { getAbortReason } from '../abort-listeners'
-import { channels, traceAcquire } from '../diagnostics'
 import type { Client } from '../engine/client'
 import { closedError, lostBeforeUseError } from '../errors/messages'
-import { internals, type Lock } from '../lock'
+import { channels, traceAcquire } from '../events/diagnostics'
+import { internals, type Lock } from '../lock/lock'
 import type { LockRequest } from '../options/options'
+import { getAbortReason } from '../runtime/abort-listeners'
 import { rejectLazyResult } from './lazy-result'
 
 /** Runs `fn` under the lock that `request` describes. The caller has already validated the arguments. */

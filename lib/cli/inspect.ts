@@ -2,7 +2,7 @@
 
 import { readServerTime } from '../admin/connection'
 import type { Holder } from '../admin/scan'
-import { computeHeldFor, parseLockValue, REVOKED_ID } from '../lock-value'
+import { computeHeldFor, parseLockValue, REVOKED_ID } from '../storage/lock-value'
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
 import {
   findDoubledPrefixHint,

@@ -2,7 +2,7 @@
 // operator expected to be locked may appear free.
 
 import type { AdminNode } from '../admin/connection'
-import { parseLockValue } from '../lock-value'
+import { parseLockValue } from '../storage/lock-value'
 import { getPermitKey, isForeign, type KeyState, type MergedPermit, readKey } from './keys'
 import { readMemberships } from './membership'
 import { formatNames, pluralize } from './print'

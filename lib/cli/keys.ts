@@ -10,10 +10,10 @@ import {
   type StoredLock,
   toRemainingMs,
 } from '../admin/scan'
-import { INTENT_SUFFIX, PERMIT_INFIX } from '../key-layout'
-import { parseLockValue } from '../lock-value'
 import { validateKey, validateKeyPrefix } from '../options/keys'
 import { MAX_LIMIT } from '../options/options'
+import { INTENT_SUFFIX, PERMIT_INFIX } from '../storage/key-layout'
+import { parseLockValue } from '../storage/lock-value'
 
 /** The reply to `PTTL` for a key that does not exist. */
 const PTTL_NO_KEY = -2

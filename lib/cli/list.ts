@@ -1,8 +1,8 @@
 // `quorlock list [pattern]`: scans the nodes, and shows the locks whose keys match the pattern.
 
 import { findLocks, MAX_PERSISTENT_KEYS, SCAN_TIMEOUT_MS, type ScannedLock } from '../admin/scan'
-import { REVOKED_ID } from '../lock-value'
 import { validateKey, validateKeyPrefix } from '../options/keys'
+import { REVOKED_ID } from '../storage/lock-value'
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
 import { formatHolder } from './key-messages'
 import { connectNodes, HASH_TAG_HINT } from './nodes'

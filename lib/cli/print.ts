@@ -1,6 +1,6 @@
 // Terminal output that the commands share: tables, wrapped text, durations and times of day.
 
-import { escapeControlChars } from '../format'
+import { escapeControlChars } from '../errors/describe'
 
 const LINE_WIDTH = 100
 

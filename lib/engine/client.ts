@@ -5,18 +5,11 @@
 // promise and one small object, so think twice before you add a closure or an allocation to them.
 
 import type * as binding from '../../src/binding/binding'
-import {
-  type AbortSignalLike,
-  type AbortSubscriber,
-  getAbortReason,
-  listenForAbort,
-  stopListeningForAbort,
-} from '../abort-listeners'
-import type { Clock } from '../clock'
-import { channels, publishLost, recordGrant } from '../diagnostics'
-import { type Emitter, emitAcquireFailed } from '../emitter'
 import { LOST_REASONS, rejectWithAsyncStack } from '../errors/classes'
 import { panicError, startupError } from '../errors/messages'
+import { decodeVotes } from '../errors/votes'
+import { channels, publishLost, recordGrant } from '../events/diagnostics'
+import { type Emitter, emitAcquireFailed } from '../events/emitter'
 import {
   FencedLock,
   IS_RELEASED,
@@ -26,7 +19,7 @@ import {
   type ReleaseResult,
   type RevokingLockBackend,
   toReleaseResult,
-} from '../lock'
+} from '../lock/lock'
 import {
   type CallOptions,
   DEFAULT_CALL_OPTIONS,
@@ -35,9 +28,16 @@ import {
   type Settings,
 } from '../options/options'
 import { SUSPICIOUS_TTL_MS } from '../options/validate'
+import {
+  type AbortSignalLike,
+  type AbortSubscriber,
+  getAbortReason,
+  listenForAbort,
+  stopListeningForAbort,
+} from '../runtime/abort-listeners'
+import type { Clock } from '../runtime/clock'
+import { isFirstWarning, warnInternal } from '../runtime/warnings'
 import type { Inspection, LockKey, LostReason } from '../types'
-import { decodeVotes } from '../votes'
-import { isFirstWarning, warnInternal } from '../warnings'
 import { Completion, type FailureKind, type QueryResultKind } from './completion'
 import { type CompletionQueue, openCompletionQueue, type Route } from './completion-queue'
 import { startDebugLog } from './debug-log'

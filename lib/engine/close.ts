@@ -4,10 +4,10 @@
 // quickly.
 
 import type * as binding from '../../src/binding/binding'
-import { now, sleep } from '../clock'
 import { closedError } from '../errors/messages'
-import { IS_RELEASED, internals, REVOKE } from '../lock'
-import { warnInternal } from '../warnings'
+import { IS_RELEASED, internals, REVOKE } from '../lock/lock'
+import { now, sleep } from '../runtime/clock'
+import { warnInternal } from '../runtime/warnings'
 import type { Client } from './client'
 import { Completion } from './completion'
 import { openCompletionQueue } from './completion-queue'

@@ -2,9 +2,9 @@
 // may exit, and when a client may be garbage-collected.
 
 import type * as binding from '../../src/binding/binding'
-import { setImmediate } from '../clock'
-import { loadNative } from '../load-native'
-import { warnInternal } from '../warnings'
+import { setImmediate } from '../runtime/clock'
+import { loadNative } from '../runtime/load-native'
+import { warnInternal } from '../runtime/warnings'
 import type { Client } from './client'
 import { Completion } from './completion'
 

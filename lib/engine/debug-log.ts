@@ -2,7 +2,7 @@
 // that they explain are made there, often while this thread is busy.
 
 import { debuglog } from 'node:util'
-import type { NativeAddon } from '../load-native'
+import type { NativeAddon } from '../runtime/load-native'
 
 /** Call this before a client starts. The addon knows nodes only by their index, so the first line gives their names. */
 export function startDebugLog(native: NativeAddon, nodeNames: readonly string[]): void {

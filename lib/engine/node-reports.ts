@@ -3,16 +3,16 @@
 // has panicked.
 
 import type * as binding from '../../src/binding/binding'
-import { channels, publishNode } from '../diagnostics'
-import type { Emitter } from '../emitter'
+import { describeErrorType, describeType } from '../errors/describe'
 import { panicError } from '../errors/messages'
-import { describeErrorType, describeType } from '../format'
-import { IS_RELEASED, internals, type Lock } from '../lock'
+import { NO_VOTES } from '../errors/votes'
+import { channels, publishNode } from '../events/diagnostics'
+import type { Emitter } from '../events/emitter'
+import { IS_RELEASED, internals, type Lock } from '../lock/lock'
 import type { CredentialProviders } from '../options/nodes'
 import { parseTls } from '../options/tls'
+import { warnInternal } from '../runtime/warnings'
 import type { NodeMessage, VoteCode } from '../types'
-import { NO_VOTES } from '../votes'
-import { warnInternal } from '../warnings'
 import type { Client } from './client'
 import { Completion } from './completion'
 

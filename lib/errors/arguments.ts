@@ -1,7 +1,7 @@
 // Errors about invalid arguments and options. They use the classes and codes of Node.js, and their messages all have
 // the form `<name> must <expected>; got <actual>`, so `expected` begins with a verb, as in "be a string".
 
-import { describeType, describeValue } from '../format'
+import { describeType, describeValue } from './describe'
 
 export type ArgErrorCode = 'ERR_INVALID_ARG_TYPE' | 'ERR_INVALID_ARG_VALUE' | 'ERR_OUT_OF_RANGE'
 

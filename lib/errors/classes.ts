@@ -5,7 +5,7 @@
 // an error is a registered symbol (`Symbol.for`), and nothing depends on the identity of a class.
 
 import type { LockKey, LostReason, Vote } from '../types'
-import { NO_VOTES } from '../votes'
+import { NO_VOTES } from './votes'
 
 /** The properties that the constructor of a {@link LockError} accepts. */
 export interface LockErrorDetails {

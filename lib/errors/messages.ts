@@ -7,19 +7,8 @@
 // prefixes `could not lock "key": ` and `lost the lock "key"`, so those have to stay as they are.
 
 import type { BlockerDetail, CallDetail } from '../../src/binding/binding'
-import { quote, redactErrorMessage } from '../format'
-import { computeHeldFor } from '../lock-value'
+import { computeHeldFor } from '../storage/lock-value'
 import type { LockKey, LostReason, Vote } from '../types'
-import {
-  countVotes,
-  FAULTS,
-  findMajorityHolder,
-  formatFault,
-  formatMode,
-  formatVotes,
-  type Holder,
-  isRevoked,
-} from '../votes'
 import {
   LockContendedError,
   type LockError,
@@ -30,6 +19,17 @@ import {
   QuorumUnavailableError,
   RedlockClosedError,
 } from './classes'
+import { quote, redactErrorMessage } from './describe'
+import {
+  countVotes,
+  FAULTS,
+  findMajorityHolder,
+  formatFault,
+  formatMode,
+  formatVotes,
+  type Holder,
+  isRevoked,
+} from './votes'
 
 const MAX_SHOWN_KEYS = 3
 

@@ -2,7 +2,7 @@
 // innermost one, and self-deadlock.ts searches all of them for a lock that a call is about to wait for.
 
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { IS_RELEASED } from '../lock'
+import { IS_RELEASED } from '../lock/lock'
 import type { FencedLock, Lock, LockKey, WithLockOptions } from '../types'
 
 /** Describes the call that acquired a lock. */

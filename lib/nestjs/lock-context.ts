@@ -4,8 +4,8 @@
 // the process in older versions of Node.js.
 
 import { createBatch } from '../calls/batch'
-import { unwrapProxy } from '../proxy'
 import { type Redlock, SETTINGS } from '../redlock'
+import { unwrapProxy } from '../runtime/symbols'
 import type { Lock, LockKey, WithLockOptions } from '../types'
 import { type LockCall, runInLockContext } from './current-lock'
 import { watchForSelfDeadlock } from './self-deadlock'

@@ -5,9 +5,9 @@
 // createLockDecorator().
 
 import { rejectLazyResult } from '../calls/lazy-result'
-import { channels, traceClaim } from '../diagnostics'
 import { invalidArgType } from '../errors/arguments'
 import { RedlockClosedError } from '../errors/classes'
+import { channels, traceClaim } from '../events/diagnostics'
 import { validateLockKey } from '../options/keys'
 import { allowedOptions, MAX_TTL_MS, validateCallOptions } from '../options/options'
 import {
@@ -17,10 +17,10 @@ import {
   validateKnownOptions,
   validateObject,
 } from '../options/validate'
-import { unwrapProxy } from '../proxy'
 import { CLAIM_TICK } from '../redlock'
+import { unwrapProxy } from '../runtime/symbols'
+import { warnThrough } from '../runtime/warnings'
 import type { LockKey, WithLockOptions } from '../types'
-import { warnThrough } from '../warnings'
 import type { LockCall } from './current-lock'
 import {
   type BaseDeclaration,

@@ -2,13 +2,13 @@
 // locks, warnings, and calls that got no lock. The last kind can come in floods, so it is throttled.
 
 import { Logger, type LoggerService } from '@nestjs/common'
-import { setTimeout } from '../clock'
-import { ACQUIRE_FAILED, callListener, type Emitter, WARNED } from '../emitter'
 import { type LockError, QuorumUnavailableError } from '../errors/classes'
+import { escapeControlChars } from '../errors/describe'
 import { formatKeys } from '../errors/messages'
-import { escapeControlChars } from '../format'
+import { formatFault, formatVotes } from '../errors/votes'
+import { ACQUIRE_FAILED, callListener, type Emitter, WARNED } from '../events/emitter'
 import type { Redlock } from '../redlock'
-import { formatFault, formatVotes } from '../votes'
+import { setTimeout } from '../runtime/clock'
 import { DEFAULT_NAME } from './tokens'
 
 /**

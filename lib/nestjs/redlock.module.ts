@@ -16,7 +16,6 @@ import {
   type Provider,
 } from '@nestjs/common'
 import { ApplicationConfig, HttpAdapterHost, ModulesContainer } from '@nestjs/core'
-import { MANUAL_CLOCK, now } from '../clock'
 import { DEFAULT_CLOSE_TIMEOUT_MS, DRAIN } from '../engine/close'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
 import { allowedOptions } from '../options/options'
@@ -28,8 +27,9 @@ import {
   validateKnownOptions,
   validateObject,
 } from '../options/validate'
-import { unwrapProxy } from '../proxy'
 import { Redlock } from '../redlock'
+import { MANUAL_CLOCK, now } from '../runtime/clock'
+import { unwrapProxy } from '../runtime/symbols'
 import type { RedlockOptions } from '../types'
 import { closing, type ProvidedRedlock, runningApplications, validateTtls, warnOfDuplicateJobs } from './discovery'
 import { Elections, RedlockElectionsModule, RedlockElectionsShutdownModule } from './elections.module'

@@ -2,7 +2,7 @@
 // differs from a plain Redlock in that its calls have an async context (lock-context.ts).
 
 import { Inject } from '@nestjs/common'
-import { FallbackLock } from '../fallback-lock'
+import { FallbackLock } from '../fallback/fallback-lock'
 import { Redlock } from '../redlock'
 import { addLockContext } from './lock-context'
 import { getRedlockToken } from './tokens'

@@ -6,12 +6,12 @@
 // rejected up front. Instead, it causes a warning after a second, and if it does time out, its error is marked as a
 // mistake in the code.
 
-import { systemClock } from '../clock'
 import { isContention } from '../errors/classes'
 import { formatKeys, selfDeadlockError } from '../errors/messages'
-import { unwrapProxy } from '../proxy'
+import { systemClock } from '../runtime/clock'
+import { unwrapProxy } from '../runtime/symbols'
+import { isFirstWarning, warnThrough } from '../runtime/warnings'
 import type { Lock } from '../types'
-import { isFirstWarning, warnThrough } from '../warnings'
 import { type EnclosingLock, getEnclosingLocks, type LockCall } from './current-lock'
 import { getCurrentTransaction } from './transactions'
 

@@ -4,9 +4,9 @@
 // file loads neither of them: it only uses those that the application has already loaded.
 
 import path from 'node:path'
-import { now } from '../clock'
+import { now } from '../runtime/clock'
+import { getErrorMessage, isFirstWarning, warn } from '../runtime/warnings'
 import type { LockKey } from '../types'
-import { getErrorMessage, isFirstWarning, warn } from '../warnings'
 
 interface TransactionLibrary {
   name: string

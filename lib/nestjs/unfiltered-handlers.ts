@@ -8,9 +8,9 @@
 
 import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core'
 import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
-import { setImmediate } from '../clock'
-import { ACQUIRE_FAILED, type Emitter } from '../emitter'
+import { ACQUIRE_FAILED, type Emitter } from '../events/emitter'
 import type { Redlock } from '../redlock'
+import { setImmediate } from '../runtime/clock'
 import type { WriteLog } from './logger'
 import { findClassWithMethod } from './method-metadata'
 import { isUnanswered, RedlockExceptionFilter } from './redlock-exception.filter'

@@ -5,10 +5,10 @@
 // locks passes its arguments to `parseRequest`, which yields a `LockRequest`.
 
 import type { ClientConfig } from '../../src/binding/binding'
-import type { AbortSignalLike } from '../abort-listeners'
-import { createClientName } from '../client-name'
-import { type Clock, FAKE_CLUSTER, systemClock } from '../clock'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
+import type { AbortSignalLike } from '../runtime/abort-listeners'
+import { type Clock, FAKE_CLUSTER, systemClock } from '../runtime/clock'
+import { createClientName } from '../storage/client-name'
 import type { FakeCluster } from '../testing/fake-cluster'
 import type {
   AcquireOptions,

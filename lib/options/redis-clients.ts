@@ -9,7 +9,7 @@
 import dns from 'node:dns'
 import { isDeepStrictEqual } from 'node:util'
 import { invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
-import { quote } from '../format'
+import { quote } from '../errors/describe'
 import type { NodeOptions } from '../types'
 import { parseUrl, type UrlFields } from './node-urls'
 import { ACCEPTED_TLS_OPTIONS } from './tls'

@@ -6,7 +6,7 @@
 // string: the user may have passed a URL where an object was expected.
 
 import { type ArgError, argError, invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
-import { describeType, quote } from '../format'
+import { describeType, quote } from '../errors/describe'
 
 /** The addon takes durations and counts as 32-bit integers. 2^31 - 1 ms is 24.8 days. */
 export const MAX_MS = 2_147_483_647

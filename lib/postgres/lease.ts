@@ -1,12 +1,12 @@
 // The backend of a `Lock` that is held in Postgres. provider.ts creates one for each grant.
 
-import { now, setTimeout } from '../clock'
 import type { LockLostError } from '../errors/classes'
 import type { LossMessages } from '../errors/messages'
-import { createGrantCompletion, internals, Lock, type LockBackend } from '../lock'
+import { NO_VOTES } from '../errors/votes'
+import { createGrantCompletion, internals, Lock, type LockBackend } from '../lock/lock'
 import type { LockRequest, Settings } from '../options/options'
+import { now, setTimeout } from '../runtime/clock'
 import type * as api from '../types'
-import { NO_VOTES } from '../votes'
 import type { Transaction } from './transaction'
 
 /** What a call has acquired by the time its lock is granted. */

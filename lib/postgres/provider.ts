@@ -12,18 +12,18 @@
 
 import { createHash, randomUUID } from 'node:crypto'
 import type * as pg from 'pg'
+import { DistributedLock } from '../calls/create-lock'
 import { type DeferredReleaseOptions, withDeferredRelease } from '../calls/defer-release'
 import { rejectLazyResult } from '../calls/lazy-result'
 import { PendingCalls } from '../calls/pending-calls'
-import { now, setTimeout } from '../clock'
-import { disableTracing } from '../diagnostics'
-import { DistributedLock } from '../distributed-lock'
 import { IS_DRAINING } from '../engine/close'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
 import { isContention, LockContendedError, QuorumUnavailableError, RedlockClosedError } from '../errors/classes'
+import { redactErrorMessage } from '../errors/describe'
 import { formatAttempts, formatKeys } from '../errors/messages'
-import { redactErrorMessage } from '../format'
-import { internals, type Lock } from '../lock'
+import { formatVotes } from '../errors/votes'
+import { disableTracing } from '../events/diagnostics'
+import { internals, type Lock } from '../lock/lock'
 import {
   allowedOptions,
   type CallOptionName,
@@ -38,8 +38,8 @@ import {
 } from '../options/options'
 import { MAX_MS, validateCallback, validateInteger, validateKnownOptions, validateObject } from '../options/validate'
 import { Redlock } from '../redlock'
+import { now, setTimeout } from '../runtime/clock'
 import type * as api from '../types'
-import { formatVotes } from '../votes'
 import { PostgresLease } from './lease'
 import { type AdvisoryLocks, type BlockingWait, Transaction } from './transaction'
 import type { PostgresAcquireOptions, PostgresLockOptions, PostgresPool, PostgresWithLockOptions } from './types'

@@ -3,8 +3,8 @@
 
 import type { Duplex } from 'node:stream'
 import type { DatabaseError, Pool, PoolClient, QueryResult } from 'pg'
-import { clearTimeout, setTimeout, withTimeout } from '../clock'
-import { loadNative } from '../load-native'
+import { clearTimeout, setTimeout, withTimeout } from '../runtime/clock'
+import { loadNative } from '../runtime/load-native'
 import type { VoteCode } from '../types'
 
 /** The advisory locks that one call needs. */

@@ -2,12 +2,12 @@
 // addon. This file adds the timers of the JavaScript side, and makes each step of a test wait for its effects.
 
 import type { ClientConfig, NativeClient, NativeTestHarness } from '../../src/binding/binding'
-import { type Clock, setImmediate } from '../clock'
 import type { Client } from '../engine/client'
 import { revokeAll } from '../engine/close'
 import { type CompletionQueue, openCompletionQueue } from '../engine/completion-queue'
 import { resetError } from '../errors/messages'
 import type { ParsedNodes } from '../options/nodes'
+import { type Clock, setImmediate } from '../runtime/clock'
 
 /**
  * After this many microtasks without a completion, we assume that all code is waiting. Code seldom needs as many as ten

@@ -1,7 +1,7 @@
 // The entry for ES modules, which exports the same class as `require('quorlock/testing')`. See ../index.mts for why it does not
 // import the CommonJS entry.
 
-import { loadNative } from '../load-native.js'
+import { loadNative } from '../runtime/load-native.js'
 
 loadNative()
 

@@ -1,7 +1,7 @@
 // The entry point `quorlock/testing`. It loads the native addon right away, so that a missing binary is reported on
 // import and not at the first lock.
 
-import { loadNative } from '../load-native'
+import { loadNative } from '../runtime/load-native'
 
 loadNative()
 

@@ -1,12 +1,12 @@
 // `TestRedlock`, for the unit tests of our users: the real engine, on in-memory nodes and a manual clock. This class
 // validates the arguments and documents the API, while `FakeCluster` does the work.
 
-import { FAKE_CLUSTER, MANUAL_CLOCK } from '../clock'
 import { invalidArgRedacted, invalidArgType } from '../errors/arguments'
 import { validateKey } from '../options/keys'
 import { MAX_NODES } from '../options/nodes'
 import { MAX_MS, validateInteger, validateObject } from '../options/validate'
 import { Redlock } from '../redlock'
+import { FAKE_CLUSTER, MANUAL_CLOCK } from '../runtime/clock'
 import type { CloseOptions, RedlockOptions } from '../types'
 import { FakeCluster } from './fake-cluster'
 

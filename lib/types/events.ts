@@ -1,5 +1,5 @@
-// What an instance reports by itself: the payloads of its events (../emitter.ts), and the messages that it publishes on
-// diagnostics channels (../diagnostics.ts).
+// What an instance reports by itself: the payloads of its events (../events/emitter.ts), and the messages that it publishes on
+// diagnostics channels (../events/diagnostics.ts).
 
 import type { QuorumUnavailableError } from '../errors/classes'
 import type { Redlock } from '../redlock'

@@ -1,4 +1,4 @@
-// The contract between a `FallbackLock` (../fallback-lock.ts) and the provider that grants its locks during an outage.
+// The contract between a `FallbackLock` (../fallback/fallback-lock.ts) and the provider that grants its locks during an outage.
 
 import type { Lock } from './lock'
 import type { CloseOptions, LockKey, WithLockOptions } from './options'

@@ -27,7 +27,7 @@ export function addonPath() {
 }
 
 /**
- * The platform as the addon's file name has it. `lib/load-native.ts` finds the same name in a faster way, but these scripts run
+ * The platform as the addon's file name has it. `lib/runtime/load-native.ts` finds the same name in a faster way, but these scripts run
  * before it has been compiled.
  */
 function platformName() {

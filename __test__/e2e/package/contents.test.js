@@ -8,7 +8,7 @@ const { execFileSync } = require('node:child_process')
 const fs = require('node:fs')
 const path = require('node:path')
 const { before, describe, test } = require('node:test')
-const { loadNative } = require('../../../dist/load-native')
+const { loadNative } = require('../../../dist/runtime/load-native')
 const { installed, linksIn, pack, root } = require('./packed')
 
 describe('the packed package', () => {

@@ -35,26 +35,18 @@ function loadedBy(code) {
   return { folders: [...new Set(ours)].sort(), packages: [...new Set(packages)] }
 }
 
+const inDist = (names) => names.split(' ').map((name) => `dist/${name}`)
+
 for (const [entry, folders] of Object.entries({
-  quorlock: ['.', 'dist', 'dist/admin', 'dist/calls', 'dist/engine', 'dist/errors', 'dist/options', 'native'],
-  'quorlock/metrics': ['dist', 'dist/errors', 'dist/metrics', 'dist/options'],
-  'quorlock/nestjs/metrics': [
+  quorlock: [
+    '.',
     'dist',
-    'dist/errors',
-    'dist/metrics',
-    'dist/nestjs',
-    'dist/nestjs/metrics',
-    'dist/options',
+    ...inDist('admin calls engine errors events fallback lock options runtime storage'),
+    'native',
   ],
-  'quorlock/postgres': [
-    'dist',
-    'dist/admin',
-    'dist/calls',
-    'dist/engine',
-    'dist/errors',
-    'dist/options',
-    'dist/postgres',
-  ],
+  'quorlock/metrics': inDist('errors metrics options runtime storage'),
+  'quorlock/nestjs/metrics': inDist('errors metrics nestjs nestjs/metrics options runtime storage'),
+  'quorlock/postgres': ['dist', ...inDist('admin calls engine errors events lock options postgres runtime storage')],
 })) {
   test(`${entry} loads no other package, and only these folders: ${folders.join(', ')}`, () => {
     assert.deepEqual(loadedBy(`require('${entry}')`), { folders, packages: [] })

@@ -100,7 +100,7 @@ describe('packing a release', () => {
     const [tarball, redlock] = fs.readdirSync(elsewhere).sort()
     assert.match(redlock, /^quorlock-redlock-/)
     const files = execFileSync('tar', ['-tzf', tarball], { cwd: elsewhere, encoding: 'utf8' }).split('\n')
-    const loader = fs.readFileSync(path.join(root, 'lib/load-native.ts'), 'utf8')
+    const loader = fs.readFileSync(path.join(root, 'lib/runtime/load-native.ts'), 'utf8')
     const loaded = Array.from(loader.matchAll(/require\('\.\.\/(native\/.+)'\)/g), ([, name]) => `package/${name}`)
     assert.equal(loaded.length, 7)
     assert.deepEqual(files.filter((name) => name.endsWith('.node')).sort(), loaded.sort())

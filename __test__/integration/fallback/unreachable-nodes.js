@@ -2,7 +2,7 @@
 
 // Addresses where no node answers, and helpers for tests of a Redlock with a fallback.
 
-const { TIMING } = require('../../../dist/fallback-lock')
+const { TIMING } = require('../../../dist/fallback/fallback-lock')
 const { freePort } = require('../../helpers/ports')
 const { createRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { waitFor } = require('../../helpers/wait')

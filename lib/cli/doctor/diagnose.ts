@@ -3,8 +3,8 @@
 
 import type { ClientConfig, ForecastDetail, ServerFacts } from '../../../src/binding/binding'
 import { isInCluster } from '../../admin/connection'
-import { loadNative } from '../../load-native'
 import { MAX_TTL_MS, parseOptions } from '../../options/options'
+import { loadNative } from '../../runtime/load-native'
 import { type Membership, toServerId } from '../membership'
 import { HASH_TAG_HINT } from '../nodes'
 import { formatDuration, formatTimeOfDay } from '../print'

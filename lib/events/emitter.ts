@@ -3,11 +3,11 @@
 
 import { EventEmitter } from 'node:events'
 import { isPromise } from 'node:util/types'
-import { invalidArgValue } from './errors/arguments'
-import { LockContendedError, QuorumUnavailableError } from './errors/classes'
-import { validateFunction } from './options/validate'
-import type { RedlockEvents } from './types'
-import { getErrorMessage, warn } from './warnings'
+import { invalidArgValue } from '../errors/arguments'
+import { LockContendedError, QuorumUnavailableError } from '../errors/classes'
+import { validateFunction } from '../options/validate'
+import { getErrorMessage, warn } from '../runtime/warnings'
+import type { RedlockEvents } from '../types'
 
 const PUBLIC_EVENTS: readonly (keyof RedlockEvents)[] = ['lost', 'nodeDown', 'nodeUp', 'degraded']
 

@@ -2,7 +2,7 @@
 // code that begins with `QUORLOCK_`, so that users can filter them. A warning about one instance goes through its
 // `Emitter` instead, which lets the logger of `quorlock/nestjs` take it over.
 
-import { unwrapProxy } from './proxy'
+import { unwrapProxy } from './symbols'
 
 const WARNING_TYPE = 'QuorlockWarning'
 

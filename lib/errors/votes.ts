@@ -1,9 +1,9 @@
 // The votes of the nodes, which explain why a call failed or a lock was lost. This file decodes the addon's votes into
 // the public `Vote`s that errors carry, draws conclusions from them, and formats them for messages.
 
-import type { BlockerDetail, VoteDetail } from '../src/binding/binding'
-import { parseLockValue, REVOKED_ID } from './lock-value'
-import type { LockKey, Vote, VoteCode } from './types'
+import type { BlockerDetail, VoteDetail } from '../../src/binding/binding'
+import { parseLockValue, REVOKED_ID } from '../storage/lock-value'
+import type { LockKey, Vote, VoteCode } from '../types'
 
 /** Who holds a key, as a vote names them. */
 export type Holder = Pick<Vote, 'heldBy' | 'key' | 'shared'> & { readonly holder: string }

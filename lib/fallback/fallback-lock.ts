@@ -10,23 +10,25 @@
 // holding locks on these nodes.
 
 import { createHash } from 'node:crypto'
-import { type AbortSignalLike, CombinedSignal, getAbortReason } from './abort-listeners'
-import { createBatch } from './calls/batch'
-import { type DeferredReleaseOptions, withDeferredRelease } from './calls/defer-release'
-import { PendingCalls } from './calls/pending-calls'
-import { FAKE_CLUSTER, MANUAL_CLOCK } from './clock'
-import { channels, disableTracing, traceAcquire, traceWithLock, withoutTracing } from './diagnostics'
-import { createLock } from './distributed-lock'
-import { ACQUIRE_FAILED, Emitter, emitAcquireFailed } from './emitter'
-import { DRAIN, IS_DRAINING } from './engine/close'
-import { argError, invalidArgType } from './errors/arguments'
-import { isContention, isLockError, isOutage, QuorumUnavailableError } from './errors/classes'
-import { closedError, fallbackFailedError, noMajorityError } from './errors/messages'
-import { describeValue } from './format'
-import { allowedOptions, hasWait, type LockRequest, parseRequest, type Settings } from './options/options'
-import { validateAbortSignal, validateCallback, validateObject } from './options/validate'
-import { TARGET } from './proxy'
-import { CLAIM_TICK, DEFAULT_TTL, PROBE_WRITES, Redlock, SETTINGS } from './redlock'
+import { createBatch } from '../calls/batch'
+import { createLock } from '../calls/create-lock'
+import { type DeferredReleaseOptions, withDeferredRelease } from '../calls/defer-release'
+import { PendingCalls } from '../calls/pending-calls'
+import { DRAIN, IS_DRAINING } from '../engine/close'
+import { argError, invalidArgType } from '../errors/arguments'
+import { isContention, isLockError, isOutage, QuorumUnavailableError } from '../errors/classes'
+import { describeValue } from '../errors/describe'
+import { closedError, fallbackFailedError, noMajorityError } from '../errors/messages'
+import { countVotes } from '../errors/votes'
+import { channels, disableTracing, traceAcquire, traceWithLock, withoutTracing } from '../events/diagnostics'
+import { ACQUIRE_FAILED, Emitter, emitAcquireFailed } from '../events/emitter'
+import { allowedOptions, hasWait, type LockRequest, parseRequest, type Settings } from '../options/options'
+import { validateAbortSignal, validateCallback, validateObject } from '../options/validate'
+import { CLAIM_TICK, DEFAULT_TTL, PROBE_WRITES, Redlock, SETTINGS } from '../redlock'
+import { type AbortSignalLike, CombinedSignal, getAbortReason } from '../runtime/abort-listeners'
+import { FAKE_CLUSTER, MANUAL_CLOCK } from '../runtime/clock'
+import { TARGET } from '../runtime/symbols'
+import { getErrorMessage } from '../runtime/warnings'
 import type {
   AcquireOptions,
   BatchOptions,
@@ -46,9 +48,7 @@ import type {
   RedlockEvents,
   Stats,
   WithLockOptions,
-} from './types'
-import { countVotes } from './votes'
-import { getErrorMessage } from './warnings'
+} from '../types'
 
 const ACQUIRE_OPTIONS = allowedOptions('acquire')
 const WITH_LOCK_OPTIONS = allowedOptions('withLock')

@@ -3,9 +3,9 @@
 // reports contention and loss as `false` instead of an error. Its public documentation is on the interface in
 // types/lock.ts.
 
-import { LockLostError } from './errors/classes'
-import { alreadyAcquiredError } from './errors/messages'
-import { allowedOptions, parseRequest, type Settings } from './options/options'
+import { LockLostError } from '../errors/classes'
+import { alreadyAcquiredError } from '../errors/messages'
+import { allowedOptions, parseRequest, type Settings } from '../options/options'
 import {
   MAX_MS,
   validateAbortSignal,
@@ -13,8 +13,8 @@ import {
   validateKnownOptions,
   validateObject,
   validateTtl,
-} from './options/validate'
-import type { AcquireOptions, CreateLockOptions, FencedDistributedLock, Lock, LockKey } from './types'
+} from '../options/validate'
+import type { AcquireOptions, CreateLockOptions, FencedDistributedLock, Lock, LockKey } from '../types'
 
 const CREATE_LOCK_OPTIONS = allowedOptions('createLock')
 

@@ -6,12 +6,12 @@
 // as unhandled. Its message is published in the caller's async context, before the caller continues.
 
 import { type Channel, channel } from 'node:diagnostics_channel'
-import type { AbortSignalLike } from './abort-listeners'
-import { now } from './clock'
-import { getHolderId, isConfirmedContention, isLockError, type LockError } from './errors/classes'
-import { RESERVED_INFIX } from './options/keys'
-import type { AcquireMessage, Lock, LockKey, LostMessage, LostReason, NodeMessage, ReleaseMessage } from './types'
-import { findMajorityHolder } from './votes'
+import { getHolderId, isConfirmedContention, isLockError, type LockError } from '../errors/classes'
+import { findMajorityHolder } from '../errors/votes'
+import { RESERVED_INFIX } from '../options/keys'
+import type { AbortSignalLike } from '../runtime/abort-listeners'
+import { now } from '../runtime/clock'
+import type { AcquireMessage, Lock, LockKey, LostMessage, LostReason, NodeMessage, ReleaseMessage } from '../types'
 
 export const channels = {
   acquire: channel('quorlock:acquire'),

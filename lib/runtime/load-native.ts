@@ -4,13 +4,13 @@
 
 import { existsSync, readFileSync } from 'node:fs'
 import path from 'node:path'
-import type * as binding from '../src/binding/binding'
+import type * as binding from '../../src/binding/binding'
 
 /** Everything that the addon exports. */
 export type NativeAddon = typeof binding
 
 // An ESM bundle has no __dirname, but it has no use for the package's directory either.
-const PACKAGE_ROOT = typeof __dirname === 'undefined' ? path.sep : path.join(__dirname, '..')
+const PACKAGE_ROOT = typeof __dirname === 'undefined' ? path.sep : path.join(__dirname, '../..')
 
 let addon: NativeAddon | undefined
 
@@ -45,19 +45,19 @@ export function load(platform: string): NativeAddon {
 
     switch (platform) {
       case 'darwin-arm64':
-        return require('../native/quorlock.darwin-arm64.node')
+        return require('../../native/quorlock.darwin-arm64.node')
       case 'darwin-x64':
-        return require('../native/quorlock.darwin-x64.node')
+        return require('../../native/quorlock.darwin-x64.node')
       case 'linux-arm64-gnu':
-        return require('../native/quorlock.linux-arm64-gnu.node')
+        return require('../../native/quorlock.linux-arm64-gnu.node')
       case 'linux-arm64-musl':
-        return require('../native/quorlock.linux-arm64-musl.node')
+        return require('../../native/quorlock.linux-arm64-musl.node')
       case 'linux-x64-gnu':
-        return require('../native/quorlock.linux-x64-gnu.node')
+        return require('../../native/quorlock.linux-x64-gnu.node')
       case 'linux-x64-musl':
-        return require('../native/quorlock.linux-x64-musl.node')
+        return require('../../native/quorlock.linux-x64-musl.node')
       case 'win32-x64-msvc':
-        return require('../native/quorlock.win32-x64-msvc.node')
+        return require('../../native/quorlock.win32-x64-msvc.node')
     }
 
     // There is no prebuilt binary for this platform, but the user may have built one from source.
