@@ -559,7 +559,7 @@ impl Acquisition {
 
         let mut result = self.round.result(&context.common.redlock);
         let mut token_quorum = self.round.rule().votes_needed(context.config());
-        self.needs_all_nodes |= context.common.membership.has_conflict();
+        self.needs_all_nodes |= context.common.membership.needs_all_nodes();
         if self.needs_all_nodes {
             // Any node may be the only one that this process has in common with the conflicting membership.
             result = self.round.tally().unanimous_result(result, |node| context.nodes().error(node).is_some());

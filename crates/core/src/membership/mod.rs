@@ -23,7 +23,7 @@ use alloc::sync::Arc;
 use core::cmp::Reverse;
 use core::time::Duration;
 
-use crate::config::Config;
+use crate::config::{Config, RestartGuard};
 use crate::keys::Keys;
 use crate::membership::record::{Membership, MembershipRecord};
 use crate::nodes::mask::NodeMask;
@@ -33,6 +33,8 @@ use crate::time::{Instant, earliest, is_due};
 
 /// How often an active process writes its record and reads the others.
 const ACTIVE_SYNC_INTERVAL: Duration = Duration::from_secs(20);
+/// After this long without a sync, a process reads the records before its next lock.
+const MISSED_SYNC_AFTER: Duration = Duration::from_secs(25);
 /// Replaces [`ACTIVE_SYNC_INTERVAL`] while no call of this process wants or holds a lock.
 const IDLE_SYNC_INTERVAL: Duration = Duration::from_secs(600);
 /// A record can cause a conflict for this long after its last report, because its process may be idle and want a lock
@@ -151,7 +153,12 @@ pub(crate) struct MembershipTracker {
     /// own servers can be a later run of a foreign one, so a restart must not make their memberships look like this
     /// process's.
     foreign_servers: BTreeSet<u32>,
+    /// A server that is taken for a restarted one has no full vote until its quarantine is over.
+    has_quarantine: bool,
     has_conflict: bool,
+    /// There is a conflict unless a trusted server is a later run of another, and it is too early to tell. This takes a
+    /// short `maxTtl`, since the quarantine otherwise outlasts the doubt.
+    may_have_conflict: bool,
     /// When the present conflict began. It is only reset once all nodes vote, since a missing voter can hide a
     /// conflict.
     conflict_since: Option<Instant>,
@@ -179,7 +186,9 @@ impl MembershipTracker {
             next_sync: None,
             was_active: false,
             foreign_servers: BTreeSet::new(),
+            has_quarantine: matches!(config.restart_guard, RestartGuard::Observed | RestartGuard::Strict),
             has_conflict: false,
+            may_have_conflict: false,
             conflict_since: None,
         }
     }
@@ -270,7 +279,7 @@ impl MembershipTracker {
         }
 
         // After a missed sync, the records may be out of date, so the call waits for them as the first call did.
-        if self.last_full_write_at.is_some_and(|at| now.saturating_duration_since(at) > ACTIVE_SYNC_INTERVAL * 5 / 4) {
+        if self.last_full_write_at.is_some_and(|at| now.saturating_duration_since(at) > MISSED_SYNC_AFTER) {
             self.full_write_due = self.all_nodes();
             self.is_initial_sync_open = true;
         }
@@ -451,6 +460,7 @@ impl MembershipTracker {
         }
 
         self.has_conflict = false;
+        self.may_have_conflict = false;
         let known_foreign = core::mem::take(&mut self.foreign_servers);
         for snapshot in self.snapshots.iter().flatten() {
             let uptime = snapshot.uptime_at(now).as_secs();
@@ -476,6 +486,14 @@ impl MembershipTracker {
                 let replaceable = other_servers.clone().filter(|run| !known_foreign.contains(run)).count();
                 let union_size = voters.len() + other_servers.count() - restarted.min(replaceable);
                 self.has_conflict |= usize::from(own.quorum) + usize::from(membership.quorum) <= union_size;
+
+                // If the earlier server is in fact still up, the record's process will say so in its next report. Until
+                // then, it may lock there without having read this process's record.
+                if self.has_quarantine && age <= MISSED_SYNC_AFTER.as_secs() + UPTIME_SLACK_S {
+                    let new_voters = voters.iter().filter(is_unrecorded).filter(|voter| voter.is_trusted).count();
+                    let union_size = membership.servers().len() + new_voters;
+                    self.may_have_conflict |= usize::from(own.quorum) + usize::from(membership.quorum) <= union_size;
+                }
             }
         }
 
@@ -486,7 +504,12 @@ impl MembershipTracker {
         }
     }
 
-    /// Whether a lock needs more than a quorum, because a process with another membership may hold it.
+    /// Whether a lock needs every node that is up, because a process with another membership may hold it.
+    pub(crate) fn needs_all_nodes(&self) -> bool {
+        self.has_conflict || self.may_have_conflict
+    }
+
+    /// Whether the records show a process whose quorums may not intersect with this one's.
     pub(crate) fn has_conflict(&self) -> bool {
         self.has_conflict
     }
@@ -586,6 +609,21 @@ mod tests {
         assert!(detects_conflict(&mut tracker, &restarted(13)), "both servers were up at once");
         read(&mut tracker, 0, &[record(ONE_NODE, &[1], 10)]);
         assert!(detects_conflict(&mut tracker, &[(1, 1000), (5, 5), (4, 5)]), "two are new");
+    }
+
+    #[test]
+    fn a_lock_needs_all_nodes_while_a_trusted_server_may_or_may_not_be_a_restarted_one() {
+        let needs_all_nodes = |ago, is_trusted| {
+            let mut tracker = new_tracker();
+            read(&mut tracker, 0, &[record(THREE_NODES, &[1, 2, 3], ago)]);
+            tracker
+                .detect_conflict(at(0), &[voter((1, 1000)), voter((2, 1000)), Voter { is_trusted, ..voter((4, 5)) }]);
+            assert!(!tracker.has_conflict());
+            tracker.needs_all_nodes()
+        };
+        assert!(needs_all_nodes(10, true));
+        assert!(!needs_all_nodes(10, false), "a quarantined server is in no quorum");
+        assert!(!needs_all_nodes(29, true), "the other process must read the records before it locks again");
     }
 
     #[test]
