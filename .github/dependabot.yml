@@ -41,11 +41,11 @@ updates:
   # The major versions are what these folders are for.
   - package-ecosystem: npm
     directories:
-      - /__test__/fixtures/peers
-      - /__test__/fixtures/peers/nest-10
-      - /__test__/fixtures/peers/nest-11
-      - /__test__/fixtures/peers/nest-12
-      - /__test__/fixtures/peers/tools
+      - /testbed/packages
+      - /testbed/packages/nest-10
+      - /testbed/packages/nest-11
+      - /testbed/packages/nest-12
+      - /testbed/packages/tools
     schedule: { interval: monthly }
     cooldown: { default-days: 7 }
     groups:

@@ -2,7 +2,7 @@
 // RESULTS.md, and copies the locks per second into the table and the chart of the README.
 
 import { parseArgs } from 'node:util'
-import { Cluster } from '../__test__/helpers/cluster.js'
+import { Cluster } from '../testbed/cluster.js'
 import { writeChart } from './chart.mjs'
 import { measureCrowd } from './crowd.mjs'
 import { measureDistinct } from './distinct.mjs'

@@ -1,7 +1,7 @@
 // The compared libraries, with their defaults, in the order of the tables. Each one locks on three servers.
 
 import { once } from 'node:events'
-import { createUniversalAdapters, getPeerVersion, peers } from '../__test__/helpers/peers.js'
+import { createUniversalAdapters, getPeerVersion, peers } from '../testbed/peers.js'
 
 export const OURS = 'quorlock'
 export const FENCED = 'quorlock, fencing: true'

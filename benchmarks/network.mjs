@@ -3,7 +3,7 @@
 
 import { once } from 'node:events'
 import { connect } from 'node:net'
-import { TcpProxy } from '../__test__/helpers/proxy.js'
+import { TcpProxy } from '../testbed/proxy.js'
 import { median } from './measurements.mjs'
 
 /** The delay in each direction. Timers are not exact, so the round trip that results is measured. */

@@ -2,8 +2,8 @@
 
 import { readFileSync, writeFileSync } from 'node:fs'
 import { cpus, loadavg } from 'node:os'
-import { getPeerVersion } from '../__test__/helpers/peers.js'
-import { getVersionLine } from '../__test__/helpers/redis-server.js'
+import { getPeerVersion } from '../testbed/peers.js'
+import { getVersionLine } from '../testbed/redis-server.js'
 import { libraries } from './libraries.mjs'
 import { thousands } from './measurements.mjs'
 

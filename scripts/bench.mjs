@@ -5,7 +5,7 @@ import { ensurePackages, ensureRedis } from './support/install-prerequisites.mjs
 import { startWithAddon } from './support/start.mjs'
 
 async function prepare() {
-  await ensurePackages('__test__/fixtures/peers')
+  await ensurePackages('testbed/packages')
   await ensureRedis()
 }
 

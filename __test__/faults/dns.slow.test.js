@@ -16,7 +16,7 @@ const assert = require('node:assert/strict')
 const { startCluster, startServer } = require('./fault')
 const { DnsServer } = require('../helpers/dns-server')
 const { uniqueKey } = require('../helpers/quorlock')
-const { sleep, measureCall, waitFor, withTimeout } = require('../helpers/wait')
+const { sleep, measureCall, waitFor, withTimeout } = require('../../testbed/wait')
 
 const SCRIPT = path.join(__dirname, 'fixtures/dns-client.js')
 /** Only for this process: others may run the same test at the same time. */

@@ -17,7 +17,7 @@ const {
   LONG_TIMEOUT,
   GENEROUS_TIMEOUT,
 } = require('./fault')
-const { freePort } = require('../helpers/ports')
+const { freePort } = require('../../testbed/ports')
 const {
   connectAllNodes,
   getLeftoverKeys,
@@ -25,7 +25,7 @@ const {
   uniqueKey,
   QuorumUnavailableError,
 } = require('../helpers/quorlock')
-const { sleep, measureCall, waitFor, withTimeout } = require('../helpers/wait')
+const { sleep, measureCall, waitFor, withTimeout } = require('../../testbed/wait')
 
 /** The client may time out while it waits for an answer or while it connects again. */
 const LATE = ['TIMEOUT', 'CONNECT']

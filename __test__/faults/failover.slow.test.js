@@ -13,7 +13,7 @@ const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { cannotLock, lockByHand, startServer, NO_POLL } = require('./fault')
 const { makeCertificates, readPem } = require('../helpers/pem')
-const { freePort } = require('../helpers/ports')
+const { freePort } = require('../../testbed/ports')
 const {
   connectRedlock,
   AS_OTHER_PROCESS,
@@ -23,13 +23,13 @@ const {
   uniqueKey,
   useLongNodeTimeout,
 } = require('../helpers/quorlock')
-const { TcpProxy } = require('../helpers/proxy')
-const { hasTls, isBeforeRedis7 } = require('../helpers/redis-server')
-const { GROUP, getAddress, moveSlot, findSlotOwner, startSentinels, startSharded } = require('../helpers/topologies')
-const { sleep, waitFor } = require('../helpers/wait')
+const { TcpProxy } = require('../../testbed/proxy')
+const { hasTls, isBeforeRedis7 } = require('../../testbed/redis-server')
+const { GROUP, getAddress, moveSlot, findSlotOwner, startSentinels, startSharded } = require('../../testbed/topologies')
+const { sleep, waitFor } = require('../../testbed/wait')
 const { captureWarnings } = require('../helpers/warnings')
 
-const load = createRequire(path.join(__dirname, '../fixtures/peers/package.json'))
+const load = createRequire(path.join(__dirname, '../../testbed/packages/package.json'))
 
 enableRestartGuard()
 useLongNodeTimeout({ connectTimeout: 20_000 })

@@ -10,10 +10,10 @@ const fs = require('node:fs')
 const path = require('node:path')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { Cluster, startProxies, getUrls } = require('../helpers/cluster')
+const { Cluster, startProxies, getUrls } = require('../../testbed/cluster')
 const { getLeftoverKeys, createRedlock, uniqueKey, QuorumUnavailableError } = require('../helpers/quorlock')
-const { RedisServer } = require('../helpers/redis-server')
-const { measureCall, waitFor } = require('../helpers/wait')
+const { RedisServer } = require('../../testbed/redis-server')
+const { measureCall, waitFor } = require('../../testbed/wait')
 
 const NODE_TIMEOUT = 500
 /** While one node is silent, the two others must answer in time, even on a busy machine. */

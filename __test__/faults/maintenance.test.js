@@ -10,7 +10,7 @@ const { isOnAllNodes, lockByHand, startCluster, GENEROUS_TIMEOUT } = require('./
 const { startProcess } = require('../integration/cli/command')
 const { getClockSkipReason } = require('../helpers/clock-shim')
 const { startServersWithUptimes } = require('../helpers/clocked-servers')
-const { startProxies, getUrls } = require('../helpers/cluster')
+const { startProxies, getUrls } = require('../../testbed/cluster')
 const {
   connectAllNodes,
   createRedlock,
@@ -19,7 +19,7 @@ const {
   useLongNodeTimeout,
   AS_OTHER_PROCESS,
 } = require('../helpers/quorlock')
-const { sleep, waitFor } = require('../helpers/wait')
+const { sleep, waitFor } = require('../../testbed/wait')
 
 enableRestartGuard()
 useLongNodeTimeout()

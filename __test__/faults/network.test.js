@@ -13,9 +13,9 @@ const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { everyNodeVotes, fault, inTime, isFree, isOnAllNodes, lockByHand } = require('./fault')
 const { setUp, startCluster, works, NO_POLL, GENEROUS_TIMEOUT } = require('./fault')
-const { startProxies, getUrls } = require('../helpers/cluster')
+const { startProxies, getUrls } = require('../../testbed/cluster')
 const { connectAllNodes, waitForWaiters, uniqueKey } = require('../helpers/quorlock')
-const { sleep, measureCall, waitFor, withTimeout } = require('../helpers/wait')
+const { sleep, measureCall, waitFor, withTimeout } = require('../../testbed/wait')
 
 const TUNNEL = path.join(__dirname, 'fixtures', 'tunnel.js')
 

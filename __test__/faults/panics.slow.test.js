@@ -6,10 +6,10 @@
 const path = require('node:path')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { useCluster } = require('../helpers/cluster')
-const { Child } = require('../helpers/child')
+const { useCluster } = require('../../testbed/cluster')
+const { Child } = require('../../testbed/child')
 const { connectRedlock, uniqueKey } = require('../helpers/quorlock')
-const { withTimeout } = require('../helpers/wait')
+const { withTimeout } = require('../../testbed/wait')
 
 const ROOT = path.join(__dirname, '..', '..')
 const LIBRARY = { darwin: 'libquorlock.dylib', win32: 'quorlock.dll' }[process.platform] ?? 'libquorlock.so'

@@ -7,7 +7,7 @@
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { NO_POLL, startServer } = require('./fault')
-const { TcpProxy } = require('../helpers/proxy')
+const { TcpProxy } = require('../../testbed/proxy')
 const {
   useLongNodeTimeout,
   connectRedlock,
@@ -17,7 +17,7 @@ const {
   createRedlock,
   uniqueKey,
 } = require('../helpers/quorlock')
-const { waitFor } = require('../helpers/wait')
+const { waitFor } = require('../../testbed/wait')
 const { captureWarnings } = require('../helpers/warnings')
 
 enableRestartGuard()

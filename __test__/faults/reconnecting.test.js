@@ -7,10 +7,10 @@ const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { startServer, stateOf } = require('./fault')
 const { makeCertificates, readPem } = require('../helpers/pem')
-const { TcpProxy } = require('../helpers/proxy')
+const { TcpProxy } = require('../../testbed/proxy')
 const { connectRedlock, enableRestartGuard, uniqueKey } = require('../helpers/quorlock')
-const { hasTls } = require('../helpers/redis-server')
-const { sleep, waitFor } = require('../helpers/wait')
+const { hasTls } = require('../../testbed/redis-server')
+const { sleep, waitFor } = require('../../testbed/wait')
 
 enableRestartGuard()
 

@@ -6,7 +6,7 @@ const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { isFree, isOnAllNodes, startCluster, stateOf, GENEROUS_TIMEOUT } = require('./fault')
 const { connectAllNodes, uniqueKey } = require('../helpers/quorlock')
-const { sleep, waitFor } = require('../helpers/wait')
+const { sleep, waitFor } = require('../../testbed/wait')
 
 const TTL = 60_000
 

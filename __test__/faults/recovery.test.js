@@ -6,7 +6,7 @@
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { isFree, isOnAllNodes, lockByHand, setUp, startCluster, stateOf, GENEROUS_TIMEOUT } = require('./fault')
-const { startProxies, getUrls } = require('../helpers/cluster')
+const { startProxies, getUrls } = require('../../testbed/cluster')
 const {
   connectAllNodes,
   connectRedlock,
@@ -15,7 +15,7 @@ const {
   uniqueKey,
   LockContendedError,
 } = require('../helpers/quorlock')
-const { sleep, waitFor, withTimeout } = require('../helpers/wait')
+const { sleep, waitFor, withTimeout } = require('../../testbed/wait')
 
 const TTL = 9000
 

@@ -10,10 +10,10 @@ const path = require('node:path')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { isFree, startCluster, GENEROUS_TIMEOUT } = require('./fault')
-const { Child } = require('../helpers/child')
-const { useCluster } = require('../helpers/cluster')
+const { Child } = require('../../testbed/child')
+const { useCluster } = require('../../testbed/cluster')
 const { connectRedlock, AS_OTHER_PROCESS, uniqueKey } = require('../helpers/quorlock')
-const { sleep, waitFor, withTimeout } = require('../helpers/wait')
+const { sleep, waitFor, withTimeout } = require('../../testbed/wait')
 
 const SCRIPT = path.join(__dirname, 'fixtures/resource-limits.js')
 

@@ -10,7 +10,7 @@ const { startProcess } = require('../integration/cli/command')
 const { lockByHand, losesTail, startCluster } = require('./fault')
 const { Contenders } = require('../helpers/contenders')
 const { connectAllNodes, enableRestartGuard, uniqueKey } = require('../helpers/quorlock')
-const { sleep, waitFor } = require('../helpers/wait')
+const { sleep, waitFor } = require('../../testbed/wait')
 
 enableRestartGuard()
 

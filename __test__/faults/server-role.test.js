@@ -7,10 +7,10 @@
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { cannotLock, startCluster, startServer, stateOf, works } = require('./fault')
-const { getUrls } = require('../helpers/cluster')
+const { getUrls } = require('../../testbed/cluster')
 const { connectAllNodes, createRedlock, uniqueKey, useLongNodeTimeout } = require('../helpers/quorlock')
-const { isBeforeRedis7 } = require('../helpers/redis-server')
-const { measureCall, waitFor } = require('../helpers/wait')
+const { isBeforeRedis7 } = require('../../testbed/redis-server')
+const { measureCall, waitFor } = require('../../testbed/wait')
 const { captureWarnings } = require('../helpers/warnings')
 
 useLongNodeTimeout()

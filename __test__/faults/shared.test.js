@@ -7,9 +7,9 @@ const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { GENEROUS_TIMEOUT } = require('./fault')
 const { startProcess } = require('../integration/cli/command')
-const { useCluster } = require('../helpers/cluster')
+const { useCluster } = require('../../testbed/cluster')
 const { connectAllNodes, AS_OTHER_PROCESS, uniqueKey } = require('../helpers/quorlock')
-const { waitFor, withTimeout } = require('../helpers/wait')
+const { waitFor, withTimeout } = require('../../testbed/wait')
 
 const TTL = 60_000
 const SOON = 20_000

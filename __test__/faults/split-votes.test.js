@@ -7,8 +7,8 @@ const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { startCluster } = require('./fault')
 const { connectAllNodes, uniqueKey } = require('../helpers/quorlock')
-const { TcpProxy } = require('../helpers/proxy')
-const { withTimeout } = require('../helpers/wait')
+const { TcpProxy } = require('../../testbed/proxy')
+const { withTimeout } = require('../../testbed/wait')
 
 const TICKS = 100
 

@@ -15,7 +15,7 @@ const assert = require('node:assert/strict')
 const { startCluster, startServer } = require('./fault')
 const { makeCertificates, readPem } = require('../helpers/pem')
 const { connectRedlock, uniqueKey } = require('../helpers/quorlock')
-const { hasTls } = require('../helpers/redis-server')
+const { hasTls } = require('../../testbed/redis-server')
 const { tryBothClients } = require('../helpers/tls-clients')
 
 const NAMES = ['subjectAltName=DNS:localhost,IP:127.0.0.1']

@@ -8,9 +8,9 @@ const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { startCluster } = require('./fault')
 const { Contenders } = require('../helpers/contenders')
-const { startProxies, getUrls } = require('../helpers/cluster')
+const { startProxies, getUrls } = require('../../testbed/cluster')
 const { getShimPath, getShimSkipReason } = require('../helpers/shim')
-const { sleep } = require('../helpers/wait')
+const { sleep } = require('../../testbed/wait')
 
 describe('copies of one saved machine', { concurrency: true, skip: getShimSkipReason('same-random') }, () => {
   for (const fencing of [false, true]) {

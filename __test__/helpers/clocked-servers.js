@@ -4,8 +4,8 @@
 // need old servers.
 
 const { Clock } = require('./clock-shim')
-const { Cluster } = require('./cluster')
-const { RedisServer } = require('./redis-server')
+const { Cluster } = require('../../testbed/cluster')
+const { RedisServer } = require('../../testbed/redis-server')
 
 const startServersWithClocks = (t, count = 3) => startServersWithUptimes(t, Array(count).fill(0))
 

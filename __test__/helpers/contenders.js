@@ -8,11 +8,11 @@
 //   const { holds, faults } = await contenders.end()
 
 const path = require('node:path')
-const { Child } = require('./child')
+const { Child } = require('../../testbed/child')
 const { checkHistory, readHistory } = require('./history-checker')
 const { uniqueKey } = require('./quorlock')
 const { createHistoryDir } = require('./history-recorder')
-const { waitFor, withTimeout } = require('./wait')
+const { waitFor, withTimeout } = require('../../testbed/wait')
 
 const SCRIPT = path.join(__dirname, '..', 'faults', 'fixtures', 'contender.js')
 

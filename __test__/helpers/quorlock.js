@@ -4,7 +4,7 @@
 
 const api = require('../..')
 const { TIMING } = require('../../dist/options/options')
-const { waitFor } = require('./wait')
+const { waitFor } = require('../../testbed/wait')
 
 /** If set, every instance uses fencing. Whatever works without fencing must also work with it. */
 const isFenced = process.env.QUORLOCK_TEST_FENCING === '1'

@@ -1,6 +1,6 @@
 'use strict'
 
-const { loadPeer } = require('./peers')
+const { loadPeer } = require('../../testbed/peers')
 const { Redlock } = require('../..')
 
 /**

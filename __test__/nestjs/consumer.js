@@ -28,7 +28,7 @@ const compilerOptions = {
 function projectOf(version) {
   const folder = installed()
   const modules = path.join(folder, 'node_modules')
-  const nest = path.join(root, '__test__/fixtures/peers', `nest-${version}`, 'node_modules')
+  const nest = path.join(root, 'testbed/packages', `nest-${version}`, 'node_modules')
   linkAll(path.join(root, 'node_modules', '@types'), path.join(modules, '@types'))
   for (const scope of ['@nestjs', '@types']) linkAll(path.join(nest, scope), path.join(modules, scope))
   linkAll(nest, modules)

@@ -8,10 +8,10 @@ const fs = require('node:fs')
 const path = require('node:path')
 const { before, test } = require('node:test')
 const { compile, consumerOf, linkAll, runNode } = require('./consumer')
-const { useCluster } = require('../helpers/cluster')
+const { useCluster } = require('../../testbed/cluster')
 
 const sources = path.join(__dirname, 'runners')
-const installed = path.join(__dirname, '../fixtures/peers/tools/node_modules')
+const installed = path.join(__dirname, '../../testbed/packages/tools/node_modules')
 const specs = fs.readdirSync(sources).filter((name) => name.endsWith('.spec.ts'))
 
 const cluster = useCluster(3)

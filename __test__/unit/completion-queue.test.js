@@ -7,7 +7,7 @@ const { test } = require('node:test')
 const { setFlagsFromString } = require('node:v8')
 const { runInNewContext } = require('node:vm')
 const { createRedlock, uniqueKey, Redlock } = require('../helpers/quorlock')
-const { waitFor, withTimeout } = require('../helpers/wait')
+const { waitFor, withTimeout } = require('../../testbed/wait')
 
 setFlagsFromString('--expose-gc')
 const collectGarbage = runInNewContext('gc')

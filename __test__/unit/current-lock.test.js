@@ -4,7 +4,7 @@ const assert = require('node:assert/strict')
 const { test } = require('node:test')
 const { runInLockContext, currentLock } = require('../../dist/nestjs/current-lock')
 const { createRedlock, uniqueKey } = require('../helpers/quorlock')
-const { waitFor } = require('../helpers/wait')
+const { waitFor } = require('../../testbed/wait')
 
 test('currentLock() is the innermost lock that a method holds, until that lock is released', async (t) => {
   const redlock = createRedlock(t, 'memory')

@@ -10,7 +10,7 @@ const { pipeline } = require('node:stream/promises')
 const { test } = require('node:test')
 const { LockLostError } = require('../..')
 const { createRedlock, uniqueKey } = require('../helpers/quorlock')
-const { blockEventLoop, sleep, waitFor } = require('../helpers/wait')
+const { blockEventLoop, sleep, waitFor } = require('../../testbed/wait')
 
 for (const [what, read] of Object.entries({
   'lock.signal.aborted': (lock) => lock.signal.aborted,

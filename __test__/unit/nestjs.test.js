@@ -11,7 +11,7 @@ const { NestFactory } = require('@nestjs/core')
 const { LockContendedError, RedlockClosedError } = require('../..')
 const { currentLock, RedlockModule, RedlockService, TryWithLock, WithLock } = require('../../dist/nestjs')
 const { uniqueKey } = require('../helpers/quorlock')
-const { sleep } = require('../helpers/wait')
+const { sleep } = require('../../testbed/wait')
 
 const TTL = 30_000
 

@@ -10,7 +10,7 @@ const { setFlagsFromString } = require('node:v8')
 const { runInNewContext } = require('node:vm')
 const { attachLogger } = require('../../dist/nestjs/logger')
 const { createRedlock, uniqueKey, Redlock } = require('../helpers/quorlock')
-const { sleep, waitFor } = require('../helpers/wait')
+const { sleep, waitFor } = require('../../testbed/wait')
 
 setFlagsFromString('--expose-gc')
 const collectGarbage = runInNewContext('gc')

@@ -49,7 +49,7 @@ describe('npm test', { skip: process.platform === 'win32' && 'on Windows, contri
 
   test('a test skips itself for lack of redis-server, except in CI', () => {
     const source = `
-      import { getRedisSkipReason } from '../../__test__/helpers/redis-server.js'
+      import { getRedisSkipReason } from '../../testbed/redis-server.js'
       console.log(String(getRedisSkipReason()))`
     assert.equal(evaluate(source), 'redis-server was not found')
     assert.equal(evaluate(source, { CI: 'true' }), 'false')

@@ -7,7 +7,7 @@ const { PassThrough, Readable, Stream, Writable } = require('node:stream')
 const { finished } = require('node:stream/promises')
 const { test } = require('node:test')
 const { createRedlock, uniqueKey } = require('../helpers/quorlock')
-const { blockEventLoop } = require('../helpers/wait')
+const { blockEventLoop } = require('../../testbed/wait')
 const { captureWarnings } = require('../helpers/warnings')
 
 /** Calls withLock(). Other work runs after the grant, but before the function. */

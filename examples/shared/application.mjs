@@ -1,7 +1,7 @@
 // Controls one process of a service. The service reports with process.send() that it is listening on PORT.
 
-import { Child } from '../../__test__/helpers/child.js'
-import { freePort } from '../../__test__/helpers/ports.js'
+import { Child } from '../../testbed/child.js'
+import { freePort } from '../../testbed/ports.js'
 
 const LIMIT_MS = 120_000 // for startup and shutdown, even on a very slow machine
 

@@ -1,8 +1,8 @@
 // Starts a service's processes, and all that they need: Postgres, a Redis for the queue, and three lock nodes.
 
-import { startPostgres } from '../../__test__/helpers/postgres.mjs'
-import { RedisServer } from '../../__test__/helpers/redis-server.js'
-import { waitFor } from '../../__test__/helpers/wait.js'
+import { startPostgres } from '../../testbed/postgres.mjs'
+import { RedisServer } from '../../testbed/redis-server.js'
+import { waitFor } from '../../testbed/wait.js'
 import { Application } from './application.mjs'
 import { Client } from './client.mjs'
 

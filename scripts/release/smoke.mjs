@@ -15,7 +15,7 @@ import { join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { parseArgs, promisify } from 'node:util'
 import { Worker } from 'node:worker_threads'
-import { RedisServer } from '../../__test__/helpers/redis-server.js'
+import { RedisServer } from '../../testbed/redis-server.js'
 
 const ttlMs = 30_000
 const processTimeoutMs = 120_000

@@ -12,7 +12,7 @@ import { StageError } from './stages.mjs'
  */
 const defaultConcurrency = (process.env.CI ? 2 : 3) * availableParallelism()
 /**
- * __test__/helpers/ports.js has port ranges for 20 processes, however many cores there are. This limit leaves some of
+ * testbed/ports.js has port ranges for 20 processes, however many cores there are. This limit leaves some of
  * them to the processes that tests start.
  */
 const maxConcurrency = 12

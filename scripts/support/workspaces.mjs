@@ -3,11 +3,11 @@
 
 export const workspaces = [
   '.',
-  '__test__/fixtures/peers',
-  '__test__/fixtures/peers/nest-10',
-  '__test__/fixtures/peers/nest-11',
-  '__test__/fixtures/peers/nest-12',
-  '__test__/fixtures/peers/tools',
+  'testbed/packages',
+  'testbed/packages/nest-10',
+  'testbed/packages/nest-11',
+  'testbed/packages/nest-12',
+  'testbed/packages/tools',
   '__test__/integration/metrics',
   '__test__/integration/prisma',
   '__test__/e2e/recipes',

@@ -6,10 +6,10 @@
 
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { useCluster } = require('../../helpers/cluster')
-const { connectIoredis, peers } = require('../../helpers/peers')
+const { useCluster } = require('../../../testbed/cluster')
+const { connectIoredis, peers } = require('../../../testbed/peers')
 const { connectAllNodes, createRedlock, uniqueKey, Redlock } = require('../../helpers/quorlock')
-const { waitFor } = require('../../helpers/wait')
+const { waitFor } = require('../../../testbed/wait')
 const { quorlock, others, likeFive } = require('./holders')
 
 /** How clients in every language give back only their own lock. */

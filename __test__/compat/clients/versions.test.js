@@ -8,10 +8,10 @@
 
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { useCluster } = require('../../helpers/cluster')
+const { useCluster } = require('../../../testbed/cluster')
 const { quorlock } = require('../../integration/cli/command')
 const { connectAllNodes, AS_OTHER_PROCESS, createRedlock, uniqueKey } = require('../../helpers/quorlock')
-const { waitFor } = require('../../helpers/wait')
+const { waitFor } = require('../../../testbed/wait')
 const { captureWarnings } = require('../../helpers/warnings')
 
 const OTHER = '01a29cac188b79319f8fafd1fdb25475 orders@pod-7f9c:17'

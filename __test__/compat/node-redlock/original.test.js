@@ -7,7 +7,7 @@ const { execFile } = require('node:child_process')
 const fs = require('node:fs')
 const path = require('node:path')
 const { test } = require('node:test')
-const { useCluster } = require('../../helpers/cluster')
+const { useCluster } = require('../../../testbed/cluster')
 const { makeProject, peers } = require('./project')
 
 const failures = {

@@ -7,7 +7,7 @@ const { createRequire } = require('node:module')
 const path = require('node:path')
 const { root, temporaryFolder } = require('../../e2e/package/packed')
 
-const peers = path.join(root, '__test__/fixtures/peers/node_modules')
+const peers = path.join(root, 'testbed/packages/node_modules')
 
 /** @param {{ [name: string]: string }} files more files, by their paths in the project */
 function makeProject(files = {}) {
@@ -22,7 +22,7 @@ function makeProject(files = {}) {
   return folder
 }
 
-/** The originals, by their names in __test__/fixtures/peers. */
+/** The originals, by their names in testbed/packages. */
 const originals = { 'redlock 4': 'redlock-4', 'redlock 5': 'redlock-5', 'the fork': '@sesamecare-oss/redlock' }
 const classOf = (library, version) => (version === 'the fork' ? library.Redlock : (library.default ?? library))
 

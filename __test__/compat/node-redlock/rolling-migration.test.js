@@ -5,10 +5,10 @@
 const assert = require('node:assert/strict')
 const path = require('node:path')
 const { describe, test } = require('node:test')
-const { useCluster } = require('../../helpers/cluster')
-const { connectIoredis } = require('../../helpers/peers')
+const { useCluster } = require('../../../testbed/cluster')
+const { connectIoredis } = require('../../../testbed/peers')
 const { uniqueKey } = require('../../helpers/quorlock')
-const { sleep } = require('../../helpers/wait')
+const { sleep } = require('../../../testbed/wait')
 const { classOf, originals, peers, requireRedlock } = require('./project')
 
 const replacement = requireRedlock()

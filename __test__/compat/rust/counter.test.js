@@ -10,9 +10,9 @@ const os = require('node:os')
 const path = require('node:path')
 const { test } = require('node:test')
 const { setTimeout: sleep } = require('node:timers/promises')
-const { useCluster } = require('../../helpers/cluster')
+const { useCluster } = require('../../../testbed/cluster')
 const { createRedlock, uniqueKey } = require('../../helpers/quorlock')
-const { waitFor } = require('../../helpers/wait')
+const { waitFor } = require('../../../testbed/wait')
 
 const TIMES = 300
 const cluster = useCluster(3)

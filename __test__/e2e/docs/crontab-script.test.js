@@ -9,9 +9,9 @@ const { once } = require('node:events')
 const fs = require('node:fs')
 const path = require('node:path')
 const { before, beforeEach, describe, test } = require('node:test')
-const { Child } = require('../../helpers/child')
-const { useCluster } = require('../../helpers/cluster')
-const { waitFor, withTimeout } = require('../../helpers/wait')
+const { Child } = require('../../../testbed/child')
+const { useCluster } = require('../../../testbed/cluster')
+const { waitFor, withTimeout } = require('../../../testbed/wait')
 const { makeWorkspace, readSamples, withNodes } = require('./samples')
 
 const PROGRAM = "'df', ['-h']"

@@ -13,10 +13,10 @@ const { test } = require('node:test')
 const { promisify } = require('node:util')
 const { linkAll, projectOf, runNode } = require('../../nestjs/consumer')
 const { pack, root, temporaryFolder } = require('../package/packed')
-const { Child } = require('../../helpers/child')
-const { useCluster } = require('../../helpers/cluster')
-const { freePort } = require('../../helpers/ports')
-const { waitFor, withTimeout } = require('../../helpers/wait')
+const { Child } = require('../../../testbed/child')
+const { useCluster } = require('../../../testbed/cluster')
+const { freePort } = require('../../../testbed/ports')
+const { waitFor, withTimeout } = require('../../../testbed/wait')
 const { readSamples } = require('./samples')
 
 const DEADLINE = 120_000
@@ -41,7 +41,7 @@ async function makeApplication(options) {
   if (version === undefined) {
     const folder = projectOf(12)
     const modules = path.join(folder, 'node_modules')
-    const tools = path.join(root, '__test__/fixtures/peers/tools/node_modules')
+    const tools = path.join(root, 'testbed/packages/tools/node_modules')
     linkAll(tools, modules, ['typescript', 'vitest'])
     linkAll(path.join(tools, '@nestjs'), path.join(modules, '@nestjs'))
     const nest = path.join(modules, '@nestjs', 'cli', 'bin', 'nest.js')

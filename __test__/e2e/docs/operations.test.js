@@ -10,10 +10,10 @@ const fs = require('node:fs')
 const path = require('node:path')
 const { test } = require('node:test')
 const { asked, main, quorlock, startProcess } = require('../../integration/cli/command')
-const { Cluster } = require('../../helpers/cluster')
+const { Cluster } = require('../../../testbed/cluster')
 const { connectAllNodes, connectRedlock, AS_OTHER_PROCESS, enableRestartGuard } = require('../../helpers/quorlock')
-const { REDIS_CLI } = require('../../helpers/redis-server')
-const { sleep, waitFor } = require('../../helpers/wait')
+const { REDIS_CLI } = require('../../../testbed/redis-server')
+const { sleep, waitFor } = require('../../../testbed/wait')
 
 enableRestartGuard()
 

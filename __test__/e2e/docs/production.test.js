@@ -8,9 +8,9 @@ const fs = require('node:fs')
 const path = require('node:path')
 const { test } = require('node:test')
 const { connectRedlock, uniqueKey } = require('../../helpers/quorlock')
-const { RedisServer } = require('../../helpers/redis-server')
-const { GROUP, startSentinels } = require('../../helpers/topologies')
-const { waitFor } = require('../../helpers/wait')
+const { RedisServer } = require('../../../testbed/redis-server')
+const { GROUP, startSentinels } = require('../../../testbed/topologies')
+const { waitFor } = require('../../../testbed/wait')
 
 const readPage = (name) =>
   fs.readFileSync(path.join(__dirname, '../../../docs/operations', name), 'utf8').replaceAll(/\s+/g, ' ')

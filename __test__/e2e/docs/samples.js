@@ -14,8 +14,8 @@ const root = path.join(__dirname, '../../..')
 const installed = {
   '.': ['@types'],
   '__test__/e2e/recipes': ['@fastify', 'express-session', 'knex', 'mysql2', 'node-cron', 'pg'],
-  '__test__/fixtures/peers': ['ioredis', 'redis'],
-  '__test__/fixtures/peers/nest-11': [
+  'testbed/packages': ['ioredis', 'redis'],
+  'testbed/packages/nest-11': [
     '@nestjs',
     '@nestjs-cls',
     'bullmq',

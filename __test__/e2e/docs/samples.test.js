@@ -26,9 +26,9 @@ const { before, after, describe, test } = require('node:test')
 const ts = require('typescript')
 const { nowhere } = require('../../integration/fallback/unreachable-nodes')
 const { compile } = require('../package/compilers')
-const { Child } = require('../../helpers/child')
-const { useCluster } = require('../../helpers/cluster')
-const { withTimeout } = require('../../helpers/wait')
+const { Child } = require('../../../testbed/child')
+const { useCluster } = require('../../../testbed/cluster')
+const { withTimeout } = require('../../../testbed/wait')
 const { root, listPages, readSamples, makeWorkspace, withNodes, getSamplePath, saveSample } = require('./samples')
 
 /** Wider samples scroll sideways on the documentation site. */

@@ -13,8 +13,8 @@ const { once } = require('node:events')
 const fs = require('node:fs')
 const path = require('node:path')
 const { test } = require('node:test')
-const { RedisServer } = require('../../helpers/redis-server')
-const { sleep, waitFor, withTimeout } = require('../../helpers/wait')
+const { RedisServer } = require('../../../testbed/redis-server')
+const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 const { makeWorkspace, root } = require('./samples')
 
 const DEADLINE = 120_000

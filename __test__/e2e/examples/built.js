@@ -6,7 +6,7 @@ const fs = require('node:fs')
 const path = require('node:path')
 const { createRequire } = require('node:module')
 const { pathToFileURL } = require('node:url')
-const { waitFor } = require('../../helpers/wait')
+const { waitFor } = require('../../../testbed/wait')
 
 const EXAMPLES = path.join(__dirname, '../../../examples')
 

@@ -5,7 +5,7 @@
 const assert = require('node:assert/strict')
 const path = require('node:path')
 const { describe, test } = require('node:test')
-const { Child } = require('../../helpers/child')
+const { Child } = require('../../../testbed/child')
 
 const MAIN = path.join(__dirname, '../../../examples/flash-sale/demo/main.mjs')
 

@@ -6,7 +6,7 @@
 const assert = require('node:assert/strict')
 const { randomInt } = require('node:crypto')
 const { describe, test } = require('node:test')
-const { sleep } = require('../../helpers/wait')
+const { sleep } = require('../../../testbed/wait')
 const { load, open, soon } = require('./built')
 
 const RUN_MS = 10 * 60_000

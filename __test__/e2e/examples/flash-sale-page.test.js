@@ -5,8 +5,8 @@
 const assert = require('node:assert/strict')
 const path = require('node:path')
 const { test } = require('node:test')
-const { Child } = require('../../helpers/child')
-const { waitFor } = require('../../helpers/wait')
+const { Child } = require('../../../testbed/child')
+const { waitFor } = require('../../../testbed/wait')
 const { load, open } = require('./built')
 
 /** A whole sale takes much longer than the steps of other tests. */

@@ -7,7 +7,7 @@ const assert = require('node:assert/strict')
 const { createRequire } = require('node:module')
 const { test } = require('node:test')
 const { stripVTControlCharacters } = require('node:util')
-const { sleep } = require('../../helpers/wait')
+const { sleep } = require('../../../testbed/wait')
 const { load } = require('./built')
 
 const { Client } = createRequire(require.resolve('../../../examples/game/package.json'))('pg')

@@ -6,7 +6,7 @@
 const assert = require('node:assert/strict')
 const { createRequire } = require('node:module')
 const { after, before, describe, test } = require('node:test')
-const { Child } = require('../../helpers/child')
+const { Child } = require('../../../testbed/child')
 const { load, soon } = require('./built')
 
 const { Client } = createRequire(require.resolve('../../../examples/game/package.json'))('pg')

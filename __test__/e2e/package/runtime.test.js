@@ -11,9 +11,9 @@ const { promisify } = require('node:util')
 const { before, describe, test } = require('node:test')
 const { install, installed, node, pack, root, temporaryFolder } = require('./packed')
 const { getLeftoverKeys } = require('../../helpers/quorlock')
-const { RedisServer } = require('../../helpers/redis-server')
+const { RedisServer } = require('../../../testbed/redis-server')
 
-const tools = path.join(root, '__test__/fixtures/peers/tools')
+const tools = path.join(root, 'testbed/packages/tools')
 const requireTool = createRequire(path.join(tools, 'package.json'))
 
 const lockOnce = `

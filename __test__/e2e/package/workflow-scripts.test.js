@@ -10,7 +10,7 @@ const path = require('node:path')
 const { describe, test } = require('node:test')
 const { promisify } = require('node:util')
 const { parsePackReport } = require('../../../scripts/support/npm-pack.cjs')
-const { RedisServer } = require('../../helpers/redis-server')
+const { RedisServer } = require('../../../testbed/redis-server')
 const { pack, root, temporaryFolder } = require('./packed')
 
 test('the report of `npm pack` is read in the formats of npm 10 and 11, and of npm 12', () => {

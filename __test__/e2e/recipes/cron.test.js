@@ -7,9 +7,9 @@ const fs = require('node:fs')
 const path = require('node:path')
 const { test } = require('node:test')
 const { makeWorkspace, readSamples, withNodes } = require('../docs/samples')
-const { Child } = require('../../helpers/child')
-const { useCluster } = require('../../helpers/cluster')
-const { waitFor } = require('../../helpers/wait')
+const { Child } = require('../../../testbed/child')
+const { useCluster } = require('../../../testbed/cluster')
+const { waitFor } = require('../../../testbed/wait')
 
 const cluster = useCluster(3)
 

@@ -9,7 +9,7 @@ const { writeFileSync } = require('node:fs')
  * @returns {Promise<{ url: string, stop(): Promise<void> }>}
  */
 async function startMariadb() {
-  const { Server } = await import('../../helpers/server.mjs')
+  const { Server } = await import('../../../testbed/server.mjs')
   return Server.start('mariadb', async (server) => {
     const socket = server.path('mariadb.sock')
     const init = server.path('init.sql')

@@ -6,8 +6,8 @@ const assert = require('node:assert/strict')
 const path = require('node:path')
 const { before, test } = require('node:test')
 const { buildService } = require('./build')
-const { Child } = require('../../helpers/child')
-const { useCluster } = require('../../helpers/cluster')
+const { Child } = require('../../../testbed/child')
+const { useCluster } = require('../../../testbed/cluster')
 
 const cluster = useCluster(3)
 let built

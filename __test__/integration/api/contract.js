@@ -10,7 +10,7 @@
 //   getLockIds(key)  resolves with the id of the lock that holds the key, on every server
 
 const { describe } = require('node:test')
-const { useCluster } = require('../../helpers/cluster')
+const { useCluster } = require('../../../testbed/cluster')
 
 const parts = ['examples', 'batch', 'provider', 'input', 'keys', 'wire']
 

@@ -4,8 +4,8 @@
 
 const { spawn } = require('node:child_process')
 const path = require('node:path')
-const { Child } = require('../../helpers/child')
-const { withTimeout } = require('../../helpers/wait')
+const { Child } = require('../../../testbed/child')
+const { withTimeout } = require('../../../testbed/wait')
 
 const main = path.join(__dirname, '../../../dist/cli/main.js')
 

@@ -10,8 +10,8 @@ const { once } = require('node:events')
 const { describe, test } = require('node:test')
 const { Clock, getClockSkipReason } = require('../../helpers/clock-shim')
 const { connectRedlock, AS_OTHER_PROCESS, uniqueKey } = require('../api/quorlock')
-const { Cluster, useCluster } = require('../../helpers/cluster')
-const { sleep, waitFor } = require('../../helpers/wait')
+const { Cluster, useCluster } = require('../../../testbed/cluster')
+const { sleep, waitFor } = require('../../../testbed/wait')
 const { asked, main, quorlock, startProcess } = require('./command')
 
 describe('quorlock list, inspect, unlock', () => {

@@ -4,10 +4,10 @@
 
 const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
-const { Cluster, useCluster } = require('../../helpers/cluster')
+const { Cluster, useCluster } = require('../../../testbed/cluster')
 const { connectRedlock, createRedlock, uniqueKey } = require('../../helpers/quorlock')
-const { startSharded } = require('../../helpers/topologies')
-const { waitFor } = require('../../helpers/wait')
+const { startSharded } = require('../../../testbed/topologies')
+const { waitFor } = require('../../../testbed/wait')
 const { asked, quorlock, startProcess } = require('./command')
 
 /** The ids of locks are in the order of their ms. */

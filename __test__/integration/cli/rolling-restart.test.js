@@ -4,9 +4,9 @@
 
 const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
-const { Cluster } = require('../../helpers/cluster')
+const { Cluster } = require('../../../testbed/cluster')
 const { connectAllNodes, enableRestartGuard, useLongNodeTimeout } = require('../../helpers/quorlock')
-const { sleep, waitFor } = require('../../helpers/wait')
+const { sleep, waitFor } = require('../../../testbed/wait')
 const { quorlock } = require('./command')
 
 enableRestartGuard()

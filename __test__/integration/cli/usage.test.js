@@ -9,8 +9,8 @@ const { spawn } = require('node:child_process')
 const { once } = require('node:events')
 const { text } = require('node:stream/consumers')
 const { Redlock } = require('../../helpers/quorlock')
-const { RedisServer, getRedisSkipReason } = require('../../helpers/redis-server')
-const { waitFor } = require('../../helpers/wait')
+const { RedisServer, getRedisSkipReason } = require('../../../testbed/redis-server')
+const { waitFor } = require('../../../testbed/wait')
 const { main, quorlock } = require('./command')
 
 test('wrong usage has its own exit code, and the help names all options', async () => {

@@ -6,10 +6,10 @@
 const path = require('node:path')
 const assert = require('node:assert/strict')
 const { checkHistory, readHistory } = require('../../helpers/history-checker')
-const { Child } = require('../../helpers/child')
+const { Child } = require('../../../testbed/child')
 const { connectRedlock, getLeftoverKeys, uniqueKey } = require('../../helpers/quorlock')
 const { createHistoryDir } = require('../../helpers/history-recorder')
-const { sleep, waitFor, withTimeout } = require('../../helpers/wait')
+const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 const SCRIPT = path.join(__dirname, 'fixtures', 'waiter.js')
 const TTL = 60_000

@@ -6,7 +6,7 @@
 
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { useCluster } = require('../../helpers/cluster')
+const { useCluster } = require('../../../testbed/cluster')
 const { connectRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { WaiterQueue, TTL, nothingStays } = require('./helpers')
 

@@ -5,10 +5,10 @@
 
 const { describe, test } = require('node:test')
 const { startCluster } = require('../../faults/fault')
-const { freePort } = require('../../helpers/ports')
-const { TcpProxy } = require('../../helpers/proxy')
+const { freePort } = require('../../../testbed/ports')
+const { TcpProxy } = require('../../../testbed/proxy')
 const { uniqueKey } = require('../../helpers/quorlock')
-const { sleep } = require('../../helpers/wait')
+const { sleep } = require('../../../testbed/wait')
 const { SOON, TTL, alone, repeat, services } = require('./helpers')
 
 /** Lets both processes ask for one key, until the one with single calls has had it five times. */

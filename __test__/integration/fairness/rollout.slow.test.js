@@ -5,7 +5,7 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { Cluster } = require('../../helpers/cluster')
+const { Cluster } = require('../../../testbed/cluster')
 const { Contenders } = require('../../helpers/contenders')
 const { nothingStays } = require('./helpers')
 

@@ -7,8 +7,8 @@ const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { lockByHand, startCluster } = require('../../faults/fault')
 const { uniqueKey } = require('../../helpers/quorlock')
-const { startSharded } = require('../../helpers/topologies')
-const { sleep } = require('../../helpers/wait')
+const { startSharded } = require('../../../testbed/topologies')
+const { sleep } = require('../../../testbed/wait')
 const { SOON, TTL, commandsOf, enqueueWaiters, nothingStays, services } = require('./helpers')
 
 /** Commands in two seconds while eight processes wait. Without the permission to enqueue, they may poll. */

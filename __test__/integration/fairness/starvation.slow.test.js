@@ -9,11 +9,11 @@ const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { NO_POLL, lockByHand } = require('../../faults/fault')
 const { checkHistory, readHistory } = require('../../helpers/history-checker')
-const { useCluster } = require('../../helpers/cluster')
-const { connectIoredis, peers } = require('../../helpers/peers')
+const { useCluster } = require('../../../testbed/cluster')
+const { connectIoredis, peers } = require('../../../testbed/peers')
 const { uniqueKey } = require('../../helpers/quorlock')
 const { Recorder, createHistoryDir } = require('../../helpers/history-recorder')
-const { sleep, withTimeout } = require('../../helpers/wait')
+const { sleep, withTimeout } = require('../../../testbed/wait')
 const {
   SOON,
   TTL,

@@ -4,9 +4,9 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { useCluster } = require('../../helpers/cluster')
+const { useCluster } = require('../../../testbed/cluster')
 const { connectAllNodes, createRedlock, uniqueKey, useLongNodeTimeout } = require('../../helpers/quorlock')
-const { waitFor } = require('../../helpers/wait')
+const { waitFor } = require('../../../testbed/wait')
 const { TTL, services } = require('./helpers')
 
 useLongNodeTimeout({ fencing: false })

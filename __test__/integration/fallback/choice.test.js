@@ -10,7 +10,7 @@ const { Worker } = require('node:worker_threads')
 const { cutOff, fallsBack, nowhere } = require('./unreachable-nodes')
 const { openPool, usePostgres, PostgresLockProvider } = require('./postgres')
 const { startCluster } = require('../../faults/fault')
-const { startProxies, getUrls, useCluster } = require('../../helpers/cluster')
+const { startProxies, getUrls, useCluster } = require('../../../testbed/cluster')
 const {
   connectAllNodes,
   createRedlock,
@@ -21,7 +21,7 @@ const {
   Redlock,
   RedlockClosedError,
 } = require('../../helpers/quorlock')
-const { withTimeout } = require('../../helpers/wait')
+const { withTimeout } = require('../../../testbed/wait')
 
 /** A provider that no call may ask. */
 const forbidden = { acquire: () => assert.fail('it was asked'), withLock: () => assert.fail('it was asked') }

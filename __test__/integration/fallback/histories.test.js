@@ -7,7 +7,7 @@ const { check } = require('../../property/model/history')
 const { Model } = require('../../property/model/model')
 const { inRealTime } = require('../../property/model/backends')
 const { FallbackLock, Redlock } = require('../../helpers/quorlock')
-const { waitFor } = require('../../helpers/wait')
+const { waitFor } = require('../../../testbed/wait')
 const { nowhere, onlyInterface } = require('./unreachable-nodes')
 const { Pool, PostgresLockProvider, usePostgres } = require('./postgres')
 

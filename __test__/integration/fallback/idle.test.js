@@ -9,7 +9,7 @@ const assert = require('node:assert/strict')
 const { test } = require('node:test')
 const { openPool, openProvider, usePostgres } = require('./postgres')
 const { uniqueKey } = require('../../helpers/quorlock')
-const { waitFor, withTimeout } = require('../../helpers/wait')
+const { waitFor, withTimeout } = require('../../../testbed/wait')
 
 const pg = usePostgres()
 

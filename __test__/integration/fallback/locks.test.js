@@ -7,7 +7,7 @@ const { once } = require('node:events')
 const { describe, test } = require('node:test')
 const { cutOff } = require('./unreachable-nodes')
 const { uniqueKey, LockLostError } = require('../../helpers/quorlock')
-const { waitFor, withTimeout } = require('../../helpers/wait')
+const { waitFor, withTimeout } = require('../../../testbed/wait')
 const { createDeferred } = require('../../unit/test-redlock/helpers')
 
 describe("locks of 'local'", () => {

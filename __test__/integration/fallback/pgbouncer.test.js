@@ -20,7 +20,7 @@ const PORT = 6432 // a part of the socket's name, nothing more
  * @returns {Promise<{ url: string, stop(): Promise<void> }>}
  */
 async function startPgbouncer(url, poolMode, connections) {
-  const { Server } = await import('../../helpers/server.mjs')
+  const { Server } = await import('../../../testbed/server.mjs')
   const { username, pathname, searchParams } = new URL(url.replace('@/', '@localhost/'))
   const database = pathname.slice(1)
   const launch = async (server) => {

@@ -10,7 +10,7 @@ const { PostgresLockProvider } = require('../../../dist/postgres')
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
 
 async function startPostgres() {
-  const { startPostgres: start } = await import('../../helpers/postgres.mjs')
+  const { startPostgres: start } = await import('../../../testbed/postgres.mjs')
   return start()
 }
 

@@ -22,8 +22,8 @@ const {
   QuorumUnavailableError,
   RedlockClosedError,
 } = require('../../helpers/quorlock')
-const { TcpProxy } = require('../../helpers/proxy')
-const { waitFor, withTimeout } = require('../../helpers/wait')
+const { TcpProxy } = require('../../../testbed/proxy')
+const { waitFor, withTimeout } = require('../../../testbed/wait')
 const { describeThrowIfLost } = require('../lifecycle/throw-if-lost')
 
 const pg = usePostgres()

@@ -6,7 +6,7 @@ const assert = require('node:assert/strict')
 const net = require('node:net')
 const { describe, test } = require('node:test')
 const { cutOff } = require('./unreachable-nodes')
-const { freePort } = require('../../helpers/ports')
+const { freePort } = require('../../../testbed/ports')
 const {
   uniqueKey,
   LockContendedError,
@@ -14,7 +14,7 @@ const {
   QuorumUnavailableError,
   RedlockClosedError,
 } = require('../../helpers/quorlock')
-const { waitFor, withTimeout } = require('../../helpers/wait')
+const { waitFor, withTimeout } = require('../../../testbed/wait')
 
 /** A provider whose locks come from `grant`. */
 const provider = (grant) => ({

@@ -13,7 +13,7 @@ const { uniqueKey, QuorumUnavailableError } = require('../../helpers/quorlock')
 let replica
 
 before(async () => {
-  const { Server } = await import('../../helpers/server.mjs')
+  const { Server } = await import('../../../testbed/server.mjs')
   const launch = async (server) => {
     const data = server.path('data')
     await server.run('initdb', ['--pgdata', data, '--username', 'test', '--auth', 'trust', '--no-sync'])

@@ -8,9 +8,9 @@ const path = require('node:path')
 const assert = require('node:assert/strict')
 const { before, describe, test } = require('node:test')
 const { openPool, usePostgres, Client } = require('./postgres')
-const { Child } = require('../../helpers/child')
-const { startProxies, getUrls, useCluster } = require('../../helpers/cluster')
-const { waitFor } = require('../../helpers/wait')
+const { Child } = require('../../../testbed/child')
+const { startProxies, getUrls, useCluster } = require('../../../testbed/cluster')
+const { waitFor } = require('../../../testbed/wait')
 
 const SELLER = path.join(__dirname, 'fixtures', 'seller.js')
 

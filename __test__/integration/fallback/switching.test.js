@@ -7,9 +7,9 @@
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
 const { changesOf, fallsBack } = require('./unreachable-nodes')
-const { useCluster } = require('../../helpers/cluster')
+const { useCluster } = require('../../../testbed/cluster')
 const { connectAllNodes, uniqueKey, FallbackLock, QuorumUnavailableError } = require('../../helpers/quorlock')
-const { sleep, waitFor, withTimeout } = require('../../helpers/wait')
+const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 const cluster = useCluster(3)
 const falling = { nodeTimeout: 1000, fallback: 'local' }

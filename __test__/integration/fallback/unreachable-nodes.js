@@ -3,9 +3,9 @@
 // Addresses where no node answers, and helpers for tests of a Redlock with a fallback.
 
 const { TIMING } = require('../../../dist/fallback/fallback-lock')
-const { freePort } = require('../../helpers/ports')
+const { freePort } = require('../../../testbed/ports')
 const { createRedlock, uniqueKey } = require('../../helpers/quorlock')
-const { waitFor } = require('../../helpers/wait')
+const { waitFor } = require('../../../testbed/wait')
 
 // In the tests that load this file, calls go to the fallback as soon as the nodes are down.
 TIMING.fallbackAfter = 0

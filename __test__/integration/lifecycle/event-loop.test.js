@@ -7,11 +7,11 @@
 const path = require('node:path')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { Child } = require('../../helpers/child')
-const { useCluster } = require('../../helpers/cluster')
+const { Child } = require('../../../testbed/child')
+const { useCluster } = require('../../../testbed/cluster')
 const { needsSignals } = require('../../helpers/platform')
 const { connectAllNodes, connectRedlock, createRedlock, overrideTiming, uniqueKey } = require('../../helpers/quorlock')
-const { blockEventLoop, sleep, waitFor, withTimeout } = require('../../helpers/wait')
+const { blockEventLoop, sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 /** Calls are sent in a microtask. This is long enough for it. */
 const sent = () => new Promise((resolve) => queueMicrotask(() => queueMicrotask(resolve)))

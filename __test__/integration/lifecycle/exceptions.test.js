@@ -6,10 +6,10 @@
 const path = require('node:path')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { startProxies, getUrls, useCluster } = require('../../helpers/cluster')
-const { Child } = require('../../helpers/child')
+const { startProxies, getUrls, useCluster } = require('../../../testbed/cluster')
+const { Child } = require('../../../testbed/child')
 const { connectRedlock, uniqueKey } = require('../../helpers/quorlock')
-const { sleep, waitFor, withTimeout } = require('../../helpers/wait')
+const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 const SCRIPT = path.join(__dirname, 'fixtures', 'process.js')
 

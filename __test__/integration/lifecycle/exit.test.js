@@ -7,12 +7,12 @@
 const path = require('node:path')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { useCluster } = require('../../helpers/cluster')
-const { Child } = require('../../helpers/child')
+const { useCluster } = require('../../../testbed/cluster')
+const { Child } = require('../../../testbed/child')
 const { needsSignals } = require('../../helpers/platform')
-const { freePort } = require('../../helpers/ports')
+const { freePort } = require('../../../testbed/ports')
 const { waitForWaiters, uniqueKey } = require('../../helpers/quorlock')
-const { sleep, waitFor, withTimeout } = require('../../helpers/wait')
+const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 const SCRIPT = path.join(__dirname, 'fixtures', 'process.js')
 

@@ -7,13 +7,13 @@
 const path = require('node:path')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { Child } = require('../../helpers/child')
-const { startProxies, getUrls, useCluster } = require('../../helpers/cluster')
+const { Child } = require('../../../testbed/child')
+const { startProxies, getUrls, useCluster } = require('../../../testbed/cluster')
 const { countDescriptors, countResources, countThreads } = require('../../helpers/leak')
-const { freePort } = require('../../helpers/ports')
+const { freePort } = require('../../../testbed/ports')
 const { procSkipReason } = require('../../helpers/proc')
 const { connectRedlock, hasNoLeftoverKeys, uniqueKey, Redlock } = require('../../helpers/quorlock')
-const { sleep, waitFor, withTimeout } = require('../../helpers/wait')
+const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 describe('instances', () => {
   const cluster = useCluster(3)

@@ -5,12 +5,12 @@
 const assert = require('node:assert/strict')
 const path = require('node:path')
 const { describe, test } = require('node:test')
-const { Child } = require('../../helpers/child')
+const { Child } = require('../../../testbed/child')
 const { makeCertificates } = require('../../helpers/pem')
 const { needsSignals } = require('../../helpers/platform')
 const { uniqueKey } = require('../../helpers/quorlock')
-const { RedisServer, hasTls } = require('../../helpers/redis-server')
-const { waitFor, withTimeout } = require('../../helpers/wait')
+const { RedisServer, hasTls } = require('../../../testbed/redis-server')
+const { waitFor, withTimeout } = require('../../../testbed/wait')
 
 const SCRIPT = path.join(__dirname, 'fixtures', 'last-releases.js')
 

@@ -11,11 +11,11 @@ const path = require('node:path')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const cjs = require('../../..')
-const { Child } = require('../../helpers/child')
-const { useCluster } = require('../../helpers/cluster')
-const { getRedisSkipReason } = require('../../helpers/redis-server')
+const { Child } = require('../../../testbed/child')
+const { useCluster } = require('../../../testbed/cluster')
+const { getRedisSkipReason } = require('../../../testbed/redis-server')
 const { uniqueKey } = require('../../helpers/quorlock')
-const { withTimeout } = require('../../helpers/wait')
+const { withTimeout } = require('../../../testbed/wait')
 
 /** Another installation, as a dependency of an application may bring it. Resolves with the path of its entry. */
 async function install(t) {

@@ -5,7 +5,7 @@
 const assert = require('node:assert/strict')
 const { quorlock } = require('../cli/command')
 const { createRedlock, uniqueKey } = require('../../helpers/quorlock')
-const { waitFor } = require('../../helpers/wait')
+const { waitFor } = require('../../../testbed/wait')
 
 /** Resolves with undefined if a call gets a lock, and otherwise with its error, once it says more than that the call was too early. */
 async function failureOf(t, nodes, options) {

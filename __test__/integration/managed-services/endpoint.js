@@ -11,7 +11,7 @@ const { once } = require('node:events')
 const net = require('node:net')
 const tls = require('node:tls')
 const { Worker, isMainThread, parentPort, workerData } = require('node:worker_threads')
-const { encode, parse } = require('../../helpers/resp')
+const { encode, parse } = require('../../../testbed/resp')
 
 /**
  * @typedef {object} Rules

@@ -5,8 +5,8 @@
 // docs/operations/managed-services.md has a row for each.
 
 const { makeCertificates, readPem } = require('../../helpers/pem')
-const { RedisServer } = require('../../helpers/redis-server')
-const { startOneShard } = require('../../helpers/topologies')
+const { RedisServer } = require('../../../testbed/redis-server')
+const { startOneShard } = require('../../../testbed/topologies')
 const { startEndpoint } = require('./endpoint')
 
 /** No provider lets its customers administer the server. */

@@ -15,7 +15,7 @@ const {
   waitForWaiters,
   uniqueKey,
 } = require('../../helpers/quorlock')
-const { sleep } = require('../../helpers/wait')
+const { sleep } = require('../../../testbed/wait')
 const { SERVICES, startService } = require('./services')
 const { bothAdvise, bothGrant } = require('./diagnosis')
 

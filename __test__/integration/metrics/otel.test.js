@@ -9,7 +9,7 @@ const { MeterProvider, MetricReader, DataPointType } = require('@opentelemetry/s
 const { LOST_REASONS } = require('../../../dist/errors/classes')
 const { observeWithOpenTelemetry } = require('../../../dist/metrics')
 const { connectRedlock, createRedlock, uniqueKey } = require('../../helpers/quorlock')
-const { waitFor } = require('../../helpers/wait')
+const { waitFor } = require('../../../testbed/wait')
 const { captureWarnings } = require('../../helpers/warnings')
 const prom = require('./helpers')
 

@@ -4,7 +4,7 @@
 
 const { TestRedlock } = require('../../../dist/testing')
 const { FallbackLock, Redlock, AS_OTHER_PROCESS } = require('../../helpers/quorlock')
-const { sleep, waitFor } = require('../../helpers/wait')
+const { sleep, waitFor } = require('../../../testbed/wait')
 const { Model } = require('./model')
 
 function inMemory({ fallback, ...options } = {}) {

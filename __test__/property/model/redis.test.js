@@ -1,7 +1,7 @@
 'use strict'
 
 const { describe, test } = require('node:test')
-const { useCluster } = require('../../helpers/cluster')
+const { useCluster } = require('../../../testbed/cluster')
 const { check } = require('./history')
 const { onServers } = require('./backends')
 

@@ -6,9 +6,9 @@ const assert = require('node:assert/strict')
 const path = require('node:path')
 const { test } = require('node:test')
 const { GENEROUS_TIMEOUT, startCluster, startServer } = require('../../faults/fault')
-const { Child } = require('../../helpers/child')
+const { Child } = require('../../../testbed/child')
 const { connectRedlock, createRedlock } = require('../../helpers/quorlock')
-const { sleep, waitFor } = require('../../helpers/wait')
+const { sleep, waitFor } = require('../../../testbed/wait')
 const { captureWarnings } = require('../../helpers/warnings')
 
 const TTL = 2000

@@ -6,7 +6,7 @@
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { isStopped, processStateSkipReason: skip } = require('../../helpers/proc')
-const { waitFor, withTimeout } = require('../../helpers/wait')
+const { waitFor, withTimeout } = require('../../../testbed/wait')
 const { startProcesses } = require('./processes')
 
 const PROCESSES = 5

@@ -18,7 +18,7 @@ const { Clock, getClockSkipReason } = require('../../helpers/clock-shim')
 const { startServersWithClocks } = require('../../helpers/clocked-servers')
 const { Contenders } = require('../../helpers/contenders')
 const { connectAllNodes, enableRestartGuard, uniqueKey } = require('../../helpers/quorlock')
-const { sleep, waitFor } = require('../../helpers/wait')
+const { sleep, waitFor } = require('../../../testbed/wait')
 const { randomFrom } = require('./random')
 
 enableRestartGuard()

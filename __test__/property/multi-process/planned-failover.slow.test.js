@@ -8,10 +8,10 @@ const path = require('node:path')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { checkHistory, readHistory } = require('../../helpers/history-checker')
-const { Child } = require('../../helpers/child')
+const { Child } = require('../../../testbed/child')
 const { createHistoryDir } = require('../../helpers/history-recorder')
-const { GROUP, findSlotOwner, startSentinels, startSharded } = require('../../helpers/topologies')
-const { sleep, waitFor } = require('../../helpers/wait')
+const { GROUP, findSlotOwner, startSentinels, startSharded } = require('../../../testbed/topologies')
+const { sleep, waitFor } = require('../../../testbed/wait')
 
 const FAILOVERS = Number(process.env.QUORLOCK_FAILOVERS ?? 1)
 const PROCESSES = 3

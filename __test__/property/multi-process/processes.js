@@ -5,11 +5,11 @@
 const path = require('node:path')
 const assert = require('node:assert/strict')
 const { checkHistory, readHistory } = require('../../helpers/history-checker')
-const { Child } = require('../../helpers/child')
-const { Cluster } = require('../../helpers/cluster')
+const { Child } = require('../../../testbed/child')
+const { Cluster } = require('../../../testbed/cluster')
 const { createHistoryDir } = require('../../helpers/history-recorder')
-const { RedisServer } = require('../../helpers/redis-server')
-const { withTimeout } = require('../../helpers/wait')
+const { RedisServer } = require('../../../testbed/redis-server')
+const { withTimeout } = require('../../../testbed/wait')
 
 /**
  * Starts the servers and `count` processes of a fixture. The processes wait for `start()`.

@@ -9,10 +9,10 @@
 const assert = require('node:assert/strict')
 const { Redlock, isLockError } = require('../../..')
 const { hasNoLeftoverKeys } = require('../../helpers/quorlock')
-const { Cluster } = require('../../helpers/cluster')
+const { Cluster } = require('../../../testbed/cluster')
 const { collectGarbage, measureUsage } = require('../../helpers/leak')
 const { procSkipReason } = require('../../helpers/proc')
-const { sleep, waitFor, withTimeout } = require('../../helpers/wait')
+const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 const { randomFrom } = require('./random')
 
 const WORKERS = 100

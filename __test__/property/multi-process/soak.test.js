@@ -6,7 +6,7 @@
 const path = require('node:path')
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { Child } = require('../../helpers/child')
+const { Child } = require('../../../testbed/child')
 
 const seconds = Number(process.env.QUORLOCK_SOAK_SECONDS ?? 6)
 const seed = Number(process.env.QUORLOCK_SOAK_SEED ?? Math.floor(Math.random() * 2 ** 32))

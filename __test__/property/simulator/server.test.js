@@ -7,7 +7,7 @@
 const { before, after, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { execFile } = require('node:child_process')
-const { RedisServer } = require('../../helpers/redis-server')
+const { RedisServer } = require('../../../testbed/redis-server')
 const { Clock, getClockSkipReason } = require('../../helpers/clock-shim')
 
 const histories = 300

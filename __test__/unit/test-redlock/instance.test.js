@@ -7,9 +7,9 @@ const path = require('node:path')
 const { test } = require('node:test')
 const { LockContendedError, LockLostError, Redlock, RedlockClosedError } = require('../../..')
 const { TestRedlock } = require('../../../dist/testing')
-const { Child } = require('../../helpers/child')
+const { Child } = require('../../../testbed/child')
 const { procSkipReason } = require('../../helpers/proc')
-const { withTimeout } = require('../../helpers/wait')
+const { withTimeout } = require('../../../testbed/wait')
 const { open, outcome } = require('./helpers')
 
 test('wrong options throw', () => {

@@ -5,7 +5,7 @@
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
 const { Redlock } = require('../../..')
-const { sleep } = require('../../helpers/wait')
+const { sleep } = require('../../../testbed/wait')
 const { open } = require('./helpers')
 
 // The ttl less the clock drift, which is 1 % and 2 ms.

@@ -3,7 +3,7 @@
 
 import { fileURLToPath } from 'node:url'
 import pg from 'pg'
-import { getStateAfter, sleep } from '../../../__test__/helpers/wait.js'
+import { getStateAfter, sleep } from '../../../testbed/wait.js'
 import { Journal, TIMES } from '../../shared/journal.mjs'
 import { bar, countAnswers, listChecks, startProgress, table } from '../../shared/text.mjs'
 import { startShop } from '../warehouse/start.mjs'

@@ -4,8 +4,8 @@
 
 const { writeFileSync } = require('node:fs')
 const { Redlock } = require('../../../..')
-const { RedisServer } = require('../../../helpers/redis-server')
-const { sleep } = require('../../../helpers/wait')
+const { RedisServer } = require('../../../../testbed/redis-server')
+const { sleep } = require('../../../../testbed/wait')
 
 const { withLock } = Redlock.prototype
 const { kill } = RedisServer.prototype

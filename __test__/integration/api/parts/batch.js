@@ -9,7 +9,7 @@ const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const vm = require('node:vm')
 const { createRedlock, uniqueKey, LockLostError } = require('../quorlock')
-const { waitFor } = require('../../../helpers/wait')
+const { waitFor } = require('../../../../testbed/wait')
 
 module.exports = (backend) => {
   /** A batch whose callers wait until `go` is called. `batches` records the items of each run. */

@@ -20,7 +20,7 @@ const {
   Redlock,
   RedlockClosedError,
 } = require('../quorlock')
-const { blockEventLoop, sleep, measureCall, waitFor, withTimeout } = require('../../../helpers/wait')
+const { blockEventLoop, sleep, measureCall, waitFor, withTimeout } = require('../../../../testbed/wait')
 
 const WAIT = { wait: 60_000 }
 const SHARED = { ...WAIT, shared: true }

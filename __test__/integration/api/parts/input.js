@@ -4,7 +4,7 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { TcpProxy } = require('../../../helpers/proxy')
+const { TcpProxy } = require('../../../../testbed/proxy')
 const { connectAllNodes, createRedlock, uniqueKey, Redlock } = require('../quorlock')
 
 module.exports = (backend) => {

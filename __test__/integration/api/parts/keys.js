@@ -5,7 +5,7 @@
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { connectAllNodes, createRedlock, uniqueKey, LockLostError } = require('../quorlock')
-const { sleep, waitFor } = require('../../../helpers/wait')
+const { sleep, waitFor } = require('../../../../testbed/wait')
 
 /** How many tokens a client records at once. */
 const BLOCK = 64

@@ -5,7 +5,7 @@
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { createRedlock, uniqueKey } = require('../quorlock')
-const { measureCall, waitFor } = require('../../../helpers/wait')
+const { measureCall, waitFor } = require('../../../../testbed/wait')
 
 module.exports = (backend) => {
   test('a lock can be acquired and released many times', async (t) => {

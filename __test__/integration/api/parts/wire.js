@@ -7,7 +7,7 @@ const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { connectAllNodes, createRedlock, uniqueKey } = require('../quorlock')
 const { needsUnixSockets } = require('../../../helpers/platform')
-const { waitFor } = require('../../../helpers/wait')
+const { waitFor } = require('../../../../testbed/wait')
 const { version } = require('../../../../package.json')
 
 module.exports = (backend) => {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
 import { setTimeout as sleep } from 'node:timers/promises'
 
-const { getStateAfter } = createRequire(import.meta.url)('../../../../helpers/wait')
+const { getStateAfter } = createRequire(import.meta.url)('../../../../../testbed/wait')
 
 const times = (length, call) => Promise.all(Array.from({ length }, call))
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
 
-const { waitFor } = createRequire(import.meta.url)('../../../../helpers/wait')
+const { waitFor } = createRequire(import.meta.url)('../../../../../testbed/wait')
 
 async function serve(module, { startApp, require }) {
   const app = await startApp(module, { listen: true })

@@ -5,7 +5,7 @@ import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
 import { mock } from 'node:test'
 
-const { waitFor } = createRequire(import.meta.url)('../../../../helpers/wait')
+const { waitFor } = createRequire(import.meta.url)('../../../../../testbed/wait')
 
 /** Starts `shutDown` while a lock is held, and runs `work` under that lock once `close()` has been called. */
 async function finishDuringShutdown(redlock, shutDown, work) {

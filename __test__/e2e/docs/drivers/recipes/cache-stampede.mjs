@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
 import { mock } from 'node:test'
 
-const { waitFor } = createRequire(import.meta.url)('../../../../helpers/wait')
+const { waitFor } = createRequire(import.meta.url)('../../../../../testbed/wait')
 
 export default {
   'prices.service.ts': async ({ PricesService, PricingApi }, { startApp, require, nodes }) => {

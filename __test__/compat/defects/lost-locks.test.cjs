@@ -3,11 +3,11 @@
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const path = require('node:path')
-const { useCluster, startProxies, getUrls } = require('../../__test__/helpers/cluster')
-const { Child } = require('../../__test__/helpers/child')
-const { peers, connectIoredis, createUniversalAdapters, assertDefect } = require('../../__test__/helpers/peers')
-const { connectRedlock, uniqueKey, LockLostError } = require('../../__test__/helpers/quorlock')
-const { measureCall, waitFor, withTimeout } = require('../../__test__/helpers/wait')
+const { useCluster, startProxies, getUrls } = require('../../../testbed/cluster')
+const { Child } = require('../../../testbed/child')
+const { peers, connectIoredis, createUniversalAdapters, assertDefect } = require('../../../testbed/peers')
+const { connectRedlock, uniqueKey, LockLostError } = require('../../helpers/quorlock')
+const { measureCall, waitFor, withTimeout } = require('../../../testbed/wait')
 
 const cluster = useCluster(3)
 

@@ -6,9 +6,9 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { startProxies, getUrls, useCluster } = require('../../__test__/helpers/cluster')
-const { peers, connectIoredis, assertDefect } = require('../../__test__/helpers/peers')
-const { connectRedlock, uniqueKey } = require('../../__test__/helpers/quorlock')
+const { startProxies, getUrls, useCluster } = require('../../../testbed/cluster')
+const { peers, connectIoredis, assertDefect } = require('../../../testbed/peers')
+const { connectRedlock, uniqueKey } = require('../../helpers/quorlock')
 
 const cluster = useCluster(3)
 

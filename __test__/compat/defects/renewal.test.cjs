@@ -2,10 +2,10 @@
 
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { useCluster, startProxies } = require('../../__test__/helpers/cluster')
-const { peers, connectIoredis, createUniversalAdapters, assertDefect } = require('../../__test__/helpers/peers')
-const { connectAllNodes, connectRedlock, uniqueKey } = require('../../__test__/helpers/quorlock')
-const { blockEventLoop, sleep, waitFor } = require('../../__test__/helpers/wait')
+const { useCluster, startProxies } = require('../../../testbed/cluster')
+const { peers, connectIoredis, createUniversalAdapters, assertDefect } = require('../../../testbed/peers')
+const { connectAllNodes, connectRedlock, uniqueKey } = require('../../helpers/quorlock')
+const { blockEventLoop, sleep, waitFor } = require('../../../testbed/wait')
 
 // A short ttl must not make the renewal run without a pause.
 describe('a short ttl', () => {

@@ -5,17 +5,17 @@
 
 const { before, describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { useCluster, startProxies, getUrls } = require('../../__test__/helpers/cluster')
-const { peers, connectIoredis, createUniversalAdapters, assertDefect } = require('../../__test__/helpers/peers')
+const { useCluster, startProxies, getUrls } = require('../../../testbed/cluster')
+const { peers, connectIoredis, createUniversalAdapters, assertDefect } = require('../../../testbed/peers')
 const {
   connectAllNodes,
   connectRedlock,
   createRedlock,
   uniqueKey,
   QuorumUnavailableError,
-} = require('../../__test__/helpers/quorlock')
-const { createSuiteScope } = require('../../__test__/helpers/suite')
-const { getStateAfter, measureCall, waitFor } = require('../../__test__/helpers/wait')
+} = require('../../helpers/quorlock')
+const { createSuiteScope } = require('../../helpers/suite')
+const { getStateAfter, measureCall, waitFor } = require('../../../testbed/wait')
 
 describe('slow nodes', { concurrency: true }, () => {
   const cluster = useCluster(3)

@@ -4,11 +4,11 @@
 
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { useCluster, startProxies, getUrls } = require('../../__test__/helpers/cluster')
-const { freePort } = require('../../__test__/helpers/ports')
-const { peers, connectIoredis, createUniversalAdapters, assertDefect } = require('../../__test__/helpers/peers')
-const { connectRedlock, createRedlock, uniqueKey, LockContendedError } = require('../../__test__/helpers/quorlock')
-const { getStateAfter, measureCall, waitFor, withTimeout } = require('../../__test__/helpers/wait')
+const { useCluster, startProxies, getUrls } = require('../../../testbed/cluster')
+const { freePort } = require('../../../testbed/ports')
+const { peers, connectIoredis, createUniversalAdapters, assertDefect } = require('../../../testbed/peers')
+const { connectRedlock, createRedlock, uniqueKey, LockContendedError } = require('../../helpers/quorlock')
+const { getStateAfter, measureCall, waitFor, withTimeout } = require('../../../testbed/wait')
 
 // With an even number of nodes, two clients can hold half of them each. Neither can get a quorum, so a call that waits for
 // a decision of the nodes never ends.

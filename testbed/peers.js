@@ -1,13 +1,13 @@
 'use strict'
 
-// Other lock libraries, in the versions that __test__/fixtures/peers installs.
+// Other lock libraries, in the versions that testbed/packages installs.
 
 const { createRequire } = require('node:module')
 const assert = require('node:assert/strict')
 const fs = require('node:fs')
 const path = require('node:path')
 
-const FOLDER = path.join(__dirname, '../fixtures/peers')
+const FOLDER = path.join(__dirname, 'packages')
 const requirePeer = createRequire(path.join(FOLDER, 'package.json'))
 
 function loadPeer(name) {
@@ -15,7 +15,7 @@ function loadPeer(name) {
     return requirePeer(name)
   } catch (error) {
     if (error.code !== 'MODULE_NOT_FOUND') throw error
-    throw new Error(`${name} is not installed: npm ci --prefix __test__/fixtures/peers`, { cause: error })
+    throw new Error(`${name} is not installed: npm ci --prefix testbed/packages`, { cause: error })
   }
 }
 
@@ -75,7 +75,7 @@ function createUniversalAdapters(clients) {
 }
 
 /**
- * Reports a defect of another library, for the tests in benchmarks/defects. It fails if the installed version no longer
+ * Reports a defect of another library, for the tests in __test__/compat/defects. It fails if the installed version no longer
  * has the defect, because the test and the comparison in the documentation are then out of date.
  */
 function assertDefect(t, peer, { fails, seen }) {
