@@ -1,31 +1,48 @@
-// Compiles lib/ into dist/, with source maps, and generates the declarations of each entry point.
+// Compiles lib/ into dist/, with source maps, and generates the declarations of each entry point. Then compiles
+// packages/redlock against those declarations. With `--if-stale`, it does nothing if both are up to date.
 //
 // The declarations of the main entry point are the top-level index.d.ts. That file is committed, because it is the
 // readable description of the API and shows reviewers what a change means for users. This script updates it, except in
 // CI, where a stale file is an error.
 
 import { execFileSync, spawnSync } from 'node:child_process'
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { root } from './support/addon.mjs'
-import { bundleDeclarations } from './support/declarations.mjs'
+import { isDistFresh, root } from './support/addon.mjs'
+import { bundleDeclarations, removePrivateMarker } from './support/declarations.mjs'
+
+if (process.argv.includes('--if-stale') && isDistFresh()) process.exit(0)
 
 const dist = join(root, 'dist')
 const declarationDir = mkdtempSync(join(tmpdir(), 'quorlock-declarations-'))
 process.on('exit', () => rmSync(declarationDir, { recursive: true }))
 
-compile()
+compile(join(root, 'lib'), dist, ['--declaration', '--declarationDir', declarationDir])
 for (const folder of listSecondaryEntries()) await writeSecondaryEntry(folder)
 await writeMainEntry()
+compileRedlockPackage()
 
-function compile() {
-  rmSync(dist, { recursive: true, force: true })
+// This file comes last, because its age tells `isDistFresh` that the compilation has succeeded.
+writeFileSync(join(dist, 'index.d.mts'), "export * from '../index.js'\n")
+
+function compile(project, outDir, flags = []) {
+  rmSync(outDir, { recursive: true, force: true })
 
   const tsc = join(root, 'node_modules', 'typescript', 'bin', 'tsc')
-  const args = ['--project', join(root, 'lib'), '--declaration', '--declarationDir', declarationDir]
+  const args = ['--project', project, ...flags]
   const { status } = spawnSync(process.execPath, [tsc, ...args], { cwd: root, stdio: 'inherit' })
   if (status !== 0) process.exit(1)
+}
+
+function compileRedlockPackage() {
+  const outDir = join(root, 'packages', 'redlock', 'dist')
+  compile(join(root, 'packages', 'redlock', 'src'), outDir)
+
+  for (const name of readdirSync(outDir).filter((name) => name.endsWith('.d.ts'))) {
+    const file = join(outDir, name)
+    writeFileSync(file, removePrivateMarker(readFileSync(file, 'utf8')))
+  }
 }
 
 /** The folders of `quorlock/nestjs` and the other entries beside the main one, as package.json lists them. */
@@ -51,9 +68,6 @@ async function writeMainEntry() {
     }
     writeFileSync(file, generated)
   }
-
-  // This file comes last, because its age tells `isDistFresh` that the compilation has succeeded.
-  writeFileSync(join(dist, 'index.d.mts'), "export * from '../index.js'\n")
 }
 
 function format(source) {

@@ -24,7 +24,7 @@ const thorough = {
 const checks = { ...quick, ...(process.argv.includes('--quick') ? {} : thorough) }
 
 await ensurePackages()
-await ensureDist() // the compiler checks the types of lib/
+await ensureDist() // the compiler checks the types of lib/ and packages/redlock
 for (const [name, command] of Object.entries(checks)) {
   const [program, ...args] = command.split(' ')
   const { code, output } = await runCommand(program, args)

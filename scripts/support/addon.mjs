@@ -1,6 +1,6 @@
 // Describes the build outputs: the addon's path and size limit, and whether the addon and `dist/` are up to date.
 
-import { readdirSync, readFileSync, statSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
@@ -47,10 +47,11 @@ export function isAddonFresh({ release = true } = {}) {
   return sources.every((name) => newestMs(join(root, name)) <= addon.mtimeMs)
 }
 
-/** Whether `dist/` is newer than the TypeScript sources. The compilation writes `index.d.mts` last. */
+/** Whether `dist/` of both packages is newer than the TypeScript sources. The compilation writes `index.d.mts` last. */
 export function isDistFresh() {
   const last = statSync(join(root, 'dist', 'index.d.mts'), { throwIfNoEntry: false })
-  return last !== undefined && newestMs(join(root, 'lib')) <= last.mtimeMs
+  if (last === undefined || !existsSync(join(root, 'packages/redlock/dist/index.js'))) return false
+  return ['lib', 'packages/redlock/src'].every((name) => newestMs(join(root, name)) <= last.mtimeMs)
 }
 
 function newestMs(path) {

@@ -97,12 +97,14 @@ function printImport({ importClause, moduleSpecifier }) {
   return `import type ${importClause.namedBindings.getText()} from ${moduleSpecifier.getText()}${attributes}`
 }
 
+/** With this marker, a class would accept only its own instances: no mock, and none from another copy of the package. */
+export function removePrivateMarker(declarations) {
+  return declarations.replaceAll(/^ *#private;\r?\n/gm, '')
+}
+
 function printDeclaration(statement, isExported) {
   const docComment = statement.jsDoc === undefined ? '' : `${statement.jsDoc.at(-1).getText()}\n`
-  const declaration = statement
-    .getText()
-    // With this marker, a class would accept only its own instances: no mock, and none from another copy of the package.
-    .replace(/^ *#private;\n/m, '')
+  const declaration = removePrivateMarker(statement.getText())
     // The compiler drops the blank lines between members.
     .replaceAll(/;\n(?= *\/\*\*)/g, ';\n\n')
 

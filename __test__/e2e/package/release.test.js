@@ -43,7 +43,8 @@ function header(magic, fill, text = '') {
 
 test('`npm pack` in a clone: npm does not warn of scripts when somebody installs the tarball', async () => {
   const [clone, project] = [temporaryFolder('clone'), temporaryFolder('project')]
-  for (const name of ['package.json', 'index.js', 'lib', 'scripts', 'src', 'crates', 'Cargo.toml', 'Cargo.lock'])
+  const sources = ['index.js', 'lib', 'packages', 'scripts', 'src', 'crates']
+  for (const name of ['package.json', 'Cargo.toml', 'Cargo.lock', ...sources])
     fs.cpSync(path.join(root, name), path.join(clone, name), { recursive: true })
   fs.cpSync(path.join(root, 'dist'), path.join(clone, 'dist'), { recursive: true }) // last, so that it is up to date
   const { addonPath } = await import(pathToFileURL(path.join(clone, 'scripts/support/addon.mjs')).href)
@@ -101,7 +102,7 @@ describe('packing a release', () => {
     assert.match(redlock, /^quorlock-redlock-/)
     const files = execFileSync('tar', ['-tzf', tarball], { cwd: elsewhere, encoding: 'utf8' }).split('\n')
     const loader = fs.readFileSync(path.join(root, 'lib/runtime/load-native.ts'), 'utf8')
-    const loaded = Array.from(loader.matchAll(/require\('\.\.\/(native\/.+)'\)/g), ([, name]) => `package/${name}`)
+    const loaded = Array.from(loader.matchAll(/require\('\.\.\/\.\.\/(native\/.+)'\)/g), ([, name]) => `package/${name}`)
     assert.equal(loaded.length, 7)
     assert.deepEqual(files.filter((name) => name.endsWith('.node')).sort(), loaded.sort())
     const manifest = execFileSync('tar', ['-xzOf', tarball, 'package/package.json'], {
@@ -111,6 +112,18 @@ describe('packing a release', () => {
     assert.equal(JSON.parse(manifest).scripts, undefined)
     assert.equal(JSON.parse(manifest).repository.url, 'git+https://github.com/someone/quorlock.git')
     for (const name of ['package/README.md', 'package/LICENSE', 'package/index.js']) assert.ok(files.includes(name))
+  })
+
+  test('the tarball of quorlock-redlock has its compiled entry and declarations, but no sources or scripts', () => {
+    const cwd = release()
+    const tarball = fs.readdirSync(cwd).find((name) => name.startsWith('quorlock-redlock-'))
+    const tar = (...args) => execFileSync('tar', args, { cwd, encoding: 'utf8' })
+    const files = tar('-tzf', tarball).split('\n')
+    const { main, types, scripts } = JSON.parse(tar('-xzOf', tarball, 'package/package.json'))
+
+    for (const name of [main, types, 'LICENSE']) assert.ok(files.includes(path.posix.join('package', name)), name)
+    assert.ok(!files.some((name) => name.startsWith('package/src/')))
+    assert.equal(scripts, undefined)
   })
 
   test('makes tarballs in which each link leads to a file, or to one in the repository', () => {

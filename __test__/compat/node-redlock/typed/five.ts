@@ -28,3 +28,7 @@ export async function votes(error: unknown): Promise<number> {
 }
 
 export const fork = new Fork([new Redis()], { db: 1 }).using(['a'], 1000, async (_signal, { lock }) => lock.value)
+
+// A test double needs only the public members.
+export const createDouble = (members: Pick<Lock, keyof Lock>): Lock => members
+export const createRedlockDouble = (members: Pick<Redlock, keyof Redlock>): Redlock => members
