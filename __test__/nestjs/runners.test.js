@@ -51,25 +51,25 @@ function runVitest(names, env) {
 }
 
 for (const version of [29, 30]) {
-  test(`Jest ${version}`, async () => {
+  test(`the unit tests of an application that uses quorlock pass under Jest ${version}`, async () => {
     assert.match(await runJest(version, []), new RegExp(`Test Suites: ${specs.length} passed`))
   })
 
-  test(`Jest ${version}, with timers that are fake before the package is loaded`, async () => {
+  test(`locks work under Jest ${version} when fake timers are enabled before quorlock is loaded`, async () => {
     assert.match(await runJest(version, ['timers'], { enableGlobally: true }), /Test Suites: 1 passed/)
   })
 }
 
-test('Jest 30 finds no open handles', async () => {
+test('Jest 30 finds no open handles after tests that use locks', async () => {
   const output = await runJest(30, ['--detectOpenHandles', 'timers'])
   assert.match(output, /Test Suites: 1 passed/)
   assert.doesNotMatch(output, /open handle/)
 })
 
-test('Vitest 4', async () => {
+test('the unit tests of an application that uses quorlock pass under Vitest 4', async () => {
   assert.match(await runVitest([]), new RegExp(`Test Files {2}${specs.length} passed`))
 })
 
-test('Vitest 4, with timers that are fake before the package is loaded', async () => {
+test('locks work under Vitest 4 when fake timers are enabled before quorlock is loaded', async () => {
   assert.match(await runVitest(['timers'], { QUORLOCK_TEST_FAKED: '1' }), /Test Files {2}1 passed/)
 })

@@ -24,7 +24,7 @@ const clients = {
 }
 
 for (const [name, client] of Object.entries(clients)) {
-  test(`${name}: the address, the database, the credentials and the authorities are those of the client`, () => {
+  test(`quorlock takes the address, database, credentials and CA certificates from a given ${name} client`, () => {
     const native = (url) => parseNodes([client(url)]).nodeConfigs[0]
     assert.deepEqual(native('redis://redis-1:7000/3'), { host: 'redis-1', port: 7000, db: 3 })
     const { username, password } = native('redis://ann:s3cret@redis-1')
@@ -43,11 +43,11 @@ const auth = { username: 'ann', password: 's3cret' }
 const ca = new X509Certificate(rootCertificates[0]).toString()
 const secure = { ca, rejectUnauthorized: true }
 
-test('a client of a cluster without servers gets the error for an empty list', () => {
+test('an ioredis Cluster client with an empty list of servers is rejected', () => {
   assert.throws(() => parseNodes([new Redis.Cluster([], idle)]), /cluster must /)
 })
 
-test('a client behind Sentinels says how to reach them, and the server', () => {
+test('quorlock takes the Sentinel addresses, credentials and TLS settings from an ioredis client that uses Sentinels', () => {
   const sentinel = { sentinelUsername: 'eve', sentinelPassword: 'watch', sentinelTLS: { ca } }
   const options = { ...idle, sentinels: hosts, name: 'mymaster', db: 2, ...auth, ...sentinel, natMap, tls: { ca } }
   const native = (more) => parseNodes([new Redis({ ...options, ...more })]).nodeConfigs[0]
@@ -56,7 +56,7 @@ test('a client behind Sentinels says how to reach them, and the server', () => {
   assert.deepEqual(native({ enableTLSForSentinelMode: true }).tls, secure)
 })
 
-test('a client of a cluster says where its servers are, and how to log in', () => {
+test('quorlock takes the server addresses and credentials from a Redis Cluster client', () => {
   const [{ host, port }, ...seeds] = hosts
   const expected = { host, port, seeds, db: 0, natMap, ...auth, tls: secure }
   const dnsLookup = (name, done) => done(null, name)
@@ -78,7 +78,7 @@ test('a client of a cluster says where its servers are, and how to log in', () =
   }
 })
 
-test('the options of ioredis, as BullMQ has them, are a node', () => {
+test("BullMQ's connection options are accepted as the address of a Redis server", () => {
   const connection = { host: 'a', port: 7000, ...auth, maxRetriesPerRequest: null, retryStrategy: () => 1 }
   const native = { host: 'a', port: 7000, db: 0, ...auth }
   assert.deepEqual(parseNodes([connection]).nodeConfigs[0], native)
@@ -86,7 +86,7 @@ test('the options of ioredis, as BullMQ has them, are a node', () => {
   assert.deepEqual(parseNodes([{ url, maxRetriesPerRequest: null }]).nodeConfigs[0], native)
 })
 
-test('the URL overrides the options beside it but `tls`, as in ioredis', () => {
+test('a url overrides all other connection options except tls, as it does in ioredis', () => {
   const beside = { ...idle, host: 'b', port: 7001, username: 'eve', password: 'other', db: 4, tls: { ca } }
   for (const url of ['redis://ann:s3cret@a:7000/3', 'rediss://ann:s3cret@a:7000/3', 'redis://a']) {
     const [ours, client] = [{ url, ...beside }, new Redis(url, beside)].map((one) => parseNodes([one]).nodeConfigs[0])
@@ -94,7 +94,7 @@ test('the URL overrides the options beside it but `tls`, as in ioredis', () => {
   }
 })
 
-test('locks live in the Redis of BullMQ, and jobs and locks leave each other alone', async (t) => {
+test('locks and BullMQ jobs can share one Redis server without interfering with each other', async (t) => {
   const server = await RedisServer.start({ args: ['--maxmemory', '100mb', '--maxmemory-policy', 'noeviction'] })
   t.after(() => server.stop())
   const connection = { host: '127.0.0.1', port: server.port, maxRetriesPerRequest: null }
@@ -142,7 +142,7 @@ for (const [what, client, message] of [
   ['role', () => new Redis({ ...idle, sentinels: hosts, name: 'mymaster', role: 'slave' })],
   ['createSentinel', () => createSentinel({ name: 'mymaster', sentinelRootNodes: hosts }), /write \{ sentinels: /],
 ]) {
-  test(`what quorlock cannot do as the client does is an error: ${what}`, () => {
+  test(`a Redis client that uses the unsupported feature ${what} is rejected with an error that names it`, () => {
     assert.throws(
       () => parseNodes([client()]),
       (error) => {

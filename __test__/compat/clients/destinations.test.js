@@ -82,10 +82,11 @@ function assertRefused(nodes, message) {
   )
 }
 
-/** Each row has a title, a function that makes the input, and the error if quorlock refuses that input. */
-function compare(rows, open) {
-  for (const [title, make, refusal] of rows) {
-    test(`${title}: ${refusal ? 'refused' : 'the same destination'}`, async (t) => {
+/** Each row has the name of a configuration, a function that makes the input, and the error if quorlock refuses that input. */
+function testConfigurations(subject, rows, open) {
+  for (const [configuration, make, refusal] of rows) {
+    const behaviour = refusal ? 'rejects' : 'connects to the same server and database as'
+    test(`quorlock ${behaviour} ${subject} that is configured with ${configuration}`, async (t) => {
       const { node, connect } = open(make())
       if (refusal) return assertRefused(node, refusal)
       await assertSameDestination(t, node, await connect(t))
@@ -107,100 +108,145 @@ const withTls = (tls) => () => ({ host, port: at.secure, tls: { ca: at.ca, ...tl
 
 /** These mean the same in a client and on their own. */
 const IOREDIS_OPTIONS = [
-  ['host and port', () => ({ host, port: at.plain })],
-  ['a login and a database', () => ({ host: 'localhost', family: 4, port: `${at.plain}`, db: '3', ...ann })],
-  ['empty settings', () => ({ host, port: at.plain, path: '', username: '', password: null, tls: false })],
-  ['a socket beside a host', () => ({ path: at.path, host: 'nowhere.invalid', db: 2 })],
+  ['a host and a port', () => ({ host, port: at.plain })],
+  ['credentials and a database number', () => ({ host: 'localhost', family: 4, port: `${at.plain}`, db: '3', ...ann })],
+  [
+    'empty values for path, username, password and tls',
+    () => ({ host, port: at.plain, path: '', username: '', password: null, tls: false }),
+  ],
+  ['both a Unix socket and a host', () => ({ path: at.path, host: 'nowhere.invalid', db: 2 })],
   ['TLS', withTls({ servername: 'redis.test', keepAlive: true, pfx: undefined })],
-  ['an address in tls', () => ({ host: 'nowhere.invalid', port: 1, tls: { host, port: at.secure, ca: at.ca } })],
+  [
+    'a host and a port inside the tls option',
+    () => ({ host: 'nowhere.invalid', port: 1, tls: { host, port: at.secure, ca: at.ca } }),
+  ],
   ['Sentinels', () => ({ ...sentinelOptions(), ...ann, db: 4, host: 'nowhere.invalid' })],
   ['Sentinels with TLS', () => ({ ...secureSentinelOptions(), ...ann })],
-  ['a socket in tls', withTls({ path: '/run/redis.sock' }), /tls must be absent for a socket path/],
+  [
+    'a Unix socket path inside the tls option',
+    withTls({ path: '/run/redis.sock' }),
+    /tls must be absent for a socket path/,
+  ],
   ...['lookup', 'localAddress', 'crl', 'secureContext', 'pskCallback', 'socket', 'pfx', 'sigalgs'].map((name) => [
-    `tls.${name}`,
+    `the unsupported option tls.${name}`,
     withTls({ [name]: 's3cret' }),
     new RegExp(`tls must .*${name}`),
   ]),
-  ['only TLS 1.3', withTls({ minVersion: 'TLSv1.3' }), /tls\.minVersion must/],
-  ['tls as a string', () => ({ host, tls: 's3cret' }), /tls must be true or an object/],
-  ['a Connector', () => ({ host, Connector: class {} }), /no option Connector/],
-  ['a replica', () => ({ ...sentinelOptions(), role: 'slave' }), /role must be 'master'/],
-  ['a replica if there is one', () => ({ ...sentinelOptions(), role: 'slave-master' }), /role must be 'master'/],
-  ['fixed Sentinels', () => ({ ...sentinelOptions(), updateSentinels: false }), /updateSentinels/],
-  ['a Sentinel with a family', () => ({ sentinels: [{ host, family: 6 }], name: GROUP }), /no option family/],
+  ['TLS 1.3 as the minimum version', withTls({ minVersion: 'TLSv1.3' }), /tls\.minVersion must/],
+  ['a string as the tls option', () => ({ host, tls: 's3cret' }), /tls must be true or an object/],
+  ['a custom Connector class', () => ({ host, Connector: class {} }), /no option Connector/],
+  ['the Sentinel role slave', () => ({ ...sentinelOptions(), role: 'slave' }), /role must be 'master'/],
+  ['the Sentinel role slave-master', () => ({ ...sentinelOptions(), role: 'slave-master' }), /role must be 'master'/],
+  ['updateSentinels: false', () => ({ ...sentinelOptions(), updateSentinels: false }), /updateSentinels/],
+  ['an IP family for one Sentinel', () => ({ sentinels: [{ host, family: 6 }], name: GROUP }), /no option family/],
   ['a Sentinel without an address', () => ({ sentinels: [{}], name: GROUP }), /sentinels\[0\]\.host must/],
-  ['an address in sentinelTLS', () => ({ ...sentinelOptions(), sentinelTLS: { host } }), /sentinelTLS\.host must/],
-  ['a primary in tls', () => ({ ...secureSentinelOptions(), tls: { port: 1 } }), /tls\.port must/],
+  [
+    'a host inside the sentinelTLS option',
+    () => ({ ...sentinelOptions(), sentinelTLS: { host } }),
+    /sentinelTLS\.host must/,
+  ],
+  [
+    'Sentinels and a port inside the tls option',
+    () => ({ ...secureSentinelOptions(), tls: { port: 1 } }),
+    /tls\.port must/,
+  ],
 ]
 
 const IOREDIS_CLIENTS = [
-  ...IOREDIS_OPTIONS.map(([title, make, refusal]) => [title, () => [make()], refusal]),
-  ['a port', () => [at.plain, { family: 4 }]],
+  ...IOREDIS_OPTIONS.map(([configuration, make, refusal]) => [configuration, () => [make()], refusal]),
+  ['only a port', () => [at.plain, { family: 4 }]],
   ['a port and a host', () => [at.plain, host]],
-  ['a socket path', () => [at.path, {}]],
+  ['a Unix socket path', () => [at.path, {}]],
   ['a URL', () => [`${urlOf(at.plain, 'ann:s3cret@')}/5`, {}]],
   ['a URL with TLS', () => [secureUrlOf(at.secure), { tls: { ca: at.ca } }]],
   [
-    'options that the client ignores',
+    'extra options that the client itself ignores',
     () => [{ host, port: at.plain, url: urlOf(1), socket: { port: 1 }, database: 2 }],
   ],
-  ['tls that the client ignores', () => [{ ...sentinelOptions(), tls: { ca: at.ca } }]],
+  ['Sentinels and a tls option that the client itself ignores', () => [{ ...sentinelOptions(), tls: { ca: at.ca } }]],
 ]
 
 /** BullMQ passes `url` to ioredis as its first argument. */
 const BULLMQ_CONNECTIONS = [
   ...IOREDIS_OPTIONS,
   ['a URL', () => ({ url: `${urlOf(at.plain, 'ann:s3cret@')}?db=6&family=4` })],
-  ['a URL beside other settings', () => ({ url: `${urlOf(at.plain)}/1`, host: 'nowhere.invalid', db: 2, ...ann })],
-  ['a password in the URL beside a user', () => ({ url: urlOf(at.plain, ':any@'), username: 'ann' })],
+  [
+    'both a URL and separate connection options',
+    () => ({ url: `${urlOf(at.plain)}/1`, host: 'nowhere.invalid', db: 2, ...ann }),
+  ],
+  ['a password in the URL and a separate username', () => ({ url: urlOf(at.plain, ':any@'), username: 'ann' })],
   ['a URL with TLS', () => ({ url: secureUrlOf(at.secure), tls: { ca: at.ca } })],
-  ['a plain URL beside tls', () => ({ url: urlOf(at.secure), tls: { ca: at.ca } })],
-  ['an option for clusters', () => ({ host, port: at.plain, retryDelayOnFailover: 100 })],
+  ['both a redis:// URL and a tls option', () => ({ url: urlOf(at.secure), tls: { ca: at.ca } })],
+  ['an extra option that applies only to clusters', () => ({ host, port: at.plain, retryDelayOnFailover: 100 })],
   ...[false, null, ''].map((tls) => [
-    `a URL with TLS beside tls: ${inspect(tls)}`,
+    `both a rediss:// URL and tls: ${inspect(tls)}`,
     () => ({ url: secureUrlOf(at.secure, ':s3cret@'), tls }),
     /tls must not switch TLS off/,
   ]),
-  ['a URL beside Sentinels', () => ({ ...sentinelOptions(), url: secureUrlOf(1, ':s3cret@') }), /a url or sentinels/],
+  ['both a URL and Sentinels', () => ({ ...sentinelOptions(), url: secureUrlOf(1, ':s3cret@') }), /a url or sentinels/],
   ['no address', () => ({ url: undefined }), /host must be a host name/],
-  ['no host', () => ({ port: at.plain }), /host must be a host name/],
+  ['a port but no host', () => ({ port: at.plain }), /host must be a host name/],
   ['a misspelled option', () => ({ host, TLS: {} }), /got "TLS"\. Did you mean tls\?/],
-  ['options of node-redis', () => ({ host, socket: { tls: true } }), /got "socket"/],
-  ['options of a cluster', () => ({ redisOptions: ann }), /got "redisOptions"/],
-  ['tls for Sentinels', () => ({ ...sentinelOptions(), tls: true }), /without enableTLSForSentinelMode/],
+  ['the socket option of node-redis', () => ({ host, socket: { tls: true } }), /got "socket"/],
+  ['the redisOptions of a cluster client', () => ({ redisOptions: ann }), /got "redisOptions"/],
   [
-    'our group',
+    'Sentinels and tls, but without enableTLSForSentinelMode',
+    () => ({ ...sentinelOptions(), tls: true }),
+    /without enableTLSForSentinelMode/,
+  ],
+  [
+    "a mix of ioredis options and quorlock's group option",
     () => ({ sentinels: [{ host }], group: GROUP }),
     /either quorlock \(group\) or ioredis \(lazyConnect\)/,
   ],
-  ['our cluster', () => ({ cluster: [{ host }] }), /either quorlock \(cluster\)/],
-  ['our natMap', () => ({ host, natMap: {} }), /either quorlock \(natMap/],
-  ['our password function', () => ({ host, password: () => 's3cret' }), /a function as password/],
-  ['our tls function', () => ({ host, tls: () => true }), /a function as tls/],
+  [
+    "a mix of ioredis options and quorlock's cluster option",
+    () => ({ cluster: [{ host }] }),
+    /either quorlock \(cluster\)/,
+  ],
+  ["a mix of ioredis options and quorlock's natMap option", () => ({ host, natMap: {} }), /either quorlock \(natMap/],
+  [
+    'a mix of ioredis options and a function as the password',
+    () => ({ host, password: () => 's3cret' }),
+    /a function as password/,
+  ],
+  ['a mix of ioredis options and a function as the tls option', () => ({ host, tls: () => true }), /a function as tls/],
   ...['valkeys://h', 'REDISS://h', 'unix:///r.sock', 'redis+sentinel://h/main', 'redis://:s3cret@h?addr=b'].map(
-    (url) => [`the URL ${url}`, () => ({ url }), /url must be a URL that ioredis reads as quorlock does/],
+    (url) => [
+      `the URL ${url}, which ioredis would read differently`,
+      () => ({ url }),
+      /url must be a URL that ioredis reads as quorlock does/,
+    ],
   ),
 ]
 
 const IOREDIS_CLUSTERS = [
-  ['host and port', () => [[{ host, port: at.cluster }]]],
-  ['a port', () => [[at.cluster]]],
+  ['a host and a port', () => [[{ host, port: at.cluster }]]],
+  ['only a port', () => [[at.cluster]]],
   ['a URL with a database', () => [[`${urlOf(at.cluster)}/3`]]],
-  ['a login in redisOptions', () => [[`${host}:${at.cluster}`], { redisOptions: ann }]],
-  ['a login in the seed', () => [[{ host, port: at.cluster, ...ann }]]],
+  ['credentials in redisOptions', () => [[`${host}:${at.cluster}`], { redisOptions: ann }]],
+  ['credentials in its startup node', () => [[{ host, port: at.cluster, ...ann }]]],
   ['TLS', () => [[secureUrlOf(at.secureCluster)], { redisOptions: { tls: { ca: at.ca }, ...ann } }]],
-  ['TLS only in the scheme', () => [[secureUrlOf(at.secureCluster)]], /come with redisOptions\.tls/],
-  ['TLS for one seed', () => [[{ host }, { host: 'b', tls: {} }]], /the same tls for all servers/],
-  ['two passwords', () => [[{ host, password: 'a' }], { redisOptions: { password: 's3cret' } }], /the same password/],
-  ['an address in tls', () => [[{ host }], { redisOptions: { tls: { host: 'b' } } }], /tls\.host must/],
+  ['a rediss:// URL but no tls option', () => [[secureUrlOf(at.secureCluster)]], /come with redisOptions\.tls/],
+  ['TLS for only one of its startup nodes', () => [[{ host }, { host: 'b', tls: {} }]], /the same tls for all servers/],
   [
-    'a lookup that redirects only the seed',
+    'two different passwords',
+    () => [[{ host, password: 'a' }], { redisOptions: { password: 's3cret' } }],
+    /the same password/,
+  ],
+  [
+    'a host and a port inside the tls option',
+    () => [[{ host }], { redisOptions: { tls: { host: 'b' } } }],
+    /tls\.host must/,
+  ],
+  [
+    'a dnsLookup function that redirects only the startup node',
     () => [[{ host: 'a' }], { dnsLookup: (name, done) => done(null, name === 'a' ? host : name) }],
     /no option dnsLookup/,
   ],
-  ['a lookup that throws', () => [[{ host: 'a' }], { dnsLookup: assert.fail }], /no option dnsLookup/],
-  ['a socket', () => [['/run/redis.sock']], /no option path/],
-  ['a seed without an address', () => [[{ url: urlOf(at.cluster) }]], /cluster\[0\]\.host must/],
+  ['a dnsLookup function that throws', () => [[{ host: 'a' }], { dnsLookup: assert.fail }], /no option dnsLookup/],
+  ['a Unix socket path', () => [['/run/redis.sock']], /no option path/],
+  ['a startup node without a host', () => [[{ url: urlOf(at.cluster) }]], /cluster\[0\]\.host must/],
 ]
 
 async function connectIoredis(t, client) {
@@ -213,13 +259,16 @@ function describeIoredis(name) {
   const Redis = loadPeer(name)
   const fromClient = (client) => ({ node: client, connect: (t) => connectIoredis(t, client) })
 
-  describe('a client', () => compare(IOREDIS_CLIENTS, (args) => fromClient(new Redis(...args, idle))))
+  describe('a client', () =>
+    testConfigurations('an ioredis client', IOREDIS_CLIENTS, (args) => fromClient(new Redis(...args, idle))))
 
   describe('a cluster client', () => {
-    compare(IOREDIS_CLUSTERS, ([seeds, options]) => fromClient(new Redis.Cluster(seeds, { ...idle, ...options })))
+    testConfigurations('an ioredis Cluster client', IOREDIS_CLUSTERS, ([seeds, options]) =>
+      fromClient(new Redis.Cluster(seeds, { ...idle, ...options })),
+    )
   })
 
-  test('a copy of the options of a client, with all defaults: the same destination', async (t) => {
+  test("quorlock connects to the same server and database as an ioredis client when given a copy of that client's options", async (t) => {
     const client = new Redis({ host, port: at.plain, db: 1, ...idle })
     await assertSameDestination(t, { ...client.options }, await connectIoredis(t, client))
   })
@@ -232,24 +281,39 @@ const secureSocket = () => ({ tls: true, ca: at.ca })
 
 const NODE_REDIS_CLIENTS = [
   ['a URL', () => ({ url: `${urlOf(at.plain, 'ann:s3cret@')}/7`, database: 1 })],
-  ['a URL with a query', () => ({ url: `${urlOf(at.plain)}?db=2` })],
-  ['a URL beside a socket', () => ({ url: urlOf(at.plain), socket: { connectTimeout: 20_000 }, database: 3, ...ann })],
+  ['a URL that has a query string', () => ({ url: `${urlOf(at.plain)}?db=2` })],
+  [
+    'both a URL and socket options',
+    () => ({ url: urlOf(at.plain), socket: { connectTimeout: 20_000 }, database: 3, ...ann }),
+  ],
   ['a URL with TLS', () => ({ url: secureUrlOf(at.secure), socket: { ca: at.ca } })],
-  ['host and port', () => ({ socket: socketOf(at.plain), database: 2, ...ann })],
-  ['a port', () => ({ socket: { port: at.plain, family: 4 } })],
-  ['a socket path', () => ({ socket: { path: at.path }, database: 4 })],
+  ['a host and a port', () => ({ socket: socketOf(at.plain), database: 2, ...ann })],
+  ['only a port', () => ({ socket: { port: at.plain, family: 4 } })],
+  ['a Unix socket path', () => ({ socket: { path: at.path }, database: 4 })],
   ['TLS', () => ({ socket: socketOf(at.secure, { ...secureSocket(), reconnectStrategy: false }), ...ann })],
   ['TLS that is switched off', () => ({ socket: socketOf(at.plain, { tls: false, rejectUnauthorized: false }) })],
-  ['options that the client ignores', () => ({ url: urlOf(at.plain), port: 1, db: 2, tls: {} })],
+  ['extra options that the client itself ignores', () => ({ url: urlOf(at.plain), port: 1, db: 2, tls: {} })],
   ['no options', () => undefined, /createClient\(\{ url \}\)/],
   ['no address', () => ({ url: undefined, host }), /names its server/],
-  ['a user without a password', () => ({ url: urlOf(at.plain, 'default@') })],
-  ['tls as an object', () => ({ socket: socketOf(at.secure, { tls: {} }) }), /socket\.tls must be true or false/],
-  ['a lookup function', () => ({ socket: socketOf(at.plain, { lookup() {} }) }), /got "lookup"/],
-  ['a local address', () => ({ socket: socketOf(at.secure, { tls: true, localAddress: host }) }), /got "localAddress"/],
-  ['half a login in the URL', () => ({ url: urlOf(at.plain, ':s3cret@'), username: 'ann' }), /both in the url/],
+  ['a username but no password', () => ({ url: urlOf(at.plain, 'default@') })],
   [
-    'a provider beside a password',
+    'an object as socket.tls',
+    () => ({ socket: socketOf(at.secure, { tls: {} }) }),
+    /socket\.tls must be true or false/,
+  ],
+  ['a custom DNS lookup function', () => ({ socket: socketOf(at.plain, { lookup() {} }) }), /got "lookup"/],
+  [
+    'the localAddress socket option',
+    () => ({ socket: socketOf(at.secure, { tls: true, localAddress: host }) }),
+    /got "localAddress"/,
+  ],
+  [
+    'a password in the URL and a separate username',
+    () => ({ url: urlOf(at.plain, ':s3cret@'), username: 'ann' }),
+    /both in the url/,
+  ],
+  [
+    'both a credentialsProvider and a password',
     () => ({ url: urlOf(at.plain), ...ann, credentialsProvider: { type: 'streaming-credentials-provider' } }),
     /no option credentialsProvider/,
   ],
@@ -257,17 +321,35 @@ const NODE_REDIS_CLIENTS = [
 
 const NODE_REDIS_CLUSTERS = [
   ['a URL', () => ({ rootNodes: [{ url: urlOf(at.cluster) }] })],
-  ['a URL beside a socket', () => ({ rootNodes: [{ url: urlOf(at.cluster), socket: { connectTimeout: 20_000 } }] })],
-  ['host and port', () => ({ rootNodes: [{ socket: socketOf(at.cluster) }], defaults: ann })],
-  ['a host in the defaults', () => ({ rootNodes: [{ socket: { port: at.cluster } }], defaults: { socket: { host } } })],
+  [
+    'both a URL and socket options',
+    () => ({ rootNodes: [{ url: urlOf(at.cluster), socket: { connectTimeout: 20_000 } }] }),
+  ],
+  ['a host and a port', () => ({ rootNodes: [{ socket: socketOf(at.cluster) }], defaults: ann })],
+  [
+    'a host in its defaults option',
+    () => ({ rootNodes: [{ socket: { port: at.cluster } }], defaults: { socket: { host } } }),
+  ],
   [
     'TLS',
     () => ({ rootNodes: [{ url: secureUrlOf(at.secureCluster) }], defaults: { socket: secureSocket(), ...ann } }),
   ],
-  ['TLS only for a root node', () => ({ rootNodes: [{ url: secureUrlOf(1) }] }), /same tls .* \(give it in defaults\)/],
-  ['a login only for a root node', () => ({ rootNodes: [{ url: urlOf(1, ':s3cret@') }] }), /the same password/],
-  ['two addresses', () => ({ rootNodes: [{ url: urlOf(1), socket: { port: 2 } }] }), /the same port in its url/],
-  ['a URL in the defaults', () => ({ rootNodes: [{}], defaults: { url: urlOf(1) } }), /no option defaults\.url/],
+  [
+    'TLS for a root node but not in its defaults option',
+    () => ({ rootNodes: [{ url: secureUrlOf(1) }] }),
+    /same tls .* \(give it in defaults\)/,
+  ],
+  [
+    'a password for a root node but not in its defaults option',
+    () => ({ rootNodes: [{ url: urlOf(1, ':s3cret@') }] }),
+    /the same password/,
+  ],
+  [
+    'two different ports for one root node',
+    () => ({ rootNodes: [{ url: urlOf(1), socket: { port: 2 } }] }),
+    /the same port in its url/,
+  ],
+  ['a URL in its defaults option', () => ({ rootNodes: [{}], defaults: { url: urlOf(1) } }), /no option defaults\.url/],
   ['a root node without an address', () => ({ rootNodes: [{ host, port: 1 }] }), /cluster\[0\]\.host must/],
 ]
 
@@ -284,21 +366,23 @@ function describeNodeRedis(name) {
   const { createClient, createCluster } = loadPeer(name)
 
   describe('a client', () => {
-    compare(NODE_REDIS_CLIENTS, (options) => {
+    testConfigurations('a node-redis client', NODE_REDIS_CLIENTS, (options) => {
       const client = createClient(options)
       return withNodeRedis(client, (command) => client.sendCommand(command))
     })
   })
 
   describe('a cluster client', () => {
-    compare(NODE_REDIS_CLUSTERS, (options) => {
+    testConfigurations('a node-redis cluster client', NODE_REDIS_CLUSTERS, (options) => {
       const cluster = createCluster(options)
       return withNodeRedis(cluster, (command) => cluster.sendCommand('{locks}', false, command))
     })
   })
 }
 
-describe('quorlock connects like', { skip: !process.env.CI && !hasTls() && 'the server was built without TLS' }, () => {
+describe('how quorlock reads the settings of Redis clients', {
+  skip: !process.env.CI && !hasTls() && 'the server was built without TLS',
+}, () => {
   const cleanups = []
   before(() => startServers({ after: (cleanup) => cleanups.push(cleanup) }))
   after(() => Promise.all(cleanups.map((cleanup) => cleanup())))
@@ -308,7 +392,7 @@ describe('quorlock connects like', { skip: !process.env.CI && !hasTls() && 'the 
 
   describe("BullMQ's connection", () => {
     const Redis = loadPeer('ioredis')
-    compare(BULLMQ_CONNECTIONS, (connection) => {
+    testConfigurations('a BullMQ connection', BULLMQ_CONNECTIONS, (connection) => {
       const { url, ...options } = { ...idle, ...connection }
       return {
         node: { ...idle, ...connection },

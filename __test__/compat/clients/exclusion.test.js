@@ -24,7 +24,7 @@ describe('quorlock and another library', { concurrency: true }, () => {
   const onEveryNode = (key, id) => waitFor(async () => (await cluster.getLockIds(key)).every((found) => found === id))
 
   for (const [name, makeOther] of Object.entries(others)) {
-    test(`quorlock and ${name} refuse what the other holds, and quorlock waits for the release`, async (t) => {
+    test(`quorlock and ${name} respect each other's locks, and quorlock acquires the lock once it is released`, async (t) => {
       const [ours, theirs] = [await quorlock(t, cluster.urls), await makeOther(t, cluster.urls)]
       const redlock = createRedlock(t, cluster.urls)
       const key = uniqueKey()
@@ -45,7 +45,7 @@ describe('quorlock and another library', { concurrency: true }, () => {
       assert.equal((await waiting).isHeld, true)
     })
 
-    test(`${name} cannot extend or release the lock of quorlock`, async (t) => {
+    test(`${name} cannot extend or release a lock that quorlock holds`, async (t) => {
       const [ours, theirs] = [await quorlock(t, cluster.urls), await makeOther(t, cluster.urls)]
       const key = uniqueKey()
       const lock = await ours.take(key, SHORT)
@@ -60,7 +60,7 @@ describe('quorlock and another library', { concurrency: true }, () => {
       assert.equal(await ours.release(lock), true)
     })
 
-    test(`quorlock cannot extend or release the lock of ${name}`, async (t) => {
+    test(`quorlock cannot extend or release a lock that ${name} holds`, async (t) => {
       const [ours, theirs] = [await quorlock(t, cluster.urls), await makeOther(t, cluster.urls)]
       const key = uniqueKey()
       const lost = await ours.take(key, SHORT)
@@ -85,7 +85,7 @@ describe('quorlock and another library', { concurrency: true }, () => {
     Go: 'q83vEjRWeJCrze8SNFZ4kA==',
     Python: '8f14e45fceea11efa0d40242ac120002',
   })) {
-    test(`SET NX PX as from ${language} and quorlock exclude each other`, async (t) => {
+    test(`quorlock and a lock taken with SET NX PX, in the format of a client for ${language}, exclude each other`, async (t) => {
       const redlock = await connectAllNodes(t, cluster.urls)
       const key = uniqueKey()
       const take = () => cluster.all('SET', key, value, 'NX', 'PX', TTL)
@@ -104,7 +104,7 @@ describe('quorlock and another library', { concurrency: true }, () => {
     })
   }
 
-  test('sesamecare redlock always uses database 0', async (t) => {
+  test('@sesamecare-oss/redlock always locks in database 0, whichever database its client selects', async (t) => {
     const theirs = await likeFive(peers.sesamecare, { db: 3 })(t, cluster.urls)
     const ours = await quorlock(t, cluster.urls)
     const urls = cluster.urls.map((url) => `${url}/3`)
@@ -117,7 +117,7 @@ describe('quorlock and another library', { concurrency: true }, () => {
     assert.equal(await theirs.release(lock), true)
   })
 
-  test("redis-semaphore needs keyPrefix: 'mutex:'", async (t) => {
+  test("quorlock and redis-semaphore exclude each other when quorlock uses keyPrefix: 'mutex:'", async (t) => {
     const { Mutex, RedlockMutex } = peers.semaphore.api
     const clients = await connectIoredis(t, cluster.urls)
     const options = { acquireAttemptsLimit: 1, lockTimeout: TTL, refreshInterval: 0 }
@@ -143,7 +143,7 @@ describe('quorlock and another library', { concurrency: true }, () => {
     }
   })
 
-  test('the keyPrefix of ioredis is the same as that of quorlock', async (t) => {
+  test('the keyPrefix options of ioredis and quorlock produce the same lock keys', async (t) => {
     const [client] = await connectIoredis(t, [cluster.urls[0]], { keyPrefix: 'app:' })
     const theirs = new peers.redlock5.Redlock([client], { retryCount: 0 })
     assert.throws(() => new Redlock({ nodes: [client] }), /^TypeError: keyPrefix must be given, .*"app:" shares locks/)

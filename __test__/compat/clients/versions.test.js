@@ -21,7 +21,7 @@ const RARELY = { wait: 60_000, retryDelay: 50_000 }
 describe('a process of another version', { concurrency: true }, () => {
   const cluster = useCluster(3)
 
-  test('holds a lock: a call names it, waits, and gets the lock and a larger token on release', async (t) => {
+  test('a call waits for a lock that another quorlock version holds, and then gets it with a larger fencing token', async (t) => {
     const redlock = await connectAllNodes(t, cluster.urls, { fencing: true })
     const key = uniqueKey()
     const fence = Date.now() * 1000 + 500_000
@@ -35,7 +35,7 @@ describe('a process of another version', { concurrency: true }, () => {
     assert.ok(lock.fencingToken > fence)
   })
 
-  test('has both permits of a key: a call waits for one of them', async (t) => {
+  test('a call waits for a semaphore permit while another quorlock version holds all of them', async (t) => {
     const redlock = await connectAllNodes(t, cluster.urls)
     const key = uniqueKey()
     const permits = [key, `${key}:quorlock:permit:1`]
@@ -45,7 +45,7 @@ describe('a process of another version', { concurrency: true }, () => {
     assert.equal((await redlock.acquire(key, 5000, { limit: 2, wait: 60_000 })).permit, 1)
   })
 
-  test('must not meet this one, and says so on the servers: this one takes no locks until it has gone', async (t) => {
+  test('quorlock refuses to lock while a newer, incompatible version has marked the Redis servers as in use', async (t) => {
     const keyPrefix = `${uniqueKey()}:`
     // A later version may also add to the record.
     const record = ['later/2', 7, '3/2/60000/0123abcd/0123abcd/more', 7, '3/2/60000/0123abcd/0123abcd/trusted/more', 7]
@@ -68,7 +68,7 @@ describe('a process of another version', { concurrency: true }, () => {
     assert.equal(await (await next.acquire('job', 5000)).release(), 'released')
   })
 
-  test('reads what this version writes', async (t) => {
+  test('quorlock writes locks and fencing tokens to Redis in the format that other versions expect', async (t) => {
     const redlock = await connectAllNodes(t, cluster.urls, { fencing: true, clientName: 'stock', ...AS_OTHER_PROCESS })
     const key = uniqueKey()
     const [first, second] = [

@@ -12,7 +12,7 @@ const { connectRedlock, uniqueKey } = require('../../helpers/quorlock')
 
 const cluster = useCluster(3)
 
-test('redis-semaphore lets three holders in where two are allowed', async (t) => {
+test('redis-semaphore admits three holders to a semaphore with a limit of two', async (t) => {
   const { RedlockSemaphore } = peers.semaphore.api
   const key = uniqueKey()
   // The requests of each client reach another node last. So each node gets the first two of them from other clients.
@@ -30,7 +30,7 @@ test('redis-semaphore lets three holders in where two are allowed', async (t) =>
   })
 })
 
-test('quorlock lets two in, whichever nodes they reach', async (t) => {
+test('quorlock admits only two of three callers to a semaphore with a limit of two', async (t) => {
   const key = uniqueKey()
   const instances = await Promise.all([0, 1, 2].map(() => connectRedlock(t, cluster.urls, { nodeTimeout: 5000 })))
   const locks = []

@@ -12,7 +12,7 @@ const { measureCall, waitFor, withTimeout } = require('../../../testbed/wait')
 const cluster = useCluster(3)
 
 const faults = {
-  refuse: (nodes) => Promise.all(nodes.map((node) => node.refuse())),
+  'refuse connections': (nodes) => Promise.all(nodes.map((node) => node.refuse())),
   hang: async (nodes) => {
     for (const node of nodes) node.halfOpen()
   },
@@ -55,19 +55,19 @@ describe('the signal of a lost lock', { concurrency: true }, () => {
       })
     }
 
-    test(`${peer.name} aborts late when the nodes refuse connections`, async (t) => {
-      const late = await lateness(t, using, faults.refuse)
+    test(`${peer.name} aborts its signal only after the lock has expired when the Redis servers refuse connections`, async (t) => {
+      const late = await lateness(t, using, faults['refuse connections'])
       assertDefect(t, peer, { fails: late > 300, seen: shown(late) })
     })
 
-    test(`${peer.name} never aborts when the nodes hang`, async (t) => {
+    test(`${peer.name} does not abort the signal of an expired lock when the Redis servers hang`, async (t) => {
       const late = await lateness(t, using, faults.hang)
       assertDefect(t, peer, { fails: late === Number.POSITIVE_INFINITY, seen: shown(late) })
     })
   }
 
   for (const [name, fault] of Object.entries(faults)) {
-    test(`redlock-universal aborts late when the nodes ${name}`, async (t) => {
+    test(`redlock-universal aborts its signal only after the lock has expired when the Redis servers ${name}`, async (t) => {
       const using = (clients, fn) => {
         const { createRedlock } = peers.universal.api
         return createRedlock({ adapters: createUniversalAdapters(clients), key: uniqueKey(), ttl: TTL }).using(fn)
@@ -76,7 +76,7 @@ describe('the signal of a lost lock', { concurrency: true }, () => {
       assertDefect(t, peers.universal, { fails: late > 300, seen: shown(late) })
     })
 
-    test(`redis-semaphore reports an expired lock when the nodes ${name}`, async (t) => {
+    test(`redis-semaphore still reports an expired lock as acquired when the Redis servers ${name}`, async (t) => {
       const nodes = await startProxies(t, cluster)
       const { RedlockMutex } = peers.semaphore.api
       let isLost = false
@@ -98,7 +98,7 @@ describe('the signal of a lost lock', { concurrency: true }, () => {
   }
 
   for (const [name, fault] of Object.entries(faults)) {
-    test(`quorlock aborts at the end of the lock when the nodes ${name}`, async (t) => {
+    test(`quorlock aborts the lock's signal when the lock expires because the Redis servers ${name}`, async (t) => {
       const nodes = await startProxies(t, cluster)
       const redlock = await connectRedlock(t, getUrls(nodes))
       const lost = []
@@ -129,7 +129,7 @@ class OutOfStock extends Error {}
 // The result or error of the user's function must pass, even if the lock is lost and its release fails.
 describe('the result of the function', { concurrency: true }, () => {
   for (const peer of [peers.redlock5, peers.sesamecare]) {
-    test(`${peer.name} rejects with its own error instead of that of the function`, async (t) => {
+    test(`${peer.name} replaces the callback's error with its own when the lock was lost`, async (t) => {
       const key = uniqueKey()
       const redlock = new peer.Redlock(await connectIoredis(t, cluster.urls))
       const mine = new OutOfStock('no item left')
@@ -142,7 +142,7 @@ describe('the result of the function', { concurrency: true }, () => {
       assertDefect(t, peer, { fails: error !== mine, seen: `after ${Math.round(ms)} ms: ${error.message}` })
     })
 
-    test(`${peer.name} rejects instead of returning the result`, async (t) => {
+    test(`${peer.name} rejects instead of returning the callback's result when the lock was lost`, async (t) => {
       const key = uniqueKey()
       const redlock = new peer.Redlock(await connectIoredis(t, cluster.urls))
       const { value, error } = await measureCall(() =>
@@ -155,7 +155,7 @@ describe('the result of the function', { concurrency: true }, () => {
     })
   }
 
-  test('quorlock rejects with the error of the function', async (t) => {
+  test("quorlock rejects with the callback's own error even when the lock was lost", async (t) => {
     const key = uniqueKey()
     const redlock = await connectRedlock(t, cluster.urls)
     for (const mine of [new OutOfStock('no item left'), 'a string', undefined]) {
@@ -172,7 +172,7 @@ describe('the result of the function', { concurrency: true }, () => {
     }
   })
 
-  test('quorlock resolves with the result', async (t) => {
+  test("quorlock returns the callback's result even when the lock was lost", async (t) => {
     const key = uniqueKey()
     const redlock = await connectRedlock(t, cluster.urls)
     const order = { id: 7 }
@@ -189,7 +189,7 @@ describe('the release of an expired lock', { concurrency: true }, () => {
   const gone = (key) => waitFor(async () => (await cluster.countHolding(key)) === 0)
 
   for (const peer of [peers.redlock5, peers.sesamecare]) {
-    test(`${peer.name} tries several times and rejects`, async (t) => {
+    test(`${peer.name} retries for over a second and then rejects when it releases an expired lock`, async (t) => {
       const key = uniqueKey()
       const redlock = new peer.Redlock(await connectIoredis(t, cluster.urls))
       const lock = await redlock.acquire([key], 100)
@@ -202,7 +202,7 @@ describe('the release of an expired lock', { concurrency: true }, () => {
     })
   }
 
-  test("quorlock resolves with 'expired' after one round", async (t) => {
+  test("quorlock resolves promptly with 'expired' when it releases an expired lock", async (t) => {
     const key = uniqueKey()
     const redlock = await connectRedlock(t, cluster.urls, { retryCount: 50 })
     const lock = await redlock.acquire(key, 100)
@@ -225,7 +225,7 @@ describe('the process after a loss', { concurrency: true }, () => {
     return child.ended
   }
 
-  test('redis-semaphore: it ends', async (t) => {
+  test('redis-semaphore crashes the process when a lock is lost', async (t) => {
     const { code, stderr } = await lose(t, 'semaphore-holder.cjs')
     const reason = stderr.match(/Lost mutex for key[^\n]*/)?.[0]
     assertDefect(t, peers.semaphore, {
@@ -234,7 +234,7 @@ describe('the process after a loss', { concurrency: true }, () => {
     })
   })
 
-  test('quorlock: it continues', async (t) => {
+  test('quorlock keeps the process running when a lock is lost', async (t) => {
     const { code, stdout, stderr } = await lose(t, 'quorlock-holder.cjs')
     assert.deepEqual({ code, stdout, stderr }, { code: 0, stdout: 'lost\n', stderr: '' })
   })

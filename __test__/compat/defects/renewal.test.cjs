@@ -22,7 +22,7 @@ describe('a short ttl', () => {
   }
 
   for (const ttl of [500, 1000]) {
-    test(`redlock-universal renews a lock of ${ttl} ms without a pause`, async (t) => {
+    test(`redlock-universal floods Redis with renewals for a lock with a ttl of ${ttl} ms`, async (t) => {
       const { createLock } = peers.universal.api
       const [adapter] = createUniversalAdapters(await connectIoredis(t, cluster.urls))
       const lock = createLock({ adapter, key: uniqueKey(), ttl })
@@ -32,7 +32,7 @@ describe('a short ttl', () => {
   }
 
   for (const ttl of [250, 500, 1000]) {
-    test(`quorlock renews a lock of ${ttl} ms a few times per ttl`, async (t) => {
+    test(`quorlock renews a lock with a ttl of ${ttl} ms only a few times per ttl`, async (t) => {
       const redlock = await connectRedlock(t, cluster.urls)
       let held
       const count = await renewals(() =>
@@ -54,7 +54,7 @@ describe('one failed renewal', { concurrency: true }, () => {
   const TTL = 4000
   const cluster = useCluster(1)
 
-  test('redlock-universal gives the lock up before its end', async (t) => {
+  test('redlock-universal gives up a lock that is still valid after a single failed renewal', async (t) => {
     const [node] = await startProxies(t, cluster)
     const key = uniqueKey()
     const { createLock } = peers.universal.api
@@ -74,7 +74,7 @@ describe('one failed renewal', { concurrency: true }, () => {
     assertDefect(t, peers.universal, { fails: left > 100, seen: `aborted with ${left} ms of the lock left` })
   })
 
-  test('quorlock tries again and keeps the lock', async (t) => {
+  test('quorlock retries a failed renewal and keeps the lock', async (t) => {
     const [node] = await startProxies(t, cluster)
     const redlock = await connectRedlock(t, node.url)
     const lost = []
@@ -103,7 +103,7 @@ describe('a blocked event loop', () => {
   const cluster = useCluster(3)
 
   for (const peer of [peers.redlock5, peers.sesamecare]) {
-    test(`${peer.name} loses the lock and does not know it`, async (t) => {
+    test(`${peer.name} loses its lock without noticing while the event loop is blocked`, async (t) => {
       const key = uniqueKey()
       const redlock = new peer.Redlock(await connectIoredis(t, cluster.urls), { retryCount: 0 })
       let aborted
@@ -120,7 +120,7 @@ describe('a blocked event loop', () => {
     })
   }
 
-  test('redlock-4 has no renewal', async (t) => {
+  test('redlock 4 lets a lock expire because it does not renew locks automatically', async (t) => {
     const key = uniqueKey()
     await new peers.redlock4.Redlock(await connectIoredis(t, cluster.urls)).lock(key, TTL)
     await sleep(BLOCK)
@@ -131,7 +131,7 @@ describe('a blocked event loop', () => {
     })
   })
 
-  test('redlock-universal loses the lock and does not know it', async (t) => {
+  test('redlock-universal loses its lock without noticing while the event loop is blocked', async (t) => {
     const key = uniqueKey()
     const { createRedlock } = peers.universal.api
     const lock = createRedlock({
@@ -152,7 +152,7 @@ describe('a blocked event loop', () => {
     assertDefect(t, peers.universal, { fails: aborted === false && left === 0, seen })
   })
 
-  test('redis-semaphore still reports the lock after the block', async (t) => {
+  test('redis-semaphore still reports a lock as acquired after it expired while the event loop was blocked', async (t) => {
     const key = uniqueKey()
     const { RedlockMutex } = peers.semaphore.api
     const clients = await connectIoredis(t, cluster.urls)
@@ -167,7 +167,7 @@ describe('a blocked event loop', () => {
     await mutex.release().catch(() => {})
   })
 
-  test('quorlock renews the lock during the block', async (t) => {
+  test('quorlock keeps renewing a lock while the event loop is blocked', async (t) => {
     const key = uniqueKey()
     const redlock = await connectAllNodes(t, cluster.urls)
     await redlock.withLock(key, TTL, async (lock) => {

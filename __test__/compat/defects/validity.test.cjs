@@ -29,7 +29,7 @@ describe('slow nodes', { concurrency: true }, () => {
   }
 
   for (const peer of [peers.redlock5, peers.sesamecare]) {
-    test(`${peer.name} returns a lock that has expired`, async (t) => {
+    test(`${peer.name} returns an already expired lock when the Redis servers reply slower than the ttl`, async (t) => {
       const { urls, slow } = await slowNodes(t, 400)
       const clients = await connectIoredis(t, urls)
       slow()
@@ -39,7 +39,7 @@ describe('slow nodes', { concurrency: true }, () => {
     })
   }
 
-  test('quorlock returns no lock when the nodes are slower than the ttl, and leaves no key', async (t) => {
+  test('quorlock grants no lock and leaves no key when the Redis servers reply slower than the ttl', async (t) => {
     const { urls, slow } = await slowNodes(t, 400)
     const redlock = await connectRedlock(t, urls)
     slow()
@@ -49,7 +49,7 @@ describe('slow nodes', { concurrency: true }, () => {
     await waitFor(async () => (await cluster.countHolding(key)) === 0)
   })
 
-  test('redlock-5 counts the wait as part of the ttl', async (t) => {
+  test('redlock 5 subtracts the time spent waiting from the ttl, so a new lock can already be expired', async (t) => {
     const key = uniqueKey()
     const { Redlock } = peers.redlock5
     const redlock = new Redlock(await connectIoredis(t, cluster.urls), { retryCount: 30, retryDelay: 50 })
@@ -60,7 +60,7 @@ describe('slow nodes', { concurrency: true }, () => {
     assertDefect(t, peers.redlock5, { fails: left < 0, seen })
   })
 
-  test('quorlock gives the whole ttl after a long wait', async (t) => {
+  test('quorlock grants a lock for its whole ttl even after a long wait', async (t) => {
     const key = uniqueKey()
     await cluster.all('SET', key, 'foreign', 'PX', 1500)
     const lock = await createRedlock(t, cluster.urls).acquire(key, 3000, { wait: 10_000 })
@@ -69,7 +69,7 @@ describe('slow nodes', { concurrency: true }, () => {
     assert.equal(lock.isHeld, true)
   })
 
-  test('redis-semaphore reports a lock when two of three keys have expired', async (t) => {
+  test('redis-semaphore reports success even though the lock has already expired on two of three servers', async (t) => {
     const { urls, slow } = await slowNodes(t, 1500, 1)
     const key = uniqueKey()
     const { RedlockMutex } = peers.semaphore.api
@@ -84,7 +84,7 @@ describe('slow nodes', { concurrency: true }, () => {
     })
   })
 
-  test('quorlock does not wait for one slow node', async (t) => {
+  test('quorlock acquires a lock without waiting for one slow server out of three', async (t) => {
     const { urls, slow } = await slowNodes(t, 5000, 1)
     const redlock = await connectRedlock(t, urls, { nodeTimeout: 1000 })
     slow()
@@ -112,14 +112,14 @@ describe('one node of three that hangs', { concurrency: true }, () => {
     cluster.servers[2].pause()
   })
 
-  test('redlock 4 waits for as long as its client does', async (t) => {
+  test('redlock 4 blocks on acquiring a lock when one of three servers hangs', async (t) => {
     const locking = new peers.redlock4.Redlock(clients, { retryCount: 0 }).lock(uniqueKey(), 5000)
     Promise.resolve(locking).catch(() => {})
     const state = await getStateAfter(2000, Promise.resolve(locking))
     assertDefect(t, peers.redlock4, { fails: state === 'pending', seen: `acquire is ${state} after 2,000 ms` })
   })
 
-  test('redlock-universal waits five seconds', async (t) => {
+  test('redlock-universal takes several seconds to acquire a lock when one of three servers hangs', async (t) => {
     const { createRedlock: createUniversalLock } = peers.universal.api
     const lock = createUniversalLock({ adapters: createUniversalAdapters(clients), key: uniqueKey(), ttl: 30_000 })
     const { value, ms } = await measureCall(() => lock.acquire())
@@ -129,7 +129,7 @@ describe('one node of three that hangs', { concurrency: true }, () => {
     })
   })
 
-  test('redis-semaphore: acquireTimeout 1000 does not end the wait', async (t) => {
+  test('redis-semaphore keeps waiting beyond its acquireTimeout when one of three servers hangs', async (t) => {
     const { RedlockMutex } = peers.semaphore.api
     const mutex = new RedlockMutex(clients, uniqueKey(), { acquireTimeout: 1000, lockTimeout: 5000 })
     const acquiring = mutex.acquire()
@@ -139,7 +139,7 @@ describe('one node of three that hangs', { concurrency: true }, () => {
     assertDefect(t, peers.semaphore, { fails: state === 'pending', seen: `acquire is ${state} after 3,000 ms` })
   })
 
-  test('quorlock needs only the other two nodes', async () => {
+  test('quorlock acquires, extends and releases a lock promptly when one of three servers hangs', async () => {
     const { value: lock, ms } = await measureCall(() => redlock.acquire(uniqueKey(), 20_000))
     assert.ok(ms < 1000, `acquire took ${ms} ms`)
     const extended = await measureCall(() => lock.extend(30_000))

@@ -24,7 +24,7 @@ describe('half of an even number of nodes', { concurrency: true }, () => {
 
   for (const count of [2, 4]) {
     for (const peer of [peers.redlock5, peers.sesamecare]) {
-      test(`${peer.name} never ends the call on ${count} nodes`, async (t) => {
+      test(`${peer.name} hangs when another client holds the lock on exactly half of ${count} servers`, async (t) => {
         const servers = cluster.servers.slice(0, count)
         const key = await heldByHalf(servers)
         const redlock = new peer.Redlock(
@@ -42,7 +42,7 @@ describe('half of an even number of nodes', { concurrency: true }, () => {
       })
     }
 
-    test(`quorlock refuses the call on ${count} nodes at once, and releases its keys`, async (t) => {
+    test(`quorlock fails promptly and removes its keys when another client holds the lock on exactly half of ${count} servers`, async (t) => {
       const servers = cluster.servers.slice(0, count)
       const key = await heldByHalf(servers)
       const redlock = createRedlock(
@@ -84,7 +84,7 @@ describe('nodes of a failed round', { concurrency: true }, () => {
   }
 
   for (const peer of [peers.redlock5, peers.sesamecare]) {
-    test(`${peer.name} refuses itself after another client held the key for a short time`, async (t) => {
+    test(`${peer.name} is blocked by the keys of its own failed attempt after another client briefly held the lock`, async (t) => {
       const { key, urls, hold } = await briefContention()
       const clients = await connectIoredis(t, urls, {
         enableOfflineQueue: false,
@@ -102,7 +102,7 @@ describe('nodes of a failed round', { concurrency: true }, () => {
     })
   }
 
-  test('quorlock gets the lock when the other client has released it', async (t) => {
+  test('quorlock acquires the lock on a retry after another client briefly held it', async (t) => {
     const { key, urls, hold } = await briefContention()
     const redlock = await connectRedlock(t, urls)
     await hold()
@@ -128,7 +128,7 @@ describe('a SET without an answer', { concurrency: true }, () => {
     return error
   }
 
-  test('redlock-universal leaves the key on the node', async (t) => {
+  test('redlock-universal leaves its key in Redis when the reply to a failed attempt is lost', async (t) => {
     const nodes = await startProxies(t, cluster)
     const key = uniqueKey()
     const { createRedlock: createUniversalLock } = peers.universal.api
@@ -142,7 +142,7 @@ describe('a SET without an answer', { concurrency: true }, () => {
     })
   })
 
-  test('quorlock releases the key', async (t) => {
+  test('quorlock removes its key from Redis when the reply to a failed attempt is lost', async (t) => {
     const nodes = await startProxies(t, cluster)
     const redlock = await connectRedlock(t, getUrls(nodes))
     const key = uniqueKey()
@@ -151,7 +151,7 @@ describe('a SET without an answer', { concurrency: true }, () => {
     await waitFor(async () => (await cluster.servers[2].command('EXISTS', key)) === 0, { what: 'the key is released' })
   })
 
-  test('redlock-universal: its own key refuses each next round', async (t) => {
+  test('redlock-universal is blocked by its own key on every retry after a reply from Redis is lost', async (t) => {
     const [node] = await startProxies(t, single)
     const key = uniqueKey()
     const { createLock } = peers.universal.api
@@ -167,7 +167,7 @@ describe('a SET without an answer', { concurrency: true }, () => {
     })
   })
 
-  test('quorlock gets the lock in the next round', async (t) => {
+  test('quorlock acquires the lock on a retry after a reply from Redis is lost', async (t) => {
     const [node] = await startProxies(t, single)
     const redlock = await connectRedlock(t, node.url)
     const key = uniqueKey()

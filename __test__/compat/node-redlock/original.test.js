@@ -23,7 +23,7 @@ const failures = {
 
 const cluster = useCluster(3)
 
-test("redlock's own tests pass, or fail for a known reason", async () => {
+test('the test suite of redlock 4 passes on quorlock-redlock, except for the known differences', async () => {
   const { ports } = cluster
   const project = makeProject({
     'test.js': fs.readFileSync(path.join(peers, 'redlock-4', 'test.js'), 'utf8'),

@@ -23,8 +23,13 @@ function makeProject(files = {}) {
 }
 
 /** The originals, by their names in testbed/packages. */
-const originals = { 'redlock 4': 'redlock-4', 'redlock 5': 'redlock-5', 'the fork': '@sesamecare-oss/redlock' }
-const classOf = (library, version) => (version === 'the fork' ? library.Redlock : (library.default ?? library))
+const originals = {
+  'redlock 4': 'redlock-4',
+  'redlock 5': 'redlock-5',
+  '@sesamecare-oss/redlock': '@sesamecare-oss/redlock',
+}
+const classOf = (library, version) =>
+  version === '@sesamecare-oss/redlock' ? library.Redlock : (library.default ?? library)
 
 const requireRedlock = () => createRequire(path.join(makeProject(), 'index.js'))('redlock')
 

@@ -23,10 +23,10 @@ const cluster = useCluster(1)
 const TTL = 60_000
 
 for (const [name, open] of Object.entries({
-  'a server': async (t) => (await connectIoredis(t, cluster.urls))[0],
+  'a real Redis server': async (t) => (await connectIoredis(t, cluster.urls))[0],
   'ioredis-mock': () => new Mock(),
 })) {
-  test(`${name}: calls exclude each other, and FLUSHALL between two tests frees all locks`, async (t) => {
+  test(`quorlock-redlock on ${name} refuses a lock that is held, and grants it again after FLUSHALL`, async (t) => {
     const client = await open(t)
     const keys = [uniqueKey()]
     for (let i = 0; i < 3; i++) {
@@ -37,7 +37,7 @@ for (const [name, open] of Object.entries({
   })
 }
 
-test('without its server, a client gives no locks; a call with retryCount: -1 waits until the server is back', async (t) => {
+test('acquire() fails while Redis is down, but with retryCount: -1 it waits until Redis is back', async (t) => {
   const server = await RedisServer.start()
   t.after(() => server.stop())
   const [client] = await connectIoredis(t, [server.url])
@@ -51,7 +51,7 @@ test('without its server, a client gives no locks; a call with retryCount: -1 wa
   await (await waiting).release()
 })
 
-test('release() does not fail because a server is slow, which frees the lock later', async (t) => {
+test('release() succeeds while Redis is unresponsive, and the lock is freed once Redis responds again', async (t) => {
   const [server] = cluster.servers
   const redlock = new Redlock(await connectIoredis(t, cluster.urls))
   const keys = [uniqueKey()]
@@ -63,7 +63,7 @@ test('release() does not fail because a server is slow, which frees the lock lat
   await waitFor(() => redlock.acquire(keys, TTL))
 })
 
-test('acquire() heeds its settings, even for one resource as text', async (t) => {
+test('acquire() applies the retry settings of the call when the resource is a single string', async (t) => {
   const [client] = await connectIoredis(t, cluster.urls)
   const key = uniqueKey()
   await new Redlock([client]).acquire(key, TTL)
@@ -73,7 +73,7 @@ test('acquire() heeds its settings, even for one resource as text', async (t) =>
   )
 })
 
-test('a lock outlives the process that did not release it', async () => {
+test('a lock of quorlock-redlock stays in Redis after its process exits without releasing it', async () => {
   const key = uniqueKey()
   const job = `const { Redis } = require(${JSON.stringify(path.join(peers, 'ioredis'))})
     const Redlock = require('redlock')
@@ -83,7 +83,7 @@ test('a lock outlives the process that did not release it', async () => {
 })
 
 // Many instances of quorlock slow each other down: with 2,000 of them, calls waited for seconds.
-test('a program may create a Redlock for each call, since they share one of quorlock', async (t) => {
+test('Redlock objects that are created with the same client share one quorlock instance', async (t) => {
   const [client] = await connectIoredis(t, cluster.urls)
   const used = new Set()
   const note = ({ redlock }) => used.add(redlock)
@@ -93,7 +93,7 @@ test('a program may create a Redlock for each call, since they share one of quor
   assert.equal(used.size, 1)
 })
 
-test('in a Redis Cluster, the client needs a hash tag, and then the original is excluded', async (t) => {
+test('quorlock-redlock requires a hash tag in keyPrefix on a Redis Cluster, and then excludes redlock 5', async (t) => {
   const server = await RedisServer.start({ args: ['--cluster-enabled', 'yes', '--cluster-announce-ip', '127.0.0.1'] })
   t.after(() => server.stop())
   await server.command('CLUSTER', 'ADDSLOTS', ...Array(16_384).keys())
@@ -114,7 +114,7 @@ test('in a Redis Cluster, the client needs a hash tag, and then the original is 
   await assert.rejects(old.acquire(keys, TTL), /achieve a quorum/)
 })
 
-test('a client of node-redis 3 passes on its user', async (t) => {
+test('quorlock-redlock logs in with the username and password of a node-redis 3 client', async (t) => {
   const server = await RedisServer.start({ aclfile: 'user default on nopass +@all\nuser ann on >s3cret ~* &* +@all\n' })
   const client = loadPeer('redis-3').createClient({ port: server.port, user: 'ann', password: 's3cret' })
   t.after(() => {
@@ -125,7 +125,7 @@ test('a client of node-redis 3 passes on its user', async (t) => {
   await lock.release()
 })
 
-test('bad input also gives a process warning, since many programs take each error for a taken lock', async (t) => {
+test('acquire() with an invalid duration rejects and also emits the error as a process warning', async (t) => {
   const [client] = await connectIoredis(t, cluster.urls)
   const warned = new Promise((resolve) => process.once('warning', resolve))
   const error = await new Redlock([client]).acquire(['key'], 1e9).catch((reason) => reason)
@@ -133,7 +133,7 @@ test('bad input also gives a process warning, since many programs take each erro
   assert.equal(await warned, error)
 })
 
-test('a lock cannot be taken over by its value', async (t) => {
+test('constructing a Lock from the value of an existing lock throws an error', async (t) => {
   const redlock = new Redlock(await connectIoredis(t, cluster.urls))
   assert.throws(() => new Redlock.Lock(redlock, ['key'], 'f'.repeat(32), [], Date.now() + TTL), /by its value/)
 })

@@ -28,7 +28,7 @@ describe('old and new processes', () => {
       )
 
     for (const options of [{}, { db: 3 }, { keyPrefix: 'app:' }]) {
-      test(`${version}, clients with ${JSON.stringify(options)}: each refuses what the other holds`, async (t) => {
+      test(`${version} and quorlock-redlock respect each other's locks when the clients have the options ${JSON.stringify(options)}`, async (t) => {
         const [old, ours] = await open(t, cluster.urls, { retryCount: 0 }, options)
         for (const [holder, other] of [
           [old, ours],
@@ -44,7 +44,7 @@ describe('old and new processes', () => {
     }
 
     // On one server: with several, calls of redlock 5 can refuse each other for ever.
-    test(`${version}: a crowd of both loses no update`, async (t) => {
+    test(`${version} and quorlock-redlock lose no updates when many callers of both compete for one lock`, async (t) => {
       const pair = await open(t, single.urls, { retryCount: -1, retryDelay: 20, retryJitter: 10 })
       const keys = [uniqueKey()]
       let stock = 40

@@ -13,7 +13,7 @@ for (const [compiler, modules] of [
   ['typescript-5.4', 'node10'],
   ['typescript-latest', 'nodenext'],
 ]) {
-  test(`programs for redlock 4, 5 and the fork compile with ${compiler}, ${modules}`, () => {
+  test(`programs written for redlock 4, redlock 5 and their fork compile against quorlock-redlock (${compiler}, ${modules})`, () => {
     const cwd = makeProject()
     fs.cpSync(path.join(__dirname, 'typed'), cwd, { recursive: true })
     fs.symlinkSync(path.join(root, 'node_modules', '@types'), path.join(cwd, 'node_modules', '@types'), 'junction')

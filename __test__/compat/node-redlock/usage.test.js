@@ -8,7 +8,7 @@ const { describe, test } = require('node:test')
 const { useCluster } = require('../../../testbed/cluster')
 const { connectIoredis } = require('../../../testbed/peers')
 const { uniqueKey } = require('../../helpers/quorlock')
-const { sleep, waitFor } = require('../../../testbed/wait')
+const { getStateAfter, waitFor } = require('../../../testbed/wait')
 const { classOf, originals, peers, requireRedlock } = require('./project')
 
 const replacement = requireRedlock()
@@ -23,33 +23,37 @@ const taken = { retryCount: 0 }
 
 /** Uses of all three. */
 const common = {
-  async 'a service skips its work while the lock is taken'({ open, key }) {
+  async 'acquire() fails while the lock is held, and succeeds after its release'({ open, key }) {
     const lock = await take(open({ retryCount: 2, retryDelay: 50, retryJitter: 50 }), [key], 10_000)
     assert.equal(await take(open({ retryCount: 2, retryDelay: 50, retryJitter: 50 }), [key], 10_000), null)
     await release(lock)
     assert.ok(await take(open(taken), [key], 10_000))
   },
-  async 'a lock has all its keys or none'({ open, client, key }) {
+  async 'acquire() with several keys locks either all of them or none'({ open, client, key }) {
     const lock = await take(open(taken), [key, `${key}:2`], 10_000)
     assert.equal(await take(open(taken), [`${key}:2`, `${key}:3`], 10_000), null)
     assert.equal(await client.exists(key, `${key}:2`, `${key}:3`), 2)
     await release(lock)
     assert.equal(await client.exists(key, `${key}:2`), 0)
   },
-  async 'a cron job takes a lock for ten minutes, and never releases it'({ open, client, key }) {
+  async 'a ten-minute lock that is not released stays in Redis for that long and blocks other callers'({
+    open,
+    client,
+    key,
+  }) {
     await take(open(taken), [key], 600_000)
     const left = await client.pttl(key)
     assert.ok(left > 540_000 && left < 602_000, String(left))
     assert.equal(await take(open(taken), [key], 600_000), null)
   },
-  async 'a call waits for ever with retryCount: -1'({ open, key }) {
+  async 'acquire() with retryCount: -1 waits until the lock is released'({ open, key }) {
     const lock = await take(open(taken), [key], 10_000)
     const waiting = take(open({ retryCount: -1, retryDelay: 20, retryJitter: 0 }), [key], 10_000)
-    await sleep(100)
+    assert.equal(await getStateAfter(100, waiting), 'pending')
     await release(lock)
     assert.ok(await waiting)
   },
-  async 'releasing a lost lock fails'({ open, client, key }) {
+  async 'releasing a lock fails if its key has been deleted from Redis'({ open, client, key }) {
     const fails = async () => {
       const lock = await take(open(taken), [key], 10_000)
       await client.del(key)
@@ -60,7 +64,7 @@ const common = {
     }
     await waitFor(fails)
   },
-  async 'quit() ends the clients'({ open, client }) {
+  async 'quit() closes the Redis clients'({ open, client }) {
     await open().quit()
     await waitFor(() => client.status === 'end')
   },
@@ -74,7 +78,7 @@ async function haveTexts(failures) {
 const uses = {
   'redlock 4': {
     ...common,
-    async 'the texts of errors'({ open, key }) {
+    async 'a failed lock(), unlock() or extend() has the error message of redlock 4'({ open, key }) {
       const lock = await open().lock(key, 10_000)
       assert.deepEqual(lock.resource, [key])
       await haveTexts({ [`Exceeded 0 attempts to lock the resource "${key}".`]: () => open(taken).lock(key, 10_000) })
@@ -84,7 +88,7 @@ const uses = {
         [`Cannot extend lock on resource "${key}" because the lock has already expired.`]: () => lock.extend(10_000),
       })
     },
-    async callbacks({ open, key }) {
+    async 'lock() and unlock() accept callbacks in the style of Node.js'({ open, key }) {
       await new Promise((resolve, reject) => {
         open().lock(key, 10_000, (error, lock) => {
           if (error) reject(error)
@@ -93,7 +97,7 @@ const uses = {
       })
       assert.ok(await take(open(taken), [key], 10_000))
     },
-    async 'a taken lock is no clientError, which programs log as a fault of Redis'({ open, key }) {
+    async 'lock() emits no clientError event when the lock is merely held by someone else'({ open, key }) {
       await open().lock(key, 10_000)
       const redlock = open(taken)
       const errors = []
@@ -101,7 +105,11 @@ const uses = {
       await assert.rejects(async () => redlock.lock(key, 10_000))
       assert.deepEqual(errors, [])
     },
-    async 'promises of bluebird, and the class of the error'({ open, key, library }) {
+    async 'lock() returns a bluebird promise, which rejects with a LockError if the lock is held'({
+      open,
+      key,
+      library,
+    }) {
       await open().lock(key, 10_000)
       const answer = open(taken).lock(key, 10_000)
       assert.equal(await answer.catch(library.LockError, () => 'taken'), 'taken')
@@ -109,7 +117,7 @@ const uses = {
   },
   'redlock 5': {
     ...common,
-    async 'the texts of errors'({ open, client, key }) {
+    async 'a failed acquire(), extend() or release() has the error message of redlock 5'({ open, client, key }) {
       const noQuorum = 'The operation was unable to achieve a quorum during its retry window.'
       const lock = await open(taken).acquire([key], 10_000)
       await haveTexts({ [noQuorum]: () => open(taken).acquire([key], 10_000) })
@@ -118,14 +126,18 @@ const uses = {
       await haveTexts({ [noQuorum]: () => lock.release() })
       await haveTexts({ 'Cannot extend an already-expired lock.': () => lock.extend(10_000) })
     },
-    async 'extend() gives the lock to go on with'({ open, client, key }) {
+    async 'extend() prolongs the lock and returns a lock that can be released'({ open, client, key }) {
       const first = await open().acquire([key], 5000)
       const lock = await first.extend(60_000)
       assert.ok((await client.pttl(key)) > 30_000)
       await lock.release()
       assert.equal(await client.exists(key), 0)
     },
-    async 'a second request is a conflict, and the votes say why'({ open, key, library }) {
+    async 'using() on a held lock rejects with an ExecutionError that lists a ResourceLockedError for the server'({
+      open,
+      key,
+      library,
+    }) {
       const { ExecutionError, ResourceLockedError } = library
       await open().using([key], 10_000, async () => {
         for (const settings of [taken, { retryCount: 2, retryDelay: 100 }]) {
@@ -139,7 +151,7 @@ const uses = {
         }
       })
     },
-    async 'using() gives the result, or the error of the routine'({ open, key }) {
+    async 'using() passes on the result or the error of its callback'({ open, key }) {
       const observable = { subscribe() {}, pipe() {} }
       for (const result of ['done', observable])
         assert.equal(await open().using([key], 10_000, async () => result), result)
@@ -149,7 +161,7 @@ const uses = {
         (error) => error === failure,
       )
     },
-    async 'the signal aborts when the lock is gone, and using() fails'({ open, client, key }) {
+    async 'using() aborts its signal and rejects when the lock is deleted from Redis'({ open, client, key }) {
       let signal
       const lockedCall = open({ automaticExtensionThreshold: 100, retryCount: 1 }).using([key], 600, async (given) => {
         signal = given
@@ -161,19 +173,23 @@ const uses = {
     },
   },
 }
-uses['the fork'] = {
+uses['@sesamecare-oss/redlock'] = {
   ...uses['redlock 5'],
-  async 'using() gives the lock, too'({ open, key }) {
+  async 'using() passes the lock to its callback'({ open, key }) {
     await open().using([key], 10_000, async (_, { lock }) => assert.deepEqual(lock.resources, [key]))
   },
 }
 
-describe('uses', { concurrency: true }, () => {
+describe('the originals and quorlock-redlock behave alike', { concurrency: true }, () => {
   const cluster = useCluster(1)
   for (const [version, name] of Object.entries(originals)) {
-    for (const [whose, library] of Object.entries({ original: require(path.join(peers, name)), replacement })) {
+    const libraries = {
+      [version]: require(path.join(peers, name)),
+      [`quorlock-redlock in place of ${version}`]: replacement,
+    }
+    for (const [libraryName, library] of Object.entries(libraries)) {
       for (const [what, use] of Object.entries(uses[version])) {
-        test(`${version}, ${whose}: ${what}`, async (t) => {
+        test(`${what} (${libraryName})`, async (t) => {
           const [client] = await connectIoredis(t, cluster.urls)
           const open = (settings) => new (classOf(library, version))([client], settings)
           await use({ open, client, key: uniqueKey(), version, library })

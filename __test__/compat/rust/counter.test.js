@@ -17,7 +17,7 @@ const { waitFor } = require('../../../testbed/wait')
 const TIMES = 300
 const cluster = useCluster(3)
 
-test('a program in Rust shares a lock with Node.js', async (t) => {
+test('a Rust program and a Node.js process lose no updates when they increment a counter under the same lock', async (t) => {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), 'quorlock-'))
   t.after(() => fs.rmSync(folder, { recursive: true }))
   const [key, file] = [uniqueKey(), path.join(folder, 'count')]

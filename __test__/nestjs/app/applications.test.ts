@@ -48,7 +48,7 @@ class Owner {
   ) {}
 }
 
-test('request-scoped and transient objects are locked', async (t) => {
+test('@WithLock locks the methods of request-scoped and transient providers', async (t) => {
   const app = await start(t, { imports: [open()], providers: [PerRequest, Transient, Owner] })
   const one = await app.resolve(PerRequest)
   const two = await app.resolve(PerRequest)
@@ -62,7 +62,7 @@ test('request-scoped and transient objects are locked', async (t) => {
   assert.equal(await (await app.resolve(Transient)).run(), 'lock:request')
 })
 
-test('an object that Nest did not make uses the only application that runs', async (t) => {
+test('@WithLock on an object created with new uses the only running application, and throws if several are running', async (t) => {
   const perRequest = { provide: PerRequest, scope: Scope.REQUEST, useFactory: () => new PerRequest() }
   const several = { provide: 'several', useFactory: () => [new Shop(), new Shop()] }
   const app = await start(t, { imports: [open()], providers: [perRequest, several] })
@@ -83,7 +83,7 @@ test('an object that Nest did not make uses the only application that runs', asy
   assert.equal(await new Shop().fixed(), 'lock:fixed')
 })
 
-test('subclasses inherit locked methods, and may add some', async (t) => {
+test('a subclass inherits @WithLock methods and can add its own', async (t) => {
   @Injectable()
   class Inherits extends Shop {}
   @Injectable()
@@ -102,7 +102,7 @@ test('subclasses inherit locked methods, and may add some', async (t) => {
   assert.equal(inspect(app.get(Inherits)), 'Inherits {}') // a log does not show the container
 })
 
-test('the options of the Redlock may need a class with locked methods', async (t) => {
+test('the factory of forRootAsync() can inject a provider that has @WithLock methods', async (t) => {
   const database = moduleOf({ providers: [Shop], exports: [Shop] })
   const useFactory = (shop: Shop) => ({ nodes: memory(), clientName: shop.constructor.name })
   const redlock = RedlockModule.forRootAsync({ imports: [database], inject: [Shop], useFactory })
@@ -110,7 +110,7 @@ test('the options of the Redlock may need a class with locked methods', async (t
   assert.equal(await app.get(Shop, { strict: false }).fixed(), 'lock:fixed')
 })
 
-test('each request has a Redlock of its own: the error of a locked method says what to do', async (t) => {
+test('a @WithLock method fails with advice to inject RedlockService when the Redlock is request-scoped', async (t) => {
   @Injectable({ scope: Scope.REQUEST })
   class Tenant {}
   const imports = [moduleOf({ providers: [Tenant], exports: [Tenant] })]
@@ -120,7 +120,7 @@ test('each request has a Redlock of its own: the error of a locked method says w
   await assert.rejects(app.get(Shop).fixed(), /or each request has its own\. Inject RedlockService/)
 })
 
-test('of several applications in one process, each object uses its own', async (t) => {
+test("@WithLock uses the Redlock of the object's own application when several applications run in one process", async (t) => {
   const [first, second] = [memory(), memory()]
   const providers = [Shop, PerRequest, Transient, Owner]
   const one = await start(t, { imports: [open(first)], providers })
@@ -138,7 +138,7 @@ test('of several applications in one process, each object uses its own', async (
   assert.equal(await (await two.resolve(PerRequest)).run(), 'lock:request')
 })
 
-test('an application that could not be made or started does not disturb the next one', async (t) => {
+test('an application that failed to start does not affect @WithLock in the next application', async (t) => {
   const failing = {
     provide: 'fails',
     inject: [Shop, RedlockService],
@@ -154,7 +154,7 @@ test('an application that could not be made or started does not disturb the next
   assert.equal(await new Shop().fixed(), 'lock:fixed')
 })
 
-test('locked methods work before the application has started: in factories and in onModuleInit', async (t) => {
+test('@WithLock methods already work during startup, in provider factories and in onModuleInit', async (t) => {
   const seen: unknown[] = []
   class Early extends Shop {
     async onModuleInit() {
@@ -221,15 +221,15 @@ interface Settings {
 }
 
 const ways: Record<string, (settings: Settings) => () => ReturnType<typeof declare>> = {
-  'of the same modules': (settings) => {
+  'that reuses the loaded modules': (settings) => {
     const declared = declare(once, settings)
     return () => declared
   },
-  'of modules and a package that are loaded anew': (settings) => () => declare(anew(), settings),
+  'that loads all modules and quorlock again': (settings) => () => declare(anew(), settings),
 }
 
 for (const [how, way] of Object.entries(ways)) {
-  test(`after a reload ${how}, the locks of the old application end and the new one works`, async (t) => {
+  test(`after a hot reload ${how}, the new application can acquire a lock once the old application has closed`, async (t) => {
     const declared = way({ nodes: (await servers(t)).map(({ url }) => url) })
     const old = declared()
     const oldApp = await start(t, old.metadata)
@@ -250,7 +250,7 @@ for (const [how, way] of Object.entries(ways)) {
     assert.equal(await running, 'ran')
   })
 
-  test(`after a reload ${how}, the new application has the metrics while the old one still closes`, async (t) => {
+  test(`after a hot reload ${how}, the new application records metrics even while the old one is still closing`, async (t) => {
     const register = new client.Registry()
     const declared = way({ nodes: memory(), register })
     /** Keeps the old application from ending, as a request does. */

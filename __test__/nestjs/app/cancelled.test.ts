@@ -49,7 +49,7 @@ UseGuards(Guard)(TicketsController)
 UseInterceptors(Timeout)(TicketsController)
 
 for (const Adapter of [ExpressAdapter, FastifyAdapter]) {
-  test(`the client of a request has gone, or got a 408: ${Adapter.name}`, async (t) => {
+  test(`a request stops waiting for its lock when the client disconnects or the request times out (${Adapter.name})`, async (t) => {
     const module = moduleOf({ imports: [RedlockModule.forRoot({ nodes: memory() })], controllers: [TicketsController] })
     // biome-ignore lint/suspicious/noExplicitAny: the types of the two adapters differ
     const app = await NestFactory.create(module, new Adapter() as any, { logger: ['error'] })
@@ -101,7 +101,7 @@ RequestSignal()(Worker.prototype, 'work', 0)
 MessagePattern('work')(Worker.prototype, 'work', Object.getOwnPropertyDescriptor(Worker.prototype, 'work') ?? {})
 Controller()(Worker)
 
-test('@RequestSignal() says that it is for HTTP', async (t) => {
+test('@RequestSignal() in a microservice handler fails with an error saying that it works only for HTTP', async (t) => {
   const logger = new Recorder()
   const options = { host: '127.0.0.1', port: await freePort() }
   const module = moduleOf({ controllers: [Worker] })

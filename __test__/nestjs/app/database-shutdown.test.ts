@@ -63,14 +63,14 @@ describe('with a hand-written database module', () => {
 
   for (const hook of ['onModuleDestroy', 'onApplicationShutdown'] as const) {
     for (const isImportedFirst of [true, false]) {
-      const title = `${hook}, imported ${isImportedFirst ? 'before' : 'after'} RedlockModule`
+      const subject = `the ${hook} hook of a module imported ${isImportedFirst ? 'before' : 'after'} RedlockModule`
 
-      test(`${title}: after close(), locked work keeps its database`, async () => {
+      test(`locked work can still query during shutdown if ${subject} awaits redlock.close() before ending its pool`, async () => {
         assert.equal(await queryDuringShutdown({ hook, isImportedFirst, closesLocksFirst: true }), 'succeeded')
       })
 
       if (nest === 10 && hook === 'onApplicationShutdown') continue
-      test(`${title}: without close(), the pool ends too early`, async () => {
+      test(`locked work loses its database during shutdown if ${subject} ends its pool without awaiting redlock.close()`, async () => {
         const outcome = await queryDuringShutdown({ hook, isImportedFirst, closesLocksFirst: false })
         assert.match(outcome, /Cannot use a pool after calling end/)
       })

@@ -129,7 +129,7 @@ for (const [name, adapter] of [
     return { app, ask, request }
   }
 
-  test(`${name}: routes, parameters and bodies work, with the decorators in either order`, async (t) => {
+  test(`a @WithLock route on ${name} receives its parameters and body, whichever decorator comes first`, async (t) => {
     const { ask } = await begin(t)
     const above = await ask('above/7')
     assert.deepEqual([above.status, above.body, above.retryAfter], [200, { id: '7', key: 'order:7' }, null])
@@ -138,7 +138,7 @@ for (const [name, adapter] of [
     assert.deepEqual([status, body], [201, { id: '8', amount: 3, key: 'order:8' }])
   })
 
-  test(`${name}: a held lock is answered with 409, and no quorum with 503`, async (t) => {
+  test(`an application on ${name} responds with 409 when a lock is already held, and with 503 when Redis is unreachable`, async (t) => {
     const { app, ask } = await begin(t)
     const held = await app.get(RedlockService, { strict: false }).acquire('order:7', 30_000)
     const refused = await ask('above/7')
@@ -171,17 +171,17 @@ for (const [name, adapter] of [
     assert.equal((await ask('error/other')).status, 500)
   })
 
-  test(`${name}: the filter ends a response that has begun`, async (t) => {
+  test(`the exception filter ends the response on ${name} if a lock error occurs after part of it was sent`, async (t) => {
     const { request } = await begin(t)
     assert.equal(await (await request('begun')).text(), 'begun')
   })
 
-  test(`${name}: a controller that writes its own response: the client does not take a refusal for success`, async (t) => {
+  test(`a controller on ${name} that handles the raw response still responds with 409 when its lock is held`, async (t) => {
     const { request } = await begin(t)
     assert.equal((await request('hijacked')).status, 409)
   })
 
-  test(`${name}: a lock error in middleware is answered like one in a controller`, async (t) => {
+  test(`a lock error in middleware on ${name} gets the same 409 response as one in a controller`, async (t) => {
     @Module({ imports: [RedlockModule.forRoot({ nodes: memory() })], controllers: [OwnAnswers] })
     class App {
       configure(consumer: MiddlewareConsumer) {
@@ -202,7 +202,7 @@ for (const [name, adapter] of [
     assert.equal((await response.json()).code, 'ERR_LOCK_CONTENDED')
   })
 
-  test(`${name}: filters of the application go first, and exceptionFilter: false leaves the answer to Nest`, async (t) => {
+  test(`the application's own exception filters take precedence on ${name}, and exceptionFilter: false disables the built-in one`, async (t) => {
     const statusOf = async (options: Begin, path = 'error/contended') =>
       (await (await begin(t, options)).ask(path)).status
     const provided = (useClass: new () => ExceptionFilter) => ({ providers: [{ provide: APP_FILTER, useClass }] })
@@ -273,7 +273,7 @@ class Gateway {
   }
 }
 
-test('microservice: the client gets the error, and an event that is refused does not end the process', async (t) => {
+test('a microservice sends lock errors to its client, and does not crash when an event handler cannot get its lock', async (t) => {
   const options = { host: '127.0.0.1', port: await freePort() }
   const module = moduleOf({ imports: [RedlockModule.forRoot({ nodes: memory() })], controllers: [Orders] })
   const app = await NestFactory.createMicroservice(module, { ...silent, transport: Transport.TCP, options })
@@ -320,7 +320,7 @@ async function checkGateway(redlock: RedlockService, ask: Ask) {
   assert.deepEqual(await ask('work'), { event: 'done', data: 'worked' })
 }
 
-test('gateway of Socket.IO: the client gets an exception', async (t) => {
+test('a Socket.IO gateway sends lock errors to its client as exception events', async (t) => {
   const { redlock, port } = await beginGateway(t)
   const socket = io(`http://127.0.0.1:${port}`)
   t.after(() => socket.close())
@@ -334,7 +334,7 @@ test('gateway of Socket.IO: the client gets an exception', async (t) => {
   await checkGateway(redlock, ask)
 })
 
-test('beyond: GraphQL answers without keys and nodes, and other callers get the error itself', async (t) => {
+test('the exception filter hides lock keys from GraphQL clients, and rethrows the original error for unknown transports', async (t) => {
   const imports = ['a', 'b'].map((name) => RedlockModule.forRoot({ nodes: memory(), name }))
   const app = await NestFactory.create(moduleOf({ imports }), silent)
   t.after(() => app.close())

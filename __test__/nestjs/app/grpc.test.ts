@@ -96,7 +96,7 @@ async function begin(t: TestContext, nodes: string) {
 }
 
 for (const method of Object.keys(requests) as Method[]) {
-  test(`gRPC, ${method}: a held lock is answered with ABORTED`, async (t) => {
+  test(`a gRPC client gets the status ABORTED when the lock of its ${method} call is already held`, async (t) => {
     const { redlock, ask } = await begin(t, memory())
     const held = await redlock.acquire('lock:secret', 60_000)
     assert.deepEqual(await ask(method), [status.ABORTED, 'This is busy. Please try again in a moment.'])
@@ -104,7 +104,7 @@ for (const method of Object.keys(requests) as Method[]) {
   })
 }
 
-test('gRPC: a missing quorum and a closed instance are answered with UNAVAILABLE', async (t) => {
+test('a gRPC client gets the status UNAVAILABLE when Redis is unreachable or the Redlock is closed', async (t) => {
   const { redlock, ask } = await begin(t, `redis://127.0.0.1:${await freePort()}`)
   const unavailable = [status.UNAVAILABLE, 'This is not available right now. Please try again in a moment.']
   assert.deepEqual(await ask('unary'), unavailable)

@@ -28,7 +28,7 @@ class Health {
 
 const parts = { providers: [RedlockHealthIndicator], controllers: [Health] }
 
-test('health: up, degraded, and down without a quorum or without memory; the indicator leaves no key', async (t) => {
+test('the health check reports up, degraded or down as Redis servers stop responding or run out of memory, and leaves no key behind', async (t) => {
   const nodes = await servers(t)
   const redlock = RedlockModule.forRoot({ nodes: nodes.map(({ url }) => url), nodeTimeout: 200, logger: false })
   const module = moduleOf({ imports: [redlock, TerminusModule.forRoot({ logger: false })], ...parts })
@@ -93,7 +93,7 @@ test('health: up, degraded, and down without a quorum or without memory; the ind
   assert.equal((await becomes(3)).status, 'up')
 })
 
-test('health: degraded, and not down, while quarantined nodes vote', async (t) => {
+test('the health check reports degraded, not down, while recently restarted Redis servers are needed to grant locks', async (t) => {
   const nodes = await servers(t)
   const redlock = new Redlock({ nodes: nodes.map(({ url }) => url), nodeTimeout: 5000 })
   t.after(() => redlock.close())
@@ -111,7 +111,7 @@ test('health: degraded, and not down, while quarantined nodes vote', async (t) =
   assert.equal(voting, 3)
 })
 
-test('health: of an instance by its name, of a given instance, and of one that closes', async (t) => {
+test('the health indicator can check a Redlock given by name or as an object, and reports one that is closing as down', async (t) => {
   const named = RedlockModule.forRoot({ nodes: memory(), name: 'orders', logger: false })
   const app = await start(t, { imports: [named, TerminusModule.forRoot({ logger: false })], ...parts })
   const indicator = app.get(RedlockHealthIndicator)
@@ -143,7 +143,7 @@ async function held(register: client.Registry) {
   return counted.map((line) => `${read(line, 'redlock')} ${read(line, 'key_class')} ${line.split(' ').at(-1)}`).sort()
 }
 
-test('metrics: of two instances, with the modules in either order, until the application ends', async (t) => {
+test('RedlockMetricsModule records two Redlock instances separately in any import order, and removes the metrics at shutdown', async (t) => {
   for (const isReversed of [false, true]) {
     const register = new client.Registry()
     const keyClass = (key: string | readonly string[]) => String(key).split(':')[0] ?? ''
@@ -163,7 +163,7 @@ test('metrics: of two instances, with the modules in either order, until the app
   }
 })
 
-test('metrics: of an instance whose module is not global; without that module the application does not start', async (t) => {
+test('RedlockMetricsModule finds the Redlock through its imports option, and fails at startup if there is no Redlock', async (t) => {
   const register = new client.Registry()
   const redlock = RedlockModule.forRoot({ nodes: memory(), logger: false })
   const metrics = (imports: object[]) => RedlockMetricsModule.forRoot({ client, register, imports })
@@ -178,7 +178,7 @@ test('metrics: of an instance whose module is not global; without that module th
   assert.deepEqual(register.getMetricsAsArray(), [])
 })
 
-test('metrics: a meter and a tracer get them, and prom-client gets none', async (t) => {
+test('RedlockMetricsModule reports to an OpenTelemetry meter and tracer when given them, and not to prom-client', async (t) => {
   const recorded: string[] = []
   const instrument = (name: string) => ({ record: () => recorded.push(name), add: () => {} })
   const meter = {
@@ -200,7 +200,7 @@ test('metrics: a meter and a tracer get them, and prom-client gets none', async 
   assert.equal(client.register.getSingleMetric('quorlock_acquire_seconds'), undefined)
 })
 
-test('metrics: wrong options', () => {
+test('RedlockMetricsModule.forRoot() throws for an unknown option or a name that is not a string', () => {
   // biome-ignore lint/suspicious/noExplicitAny: what a JavaScript user may give
   const wrong = (options: any) => () => RedlockMetricsModule.forRoot(options)
   assert.throws(wrong({ names: ['a'] }), { code: 'ERR_INVALID_ARG_VALUE' })

@@ -32,7 +32,7 @@ class Relay implements LeadershipHooks {
 const application = (t: TestContext, provider: Provider, nodes = memory(), logger = new Recorder()) =>
   start(t, { imports: [RedlockModule.forRoot({ nodes, logger, shutdownTimeout: 30_000 })], providers: [provider] })
 
-test('the provider leads after its hook has returned, and hands over only when it has stopped', async (t) => {
+test('a @LeaderElection provider stays leader until shutdown, and hands over only after onLeadershipLost has finished', async (t) => {
   const nodes = memory()
   const app = await application(t, Relay, nodes)
   const first = app.get(Relay)
@@ -53,7 +53,7 @@ test('the provider leads after its hook has returned, and hands over only when i
   assert.deepEqual([first.calls, second.calls], [['acquired', 'lost'], ['acquired']])
 })
 
-test('a hook that runs until the other one is called does not hold up the shutdown', async (t) => {
+test('shutdown does not hang when onLeadershipAcquired keeps running until onLeadershipLost is called', async (t) => {
   const stopped = createDeferred()
   @Injectable()
   class Looping extends Relay {
@@ -75,7 +75,7 @@ test('a hook that runs until the other one is called does not hold up the shutdo
   assert.equal(await relay.lock?.release(), 'released')
 })
 
-test('a hook fails: the error is logged, the provider cleans up, and it campaigns again', async (t) => {
+test('when onLeadershipAcquired throws, the error is logged, onLeadershipLost runs, and the provider becomes leader again', async (t) => {
   @Injectable()
   class Failing extends Relay {
     override onLeadershipAcquired(lock: Lock) {
@@ -90,7 +90,7 @@ test('a hook fails: the error is logged, the provider cleans up, and it campaign
   assert.match(logger.lines.join('\n'), /@LeaderElection\(\) on Relay failed, .*: no broker/)
 })
 
-test('a hook that fails aborts the signal, so the work that it has started stops and another process leads', async (t) => {
+test("when onLeadershipAcquired fails, the lock's signal aborts and another application becomes leader", async (t) => {
   const failure = createDeferred()
   @Injectable()
   class HalfStarted extends Relay {
@@ -117,7 +117,7 @@ test('a hook that fails aborts the signal, so the work that it has started stops
   assert.doesNotMatch(logger.lines.join('\n'), /did not stop/)
 })
 
-test('a failed leader whose clean-up hangs lets go after shutdownTimeout, and campaigns again when it has ended', async (t) => {
+test('a failed leader whose cleanup hangs releases its lock after shutdownTimeout, and can lead again only after the cleanup ends', async (t) => {
   const cleanedUp = createDeferred()
   @Injectable()
   class Hanging extends Relay {
@@ -143,7 +143,7 @@ test('a failed leader whose clean-up hangs lets go after shutdownTimeout, and ca
   await waitFor(() => relay.calls.length === 3)
 })
 
-test('a leader that does not stop holds up the shutdown only for shutdownTimeout', async (t) => {
+test('a leader whose onLeadershipLost never finishes delays shutdown only for shutdownTimeout', async (t) => {
   const imports = [RedlockModule.forRoot({ nodes: memory(), logger: false, shutdownTimeout: 50 })]
   const app = await start(t, { imports, providers: [Relay] })
   const relay = app.get(Relay)
@@ -173,7 +173,7 @@ function withHooksEverywhere(createHooks: (place: string) => object, leader: Pro
 const PLACES = ['global', 'nested', 'sibling', 'root provider', 'root module']
 
 for (const failingPlace of PLACES) {
-  test(`an application whose bootstrap fails never leads (${failingPlace})`, async (t) => {
+  test(`an application never becomes leader if one of its bootstrap hooks fails (hook location: ${failingPlace})`, async (t) => {
     const nodes = memory()
     const broken = new Relay()
     const createHooks = (place: string) => ({
@@ -194,7 +194,7 @@ for (const failingPlace of PLACES) {
   })
 }
 
-test('an application goes on leading after listen() has failed, until it is closed', async (t) => {
+test('an application remains leader after listen() has failed, until it is closed', async (t) => {
   const port = await freePort()
   const occupant = createServer().listen(port, '127.0.0.1')
   t.after(() => occupant.close())
@@ -211,7 +211,7 @@ test('an application goes on leading after listen() has failed, until it is clos
   assert.equal(relay.lock?.isHeld, false)
 })
 
-test('the term has ended before any onModuleDestroy hook runs', async (t) => {
+test('at shutdown, onLeadershipLost finishes before any onModuleDestroy hook runs', async (t) => {
   const events: string[] = []
   @Injectable()
   class Slow extends Relay {
@@ -235,7 +235,7 @@ test('the term has ended before any onModuleDestroy hook runs', async (t) => {
   assert.deepEqual(events.slice(1).sort(), [...PLACES, 'leader'].sort())
 })
 
-test('a provider that could never lead stops the start of its application', async (t) => {
+test('an application refuses to start if a @LeaderElection provider is request-scoped, lacks its hook or has no Redlock', async (t) => {
   @Injectable({ scope: Scope.REQUEST })
   class PerRequest extends Relay {}
 

@@ -41,7 +41,7 @@ for (const [method, call] of Object.entries(calls)) {
   for (const fallback of [undefined, 'local'] as const) {
     const subject = `${method}()${fallback ? ' with a fallback' : ''}`
 
-    test(`${subject}: currentLock() is the lock of the callback, and afterwards the outer one again`, async (t) => {
+    test(`currentLock() returns the inner lock inside a callback of ${subject}, and the outer lock again afterwards`, async (t) => {
       const { redlock, orders } = await begin(t, fallback)
       let isCurrent = false
 
@@ -55,7 +55,7 @@ for (const [method, call] of Object.entries(calls)) {
       assert.deepEqual([isCurrent, outer, currentLock()], [true, 'lock:order', undefined])
     })
 
-    test(`${subject}: a call for the same key from within the callback is marked as reentrant`, async (t) => {
+    test(`locking the same key again inside a callback of ${subject} fails with an error that is marked as reentrant`, async (t) => {
       const { redlock, orders } = await begin(t, fallback)
 
       const error = await failureOf(call(redlock, 'lock:order', () => orders.pay(() => {})))
@@ -64,7 +64,7 @@ for (const [method, call] of Object.entries(calls)) {
     })
   }
 
-  test(`${method}() that waits for its own caller is named in the log, and gets the lock next`, async (t) => {
+  test(`${method}() logs a warning when it waits for a lock that its own caller holds, and acquires the lock after the release`, async (t) => {
     const { redlock, warnings } = await begin(t)
     let inner: Promise<unknown> | undefined
 
@@ -77,7 +77,7 @@ for (const [method, call] of Object.entries(calls)) {
     assert.ok(warnings()[0]?.includes(`"lock:order": ${method}() was called from within withLock()`), warnings()[0])
   })
 
-  test(`${method}() rejects a callback that is no function, or a generator`, async (t) => {
+  test(`${method}() throws a TypeError if its callback is missing or is a generator function`, async (t) => {
     const { redlock } = await begin(t)
     for (const callback of [undefined, function* () {}]) {
       const invalid = async () => Reflect.apply(Reflect.get(redlock, method), redlock, ['lock:order', ttl, callback])
@@ -93,7 +93,7 @@ for (const [method, call] of Object.entries(calls)) {
   })
 }
 
-test('each place in the code that waits for its own caller is logged once', async (t) => {
+test("the warning about waiting for one's own lock is logged only once for each place in the code", async (t) => {
   const { redlock, warnings } = await begin(t)
   const callbacks = [() => 'ship', () => 'ship', () => 'archive']
 
@@ -107,7 +107,7 @@ test('each place in the code that waits for its own caller is logged once', asyn
   assert.equal(warnings().length, 2)
 })
 
-test('a helper that checks currentLock() stops once the lock of withLock() is lost', async (t) => {
+test('the signal of currentLock() aborts inside a withLock() callback when the lock is lost', async (t) => {
   const { redlock } = await begin(t)
   const work = async (lock: Lock) => {
     await waitFor(() => lock.signal.aborted)
@@ -116,7 +116,7 @@ test('a helper that checks currentLock() stops once the lock of withLock() is lo
   await assert.rejects(redlock.withLock('lock:order', 1000, work, { renew: false }), { code: 'ERR_LOCK_LOST' })
 })
 
-test('a lock that the fallback has granted is current too, and its self-deadlock is detected', async (t) => {
+test('currentLock() and the detection of self-deadlocks also work for a lock that the fallback has granted', async (t) => {
   const { redlock } = await begin(t, 'local', `redis://127.0.0.1:${await freePort()}`)
 
   await redlock.withLock('lock:order', ttl, async () => {
@@ -128,6 +128,6 @@ test('a lock that the fallback has granted is current too, and its self-deadlock
   })
 })
 
-test('the main entry does not export currentLock', async () => {
+test("the package's main entry point does not export currentLock()", async () => {
   assert.equal('currentLock' in (await import('quorlock')), false)
 })

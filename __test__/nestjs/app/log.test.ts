@@ -9,7 +9,7 @@ import { NestFactory } from '@nestjs/core'
 import { RedlockModule, RedlockService } from 'quorlock/nestjs'
 import { anotherCopy, freePort, memory, moduleOf, Recorder, type Server, servers, start, waitFor } from './support.js'
 
-test('one line for each change of a node, and a warning for a lost lock', async (t) => {
+test('RedlockModule logs one line whenever a Redis server goes down or comes up, and a warning when a lock is lost', async (t) => {
   const nodes = await servers(t)
   const logger = new Recorder()
   const module = RedlockModule.forRoot({ nodes: nodes.map(({ url }) => url), nodeTimeout: 500, logger })
@@ -38,7 +38,7 @@ test('one line for each change of a node, and a warning for a lost lock', async 
   await waitFor(() => logger.lines.some((line) => line === 'warn [Redlock] lost the lock "lock:lost": gone'))
 })
 
-test('without a logger, a decorated method with throwIfLost warns of a loss before its deferred release', async (t) => {
+test('with logging off, a @WithLock method with throwIfLost emits a process warning if its lock is lost before the deferred release', async (t) => {
   // The warning appears only once for each copy of the package.
   const quorlock = anotherCopy<typeof import('quorlock/nestjs')>('quorlock/nestjs')
   class Orders {
@@ -58,7 +58,7 @@ test('without a logger, a decorated method with throwIfLost warns of a loss befo
   await waitFor(() => codes.includes('QUORLOCK_LOST'))
 })
 
-test('neither the log nor the providers of the module show a password', async (t) => {
+test('the Redis password appears neither in the log nor in the providers of RedlockModule', async (t) => {
   const [server] = await servers(t, 1)
   const nodes = `redis://app:geheim@127.0.0.1:${server?.port}`
   const logger = new Recorder()
@@ -77,7 +77,7 @@ test('neither the log nor the providers of the module show a password', async (t
   assert.doesNotMatch(logger.lines.join(), /geheim/)
 })
 
-test('one line when calls begin to use the fallback, one when the nodes vote again, and none about calls meanwhile', async (t) => {
+test('RedlockModule logs once when it switches to the fallback and once when Redis recovers, but not for each call in between', async (t) => {
   const nodes = await servers(t)
   const logger = new Recorder()
   const urls = nodes.map(({ url }) => url)
@@ -109,7 +109,7 @@ test('one line when calls begin to use the fallback, one when the nodes vote aga
   assert.equal(ours()[1], 'log [Redlock] a quorum of nodes votes again')
 })
 
-test('this machine refuses the connection: the first line says how to start a server', async (t) => {
+test('the first log line explains how to start Redis when localhost refuses the connection', async (t) => {
   const logger = new Recorder()
   const port = await freePort()
   await start(t, { imports: [RedlockModule.forRoot({ nodes: `redis://localhost:${port}`, logger })] })
@@ -119,7 +119,7 @@ test('this machine refuses the connection: the first line says how to start a se
   assert.match(down ?? '', /^warn .*localhost:\d+ is down: CONNECT /)
 })
 
-test('a call that gets no lock from the nodes and none from the fallback: one line', async (t) => {
+test('RedlockModule logs a single warning when both Redis and the fallback fail to grant a lock', async (t) => {
   const logger = new Recorder()
   const nodes = `redis://127.0.0.1:${await freePort()}`
   const fail = () => Promise.reject(new Error('no database'))
@@ -134,7 +134,7 @@ test('a call that gets no lock from the nodes and none from the fallback: one li
   assert.deepEqual(refused, [`warn [Redlock] a call got no lock: ${why}`])
 })
 
-test('the server denies one key: the log has a line for each key', async (t) => {
+test('RedlockModule logs a separate warning for each key that Redis denies permission to use', async (t) => {
   const logger = new Recorder()
   const [node] = (await servers(t, 1)) as [Server]
   await node.command('ACL', 'SETUSER', 'default', 'resetkeys', '~shop:*', '~:quorlock:*')
@@ -148,7 +148,7 @@ test('the server denies one key: the log has a line for each key', async (t) => 
   assert.match(lines[0] ?? '', /^warn \[Redlock\] a call got no lock: could not lock "lock:a": .* NOPERM /)
 })
 
-test('calls that get no lock: one line in ten seconds for each key, with their number and the holder', async (t) => {
+test('failed attempts to lock a key are logged at most once in ten seconds, with their count and the current holder', async (t) => {
   const logger = new Recorder()
   const nodes = (await servers(t)).map(({ url }) => url)
   const app = await start(t, { imports: [RedlockModule.forRoot({ nodes, nodeTimeout: 5000, logger })] })
@@ -171,7 +171,7 @@ test('calls that get no lock: one line in ten seconds for each key, with their n
   await lock.release()
 })
 
-test('warnings of a server are in the log, and are no process warnings', async (t) => {
+test('a warning about Redis evicting keys goes to the logger, and becomes a process warning only when logging is off', async (t) => {
   const [node] = (await servers(t, 1)) as [Server]
   await node.command('CONFIG', 'SET', 'maxmemory', '100mb')
   await node.command('CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru')
@@ -193,7 +193,7 @@ test('warnings of a server are in the log, and are no process warnings', async (
   await waitFor(() => told.some((text) => text.includes('the server evicts keys')))
 })
 
-test("by default Nest's logger, with the name of the instance; with logger: false, none", async (t) => {
+test("RedlockModule logs through Nest's logger under the instance's name by default, and is silent with logger: false", async (t) => {
   const logger = new Recorder()
   const imports = [
     RedlockModule.forRoot({ nodes: memory(), name: 'silent', logger: false }),
@@ -209,7 +209,7 @@ test("by default Nest's logger, with the name of the instance; with logger: fals
   assert.equal(logger.ours.length, 2)
 })
 
-test('GraphQL would run no filter for its field resolvers: the log names the setting', async (t) => {
+test('RedlockModule warns about fieldResolverEnhancers when GraphQL field resolvers would bypass its exception filter', async (t) => {
   // The token and the metadata are those of @nestjs/graphql 13.
   class Carts {
     @SetMetadata('graphql:resolve_property', true)

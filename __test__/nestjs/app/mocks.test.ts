@@ -39,7 +39,7 @@ async function override(standIn: object, token: unknown = RedlockService) {
   return module.init()
 }
 
-test('an instance in the place of RedlockService is injected everywhere, locks for @WithLock, and is closed', async () => {
+test('a Redlock that overrides RedlockService is injected everywhere, is used by @WithLock, and closes with the module', async () => {
   const mine = new Redlock({ nodes: memory() })
   const module = await override(mine)
   const clerk = module.get(Clerk)
@@ -50,7 +50,7 @@ test('an instance in the place of RedlockService is injected everywhere, locks f
   await assert.rejects(mine.acquire('key', 1000), closed)
 })
 
-test("in the place of the default token, it serves @InjectRedlock and @WithLock; the module's own is closed", async () => {
+test('a Redlock that overrides the default injection token is used by @InjectRedlock and @WithLock, and the original one still closes', async () => {
   const mine = new Redlock({ nodes: memory() })
   const module = await override(mine, getRedlockToken())
   const clerk = module.get(Clerk)
@@ -63,14 +63,14 @@ test("in the place of the default token, it serves @InjectRedlock and @WithLock;
   await mine.close()
 })
 
-test('a mock of RedlockService that only has withLock() is enough', async () => {
+test('@WithLock works with a mock of RedlockService that has only a withLock() method', async () => {
   const lock = {}
   const module = await override({ withLock: (_key: string, _ttl: number, run: (lock: object) => unknown) => run(lock) })
   assert.equal(await module.get(Clerk).work(), lock)
   await module.close()
 })
 
-test('a TestRedlock lets the container close while locks are held', async () => {
+test('a testing module that uses TestRedlock can close while locks are still held', async () => {
   const redlock = new TestRedlock()
   const module = await override(redlock)
   const forgotten = await redlock.acquire('forgotten', 60_000)
@@ -106,14 +106,14 @@ Reflect.defineMetadata('design:paramtypes', [RedlockService], Injecting)
 
 const running = () => ({ withLock: mock.fn((_key: string, _ttl: number, run: () => unknown) => run()) })
 
-test('a mock of one module serves the other modules', async () => {
+test('@WithLock uses a mock of RedlockService that is provided in another module', async () => {
   const feature = moduleOf({ providers: [Orders], exports: [Orders] })
   const providers = [{ provide: RedlockService, useValue: running() }]
   const module = await Test.createTestingModule({ imports: [feature], providers }).compile()
   assert.equal(await module.get(Orders, { strict: false }).place(1), 'placed 1')
 })
 
-test('a mock from useMocker() serves @WithLock', async () => {
+test("@WithLock uses a mock of RedlockService that was created by Nest's useMocker()", async () => {
   const redlock = running()
   const module = await Test.createTestingModule({ providers: [Injecting] })
     .useMocker((token) => (token === RedlockService ? redlock : undefined))
@@ -122,7 +122,7 @@ test('a mock from useMocker() serves @WithLock', async () => {
   assert.equal(redlock.withLock.mock.callCount(), 1)
 })
 
-test('Suites creates a class with a locked method, which runs while the decorators are switched off', async (t) => {
+test('a @WithLock method of a class built by the Suites testing library runs when WithLock.enabled is false', async (t) => {
   // The ES module of Suites 3.1 fails to load its adapters.
   const { TestBed } = required('@suites/unit')
   const { unit } = await TestBed.solitary(Orders).compile()

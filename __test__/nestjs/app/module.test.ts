@@ -27,7 +27,7 @@ class Two {
   @InjectRedlock('reports') readonly reports!: Redlock
 }
 
-test('RedlockService, @InjectRedlock and the token give the same Redlock', async (t) => {
+test('RedlockService, @InjectRedlock() and getRedlockToken() all provide the same Redlock', async (t) => {
   const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })], providers: [Clerk] })
   const { service, redlock } = app.get(Clerk)
   assert.equal(getRedlockToken('default'), 'Redlock_default')
@@ -39,7 +39,7 @@ test('RedlockService, @InjectRedlock and the token give the same Redlock', async
   for (const same of [redlock, app.get<Redlock>(getRedlockToken())]) assert.equal(same.stats().acquired, 2)
 })
 
-test('two named instances', async (t) => {
+test('two RedlockModules with different names provide independent Redlock instances', async (t) => {
   const imports = [
     RedlockModule.forRoot({ nodes: memory(), name: 'orders' }),
     RedlockModule.forRootAsync({ name: 'reports', useFactory: () => ({ nodes: memory() }) }),
@@ -83,14 +83,14 @@ for (const [how, options] of Object.entries({
   useClass: { imports: [ConfigModule], useClass: Options },
   useExisting: { imports: [OptionsModule], useExisting: Options },
 })) {
-  test(`forRootAsync with ${how}`, async (t) => {
+  test(`RedlockModule.forRootAsync() provides a working Redlock when it is configured with ${how}`, async (t) => {
     const app = await start(t, { imports: [RedlockModule.forRootAsync(options)], providers: [Clerk] })
     assert.equal(await app.get(Clerk).redlock.withLock('key', 1000, () => 'ran'), 'ran')
     if (how === 'useExisting') assert.deepEqual(app.get(Options, { strict: false }).asked, ['default'])
   })
 }
 
-test('a feature module needs no import, or imports the class, and gets the same Redlock; not with isGlobal: false', async (t) => {
+test('feature modules get the same Redlock whether or not they import RedlockModule, unless isGlobal is false', async (t) => {
   class Other extends Clerk {}
   const feature = moduleOf({ imports: [RedlockModule], providers: [Clerk] })
   const other = moduleOf({ providers: [Other] })
@@ -107,7 +107,7 @@ test('a feature module needs no import, or imports the class, and gets the same 
   await assert.rejects(start(t, { imports: [hidden, feature] }), /resolve dep/)
 })
 
-test('without nodes, the environment names them when the instance is created', async (t) => {
+test('RedlockModule reads the Redis addresses from QUORLOCK_NODES at startup if the nodes option is omitted', async (t) => {
   const { env } = process
   t.after(() => Object.assign(process, { env }))
   process.env = {}
@@ -139,7 +139,7 @@ test('without nodes, the environment names them when the instance is created', a
   }
 })
 
-test('wrong options of forRoot; the errors show no password', async (t) => {
+test('RedlockModule.forRoot() rejects invalid options without revealing the password', async (t) => {
   const nodes = 'redis://user:geheim@/x/y'
   for (const imports of [
     () => [RedlockModule.forRoot({ nodes })],
@@ -167,7 +167,7 @@ test('wrong options of forRoot; the errors show no password', async (t) => {
   await assert.rejects(start(t, { imports: [wrong({ shutdowntimeout: 1 })()] }), /Did you mean shutdownTimeout\?$/)
 })
 
-test('wrong options of forRootAsync', async (t) => {
+test('RedlockModule.forRootAsync() rejects invalid options and invalid results of its factory', async (t) => {
   // biome-ignore lint/suspicious/noExplicitAny: what a JavaScript user may give
   const wrong = (options: any) => () => RedlockModule.forRootAsync(options)
   const useFactory = () => ({ nodes: 'memory' })
@@ -191,7 +191,7 @@ test('wrong options of forRootAsync', async (t) => {
   await rejects([wrong({ useClass: Config })()], /createRedlockOptions/)
 })
 
-test('RedlockService among the providers of a module: the error names RedlockModule', async (t) => {
+test('listing RedlockService as a provider fails with advice to import RedlockModule instead', async (t) => {
   const imports = [RedlockModule.forRoot({ nodes: memory() })]
   await assert.rejects(
     start(t, { imports, providers: [RedlockService] }),
@@ -199,7 +199,7 @@ test('RedlockService among the providers of a module: the error names RedlockMod
   )
 })
 
-test('two modules with the same name are refused', async (t) => {
+test('an application refuses to start if two RedlockModules have the same name', async (t) => {
   const twice = [RedlockModule.forRoot({ nodes: memory() }), RedlockModule.forRoot({ nodes: memory() })]
   await assert.rejects(start(t, { imports: twice }), /more than once for the name "default"/)
   // One module may be imported in two places.

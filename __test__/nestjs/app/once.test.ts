@@ -33,7 +33,7 @@ const applications = (t: Parameters<typeof start>[0], nodes = memory()) =>
     ),
   )
 
-test('a job that fails rejects in its application, and does not run again in the same tick', async (t) => {
+test('a @OncePerTick job that throws rejects in its own application, and is not repeated by another one in the same tick', async (t) => {
   runs = []
   const [one, other] = (await applications(t)).map((app) => app.get(Reports))
   await assert.rejects(one.make('one'), { message: 'of the job' })
@@ -41,7 +41,7 @@ test('a job that fails rejects in its application, and does not run again in the
   assert.deepEqual(runs, ['one'])
 })
 
-test('three applications go through one list: each job runs once, and no application waits for another', async (t) => {
+test("@OncePerTick runs each tenant's job exactly once when three applications work through the same list of tenants", async (t) => {
   runs = []
   const tenants = Array.from({ length: 40 }, (_, i) => `tenant ${i}`)
   const all = (await applications(t)).map(async (app) => {
@@ -51,7 +51,7 @@ test('three applications go through one list: each job runs once, and no applica
   assert.deepEqual(runs.sort(), tenants.sort())
 })
 
-test('bad options are refused when the class is declared', () => {
+test('@OncePerTick throws for invalid options as soon as the class is declared', () => {
   const once = (options: object) => () => OncePerTick('key', options as { ttl: number })
   assert.throws(once({ ttl: '5s' }), { message: /^ttl must be/ })
   assert.throws(once({ ttl: 1000, wait: 1000 }), RangeError)
@@ -59,7 +59,7 @@ test('bad options are refused when the class is declared', () => {
   assert.throws(once({ ttl: 1000, maxHold: 1 }), { message: /^maxHold must be/ })
 })
 
-test('a job that can never run stops the start of the application', async (t) => {
+test('an application refuses to start if the ttl of a @OncePerTick job exceeds maxTtl', async (t) => {
   @Injectable()
   class Hourly {
     @OncePerTick('lock:hourly', { ttl: 3_600_000 })
@@ -74,7 +74,7 @@ test('a job that can never run stops the start of the application', async (t) =>
   await start(t, { imports: [RedlockModule.forRoot({ ...options, maxTtl: 3_600_000 })], providers: [Hourly] })
 })
 
-test('after a hot reload, a warning names the job that the old application still runs', async (t) => {
+test('after a hot reload, a warning names the @OncePerTick job that the old application still runs', async (t) => {
   const logger = new Recorder()
   const reload = () => {
     class Digest {

@@ -101,7 +101,7 @@ async function beginBullMQ(t: TestContext) {
   return { app, queue, work: app.get(Work, { strict: false }) }
 }
 
-test('BullMQ: a job keeps its lock to its end when the application shuts down', async (t) => {
+test('a running BullMQ job keeps its lock until it finishes, even while the application shuts down', async (t) => {
   const { promise: finished, resolve: end } = createDeferred()
   t.after(end)
   const { app, queue, work } = await beginBullMQ(t)
@@ -118,7 +118,7 @@ test('BullMQ: a job keeps its lock to its end when the application shuts down', 
 
 // BullMQ's workers take jobs until Nest's last hook, also while a shutdown waits for a request.
 
-const SKIPPING = 'skipping'
+const SKIPPING = 'try-with-lock'
 
 @Processor(SKIPPING)
 class Skipping extends WorkerHost {
@@ -188,7 +188,7 @@ async function allEnded(queue: Queue) {
   })
 }
 
-test("with 'skip', jobs that arrive during a shutdown fail; they are not taken for done", async (t) => {
+test('BullMQ jobs with @TryWithLock that arrive during shutdown fail instead of being marked as completed', async (t) => {
   const { startAndClose, queueOf } = await beginSlow(t)
   const queue = queueOf(SKIPPING)
   const { app, finish } = await startAndClose()
@@ -200,7 +200,7 @@ test("with 'skip', jobs that arrive during a shutdown fail; they are not taken f
   for (const { failedReason } of await queue.getFailed()) assert.match(failedReason, /closed/)
 })
 
-test('a worker that the application pauses first, as in the recipe, leaves such jobs to other workers', async (t) => {
+test('a BullMQ worker that is paused at the start of shutdown leaves new jobs in the queue for other workers', async (t) => {
   const { start, startAndClose, queueOf, db } = await beginSlow(t)
   const [queue, unpaused] = [queueOf(QUEUE), queueOf(SKIPPING)]
   const { finish } = await startAndClose()
@@ -216,7 +216,7 @@ test('a worker that the application pauses first, as in the recipe, leaves such 
   for (const job of await queue.getCompleted()) assert.equal(job.attemptsMade, 1)
 })
 
-test('a busy account does not keep the worker from the jobs of others, as in the recipe', async (t) => {
+test('the BullMQ recipe processes the jobs of other accounts while one account is locked', async (t) => {
   const { start, queueOf } = await beginSlow(t)
   const queue = queueOf(QUEUE)
   const lock = await (await start()).get(RedlockService).acquire('lock:account:busy', 5000, { renew: true })

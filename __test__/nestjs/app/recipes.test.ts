@@ -34,7 +34,7 @@ describe('recipes', () => {
     return [await app(), await app(), await app()] as const
   }
 
-  test('product: sales that come during a restock wait for it, and none is lost', async (t) => {
+  test('the product recipe makes sales wait for a running restock, and loses none of them', async (t) => {
     await db.query("INSERT INTO variants VALUES ('v3', 0, 'p3'), ('v4', 0, 'p3')")
     const nodes = memory()
     const providers = [{ provide: DataSource, useValue: db }, ProductService]
@@ -51,7 +51,7 @@ describe('recipes', () => {
     await assert.rejects(one.get(ProductService).sell('v3', 'p3'), /sold out/)
   })
 
-  test('queue worker: a job is done once although the queue gives it out again', async (t) => {
+  test('the queue worker recipe ships an order only once when its job is delivered several times', async (t) => {
     const apps = await threeApps(t)
     const job = { data: { account: 'ann', orderId: 'o7' } } as Job
     for (const app of apps) await new OrderProcessor(app.get(RedlockService), db).process(job)

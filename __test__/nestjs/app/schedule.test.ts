@@ -67,7 +67,7 @@ async function begin(t: TestContext) {
   return { app, redlock, jobs: app.get(Jobs), errors }
 }
 
-test('an application closes while jobs wait: no error is logged, and only other callers get one', async (t) => {
+test('scheduled jobs that are waiting for a lock end quietly at shutdown, while ordinary callers get an error', async (t) => {
   const { app, jobs, errors } = await begin(t)
   const ticks = jobs.ofAnotherScheduler()
   const refused = assert.rejects(jobs.ofNoScheduler(), { code: 'ERR_REDLOCK_CLOSED' })
@@ -77,14 +77,14 @@ test('an application closes while jobs wait: no error is logged, and only other 
   assert.deepEqual(errors(), [])
 })
 
-test('a Redlock that is closed while its application runs: the jobs log their errors', async (t) => {
+test('scheduled jobs log errors if the Redlock is closed while the application keeps running', async (t) => {
   const { redlock, jobs, errors } = await begin(t)
   await redlock.close({ timeout: 0 })
   await waitFor(() => errors().length >= 3)
   await assert.rejects(jobs.ofAnotherScheduler(), { code: 'ERR_REDLOCK_CLOSED' })
 })
 
-test('a replica that is busy when a job is due finds it done, though its release gives the job a second name', async (t) => {
+test('a replica that fires a cron job late skips the run that another replica has done, even if it has an additional key for the job', async (t) => {
   const nodes = (await servers(t)).map(({ url }) => url)
   const replicas = [0, 2000].map((busyFor) => ({ busyFor, child: startScript(t, 'busy-replica.js') }))
   const names = [['lock:digest'], ['lock:publisher:digest', 'lock:digest']]
@@ -113,7 +113,7 @@ async function schedule(t: TestContext, ...providers: Type[]) {
   return app.get(SchedulerRegistry)
 }
 
-test('each tick has its run, though the ttl is longer than the time between two. Calls by hand run, too', async (t) => {
+test('@OncePerTick runs a cron job on every tick and on manual calls, even if the ttl is longer than the interval', async (t) => {
   let runs = 0
   class Job {
     @OncePerTick('lock:job', { ttl: 60_000 })
@@ -172,7 +172,7 @@ function recordMessages(t: TestContext, channel: string): string[] {
   return messages
 }
 
-test('a tick is published once in each application, under the key of the job', async (t) => {
+test("each replica publishes one diagnostics message for a cron tick, under the job's lock key", async (t) => {
   const { first, second } = await replicas(t)
   const acquired = recordMessages(t, 'quorlock:acquire')
   const released = recordMessages(t, 'quorlock:release')
@@ -183,7 +183,7 @@ test('a tick is published once in each application, under the key of the job', a
   assert.deepEqual(released, ['lock:report released'])
 })
 
-test('a tick without a quorum is published once, with and without a fallback', async (t) => {
+test('a cron tick publishes exactly one diagnostics message when Redis is unreachable, with or without a fallback', async (t) => {
   const settings = { nodes: `redis://127.0.0.1:${await freePort()}`, wait: 0 }
   const strict = await replicas(t, settings)
   const lenient = await replicas(t, { ...settings, fallback: 'local' })
@@ -195,7 +195,7 @@ test('a tick without a quorum is published once, with and without a fallback', a
   assert.deepEqual(acquired, ['lock:report acquired'])
 })
 
-test('runs by hand before and after a tick all happen, and a late tick is still a tick', async (t) => {
+test('manual calls of a @OncePerTick job run before and after a cron tick, while a late duplicate of that tick is skipped', async (t) => {
   const { state, first, second } = await replicas(t)
   await first.byHand()
   await first.byHand()
@@ -213,7 +213,7 @@ test('runs by hand before and after a tick all happen, and a late tick is still 
   )
 })
 
-test('a tick or a call by hand meets a run: it is skipped, and the log says so', async (t) => {
+test('a cron tick or a manual call is skipped and logged while the same job is still running elsewhere', async (t) => {
   const { state, first, second } = await replicas(t)
   const work = createDeferred()
   state.work = work.promise
@@ -228,7 +228,7 @@ test('a tick or a call by hand meets a run: it is skipped, and the log says so',
   assert.match(second.skipped().join('\n'), /a tick of Report\.send .*\n.*a call by hand of Report\.send /)
 })
 
-test('a job with the same schedule calls the method just before its own tick: each tick still has one run', async (t) => {
+test('a @OncePerTick job runs at most once per tick even if another cron job with the same schedule also calls it', async (t) => {
   const runs: number[] = []
   class Jobs {
     @Cron('* * * * * *')
@@ -255,7 +255,7 @@ test('a job with the same schedule calls the method just before its own tick: ea
 
 const refusal = async (t: TestContext, ...providers: Type[]) => (await failureOf(schedule(t, ...providers))).message
 
-test('an application does not start with a job that cannot run once for each tick', async (t) => {
+test('an application refuses to start if a @OncePerTick job uses @Interval, is request-scoped or shares its key with another job', async (t) => {
   class Reports {
     @Interval(6000)
     @OncePerTick('lock:report', { ttl: 1000 })

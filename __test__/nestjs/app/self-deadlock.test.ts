@@ -42,7 +42,7 @@ async function begin(t: TestContext, fallback?: 'local') {
   return { orders: app.get(Orders), warnings: () => logger.lines.filter((line) => /has waited a second/.test(line)) }
 }
 
-test('it awaits a method with the same key: one warning names both, and the error is marked', async (t) => {
+test('a locked method that awaits another method with the same key gets a reentrant error, and one warning names both methods', async (t) => {
   const { orders, warnings } = await begin(t)
   const error = await failureOf(orders.pay(() => orders.charge(() => orders.ship())))
   assert.deepEqual([error.code, error.reentrant], ['ERR_LOCK_CONTENDED', true])
@@ -51,7 +51,7 @@ test('it awaits a method with the same key: one warning names both, and the erro
   assert.match(`${warnings()[0]}`, /Orders\.ship .* Orders\.pay/)
 })
 
-test('the same for withLock(), with and without a fallback', async (t) => {
+test('a locked method that calls withLock() for its own key gets a reentrant error, with or without a fallback', async (t) => {
   for (const fallback of [undefined, 'local'] as const) {
     const { orders } = await begin(t, fallback)
     const inner = () => orders.redlock.withLock('lock:order', ttl, assert.fail as () => void, { wait: 10 })
@@ -59,13 +59,13 @@ test('the same for withLock(), with and without a fallback', async (t) => {
   }
 })
 
-test('a call that is not awaited gets the lock next', async (t) => {
+test('a locked method may start another method with the same key without awaiting it, and that method runs afterwards', async (t) => {
   const { orders } = await begin(t)
   const [later] = (await orders.pay(() => [orders.archive()])) as Promise<string>[]
   assert.equal(await later, 'archived')
 })
 
-test('another request holds the key: that is ordinary contention', async (t) => {
+test('waiting for a lock that another request holds is not reported as a self-deadlock', async (t) => {
   const { orders, warnings } = await begin(t)
   const other = await orders.redlock.acquire('lock:order', ttl)
   const error = await failureOf(orders.charge(() => orders.ship()))

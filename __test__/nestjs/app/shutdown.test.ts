@@ -62,7 +62,7 @@ async function begin(options: object, order = first) {
   return { app, redlock: app.get(RedlockService, { strict: false }), worker: app.get(Worker, { strict: false }) }
 }
 
-test('a running function finishes, waiting calls are refused, and no new one begins', async () => {
+test('shutdown lets a running locked function finish, but rejects waiting and new lock calls', async () => {
   const { app, redlock, worker } = await begin({})
   const { promise: finished, resolve: done } = createDeferred()
   const job = worker.work(finished)
@@ -89,7 +89,7 @@ test('a running function finishes, waiting calls are refused, and no new one beg
   assert.deepEqual(timeline, ['before', expected])
 })
 
-test('after shutdownTimeout, a running function loses its lock, and the application closes', async () => {
+test('a function that is still running after shutdownTimeout loses its lock, and the application closes', async () => {
   const { app, redlock } = await begin({ shutdownTimeout: 20 })
   const { promise: finished, resolve: done } = createDeferred()
   let reason: unknown
@@ -108,7 +108,7 @@ test('after shutdownTimeout, a running function loses its lock, and the applicat
   await lockedCall
 })
 
-test('two instances share one shutdownTimeout, and the log names the locks that were not released', async (t) => {
+test('two Redlock instances wait for one shutdownTimeout in total, and log the locks that were not released', async (t) => {
   const logger = new Recorder()
   const settings = { shutdownTimeout: 500, logger }
   const imports = ['a', 'b'].map((name) => RedlockModule.forRoot({ nodes: memory(), name, ...settings }))
@@ -133,7 +133,7 @@ test('two instances share one shutdownTimeout, and the log names the locks that 
   assert.deepEqual(lost, [line('a'), line('b')])
 })
 
-test('of two global modules, the first import ends last; on Nest 10 it ends first', async () => {
+test('RedlockModule shuts down after a global module that is imported later, except on Nest 10, where the order is reversed', async () => {
   for (const order of [first, last]) {
     const { app } = await begin({}, (redlock) => order(redlock, { module: workers(), global: true }))
     await app.close()
@@ -154,7 +154,7 @@ test('closing an application that never started, or whose start failed, closes i
   }
 })
 
-test('an error of close() does not stop the shutdown', async () => {
+test('the application still shuts down if closing the Redlock fails', async () => {
   const { app, redlock } = await begin({})
   await redlock.close()
   await app.close()

@@ -147,7 +147,7 @@ async function begin(t: TestContext, adapter: ExpressAdapter | FastifyAdapter) {
 
 for (const Adapter of [ExpressAdapter, FastifyAdapter]) {
   for (const [path, { write, end }] of Object.entries(ways)) {
-    test(`${path}, ${Adapter.name}: the lock lasts until the client has all, or has gone`, async (t) => {
+    test(`a streaming route holds its lock until the stream ends or the client disconnects (/${path}, ${Adapter.name})`, async (t) => {
       const { url, redlock } = await begin(t, new Adapter())
       const isHeld = () => redlock.stats().held === 1
       const isFree = () => redlock.stats().held === 0
@@ -171,7 +171,7 @@ for (const Adapter of [ExpressAdapter, FastifyAdapter]) {
 }
 
 for (const Adapter of [ExpressAdapter, FastifyAdapter]) {
-  test(`a method returns the response after it has sent all data: ${Adapter.name}`, async (t) => {
+  test(`a @WithLock route that returns its response object after send() delivers the whole body (${Adapter.name})`, async (t) => {
     const { url } = await begin(t, new Adapter())
     const answer = (await (await fetch(`${url}/whole`)).json()) as { rows: string }
     assert.equal(answer.rows.length, LONG)
@@ -242,7 +242,7 @@ class Orders {
 }
 
 for (const Adapter of [ExpressAdapter, FastifyAdapter]) {
-  test(`an interceptor locks the controller, even after a timeout, or the request fails: ${Adapter.name}`, async (t) => {
+  test(`a locking interceptor runs handlers one at a time even after a timeout, and fails the request if it does not await the handler (${Adapter.name})`, async (t) => {
     const { url, redlock } = await begin(t, new Adapter())
     const five = (path: string) =>
       Promise.all(
@@ -269,7 +269,7 @@ export const wrong = (redlock: RedlockService, rows: Readable) =>
     deferRelease: (release, result) => finished(result, release),
   })
 
-test('a client leaves an event stream and asks again: the next producer starts when the first one has ended', async (t) => {
+test('when a client reconnects to a locked event stream, the new producer starts only after the old one has finished', async (t) => {
   const { url, market } = await begin(t, new ExpressAdapter())
   const client = new AbortController()
   const { body } = await fetch(`${url}/market/chat`, { signal: client.signal })

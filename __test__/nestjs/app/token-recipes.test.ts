@@ -38,7 +38,7 @@ describe('token recipes', () => {
   }
 
   for (const [name, create] of Object.entries(recipes)) {
-    test(`${name}: 25 waiters cause two calls to a failing API`, async (t) => {
+    test(`the recipe for refreshing a ${name} calls a failing API only twice for 25 concurrent callers`, async (t) => {
       const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })] })
       const redlock = app.get(RedlockService)
       let calls = 0

@@ -125,7 +125,7 @@ describe('within a transaction', () => {
       }
     }
 
-    test('the last book is sold once', async (t) => {
+    test('concurrent buyers get the last book only once when the lock lasts until a typeorm-transactional commit', async (t) => {
       const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })], providers: [Shop] })
       const shop = app.get(Shop)
       for (const way of ['above', 'below', 'around', 'call'] as const)
@@ -133,7 +133,7 @@ describe('within a transaction', () => {
       await waitFor(() => app.get(RedlockService).stats().held === 0)
     })
 
-    test('a rollback releases the lock, and without a transaction the method does not run', async (t) => {
+    test('a lock that is tied to a transaction is released on rollback, and its method refuses to run outside a transaction', async (t) => {
       const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })], providers: [Shop] })
       const shop = app.get(Shop)
       await assert.rejects(
@@ -161,7 +161,7 @@ describe('within a transaction', () => {
         { isolationLevel: IsolationLevel.REPEATABLE_READ },
       )
 
-    test('with REPEATABLE READ, the transaction must not read before it has the lock', async (t) => {
+    test('a lock protects a REPEATABLE READ transaction only if the transaction reads nothing before acquiring it', async (t) => {
       const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })], providers: [Shop] })
       const shop = app.get(Shop)
       const nothing = async () => {}
@@ -181,7 +181,7 @@ describe('within a transaction', () => {
       assert.notEqual(await soldTwice(() => repeatableRead(shop, read, insertOnly)), 0, 'each adds a row')
     })
 
-    test('one key twice in a transaction: the second call is told that it waits for itself', async (t) => {
+    test('locking the same key twice in one transaction fails with an error that explains the self-deadlock', async (t) => {
       const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })], providers: [Shop] })
       const shop = app.get(Shop)
       const again = () => shop.redlock.withLock(LOCK, 5000, () => {}, { deferRelease, wait: 10 })
@@ -191,7 +191,7 @@ describe('within a transaction', () => {
       )
     })
 
-    test('without the option it is sold twice, and a warning has the line to add', async (t) => {
+    test('without deferRelease, a lock inside typeorm-transactional lets the last book be sold twice, and a warning shows the fix', async (t) => {
       const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })], providers: [Shop] })
       const warnings = warningsDuring(t)
       const keep = () => app.get(RedlockService).withLock('lock:kept', 5000, () => {}, { holdForTtl: true })
@@ -251,7 +251,7 @@ describe('within a transaction', () => {
         ],
       })
 
-    test('the last book is sold once', async (t) => {
+    test('concurrent buyers get the last book only once when the lock lasts until a @nestjs-cls/transactional commit', async (t) => {
       const imports = [database, cls(), RedlockModule.forRoot({ nodes: memory() })]
       const app = await start(t, { imports, providers: [Shop, TransactionEnd] })
       const shop = app.get(Shop)
@@ -259,7 +259,7 @@ describe('within a transaction', () => {
       await waitFor(() => app.get(RedlockService).stats().held === 0)
     })
 
-    test('without the option it is sold twice, and a warning says what to do', async (t) => {
+    test('without deferRelease, a lock inside @nestjs-cls/transactional lets the last book be sold twice, and a warning shows the fix', async (t) => {
       const imports = [database, cls(), RedlockModule.forRoot({ nodes: memory() })]
       const app = await start(t, { imports, providers: [Shop] })
       const warnings = warningsDuring(t)

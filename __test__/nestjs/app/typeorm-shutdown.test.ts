@@ -150,7 +150,7 @@ describe('with TypeORM, BullMQ and a fallback', () => {
   })
   after(() => server.stop())
 
-  test('the job of a worker that the application pauses first keeps its lock and its database', async (t) => {
+  test('a running BullMQ job keeps its lock and its TypeORM connection during shutdown if its worker is paused first', async (t) => {
     for (const layer of ['nodes', 'fallback'] as const) {
       const { app, queue, close, work } = await begin(t, layer, [Orders])
       await queue.add('order', {})
@@ -164,7 +164,7 @@ describe('with TypeORM, BullMQ and a fallback', () => {
     }
   })
 
-  test('a function in withLock() keeps both, on Nest 10 with an early close()', async (t) => {
+  test('a withLock() callback keeps its lock and its TypeORM connection during shutdown (on Nest 10, if the Redlock is closed early)', async (t) => {
     for (const layer of ['nodes', 'fallback'] as const) {
       const { app, close, work, redlock } = await begin(t, layer, nest === 10 ? [EarlyEnd] : [])
       const lockedCall = redlock.withLock('lock:section', 5000, (lock) => work.run(lock))
@@ -179,7 +179,7 @@ describe('with TypeORM, BullMQ and a fallback', () => {
     }
   })
 
-  test('a function that does not end loses its lock from Postgres after shutdownTimeout, and the application ends', async (t) => {
+  test('a callback that never finishes loses its Postgres fallback lock after shutdownTimeout, so the application can close', async (t) => {
     const { close, work, redlock } = await begin(t, 'fallback', [], 20)
     const lockedCall = redlock.withLock('lock:section', 60_000, (lock) => work.run(lock))
     await waitFor(() => work.isAtWork, { what: 'the callback is running' })

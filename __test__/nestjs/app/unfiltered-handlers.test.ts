@@ -71,7 +71,7 @@ async function beginHybrid(t: TestContext, { controller = Stock, inheritAppConfi
   return { ask: () => failureOf(lastValueFrom(client.send('take', '').pipe(timeout(tooLong)))), warnings }
 }
 
-test('a hybrid application that cannot answer a lock error logs the missing setting, once', async (t) => {
+test('a hybrid HTTP and microservice application warns once about inheritAppConfig when a lock error bypasses the exception filter', async (t) => {
   const { ask, warnings } = await beginHybrid(t, {})
   assert.deepEqual(await warnings(), [])
 
@@ -84,32 +84,32 @@ for (const [remedy, options] of Object.entries({
   inheritAppConfig: { inheritAppConfig: true },
   '@UseFilters': { controller: FilteredStock },
 })) {
-  test(`a hybrid application with ${remedy} sends the code of a lock error, and does not warn`, async (t) => {
+  test(`a hybrid HTTP and microservice application with ${remedy} sends the lock error's code to the client, and logs no warning`, async (t) => {
     const { ask, warnings } = await beginHybrid(t, options)
     assert.equal((await ask()).code, 'ERR_LOCK_CONTENDED')
     assert.deepEqual(await warnings(), [])
   })
 }
 
-test('a hybrid application with exceptionFilter: false does not warn', async (t) => {
+test('a hybrid HTTP and microservice application with exceptionFilter: false does not warn about the missing filter', async (t) => {
   const { ask, warnings } = await beginHybrid(t, { exceptionFilter: false })
   await ask()
   assert.deepEqual(await warnings(), [])
 })
 
-test('an application without message handlers does not warn of a lock error that it catches itself', async (t) => {
+test('an application without message handlers logs no warning about a missing exception filter when a lock call fails', async (t) => {
   const { redlock, warnings } = await create(t, {})
   await failureOf(redlock.acquire('lock:stock', 5000, { wait: 0 }))
   assert.deepEqual(await warnings(), [])
 })
 
-test('a handler that has the filter causes no warning when the application catches a lock error itself', async (t) => {
+test('an application whose message handlers use RedlockExceptionFilter logs no warning about a missing filter when a lock call fails', async (t) => {
   const { redlock, warnings } = await create(t, { controllers: [FilteredStock] })
   await failureOf(redlock.acquire('lock:stock', 5000, { wait: 0 }))
   assert.deepEqual(await warnings(), [])
 })
 
-test('a gateway that cannot answer a lock error logs the missing decorator', async (t) => {
+test('a WebSocket gateway without RedlockExceptionFilter logs advice to add @UseFilters when a lock error occurs', async (t) => {
   const { app, warnings } = await create(t, { providers: [Gateway] })
   app.useWebSocketAdapter(new IoAdapter(app))
   await app.listen(0, '127.0.0.1')

@@ -74,7 +74,7 @@ Injectable()(Shop)
 
 const open = (nodes = memory()) => RedlockModule.forRoot({ nodes })
 
-test('a key is fixed, or comes from the arguments or the object; and there may be several', async (t) => {
+test('@WithLock accepts a fixed key, a list of keys, or a function that computes keys from the arguments or the instance', async (t) => {
   const app = await start(t, { imports: [open()], providers: [Shop] })
   const shop = app.get(Shop)
   assert.equal(await shop.fixed(), 'lock:fixed')
@@ -86,14 +86,14 @@ test('a key is fixed, or comes from the arguments or the object; and there may b
   assert.equal(currentLock(), undefined)
 })
 
-test('the caller gets the error that the method or the key function throws', async (t) => {
+test('@WithLock passes an error from the method or from its key function to the caller unchanged', async (t) => {
   const app = await start(t, { imports: [open()], providers: [Shop] })
-  for (const call of ['fails', 'keyFails'] as const) {
+  for (const call of ['throwInMethod', 'throwInKeyFunction'] as const) {
     assert.equal(await failureOf(app.get(Shop)[call]()), failure)
   }
 })
 
-test("a call for a held lock throws, or is skipped with 'skip'; an error about another lock is not skipped", async (t) => {
+test('when the lock is held, @WithLock throws and @TryWithLock returns undefined, without hiding errors about other locks', async (t) => {
   const app = await start(t, { imports: [open()], providers: [Shop] })
   const shop = app.get(Shop)
   const { promise: finished, resolve: end } = createDeferred()
@@ -134,7 +134,7 @@ class Stock {
 }
 Injectable()(Stock)
 
-test('methods share a key, and a method that wants it alone waits for them', async (t) => {
+test('methods with shared: true run concurrently, and an exclusive method on the same key waits for them', async (t) => {
   const app = await start(t, { imports: [open()], providers: [Stock] })
   const stock = app.get(Stock)
   const { promise: finished, resolve: end } = createDeferred()
@@ -163,7 +163,7 @@ class Reports {
   async once() {}
 }
 
-test('without RedlockModule, a unit test can make its module, and an application does not start', async (t) => {
+test('without RedlockModule, a class with @WithLock compiles in a testing module but stops a real application from starting', async (t) => {
   const expected =
     '@WithLock() on Shop.fixed: found no Redlock with the name "default". In an application, import ' +
     'RedlockModule.forRoot({ nodes }). In a unit test, switch the locks off with `WithLock.enabled = false`, or provide ' +
@@ -176,14 +176,14 @@ test('without RedlockModule, a unit test can make its module, and an application
   assert.equal(await (await start(t, { providers: [Shop] })).get(Shop).fixed(), undefined)
 })
 
-test('an application does not start without the instance that a method names', async (t) => {
+test('an application refuses to start if @WithLock names a Redlock instance that is not registered', async (t) => {
   const { message } = await failureOf(start(t, { imports: [open()], providers: [Reports] }))
   assert.match(message, /^@WithLock\(\) on Reports\.report: found no Redlock with the name "reports"/)
   assert.match(message, /import RedlockModule\.forRoot\({ name: 'reports', nodes }\)/)
   assert.match(message, /provide a mock of getRedlockToken\('reports'\)/)
 })
 
-test('a ttl below a second is valid, and gives one warning when the application starts', async (t) => {
+test('decorators with a ttl below one second work, but cause one warning at startup', async (t) => {
   const logger = new Recorder()
   const named = RedlockModule.forRoot({ nodes: memory(), name: 'reports', logger })
   const app = await start(t, { imports: [named, moduleOf({ providers: [Reports] })], providers: [Reports] })
@@ -194,7 +194,7 @@ test('a ttl below a second is valid, and gives one warning when the application 
   ])
 })
 
-test('wrong options throw where the class is declared', () => {
+test('@WithLock throws for invalid options as soon as the class is declared', () => {
   // biome-ignore lint/suspicious/noExplicitAny: what a JavaScript user may give
   const wrong = (key: any, options: any) => () => WithLock(key, options)
   assert.throws(wrong('key', 5000), /must be an object like { ttl: 5000 }; got /)
@@ -231,21 +231,21 @@ class Jobs {
   async both(_job: object, _token: string, ..._rest: unknown[]) {}
 }
 
-test('an event handler runs locked', async (t) => {
+test('an @OnEvent handler with @WithLock runs while holding its lock', async (t) => {
   const app = await start(t, { imports: [open(), EventEmitterModule.forRoot()], providers: [Jobs] })
   await app.init()
   await app.get(EventEmitter2).emitAsync('event', 'x')
   assert.deepEqual(app.get(Jobs).seen, ['lock:x'])
 })
 
-test('a decorated method keeps its name, length and metadata', () => {
+test('a method with @WithLock keeps its name, parameter count and metadata', () => {
   const { both } = Jobs.prototype
   assert.deepEqual([both.name, both.length], ['both', 2])
   assert.deepEqual([Reflect.getMetadata('one', both), Reflect.getMetadata('two', both)], [1, 2])
   assert.deepEqual(Reflect.getMetadata('design:paramtypes', Jobs.prototype, 'both'), [Object, String, Object])
 })
 
-test('a method that returns a stream is refused: the lock would end before it', async (t) => {
+test('@WithLock rejects a method that returns a stream, because the lock would be released before the stream ends', async (t) => {
   const source = Readable.from(['a row'])
   class Exports {
     @WithLock('lock:export', { ttl: 1000 })
@@ -275,7 +275,7 @@ test('a method that returns a stream is refused: the lock would end before it', 
   assert.deepEqual(await exports.make(['a row']), ['a row'])
 })
 
-test("without a ttl, a decorator uses the module's defaultTtl, which may come from a factory", async (t) => {
+test('@WithLock without a ttl uses the defaultTtl of the module, even if that comes from a factory', async (t) => {
   @Injectable()
   class Configured {
     @WithLock('lock:configured')

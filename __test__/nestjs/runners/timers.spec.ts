@@ -18,7 +18,7 @@ afterEach(() => {
 })
 
 for (const [kind, options] of kinds) {
-  test(`${kind}: locks are given, waited for and closed`, async () => {
+  test(`locking on Redis, waiting and closing all work while the test runner uses ${kind}`, async () => {
     jest.useFakeTimers(options)
     const redlock = new Redlock({ nodes })
     expect(await redlock.withLock('section', 1000, () => 'ran')).toBe('ran')
@@ -28,7 +28,7 @@ for (const [kind, options] of kinds) {
     await redlock.close({ timeout: 50 }) // waits so long for what is held
   })
 
-  test(`${kind}: in memory, too`, async () => {
+  test(`in-memory locking and closing work while the test runner uses ${kind}`, async () => {
     jest.useFakeTimers(options)
     const redlock = new Redlock({ nodes: `memory:${kind}` })
     for (let i = 0; i < 100; i += 1) await redlock.withLock('section', 1000, () => {})
@@ -36,7 +36,7 @@ for (const [kind, options] of kinds) {
     await redlock.close({ timeout: 50 })
   })
 
-  test(`${kind}: the fallback 'local'`, async () => {
+  test(`the 'local' fallback grants locks while the test runner uses ${kind}`, async () => {
     jest.useFakeTimers(options)
     const redlock = new FallbackLock(new Redlock({ nodes: 'redis://127.0.0.1:1' }), 'local')
     expect(await redlock.withLock('section', 1000, (lock) => lock.degraded)).toBe(true)
