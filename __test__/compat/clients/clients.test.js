@@ -126,19 +126,26 @@ test('locks and BullMQ jobs can share one Redis server without interfering with 
   assert.equal(await held.release(), 'released')
 })
 
-const cannot = () => undefined
-const refuse = () => new Error('another name')
+const mapNothing = () => undefined
+const rejectIdentity = () => new Error('another name')
 for (const [what, client, message] of [
-  ['checkServerIdentity', () => new Redis({ ...idle, tls: { checkServerIdentity: refuse } }), /give servername/],
-  ['checkServerIdentity', () => createClient({ socket: { host: 'a', tls: true, checkServerIdentity: refuse } })],
+  [
+    'checkServerIdentity',
+    () => new Redis({ ...idle, tls: { checkServerIdentity: rejectIdentity } }),
+    /give servername/,
+  ],
+  [
+    'checkServerIdentity',
+    () => createClient({ socket: { host: 'a', tls: true, checkServerIdentity: rejectIdentity } }),
+  ],
   ['pfx', () => new Redis({ ...idle, tls: { pfx: 's3cret' } }), /give tls\.cert and tls\.key/],
   ['Connector', () => new Redis({ ...idle, Connector: class {} })],
   ['credentialsProvider', () => createClient({ credentialsProvider: { type: 'async-credentials-provider' } })],
   ['useSRVRecords', () => new Redis.Cluster(hosts, { ...idle, useSRVRecords: true })],
   ['dnsLookup', () => new Redis.Cluster(hosts, { ...idle, dnsLookup: (_, done) => done(null, '10.0.0.1') })],
-  ['natMap', () => new Redis.Cluster(hosts, { ...idle, natMap: cannot })],
-  ['natMap', () => new Redis({ ...idle, sentinels: hosts, name: 'mymaster', natMap: cannot })],
-  ['nodeAddressMap', () => createCluster({ rootNodes: [{ url: 'redis://a' }], nodeAddressMap: cannot })],
+  ['natMap', () => new Redis.Cluster(hosts, { ...idle, natMap: mapNothing })],
+  ['natMap', () => new Redis({ ...idle, sentinels: hosts, name: 'mymaster', natMap: mapNothing })],
+  ['nodeAddressMap', () => createCluster({ rootNodes: [{ url: 'redis://a' }], nodeAddressMap: mapNothing })],
   ['role', () => new Redis({ ...idle, sentinels: hosts, name: 'mymaster', role: 'slave' })],
   ['createSentinel', () => createSentinel({ name: 'mymaster', sentinelRootNodes: hosts }), /write \{ sentinels: /],
 ]) {

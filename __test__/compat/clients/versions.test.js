@@ -14,9 +14,9 @@ const { connectAllNodes, AS_OTHER_PROCESS, createRedlock, uniqueKey } = require(
 const { waitFor } = require('../../../testbed/wait')
 const { captureWarnings } = require('../../helpers/warnings')
 
-const OTHER = '01a29cac188b79319f8fafd1fdb25475 orders@pod-7f9c:17'
+const OTHER_HOLDER = '01a29cac188b79319f8fafd1fdb25475 orders@pod-7f9c:17'
 const RELEASE = "return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('DEL', KEYS[1]) or 0"
-const RARELY = { wait: 60_000, retryDelay: 50_000 }
+const WITHOUT_POLLING = { wait: 60_000, retryDelay: 50_000 }
 
 describe('a process of another version', { concurrency: true }, () => {
   const cluster = useCluster(3)
@@ -26,11 +26,11 @@ describe('a process of another version', { concurrency: true }, () => {
     const key = uniqueKey()
     const fence = Date.now() * 1000 + 500_000
     await cluster.all('SET', `${key}:quorlock:token`, fence, 'PX', 3_600_000)
-    await cluster.all('SET', key, OTHER, 'NX', 'PX', 60_000)
+    await cluster.all('SET', key, OTHER_HOLDER, 'NX', 'PX', 60_000)
     await assert.rejects(redlock.acquire(key, 5000, { wait: 0 }), /held by orders@pod-7f9c:17 for/)
-    const waiting = redlock.acquire(key, 5000, RARELY)
+    const waiting = redlock.acquire(key, 5000, WITHOUT_POLLING)
     await waitFor(() => redlock.stats().waiting === 1)
-    await cluster.all('EVAL', RELEASE, 1, key, OTHER)
+    await cluster.all('EVAL', RELEASE, 1, key, OTHER_HOLDER)
     const lock = await waiting
     assert.ok(lock.fencingToken > fence)
   })
@@ -39,9 +39,9 @@ describe('a process of another version', { concurrency: true }, () => {
     const redlock = await connectAllNodes(t, cluster.urls)
     const key = uniqueKey()
     const permits = [key, `${key}:quorlock:permit:1`]
-    for (const permit of permits) await cluster.all('SET', permit, OTHER, 'NX', 'PX', 60_000)
+    for (const permit of permits) await cluster.all('SET', permit, OTHER_HOLDER, 'NX', 'PX', 60_000)
     assert.equal(await redlock.tryAcquire(key, 5000, { limit: 2 }), null)
-    await cluster.all('EVAL', RELEASE, 1, permits[1], OTHER)
+    await cluster.all('EVAL', RELEASE, 1, permits[1], OTHER_HOLDER)
     assert.equal((await redlock.acquire(key, 5000, { limit: 2, wait: 60_000 })).permit, 1)
   })
 
@@ -51,7 +51,7 @@ describe('a process of another version', { concurrency: true }, () => {
     const record = ['later/2', 7, '3/2/60000/0123abcd/0123abcd/more', 7, '3/2/60000/0123abcd/0123abcd/trusted/more', 7]
     await cluster.all('HSET', `${keyPrefix}:quorlock:nodes`, ...record)
     await cluster.all('SET', `${keyPrefix}:quorlock:newer-than:1`, 'quorlock 7.0.0', 'PX', 600_000)
-    const heard = captureWarnings(t, 'NODE')
+    const warnings = captureWarnings(t, 'NODE')
     const refused = createRedlock(t, cluster.urls, { keyPrefix, ...AS_OTHER_PROCESS })
     const error = await refused.acquire('job', 5000, { wait: 0 }).catch((error) => error)
     assert.equal(error.code, 'ERR_QUORUM_UNAVAILABLE')
@@ -59,7 +59,7 @@ describe('a process of another version', { concurrency: true }, () => {
     assert.ok(error.votes.filter(({ code }) => code === 'OUTDATED').length >= 2, error.message)
     assert.match(error.message, /a newer version of quorlock locks here/)
     assert.equal(error.retryAfter, undefined)
-    await waitFor(() => heard.some((message) => /a newer version of quorlock/.test(message)))
+    await waitFor(() => warnings.some((message) => /a newer version of quorlock/.test(message)))
     const doctor = await quorlock(cluster.urls, 'doctor', '--prefix', keyPrefix)
     assert.equal(doctor.code, 2)
     assert.match(doctor.stdout, /^NO LOCKS from here: [\s\S]*newer version of quorlock[\s\S]*^Do +update quorlock/m)

@@ -23,10 +23,11 @@ describe('the signal of a lost lock', { concurrency: true }, () => {
   const TTL = 1000
 
   /** Resolves when `isOver()`, or 2 s after the end of the lock. */
-  const untilLate = (end, isOver) => waitFor(() => isOver() || performance.now() > end + 2000, { deadline: 20_000 })
+  const waitPastExpiry = (end, isOver) =>
+    waitFor(() => isOver() || performance.now() > end + 2000, { deadline: 20_000 })
 
   /** How many ms after the end of the lock the signal of a peer aborts. Infinity after more than 2 s. */
-  async function lateness(t, using, fault) {
+  async function measureAbortDelay(t, using, fault) {
     const nodes = await startProxies(t, cluster)
     const clients = await connectIoredis(t, getUrls(nodes), { enableOfflineQueue: false })
     return new Promise((resolve) => {
@@ -34,13 +35,13 @@ describe('the signal of a lost lock', { concurrency: true }, () => {
         const end = performance.now() + TTL
         signal.addEventListener('abort', () => resolve(performance.now() - end), { once: true })
         await fault(nodes)
-        await untilLate(end, () => signal.aborted)
+        await waitPastExpiry(end, () => signal.aborted)
         resolve(Number.POSITIVE_INFINITY)
       }).catch(() => {})
     })
   }
 
-  const shown = (late) =>
+  const describeDelay = (late) =>
     Number.isFinite(late)
       ? `aborted ${Math.round(late)} ms after the end of the lock`
       : 'not aborted 2,000 ms after that end'
@@ -56,13 +57,13 @@ describe('the signal of a lost lock', { concurrency: true }, () => {
     }
 
     test(`${peer.name} aborts its signal only after the lock has expired when the Redis servers refuse connections`, async (t) => {
-      const late = await lateness(t, using, faults['refuse connections'])
-      assertDefect(t, peer, { fails: late > 300, seen: shown(late) })
+      const late = await measureAbortDelay(t, using, faults['refuse connections'])
+      assertDefect(t, peer, { fails: late > 300, seen: describeDelay(late) })
     })
 
     test(`${peer.name} does not abort the signal of an expired lock when the Redis servers hang`, async (t) => {
-      const late = await lateness(t, using, faults.hang)
-      assertDefect(t, peer, { fails: late === Number.POSITIVE_INFINITY, seen: shown(late) })
+      const late = await measureAbortDelay(t, using, faults.hang)
+      assertDefect(t, peer, { fails: late === Number.POSITIVE_INFINITY, seen: describeDelay(late) })
     })
   }
 
@@ -72,8 +73,8 @@ describe('the signal of a lost lock', { concurrency: true }, () => {
         const { createRedlock } = peers.universal.api
         return createRedlock({ adapters: createUniversalAdapters(clients), key: uniqueKey(), ttl: TTL }).using(fn)
       }
-      const late = await lateness(t, using, fault)
-      assertDefect(t, peers.universal, { fails: late > 300, seen: shown(late) })
+      const late = await measureAbortDelay(t, using, fault)
+      assertDefect(t, peers.universal, { fails: late > 300, seen: describeDelay(late) })
     })
 
     test(`redis-semaphore still reports an expired lock as acquired when the Redis servers ${name}`, async (t) => {
@@ -89,7 +90,7 @@ describe('the signal of a lost lock', { concurrency: true }, () => {
       await mutex.acquire()
       const end = performance.now() + TTL
       await fault(nodes)
-      await untilLate(end, () => isLost)
+      await waitPastExpiry(end, () => isLost)
       const { isAcquired } = mutex
       mutex.stopRefresh()
       const seen = `2,000 ms after the end of the lock: isAcquired is ${isAcquired}, onLockLost ${isLost ? 'ran' : 'did not run'}`
@@ -104,14 +105,14 @@ describe('the signal of a lost lock', { concurrency: true }, () => {
       const lost = []
       redlock.on('lost', (event) => lost.push(event))
       const key = uniqueKey()
-      const asked = performance.now()
+      const requestedAt = performance.now()
       await redlock.withLock(key, TTL, async (lock) => {
         const { signal } = lock
         const fired = new Promise((resolve) => signal.addEventListener('abort', () => resolve(performance.now())))
         await fault(nodes)
         const at = await withTimeout(TTL * 10, fired, 'the abort')
         // There may have been a renewal just before the fault.
-        assert.ok(at - asked < TTL + 1000, `aborted ${at - asked} ms after asking for ${TTL} ms`)
+        assert.ok(at - requestedAt < TTL + 1000, `aborted ${at - requestedAt} ms after asking for ${TTL} ms`)
         assert.ok(signal.reason instanceof LockLostError, String(signal.reason))
         assert.equal(lock.isHeld, false)
         assert.equal(lock.remaining, 0)
@@ -186,14 +187,14 @@ describe('the result of the function', { concurrency: true }, () => {
 
 // The release of an expired lock is no error. One round is enough.
 describe('the release of an expired lock', { concurrency: true }, () => {
-  const gone = (key) => waitFor(async () => (await cluster.countHolding(key)) === 0)
+  const waitUntilExpired = (key) => waitFor(async () => (await cluster.countHolding(key)) === 0)
 
   for (const peer of [peers.redlock5, peers.sesamecare]) {
     test(`${peer.name} retries for over a second and then rejects when it releases an expired lock`, async (t) => {
       const key = uniqueKey()
       const redlock = new peer.Redlock(await connectIoredis(t, cluster.urls))
       const lock = await redlock.acquire([key], 100)
-      await gone(key)
+      await waitUntilExpired(key)
       const { error, ms } = await measureCall(() => lock.release())
       assertDefect(t, peer, {
         fails: error?.name === 'ExecutionError' && ms > 1000,
@@ -206,7 +207,7 @@ describe('the release of an expired lock', { concurrency: true }, () => {
     const key = uniqueKey()
     const redlock = await connectRedlock(t, cluster.urls, { retryCount: 50 })
     const lock = await redlock.acquire(key, 100)
-    await gone(key)
+    await waitUntilExpired(key)
     const { value, ms } = await measureCall(() => lock.release())
     assert.equal(value, 'expired')
     assert.ok(ms < 1000, `took ${ms} ms`)
@@ -217,7 +218,7 @@ describe('the release of an expired lock', { concurrency: true }, () => {
 // A lost lock must not end the process.
 describe('the process after a loss', { concurrency: true }, () => {
   /** Runs a fixture until it holds the lock, deletes its key, and waits for the end of the process. */
-  async function lose(t, script) {
+  async function runAndLoseLock(t, script) {
     const child = new Child(path.join(__dirname, 'fixtures', script), { args: [cluster.urls[0], uniqueKey()] })
     t.after(() => child.stop())
     const { redisKey } = await child.message((message) => message.redisKey)
@@ -226,7 +227,7 @@ describe('the process after a loss', { concurrency: true }, () => {
   }
 
   test('redis-semaphore crashes the process when a lock is lost', async (t) => {
-    const { code, stderr } = await lose(t, 'semaphore-holder.cjs')
+    const { code, stderr } = await runAndLoseLock(t, 'semaphore-holder.cjs')
     const reason = stderr.match(/Lost mutex for key[^\n]*/)?.[0]
     assertDefect(t, peers.semaphore, {
       fails: code !== 0 && reason !== undefined,
@@ -235,7 +236,7 @@ describe('the process after a loss', { concurrency: true }, () => {
   })
 
   test('quorlock keeps the process running when a lock is lost', async (t) => {
-    const { code, stdout, stderr } = await lose(t, 'quorlock-holder.cjs')
+    const { code, stdout, stderr } = await runAndLoseLock(t, 'quorlock-holder.cjs')
     assert.deepEqual({ code, stdout, stderr }, { code: 0, stdout: 'lost\n', stderr: '' })
   })
 })

@@ -13,7 +13,7 @@ describe('a short ttl', () => {
   const cluster = useCluster(1)
 
   /** How many scripts the node executes while `hold` runs. */
-  async function renewals(hold) {
+  async function countRenewals(hold) {
     const [server] = cluster.servers
     const count = () => server.countCalls('eval', 'evalsha')
     const before = await count()
@@ -26,7 +26,7 @@ describe('a short ttl', () => {
       const { createLock } = peers.universal.api
       const [adapter] = createUniversalAdapters(await connectIoredis(t, cluster.urls))
       const lock = createLock({ adapter, key: uniqueKey(), ttl })
-      const count = await renewals(() => lock.using(() => sleep(HOLD)))
+      const count = await countRenewals(() => lock.using(() => sleep(HOLD)))
       assertDefect(t, peers.universal, { fails: count > 100, seen: `ttl ${ttl}: ${count} extend calls in ${HOLD} ms` })
     })
   }
@@ -35,7 +35,7 @@ describe('a short ttl', () => {
     test(`quorlock renews a lock with a ttl of ${ttl} ms only a few times per ttl`, async (t) => {
       const redlock = await connectRedlock(t, cluster.urls)
       let held
-      const count = await renewals(() =>
+      const count = await countRenewals(() =>
         redlock.withLock(uniqueKey(), ttl, async (lock) => {
           await sleep(HOLD)
           held = lock.isHeld

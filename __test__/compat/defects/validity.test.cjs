@@ -20,19 +20,19 @@ const { getStateAfter, measureCall, waitFor } = require('../../../testbed/wait')
 describe('slow nodes', { concurrency: true }, () => {
   const cluster = useCluster(3)
 
-  async function slowNodes(t, ms, count = 3) {
+  async function startSlowableNodes(t, ms, count = 3) {
     const nodes = await startProxies(t, cluster)
-    const slow = () => {
+    const slowDown = () => {
       for (const node of nodes.slice(3 - count)) node.toServer.delay(ms)
     }
-    return { urls: getUrls(nodes), slow }
+    return { urls: getUrls(nodes), slowDown }
   }
 
   for (const peer of [peers.redlock5, peers.sesamecare]) {
     test(`${peer.name} returns an already expired lock when the Redis servers reply slower than the ttl`, async (t) => {
-      const { urls, slow } = await slowNodes(t, 400)
+      const { urls, slowDown } = await startSlowableNodes(t, 400)
       const clients = await connectIoredis(t, urls)
-      slow()
+      slowDown()
       const lock = await new peer.Redlock(clients, { retryCount: 0 }).acquire([uniqueKey()], 300)
       const left = lock.expiration - Date.now()
       assertDefect(t, peer, { fails: left < 0, seen: `400 ms slow nodes, ttl 300: a lock with ${left} ms of validity` })
@@ -40,9 +40,9 @@ describe('slow nodes', { concurrency: true }, () => {
   }
 
   test('quorlock grants no lock and leaves no key when the Redis servers reply slower than the ttl', async (t) => {
-    const { urls, slow } = await slowNodes(t, 400)
+    const { urls, slowDown } = await startSlowableNodes(t, 400)
     const redlock = await connectRedlock(t, urls)
-    slow()
+    slowDown()
     const key = uniqueKey()
     const { error } = await measureCall(() => redlock.acquire(key, 300, { retryCount: 0 }))
     assert.ok(error instanceof QuorumUnavailableError, String(error))
@@ -70,11 +70,11 @@ describe('slow nodes', { concurrency: true }, () => {
   })
 
   test('redis-semaphore reports success even though the lock has already expired on two of three servers', async (t) => {
-    const { urls, slow } = await slowNodes(t, 1500, 1)
+    const { urls, slowDown } = await startSlowableNodes(t, 1500, 1)
     const key = uniqueKey()
     const { RedlockMutex } = peers.semaphore.api
     const clients = await connectIoredis(t, urls)
-    slow()
+    slowDown()
     const mutex = new RedlockMutex(clients, key, { lockTimeout: 500, acquireTimeout: 5000, refreshInterval: 0 })
     const { value, ms } = await measureCall(() => mutex.tryAcquire())
     const left = await cluster.countHolding(`mutex:${key}`)
@@ -85,9 +85,9 @@ describe('slow nodes', { concurrency: true }, () => {
   })
 
   test('quorlock acquires a lock without waiting for one slow server out of three', async (t) => {
-    const { urls, slow } = await slowNodes(t, 5000, 1)
+    const { urls, slowDown } = await startSlowableNodes(t, 5000, 1)
     const redlock = await connectRedlock(t, urls, { nodeTimeout: 1000 })
-    slow()
+    slowDown()
     const { value: lock, ms } = await measureCall(() => redlock.acquire(uniqueKey(), 4000, { retryCount: 0 }))
     assert.ok(ms < 900, `took ${ms} ms`)
     assert.ok(lock.isHeld && lock.remaining > 50, `${lock.remaining} ms left`)

@@ -16,7 +16,7 @@ describe('half of an even number of nodes', { concurrency: true }, () => {
   const cluster = useCluster(4)
 
   /** Another client holds the key on half of these servers. */
-  async function heldByHalf(servers) {
+  async function lockOnHalf(servers) {
     const key = uniqueKey('half')
     for (const server of servers.slice(servers.length / 2)) await server.command('SET', key, 'foreign', 'PX', 60_000)
     return key
@@ -26,7 +26,7 @@ describe('half of an even number of nodes', { concurrency: true }, () => {
     for (const peer of [peers.redlock5, peers.sesamecare]) {
       test(`${peer.name} hangs when another client holds the lock on exactly half of ${count} servers`, async (t) => {
         const servers = cluster.servers.slice(0, count)
-        const key = await heldByHalf(servers)
+        const key = await lockOnHalf(servers)
         const redlock = new peer.Redlock(
           await connectIoredis(
             t,
@@ -44,7 +44,7 @@ describe('half of an even number of nodes', { concurrency: true }, () => {
 
     test(`quorlock fails promptly and removes its keys when another client holds the lock on exactly half of ${count} servers`, async (t) => {
       const servers = cluster.servers.slice(0, count)
-      const key = await heldByHalf(servers)
+      const key = await lockOnHalf(servers)
       const redlock = createRedlock(
         t,
         servers.map((server) => server.url),
@@ -74,7 +74,7 @@ describe('nodes of a failed round', { concurrency: true }, () => {
   const cluster = useCluster(3)
 
   /** The key is free on node 0. From hold() on, another client holds it on node 1 for 600 ms. Node 2 is down. */
-  async function briefContention() {
+  async function prepareBriefContention() {
     const key = uniqueKey('brief')
     return {
       key,
@@ -85,7 +85,7 @@ describe('nodes of a failed round', { concurrency: true }, () => {
 
   for (const peer of [peers.redlock5, peers.sesamecare]) {
     test(`${peer.name} is blocked by the keys of its own failed attempt after another client briefly held the lock`, async (t) => {
-      const { key, urls, hold } = await briefContention()
+      const { key, urls, hold } = await prepareBriefContention()
       const clients = await connectIoredis(t, urls, {
         enableOfflineQueue: false,
         lazyConnect: true,
@@ -103,7 +103,7 @@ describe('nodes of a failed round', { concurrency: true }, () => {
   }
 
   test('quorlock acquires the lock on a retry after another client briefly held it', async (t) => {
-    const { key, urls, hold } = await briefContention()
+    const { key, urls, hold } = await prepareBriefContention()
     const redlock = await connectRedlock(t, urls)
     await hold()
     const lock = await redlock.acquire(key, 5000)
@@ -120,7 +120,7 @@ describe('a SET without an answer', { concurrency: true }, () => {
   const single = useCluster(1)
 
   /** Another client holds the key on nodes 0 and 1. Node 2 grants the request, but its answer is lost. */
-  async function failedAttempt(nodes, key, acquire) {
+  async function failWithLostReply(nodes, key, acquire) {
     await Promise.all(cluster.servers.slice(0, 2).map((server) => server.command('SET', key, 'foreign', 'PX', TTL)))
     const lost = nodes[2].loseReply(key)
     const { error } = await measureCall(acquire)
@@ -134,7 +134,7 @@ describe('a SET without an answer', { concurrency: true }, () => {
     const { createRedlock: createUniversalLock } = peers.universal.api
     const adapters = createUniversalAdapters(await connectIoredis(t, getUrls(nodes)))
     const lock = createUniversalLock({ adapters, key, ttl: TTL, retryAttempts: 0 })
-    const error = await failedAttempt(nodes, key, () => lock.acquire())
+    const error = await failWithLostReply(nodes, key, () => lock.acquire())
     const left = await cluster.servers[2].command('PTTL', key)
     assertDefect(t, peers.universal, {
       fails: left > 1000,
@@ -146,7 +146,7 @@ describe('a SET without an answer', { concurrency: true }, () => {
     const nodes = await startProxies(t, cluster)
     const redlock = await connectRedlock(t, getUrls(nodes))
     const key = uniqueKey()
-    const error = await failedAttempt(nodes, key, () => redlock.acquire(key, TTL, { wait: 0 }))
+    const error = await failWithLostReply(nodes, key, () => redlock.acquire(key, TTL, { wait: 0 }))
     assert.equal(error?.code, 'ERR_LOCK_CONTENDED')
     await waitFor(async () => (await cluster.servers[2].command('EXISTS', key)) === 0, { what: 'the key is released' })
   })

@@ -26,7 +26,7 @@ class Shop {
   }
 }
 
-const open = (nodes = memory()) => RedlockModule.forRoot({ nodes })
+const redlockModule = (nodes = memory()) => RedlockModule.forRoot({ nodes })
 
 @Injectable({ scope: Scope.REQUEST })
 class PerRequest {
@@ -49,7 +49,7 @@ class Owner {
 }
 
 test('@WithLock locks the methods of request-scoped and transient providers', async (t) => {
-  const app = await start(t, { imports: [open()], providers: [PerRequest, Transient, Owner] })
+  const app = await start(t, { imports: [redlockModule()], providers: [PerRequest, Transient, Owner] })
   const one = await app.resolve(PerRequest)
   const two = await app.resolve(PerRequest)
   assert.notEqual(one, two)
@@ -65,12 +65,12 @@ test('@WithLock locks the methods of request-scoped and transient providers', as
 test('@WithLock on an object created with new uses the only running application, and throws if several are running', async (t) => {
   const perRequest = { provide: PerRequest, scope: Scope.REQUEST, useFactory: () => new PerRequest() }
   const several = { provide: 'several', useFactory: () => [new Shop(), new Shop()] }
-  const app = await start(t, { imports: [open()], providers: [perRequest, several] })
+  const app = await start(t, { imports: [redlockModule()], providers: [perRequest, several] })
   const [shop] = app.get<Shop[]>('several')
   assert.equal(await shop?.fixed(), 'lock:fixed')
   assert.equal(await (await app.resolve(PerRequest)).run(), 'lock:request')
   assert.equal(await new Shop().fixed(), 'lock:fixed')
-  const other = await start(t, { imports: [open()] })
+  const other = await start(t, { imports: [redlockModule()] })
   await assert.rejects(new Shop().fixed(), {
     message:
       '@WithLock() on Shop.fixed: several applications run in this process, and Nest did not make this object, so its ' +
@@ -95,8 +95,8 @@ test('a subclass inherits @WithLock methods and can add its own', async (t) => {
       return [currentLock()?.key, await this.fixed()]
     }
   }
-  const app = await start(t, { imports: [open()], providers: [Inherits, Adds] })
-  await start(t, { imports: [open()] })
+  const app = await start(t, { imports: [redlockModule()], providers: [Inherits, Adds] })
+  await start(t, { imports: [redlockModule()] })
   assert.equal(await app.get(Inherits).fixed(), 'lock:fixed')
   assert.deepEqual(await app.get(Adds).own(), ['lock:own', 'lock:fixed'])
   assert.equal(inspect(app.get(Inherits)), 'Inherits {}') // a log does not show the container
@@ -123,10 +123,10 @@ test('a @WithLock method fails with advice to inject RedlockService when the Red
 test("@WithLock uses the Redlock of the object's own application when several applications run in one process", async (t) => {
   const [first, second] = [memory(), memory()]
   const providers = [Shop, PerRequest, Transient, Owner]
-  const one = await start(t, { imports: [open(first)], providers })
+  const one = await start(t, { imports: [redlockModule(first)], providers })
   const { promise: finished, resolve: end } = createDeferred()
   const running = one.get(Shop).slow(finished)
-  const two = await start(t, { imports: [open(second)], providers })
+  const two = await start(t, { imports: [redlockModule(second)], providers })
   assert.equal(await two.get(Shop).slow(Promise.resolve()), 'slow')
   assert.equal(await two.get(Owner).helper.run(), 'lock:request')
   await assert.rejects(one.get(Shop).slow(finished), LockContendedError)
@@ -147,10 +147,10 @@ test('an application that failed to start does not affect @WithLock in the next 
     },
   }
   for (const provider of [failing, FailingStart]) {
-    await assert.rejects(start(t, { imports: [open()], providers: [provider, Shop] }), /half-way/)
+    await assert.rejects(start(t, { imports: [redlockModule()], providers: [provider, Shop] }), /half-way/)
     await assert.rejects(new Shop().fixed(), /found no Redlock/)
   }
-  await start(t, { imports: [open()] })
+  await start(t, { imports: [redlockModule()] })
   assert.equal(await new Shop().fixed(), 'lock:fixed')
 })
 
@@ -166,7 +166,7 @@ test('@WithLock methods already work during startup, in provider factories and i
     inject: [Shop, RedlockService],
     useFactory: async (shop: Shop) => seen.push(await shop.fixed()),
   }
-  await start(t, { imports: [open()], providers: [Shop, Early, factory] })
+  await start(t, { imports: [redlockModule()], providers: [Shop, Early, factory] })
   assert.deepEqual(seen, ['lock:fixed', 'lock:fixed'])
 })
 
@@ -175,14 +175,14 @@ test('@WithLock methods already work during startup, in provider factories and i
 type Package = Pick<typeof import('quorlock/nestjs'), 'RedlockModule' | 'RedlockService' | 'WithLock'> &
   Pick<typeof import('quorlock/nestjs/metrics'), 'RedlockMetricsModule'>
 
-const once: Package = { RedlockModule, RedlockService, WithLock, RedlockMetricsModule }
-const anew = (): Package => ({
+const loadedOnce: Package = { RedlockModule, RedlockService, WithLock, RedlockMetricsModule }
+const reloaded = (): Package => ({
   ...anotherCopy<Package>('quorlock/nestjs'),
   ...anotherCopy<Package>('quorlock/nestjs/metrics'),
 })
 
 /** What an application declares each time its modules are loaded; with metrics if there is a registry. */
-function declare(
+function declareApplication(
   { RedlockModule, RedlockService, WithLock, RedlockMetricsModule }: Package,
   { nodes, register }: Settings,
 ) {
@@ -220,31 +220,31 @@ interface Settings {
   register?: client.Registry
 }
 
-const ways: Record<string, (settings: Settings) => () => ReturnType<typeof declare>> = {
+const reloadKinds: Record<string, (settings: Settings) => () => ReturnType<typeof declareApplication>> = {
   'that reuses the loaded modules': (settings) => {
-    const declared = declare(once, settings)
+    const declared = declareApplication(loadedOnce, settings)
     return () => declared
   },
-  'that loads all modules and quorlock again': (settings) => () => declare(anew(), settings),
+  'that loads all modules and quorlock again': (settings) => () => declareApplication(reloaded(), settings),
 }
 
-for (const [how, way] of Object.entries(ways)) {
+for (const [how, createReloader] of Object.entries(reloadKinds)) {
   test(`after a hot reload ${how}, the new application can acquire a lock once the old application has closed`, async (t) => {
-    const declared = way({ nodes: (await servers(t)).map(({ url }) => url) })
+    const declared = createReloader({ nodes: (await servers(t)).map(({ url }) => url) })
     const old = declared()
     const oldApp = await start(t, old.metadata)
     const { promise: finished, resolve: end } = createDeferred()
     const oldJobs = oldApp.get(old.Jobs)
     const running = oldJobs.run(finished)
     await waitFor(() => oldJobs.redlock.stats().held === 1) // loading modules stops the event loop
-    const anew = declared()
-    const app = await start(t, anew.metadata)
-    const jobs = app.get(anew.Jobs)
+    const reloaded = declared()
+    const app = await start(t, reloaded.metadata)
+    const jobs = app.get(reloaded.Jobs)
     // The old application still holds the lock, so the nodes refuse it to the new one.
     await assert.rejects(jobs.run(finished), { code: 'ERR_LOCK_CONTENDED' })
     await oldApp.close()
     assert.equal(await jobs.run(Promise.resolve()), 'ran')
-    assert.equal(await (await app.resolve(anew.Request)).run(), 'ran')
+    assert.equal(await (await app.resolve(reloaded.Request)).run(), 'ran')
     await assert.rejects(oldJobs.run(finished), { code: 'ERR_REDLOCK_CLOSED' })
     end()
     assert.equal(await running, 'ran')
@@ -252,7 +252,7 @@ for (const [how, way] of Object.entries(ways)) {
 
   test(`after a hot reload ${how}, the new application records metrics even while the old one is still closing`, async (t) => {
     const register = new client.Registry()
-    const declared = way({ nodes: memory(), register })
+    const declared = createReloader({ nodes: memory(), register })
     /** Keeps the old application from ending, as a request does. */
     const { promise: finished, resolve: end } = createDeferred()
     t.after(end)
@@ -264,9 +264,9 @@ for (const [how, way] of Object.entries(ways)) {
     const { metadata } = declared()
     const oldApp = await start(t, { ...metadata, providers: [...metadata.providers, Lingering] })
     const closing = oldApp.close()
-    const anew = declared()
-    const app = await start(t, anew.metadata)
-    await app.get(anew.RedlockService, { strict: false }).withLock('lock:job', 5000, () => {})
+    const reloaded = declared()
+    const app = await start(t, reloaded.metadata)
+    await app.get(reloaded.RedlockService, { strict: false }).withLock('lock:job', 5000, () => {})
     end()
     await closing
     const held = /^quorlock_hold_seconds_count\{redlock="default",outcome="released"\} 1$/m

@@ -7,13 +7,13 @@ import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule'
 import { OncePerTick, RedlockModule } from 'quorlock/nestjs'
 import { blockEventLoop, moduleOf } from './support.js'
 
-const say = (what: string) => process.send?.(what)
+const sendToParent = (what: string) => process.send?.(what)
 
-function tellEnd(_target: object, _name: string, descriptor: TypedPropertyDescriptor<() => Promise<void>>) {
+function reportEnd(_target: object, _name: string, descriptor: TypedPropertyDescriptor<() => Promise<void>>) {
   const method = descriptor.value
   descriptor.value = async function () {
     await method?.call(this)
-    say('ended')
+    sendToParent('ended')
   }
 }
 
@@ -21,10 +21,10 @@ let names: string[] = []
 
 class Digest {
   @Cron('0 0 0 1 1 *', { name: 'digest' })
-  @tellEnd
+  @reportEnd
   @OncePerTick(() => names, { ttl: 500 })
   async send() {
-    say('sent')
+    sendToParent('sent')
   }
 }
 
@@ -34,7 +34,7 @@ async function main() {
   const imports = [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes })]
   const app = await NestFactory.createApplicationContext(moduleOf({ imports, providers: [Digest] }), { logger: false })
   const job = app.get(SchedulerRegistry).getCronJob('digest')
-  say('ready')
+  sendToParent('ready')
   const [{ due, busyFor }] = (await once(process, 'message')) as [{ due: number; busyFor: number }]
   const at = new Date(due)
   const CronTime = job.cronTime.constructor as new (source: string) => typeof job.cronTime

@@ -97,7 +97,7 @@ class OwnAnswers {
   }
 }
 
-interface Begin {
+interface AppOptions {
   filters?: ExceptionFilter[]
   providers?: Provider[]
   exceptionFilter?: boolean
@@ -107,7 +107,7 @@ for (const [name, adapter] of [
   ['Express', () => new ExpressAdapter()],
   ['Fastify', () => new FastifyAdapter()],
 ] as const) {
-  const begin = async (t: TestContext, { filters = [], providers = [], exceptionFilter }: Begin = {}) => {
+  const startApp = async (t: TestContext, { filters = [], providers = [], exceptionFilter }: AppOptions = {}) => {
     const unavailable = `redis://127.0.0.1:${await freePort()}`
     const imports = [
       RedlockModule.forRootAsync({ useFactory: () => ({ nodes: memory(), exceptionFilter }) }),
@@ -119,65 +119,65 @@ for (const [name, adapter] of [
     app.useGlobalFilters(...filters)
     await app.listen(0, '127.0.0.1')
     const { port } = app.getHttpServer().address()
-    const ask = async (path: string, init?: RequestInit) => {
+    const send = async (path: string, init?: RequestInit) => {
       const response = await fetch(new URL(path, `http://127.0.0.1:${port}/orders/`), init ?? {})
       const [retryAfter, connection] = ['retry-after', 'connection'].map((name) => response.headers.get(name))
       return { status: response.status, body: await response.json(), retryAfter, connection }
     }
     const request = (path: string) =>
       fetch(`http://127.0.0.1:${port}/orders/${path}`, { signal: AbortSignal.timeout(20_000) })
-    return { app, ask, request }
+    return { app, send, request }
   }
 
   test(`a @WithLock route on ${name} receives its parameters and body, whichever decorator comes first`, async (t) => {
-    const { ask } = await begin(t)
-    const above = await ask('above/7')
+    const { send } = await startApp(t)
+    const above = await send('above/7')
     assert.deepEqual([above.status, above.body, above.retryAfter], [200, { id: '7', key: 'order:7' }, null])
     const init = { method: 'POST', body: '{"amount":3}', headers: { 'content-type': 'application/json' } }
-    const { status, body } = await ask('below/8', init)
+    const { status, body } = await send('below/8', init)
     assert.deepEqual([status, body], [201, { id: '8', amount: 3, key: 'order:8' }])
   })
 
   test(`an application on ${name} responds with 409 when a lock is already held, and with 503 when Redis is unreachable`, async (t) => {
-    const { app, ask } = await begin(t)
+    const { app, send } = await startApp(t)
     const held = await app.get(RedlockService, { strict: false }).acquire('order:7', 30_000)
-    const refused = await ask('above/7')
+    const refused = await send('above/7')
     assert.deepEqual([refused.status, refused.retryAfter], [409, '1'])
     assert.equal(refused.body.code, 'ERR_LOCK_CONTENDED')
     await held.release()
-    assert.equal((await ask('above/7')).status, 200)
+    assert.equal((await send('above/7')).status, 200)
 
-    const unavailable = await ask('unavailable')
+    const unavailable = await send('unavailable')
     assert.deepEqual(
       [unavailable.status, unavailable.body.code, unavailable.retryAfter],
       [503, 'ERR_QUORUM_UNAVAILABLE', '1'],
     )
     assert.equal(unavailable.connection, 'keep-alive')
-    const contended = await ask('error/contended')
+    const contended = await send('error/contended')
     assert.deepEqual(Object.keys(contended.body), ['statusCode', 'error', 'message', 'code'])
     assert.deepEqual([contended.status, contended.retryAfter], [409, '1'])
     assert.doesNotMatch(JSON.stringify(contended.body), /secret/)
-    const retry = await ask('error/retry')
+    const retry = await send('error/retry')
     assert.deepEqual([retry.status, retry.retryAfter], [503, '3'])
     assert.doesNotMatch(JSON.stringify(retry.body), /redis-7/)
-    assert.equal((await ask('error/soon')).retryAfter, '1')
-    const closed = await ask('error/closed')
+    assert.equal((await send('error/soon')).retryAfter, '1')
+    const closed = await send('error/closed')
     assert.deepEqual([closed.status, closed.body.code], [503, 'ERR_REDLOCK_CLOSED'])
     assert.equal(closed.connection, 'close', 'the next try reaches another process')
     for (const mistake of ['reentrant', 'foreign']) {
-      const answer = await ask(`error/${mistake}`)
+      const answer = await send(`error/${mistake}`)
       assert.deepEqual([answer.body, answer.retryAfter], [{ statusCode: 500, message: 'Internal server error' }, null])
     }
-    assert.equal((await ask('error/other')).status, 500)
+    assert.equal((await send('error/other')).status, 500)
   })
 
   test(`the exception filter ends the response on ${name} if a lock error occurs after part of it was sent`, async (t) => {
-    const { request } = await begin(t)
+    const { request } = await startApp(t)
     assert.equal(await (await request('begun')).text(), 'begun')
   })
 
   test(`a controller on ${name} that handles the raw response still responds with 409 when its lock is held`, async (t) => {
-    const { request } = await begin(t)
+    const { request } = await startApp(t)
     assert.equal((await request('hijacked')).status, 409)
   })
 
@@ -203,14 +203,16 @@ for (const [name, adapter] of [
   })
 
   test(`the application's own exception filters take precedence on ${name}, and exceptionFilter: false disables the built-in one`, async (t) => {
-    const statusOf = async (options: Begin, path = 'error/contended') =>
-      (await (await begin(t, options)).ask(path)).status
-    const provided = (useClass: new () => ExceptionFilter) => ({ providers: [{ provide: APP_FILTER, useClass }] })
+    const statusOf = async (options: AppOptions, path = 'error/contended') =>
+      (await (await startApp(t, options)).send(path)).status
+    const withGlobalFilter = (useClass: new () => ExceptionFilter) => ({
+      providers: [{ provide: APP_FILTER, useClass }],
+    })
     assert.equal(await statusOf({}, '/own'), 418)
     assert.equal(await statusOf({ filters: [new Teapot()] }), 418)
-    assert.equal(await statusOf(provided(Teapot)), 418)
-    assert.equal(await statusOf(provided(Everything)), 500)
-    assert.equal(await statusOf({ ...provided(Everything), filters: [new RedlockExceptionFilter()] }), 409)
+    assert.equal(await statusOf(withGlobalFilter(Teapot)), 418)
+    assert.equal(await statusOf(withGlobalFilter(Everything)), 500)
+    assert.equal(await statusOf({ ...withGlobalFilter(Everything), filters: [new RedlockExceptionFilter()] }), 409)
     assert.equal(await statusOf({ exceptionFilter: false }), 500)
     assert.equal(await statusOf({ exceptionFilter: false }, '/own'), 418)
   })
@@ -218,7 +220,7 @@ for (const [name, adapter] of [
 
 // Beyond HTTP, a client would wait for ever without an answer, and an error that a filter throws ends the process.
 
-const tooLong = 20_000
+const TIMEOUT_MS = 20_000
 
 const contended = {
   status: 'error',
@@ -281,22 +283,22 @@ test('a microservice sends lock errors to its client, and does not crash when an
   await app.listen()
   const client = ClientProxyFactory.create({ transport: Transport.TCP, options })
   t.after(() => client.close())
-  const ask = (pattern: string, data: string) =>
-    lastValueFrom(client.send(pattern, data).pipe(timeout(tooLong))).catch((told) => told)
+  const send = (pattern: string, data: string) =>
+    lastValueFrom(client.send(pattern, data).pipe(timeout(TIMEOUT_MS))).catch((received) => received)
 
   const held = await app.get(RedlockService, { strict: false }).acquire('lock:secret', 30_000)
-  assert.deepEqual(await ask('work', ''), contended)
+  assert.deepEqual(await send('work', ''), contended)
   await lastValueFrom(client.emit('event', ''))
-  assert.deepEqual(await ask('fail', 'unavailable'), unavailable)
-  assert.deepEqual(await ask('fail', 'closed'), closed)
+  assert.deepEqual(await send('fail', 'unavailable'), unavailable)
+  assert.deepEqual(await send('fail', 'closed'), closed)
   // mistakes in the code
-  assert.deepEqual(await ask('fail', 'reentrant'), unknown)
-  assert.deepEqual(await ask('fail', 'other'), unknown)
+  assert.deepEqual(await send('fail', 'reentrant'), unknown)
+  assert.deepEqual(await send('fail', 'other'), unknown)
   await held.release()
-  assert.equal(await ask('work', ''), 'worked')
+  assert.equal(await send('work', ''), 'worked')
 })
 
-async function beginGateway(t: TestContext) {
+async function startGateway(t: TestContext) {
   const module = moduleOf({ imports: [RedlockModule.forRoot({ nodes: memory() })], providers: [Gateway] })
   const app = await NestFactory.create(module, silent)
   t.after(() => app.close())
@@ -305,33 +307,33 @@ async function beginGateway(t: TestContext) {
   return { redlock: app.get(RedlockService, { strict: false }), port: app.getHttpServer().address().port as number }
 }
 
-type Ask = (event: string, data?: string) => Promise<{ event: string; data: unknown }>
+type Send = (event: string, data?: string) => Promise<{ event: string; data: unknown }>
 
-async function checkGateway(redlock: RedlockService, ask: Ask) {
-  const exception = (said: object, pattern: string, data = '') => ({
+async function assertGatewayAnswers(redlock: RedlockService, send: Send) {
+  const exception = (fields: object, pattern: string, data = '') => ({
     event: 'exception',
-    data: { ...said, cause: { pattern, data } },
+    data: { ...fields, cause: { pattern, data } },
   })
   const held = await redlock.acquire('lock:secret', 30_000)
-  assert.deepEqual(await ask('work'), exception(contended, 'work'))
-  assert.deepEqual(await ask('fail', 'unavailable'), exception(unavailable, 'fail', 'unavailable'))
-  assert.deepEqual(await ask('fail', 'closed'), exception(closed, 'fail', 'closed'))
+  assert.deepEqual(await send('work'), exception(contended, 'work'))
+  assert.deepEqual(await send('fail', 'unavailable'), exception(unavailable, 'fail', 'unavailable'))
+  assert.deepEqual(await send('fail', 'closed'), exception(closed, 'fail', 'closed'))
   await held.release()
-  assert.deepEqual(await ask('work'), { event: 'done', data: 'worked' })
+  assert.deepEqual(await send('work'), { event: 'done', data: 'worked' })
 }
 
 test('a Socket.IO gateway sends lock errors to its client as exception events', async (t) => {
-  const { redlock, port } = await beginGateway(t)
+  const { redlock, port } = await startGateway(t)
   const socket = io(`http://127.0.0.1:${port}`)
   t.after(() => socket.close())
-  const ask: Ask = (event, data = '') => {
+  const send: Send = (event, data = '') => {
     const answer = new Promise<{ event: string; data: unknown }>((resolve) => {
       socket.offAny().onAny((event, data) => resolve({ event, data }))
     })
     socket.emit(event, data)
-    return withTimeout(tooLong, answer)
+    return withTimeout(TIMEOUT_MS, answer)
   }
-  await checkGateway(redlock, ask)
+  await assertGatewayAnswers(redlock, send)
 })
 
 test('the exception filter hides lock keys from GraphQL clients, and rethrows the original error for unknown transports', async (t) => {
@@ -366,5 +368,5 @@ test('the exception filter hides lock keys from GraphQL clients, and rethrows th
     assert.deepEqual(extensions, { code: 'ERR_LOCK_CONTENDED' })
     return !message.includes('ann') && cause === error
   })
-  for (const type of [[], ['rmq']] as const) await assert.rejects(call(...type), (told) => told === error)
+  for (const type of [[], ['rmq']] as const) await assert.rejects(call(...type), (received) => received === error)
 })

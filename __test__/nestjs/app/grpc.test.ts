@@ -73,7 +73,7 @@ const requests = {
 
 type Method = keyof typeof requests
 
-async function begin(t: TestContext, nodes: string) {
+async function startMicroservice(t: TestContext, nodes: string) {
   // The working directory is the temporary folder of the application.
   const protoPath = resolve('shop.proto')
   writeFileSync(protoPath, proto)
@@ -88,27 +88,27 @@ async function begin(t: TestContext, nodes: string) {
   const client = ClientProxyFactory.create(transport)
   t.after(() => client.close())
   const stock = client.getService<Record<Method, (request: object) => Observable<unknown>>>('Stock')
-  const ask = async (method: Method) => {
+  const callAndGetStatus = async (method: Method) => {
     const { code, details } = await failureOf(lastValueFrom(stock[method](requests[method]).pipe(timeout(20_000))))
     return [code, details]
   }
-  return { redlock: app.get(RedlockService, { strict: false }), ask }
+  return { redlock: app.get(RedlockService, { strict: false }), callAndGetStatus }
 }
 
 for (const method of Object.keys(requests) as Method[]) {
   test(`a gRPC client gets the status ABORTED when the lock of its ${method} call is already held`, async (t) => {
-    const { redlock, ask } = await begin(t, memory())
+    const { redlock, callAndGetStatus } = await startMicroservice(t, memory())
     const held = await redlock.acquire('lock:secret', 60_000)
-    assert.deepEqual(await ask(method), [status.ABORTED, 'This is busy. Please try again in a moment.'])
+    assert.deepEqual(await callAndGetStatus(method), [status.ABORTED, 'This is busy. Please try again in a moment.'])
     await held.release()
   })
 }
 
 test('a gRPC client gets the status UNAVAILABLE when Redis is unreachable or the Redlock is closed', async (t) => {
-  const { redlock, ask } = await begin(t, `redis://127.0.0.1:${await freePort()}`)
+  const { redlock, callAndGetStatus } = await startMicroservice(t, `redis://127.0.0.1:${await freePort()}`)
   const unavailable = [status.UNAVAILABLE, 'This is not available right now. Please try again in a moment.']
-  assert.deepEqual(await ask('unary'), unavailable)
+  assert.deepEqual(await callAndGetStatus('unary'), unavailable)
 
   await redlock.close()
-  assert.deepEqual(await ask('unary'), unavailable)
+  assert.deepEqual(await callAndGetStatus('unary'), unavailable)
 })

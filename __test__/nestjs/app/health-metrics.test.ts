@@ -26,12 +26,12 @@ class Health {
   }
 }
 
-const parts = { providers: [RedlockHealthIndicator], controllers: [Health] }
+const healthMetadata = { providers: [RedlockHealthIndicator], controllers: [Health] }
 
 test('the health check reports up, degraded or down as Redis servers stop responding or run out of memory, and leaves no key behind', async (t) => {
   const nodes = await servers(t)
   const redlock = RedlockModule.forRoot({ nodes: nodes.map(({ url }) => url), nodeTimeout: 200, logger: false })
-  const module = moduleOf({ imports: [redlock, TerminusModule.forRoot({ logger: false })], ...parts })
+  const module = moduleOf({ imports: [redlock, TerminusModule.forRoot({ logger: false })], ...healthMetadata })
   const app: INestApplication = await NestFactory.create(module, new ExpressAdapter(), { logger: false })
   t.after(() => app.close())
   await app.listen(0, '127.0.0.1')
@@ -43,54 +43,54 @@ test('the health check reports up, degraded or down as Redis servers stop respon
     return { http: response.status, ...details.redlock }
   }
   /** The answer with so many votes. On a busy machine the next answer may have others. */
-  const becomes = async (voting: number) => {
+  const waitForVotingNodes = async (voting: number) => {
     let answer: Answer = { http: 0 }
-    const isSo = async () => {
+    const hasExpectedVotes = async () => {
       answer = await check()
       return answer.voting === voting
     }
-    await waitFor(isSo, { what: `${voting} nodes vote` })
+    await waitFor(hasExpectedVotes, { what: `${voting} nodes vote` })
     return answer
   }
   // New servers are trusted only once their records have been read, which needs a quorum of them to answer.
   await app.get(RedlockService, { strict: false }).connect({ timeout: 60_000 })
-  const { nodes: shown, ...rest } = await becomes(3)
+  const { nodes: shown, ...rest } = await waitForVotingNodes(3)
   assert.deepEqual(rest, { http: 200, status: 'up', voting: 3, quorum: 2 })
   assert.deepEqual(Object.values(shown ?? {}), ['up', 'up', 'up'])
 
   nodes[2]?.pause()
-  const half = await becomes(2)
+  const half = await waitForVotingNodes(2)
   assert.equal(half.http, 200)
   if (nest === 12) assert.equal(half.status, 'degraded')
   else assert.deepEqual([half.status, half.degraded], ['up', true])
 
   nodes[1]?.pause()
-  const down = await becomes(1)
+  const down = await waitForVotingNodes(1)
   assert.deepEqual([down.http, down.status], [503, 'down'])
 
   nodes[1]?.resume()
   nodes[2]?.resume()
-  await becomes(3)
+  await waitForVotingNodes(3)
   await app.get(RedlockService, { strict: false }).connect() // writes the record of the nodes in use
   for (const node of nodes) {
-    const hasOnlyRecord = async () => String(await node.command('KEYS', '*')) === ':quorlock:nodes'
-    await waitFor(hasOnlyRecord, { what: 'the test lock has expired' })
+    const hasOnlyNodesKey = async () => String(await node.command('KEYS', '*')) === ':quorlock:nodes'
+    await waitFor(hasOnlyNodesKey, { what: 'the test lock has expired' })
   }
 
   // The user of a service may be permitted to use only the keys of its locks.
   for (const node of nodes) await node.command('ACL', 'SETUSER', 'default', 'resetkeys', '~lock:*', '~:quorlock:*')
   await app.get(RedlockService, { strict: false }).withLock('lock:a', 1000, () => {})
-  await becomes(3)
+  await waitForVotingNodes(3)
 
   // They answer and give no locks. The check needs no call to notice that, or the end of it.
   for (const node of nodes) await node.command('CONFIG', 'SET', 'maxmemory', '1')
-  assert.equal((await becomes(0)).status, 'down')
+  assert.equal((await waitForVotingNodes(0)).status, 'down')
   const refused = await failureOf(app.get(RedlockService, { strict: false }).acquire('key', 1000, { wait: 0 }))
   assert.equal(refused.code, 'ERR_QUORUM_UNAVAILABLE')
-  assert.equal((await becomes(0)).status, 'down')
+  assert.equal((await waitForVotingNodes(0)).status, 'down')
 
   for (const node of nodes) await node.command('CONFIG', 'SET', 'maxmemory', '0')
-  assert.equal((await becomes(3)).status, 'up')
+  assert.equal((await waitForVotingNodes(3)).status, 'up')
 })
 
 test('the health check reports degraded, not down, while recently restarted Redis servers are needed to grant locks', async (t) => {
@@ -98,7 +98,7 @@ test('the health check reports degraded, not down, while recently restarted Redi
   const redlock = new Redlock({ nodes: nodes.map(({ url }) => url), nodeTimeout: 5000 })
   t.after(() => redlock.close())
   const imports = [RedlockModule.forRoot({ nodes: memory(), logger: false }), TerminusModule.forRoot({ logger: false })]
-  const indicator = (await start(t, { imports, ...parts })).get(RedlockHealthIndicator)
+  const indicator = (await start(t, { imports, ...healthMetadata })).get(RedlockHealthIndicator)
   const countNodes = (wanted: string) => redlock.stats().nodes.filter(({ state }) => state === wanted).length
   await waitFor(() => countNodes('up') === 3)
 
@@ -113,7 +113,7 @@ test('the health check reports degraded, not down, while recently restarted Redi
 
 test('the health indicator can check a Redlock given by name or as an object, and reports one that is closing as down', async (t) => {
   const named = RedlockModule.forRoot({ nodes: memory(), name: 'orders', logger: false })
-  const app = await start(t, { imports: [named, TerminusModule.forRoot({ logger: false })], ...parts })
+  const app = await start(t, { imports: [named, TerminusModule.forRoot({ logger: false })], ...healthMetadata })
   const indicator = app.get(RedlockHealthIndicator)
   const ofName = await indicator.isHealthy('orders', { name: 'orders' })
   assert.equal(ofName.orders.status, 'up')
@@ -136,7 +136,7 @@ class Jobs {
 }
 
 /** How many locks were released, by the name of the instance and the class of the keys. */
-async function held(register: client.Registry) {
+async function listReleaseCounts(register: client.Registry) {
   const lines = (await register.metrics()).split('\n').filter((line) => line.startsWith('quorlock_hold_seconds_count'))
   const read = (line: string, label: string) => line.match(new RegExp(`\\b${label}="([^"]*)"`))?.[1]
   const counted = lines.filter((line) => !line.endsWith(' 0'))
@@ -157,7 +157,7 @@ test('RedlockMetricsModule records two Redlock instances separately in any impor
     const app = await start(t, { imports, providers: [Jobs] })
     await app.get(Jobs).run()
     await app.get(Jobs).stock.withLock('variant:1', 1000, () => {})
-    assert.deepEqual(await held(register), ['default job 1', 'stock variant 1'])
+    assert.deepEqual(await listReleaseCounts(register), ['default job 1', 'stock variant 1'])
     await app.close()
     assert.deepEqual(register.getMetricsAsArray(), [])
   }
@@ -169,7 +169,7 @@ test('RedlockMetricsModule finds the Redlock through its imports option, and fai
   const metrics = (imports: object[]) => RedlockMetricsModule.forRoot({ client, register, imports })
   const app = await start(t, { imports: [metrics([redlock])] })
   await app.get(RedlockService, { strict: false }).withLock('key', 1000, () => {})
-  assert.deepEqual(await held(register), ['default undefined 1'])
+  assert.deepEqual(await listReleaseCounts(register), ['default undefined 1'])
   await app.close()
   await assert.rejects(start(t, { imports: [metrics([])] }), {
     code: 'ERR_QUORLOCK_NOT_PROVIDED',
@@ -202,7 +202,7 @@ test('RedlockMetricsModule reports to an OpenTelemetry meter and tracer when giv
 
 test('RedlockMetricsModule.forRoot() throws for an unknown option or a name that is not a string', () => {
   // biome-ignore lint/suspicious/noExplicitAny: what a JavaScript user may give
-  const wrong = (options: any) => () => RedlockMetricsModule.forRoot(options)
-  assert.throws(wrong({ names: ['a'] }), { code: 'ERR_INVALID_ARG_VALUE' })
-  assert.throws(wrong({ name: 7 }), { code: 'ERR_INVALID_ARG_TYPE', message: /name/ })
+  const forRootWith = (options: any) => () => RedlockMetricsModule.forRoot(options)
+  assert.throws(forRootWith({ names: ['a'] }), { code: 'ERR_INVALID_ARG_VALUE' })
+  assert.throws(forRootWith({ name: 7 }), { code: 'ERR_INVALID_ARG_TYPE', message: /name/ })
 })

@@ -29,15 +29,15 @@ class Relay implements LeadershipHooks {
   }
 }
 
-const application = (t: TestContext, provider: Provider, nodes = memory(), logger = new Recorder()) =>
+const startApp = (t: TestContext, provider: Provider, nodes = memory(), logger = new Recorder()) =>
   start(t, { imports: [RedlockModule.forRoot({ nodes, logger, shutdownTimeout: 30_000 })], providers: [provider] })
 
 test('a @LeaderElection provider stays leader until shutdown, and hands over only after onLeadershipLost has finished', async (t) => {
   const nodes = memory()
-  const app = await application(t, Relay, nodes)
+  const app = await startApp(t, Relay, nodes)
   const first = app.get(Relay)
   await waitFor(() => first.lock)
-  const other = await application(t, { provide: Relay, useFactory: () => new Relay() }, nodes)
+  const other = await startApp(t, { provide: Relay, useFactory: () => new Relay() }, nodes)
   const second = other.get(Relay)
   await waitFor(() => other.get(RedlockService).stats().waiting === 1)
 
@@ -68,7 +68,7 @@ test('shutdown does not hang when onLeadershipAcquired keeps running until onLea
     }
   }
 
-  const app = await application(t, Looping)
+  const app = await startApp(t, Looping)
   const relay = app.get(Looping)
   await waitFor(() => relay.lock)
   await app.close()
@@ -84,7 +84,7 @@ test('when onLeadershipAcquired throws, the error is logged, onLeadershipLost ru
   }
 
   const logger = new Recorder()
-  const relay = (await application(t, Failing, memory(), logger)).get(Failing)
+  const relay = (await startApp(t, Failing, memory(), logger)).get(Failing)
   await waitFor(() => relay.calls.length === 3)
   assert.deepEqual(relay.calls, ['acquired', 'lost', 'acquired'])
   assert.match(logger.lines.join('\n'), /@LeaderElection\(\) on Relay failed, .*: no broker/)
@@ -105,9 +105,9 @@ test("when onLeadershipAcquired fails, the lock's signal aborts and another appl
 
   const nodes = memory()
   const logger = new Recorder()
-  const first = (await application(t, HalfStarted, nodes, logger)).get(HalfStarted)
+  const first = (await startApp(t, HalfStarted, nodes, logger)).get(HalfStarted)
   await waitFor(() => first.lock)
-  const other = await application(t, Relay, nodes)
+  const other = await startApp(t, Relay, nodes)
   await waitFor(() => other.get(RedlockService).stats().waiting === 1)
 
   failure.resolve()
@@ -188,7 +188,7 @@ for (const failingPlace of PLACES) {
       /no broker/,
     )
 
-    const healthy = (await application(t, Relay, nodes)).get(Relay)
+    const healthy = (await startApp(t, Relay, nodes)).get(Relay)
     await waitFor(() => healthy.lock ?? broken.lock)
     assert.deepEqual(broken.calls, [])
   })
@@ -243,7 +243,7 @@ test('an application refuses to start if a @LeaderElection provider is request-s
   @LeaderElection('lock:deaf')
   class Deaf {}
 
-  await assert.rejects(application(t, PerRequest), /must be a singleton/)
-  await assert.rejects(application(t, Deaf), /needs the method onLeadershipAcquired/)
+  await assert.rejects(startApp(t, PerRequest), /must be a singleton/)
+  await assert.rejects(startApp(t, Deaf), /needs the method onLeadershipAcquired/)
   await assert.rejects(start(t, { providers: [Relay] }), /@LeaderElection\(\) on Relay: found no Redlock/)
 })

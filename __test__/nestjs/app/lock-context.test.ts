@@ -29,7 +29,7 @@ class Orders {
   }
 }
 
-async function begin(t: TestContext, fallback?: 'local', nodes = memory()) {
+async function startApp(t: TestContext, fallback?: 'local', nodes = memory()) {
   const logger = new Recorder()
   const imports = [RedlockModule.forRoot({ nodes, keyPrefix: 'shop:', logger, fallback })]
   const app = await start(t, { imports, providers: [Orders] })
@@ -42,7 +42,7 @@ for (const [method, call] of Object.entries(calls)) {
     const subject = `${method}()${fallback ? ' with a fallback' : ''}`
 
     test(`currentLock() returns the inner lock inside a callback of ${subject}, and the outer lock again afterwards`, async (t) => {
-      const { redlock, orders } = await begin(t, fallback)
+      const { redlock, orders } = await startApp(t, fallback)
       let isCurrent = false
 
       const outer = await orders.pay(async () => {
@@ -56,7 +56,7 @@ for (const [method, call] of Object.entries(calls)) {
     })
 
     test(`locking the same key again inside a callback of ${subject} fails with an error that is marked as reentrant`, async (t) => {
-      const { redlock, orders } = await begin(t, fallback)
+      const { redlock, orders } = await startApp(t, fallback)
 
       const error = await failureOf(call(redlock, 'lock:order', () => orders.pay(() => {})))
       assert.equal(error.reentrant, true)
@@ -65,7 +65,7 @@ for (const [method, call] of Object.entries(calls)) {
   }
 
   test(`${method}() logs a warning when it waits for a lock that its own caller holds, and acquires the lock after the release`, async (t) => {
-    const { redlock, warnings } = await begin(t)
+    const { redlock, warnings } = await startApp(t)
     let inner: Promise<unknown> | undefined
 
     await redlock.withLock('lock:order', ttl, async () => {
@@ -78,7 +78,7 @@ for (const [method, call] of Object.entries(calls)) {
   })
 
   test(`${method}() throws a TypeError if its callback is missing or is a generator function`, async (t) => {
-    const { redlock } = await begin(t)
+    const { redlock } = await startApp(t)
     for (const callback of [undefined, function* () {}]) {
       const invalid = async () => Reflect.apply(Reflect.get(redlock, method), redlock, ['lock:order', ttl, callback])
       await assert.rejects(invalid, { name: 'TypeError', message: /\bfn\b/ })
@@ -94,7 +94,7 @@ for (const [method, call] of Object.entries(calls)) {
 }
 
 test("the warning about waiting for one's own lock is logged only once for each place in the code", async (t) => {
-  const { redlock, warnings } = await begin(t)
+  const { redlock, warnings } = await startApp(t)
   const callbacks = [() => 'ship', () => 'ship', () => 'archive']
 
   await redlock.withLock('lock:order', ttl, () =>
@@ -108,7 +108,7 @@ test("the warning about waiting for one's own lock is logged only once for each 
 })
 
 test('the signal of currentLock() aborts inside a withLock() callback when the lock is lost', async (t) => {
-  const { redlock } = await begin(t)
+  const { redlock } = await startApp(t)
   const work = async (lock: Lock) => {
     await waitFor(() => lock.signal.aborted)
     currentLock()?.signal.throwIfAborted()
@@ -117,7 +117,7 @@ test('the signal of currentLock() aborts inside a withLock() callback when the l
 })
 
 test('currentLock() and the detection of self-deadlocks also work for a lock that the fallback has granted', async (t) => {
-  const { redlock } = await begin(t, 'local', `redis://127.0.0.1:${await freePort()}`)
+  const { redlock } = await startApp(t, 'local', `redis://127.0.0.1:${await freePort()}`)
 
   await redlock.withLock('lock:order', ttl, async () => {
     assert.equal(currentLock()?.degraded, true)

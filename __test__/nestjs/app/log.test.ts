@@ -21,11 +21,11 @@ test('RedlockModule logs one line whenever a Redis server goes down or comes up,
   // On a busy machine, the other nodes may be late, too.
   const lines = () => logger.lines.filter((line) => line.includes(`:${node.port} `))
   node.pause()
-  const tries = async () => {
+  const lockAndCheckLog = async () => {
     await redlock.withLock('lock:a', 5000, () => {})
     return lines().length > 1
   }
-  await waitFor(tries, { what: 'the node is found to be down' })
+  await waitFor(lockAndCheckLog, { what: 'the node is found to be down' })
   node.resume()
   await waitFor(() => lines().length > 2, { what: 'the node is up again' })
   assert.match(lines()[1] ?? '', /^warn \[Redlock\] node \S+ is down: /)
@@ -90,15 +90,15 @@ test('RedlockModule logs once when it switches to the fallback and once when Red
   const redlock = (await start(t, { imports: [module] })).get(RedlockService, { strict: false })
   await redlock.connect()
   const ours = () => logger.lines.filter((line) => !/ node \S+ is /.test(line))
-  const given = (degraded: boolean) => async () =>
+  const grantsLock = (degraded: boolean) => async () =>
     redlock.withLock('lock:a', 5000, (lock) => lock.degraded === degraded)
   for (const node of nodes.slice(1)) node.pause()
-  await waitFor(given(true), { what: 'the fallback gives locks' })
+  await waitFor(grantsLock(true), { what: 'the fallback gives locks' })
   const { timedOut } = redlock.stats()
-  const isAsked = async () => (await given(true)()) && redlock.stats().timedOut > timedOut + 1
-  await waitFor(isAsked, { what: 'calls ask the nodes first, once a second' })
+  const hasRetriedNodes = async () => (await grantsLock(true)()) && redlock.stats().timedOut > timedOut + 1
+  await waitFor(hasRetriedNodes, { what: 'calls ask the nodes first, once a second' })
   for (const node of nodes.slice(1)) node.resume()
-  await waitFor(given(false), { what: 'the nodes give locks' })
+  await waitFor(grantsLock(false), { what: 'the nodes give locks' })
   await waitFor(() => ours().length === 2)
   const voted = `${nodes
     .slice(1)
@@ -175,22 +175,22 @@ test('a warning about Redis evicting keys goes to the logger, and becomes a proc
   const [node] = (await servers(t, 1)) as [Server]
   await node.command('CONFIG', 'SET', 'maxmemory', '100mb')
   await node.command('CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru')
-  const told: string[] = []
-  const note = ({ message }: Error) => told.push(message)
-  process.on('warning', note)
-  t.after(() => process.off('warning', note))
-  const started = async (logger: Recorder | false) => {
+  const processWarnings: string[] = []
+  const recordWarning = ({ message }: Error) => processWarnings.push(message)
+  process.on('warning', recordWarning)
+  t.after(() => process.off('warning', recordWarning))
+  const startAndConnect = async (logger: Recorder | false) => {
     const module = RedlockModule.forRoot({ nodes: node.url, clientName: `with ${logger}`, logger })
     await (await start(t, { imports: [module] })).get(RedlockService, { strict: false }).connect()
   }
   const logger = new Recorder()
-  await started(logger)
+  await startAndConnect(logger)
   await waitFor(() =>
     logger.lines.some((line) => /^warn \[Redlock\] \S+: the server evicts keys.* \[QUORLOCK_EVICTION\]$/.test(line)),
   )
-  assert.equal(told.length, 0)
-  await started(false)
-  await waitFor(() => told.some((text) => text.includes('the server evicts keys')))
+  assert.equal(processWarnings.length, 0)
+  await startAndConnect(false)
+  await waitFor(() => processWarnings.some((text) => text.includes('the server evicts keys')))
 })
 
 test("RedlockModule logs through Nest's logger under the instance's name by default, and is silent with logger: false", async (t) => {
@@ -215,15 +215,15 @@ test('RedlockModule warns about fieldResolverEnhancers when GraphQL field resolv
     @SetMetadata('graphql:resolve_property', true)
     total() {}
   }
-  const isWarned = async (useValue: object, ...resolvers: (typeof Carts)[]) => {
+  const logsWarning = async (useValue: object, ...resolvers: (typeof Carts)[]) => {
     const logger = new Recorder()
     const providers = [{ provide: 'GqlModuleOptions', useValue }, ...resolvers]
     await start(t, { imports: [RedlockModule.forRoot({ nodes: memory(), logger })], providers })
     return logger.lines.some((line) => /in Carts, .* fieldResolverEnhancers: \['filters'\]/.test(line))
   }
 
-  assert.equal(await isWarned({}, Carts), true)
-  assert.equal(await isWarned({ fieldResolverEnhancers: ['guards'] }, Carts), true)
-  assert.equal(await isWarned({ fieldResolverEnhancers: ['filters'] }, Carts), false)
-  assert.equal(await isWarned({}), false)
+  assert.equal(await logsWarning({}, Carts), true)
+  assert.equal(await logsWarning({ fieldResolverEnhancers: ['guards'] }, Carts), true)
+  assert.equal(await logsWarning({ fieldResolverEnhancers: ['filters'] }, Carts), false)
+  assert.equal(await logsWarning({}), false)
 })

@@ -104,17 +104,17 @@ class Injecting extends Orders {
 }
 Reflect.defineMetadata('design:paramtypes', [RedlockService], Injecting)
 
-const running = () => ({ withLock: mock.fn((_key: string, _ttl: number, run: () => unknown) => run()) })
+const createPassThroughMock = () => ({ withLock: mock.fn((_key: string, _ttl: number, run: () => unknown) => run()) })
 
 test('@WithLock uses a mock of RedlockService that is provided in another module', async () => {
   const feature = moduleOf({ providers: [Orders], exports: [Orders] })
-  const providers = [{ provide: RedlockService, useValue: running() }]
+  const providers = [{ provide: RedlockService, useValue: createPassThroughMock() }]
   const module = await Test.createTestingModule({ imports: [feature], providers }).compile()
   assert.equal(await module.get(Orders, { strict: false }).place(1), 'placed 1')
 })
 
 test("@WithLock uses a mock of RedlockService that was created by Nest's useMocker()", async () => {
-  const redlock = running()
+  const redlock = createPassThroughMock()
   const module = await Test.createTestingModule({ providers: [Injecting] })
     .useMocker((token) => (token === RedlockService ? redlock : undefined))
     .compile()

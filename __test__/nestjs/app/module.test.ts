@@ -22,7 +22,7 @@ class Clerk {
 }
 
 @Injectable()
-class Two {
+class TwoInstances {
   @InjectRedlock('orders') readonly orders!: Redlock
   @InjectRedlock('reports') readonly reports!: Redlock
 }
@@ -44,8 +44,8 @@ test('two RedlockModules with different names provide independent Redlock instan
     RedlockModule.forRoot({ nodes: memory(), name: 'orders' }),
     RedlockModule.forRootAsync({ name: 'reports', useFactory: () => ({ nodes: memory() }) }),
   ]
-  const app = await start(t, { imports, providers: [Two] })
-  const { orders, reports } = app.get(Two)
+  const app = await start(t, { imports, providers: [TwoInstances] })
+  const { orders, reports } = app.get(TwoInstances)
   assert.notEqual(orders, reports)
   const held = await orders.acquire('key', 5000)
   const other = await reports.acquire('key', 5000)
@@ -63,10 +63,10 @@ class ConfigModule {}
 
 @Injectable()
 class Options implements RedlockOptionsFactory {
-  readonly asked: string[] = []
+  readonly requestedNames: string[] = []
   constructor(readonly config: Config) {}
   async createRedlockOptions(name: string) {
-    this.asked.push(name)
+    this.requestedNames.push(name)
     return { nodes: this.config.nodes, clientName: 'from-a-class' }
   }
 }
@@ -86,7 +86,7 @@ for (const [how, options] of Object.entries({
   test(`RedlockModule.forRootAsync() provides a working Redlock when it is configured with ${how}`, async (t) => {
     const app = await start(t, { imports: [RedlockModule.forRootAsync(options)], providers: [Clerk] })
     assert.equal(await app.get(Clerk).redlock.withLock('key', 1000, () => 'ran'), 'ran')
-    if (how === 'useExisting') assert.deepEqual(app.get(Options, { strict: false }).asked, ['default'])
+    if (how === 'useExisting') assert.deepEqual(app.get(Options, { strict: false }).requestedNames, ['default'])
   })
 }
 
@@ -151,44 +151,47 @@ test('RedlockModule.forRoot() rejects invalid options without revealing the pass
     assert.doesNotMatch(`${error.stack}`, /geheim/)
   }
   // biome-ignore lint/suspicious/noExplicitAny: what a JavaScript user may give
-  const wrong = (options: any) => () => RedlockModule.forRoot(options)
-  assert.throws(wrong(undefined), { code: 'ERR_INVALID_ARG_TYPE' })
-  assert.throws(wrong({ nodes: 'memory', name: 7 }), /name must be a string; got 7/)
-  assert.throws(wrong({ nodes: 'memory', name: '' }), /name must not be empty/)
-  assert.throws(wrong({ nodes: 'memory', isGlobal: 1 }), /isGlobal must be true or false; got 1/)
-  assert.throws(wrong({ nodes: 'memory', shutdownTimeout: -1 }), { code: 'ERR_OUT_OF_RANGE' })
-  assert.throws(wrong({ nodes: 'memory', logger: { log() {} } }), /logger must be/)
+  const configureWith = (options: any) => () => RedlockModule.forRoot(options)
+  assert.throws(configureWith(undefined), { code: 'ERR_INVALID_ARG_TYPE' })
+  assert.throws(configureWith({ nodes: 'memory', name: 7 }), /name must be a string; got 7/)
+  assert.throws(configureWith({ nodes: 'memory', name: '' }), /name must not be empty/)
+  assert.throws(configureWith({ nodes: 'memory', isGlobal: 1 }), /isGlobal must be true or false; got 1/)
+  assert.throws(configureWith({ nodes: 'memory', shutdownTimeout: -1 }), { code: 'ERR_OUT_OF_RANGE' })
+  assert.throws(configureWith({ nodes: 'memory', logger: { log() {} } }), /logger must be/)
   for (const options of [{ nodes: 'memory', node: 1 }, { node: 1 }]) {
     await assert.rejects(
-      start(t, { imports: [wrong(options)()] }),
+      start(t, { imports: [configureWith(options)()] }),
       /known names; got "node"\. The known ones are nodes, .*, shutdownTimeout, logger, exceptionFilter, name, isGlobal$/,
     )
   }
-  await assert.rejects(start(t, { imports: [wrong({ shutdowntimeout: 1 })()] }), /Did you mean shutdownTimeout\?$/)
+  await assert.rejects(
+    start(t, { imports: [configureWith({ shutdowntimeout: 1 })()] }),
+    /Did you mean shutdownTimeout\?$/,
+  )
 })
 
 test('RedlockModule.forRootAsync() rejects invalid options and invalid results of its factory', async (t) => {
   // biome-ignore lint/suspicious/noExplicitAny: what a JavaScript user may give
-  const wrong = (options: any) => () => RedlockModule.forRootAsync(options)
+  const configureWith = (options: any) => () => RedlockModule.forRootAsync(options)
   const useFactory = () => ({ nodes: 'memory' })
-  assert.throws(wrong(null), { code: 'ERR_INVALID_ARG_TYPE' })
-  assert.throws(wrong({}), /one of useFactory, useClass and useExisting; got undefined/)
-  assert.throws(wrong({ useFactory, useClass: Options }), /got "useFactory and useClass"/)
-  assert.throws(wrong({ useFactory: 'x' }), /useFactory must be a function/)
-  assert.throws(wrong({ useFactory, inject: Config }), /inject must be an array/)
-  assert.throws(wrong({ useFactory, nodes: 'redis://:geheim@host' }), (error: Error) => {
+  assert.throws(configureWith(null), { code: 'ERR_INVALID_ARG_TYPE' })
+  assert.throws(configureWith({}), /one of useFactory, useClass and useExisting; got undefined/)
+  assert.throws(configureWith({ useFactory, useClass: Options }), /got "useFactory and useClass"/)
+  assert.throws(configureWith({ useFactory: 'x' }), /useFactory must be a function/)
+  assert.throws(configureWith({ useFactory, inject: Config }), /inject must be an array/)
+  assert.throws(configureWith({ useFactory, nodes: 'redis://:geheim@host' }), (error: Error) => {
     assert.match(error.message, /known names; got "nodes"\. The known ones are imports, .*, name, isGlobal$/)
     assert.doesNotMatch(error.message, /geheim/)
     return true
   })
   const rejects = async (imports: ReturnType<typeof RedlockModule.forRoot>[], expected: RegExp) =>
     assert.rejects(start(t, { imports }), expected)
-  await rejects([wrong({ useFactory: () => undefined })()], /what useFactory returns must be an object/)
+  await rejects([configureWith({ useFactory: () => undefined })()], /what useFactory returns must be an object/)
   await rejects(
-    [wrong({ useFactory: () => ({ nodes: 'memory', name: 'x' }) })()],
+    [configureWith({ useFactory: () => ({ nodes: 'memory', name: 'x' }) })()],
     /known names; got "name"\. The known ones are nodes, .*, shutdownTimeout, logger, exceptionFilter$/,
   )
-  await rejects([wrong({ useClass: Config })()], /createRedlockOptions/)
+  await rejects([configureWith({ useClass: Config })()], /createRedlockOptions/)
 })
 
 test('listing RedlockService as a provider fails with advice to import RedlockModule instead', async (t) => {

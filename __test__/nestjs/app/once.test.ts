@@ -26,7 +26,7 @@ class Reports {
 }
 
 /** Applications that lock on the same nodes, each as a process of its own. */
-const applications = (t: Parameters<typeof start>[0], nodes = memory()) =>
+const startThreeApps = (t: Parameters<typeof start>[0], nodes = memory()) =>
   Promise.all(
     [600_000, 600_001, 600_002].map((maxHold) =>
       start(t, { imports: [RedlockModule.forRoot({ nodes, maxHold })], providers: [Reports] }),
@@ -35,7 +35,7 @@ const applications = (t: Parameters<typeof start>[0], nodes = memory()) =>
 
 test('a @OncePerTick job that throws rejects in its own application, and is not repeated by another one in the same tick', async (t) => {
   runs = []
-  const [one, other] = (await applications(t)).map((app) => app.get(Reports))
+  const [one, other] = (await startThreeApps(t)).map((app) => app.get(Reports))
   await assert.rejects(one.make('one'), { message: 'of the job' })
   assert.equal(await other.make('other'), undefined)
   assert.deepEqual(runs, ['one'])
@@ -44,7 +44,7 @@ test('a @OncePerTick job that throws rejects in its own application, and is not 
 test("@OncePerTick runs each tenant's job exactly once when three applications work through the same list of tenants", async (t) => {
   runs = []
   const tenants = Array.from({ length: 40 }, (_, i) => `tenant ${i}`)
-  const all = (await applications(t)).map(async (app) => {
+  const all = (await startThreeApps(t)).map(async (app) => {
     for (const tenant of tenants) await app.get(Reports).makeFor(tenant)
   })
   await withTimeout(10_000, Promise.all(all))
@@ -52,11 +52,11 @@ test("@OncePerTick runs each tenant's job exactly once when three applications w
 })
 
 test('@OncePerTick throws for invalid options as soon as the class is declared', () => {
-  const once = (options: object) => () => OncePerTick('key', options as { ttl: number })
-  assert.throws(once({ ttl: '5s' }), { message: /^ttl must be/ })
-  assert.throws(once({ ttl: 1000, wait: 1000 }), RangeError)
-  assert.throws(once({ ttl: 1000, limit: 2 }), { message: /limit/ })
-  assert.throws(once({ ttl: 1000, maxHold: 1 }), { message: /^maxHold must be/ })
+  const decorateWith = (options: object) => () => OncePerTick('key', options as { ttl: number })
+  assert.throws(decorateWith({ ttl: '5s' }), { message: /^ttl must be/ })
+  assert.throws(decorateWith({ ttl: 1000, wait: 1000 }), RangeError)
+  assert.throws(decorateWith({ ttl: 1000, limit: 2 }), { message: /limit/ })
+  assert.throws(decorateWith({ ttl: 1000, maxHold: 1 }), { message: /^maxHold must be/ })
 })
 
 test('an application refuses to start if the ttl of a @OncePerTick job exceeds maxTtl', async (t) => {

@@ -23,24 +23,24 @@ type Order = { data: { id: number } }
 class Work {
   readonly seen: unknown[] = []
   lock: Lock | undefined
-  going = Promise.resolve()
+  mayFinish = Promise.resolve()
 
   constructor(readonly redlock: RedlockService) {}
 
-  note() {
+  recordKey() {
     this.seen.push(currentLock()?.key)
   }
 
   async run({ data }: Order) {
-    this.note()
+    this.recordKey()
     this.lock = currentLock()
-    await this.going
+    await this.mayFinish
     return { id: data.id, isHeld: this.lock?.isHeld, node: this.redlock.stats().nodes[0]?.state }
   }
 }
 
 /** Lock servers, the first of which is the queues' Redis, too. Applications and queues are closed before they stop. */
-async function begin(t: TestContext) {
+async function startServers(t: TestContext) {
   const open: { close(): Promise<unknown> }[] = []
   t.after(async () => {
     for (const one of open) await one.close()
@@ -49,14 +49,14 @@ async function begin(t: TestContext) {
   const { port } = nodes[0] as Server
   const connection = { host: '127.0.0.1', port, maxRetriesPerRequest: null }
 
-  const queueOf = (name: string) => {
+  const openQueue = (name: string) => {
     const queue = new Queue(name, { connection })
     open.push(queue)
     return queue
   }
 
   /** On Nest 10, RedlockModule has to be the last import, so that it ends after the queues. */
-  const application = async ({ imports = [], ...others }: ModuleMetadata) => {
+  const startApp = async ({ imports = [], ...others }: ModuleMetadata) => {
     const redlock = RedlockModule.forRoot({ nodes: nodes.map(({ url }) => url), logger: false })
     const module = moduleOf({ ...others, imports: nest === 10 ? [...imports, redlock] : [redlock, ...imports] })
     const app = await NestFactory.create(module, new ExpressAdapter(), { logger: false, abortOnError: false })
@@ -64,7 +64,7 @@ async function begin(t: TestContext) {
     await app.listen(0, '127.0.0.1')
     return app
   }
-  return { application, connection, queueOf }
+  return { startApp, connection, openQueue }
 }
 
 /** Closes `app` while a job is at work, and lets the job go on when its lock has been renewed for longer than its ttl. */
@@ -93,19 +93,19 @@ class Orders extends WorkerHost {
   }
 }
 
-async function beginBullMQ(t: TestContext) {
-  const { application, connection, queueOf } = await begin(t)
-  const queue = queueOf(QUEUE)
+async function startOrdersApp(t: TestContext) {
+  const { startApp, connection, openQueue } = await startServers(t)
+  const queue = openQueue(QUEUE)
   const orders = moduleOf({ imports: [BullModule.registerQueue({ name: QUEUE })], providers: [Work, Orders] })
-  const app = await application({ imports: [BullModule.forRoot({ connection }), orders] })
+  const app = await startApp({ imports: [BullModule.forRoot({ connection }), orders] })
   return { app, queue, work: app.get(Work, { strict: false }) }
 }
 
 test('a running BullMQ job keeps its lock until it finishes, even while the application shuts down', async (t) => {
   const { promise: finished, resolve: end } = createDeferred()
   t.after(end)
-  const { app, queue, work } = await beginBullMQ(t)
-  work.going = finished
+  const { app, queue, work } = await startOrdersApp(t)
+  work.mayFinish = finished
   const job = await queue.add('order', { id: 8 })
   const { closing } = await closeDuringJob(app, end)
   await closing
@@ -118,10 +118,10 @@ test('a running BullMQ job keeps its lock until it finishes, even while the appl
 
 // BullMQ's workers take jobs until Nest's last hook, also while a shutdown waits for a request.
 
-const SKIPPING = 'try-with-lock'
+const TRYING_QUEUE = 'try-with-lock'
 
-@Processor(SKIPPING)
-class Skipping extends WorkerHost {
+@Processor(TRYING_QUEUE)
+class TryingProcessor extends WorkerHost {
   ran = 0
 
   @TryWithLock(orderKey, { ttl: 5000, wait: 0 })
@@ -135,29 +135,29 @@ class Skipping extends WorkerHost {
 @Controller('slow')
 class Slow {
   readonly #answer = createDeferred()
-  isAsked = false
+  hasRequest = false
   readonly answer = this.#answer.resolve
 
   @Get()
   async get() {
-    this.isAsked = true
+    this.hasRequest = true
     await this.#answer.promise
     return 'answered'
   }
 }
 
-async function beginSlow(t: TestContext) {
+async function prepareSlowShutdown(t: TestContext) {
   const requests: Slow[] = []
   t.after(() => {
     for (const slow of requests) slow.answer()
   })
-  const { application, connection, queueOf } = await begin(t)
+  const { startApp, connection, openQueue } = await startServers(t)
   const db = { query: t.mock.fn(async () => []) }
   const start = () => {
-    const names = [{ name: SKIPPING }, { name: QUEUE }]
+    const names = [{ name: TRYING_QUEUE }, { name: QUEUE }]
     const imports = [BullModule.forRoot({ connection }), BullModule.registerQueue(...names)]
-    const providers = [Skipping, OrderProcessor, { provide: DataSource, useValue: db }]
-    return application({ imports, providers, controllers: [Slow] })
+    const providers = [TryingProcessor, OrderProcessor, { provide: DataSource, useValue: db }]
+    return startApp({ imports, providers, controllers: [Slow] })
   }
   /** An application that closes while a request is under way: workers take jobs, and no lock is given. */
   const startAndClose = async () => {
@@ -165,7 +165,7 @@ async function beginSlow(t: TestContext) {
     const slow = app.get(Slow)
     requests.push(slow)
     const request = fetch(`http://127.0.0.1:${app.getHttpServer().address().port}/slow`)
-    await waitFor(() => slow.isAsked, { what: 'the request is under way' })
+    await waitFor(() => slow.hasRequest, { what: 'the request is under way' })
     const closing = app.close()
     await waitFor(() => isRefusing(app.get(RedlockService)), { what: 'the shutdown has begun' })
     const finish = async () => {
@@ -175,13 +175,13 @@ async function beginSlow(t: TestContext) {
     }
     return { app, finish }
   }
-  return { start, startAndClose, queueOf, db }
+  return { start, startAndClose, openQueue, db }
 }
 
 const jobs = [1, 2, 3].map((id) => ({ name: 'job', data: { id, account: `a${id}`, orderId: `o${id}` } }))
 
 /** Resolves when the worker of `queue` has had all jobs. */
-async function allEnded(queue: Queue) {
+async function waitForAllJobs(queue: Queue) {
   const has = ({ completed = 0, failed = 0 }) => completed + failed === jobs.length
   await waitFor(async () => has(await queue.getJobCounts('completed', 'failed')), {
     what: 'the worker has had all jobs',
@@ -189,36 +189,36 @@ async function allEnded(queue: Queue) {
 }
 
 test('BullMQ jobs with @TryWithLock that arrive during shutdown fail instead of being marked as completed', async (t) => {
-  const { startAndClose, queueOf } = await beginSlow(t)
-  const queue = queueOf(SKIPPING)
+  const { startAndClose, openQueue } = await prepareSlowShutdown(t)
+  const queue = openQueue(TRYING_QUEUE)
   const { app, finish } = await startAndClose()
   await queue.addBulk(jobs)
-  await allEnded(queue)
-  assert.equal(app.get(Skipping).ran, 0)
+  await waitForAllJobs(queue)
+  assert.equal(app.get(TryingProcessor).ran, 0)
   assert.deepEqual(await queue.getJobCounts('completed', 'failed'), { completed: 0, failed: jobs.length })
   await finish()
   for (const { failedReason } of await queue.getFailed()) assert.match(failedReason, /closed/)
 })
 
 test('a BullMQ worker that is paused at the start of shutdown leaves new jobs in the queue for other workers', async (t) => {
-  const { start, startAndClose, queueOf, db } = await beginSlow(t)
-  const [queue, unpaused] = [queueOf(QUEUE), queueOf(SKIPPING)]
+  const { start, startAndClose, openQueue, db } = await prepareSlowShutdown(t)
+  const [queue, unpaused] = [openQueue(QUEUE), openQueue(TRYING_QUEUE)]
   const { finish } = await startAndClose()
   await queue.addBulk(jobs)
   await unpaused.addBulk(jobs)
-  await allEnded(unpaused) // a worker without a pause would have had the others by now, too
+  await waitForAllJobs(unpaused) // a worker without a pause would have had the others by now, too
   await finish()
   const states = ['wait', 'active', 'completed', 'failed'] as const
   assert.deepEqual(await queue.getJobCounts(...states), { wait: jobs.length, active: 0, completed: 0, failed: 0 })
   assert.equal(db.query.mock.callCount(), 0)
   await start()
-  await allEnded(queue)
+  await waitForAllJobs(queue)
   for (const job of await queue.getCompleted()) assert.equal(job.attemptsMade, 1)
 })
 
 test('the BullMQ recipe processes the jobs of other accounts while one account is locked', async (t) => {
-  const { start, queueOf } = await beginSlow(t)
-  const queue = queueOf(QUEUE)
+  const { start, openQueue } = await prepareSlowShutdown(t)
+  const queue = openQueue(QUEUE)
   const lock = await (await start()).get(RedlockService).acquire('lock:account:busy', 5000, { renew: true })
   const accounts = [...Array(20).fill('busy'), 'ann']
   await queue.addBulk(accounts.map((account, i) => ({ name: 'job', data: { account, orderId: `o${i}` } })))

@@ -28,7 +28,7 @@ describe('recipes', () => {
 
   const stockOf = async (id: string) => (await db.query('SELECT stock FROM variants WHERE id = $1', [id]))[0].stock
 
-  async function threeApps(t: TestContext) {
+  async function startThreeApps(t: TestContext) {
     const nodes = memory()
     const app = () => start(t, { imports: [RedlockModule.forRoot({ nodes, fencing: true })] })
     return [await app(), await app(), await app()] as const
@@ -52,7 +52,7 @@ describe('recipes', () => {
   })
 
   test('the queue worker recipe ships an order only once when its job is delivered several times', async (t) => {
-    const apps = await threeApps(t)
+    const apps = await startThreeApps(t)
     const job = { data: { account: 'ann', orderId: 'o7' } } as Job
     for (const app of apps) await new OrderProcessor(app.get(RedlockService), db).process(job)
     assert.deepEqual(await db.query('SELECT order_id FROM shipments'), [{ order_id: 'o7' }])

@@ -23,9 +23,9 @@ import {
   waitFor,
 } from './support.js'
 
-const asked = new Set<string>()
+const waitingJobs = new Set<string>()
 const key = (name: string) => () => {
-  asked.add(name)
+  waitingJobs.add(name)
   return 'lock:job'
 }
 const options = { ttl: 1000, wait: 60_000 }
@@ -50,8 +50,8 @@ class Jobs {
   async ofNoScheduler(): Promise<void> {}
 }
 
-async function begin(t: TestContext) {
-  asked.clear()
+async function startWithWaitingJobs(t: TestContext) {
+  waitingJobs.clear()
   const logger = new Recorder()
   const nodes = memory()
   // Before the first tick, which may come while the application starts.
@@ -62,13 +62,13 @@ async function begin(t: TestContext) {
   const app = await NestFactory.createApplicationContext(moduleOf({ imports, providers: [Jobs] }), { logger })
   t.after(() => app.close())
   const redlock = app.get(RedlockService, { strict: false })
-  await waitFor(() => asked.size === 3, { what: 'each scheduled job waits for its lock' })
+  await waitFor(() => waitingJobs.size === 3, { what: 'each scheduled job waits for its lock' })
   const errors = () => logger.lines.filter((line) => line.startsWith('error'))
   return { app, redlock, jobs: app.get(Jobs), errors }
 }
 
 test('scheduled jobs that are waiting for a lock end quietly at shutdown, while ordinary callers get an error', async (t) => {
-  const { app, jobs, errors } = await begin(t)
+  const { app, jobs, errors } = await startWithWaitingJobs(t)
   const ticks = jobs.ofAnotherScheduler()
   const refused = assert.rejects(jobs.ofNoScheduler(), { code: 'ERR_REDLOCK_CLOSED' })
   await app.close()
@@ -78,7 +78,7 @@ test('scheduled jobs that are waiting for a lock end quietly at shutdown, while 
 })
 
 test('scheduled jobs log errors if the Redlock is closed while the application keeps running', async (t) => {
-  const { redlock, jobs, errors } = await begin(t)
+  const { redlock, jobs, errors } = await startWithWaitingJobs(t)
   await redlock.close({ timeout: 0 })
   await waitFor(() => errors().length >= 3)
   await assert.rejects(jobs.ofAnotherScheduler(), { code: 'ERR_REDLOCK_CLOSED' })
@@ -92,20 +92,20 @@ test('a replica that fires a cron job late skips the run that another replica ha
   for (const { child } of replicas) await child.message((message) => message === 'ready', 120_000)
   const due = Math.ceil(Date.now() / 1000 + 2) * 1000
   for (const { busyFor, child } of replicas) child.send({ due, busyFor })
-  const said: string[] = []
+  const messages: string[] = []
   for (const { child } of replicas) {
-    do said.push(await child.message())
-    while (said.at(-1) !== 'ended')
+    do messages.push(await child.message())
+    while (messages.at(-1) !== 'ended')
     await child.stop()
   }
-  assert.deepEqual(said, ['sent', 'ended', 'ended'])
+  assert.deepEqual(messages, ['sent', 'ended', 'ended'])
   const redlock = new Redlock({ nodes })
   t.after(() => redlock.close())
   assert.deepEqual(await redlock.listLocks(), [], 'a tick is no lock')
 })
 
 /** Starts an application with these jobs, and resolves with its scheduler. */
-async function schedule(t: TestContext, ...providers: Type[]) {
+async function startScheduler(t: TestContext, ...providers: Type[]) {
   const app = await start(t, {
     imports: [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes: memory() })],
     providers,
@@ -122,7 +122,7 @@ test('@OncePerTick runs a cron job on every tick and on manual calls, even if th
       runs += 1
     }
   }
-  const scheduler = await schedule(t, Job)
+  const scheduler = await startScheduler(t, Job)
   await waitFor(() => runs >= 3, { what: 'three ticks have run' })
   const job = scheduler.getCronJob('job')
   job.stop()
@@ -149,13 +149,13 @@ async function replicas(t: TestContext, settings: { nodes?: string; fallback?: '
     const logger = new Recorder()
     const imports = [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes, logger, ...settings })]
     const app = await start(t, { imports, providers: [Report] })
-    const byHand = () => app.get(Report).send()
+    const callManually = () => app.get(Report).send()
     // The scheduler notes the time, and then calls the method.
     const tick = (late = 0) => {
       app.get(SchedulerRegistry).getCronJob('report').lastExecution = new Date(Date.now() - late)
-      return byHand()
+      return callManually()
     }
-    return { byHand, tick, skipped: () => logger.lines.filter((line) => /was skipped/.test(line)) }
+    return { callManually, tick, skipped: () => logger.lines.filter((line) => /was skipped/.test(line)) }
   }
   return { state, first: await replica(), second: await replica() }
 }
@@ -197,15 +197,15 @@ test('a cron tick publishes exactly one diagnostics message when Redis is unreac
 
 test('manual calls of a @OncePerTick job run before and after a cron tick, while a late duplicate of that tick is skipped', async (t) => {
   const { state, first, second } = await replicas(t)
-  await first.byHand()
-  await first.byHand()
+  await first.callManually()
+  await first.callManually()
   await first.tick()
   assert.equal(state.runs, 3)
 
   await second.tick(5000)
   assert.equal(state.runs, 3)
-  await first.byHand()
-  await second.byHand()
+  await first.callManually()
+  await second.callManually()
   assert.deepEqual([state.runs, first.skipped()], [5, []])
   assert.match(
     second.skipped().join(),
@@ -217,11 +217,11 @@ test('a cron tick or a manual call is skipped and logged while the same job is s
   const { state, first, second } = await replicas(t)
   const work = createDeferred()
   state.work = work.promise
-  const running = first.byHand()
+  const running = first.callManually()
   await waitFor(() => state.runs === 1)
 
   await second.tick()
-  await second.byHand()
+  await second.callManually()
   work.resolve()
   await running
   assert.equal(state.runs, 1)
@@ -253,7 +253,8 @@ test('a @OncePerTick job runs at most once per tick even if another cron job wit
   assert.ok(runs.length <= ticks, `${runs.length} runs in ${ticks} ticks`)
 })
 
-const refusal = async (t: TestContext, ...providers: Type[]) => (await failureOf(schedule(t, ...providers))).message
+const getStartupError = async (t: TestContext, ...providers: Type[]) =>
+  (await failureOf(startScheduler(t, ...providers))).message
 
 test('an application refuses to start if a @OncePerTick job uses @Interval, is request-scoped or shares its key with another job', async (t) => {
   class Reports {
@@ -261,7 +262,10 @@ test('an application refuses to start if a @OncePerTick job uses @Interval, is r
     @OncePerTick('lock:report', { ttl: 1000 })
     async send() {}
   }
-  assert.match(await refusal(t, Reports), /^@OncePerTick\(\) on Reports\.send: .* @Interval .*\. Use @Cron, like /)
+  assert.match(
+    await getStartupError(t, Reports),
+    /^@OncePerTick\(\) on Reports\.send: .* @Interval .*\. Use @Cron, like /,
+  )
 
   class Renewals {
     @Inject(REQUEST) request: unknown
@@ -269,7 +273,10 @@ test('an application refuses to start if a @OncePerTick job uses @Interval, is r
     @OncePerTick('lock:renew', { ttl: 1000 })
     async renew() {}
   }
-  assert.match(await refusal(t, Renewals), /^@OncePerTick\(\) on Renewals\.renew: .* request-scoped .* ModuleRef/)
+  assert.match(
+    await getStartupError(t, Renewals),
+    /^@OncePerTick\(\) on Renewals\.renew: .* request-scoped .* ModuleRef/,
+  )
 
   class Copied {
     @Cron('0 0 3 * * *')
@@ -280,7 +287,7 @@ test('an application refuses to start if a @OncePerTick job uses @Interval, is r
     async weekly() {}
   }
   const same = /^@OncePerTick\(\) on Copied\.weekly: Copied\.daily has the same key, .*\. Give each job its own key$/
-  assert.match(await refusal(t, Copied), same)
+  assert.match(await getStartupError(t, Copied), same)
 
   class Base {
     @Cron('0 0 3 * * *')
@@ -289,14 +296,14 @@ test('an application refuses to start if a @OncePerTick job uses @Interval, is r
   }
   class Sales extends Base {}
   class Stock extends Base {}
-  assert.match(await refusal(t, Sales, Stock), /^@OncePerTick\(\) on Stock\.run: Sales\.run has the same key/)
+  assert.match(await getStartupError(t, Sales, Stock), /^@OncePerTick\(\) on Stock\.run: Sales\.run has the same key/)
 
   class Own extends Base {
     @Cron('0 0 3 * * *')
     @OncePerTick('lock:own', { ttl: 1000 })
     override async run() {}
     @OncePerTick('lock:own', { ttl: 1000 })
-    async byHand() {}
+    async callManually() {}
   }
   const twice = moduleOf({ providers: [Base] })
   await start(t, {

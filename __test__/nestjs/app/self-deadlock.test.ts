@@ -33,7 +33,7 @@ class Orders {
   }
 }
 
-async function begin(t: TestContext, fallback?: 'local') {
+async function startApp(t: TestContext, fallback?: 'local') {
   const logger = new Recorder()
   const app = await start(t, {
     imports: [RedlockModule.forRoot({ nodes: memory(), logger, fallback })],
@@ -43,7 +43,7 @@ async function begin(t: TestContext, fallback?: 'local') {
 }
 
 test('a locked method that awaits another method with the same key gets a reentrant error, and one warning names both methods', async (t) => {
-  const { orders, warnings } = await begin(t)
+  const { orders, warnings } = await startApp(t)
   const error = await failureOf(orders.pay(() => orders.charge(() => orders.ship())))
   assert.deepEqual([error.code, error.reentrant], ['ERR_LOCK_CONTENDED', true])
   assert.match(error.message, /Orders\.ship was called from within Orders\.pay, which holds it/)
@@ -53,20 +53,20 @@ test('a locked method that awaits another method with the same key gets a reentr
 
 test('a locked method that calls withLock() for its own key gets a reentrant error, with or without a fallback', async (t) => {
   for (const fallback of [undefined, 'local'] as const) {
-    const { orders } = await begin(t, fallback)
+    const { orders } = await startApp(t, fallback)
     const inner = () => orders.redlock.withLock('lock:order', ttl, assert.fail as () => void, { wait: 10 })
     assert.equal((await failureOf(orders.pay(inner))).reentrant, true)
   }
 })
 
 test('a locked method may start another method with the same key without awaiting it, and that method runs afterwards', async (t) => {
-  const { orders } = await begin(t)
+  const { orders } = await startApp(t)
   const [later] = (await orders.pay(() => [orders.archive()])) as Promise<string>[]
   assert.equal(await later, 'archived')
 })
 
 test('waiting for a lock that another request holds is not reported as a self-deadlock', async (t) => {
-  const { orders, warnings } = await begin(t)
+  const { orders, warnings } = await startApp(t)
   const other = await orders.redlock.acquire('lock:order', ttl)
   const error = await failureOf(orders.charge(() => orders.ship()))
   assert.deepEqual([error.code, error.reentrant, warnings()], ['ERR_LOCK_CONTENDED', undefined, []])

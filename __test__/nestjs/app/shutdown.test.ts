@@ -24,7 +24,7 @@ class Worker {
   }
 
   @TryWithLock('lock:first', { ttl: 1000, wait: 60_000 })
-  async spare(): Promise<unknown> {
+  async tryNext(): Promise<unknown> {
     return 'worked'
   }
 
@@ -50,10 +50,10 @@ class Worker {
 
 const workers = () => moduleOf({ providers: [Worker], exports: [Worker] })
 
-const first = (redlock: object, other: object) => [redlock, other]
-const last = (redlock: object, other: object) => [other, redlock]
+const redlockFirst = (redlock: object, other: object) => [redlock, other]
+const redlockLast = (redlock: object, other: object) => [other, redlock]
 
-async function begin(options: object, order = first) {
+async function startApp(options: object, order = redlockFirst) {
   const redlock = RedlockModule.forRoot({ nodes: memory(), logger: false, ...options })
   // biome-ignore lint/suspicious/noExplicitAny: imports
   const module = moduleOf({ imports: order(redlock, workers()) as any })
@@ -63,18 +63,18 @@ async function begin(options: object, order = first) {
 }
 
 test('shutdown lets a running locked function finish, but rejects waiting and new lock calls', async () => {
-  const { app, redlock, worker } = await begin({})
+  const { app, redlock, worker } = await startApp({})
   const { promise: finished, resolve: done } = createDeferred()
   const job = worker.work(finished)
   await waitFor(() => worker.lock !== undefined)
   const waiting = assert.rejects(redlock.acquire('lock:first', 1000, { wait: 60_000 }), { code: 'ERR_REDLOCK_CLOSED' })
-  const skipped = assert.rejects(worker.spare(), { code: 'ERR_REDLOCK_CLOSED' })
+  const skipped = assert.rejects(worker.tryNext(), { code: 'ERR_REDLOCK_CLOSED' })
   const closing = app.close()
   await waiting
   await assert.rejects(worker.next(), { code: 'ERR_REDLOCK_CLOSED' })
   // A skipped call means that another one does the work. Here nobody does it, so the call must reject.
   await skipped
-  await assert.rejects(worker.spare(), { code: 'ERR_REDLOCK_CLOSED' })
+  await assert.rejects(worker.tryNext(), { code: 'ERR_REDLOCK_CLOSED' })
   assert.equal(worker.lock?.isHeld, true)
   // longer than its ttl
   await waitFor(() => redlock.stats().extended > 3, { what: 'several renewals' })
@@ -90,7 +90,7 @@ test('shutdown lets a running locked function finish, but rejects waiting and ne
 })
 
 test('a function that is still running after shutdownTimeout loses its lock, and the application closes', async () => {
-  const { app, redlock } = await begin({ shutdownTimeout: 20 })
+  const { app, redlock } = await startApp({ shutdownTimeout: 20 })
   const { promise: finished, resolve: done } = createDeferred()
   let reason: unknown
   const lockedCall = redlock.withLock('lock:hangs', 5000, async ({ signal }) => {
@@ -134,10 +134,10 @@ test('two Redlock instances wait for one shutdownTimeout in total, and log the l
 })
 
 test('RedlockModule shuts down after a global module that is imported later, except on Nest 10, where the order is reversed', async () => {
-  for (const order of [first, last]) {
-    const { app } = await begin({}, (redlock) => order(redlock, { module: workers(), global: true }))
+  for (const order of [redlockFirst, redlockLast]) {
+    const { app } = await startApp({}, (redlock) => order(redlock, { module: workers(), global: true }))
     await app.close()
-    const isEarly = nest === 10 ? order === first : order === last
+    const isEarly = nest === 10 ? order === redlockFirst : order === redlockLast
     assert.deepEqual(timeline, ['before', `worker: redlock ${isEarly ? 'closed' : 'up'}`])
   }
 })
@@ -155,10 +155,10 @@ test('closing an application that never started, or whose start failed, closes i
 })
 
 test('the application still shuts down if closing the Redlock fails', async () => {
-  const { app, redlock } = await begin({})
+  const { app, redlock } = await startApp({})
   await redlock.close()
   await app.close()
-  const broken = await begin({})
+  const broken = await startApp({})
   broken.redlock.close = () => Promise.reject(new Error('broken'))
   await broken.app.close()
   assert.equal(timeline.at(-1)?.startsWith('worker'), true)

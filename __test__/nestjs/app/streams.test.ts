@@ -69,9 +69,9 @@ class Exports {
 }
 
 /** Needs some time to store its answer, also when it is stopped early. */
-async function* answer(producers: { running: number; most: number; started: number }) {
+async function* answer(producers: { running: number; maxRunning: number; started: number }) {
   producers.started += 1
-  producers.most = Math.max(producers.most, ++producers.running)
+  producers.maxRunning = Math.max(producers.maxRunning, ++producers.running)
   try {
     for (let words = 0; words < 3; words += 1) yield await sleep(100, 'word')
   } finally {
@@ -91,7 +91,7 @@ class Market {
     return this.redlock.withLock('lock:prices', 5000, () => this.market.prices(), { signal: end, deferRelease })
   }
 
-  producers = { running: 0, most: 0, started: 0 }
+  producers = { running: 0, maxRunning: 0, started: 0 }
   model = { answer: () => answer(this.producers) }
 
   @Sse('chat')
@@ -122,7 +122,7 @@ Inject(RedlockService)(Market, undefined, 0)
 const LONG = 20_000_000
 
 /** What the test writes, and how it ends that. */
-const ways = {
+const streamsByPath = {
   file: { write: (text: string) => rows.write(text), end: () => rows.end() },
   response: { write: (text: string) => rows.write(text), end: () => rows.end() },
   prices: { write: (data: string) => prices.next({ data }), end: () => prices.complete() },
@@ -130,7 +130,7 @@ const ways = {
   'market/prices': { write: (data: string) => prices.next({ data }), end: () => prices.complete() },
 }
 
-async function begin(t: TestContext, adapter: ExpressAdapter | FastifyAdapter) {
+async function startApp(t: TestContext, adapter: ExpressAdapter | FastifyAdapter) {
   const module = moduleOf({
     imports: [RedlockModule.forRoot({ nodes: memory() })],
     controllers: [Exports, Market, Orders],
@@ -146,19 +146,19 @@ async function begin(t: TestContext, adapter: ExpressAdapter | FastifyAdapter) {
 }
 
 for (const Adapter of [ExpressAdapter, FastifyAdapter]) {
-  for (const [path, { write, end }] of Object.entries(ways)) {
+  for (const [path, { write, end }] of Object.entries(streamsByPath)) {
     test(`a streaming route holds its lock until the stream ends or the client disconnects (/${path}, ${Adapter.name})`, async (t) => {
-      const { url, redlock } = await begin(t, new Adapter())
+      const { url, redlock } = await startApp(t, new Adapter())
       const isHeld = () => redlock.stats().held === 1
       const isFree = () => redlock.stats().held === 0
       for (const isLeaving of [false, true]) {
         rows = new PassThrough()
         prices = new Subject()
         const client = new AbortController()
-        const asked = fetch(`${url}/${path}`, { signal: client.signal })
+        const responding = fetch(`${url}/${path}`, { signal: client.signal })
         await waitFor(isHeld)
         write('first')
-        const reader = ((await asked).body as ReadableStream<Uint8Array>).getReader()
+        const reader = ((await responding).body as ReadableStream<Uint8Array>).getReader()
         await reader.read()
         assert.ok(isHeld(), 'the method has ended, and the client reads')
         if (isLeaving) client.abort()
@@ -172,14 +172,14 @@ for (const Adapter of [ExpressAdapter, FastifyAdapter]) {
 
 for (const Adapter of [ExpressAdapter, FastifyAdapter]) {
   test(`a @WithLock route that returns its response object after send() delivers the whole body (${Adapter.name})`, async (t) => {
-    const { url } = await begin(t, new Adapter())
+    const { url } = await startApp(t, new Adapter())
     const answer = (await (await fetch(`${url}/whole`)).json()) as { rows: string }
     assert.equal(answer.rows.length, LONG)
   })
 }
 
 let running = 0
-let most = 0
+let maxRunning = 0
 
 class LockRequest {
   constructor(protected readonly redlock: RedlockService) {}
@@ -200,16 +200,16 @@ class LockOrders extends LockRequest {
 }
 Inject(RedlockService)(LockOrders, undefined, 0)
 
-const giveUp: NestInterceptor = {
+const timeoutInterceptor: NestInterceptor = {
   intercept: (context, next) => (context.getHandler().name === 'late' ? next.handle().pipe(timeout(1)) : next.handle()),
 }
 
 @Controller()
-@UseInterceptors(giveUp, LockOrders)
+@UseInterceptors(timeoutInterceptor, LockOrders)
 class Orders {
   async #work() {
     running += 1
-    most = Math.max(most, running)
+    maxRunning = Math.max(maxRunning, running)
     await new Promise((resolve) => setTimeout(resolve, 50))
     return [1, 2]
   }
@@ -243,22 +243,22 @@ class Orders {
 
 for (const Adapter of [ExpressAdapter, FastifyAdapter]) {
   test(`a locking interceptor runs handlers one at a time even after a timeout, and fails the request if it does not await the handler (${Adapter.name})`, async (t) => {
-    const { url, redlock } = await begin(t, new Adapter())
-    const five = (path: string) =>
+    const { url, redlock } = await startApp(t, new Adapter())
+    const requestFiveTimes = (path: string) =>
       Promise.all(
         Array.from({ length: 5 }, async () => {
           const response = await fetch(`${url}/${path}`)
           return [response.status, await response.text()]
         }),
       )
-    most = 0
-    assert.ok((await five('forget')).every(([status]) => status === 500))
-    assert.equal(most, 0, 'no order is placed without the lock')
-    assert.deepEqual(await five('place'), Array(5).fill([200, '[1,2]']))
-    assert.equal(most, 1)
-    assert.ok((await five('late')).every(([status]) => status === 500))
+    maxRunning = 0
+    assert.ok((await requestFiveTimes('forget')).every(([status]) => status === 500))
+    assert.equal(maxRunning, 0, 'no order is placed without the lock')
+    assert.deepEqual(await requestFiveTimes('place'), Array(5).fill([200, '[1,2]']))
+    assert.equal(maxRunning, 1)
+    assert.ok((await requestFiveTimes('late')).every(([status]) => status === 500))
     await waitFor(() => redlock.stats().held === 0 && redlock.stats().waiting === 0)
-    assert.equal(most, 1)
+    assert.equal(maxRunning, 1)
   })
 }
 
@@ -270,7 +270,7 @@ export const wrong = (redlock: RedlockService, rows: Readable) =>
   })
 
 test('when a client reconnects to a locked event stream, the new producer starts only after the old one has finished', async (t) => {
-  const { url, market } = await begin(t, new ExpressAdapter())
+  const { url, market } = await startApp(t, new ExpressAdapter())
   const client = new AbortController()
   const { body } = await fetch(`${url}/market/chat`, { signal: client.signal })
   await waitFor(() => market.producers.started === 1)
@@ -278,5 +278,5 @@ test('when a client reconnects to a locked event stream, the new producer starts
   client.abort()
 
   assert.match(await (await fetch(`${url}/market/chat`)).text(), /data: word/)
-  assert.deepEqual(market.producers, { running: 0, most: 1, started: 2 })
+  assert.deepEqual(market.producers, { running: 0, maxRunning: 1, started: 2 })
 })

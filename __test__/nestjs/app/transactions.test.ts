@@ -38,7 +38,7 @@ let server: Awaited<ReturnType<typeof postgres>>
 let db: DataSource
 
 /** In how many rounds more than one buyer got the last book. */
-async function soldTwice(buy: () => Promise<unknown>, rounds = ROUNDS) {
+async function countOversoldRounds(buy: () => Promise<unknown>, rounds = ROUNDS) {
   let wrong = 0
   for (let round = 0; round < rounds; round += 1) {
     await db.query('TRUNCATE books, sales')
@@ -52,13 +52,13 @@ async function soldTwice(buy: () => Promise<unknown>, rounds = ROUNDS) {
 }
 
 /** Those about transactions. */
-function warningsDuring(t: TestContext) {
+function captureTransactionWarnings(t: TestContext) {
   const warnings: Error[] = []
-  const note = (warning: Error & { code?: string }) => {
+  const recordWarning = (warning: Error & { code?: string }) => {
     if (warning.code === 'QUORLOCK_TRANSACTION') warnings.push(warning)
   }
-  process.on('warning', note)
-  t.after(() => process.off('warning', note))
+  process.on('warning', recordWarning)
+  t.after(() => process.off('warning', recordWarning))
   return warnings
 }
 
@@ -129,7 +129,7 @@ describe('within a transaction', () => {
       const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })], providers: [Shop] })
       const shop = app.get(Shop)
       for (const way of ['above', 'below', 'around', 'call'] as const)
-        assert.equal(await soldTwice(() => shop[way]()), 0, way)
+        assert.equal(await countOversoldRounds(() => shop[way]()), 0, way)
       await waitFor(() => app.get(RedlockService).stats().held === 0)
     })
 
@@ -166,19 +166,19 @@ describe('within a transaction', () => {
       const shop = app.get(Shop)
       const nothing = async () => {}
       const read = () => db.query('SELECT stock FROM books')
-      assert.equal(await soldTwice(() => repeatableRead(shop, nothing)), 0)
+      assert.equal(await countOversoldRounds(() => repeatableRead(shop, nothing)), 0)
 
       const failures = new Set<unknown>()
       const buy = () => repeatableRead(shop, read).catch(({ code }) => failures.add(code))
-      assert.equal(await soldTwice(buy), 0, 'both change the same row')
+      assert.equal(await countOversoldRounds(buy), 0, 'both change the same row')
       assert.deepEqual([...failures], ['40001'])
 
       const insertOnly = async () => {
         const [{ count }] = await db.query('SELECT count(*)::int FROM sales')
         if (count === 0) await db.query('INSERT INTO sales DEFAULT VALUES')
       }
-      assert.equal(await soldTwice(() => repeatableRead(shop, nothing, insertOnly)), 0)
-      assert.notEqual(await soldTwice(() => repeatableRead(shop, read, insertOnly)), 0, 'each adds a row')
+      assert.equal(await countOversoldRounds(() => repeatableRead(shop, nothing, insertOnly)), 0)
+      assert.notEqual(await countOversoldRounds(() => repeatableRead(shop, read, insertOnly)), 0, 'each adds a row')
     })
 
     test('locking the same key twice in one transaction fails with an error that explains the self-deadlock', async (t) => {
@@ -193,10 +193,10 @@ describe('within a transaction', () => {
 
     test('without deferRelease, a lock inside typeorm-transactional lets the last book be sold twice, and a warning shows the fix', async (t) => {
       const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })], providers: [Shop] })
-      const warnings = warningsDuring(t)
+      const warnings = captureTransactionWarnings(t)
       const keep = () => app.get(RedlockService).withLock('lock:kept', 5000, () => {}, { holdForTtl: true })
       await runInTransaction(keep) // the lock lasts for longer than the transaction
-      assert.notEqual(await soldTwice(() => app.get(Shop).wrong()), 0)
+      assert.notEqual(await countOversoldRounds(() => app.get(Shop).wrong()), 0)
       assert.equal(warnings.length, 1)
       assert.match(
         `${warnings[0]}`,
@@ -255,15 +255,16 @@ describe('within a transaction', () => {
       const imports = [database, cls(), RedlockModule.forRoot({ nodes: memory() })]
       const app = await start(t, { imports, providers: [Shop, TransactionEnd] })
       const shop = app.get(Shop)
-      for (const way of ['above', 'below', 'around'] as const) assert.equal(await soldTwice(() => shop[way]()), 0, way)
+      for (const way of ['above', 'below', 'around'] as const)
+        assert.equal(await countOversoldRounds(() => shop[way]()), 0, way)
       await waitFor(() => app.get(RedlockService).stats().held === 0)
     })
 
     test('without deferRelease, a lock inside @nestjs-cls/transactional lets the last book be sold twice, and a warning shows the fix', async (t) => {
       const imports = [database, cls(), RedlockModule.forRoot({ nodes: memory() })]
       const app = await start(t, { imports, providers: [Shop] })
-      const warnings = warningsDuring(t)
-      assert.notEqual(await soldTwice(() => app.get(Shop).wrong()), 0)
+      const warnings = captureTransactionWarnings(t)
+      assert.notEqual(await countOversoldRounds(() => app.get(Shop).wrong()), 0)
       assert.equal(warnings.length, 1)
       assert.match(
         `${warnings[0]}`,

@@ -34,13 +34,13 @@ let server: Awaited<ReturnType<typeof postgres>>
 class Work {
   readonly #going = createDeferred()
   readonly finish = this.#going.resolve
-  isAtWork = false
+  isRunning = false
   outcome: unknown
 
   constructor(private readonly db: DataSource) {}
 
   async run(lock: Lock | undefined) {
-    this.isAtWork = true
+    this.isRunning = true
     await this.#going.promise
     const isWritten = await this.db.query('INSERT INTO orders VALUES (1)').then(
       () => true,
@@ -113,7 +113,7 @@ const database = () => {
 }
 
 /** An application with a queue, and with locks of the nodes or the fallback. */
-async function begin(t: TestContext, layer: 'nodes' | 'fallback', providers: Provider[], shutdownTimeout = 20_000) {
+async function startApp(t: TestContext, layer: 'nodes' | 'fallback', providers: Provider[], shutdownTimeout = 20_000) {
   const redis = await servers(t)
   const [{ port }] = redis as [(typeof redis)[0]]
   const nodes = layer === 'nodes' ? redis.map(({ url }) => url) : `redis://127.0.0.1:${await freePort()}`
@@ -152,9 +152,9 @@ describe('with TypeORM, BullMQ and a fallback', () => {
 
   test('a running BullMQ job keeps its lock and its TypeORM connection during shutdown if its worker is paused first', async (t) => {
     for (const layer of ['nodes', 'fallback'] as const) {
-      const { app, queue, close, work } = await begin(t, layer, [Orders])
+      const { app, queue, close, work } = await startApp(t, layer, [Orders])
       await queue.add('order', {})
-      await waitFor(() => work.isAtWork, { what: 'the job is at work' })
+      await waitFor(() => work.isRunning, { what: 'the job is at work' })
       const closing = close()
       await waitFor(() => app.get(Orders).worker.isPaused(), { what: 'the shutdown has begun' })
       work.finish()
@@ -166,9 +166,9 @@ describe('with TypeORM, BullMQ and a fallback', () => {
 
   test('a withLock() callback keeps its lock and its TypeORM connection during shutdown (on Nest 10, if the Redlock is closed early)', async (t) => {
     for (const layer of ['nodes', 'fallback'] as const) {
-      const { app, close, work, redlock } = await begin(t, layer, nest === 10 ? [EarlyEnd] : [])
+      const { app, close, work, redlock } = await startApp(t, layer, nest === 10 ? [EarlyEnd] : [])
       const lockedCall = redlock.withLock('lock:section', 5000, (lock) => work.run(lock))
-      await waitFor(() => work.isAtWork, { what: 'the callback is running' })
+      await waitFor(() => work.isRunning, { what: 'the callback is running' })
       const closing = close()
       const last = app.get(Last, { strict: false })
       await waitFor(() => (nest === 10 ? isRefusing(redlock) : last.hasEnded), { what: 'RedlockModule waits' })
@@ -180,9 +180,9 @@ describe('with TypeORM, BullMQ and a fallback', () => {
   })
 
   test('a callback that never finishes loses its Postgres fallback lock after shutdownTimeout, so the application can close', async (t) => {
-    const { close, work, redlock } = await begin(t, 'fallback', [], 20)
+    const { close, work, redlock } = await startApp(t, 'fallback', [], 20)
     const lockedCall = redlock.withLock('lock:section', 60_000, (lock) => work.run(lock))
-    await waitFor(() => work.isAtWork, { what: 'the callback is running' })
+    await waitFor(() => work.isRunning, { what: 'the callback is running' })
     await withTimeout(20_000, close())
     work.finish()
     await lockedCall.catch(() => {})

@@ -14,7 +14,7 @@ import { lastValueFrom, timeout } from 'rxjs'
 import { io } from 'socket.io-client'
 import { failureOf, freePort, memory, moduleOf, Recorder, withTimeout } from './support.js'
 
-const tooLong = 20_000
+const TIMEOUT_MS = 20_000
 
 @Controller()
 class Stock {
@@ -59,7 +59,10 @@ interface Hybrid {
   exceptionFilter?: boolean
 }
 
-async function beginHybrid(t: TestContext, { controller = Stock, inheritAppConfig = false, exceptionFilter }: Hybrid) {
+async function startHybridApp(
+  t: TestContext,
+  { controller = Stock, inheritAppConfig = false, exceptionFilter }: Hybrid,
+) {
   const { app, warnings } = await create(t, { controllers: [controller] }, exceptionFilter)
   const transport = { transport: Transport.TCP, options: { host: '127.0.0.1', port: await freePort() } } as const
   app.connectMicroservice(transport, { inheritAppConfig })
@@ -68,14 +71,18 @@ async function beginHybrid(t: TestContext, { controller = Stock, inheritAppConfi
 
   const client = ClientProxyFactory.create(transport)
   t.after(() => client.close())
-  return { ask: () => failureOf(lastValueFrom(client.send('take', '').pipe(timeout(tooLong)))), warnings }
+  return {
+    sendAndGetError: () => failureOf(lastValueFrom(client.send('take', '').pipe(timeout(TIMEOUT_MS)))),
+    warnings,
+  }
 }
 
 test('a hybrid HTTP and microservice application warns once about inheritAppConfig when a lock error bypasses the exception filter', async (t) => {
-  const { ask, warnings } = await beginHybrid(t, {})
+  const { sendAndGetError, warnings } = await startHybridApp(t, {})
   assert.deepEqual(await warnings(), [])
 
-  for (const answer of [await ask(), await ask()]) assert.equal(answer.message, 'Internal server error')
+  for (const answer of [await sendAndGetError(), await sendAndGetError()])
+    assert.equal(answer.message, 'Internal server error')
   assert.equal((await warnings()).length, 1)
   assert.match((await warnings()).join(), /as in Stock,.*\{ inheritAppConfig: true \}/)
 })
@@ -85,15 +92,15 @@ for (const [remedy, options] of Object.entries({
   '@UseFilters': { controller: FilteredStock },
 })) {
   test(`a hybrid HTTP and microservice application with ${remedy} sends the lock error's code to the client, and logs no warning`, async (t) => {
-    const { ask, warnings } = await beginHybrid(t, options)
-    assert.equal((await ask()).code, 'ERR_LOCK_CONTENDED')
+    const { sendAndGetError, warnings } = await startHybridApp(t, options)
+    assert.equal((await sendAndGetError()).code, 'ERR_LOCK_CONTENDED')
     assert.deepEqual(await warnings(), [])
   })
 }
 
 test('a hybrid HTTP and microservice application with exceptionFilter: false does not warn about the missing filter', async (t) => {
-  const { ask, warnings } = await beginHybrid(t, { exceptionFilter: false })
-  await ask()
+  const { sendAndGetError, warnings } = await startHybridApp(t, { exceptionFilter: false })
+  await sendAndGetError()
   assert.deepEqual(await warnings(), [])
 })
 
@@ -117,6 +124,6 @@ test('a WebSocket gateway without RedlockExceptionFilter logs advice to add @Use
   t.after(() => socket.close())
 
   const exception = new Promise<Error>((resolve) => socket.once('exception', resolve).emit('take', ''))
-  assert.equal((await withTimeout(tooLong, exception)).message, 'Internal server error')
+  assert.equal((await withTimeout(TIMEOUT_MS, exception)).message, 'Internal server error')
   assert.match((await warnings()).join(), /as in Gateway,.*@UseFilters\(RedlockExceptionFilter\)/)
 })

@@ -47,7 +47,7 @@ class Shop {
   }
 
   @WithLock('lock:fails', { ttl: 1000 })
-  async fails() {
+  async throwInMethod() {
     throw failure
   }
 
@@ -57,7 +57,7 @@ class Shop {
     },
     { ttl: 1000 },
   )
-  async keyFails() {}
+  async throwInKeyFunction() {}
 
   @WithLock('lock:slow', { ttl: 1000, wait: 0 })
   async slow(until: Promise<void>) {
@@ -72,10 +72,10 @@ class Shop {
 }
 Injectable()(Shop)
 
-const open = (nodes = memory()) => RedlockModule.forRoot({ nodes })
+const redlockModule = (nodes = memory()) => RedlockModule.forRoot({ nodes })
 
 test('@WithLock accepts a fixed key, a list of keys, or a function that computes keys from the arguments or the instance', async (t) => {
-  const app = await start(t, { imports: [open()], providers: [Shop] })
+  const app = await start(t, { imports: [redlockModule()], providers: [Shop] })
   const shop = app.get(Shop)
   assert.equal(await shop.fixed(), 'lock:fixed')
   assert.deepEqual(await shop.both(), ['lock:b', 'lock:a'])
@@ -87,14 +87,14 @@ test('@WithLock accepts a fixed key, a list of keys, or a function that computes
 })
 
 test('@WithLock passes an error from the method or from its key function to the caller unchanged', async (t) => {
-  const app = await start(t, { imports: [open()], providers: [Shop] })
+  const app = await start(t, { imports: [redlockModule()], providers: [Shop] })
   for (const call of ['throwInMethod', 'throwInKeyFunction'] as const) {
     assert.equal(await failureOf(app.get(Shop)[call]()), failure)
   }
 })
 
 test('when the lock is held, @WithLock throws and @TryWithLock returns undefined, without hiding errors about other locks', async (t) => {
-  const app = await start(t, { imports: [open()], providers: [Shop] })
+  const app = await start(t, { imports: [redlockModule()], providers: [Shop] })
   const shop = app.get(Shop)
   const { promise: finished, resolve: end } = createDeferred()
   const first = shop.slow(finished)
@@ -135,7 +135,7 @@ class Stock {
 Injectable()(Stock)
 
 test('methods with shared: true run concurrently, and an exclusive method on the same key waits for them', async (t) => {
-  const app = await start(t, { imports: [open()], providers: [Stock] })
+  const app = await start(t, { imports: [redlockModule()], providers: [Stock] })
   const stock = app.get(Stock)
   const { promise: finished, resolve: end } = createDeferred()
   const sales = [stock.sell(finished), stock.sell(finished)]
@@ -177,7 +177,7 @@ test('without RedlockModule, a class with @WithLock compiles in a testing module
 })
 
 test('an application refuses to start if @WithLock names a Redlock instance that is not registered', async (t) => {
-  const { message } = await failureOf(start(t, { imports: [open()], providers: [Reports] }))
+  const { message } = await failureOf(start(t, { imports: [redlockModule()], providers: [Reports] }))
   assert.match(message, /^@WithLock\(\) on Reports\.report: found no Redlock with the name "reports"/)
   assert.match(message, /import RedlockModule\.forRoot\({ name: 'reports', nodes }\)/)
   assert.match(message, /provide a mock of getRedlockToken\('reports'\)/)
@@ -196,17 +196,17 @@ test('decorators with a ttl below one second work, but cause one warning at star
 
 test('@WithLock throws for invalid options as soon as the class is declared', () => {
   // biome-ignore lint/suspicious/noExplicitAny: what a JavaScript user may give
-  const wrong = (key: any, options: any) => () => WithLock(key, options)
-  assert.throws(wrong('key', 5000), /must be an object like { ttl: 5000 }; got /)
-  assert.throws(wrong(undefined, { ttl: 1000 }), /key of @WithLock\(\) must be a key/)
-  assert.throws(wrong('', { ttl: 1000 }), /key must/)
-  assert.throws(wrong('key', { ttl: '5s' }), /ttl must be an integer/)
-  assert.throws(wrong('key', { ttl: 1000, wait: -1 }), /wait must/)
-  assert.throws(wrong('key', { ttl: 1000, holdForTtl: 'keep' }), /holdForTtl must be /)
-  assert.throws(wrong('key', { ttl: 1000, signal: AbortSignal.abort() }), /signal must be a function/)
-  assert.throws(wrong('key', { ttl: 1000, name: 1 }), /name must be a string/)
-  assert.throws(wrong('key', { ttl: 1000, deferRelease: true }), /deferRelease must be a function/)
-  assert.throws(wrong('key', { ttl: 1000, shared: true, limit: 2 }), /limit must be absent with shared: true/)
+  const decorateWith = (key: any, options: any) => () => WithLock(key, options)
+  assert.throws(decorateWith('key', 5000), /must be an object like { ttl: 5000 }; got /)
+  assert.throws(decorateWith(undefined, { ttl: 1000 }), /key of @WithLock\(\) must be a key/)
+  assert.throws(decorateWith('', { ttl: 1000 }), /key must/)
+  assert.throws(decorateWith('key', { ttl: '5s' }), /ttl must be an integer/)
+  assert.throws(decorateWith('key', { ttl: 1000, wait: -1 }), /wait must/)
+  assert.throws(decorateWith('key', { ttl: 1000, holdForTtl: 'keep' }), /holdForTtl must be /)
+  assert.throws(decorateWith('key', { ttl: 1000, signal: AbortSignal.abort() }), /signal must be a function/)
+  assert.throws(decorateWith('key', { ttl: 1000, name: 1 }), /name must be a string/)
+  assert.throws(decorateWith('key', { ttl: 1000, deferRelease: true }), /deferRelease must be a function/)
+  assert.throws(decorateWith('key', { ttl: 1000, shared: true, limit: 2 }), /limit must be absent with shared: true/)
   // biome-ignore lint/suspicious/noExplicitAny: as decorators are called
   const decorate = WithLock('key', { ttl: 1000 }) as any
   class Wrong {
@@ -232,7 +232,7 @@ class Jobs {
 }
 
 test('an @OnEvent handler with @WithLock runs while holding its lock', async (t) => {
-  const app = await start(t, { imports: [open(), EventEmitterModule.forRoot()], providers: [Jobs] })
+  const app = await start(t, { imports: [redlockModule(), EventEmitterModule.forRoot()], providers: [Jobs] })
   await app.init()
   await app.get(EventEmitter2).emitAsync('event', 'x')
   assert.deepEqual(app.get(Jobs).seen, ['lock:x'])
