@@ -28,13 +28,16 @@ const types = { 10: ['commonjs'], 11: ['module'], 12: ['commonjs', 'module'] }
 /** `nest new` makes ES modules with tracing, unless it is told otherwise. */
 const isTraced = (version, type) => version === 12 && type === 'module'
 
-/** The tests mostly wait, so several processes share them. */
+/** Loading Nest takes much of the time, and the tests mostly wait, so the files share a few processes. */
 const PROCESSES = 3
 
-const files = fs
-  .readdirSync(sources)
-  .filter((name) => name.endsWith('.test.ts'))
-  .map((name) => name.replace(/\.ts$/, '.js'))
+/** A regular expression that selects files of ./app. The checks of the types are then left out. */
+const filter = process.env.QUORLOCK_TEST_NEST_FILES
+
+const files = fs.readdirSync(sources).filter((name) => name.endsWith('.test.ts') && new RegExp(filter ?? '').test(name))
+assert.ok(files.length > 0, `QUORLOCK_TEST_NEST_FILES matches no test file in ${sources}`)
+
+const toCompiledName = (file) => file.replace(/\.ts$/, '.js')
 
 function suite(version) {
   describe(`Nest ${version}`, () => {
@@ -44,39 +47,83 @@ function suite(version) {
       folder = consumerOf(version)
     })
 
-    for (const [compiler, type, modules] of settings) {
-      test(`types, ${compiler}, ${type}, ${modules}`, () => {
+    for (const [compiler, type, modules] of filter ? [] : settings) {
+      test(`the types of quorlock/nestjs compile in a Nest ${version} project (${compiler}, ${type}, ${modules})`, () => {
         const flags = ['--experimentalDecorators', '--emitDecoratorMetadata']
         matrix.compile(compiler, ['types.ts'], { cwd: path.join(folder, type), modules, skipLibCheck: true, flags })
       })
     }
 
     for (const type of types[version]) {
-      test(`${type}, compiled`, () => {
+      const project = `Nest ${version} with ${type === 'module' ? 'ES modules' : 'CommonJS'}`
+
+      test(`the test applications compile on ${project}`, () => {
         compile(folder, type, { skipLibCheck: true })
       })
 
-      test(`${type}, with all declarations checked, also those of Nest`, () => {
-        compile(folder, type, { skipLibCheck: false, files: ['types.ts'], noEmit: true, declaration: true })
-      })
+      if (!filter) {
+        test(`the declarations of quorlock and Nest compile without skipLibCheck on ${project}`, () => {
+          compile(folder, type, { skipLibCheck: false, files: ['types.ts'], noEmit: true, declaration: true })
+        })
+      }
 
-      test(`${type}, at run time: ${files.join(', ')}`, async () => {
-        const load = type === 'module' ? (name) => `import './${name}'` : (name) => `require('./${name}')`
-        const support = path.join(__dirname, '../helpers')
-        const env = { QUORLOCK_TEST_SUPPORT: support, QUORLOCK_TEST_NEST: String(version) }
-        const traced = isTraced(version, type) ? ['--require', path.join(__dirname, 'traced.js')] : []
-        const run = async (_, part) => {
-          const main = path.join(folder, type, 'built', `part-${part}.js`)
-          const share = files.filter((_, i) => i % PROCESSES === part)
-          fs.writeFileSync(main, `${share.map(load).join('\n')}\n`)
-          const output = await runNode([...traced, '--test-reporter=tap', main], { cwd: folder, env })
-          // A process that ends before its tests do prints no summary.
-          assert.match(output, /^# fail 0\n# cancelled 0\n# skipped 0$/m)
-        }
-        await Promise.all(Array.from({ length: PROCESSES }, run))
-      })
+      // The test of the first file starts all processes, and each test then waits for the one that runs its file.
+      let runs
+      for (const [index, file] of files.entries()) {
+        test(`the tests in ${file} pass on ${project}`, async () => {
+          runs ??= splitFiles().map((share, part) => runFiles(share, { folder, version, type, part }))
+          assertPassed(file, await runs[index % PROCESSES])
+        })
+      }
     }
   })
+}
+
+function splitFiles() {
+  const length = Math.min(PROCESSES, files.length)
+  return Array.from({ length }, (_, part) => files.filter((_, index) => index % PROCESSES === part))
+}
+
+/** Runs the files in one process. Resolves with the results of their tests, and with the error if the process failed. */
+async function runFiles(share, { folder, version, type, part }) {
+  const main = path.join(folder, type, 'built', `part-${part}.js`)
+  const load = type === 'module' ? (name) => `import './${name}'\n` : (name) => `require('./${name}')\n`
+  fs.writeFileSync(main, share.map(toCompiledName).map(load).join(''))
+
+  const resultsFile = `${main}.jsonl`
+  fs.writeFileSync(resultsFile, '')
+
+  const args = [
+    ...(isTraced(version, type) ? ['--require', path.join(__dirname, 'traced.js')] : []),
+    ...['--test-reporter=tap', '--test-reporter-destination=stdout'],
+    ...[`--test-reporter=${require.resolve('./results-reporter')}`, `--test-reporter-destination=${resultsFile}`],
+    main,
+  ]
+  const env = { QUORLOCK_TEST_TESTBED: path.join(__dirname, '../../testbed'), QUORLOCK_TEST_NEST: String(version) }
+
+  let error
+  try {
+    // A process that ends before its tests do prints no summary.
+    assert.match(await runNode(args, { cwd: folder, env }), /^# fail 0\n# cancelled 0\n# skipped 0$/m)
+  } catch (thrown) {
+    error = thrown
+  }
+
+  const lines = fs.readFileSync(resultsFile, 'utf8').split('\n').slice(0, -1)
+  return { results: lines.map((line) => JSON.parse(line)), error }
+}
+
+function assertPassed(file, { results, error }) {
+  const own = results.filter((result) => result.file === toCompiledName(file))
+  const problems = own.filter(({ problem }) => problem).map(({ title, problem }) => `✖ ${title}\n${problem}`)
+  if (problems.length > 0) assert.fail(problems.join('\n\n'))
+
+  // If no test explains why the process failed, as after a crash or a hang, any of its files may be the cause.
+  const hasFinished = /^# duration_ms /m.test(error?.message ?? '')
+  const isExplained = results.some((result) => result.problem && files.map(toCompiledName).includes(result.file))
+  if (error && !(hasFinished && isExplained)) throw error
+
+  assert.ok(own.length > 0, `no test of ${file} has run`)
 }
 
 module.exports = { suite }

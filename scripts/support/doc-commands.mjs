@@ -28,6 +28,7 @@ const excluded = [
   /^npm run ci/, // is CI itself
   /^npm start$|localhost:3000\/orders/, // __test__/e2e/docs/first-sample.test.js does that
   /^npm run (test:\w+|coverage)/, // runs tests that other stages run, too
+  /^QUORLOCK_TEST_NEST_FILES=/, // likewise
   /^npm run compile$/, // is part of the first build, and would replace dist/ while tests use it
   /^npm run docs$/, // serves the pages that `npm run docs -- build` builds, until it is stopped
   /^npm run sim$/, // runs seeds that other stages run, too

@@ -102,7 +102,10 @@ describe('packing a release', () => {
     assert.match(redlock, /^quorlock-redlock-/)
     const files = execFileSync('tar', ['-tzf', tarball], { cwd: elsewhere, encoding: 'utf8' }).split('\n')
     const loader = fs.readFileSync(path.join(root, 'lib/runtime/load-native.ts'), 'utf8')
-    const loaded = Array.from(loader.matchAll(/require\('\.\.\/\.\.\/(native\/.+)'\)/g), ([, name]) => `package/${name}`)
+    const loaded = Array.from(
+      loader.matchAll(/require\('\.\.\/\.\.\/(native\/.+)'\)/g),
+      ([, name]) => `package/${name}`,
+    )
     assert.equal(loaded.length, 7)
     assert.deepEqual(files.filter((name) => name.endsWith('.node')).sort(), loaded.sort())
     const manifest = execFileSync('tar', ['-xzOf', tarball, 'package/package.json'], {

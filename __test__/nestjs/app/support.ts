@@ -1,4 +1,4 @@
-// What the tests of applications share. The support of all tests is loaded from its own folder.
+// What the tests of applications share. They run in a temporary project, so a variable says where testbed/ is.
 
 import 'reflect-metadata'
 import { strict as assert } from 'node:assert'
@@ -10,7 +10,7 @@ import { type INestApplicationContext, Module, type ModuleMetadata } from '@nest
 import { NestFactory } from '@nestjs/core'
 import type { Redlock } from 'quorlock'
 
-const folder = process.env.QUORLOCK_TEST_SUPPORT ?? ''
+const folder = process.env.QUORLOCK_TEST_TESTBED ?? ''
 const load = createRequire(join(folder, 'support.js'))
 
 export const nest = Number(process.env.QUORLOCK_TEST_NEST)
