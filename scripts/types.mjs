@@ -3,7 +3,7 @@
 // setting.
 
 import { join } from 'node:path'
-import matrix from '../__test__/e2e/package/compilers.js'
+import matrix from '../testbed/compilers.js'
 import { root } from './support/addon.mjs'
 
 const consumer = join(root, '__test__/e2e/package/consumer')

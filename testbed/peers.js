@@ -3,7 +3,6 @@
 // Other lock libraries, in the versions that testbed/packages installs.
 
 const { createRequire } = require('node:module')
-const assert = require('node:assert/strict')
 const fs = require('node:fs')
 const path = require('node:path')
 
@@ -48,40 +47,10 @@ const peers = {
   ioredis6: peer('ioredis-6'),
 }
 
-/**
- * Opens ioredis clients for `urls` and closes them after test `t`. Waits for their connections, unless `lazyConnect` is
- * set. An 'error' event of a client does not end the test.
- */
-async function connectIoredis(t, urls, options = {}) {
-  const { Redis } = loadPeer('ioredis')
-  const clients = urls.map((url) => {
-    const client = new Redis(url, options)
-    client.on('error', () => {})
-    return client
-  })
-  t.after(() => {
-    for (const client of clients) client.disconnect()
-  })
-  if (!options.lazyConnect) {
-    await Promise.all(clients.map((client) => client.ping().catch(() => {})))
-  }
-  return clients
-}
-
 /** Wraps these clients for redlock-universal. */
 function createUniversalAdapters(clients) {
   const { IoredisAdapter } = peers.universal.api
   return clients.map((client) => new IoredisAdapter(client))
 }
 
-/**
- * Reports a defect of another library, for the tests in __test__/compat/defects. It fails if the installed version no longer
- * has the defect, because the test and the comparison in the documentation are then out of date.
- */
-function assertDefect(t, peer, { fails, seen }) {
-  const name = getPeerVersion(peer.name)
-  t.diagnostic(`${name}: ${seen}`)
-  assert.ok(fails, `${name} no longer fails here (${seen}); take it out of this test and of the documentation`)
-}
-
-module.exports = { peers, connectIoredis, loadPeer, createUniversalAdapters, assertDefect, getPeerVersion }
+module.exports = { peers, loadPeer, createUniversalAdapters, getPeerVersion }

@@ -25,7 +25,7 @@ const {
 } = require('../helpers/quorlock')
 const { TcpProxy } = require('../../testbed/proxy')
 const { hasTls, isBeforeRedis7 } = require('../../testbed/redis-server')
-const { GROUP, getAddress, moveSlot, findSlotOwner, startSentinels, startSharded } = require('../../testbed/topologies')
+const { GROUP, getAddress, moveSlot, findSlotOwner, startSentinels, startSharded } = require('../helpers/topologies')
 const { sleep, waitFor } = require('../../testbed/wait')
 const { captureWarnings } = require('../helpers/warnings')
 

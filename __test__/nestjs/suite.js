@@ -7,7 +7,7 @@ const fs = require('node:fs')
 const path = require('node:path')
 const { before, describe, test } = require('node:test')
 const { compile, consumerOf, runNode, sources } = require('./consumer')
-const matrix = require('../e2e/package/compilers')
+const matrix = require('../../testbed/compilers')
 
 /**
  * Other compilers and module settings that applications have: a compiler, the type of the folder, and how it resolves. node10

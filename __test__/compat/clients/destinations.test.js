@@ -11,7 +11,7 @@ const { getPeerVersion, loadPeer } = require('../../../testbed/peers')
 const { makeCertificates, readPem } = require('../../helpers/pem')
 const { createRedlock, uniqueKey, useLongNodeTimeout } = require('../../helpers/quorlock')
 const { hasTls, RedisServer } = require('../../../testbed/redis-server')
-const { GROUP, startOneShard } = require('../../../testbed/topologies')
+const { GROUP, startOneShard } = require('../../helpers/topologies')
 
 useLongNodeTimeout({ connectTimeout: 20_000 })
 

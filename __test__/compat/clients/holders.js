@@ -7,7 +7,8 @@
 //   valueOf(lock)           the value of its key on the nodes
 //   adopt(key, value, ttl)  makes a lock object for a lock with this value; not for quorlock
 
-const { peers, connectIoredis, createUniversalAdapters } = require('../../../testbed/peers')
+const { peers, createUniversalAdapters } = require('../../../testbed/peers')
+const { connectIoredis } = require('../../helpers/peers')
 const { createRedlock } = require('../../helpers/quorlock')
 
 const yes = (promise) =>

@@ -7,7 +7,8 @@
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { startProxies, getUrls, useCluster } = require('../../../testbed/cluster')
-const { peers, connectIoredis, assertDefect } = require('../../../testbed/peers')
+const { peers } = require('../../../testbed/peers')
+const { assertDefect, connectIoredis } = require('../../helpers/peers')
 const { connectRedlock, uniqueKey } = require('../../helpers/quorlock')
 
 const cluster = useCluster(3)

@@ -3,7 +3,8 @@
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { useCluster, startProxies } = require('../../../testbed/cluster')
-const { peers, connectIoredis, createUniversalAdapters, assertDefect } = require('../../../testbed/peers')
+const { peers, createUniversalAdapters } = require('../../../testbed/peers')
+const { assertDefect, connectIoredis } = require('../../helpers/peers')
 const { connectAllNodes, connectRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { blockEventLoop, sleep, waitFor } = require('../../../testbed/wait')
 

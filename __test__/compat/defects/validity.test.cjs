@@ -6,7 +6,8 @@
 const { before, describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { useCluster, startProxies, getUrls } = require('../../../testbed/cluster')
-const { peers, connectIoredis, createUniversalAdapters, assertDefect } = require('../../../testbed/peers')
+const { peers, createUniversalAdapters } = require('../../../testbed/peers')
+const { assertDefect, connectIoredis } = require('../../helpers/peers')
 const {
   connectAllNodes,
   connectRedlock,

@@ -5,7 +5,7 @@
 const fs = require('node:fs')
 const path = require('node:path')
 const { test } = require('node:test')
-const { compile } = require('../../e2e/package/compilers')
+const { compile } = require('../../../testbed/compilers')
 const { root } = require('../../e2e/package/packed')
 const { makeProject, peers } = require('./project')
 

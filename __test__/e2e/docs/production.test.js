@@ -9,7 +9,7 @@ const path = require('node:path')
 const { test } = require('node:test')
 const { connectRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { RedisServer } = require('../../../testbed/redis-server')
-const { GROUP, startSentinels } = require('../../../testbed/topologies')
+const { GROUP, startSentinels } = require('../../helpers/topologies')
 const { waitFor } = require('../../../testbed/wait')
 
 const readPage = (name) =>

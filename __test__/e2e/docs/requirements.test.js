@@ -6,7 +6,7 @@ const assert = require('node:assert/strict')
 const fs = require('node:fs')
 const path = require('node:path')
 const { test } = require('node:test')
-const { compilers } = require('../package/compilers')
+const { compilers } = require('../../../testbed/compilers')
 const { root } = require('./samples')
 
 /** Returns a page without its line breaks. */

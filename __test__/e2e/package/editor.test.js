@@ -6,7 +6,7 @@ const assert = require('node:assert/strict')
 const fs = require('node:fs')
 const path = require('node:path')
 const { after, before, describe, test } = require('node:test')
-const { compilers } = require('./compilers')
+const { compilers } = require('../../../testbed/compilers')
 const { openEditor } = require('./editor')
 const { installed, root } = require('./packed')
 

@@ -6,7 +6,7 @@ const assert = require('node:assert/strict')
 const fs = require('node:fs')
 const path = require('node:path')
 const { before, describe, test } = require('node:test')
-const { compile, compilers } = require('./compilers')
+const { compile, compilers } = require('../../../testbed/compilers')
 const { installed, node, root } = require('./packed')
 
 const programs = {

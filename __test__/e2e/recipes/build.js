@@ -6,7 +6,7 @@
 const fs = require('node:fs')
 const path = require('node:path')
 const { makeWorkspace, readSamples, root } = require('../docs/samples')
-const { compile } = require('../package/compilers')
+const { compile } = require('../../../testbed/compilers')
 
 const copied = path.join(root, 'examples/recipes')
 

@@ -17,7 +17,7 @@ const { TcpProxy } = require('../../../testbed/proxy')
 const { connectAllNodes, connectRedlock, enableRestartGuard, uniqueKey } = require('../../helpers/quorlock')
 const { RedisServer, hasTls, isBeforeRedis7 } = require('../../../testbed/redis-server')
 const { RespClient } = require('../../../testbed/resp')
-const { GROUP, startSentinels, startSharded } = require('../../../testbed/topologies')
+const { GROUP, startSentinels, startSharded } = require('../../helpers/topologies')
 const { waitFor } = require('../../../testbed/wait')
 const { asked, quorlock, startProcess } = require('./command')
 

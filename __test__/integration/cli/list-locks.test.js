@@ -6,7 +6,7 @@ const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
 const { Cluster, useCluster } = require('../../../testbed/cluster')
 const { connectRedlock, createRedlock, uniqueKey } = require('../../helpers/quorlock')
-const { startSharded } = require('../../../testbed/topologies')
+const { startSharded } = require('../../helpers/topologies')
 const { waitFor } = require('../../../testbed/wait')
 const { asked, quorlock, startProcess } = require('./command')
 

@@ -7,7 +7,7 @@ const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { lockByHand, startCluster } = require('../../faults/fault')
 const { uniqueKey } = require('../../helpers/quorlock')
-const { startSharded } = require('../../../testbed/topologies')
+const { startSharded } = require('../../helpers/topologies')
 const { sleep } = require('../../../testbed/wait')
 const { SOON, TTL, commandsOf, enqueueWaiters, nothingStays, services } = require('./helpers')
 

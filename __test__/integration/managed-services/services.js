@@ -6,7 +6,7 @@
 
 const { makeCertificates, readPem } = require('../../helpers/pem')
 const { RedisServer } = require('../../../testbed/redis-server')
-const { startOneShard } = require('../../../testbed/topologies')
+const { startOneShard } = require('../../helpers/topologies')
 const { startEndpoint } = require('./endpoint')
 
 /** No provider lets its customers administer the server. */

@@ -10,7 +10,7 @@ const assert = require('node:assert/strict')
 const { checkHistory, readHistory } = require('../../helpers/history-checker')
 const { Child } = require('../../../testbed/child')
 const { createHistoryDir } = require('../../helpers/history-recorder')
-const { GROUP, findSlotOwner, startSentinels, startSharded } = require('../../../testbed/topologies')
+const { GROUP, findSlotOwner, startSentinels, startSharded } = require('../../helpers/topologies')
 const { sleep, waitFor } = require('../../../testbed/wait')
 
 const FAILOVERS = Number(process.env.QUORLOCK_FAILOVERS ?? 1)

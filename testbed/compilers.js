@@ -5,7 +5,7 @@
 const { execFileSync } = require('node:child_process')
 const path = require('node:path')
 
-const root = path.join(__dirname, '../../..')
+const root = path.join(__dirname, '..')
 
 /** Folders of node_modules: the oldest we support, the one most projects use, the newest. */
 const compilers = ['typescript-5.4', 'typescript', 'typescript-latest']

@@ -4,9 +4,9 @@
 // machine could otherwise trigger a spurious failover. After `noticeSoon()`, they detect a dead primary in half a
 // second.
 
-const { freePort } = require('./ports')
-const { RedisServer, isBeforeRedis7 } = require('./redis-server')
-const { waitFor } = require('./wait')
+const { freePort } = require('../../testbed/ports')
+const { RedisServer, isBeforeRedis7 } = require('../../testbed/redis-server')
+const { waitFor } = require('../../testbed/wait')
 
 const GROUP = 'mymaster'
 const FAILURE_DETECTION_MS = 500
