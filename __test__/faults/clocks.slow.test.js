@@ -5,7 +5,7 @@
 
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { isOnAllNodes, lockByHand, startCluster } = require('./fault')
+const { waitUntilOnAllNodes, lockByHand, startCluster } = require('./fault')
 const { Clock, getClockSkipReason } = require('../helpers/clock-shim')
 const { startServersWithClocks } = require('../helpers/clocked-servers')
 const { startProxies, getUrls } = require('../../testbed/cluster')
@@ -25,12 +25,12 @@ async function setUp(t, options) {
   const holder = await connectAllNodes(t, cluster.urls, options)
   const other = await connectAllNodes(t, cluster.urls, { ...options, ...AS_OTHER_PROCESS })
   const key = uniqueKey()
-  const held = async (ttl, how) => {
+  const acquireOnAllNodes = async (ttl, how) => {
     const lock = await holder.acquire(key, ttl, how)
-    await isOnAllNodes(cluster, key)
+    await waitUntilOnAllNodes(cluster, key)
     return lock
   }
-  return { cluster, clocks, holder, other, key, held }
+  return { cluster, clocks, holder, other, key, acquireOnAllNodes }
 }
 
 describe('the clock of one node is wrong', { concurrency: true, skip }, () => {
@@ -38,8 +38,8 @@ describe('the clock of one node is wrong', { concurrency: true, skip }, () => {
     const how = fencing ? 'with tokens' : 'without tokens'
 
     test(`one clock is a minute ahead, ${how}: its node loses the key, and the lock stays held`, async (t) => {
-      const { cluster, clocks, other, key, held } = await setUp(t, { fencing })
-      const lock = await held(5000, { renew: true })
+      const { cluster, clocks, other, key, acquireOnAllNodes } = await setUp(t, { fencing })
+      const lock = await acquireOnAllNodes(5000, { renew: true })
       clocks[0].step(MINUTE)
       assert.equal(await cluster.servers[0].command('EXISTS', key), 0)
       assert.equal(await other.tryAcquire(key, 5000), null)
@@ -94,10 +94,10 @@ describe('the clock of the nearest node is behind', { skip }, () => {
     test(`one clock is ${seconds} s behind, with tokens: a call gets a free key in one round`, async (t) => {
       const { clocks, cluster } = await startServersWithClocks(t)
       clocks[0].step(-seconds * 1000)
-      const between = await startProxies(t, cluster)
-      between[1].toClient.delay(5)
-      between[2].toClient.delay(40)
-      const redlock = await connectAllNodes(t, getUrls(between), { fencing: true, retryCount: 0 })
+      const proxies = await startProxies(t, cluster)
+      proxies[1].toClient.delay(5)
+      proxies[2].toClient.delay(40)
+      const redlock = await connectAllNodes(t, getUrls(proxies), { fencing: true, retryCount: 0 })
       for (let i = 0; i < 5; i += 1) {
         const key = uniqueKey()
         // The token of a holder whose clock is a little ahead.
@@ -116,8 +116,8 @@ describe('the clock of the nearest node is behind', { skip }, () => {
 
 describe('the clocks of several nodes are wrong', { concurrency: true, skip }, () => {
   test('two clocks are a minute ahead: a lock may have two holders, but their tokens differ', async (t) => {
-    const { cluster, clocks, other, key, held } = await setUp(t, { fencing: true })
-    const lock = await held(5000, { renew: true })
+    const { cluster, clocks, other, key, acquireOnAllNodes } = await setUp(t, { fencing: true })
+    const lock = await acquireOnAllNodes(5000, { renew: true })
     const { signal } = lock
     for (const clock of clocks.slice(1)) clock.step(MINUTE)
     assert.equal(await cluster.countHolding(key), 1)
@@ -157,8 +157,8 @@ describe('the clocks of several nodes are wrong', { concurrency: true, skip }, (
 
   for (const seconds of [20, 60]) {
     test(`two clocks are ${seconds} s behind: the next token of a key is larger`, async (t) => {
-      const { clocks, other, key, held } = await setUp(t, { fencing: true })
-      const before = await held(5000)
+      const { clocks, other, key, acquireOnAllNodes } = await setUp(t, { fencing: true })
+      const before = await acquireOnAllNodes(5000)
       assert.equal(await before.release(), 'released')
       for (const clock of clocks.slice(1)) clock.step(-seconds * 1000)
       const lock = await other.acquire(key, 5000, { wait: 3000 })

@@ -21,7 +21,7 @@ async function setUp(t) {
   return Contenders.start(t, urls, { ttl: TTL, ms: 60, options })
 }
 
-async function isSound(t, contenders) {
+async function assertNoViolations(t, contenders) {
   await contenders.waitForProgress('slowly', { count: 40, together: true, deadline: 240_000 })
   const { holds, faults, outcomes } = await contenders.end()
   const lost = outcomes.reduce((sum, outcome) => sum + outcome.lost, 0)
@@ -40,7 +40,7 @@ test('processes have the lowest priority, while others use all CPUs: no lock has
     for (const thread of fs.readdirSync(`/proc/${pid}/task`)) os.setPriority(Number(thread), 19)
   }
   startCpuLoad(t)
-  await isSound(t, contenders)
+  await assertNoViolations(t, contenders)
 })
 
 for (const share of [0.1, 0.03]) {
@@ -49,6 +49,6 @@ for (const share of [0.1, 0.03]) {
     if (!limitCpu(t, contenders.pids, share)) {
       return t.skip('no cgroup can be made here: the test with the lowest priority stands for it')
     }
-    await isSound(t, contenders)
+    await assertNoViolations(t, contenders)
   })
 }

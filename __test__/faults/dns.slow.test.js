@@ -25,7 +25,7 @@ const hasNamespaces = spawnSync('unshare', ['--mount', 'mount', '--bind', '/dev/
 const skip = !hasNamespaces && 'a mount namespace takes root: lost-data.test.js changes the server behind an address'
 
 /** A process with its own /etc/hosts, which has the lines `hosts`, and /etc/resolv.conf, which names `nameservers`. */
-class Named {
+class ProcessWithDns {
   #folder = fs.mkdtempSync(path.join(os.tmpdir(), 'quorlock-names-'))
   #messages = []
 
@@ -66,7 +66,7 @@ class Named {
     return this.#messages.splice(find(), 1)[0]
   }
 
-  stateIs(node, wanted) {
+  waitForState(node, wanted) {
     return waitFor(async () => wanted.test((await this.ask('states')).answer[node]), {
       every: 20,
       what: `node ${node} is ${wanted}`,
@@ -76,7 +76,7 @@ class Named {
 
 const urlOf = (name, { port }) => `redis://${name}:${port}`
 
-async function startNamedCluster(t) {
+async function startClusterWithDns(t) {
   const resolver = new DnsServer(['127.0.0.1'])
   await resolver.listen(RESOLVER)
   t.after(() => resolver.close())
@@ -92,12 +92,12 @@ describe('names of nodes', { concurrency: true, skip }, () => {
     const hosts = names.map((name) => `127.0.0.1 ${name}`)
     const moved = ['127.0.0.2 one.test', ...hosts.slice(1)]
     const urls = names.map((name, i) => urlOf(name, servers[i]))
-    const old = new Named(t, urls, hosts)
-    await Promise.all(names.map((_, node) => old.stateIs(node, /^up/)))
+    const old = new ProcessWithDns(t, urls, hosts)
+    await Promise.all(names.map((_, node) => old.waitForState(node, /^up/)))
     old.hosts(moved)
-    const young = new Named(t, urls, moved)
+    const young = new ProcessWithDns(t, urls, moved)
     const take = async (keys) => {
-      const taken = await Promise.all([old, young].map((named) => named.ask('take', keys)))
+      const taken = await Promise.all([old, young].map((client) => client.ask('take', keys)))
       const [some, others] = taken.map(({ answer }) => answer)
       assert.deepEqual(
         some.filter((key) => others.includes(key)),
@@ -120,31 +120,31 @@ describe('names of nodes', { concurrency: true, skip }, () => {
   test('all names were missing for longer than a call would wait: the client looks them up again', async (t) => {
     const { servers } = await startCluster(t)
     const names = servers.map((_, i) => `late-${i}.test`)
-    const named = new Named(
+    const client = new ProcessWithDns(
       t,
       servers.map((server, i) => urlOf(names[i], server)),
       [],
     )
-    for (const node of names.keys()) await named.stateIs(node, /^down CONNECT look up late/)
+    for (const node of names.keys()) await client.waitForState(node, /^down CONNECT look up late/)
     const WAIT = 3000
     await sleep(WAIT + 500)
-    named.hosts(names.map((name) => `127.0.0.1 ${name}`))
-    for (const node of names.keys()) await named.stateIs(node, /^up/)
-    assert.equal((await named.ask('cycle', WAIT)).answer, 'released')
+    client.hosts(names.map((name) => `127.0.0.1 ${name}`))
+    for (const node of names.keys()) await client.waitForState(node, /^up/)
+    assert.equal((await client.ask('cycle', WAIT)).answer, 'released')
   })
 
   test('a name leads to a primary and its replica, which swap roles: the client uses the primary', async (t) => {
     const first = await startServer(t)
     const second = await startServer(t, { port: first.port, args: ['--bind', '127.0.0.2'] })
-    const named = new Named(t, [urlOf('both.test', first)], ['127.0.0.1 both.test', '127.0.0.2 both.test'])
+    const client = new ProcessWithDns(t, [urlOf('both.test', first)], ['127.0.0.1 both.test', '127.0.0.2 both.test'])
     for (const [primary, replica, address] of [
       [second, first, '127.0.0.2'],
       [first, second, '127.0.0.1'],
     ]) {
       await primary.command('REPLICAOF', 'NO', 'ONE')
       await replica.command('REPLICAOF', address, first.port)
-      assert.equal((await named.ask('cycle')).answer, 'released')
-      await named.stateIs(0, /^up/)
+      assert.equal((await client.ask('cycle')).answer, 'released')
+      await client.waitForState(0, /^up/)
     }
   })
 
@@ -159,7 +159,7 @@ describe('names of nodes', { concurrency: true, skip }, () => {
     for (const server of [replica, sentinel]) server.pause()
     const hosts = ['127.0.0.1 both.test', '127.0.0.2 both.test']
     for (const url of [urlOf('both.test', replica), `redis+sentinel://both.test:${sentinel.port}/main`]) {
-      assert.equal((await new Named(t, [url], hosts).ask('cycle')).answer, 'released')
+      assert.equal((await new ProcessWithDns(t, [url], hosts).ask('cycle')).answer, 'released')
     }
   })
 
@@ -171,13 +171,13 @@ describe('names of nodes', { concurrency: true, skip }, () => {
       const resolver = new DnsServer(['127.0.0.2', '127.0.0.1'])
       await resolver.listen(RESOLVER)
       t.after(() => resolver.close())
-      const start = () => new Named(t, [urlOf('many.test', first)], [], [RESOLVER])
+      const start = () => new ProcessWithDns(t, [urlOf('many.test', first)], [], [RESOLVER])
       const processes = [start(), start(), start()]
       const all = async (server, what) => {
         await waitFor(
           async () => {
             const key = uniqueKey()
-            const taken = await Promise.all(processes.map((named) => named.ask('take', [key])))
+            const taken = await Promise.all(processes.map((client) => client.ask('take', [key])))
             const count = taken.filter(({ answer }) => answer.length > 0).length
             return count === 1 && (await server.command('EXISTS', key)) === 1
           },
@@ -198,21 +198,21 @@ describe('names of nodes', { concurrency: true, skip }, () => {
       const asked = once(resolver, 'message')
       t.after(() => resolver.close())
       const { servers, urls } = await startCluster(t)
-      const named = new Named(t, [...urls.slice(0, 2), urlOf('slow.test', servers[2])], [], [RESOLVER])
+      const client = new ProcessWithDns(t, [...urls.slice(0, 2), urlOf('slow.test', servers[2])], [], [RESOLVER])
       await withTimeout(20_000, asked, 'the question to the resolver')
-      return named
+      return client
     }
 
     test('the resolver never answers: the node is down, and other nodes and the event loop are unaffected', async (t) => {
-      const named = await setUp(t)
-      await named.ask('cycle') // waits for servers that have just started
+      const client = await setUp(t)
+      await client.ask('cycle') // waits for servers that have just started
       for (let i = 0; i < 20; i++) {
-        const { answer, ms } = await named.ask('cycle')
+        const { answer, ms } = await client.ask('cycle')
         assert.equal(answer, 'released')
         assert.ok(ms < 1000, `${ms} ms`)
       }
-      await named.stateIs(2, /^down TIMEOUT/)
-      const { blocked } = await named.ask('states')
+      await client.waitForState(2, /^down TIMEOUT/)
+      const { blocked } = await client.ask('states')
       assert.ok(blocked < 1000, `the event loop was blocked for ${blocked} ms`)
     })
 
@@ -226,45 +226,45 @@ describe('names of nodes', { concurrency: true, skip }, () => {
         resolver.close()
       })
       const { servers } = await startCluster(t)
-      const named = new Named(t, [urlOf('slow.test', servers[0])], [], [RESOLVER, second])
-      await named.stateIs(0, /^down TIMEOUT look up its name/)
-      await named.stateIs(0, /^up/)
+      const client = new ProcessWithDns(t, [urlOf('slow.test', servers[0])], [], [RESOLVER, second])
+      await client.waitForState(0, /^down TIMEOUT look up its name/)
+      await client.waitForState(0, /^up/)
     })
 
     test('an outage of the name servers is over: there are locks within seconds, also if the system waits for longer', async (t) => {
-      const { resolver, urls } = await startNamedCluster(t)
+      const { resolver, urls } = await startClusterWithDns(t)
       resolver.isDown = true
-      const named = new Named(t, urls, [], [RESOLVER], 30)
+      const client = new ProcessWithDns(t, urls, [], [RESOLVER], 30)
       await waitFor(() => resolver.lost.size >= urls.length, { what: 'the process has asked for each name' })
-      const { ms } = await named.ask('localhost')
+      const { ms } = await client.ask('localhost')
       assert.ok(ms < 1000, `the application's own lookup took ${ms} ms`)
       resolver.isDown = false
-      const { answer } = await withTimeout(20_000, named.ask('cycle'), 'the lock')
+      const { answer } = await withTimeout(20_000, client.ask('cycle'), 'the lock')
       assert.equal(answer, 'released')
     })
 
     test('the servers restart while no name server answers: there are locks before the end of the outage', async (t) => {
-      const { resolver, servers, urls } = await startNamedCluster(t)
-      const named = new Named(t, urls, [], [RESOLVER], 30)
-      await named.ask('cycle')
+      const { resolver, servers, urls } = await startClusterWithDns(t)
+      const client = new ProcessWithDns(t, urls, [], [RESOLVER], 30)
+      await client.ask('cycle')
       resolver.isDown = true
       for (const server of servers) {
         await server.kill()
         await server.launch()
       }
-      const { answer } = await withTimeout(20_000, named.ask('cycle'), 'the lock')
+      const { answer } = await withTimeout(20_000, client.ask('cycle'), 'the lock')
       assert.equal(answer, 'released')
       assert.ok(resolver.lost.size > 0, 'the process has asked meanwhile')
     })
 
     test('a server that no call needs is unavailable: the client rarely asks for its address, until it is needed', async (t) => {
-      const { resolver, servers, urls } = await startNamedCluster(t)
-      const named = new Named(t, urls, [], [RESOLVER])
-      await named.ask('cycle')
+      const { resolver, servers, urls } = await startClusterWithDns(t)
+      const client = new ProcessWithDns(t, urls, [], [RESOLVER])
+      await client.ask('cycle')
       await servers[0].kill()
       let [count, since] = [resolver.count, performance.now()]
       const isQuiet = async () => {
-        assert.equal((await named.ask('cycle')).answer, 'released')
+        assert.equal((await client.ask('cycle')).answer, 'released')
         if (resolver.count !== count) [count, since] = [resolver.count, performance.now()]
         return performance.now() - since >= 2000
       }
@@ -272,23 +272,23 @@ describe('names of nodes', { concurrency: true, skip }, () => {
       await startServer(t, { port: servers[0].port, args: ['--bind', '127.0.0.2'] })
       resolver.addresses = ['127.0.0.2']
       await servers[1].kill()
-      assert.equal((await named.ask('cycle')).answer, 'released')
+      assert.equal((await client.ask('cycle')).answer, 'released')
     })
 
     for (const [what, end, code] of [
-      ['close() and the end of the process do', (named) => named.process.disconnect(), 0],
-      ['process.exit() does', (named) => named.tell('exit'), 3],
+      ['close() and the end of the process do', (client) => client.process.disconnect(), 0],
+      ['process.exit() does', (client) => client.tell('exit'), 3],
     ]) {
       test(`the resolver never answers: ${what} not wait for it`, async (t) => {
-        const named = await setUp(t)
-        await named.ask('cycle')
+        const client = await setUp(t)
+        await client.ask('cycle')
         if (code === 0) {
-          const { ms } = await named.ask('close')
+          const { ms } = await client.ask('close')
           assert.ok(ms < 1500, `close took ${ms} ms`)
         }
         const ended = await measureCall(() => {
-          end(named)
-          return withTimeout(20_000, named.ended, 'the process')
+          end(client)
+          return withTimeout(20_000, client.ended, 'the process')
         })
         assert.deepEqual(ended.value, [code, null])
         assert.ok(ended.ms < 2000, `it ended after ${ended.ms} ms`)

@@ -6,14 +6,20 @@
 
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { cannotLock, everyNodeVotes, fault, inTime, isFree } = require('./fault')
+const {
+  assertCannotLock,
+  waitUntilAllNodesVote,
+  describeFault,
+  assertSucceedsInTime,
+  waitUntilFree,
+} = require('./fault')
 const {
   setUp,
   startCluster,
   startServer,
-  unavailable,
-  works,
-  BOUND,
+  assertUnavailable,
+  assertLocksWork,
+  MAX_CALL_MS,
   LONG_TIMEOUT,
   GENEROUS_TIMEOUT,
 } = require('./fault')
@@ -30,35 +36,35 @@ const { sleep, measureCall, waitFor, withTimeout } = require('../../testbed/wait
 /** The client may time out while it waits for an answer or while it connects again. */
 const LATE = ['TIMEOUT', 'CONNECT']
 
-fault('a node is killed', {
+describeFault('a node is killed', {
   inject: ({ server }) => server.kill(),
   heal: ({ server }) => server.launch(),
   code: LATE,
   silent: true,
 })
 
-fault('a node refuses connections', {
+describeFault('a node refuses connections', {
   inject: ({ proxy }) => proxy.refuse(),
   heal: ({ proxy }) => proxy.accept(),
   code: 'CONNECT',
   silent: true,
 })
 
-fault('a node is stopped (SIGSTOP)', {
+describeFault('a node is stopped (SIGSTOP)', {
   inject: ({ server }) => server.pause(),
   heal: ({ server }) => server.resume(),
   code: LATE,
   silent: true,
 })
 
-fault('a node does not write for a while (CLIENT PAUSE WRITE)', {
+describeFault('a node does not write for a while (CLIENT PAUSE WRITE)', {
   inject: ({ server }) => server.command('CLIENT', 'PAUSE', 60_000, 'WRITE'),
   heal: ({ server }) => server.command('CLIENT', 'UNPAUSE'),
   code: LATE,
   announced: false, // It answers new connections, so it may be announced up again meanwhile.
 })
 
-fault('a node answers later than the node timeout', {
+describeFault('a node answers later than the node timeout', {
   inject: ({ proxy }) => proxy.toClient.delay(2 * LONG_TIMEOUT),
   heal: ({ proxy }) => proxy.toClient.pass(),
   code: LATE,
@@ -87,15 +93,15 @@ describe('two of three nodes do not answer', { concurrency: true }, () => {
       assert.ok(ms < 8000, `the holder was told after ${ms} ms`)
       assert.equal(lock.isHeld, false)
       assert.deepEqual(lost, [{ key, reason: 'expired' }])
-      assert.equal(await inTime('release', () => lock.release()), 'unknown')
+      assert.equal(await assertSucceedsInTime('release', () => lock.release()), 'unknown')
 
-      await unavailable(() => redlock.acquire(key, 5000, { wait: 0 }), { code: LATE }, down)
+      await assertUnavailable(() => redlock.acquire(key, 5000, { wait: 0 }), { code: LATE }, down)
       const waiting = redlock.acquire(key, 5000, { wait: 30_000 })
       await waitFor(() => redlock.stats().waiting === 1)
       await Promise.all(down.map(({ server }) => begin(server)))
       const successor = await withTimeout(20_000, waiting, 'the waiting call')
       assert.equal(successor.isHeld, true)
-      await everyNodeVotes(context)
+      await waitUntilAllNodesVote(context)
     })
   }
 
@@ -104,11 +110,11 @@ describe('two of three nodes do not answer', { concurrency: true }, () => {
     const key = uniqueKey()
     const lock = await redlock.acquire(key, 30_000)
     await Promise.all(nodes.slice(1).map(({ proxy }) => proxy.refuse()))
-    assert.equal(await inTime('release', () => lock.release()), 'unknown')
+    assert.equal(await assertSucceedsInTime('release', () => lock.release()), 'unknown')
     assert.equal(await lock.release(), 'unknown', 'the first answer stays')
     assert.equal(lock.isHeld, false)
     await Promise.all(nodes.slice(1).map(({ proxy }) => proxy.accept()))
-    await isFree(cluster, key)
+    await waitUntilFree(cluster, key)
   })
 })
 
@@ -136,11 +142,11 @@ describe('a stopped node runs old requests when it goes on', { concurrency: true
       server.pause()
       const keys = Array.from({ length: 5 }, () => uniqueKey())
       for (const key of keys) {
-        const lock = await inTime('acquire', () => redlock.acquire(key, 60_000))
-        assert.equal(await inTime('release', () => lock.release()), 'released')
+        const lock = await assertSucceedsInTime('acquire', () => redlock.acquire(key, 60_000))
+        assert.equal(await assertSucceedsInTime('release', () => lock.release()), 'released')
       }
       server.resume()
-      for (const key of keys) await isFree(cluster, key)
+      for (const key of keys) await waitUntilFree(cluster, key)
       await sleep(300) // Nothing comes after that.
       for (const key of keys) assert.equal(await cluster.countHolding(key), 0)
     })
@@ -153,11 +159,11 @@ describe('a stopped node runs old requests when it goes on', { concurrency: true
     const [failed, cancelled] = [uniqueKey(), uniqueKey()]
     const controller = new AbortController()
     const asking = measureCall(() => redlock.acquire(cancelled, 60_000, { signal: controller.signal, wait: 60_000 }))
-    await unavailable(() => redlock.acquire(failed, 60_000, { wait: 0 }), { code: LATE }, stopped)
+    await assertUnavailable(() => redlock.acquire(failed, 60_000, { wait: 0 }), { code: LATE }, stopped)
     controller.abort(new Error('enough'))
     assert.equal((await asking).error.message, 'enough')
     for (const { server } of stopped) server.resume()
-    for (const key of [failed, cancelled]) await isFree(cluster, key)
+    for (const key of [failed, cancelled]) await waitUntilFree(cluster, key)
     await sleep(300) // Nothing comes after that.
     for (const key of [failed, cancelled]) assert.equal(await cluster.countHolding(key), 0)
   })
@@ -186,7 +192,7 @@ describe('a service starts before its nodes', { concurrency: true }, () => {
       ports.map((port) => `redis://127.0.0.1:${port}`),
       GENEROUS_TIMEOUT,
     )
-    const error = await cannotLock(redlock, { code: 'CONNECT' }, 0, 1, 2)
+    const error = await assertCannotLock(redlock, { code: 'CONNECT' }, 0, 1, 2)
     assert.equal(error.votes.length, 3)
     const notYet = await measureCall(() => redlock.connect({ timeout: 300 }))
     assert.ok(notYet.error instanceof QuorumUnavailableError, String(notYet.error))
@@ -197,13 +203,13 @@ describe('a service starts before its nodes', { concurrency: true }, () => {
     await Promise.all(ports.map((port) => startServer(t, { port })))
     await withTimeout(20_000, connecting, 'connect')
     assert.equal((await withTimeout(20_000, waiting, 'acquire')).isHeld, true)
-    await works(redlock)
+    await assertLocksWork(redlock)
   })
 
   test('close() ends connect()', async (t) => {
     const redlock = createRedlock(t, `redis://127.0.0.1:${await freePort()}`)
     const closed = measureCall(() => redlock.connect({ timeout: 30_000 }))
-    await withTimeout(BOUND / 2, redlock.close(), 'close()')
+    await withTimeout(MAX_CALL_MS / 2, redlock.close(), 'close()')
     assert.equal((await closed).error.code, 'ERR_REDLOCK_CLOSED')
   })
 
@@ -211,7 +217,7 @@ describe('a service starts before its nodes', { concurrency: true }, () => {
     const { cluster } = await setUp(t)
     const redlock = createRedlock(t, [...cluster.urls.slice(1), 'redis://no-such-host.invalid:6379'], GENEROUS_TIMEOUT)
     await redlock.connect()
-    await works(redlock)
+    await assertLocksWork(redlock)
     await waitFor(() => redlock.stats().nodes[2].state === 'down')
     assert.ok(redlock.stats().nodes[2].error)
     const inspected = await redlock.inspectLock(uniqueKey())
@@ -228,7 +234,7 @@ test('a node stays down: the client waits longer before each new connection', as
   proxy.reset()
   const [before, since] = [proxy.accepted, performance.now()]
   await waitFor(() => redlock.stats().nodes[0].state === 'down')
-  while (performance.now() < since + 2000) await works(redlock)
+  while (performance.now() < since + 2000) await assertLocksWork(redlock)
   // The pauses double from 20 ms to 250 ms, and each is drawn from its upper half: from the fifth on, it lasts at least 125 ms.
   const [tries, ms] = [proxy.accepted - before, performance.now() - since]
   assert.ok(tries >= 2 && tries <= 5 + ms / 125, `${tries} tries in ${ms} ms`)

@@ -11,7 +11,7 @@ const { createRequire } = require('node:module')
 const path = require('node:path')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { cannotLock, lockByHand, startServer, NO_POLL } = require('./fault')
+const { assertCannotLock, lockByHand, startServer, NO_POLL } = require('./fault')
 const { makeCertificates, readPem } = require('../helpers/pem')
 const { freePort } = require('../../testbed/ports')
 const {
@@ -47,10 +47,10 @@ const LONG_WAIT = { wait: 120_000 }
 const HANGING = { nodeTimeout: 1000, connectTimeout: 600_000 }
 
 /** Each test starts five servers or more. All at once, they would be too busy to answer in time. */
-const FEW = { concurrency: 4 }
+const LIMITED_CONCURRENCY = { concurrency: 4 }
 
 /** Takes a lock. The returned function checks that it was held all the time, and that the present primary has it. */
-async function work(redlock) {
+async function holdLock(redlock) {
   const lock = await redlock.acquire(uniqueKey(), 60_000)
   return async () => {
     assert.equal(lock.signal.aborted, false, 'running work keeps its lock')
@@ -61,11 +61,11 @@ async function work(redlock) {
 }
 
 /** The primary dies, and its replica has all locks. Resolves when that gives new locks. */
-async function failOver(redlock, { noticeSoon }, primary, next) {
-  const end = await work(redlock)
+async function failOver(redlock, { speedUpFailureDetection }, primary, next) {
+  const end = await holdLock(redlock)
   await primary.command('SET', `${PREFIX}last`, 1)
   assert.equal(await primary.command('WAIT', 1, 60_000), 1)
-  await noticeSoon()
+  await speedUpFailureDetection()
   await primary.kill()
   const key = uniqueKey()
   const lock = await redlock.acquire(key, 5000, LONG_WAIT)
@@ -75,7 +75,7 @@ async function failOver(redlock, { noticeSoon }, primary, next) {
 }
 
 /** Resolves when this client gets new locks from this server. */
-async function getsLocksAt(redlock, server, prefix = '') {
+async function waitForLocksAt(redlock, server, prefix = '') {
   const isThere = () =>
     redlock.withLock(uniqueKey(), 5000, async ({ id, key }) => (await server.getLockId(prefix + key)) === id, LONG_WAIT)
   await waitFor(isThere, { deadline: 60_000, every: 10, what: 'locks are at the next primary' })
@@ -84,10 +84,10 @@ async function getsLocksAt(redlock, server, prefix = '') {
 }
 
 /** Resolves when the client has renewed this lock, which it cannot do at a frozen primary. */
-const isRenewed = (lock) =>
+const waitForRenewal = (lock) =>
   waitFor(() => lock.extend(60_000).then(() => true), { deadline: 50_000, what: 'the next primary renews the lock' })
 
-describe('Sentinel', FEW, () => {
+describe('Sentinel', LIMITED_CONCURRENCY, () => {
   test('the primary dies: the next one gives locks, and running work keeps its lock', async (t) => {
     const servers = await startSentinels(t)
     const { primary, replica, hosts } = servers
@@ -98,7 +98,7 @@ describe('Sentinel', FEW, () => {
   })
 
   test('the primary freezes while a holder connects to it: the holder moves on to the next one', async (t) => {
-    const { primary, replica, hosts, noticeSoon } = await startSentinels(t)
+    const { primary, replica, hosts, speedUpFailureDetection } = await startSentinels(t)
     const proxy = await TcpProxy.start(primary.port)
     t.after(() => proxy.stop())
     const natMap = { [`127.0.0.1:${primary.port}`]: getAddress(proxy) }
@@ -109,19 +109,19 @@ describe('Sentinel', FEW, () => {
     const { accepted } = proxy
     proxy.reset()
     await waitFor(() => proxy.accepted > accepted + 1, { what: 'the holder dials the frozen primary again' })
-    await noticeSoon()
-    await isRenewed(lock)
+    await speedUpFailureDetection()
+    await waitForRenewal(lock)
     assert.equal(await replica.getLockId(lock.key), lock.id)
   })
 
   test('operators change the primary twice, and the earlier one goes on: the locks follow', async (t) => {
     const { primary, replica, sentinels, hosts } = await startSentinels(t)
     const redlock = await connectRedlock(t, [{ sentinels: hosts, group: GROUP }])
-    const end = await work(redlock)
+    const end = await holdLock(redlock)
     for (const next of [replica, primary]) {
       const change = () => sentinels[0].command('SENTINEL', 'FAILOVER', GROUP).then(() => true)
       await waitFor(change, { deadline: 60_000, every: 100, what: 'the Sentinels begin a failover' })
-      await getsLocksAt(redlock, next)
+      await waitForLocksAt(redlock, next)
     }
     await end()
   })
@@ -142,7 +142,7 @@ describe('Sentinel', FEW, () => {
       await waitFor(change, { deadline: 60_000, every: 100, what: 'the Sentinels begin a failover' })
       await waitFor(async () => (await replica.command('ROLE'))[0] === 'master', { deadline: 60_000 })
       const held = await holder.acquire(uniqueKey(), 60_000, LONG_WAIT)
-      await getsLocksAt(rival, replica)
+      await waitForLocksAt(rival, replica)
       assert.equal(await rival.tryAcquire(held.key, 5000), null)
       assert.equal(held.isHeld, true)
     })
@@ -156,11 +156,16 @@ describe('Sentinel', FEW, () => {
     t.after(() => Promise.all(proxies.map((proxy) => proxy.stop())))
     const natMap = Object.fromEntries(others.map(({ port }, i) => [`127.0.0.1:${port}`, getAddress(proxies[i])]))
     const redlock = await connectRedlock(t, [{ sentinels: hosts.slice(0, 1), group: GROUP, natMap }])
-    const noticeSoon = async () => {
-      await servers.noticeSoon()
+    const speedUpFailureDetection = async () => {
+      await servers.speedUpFailureDetection()
       await first.kill()
     }
-    await failOver(redlock, { noticeSoon }, primary, async (lock, key) => (await replica.getLockId(key)) === lock.id)
+    await failOver(
+      redlock,
+      { speedUpFailureDetection },
+      primary,
+      async (lock, key) => (await replica.getLockId(key)) === lock.id,
+    )
     for (const { accepted } of proxies) assert.ok(accepted > 0, 'the client asks at the addresses of natMap')
   })
 
@@ -287,7 +292,7 @@ describe('Sentinel', FEW, () => {
     const trusted = { ca: readPem(files.ca) }
     const node = { sentinels: hosts, group: GROUP, sentinelTLS: trusted }
     const message = /give tls\.servername a name that is in the certificate of each server that may answer here/
-    await cannotLock(createRedlock(t, [{ ...node, tls: trusted }]), { code: 'TLS', message })
+    await assertCannotLock(createRedlock(t, [{ ...node, tls: trusted }]), { code: 'TLS', message })
     const redlock = await connectRedlock(t, [{ ...node, tls: { ...trusted, servername: 'locks.test' } }])
     await failOver(redlock, servers, primary, async (lock, key) => (await replica.getLockId(key)) === lock.id)
   })
@@ -347,7 +352,7 @@ describe('Sentinel', FEW, () => {
   })
 })
 
-describe('cluster', FEW, () => {
+describe('cluster', LIMITED_CONCURRENCY, () => {
   test('several keys and a limit work, and running work keeps its lock when the primary dies', async (t) => {
     const cluster = await startSharded(t)
     const { servers, hosts } = cluster
@@ -369,14 +374,14 @@ describe('cluster', FEW, () => {
   })
 
   test('the primary freezes: a holder moves on to the next one', async (t) => {
-    const { servers, noticeSoon } = await startSharded(t)
+    const { servers, speedUpFailureDetection } = await startSharded(t)
     const owner = await findSlotOwner(servers, PREFIX)
     const redlock = await connectRedlock(t, owner.url, { keyPrefix: PREFIX, ...HANGING })
     const lock = await redlock.acquire(uniqueKey(), 60_000)
 
-    await noticeSoon()
+    await speedUpFailureDetection()
     owner.pause()
-    await isRenewed(lock)
+    await waitForRenewal(lock)
   })
 
   test('operators change the primary: its replica refuses the lock that is held', async (t) => {
@@ -388,7 +393,7 @@ describe('cluster', FEW, () => {
     )
     const held = await holder.acquire(uniqueKey(), 60_000)
     await replica.command('CLUSTER', 'FAILOVER')
-    await getsLocksAt(rival, replica, PREFIX)
+    await waitForLocksAt(rival, replica, PREFIX)
     assert.equal(await rival.tryAcquire(held.key, 5000), null)
     await held.extend(60_000)
   })
@@ -396,7 +401,7 @@ describe('cluster', FEW, () => {
   test('the slot of the locks moves under load: no lock is lost, and no call fails', async (t) => {
     const { servers } = await startSharded(t)
     const redlock = await connectRedlock(t, servers[0].url, { keyPrefix: PREFIX })
-    const held = await Promise.all([1, 2, 3].map(() => work(redlock)))
+    const held = await Promise.all([1, 2, 3].map(() => holdLock(redlock)))
     let isDone = false
     let count = 0
     const load = Array.from({ length: 20 }, async (_, i) => {

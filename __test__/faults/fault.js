@@ -19,7 +19,7 @@ const NODE_TIMEOUT = 500
 /** While one node is silent, the two others must answer in time, even on a busy machine. */
 const LONG_TIMEOUT = 4 * NODE_TIMEOUT
 /** No call waits for a node longer than the node timeout. The factor of ten is for a busy machine. */
-const BOUND = NODE_TIMEOUT * 10
+const MAX_CALL_MS = NODE_TIMEOUT * 10
 /** A call with these options polls so rarely that only a message of the nodes can end its wait. */
 const NO_POLL = Object.freeze({ wait: 120_000, retryDelay: 100_000 })
 /** For tests whose nodes reply or crash but never hang, so that a slow reply on a busy machine is not a failure. */
@@ -38,7 +38,7 @@ async function startCluster(t, count = 3, options = {}) {
 }
 
 /** Three servers, and `nodes` for a user who gets no notifications, because it may not SUBSCRIBE. */
-async function startWithoutCalls(t) {
+async function startClusterWithoutPubSub(t) {
   const aclfile = 'user default on nopass ~* &* +@all\nuser app on >secret ~* &* +@all -subscribe\n'
   const cluster = await startCluster(t, 3, { aclfile })
   return { cluster, nodes: cluster.urls.map((url) => ({ url, username: 'app', password: 'secret' })) }
@@ -50,22 +50,22 @@ async function startWithoutCalls(t) {
  */
 async function setUp(t, { serverOptions, options } = {}) {
   const cluster = await startCluster(t, 3, serverOptions)
-  const between = await startProxies(t, cluster)
-  const redlock = createRedlock(t, getUrls(between), { nodeTimeout: NODE_TIMEOUT, restartGuard: false, ...options })
+  const proxies = await startProxies(t, cluster)
+  const redlock = createRedlock(t, getUrls(proxies), { nodeTimeout: NODE_TIMEOUT, restartGuard: false, ...options })
   const up = new Set()
   redlock.on('nodeUp', ({ node }) => up.add(node))
   await waitFor(() => up.size === 3, { what: 'every node is announced up' })
   // The first call also waits until each node has told which lists of nodes are in use.
   await redlock.withLock(uniqueKey(), 5000, () => {})
-  const nodes = between.map((proxy, i) => ({ proxy, server: cluster.servers[i], name: redlock.stats().nodes[i].name }))
-  return { cluster, nodes, redlock, changes: changesOf(redlock) }
+  const nodes = proxies.map((proxy, i) => ({ proxy, server: cluster.servers[i], name: redlock.stats().nodes[i].name }))
+  return { cluster, nodes, redlock, changes: recordStateChanges(redlock) }
 }
 
 /**
  * `['down a', 'up a', ...]`, in the order of the events, for all nodes or for these. A node that is down is reported
  * again when its reason changes. This counts once.
  */
-function changesOf(redlock, names) {
+function recordStateChanges(redlock, names) {
   const changes = []
   const latest = new Map()
   const note = (what) => (event) => {
@@ -84,27 +84,27 @@ const stateOf = (redlock, node) => redlock.stats().nodes[node].state
 const lockByHand = (servers, key, ttl = 60_000) =>
   Promise.all(servers.map((server) => server.command('SET', key, 'f'.repeat(32), 'PX', ttl)))
 
-const isFree = (cluster, key) =>
+const waitUntilFree = (cluster, key) =>
   waitFor(async () => (await cluster.countHolding(key)) === 0, { what: `${key} is free` })
-const isOnAllNodes = (cluster, key) =>
+const waitUntilOnAllNodes = (cluster, key) =>
   waitFor(async () => (await cluster.countHolding(key)) === cluster.servers.length, {
     every: 1,
     what: `${key} is on all nodes`,
   })
 
-async function inTime(what, call) {
+async function assertSucceedsInTime(what, call) {
   const { value, error, ms } = await measureCall(call)
   assert.equal(error, undefined, `${what}: ${error}`)
-  assert.ok(ms < BOUND, `${what} took ${ms} ms`)
+  assert.ok(ms < MAX_CALL_MS, `${what} took ${ms} ms`)
   return value
 }
 
 /** Acquires, extends and releases a lock `count` times. Resolves with the duration of each call in ms. */
-async function works(redlock, count = 3) {
+async function assertLocksWork(redlock, count = 3) {
   const times = []
   const call = async (what, made) => {
     const start = performance.now()
-    const value = await inTime(what, made)
+    const value = await assertSucceedsInTime(what, made)
     times.push(performance.now() - start)
     return value
   }
@@ -117,14 +117,14 @@ async function works(redlock, count = 3) {
 }
 
 /** Of 600 calls, 99 % end within the node timeout: they do not wait for the silent node. */
-async function worksFast(redlock) {
-  const times = await works(redlock, 200)
+async function assertLocksWorkFast(redlock) {
+  const times = await assertLocksWork(redlock, 200)
   const p99 = times.sort((a, b) => a - b)[Math.floor(times.length * 0.99)]
   assert.ok(p99 < LONG_TIMEOUT, `p99 ${p99} ms`)
 }
 
 /** Waits until a new lock is on every server. */
-async function everyNodeVotes({ redlock, cluster }) {
+async function waitUntilAllNodesVote({ redlock, cluster }) {
   await waitFor(
     async () => {
       const key = uniqueKey()
@@ -144,11 +144,11 @@ async function everyNodeVotes({ redlock, cluster }) {
  * The call fails in time, since too many nodes are `faulty`, and its error says so with `code` and `message` for each
  * of them. It fails as soon as no quorum is possible, so the third of three faulty nodes may be missing in the error.
  */
-async function unavailable(call, { code, message }, faulty) {
+async function assertUnavailable(call, { code, message }, faulty) {
   const { error, ms } = await measureCall(call)
   assert.ok(error instanceof QuorumUnavailableError, String(error))
   assert.equal(error.code, 'ERR_QUORUM_UNAVAILABLE')
-  assert.ok(ms < BOUND, `it took ${ms} ms to say so`)
+  assert.ok(ms < MAX_CALL_MS, `it took ${ms} ms to say so`)
   const names = faulty.map(({ name }) => name)
   const votes = error.votes.filter((vote) => names.includes(vote.node))
   assert.ok(votes.length >= Math.min(2, faulty.length), error.message)
@@ -162,17 +162,17 @@ async function unavailable(call, { code, message }, faulty) {
 }
 
 /** The same for a new lock, and the nodes at these positions. A busy machine may need long to find out what is wrong with them. */
-async function cannotLock(redlock, expected, ...at) {
+async function assertCannotLock(redlock, expected, ...at) {
   const faulty = () => (at.length > 0 ? at : [0]).map((i) => redlock.stats().nodes[i])
   await waitFor(() => faulty().every(({ state }) => state !== 'connecting'), { what: 'the nodes have been tried' })
-  return unavailable(() => redlock.acquire(uniqueKey(), 5000, { wait: 0 }), expected, faulty())
+  return assertUnavailable(() => redlock.acquire(uniqueKey(), 5000, { wait: 0 }), expected, faulty())
 }
 
 /**
  * Kills a server, removes the end of its append-only file, and starts the server again. The file now ends within the
  * command that gave `key` to its present holder.
  */
-async function losesTail(server, key) {
+async function restartWithTruncatedAof(server, key) {
   await server.kill()
   const folder = path.join(server.dir, 'appendonlydir')
   const isFolder = fs.existsSync(folder) // from Redis 7 on
@@ -193,23 +193,23 @@ async function losesTail(server, key) {
  *   serverOptions, options     of the servers and of the Redlock
  *   atTwo(context, nodes)      further checks while two nodes have it
  */
-function fault(what, settings) {
+function describeFault(what, settings) {
   const { inject, heal, code, first = code, message, announced = true, silent, serverOptions, options } = settings
   describe(what, { concurrency: true }, () => {
     test(`${what} (one node): every call succeeds`, async (t) => {
       const context = await setUp(t, { serverOptions, options: { nodeTimeout: LONG_TIMEOUT, ...options } })
       const { redlock, nodes } = context
       const [faulty] = nodes
-      const changes = changesOf(redlock, [faulty.name])
+      const changes = recordStateChanges(redlock, [faulty.name])
       const held = await redlock.acquire(uniqueKey(), 60_000)
       await inject(faulty)
-      await (silent ? worksFast : works)(redlock)
-      await inTime('withLock', () => redlock.withLock(uniqueKey(), 5000, () => works(redlock)))
-      await inTime('extend of an older lock', () => held.extend(20_000))
-      assert.equal(await inTime('release of an older lock', () => held.release()), 'released')
+      await (silent ? assertLocksWorkFast : assertLocksWork)(redlock)
+      await assertSucceedsInTime('withLock', () => redlock.withLock(uniqueKey(), 5000, () => assertLocksWork(redlock)))
+      await assertSucceedsInTime('extend of an older lock', () => held.extend(20_000))
+      assert.equal(await assertSucceedsInTime('release of an older lock', () => held.release()), 'released')
       if (announced) await waitFor(() => changes.length > 0, { what: 'nodeDown' })
       await heal(faulty)
-      await everyNodeVotes(context)
+      await waitUntilAllNodesVote(context)
       await waitFor(async () => (await getLeftoverKeys(faulty.server, '*')).length === 0, {
         what: 'nothing is left on the node',
       })
@@ -226,19 +226,23 @@ function fault(what, settings) {
       const { redlock, nodes } = context
       const faulty = nodes.slice(1)
       const names = faulty.map(({ name }) => name)
-      const changes = changesOf(redlock, names)
+      const changes = recordStateChanges(redlock, names)
       await Promise.all(faulty.map((node) => inject(node)))
       const key = uniqueKey()
       const expected = { code, message }
-      const error = await unavailable(() => redlock.acquire(key, 5000, { wait: 0 }), { code: first, message }, faulty)
+      const error = await assertUnavailable(
+        () => redlock.acquire(key, 5000, { wait: 0 }),
+        { code: first, message },
+        faulty,
+      )
       assert.equal(error.key, key)
-      await unavailable(() => redlock.tryAcquire(key, 5000), expected, faulty)
+      await assertUnavailable(() => redlock.tryAcquire(key, 5000), expected, faulty)
       let called = false
-      await unavailable(() => redlock.withLock(key, 5000, () => (called = true), { wait: 0 }), expected, faulty)
+      await assertUnavailable(() => redlock.withLock(key, 5000, () => (called = true), { wait: 0 }), expected, faulty)
       assert.equal(called, false)
-      await settings.atTwo?.(context, faulty)
+      await settings.checkWithTwoFaulty?.(context, faulty)
       await Promise.all(faulty.map((node) => heal(node)))
-      await everyNodeVotes(context)
+      await waitUntilAllNodesVote(context)
       if (announced) {
         await waitFor(() => changes.length >= 4, { what: 'two nodes down and up' })
         assert.deepEqual([...changes].sort(), names.flatMap((name) => [`down ${name}`, `up ${name}`]).sort())
@@ -248,23 +252,23 @@ function fault(what, settings) {
 }
 
 module.exports = {
-  fault,
+  describeFault,
   setUp,
   startServer,
   startCluster,
-  startWithoutCalls,
+  startClusterWithoutPubSub,
   stateOf,
   lockByHand,
-  isFree,
-  isOnAllNodes,
-  inTime,
-  works,
-  everyNodeVotes,
-  unavailable,
-  cannotLock,
-  losesTail,
+  waitUntilFree,
+  waitUntilOnAllNodes,
+  assertSucceedsInTime,
+  assertLocksWork,
+  waitUntilAllNodesVote,
+  assertUnavailable,
+  assertCannotLock,
+  restartWithTruncatedAof,
   LONG_TIMEOUT,
-  BOUND,
+  MAX_CALL_MS,
   NO_POLL,
   GENEROUS_TIMEOUT,
 }

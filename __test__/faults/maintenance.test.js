@@ -6,7 +6,7 @@
 
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { isOnAllNodes, lockByHand, startCluster, GENEROUS_TIMEOUT } = require('./fault')
+const { waitUntilOnAllNodes, lockByHand, startCluster, GENEROUS_TIMEOUT } = require('./fault')
 const { startProcess } = require('../integration/cli/command')
 const { getClockSkipReason } = require('../helpers/clock-shim')
 const { startServersWithUptimes } = require('../helpers/clocked-servers')
@@ -37,7 +37,7 @@ const HOUR = 3_600_000
 
 const startOldServers = (t) => startServersWithUptimes(t, [HOUR, HOUR, HOUR])
 
-const statesAre = (redlock, ...states) =>
+const waitForStates = (redlock, ...states) =>
   waitFor(() => redlock.stats().nodes.every(({ state }, node) => state === states[node]), {
     what: `the nodes are ${states}`,
   })
@@ -75,10 +75,10 @@ describe('restarts', { concurrency: true }, () => {
       for (const [node, server] of cluster.servers.entries()) {
         await server.restart()
         states[node] = 'quarantined'
-        await statesAre(redlock, ...states)
+        await waitForStates(redlock, ...states)
         await Promise.all([afterEach(), sleep(MIN_GAP)])
       }
-      await statesAre(redlock, ...states)
+      await waitForStates(redlock, ...states)
     }
 
     test('running and new processes go on locking, and the leader keeps its term', async (t) => {
@@ -92,12 +92,12 @@ describe('restarts', { concurrency: true }, () => {
         return new Promise((resolve) => lock.signal.addEventListener('abort', resolve))
       }
       const leading = redlock.runAsLeader(key, 30_000, lead, { signal: stop.signal })
-      await isOnAllNodes(cluster, key)
+      await waitUntilOnAllNodes(cluster, key)
 
       await restartInTurn(cluster, redlock, async () => {
         const { redlock: newcomer } = await startNewcomer(t, cluster)
         await Promise.all([lockFreeKey(redlock), lockFreeKey(newcomer)])
-        await isOnAllNodes(cluster, key)
+        await waitUntilOnAllNodes(cluster, key)
         await terms[0].extend(30_000)
         assert.equal(await newcomer.tryAcquire(key, SHORT_TTL), null)
       })
@@ -139,7 +139,7 @@ describe('restarts', { concurrency: true }, () => {
       const lock = await holder.acquire(key, LONG_TTL, { shared: true })
 
       await restartInTurn(cluster, other, async () => {
-        await isOnAllNodes(cluster, key)
+        await waitUntilOnAllNodes(cluster, key)
         await other.withLock(key, SHORT_TTL, () => {}, { ...PATIENTLY, shared: true })
         assert.equal(await other.tryAcquire(key, SHORT_TTL), null)
       })
@@ -153,9 +153,9 @@ describe('restarts', { concurrency: true }, () => {
     /** Restarts these nodes, and resolves with an instance that has seen them restart. */
     async function restartUnder(t, cluster, nodes) {
       const { redlock, proxies } = await startNewcomer(t, cluster)
-      await statesAre(redlock, 'up', 'up', 'up')
+      await waitForStates(redlock, 'up', 'up', 'up')
       await Promise.all(nodes.map((node) => cluster.servers[node].restart()))
-      await statesAre(redlock, ...[0, 1, 2].map((node) => (nodes.includes(node) ? 'quarantined' : 'up')))
+      await waitForStates(redlock, ...[0, 1, 2].map((node) => (nodes.includes(node) ? 'quarantined' : 'up')))
       return { rival: redlock, proxies }
     }
 
@@ -230,7 +230,7 @@ describe('restarts', { concurrency: true }, () => {
 
       await cluster.servers[0].restart()
       const script = createRedlock(t, cluster.urls)
-      await statesAre(script, 'quarantined', 'up', 'up')
+      await waitForStates(script, 'quarantined', 'up', 'up')
     })
 
     test('does not take it for a change of the nodes, so a quorum is enough', async (t) => {
@@ -260,7 +260,7 @@ describe('restarts', { concurrency: true }, () => {
 
       const { redlock: rival } = await startNewcomer(t, cluster, { unreachable: 2, ...orders })
       await assert.rejects(rival.acquire('order', LONG_TTL, { wait: 3000 }), { code: 'ERR_QUORUM_UNAVAILABLE' })
-      await statesAre(rival, 'up', 'quarantined', 'down')
+      await waitForStates(rival, 'up', 'quarantined', 'down')
       assert.equal(lock.isHeld, true)
     })
   })
@@ -276,8 +276,8 @@ describe('restarts', { concurrency: true }, () => {
     process.kill(frozen.child.pid, 'SIGSTOP')
     await sleep(1000) // uptimes are in whole seconds
     await Promise.all(servers.map((server) => server.restart()))
-    await statesAre(watcher, 'quarantined', 'quarantined', 'quarantined')
-    await statesAre(watcher, 'up', 'up', 'up')
+    await waitForStates(watcher, 'quarantined', 'quarantined', 'quarantined')
+    await waitForStates(watcher, 'up', 'up', 'up')
     await sleep(2000) // and so each process may be a second off, in either direction
     process.kill(frozen.child.pid, 'SIGCONT')
 

@@ -5,11 +5,11 @@
 
 const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
-const { GENEROUS_TIMEOUT } = require('./fault')
+const { startCluster, GENEROUS_TIMEOUT } = require('./fault')
 const { startProcess } = require('../integration/cli/command')
 const { getClockSkipReason } = require('../helpers/clock-shim')
 const { startServersWithClocks } = require('../helpers/clocked-servers')
-const { Cluster, startProxies, getUrls } = require('../../testbed/cluster')
+const { startProxies, getUrls } = require('../../testbed/cluster')
 const { connectAllNodes, connectRedlock, enableRestartGuard, createRedlock, uniqueKey } = require('../helpers/quorlock')
 const { freePort } = require('../../testbed/ports')
 const { RedisServer, isBeforeRedis7 } = require('../../testbed/redis-server')
@@ -38,14 +38,8 @@ const CHANGES = [
 /** A cluster needs the hash tag. */
 const keyPrefix = '{locks}:'
 
-async function startCluster(t, count) {
-  const cluster = await Cluster.start(count)
-  t.after(() => cluster.stop())
-  return cluster
-}
-
 /** A cluster of one server. */
-async function startOfOne(t) {
+async function startOneShardCluster(t) {
   const bus = isBeforeRedis7() ? [] : ['--cluster-port', await freePort()]
   const server = await RedisServer.start({ args: ['--cluster-enabled', 'yes', ...bus] })
   t.after(() => server.stop())
@@ -58,7 +52,7 @@ describe('a rolling deployment changes the nodes', { concurrency: true }, () => 
   for (const [what, before, after, quorum] of CHANGES) {
     test(`${what}: there is one holder in ${TRIES} tries`, async (t) => {
       const { urls } = await startCluster(t, 4)
-      if (before.includes('cluster')) urls.cluster = await startOfOne(t)
+      if (before.includes('cluster')) urls.cluster = await startOneShardCluster(t)
       const [old, now] = [before, after].map((list) => list.map((node) => urls[node]))
       const first = await connectRedlock(t, old, { ...GENEROUS_TIMEOUT, keyPrefix, quorum })
       let holders = 0
@@ -123,13 +117,13 @@ describe('a process starts after a node has restarted without its data', { concu
     test(`restartGuard: ${restartGuard}`, async (t) => {
       const cluster = await startCluster(t, 3)
       const { urls, servers } = cluster
-      const between = await startProxies(t, cluster)
-      const holder = await connectAllNodes(t, getUrls(between), { restartGuard })
+      const proxies = await startProxies(t, cluster)
+      const holder = await connectAllNodes(t, getUrls(proxies), { restartGuard })
       await sleep(5000) // in the first seconds, a restart looks like the start of the whole cluster
       await servers[2].kill()
       const lock = await holder.acquire(uniqueKey(), 30_000)
       // A holder that reaches the nodes brings its keys back.
-      for (const proxy of between) proxy.halfOpen()
+      for (const proxy of proxies) proxy.halfOpen()
       await servers[1].restart()
       await servers[2].launch()
       const newcomer = startProcess(t, 'newcomer', { ...GENEROUS_TIMEOUT, nodes: urls, restartGuard })

@@ -11,21 +11,28 @@ const path = require('node:path')
 const { text } = require('node:stream/consumers')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { everyNodeVotes, fault, inTime, isFree, isOnAllNodes, lockByHand } = require('./fault')
-const { setUp, startCluster, works, NO_POLL, GENEROUS_TIMEOUT } = require('./fault')
+const {
+  waitUntilAllNodesVote,
+  describeFault,
+  assertSucceedsInTime,
+  waitUntilFree,
+  waitUntilOnAllNodes,
+  lockByHand,
+} = require('./fault')
+const { setUp, startCluster, assertLocksWork, NO_POLL, GENEROUS_TIMEOUT } = require('./fault')
 const { startProxies, getUrls } = require('../../testbed/cluster')
 const { connectAllNodes, waitForWaiters, uniqueKey } = require('../helpers/quorlock')
 const { sleep, measureCall, waitFor, withTimeout } = require('../../testbed/wait')
 
 const TUNNEL = path.join(__dirname, 'fixtures', 'tunnel.js')
 
-const networkFault = (what, inject) =>
-  fault(what, { inject, heal: ({ proxy }) => proxy.heal(), code: ['TIMEOUT', 'CONNECT'], silent: true })
+const describeNetworkFault = (what, inject) =>
+  describeFault(what, { inject, heal: ({ proxy }) => proxy.heal(), code: ['TIMEOUT', 'CONNECT'], silent: true })
 
-networkFault('requests are lost', ({ proxy }) => proxy.toServer.swallow())
-networkFault('replies are lost', ({ proxy }) => proxy.toClient.swallow())
-networkFault('the connection is half open: both directions are lost', ({ proxy }) => proxy.halfOpen())
-networkFault('replies are held back, and then arrive all at once', ({ proxy }) => proxy.toClient.hold())
+describeNetworkFault('requests are lost', ({ proxy }) => proxy.toServer.swallow())
+describeNetworkFault('replies are lost', ({ proxy }) => proxy.toClient.swallow())
+describeNetworkFault('the connection is half open: both directions are lost', ({ proxy }) => proxy.halfOpen())
+describeNetworkFault('replies are held back, and then arrive all at once', ({ proxy }) => proxy.toClient.hold())
 
 describe('the network is slow', { concurrency: true }, () => {
   test('the network delivers single bytes: no node is announced down, and the time of the call counts', async (t) => {
@@ -63,22 +70,22 @@ describe('the network loses large packets', { concurrency: true }, () => {
 
   test('large answers never arrive, nor does anything after them: calls succeed', async (t) => {
     const cluster = await startCluster(t)
-    const between = await startProxies(t, cluster)
-    for (const { toClient } of between) toClient.corrupt((chunk) => (chunk.length > SIZE ? null : chunk))
-    const redlock = await connectAllNodes(t, getUrls(between))
+    const proxies = await startProxies(t, cluster)
+    for (const { toClient } of proxies) toClient.corrupt((chunk) => (chunk.length > SIZE ? null : chunk))
+    const redlock = await connectAllNodes(t, getUrls(proxies))
     await redlock.withLock(uniqueKey(), 5000, () => {})
   })
 
   // A network of its own, and processes of its own: nothing outlives the first of them.
-  const APART = ['--net', '--pid', '--fork', '--kill-child', 'sh', '-c']
+  const UNSHARE_ARGS = ['--net', '--pid', '--fork', '--kill-child', 'sh', '-c']
   const rule = `iptables -A INPUT -p tcp -m length --length ${SIZE + 1}:65535 -j DROP`
   const prepare = `ip link set lo up mtu 1500 gso_max_segs 1 && ${rule}`
-  const noNamespace = spawnSync('unshare', [...APART, prepare]).status !== 0
+  const noNamespace = spawnSync('unshare', [...UNSHARE_ARGS, prepare]).status !== 0
   const skip =
     noNamespace && 'this takes root, unshare, ip and iptables: transport/tcp.rs tests the size of the packets'
 
   test('a tunnel carries smaller packets than the network believes: calls succeed', { skip }, async (t) => {
-    const words = [...APART, `${prepare} && exec "$@"`, 'sh', process.execPath, TUNNEL]
+    const words = [...UNSHARE_ARGS, `${prepare} && exec "$@"`, 'sh', process.execPath, TUNNEL]
     const child = spawn('unshare', words, { stdio: ['ignore', 'pipe', 'inherit'] })
     t.after(() => child.kill('SIGKILL'))
     const output = withTimeout(60_000, text(child.stdout), 'the process')
@@ -111,14 +118,14 @@ describe('two of three nodes run a request, and their replies are lost', { concu
       return isOurs && found.every((id) => [lock.id, null].includes(id))
     })
     assert.equal(await lock.release(), 'released')
-    await isFree(cluster, key)
+    await waitUntilFree(cluster, key)
   })
 
   test('the replies to an extension are lost: the lock stays held', async (t) => {
     const { redlock, nodes, cluster } = await setUp(t)
     const key = uniqueKey()
     const lock = await redlock.acquire(key, 2000, { renew: true })
-    await isOnAllNodes(cluster, key)
+    await waitUntilOnAllNodes(cluster, key)
     await loseReplies(nodes, key)
     const before = redlock.stats().extended
     await waitFor(() => redlock.stats().extended >= before + 3, { what: 'it is renewed' })
@@ -130,11 +137,11 @@ describe('two of three nodes run a request, and their replies are lost', { concu
     const { redlock, nodes, cluster } = await setUp(t)
     const key = uniqueKey()
     const lock = await redlock.acquire(key, 30_000)
-    await isOnAllNodes(cluster, key)
+    await waitUntilOnAllNodes(cluster, key)
     const lost = loseReplies(nodes, key)
-    assert.equal(await inTime('release', () => lock.release()), 'released')
+    assert.equal(await assertSucceedsInTime('release', () => lock.release()), 'released')
     await lost
-    await isFree(cluster, key)
+    await waitUntilFree(cluster, key)
   })
 })
 
@@ -185,11 +192,11 @@ describe('connections end', { concurrency: true }, () => {
     }
     while (next < 12) await redlock.withLock(key, 5000, callback, { wait: 30_000 })
     clearInterval(breaking)
-    await everyNodeVotes(context)
+    await waitUntilAllNodesVote(context)
     assert.equal(held.isHeld, true)
     assert.equal(await held.release(), 'released')
-    await isFree(cluster, key)
-    await works(redlock)
+    await waitUntilFree(cluster, key)
+    await assertLocksWork(redlock)
   })
 
   test('idle connections end: the next call succeeds, although it never waits, and no node is announced down', async (t) => {
@@ -213,7 +220,7 @@ describe('connections end', { concurrency: true }, () => {
   const skip = !fs.existsSync('/proc/net/tcp') && 'the kernel does not show its timers'
   test('a connection is idle: the kernel checks it with TCP keep-alive', { skip }, async (t) => {
     const { redlock, nodes } = await setUp(t)
-    await works(redlock)
+    await assertLocksWork(redlock)
     const ports = nodes.map(({ proxy }) => proxy.port)
     const areWatched = () => {
       const watched = new Set()

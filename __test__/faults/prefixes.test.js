@@ -46,7 +46,7 @@ async function startWithUser(t, ...permissions) {
 const channelsOf = (server) => server.command('PUBSUB', 'CHANNELS', '*')
 
 /** Passes a lock from one process to another, and fails unless the release notifies the waiter. */
-async function handOver(server, holder, waiter, options = {}) {
+async function assertHandoverNotifies(server, holder, waiter, options = {}) {
   const key = uniqueKey()
   const held = await holder.acquire(key, 60_000)
   const waiting = waiter.acquire(key, 60_000, { ...NO_POLL, ...options })
@@ -65,8 +65,8 @@ describe('an ACL for one prefix', { concurrency: true }, () => {
       const holder = await connectRedlock(t, url, { keyPrefix, fencing: true })
       const waiter = await connectRedlock(t, url, { keyPrefix, fencing: false })
 
-      await handOver(server, holder, waiter)
-      await handOver(server, holder, waiter, { shared: true })
+      await assertHandoverNotifies(server, holder, waiter)
+      await assertHandoverNotifies(server, holder, waiter, { shared: true })
       await holder.withLock(['a', 'b', 'c'], 5000, (lock) => lock.extend(5000))
       await holder.withLock('permits', 5000, () => {}, { limit: 3 })
 
@@ -79,26 +79,26 @@ describe('several prefixes on one connection', () => {
   test('each has a channel for as long as an instance uses it, also on the next connection', async (t) => {
     const server = await startServer(t)
     const prefixes = async () => (await channelsOf(server)).map((channel) => channel.split(':quorlock:')[0]).sort()
-    const areSubscribed = (...wanted) => waitFor(async () => String(await prefixes()) === String(wanted))
+    const waitForSubscriptions = (...wanted) => waitFor(async () => String(await prefixes()) === String(wanted))
     const instances = []
     for (const keyPrefix of ['a', 'b', 'b']) instances.push(await connectRedlock(t, server.url, { keyPrefix }))
-    await areSubscribed('a', 'b')
+    await waitForSubscriptions('a', 'b')
 
     const before = await channelsOf(server)
     await server.command('CLIENT', 'KILL', 'TYPE', 'pubsub')
     await waitFor(async () => (await channelsOf(server)).every((channel) => !before.includes(channel)))
-    await areSubscribed('a', 'b')
+    await waitForSubscriptions('a', 'b')
 
     await instances[1].close()
     await instances[0].close()
-    await areSubscribed('b')
+    await waitForSubscriptions('b')
   })
 
   test('an instance that waits in its very first call is notified', async (t) => {
     const { server, url } = await startWithUser(t, '~*', '&*')
     await connectRedlock(t, url, { keyPrefix: 'first:' })
     const holder = await connectRedlock(t, url, { keyPrefix: 'second:', ...AS_OTHER_PROCESS })
-    await handOver(server, holder, createRedlock(t, url, { keyPrefix: 'second:' }))
+    await assertHandoverNotifies(server, holder, createRedlock(t, url, { keyPrefix: 'second:' }))
   })
 
   for (const [what, permissions] of [
@@ -123,7 +123,7 @@ describe('several prefixes on one connection', () => {
         await assert.rejects(refused.acquire('any', 5000, { wait: 0 }), /NOPERM/)
       }
 
-      await handOver(server, holder, waiter)
+      await assertHandoverNotifies(server, holder, waiter)
       assert.equal(waiter.stats().nodes[0].state, 'up')
       assert.ok(warned.some((message) => /poll instead: NOPERM .*channel/.test(message)))
     })

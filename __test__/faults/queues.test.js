@@ -51,7 +51,7 @@ describe('a release', () => {
   after(() => server.stop())
 
   /** A client whose user has these permissions, and one that receives the notifications for engine 1. */
-  async function clients(t, ...permissions) {
+  async function connectAsUser(t, ...permissions) {
     const user = uniqueKey().replaceAll(/\W/g, '')
     await server.command('ACL', 'SETUSER', user, 'on', '>secret', '~*', '&*', '+@all', ...permissions)
     const all = await Promise.all([1, 2].map(() => RespClient.connect({ port: server.port })))
@@ -63,7 +63,7 @@ describe('a release', () => {
 
   for (const [what, run] of Object.entries(releases)) {
     /** Runs it while these calls wait. Returns its reply and the waiters that remain in the queue. */
-    const endWith = async (client, ...waiterIds) => {
+    const releaseWithWaiters = async (client, ...waiterIds) => {
       const key = uniqueKey()
       for (const [since, one] of waiterIds.entries()) await server.command('ZADD', queueOf(key), since, one)
       const answer = await withTimeout(20_000, run(client, key))
@@ -72,17 +72,17 @@ describe('a release', () => {
     }
 
     test(`${what} takes its holder out of the queue, leaves out processes that have ended, and calls the next`, async (t) => {
-      const client = await clients(t)
-      assert.deepEqual(await endWith(client, waiterId(9), waiterId(2), 'x', waiterId(1), waiterId(3)), [
+      const client = await connectAsUser(t)
+      assert.deepEqual(await releaseWithWaiters(client, waiterId(9), waiterId(2), 'x', waiterId(1), waiterId(3)), [
         waiterId(1),
         [waiterId(1), waiterId(3)],
       ])
-      assert.deepEqual(await endWith(client, waiterId(9), waiterId(2)), [1, []])
-      assert.deepEqual(await endWith(client), [1, []])
+      assert.deepEqual(await releaseWithWaiters(client, waiterId(9), waiterId(2)), [1, []])
+      assert.deepEqual(await releaseWithWaiters(client), [1, []])
     })
 
     test(`${what} succeeds if somebody has written another value in place of the queue`, async (t) => {
-      const client = await clients(t)
+      const client = await connectAsUser(t)
       const key = uniqueKey()
       await server.command('SET', queueOf(key), 'other')
       assert.equal(await run(client, key), 1)
@@ -90,20 +90,23 @@ describe('a release', () => {
     })
 
     test(`${what} succeeds if the server refuses to call the next`, async (t) => {
-      assert.deepEqual(await endWith(await clients(t, '-publish'), waiterId(2), waiterId(1)), [
+      assert.deepEqual(await releaseWithWaiters(await connectAsUser(t, '-publish'), waiterId(2), waiterId(1)), [
         1,
         [waiterId(2), waiterId(1)],
       ])
-      assert.deepEqual(await endWith(await clients(t, 'resetchannels'), waiterId(2), waiterId(1)), [
+      assert.deepEqual(await releaseWithWaiters(await connectAsUser(t, 'resetchannels'), waiterId(2), waiterId(1)), [
         1,
         [waiterId(2), waiterId(1)],
       ])
       if (what === 'the end of a shared lock') return // It needs the other commands itself.
-      assert.deepEqual(await endWith(await clients(t, '-zrem'), waiterId(2), waiterId(1)), [
+      assert.deepEqual(await releaseWithWaiters(await connectAsUser(t, '-zrem'), waiterId(2), waiterId(1)), [
         1,
         [waiterId(2), waiterId(1)],
       ])
-      assert.deepEqual(await endWith(await clients(t, '-zrange', '-exists'), waiterId(2)), [1, [waiterId(2)]])
+      assert.deepEqual(await releaseWithWaiters(await connectAsUser(t, '-zrange', '-exists'), waiterId(2)), [
+        1,
+        [waiterId(2)],
+      ])
     })
   }
 })

@@ -38,7 +38,7 @@ async function restartIntoSilence({ server, proxy, redlock }) {
   await waitFor(() => proxy.received > received, { what: 'an attempt hangs' })
 }
 
-const isRestored = (server, lock) =>
+const waitUntilRestored = (server, lock) =>
   waitFor(async () => (await server.getLockId(lock.key)) === lock.id, { what: 'the key is restored' })
 
 describe('attempts to connect hang', { concurrency: true }, () => {
@@ -46,7 +46,7 @@ describe('attempts to connect hang', { concurrency: true }, () => {
     const lock = await context.redlock.acquire(uniqueKey(), TTL)
     await restartIntoSilence(context)
     context.proxy.toServer.pass()
-    await isRestored(context.server, lock)
+    await waitUntilRestored(context.server, lock)
   }
 
   test('a holder restores its key when the server answers new connections again', async (t) => {
@@ -71,7 +71,7 @@ describe('attempts to connect hang', { concurrency: true }, () => {
     lock.extend(TTL).catch(() => {})
     await waitFor(() => proxy.accepted > accepted + 1, { what: 'a second attempt follows the one that hangs' })
     proxy.toServer.pass()
-    await isRestored(server, lock)
+    await waitUntilRestored(server, lock)
   })
 
   test('a holder makes at most four attempts a second, and closes the surplus ones', async (t) => {
@@ -102,7 +102,7 @@ describe('connecting is slow', { concurrency: true }, () => {
     proxy.toClient.delay(700)
     await server.restart()
     proxy.reset()
-    await isRestored(server, lock)
+    await waitUntilRestored(server, lock)
   })
 
   test("a holder's attempts share one call of a slow password function", async (t) => {

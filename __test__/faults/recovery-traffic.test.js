@@ -4,13 +4,13 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { isFree, isOnAllNodes, startCluster, stateOf, GENEROUS_TIMEOUT } = require('./fault')
+const { waitUntilFree, waitUntilOnAllNodes, startCluster, stateOf, GENEROUS_TIMEOUT } = require('./fault')
 const { connectAllNodes, uniqueKey } = require('../helpers/quorlock')
 const { sleep, waitFor } = require('../../testbed/wait')
 
 const TTL = 60_000
 
-const stateBecomes = (redlock, node, state) =>
+const waitForState = (redlock, node, state) =>
   waitFor(() => stateOf(redlock, node) === state, { what: `node ${node} is ${state}` })
 
 for (const fencing of [false, true]) {
@@ -23,10 +23,10 @@ for (const fencing of [false, true]) {
     await server.command('ACL', 'SETUSER', 'default', '-hset', '-hsetnx')
     await server.command('CONFIG', 'SET', 'maxmemory', 1)
     await assert.rejects(redlock.acquire(uniqueKey(), TTL, { wait: 0 }), { code: 'ERR_QUORUM_UNAVAILABLE' })
-    await stateBecomes(redlock, 0, 'refusing')
+    await waitForState(redlock, 0, 'refusing')
 
     await server.command('CONFIG', 'SET', 'maxmemory', 0)
-    await stateBecomes(redlock, 0, 'up')
+    await waitForState(redlock, 0, 'up')
     await waitFor(async () => (await server.command('KEYS', '*probe*')).length === 0, { what: 'the probe has expired' })
   })
 }
@@ -46,7 +46,7 @@ test('a full node is probed instead of being asked by every lock, and gets all l
   assert.ok(scripts < 5 * keys.length, `${scripts} scripts`)
 
   await full.command('CONFIG', 'SET', 'maxmemory', 0)
-  for (const key of keys) await isOnAllNodes(cluster, key)
+  for (const key of keys) await waitUntilOnAllNodes(cluster, key)
 })
 
 test('releases are repeated on a server that restarts from a snapshot, but not on an empty one', async (t) => {
@@ -66,5 +66,5 @@ test('releases are repeated on a server that restarts from a snapshot, but not o
   await server.command('SAVE')
   await lock.release()
   await server.restart()
-  await isFree(cluster, key)
+  await waitUntilFree(cluster, key)
 })

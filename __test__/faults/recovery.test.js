@@ -5,7 +5,15 @@
 
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { isFree, isOnAllNodes, lockByHand, setUp, startCluster, stateOf, GENEROUS_TIMEOUT } = require('./fault')
+const {
+  waitUntilFree,
+  waitUntilOnAllNodes,
+  lockByHand,
+  setUp,
+  startCluster,
+  stateOf,
+  GENEROUS_TIMEOUT,
+} = require('./fault')
 const { startProxies, getUrls } = require('../../testbed/cluster')
 const {
   connectAllNodes,
@@ -20,7 +28,7 @@ const { sleep, waitFor, withTimeout } = require('../../testbed/wait')
 const TTL = 9000
 
 /** Waits until the lock has been renewed, and fails if it is lost first. */
-async function renewal(lock) {
+async function waitForRenewal(lock) {
   let least = lock.remaining
   await waitFor(() => {
     least = Math.min(least, lock.remaining)
@@ -32,11 +40,11 @@ async function renewal(lock) {
 describe('a renewed lock stays held', { concurrency: true }, () => {
   for (const count of [1, 3]) {
     test(`${count} of ${count} servers answer later than nodeTimeout`, async (t) => {
-      const between = await startProxies(t, await startCluster(t, count))
-      const redlock = await connectAllNodes(t, getUrls(between), { nodeTimeout: 200 })
+      const proxies = await startProxies(t, await startCluster(t, count))
+      const redlock = await connectAllNodes(t, getUrls(proxies), { nodeTimeout: 200 })
       const lock = await redlock.acquire(uniqueKey(), TTL, { renew: true, wait: 30_000 })
-      for (const proxy of between) proxy.toClient.delay(300)
-      for (let i = 0; i < 3; i++) await renewal(lock)
+      for (const proxy of proxies) proxy.toClient.delay(300)
+      for (let i = 0; i < 3; i++) await waitForRenewal(lock)
     })
   }
 
@@ -44,7 +52,7 @@ describe('a renewed lock stays held', { concurrency: true }, () => {
     const { redlock, nodes } = await setUp(t)
     const lock = await redlock.acquire(uniqueKey(), TTL, { renew: true, wait: 30_000 })
     for (const { proxy } of nodes) proxy.vanish()
-    await renewal(lock)
+    await waitForRenewal(lock)
   })
 
   test('each of its two keys is on a different pair of servers', async (t) => {
@@ -53,7 +61,7 @@ describe('a renewed lock stays held', { concurrency: true }, () => {
     await lockByHand([cluster.servers[0]], keys[0])
     await lockByHand([cluster.servers[2]], keys[1])
     const lock = await redlock.acquire(keys, TTL, { renew: true, wait: 30_000 })
-    for (let i = 0; i < 2; i++) await renewal(lock)
+    for (let i = 0; i < 2; i++) await waitForRenewal(lock)
     assert.equal(await lock.release(), 'released')
   })
 })
@@ -119,9 +127,9 @@ test('retryCount limits the attempts of a call that has to poll', async (t) => {
 })
 
 test('a new process keeps to a short wait, although its servers never answer', async (t) => {
-  const between = await startProxies(t, await startCluster(t))
-  for (const proxy of between) proxy.halfOpen()
-  const calling = createRedlock(t, getUrls(between), { connectTimeout: 60_000 }).acquire(uniqueKey(), 5000, {
+  const proxies = await startProxies(t, await startCluster(t))
+  for (const proxy of proxies) proxy.halfOpen()
+  const calling = createRedlock(t, getUrls(proxies), { connectTimeout: 60_000 }).acquire(uniqueKey(), 5000, {
     wait: 100,
   })
   await assert.rejects(withTimeout(20_000, calling), { code: 'ERR_QUORUM_UNAVAILABLE' })
@@ -134,8 +142,8 @@ describe('holdForTtl: true after a renewal', { concurrency: true }, () => {
     const { redlock, cluster } = await setUp(t, { options: GENEROUS_TIMEOUT })
     const key = uniqueKey()
     const work = async (lock) => {
-      await isOnAllNodes(cluster, key)
-      await renewal(lock)
+      await waitUntilOnAllNodes(cluster, key)
+      await waitForRenewal(lock)
     }
     await redlock.withLock(key, TTL, work, keep)
     // The renewal came after a third of the ttl. The call has resolved, so a quorum has already shortened the key.
@@ -148,6 +156,6 @@ describe('holdForTtl: true after a renewal', { concurrency: true }, () => {
     const key = uniqueKey()
     await redlock.withLock(key, TTL, () => sleep(TTL + 500), keep)
     assert.ok((await cluster.countHolding(key)) <= 1)
-    await isFree(cluster, key)
+    await waitUntilFree(cluster, key)
   })
 })

@@ -9,7 +9,7 @@ const { once } = require('node:events')
 const path = require('node:path')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { isFree, startCluster, GENEROUS_TIMEOUT } = require('./fault')
+const { waitUntilFree, startCluster, GENEROUS_TIMEOUT } = require('./fault')
 const { Child } = require('../../testbed/child')
 const { useCluster } = require('../../testbed/cluster')
 const { connectRedlock, AS_OTHER_PROCESS, uniqueKey } = require('../helpers/quorlock')
@@ -50,7 +50,7 @@ describe('very many calls', () => {
     const all = (await requests()) - before
     assert.ok(all < 1000 / 5, `${all} requests in all`)
     assert.equal(redlock.stats().waiting, 0)
-    await isFree(cluster, key)
+    await waitUntilFree(cluster, key)
   })
 
   test('50,000 calls share a key: each gets it, and the process keeps its other lock', async (t) => {
@@ -65,7 +65,7 @@ describe('very many calls', () => {
     await Promise.all(Array.from({ length: MANY }, () => redlock.withLock(key, 10_000, callback, { shared: true })))
     assert.equal(done, MANY)
     assert.equal(await other.release(), 'released')
-    await isFree(cluster, key)
+    await waitUntilFree(cluster, key)
   })
 
   test('a program locks 50,000 keys at once: each call gets its lock, also one with a short wait', async (t) => {
@@ -87,7 +87,7 @@ describe('very many calls', () => {
   })
 })
 
-const isUnavailable = ({ code, message, votes, surprise }) => {
+const assertConnectionsFailed = ({ code, message, votes, surprise }) => {
   assert.equal(surprise, undefined)
   assert.equal(code, 'ERR_QUORUM_UNAVAILABLE', message)
   // There may be a descriptor for one connection.
@@ -97,7 +97,7 @@ const isUnavailable = ({ code, message, votes, surprise }) => {
     JSON.stringify(votes),
   )
 }
-const works = ({ held, released, ...rest }) =>
+const assertHeldAndReleased = ({ held, released, ...rest }) =>
   assert.deepEqual({ held, released }, { held: true, released: 'released' }, JSON.stringify(rest))
 
 const noPrlimit = spawnSync('prlimit', ['--version']).error && 'there is no prlimit to lower the limit with'
@@ -114,19 +114,19 @@ describe('there are too few file descriptors', { skip: noPrlimit }, () => {
     const { code, signal, stderr } = await withTimeout(20_000, child.ended, 'the process')
     assert.deepEqual({ code, signal, stderr }, { code: 0, signal: null, stderr: '' })
     assert.ok(outcomes.length >= 25)
-    for (const outcome of outcomes) if (!outcome.held) isUnavailable(outcome)
-    works(outcomes.at(-1))
+    for (const outcome of outcomes) if (!outcome.held) assertConnectionsFailed(outcome)
+    assertHeldAndReleased(outcomes.at(-1))
   })
 })
 
 /** A network of its own with four local ports, and processes of its own: nothing outlives the first of them. */
-const APART = ['--net', '--pid', '--fork', '--kill-child', 'sh', '-c']
+const UNSHARE_ARGS = ['--net', '--pid', '--fork', '--kill-child', 'sh', '-c']
 const prepare = "ip link set lo up && echo '40000 40003' > /proc/sys/net/ipv4/ip_local_port_range"
-const noNamespace = spawnSync('unshare', [...APART, prepare]).status !== 0
+const noNamespace = spawnSync('unshare', [...UNSHARE_ARGS, prepare]).status !== 0
 const skip = noNamespace && 'a network of its own takes root, unshare and ip: the tests of descriptors stand for it'
 
 test('no local port is left: the error says so, and later calls work', { skip }, async (t) => {
-  const words = [...APART, `${prepare} && exec "$@"`, 'sh', process.execPath, SCRIPT, 'ports']
+  const words = [...UNSHARE_ARGS, `${prepare} && exec "$@"`, 'sh', process.execPath, SCRIPT, 'ports']
   const child = spawn('unshare', words, { stdio: ['ignore', 'pipe', 'inherit'] })
   const ended = once(child, 'close')
   t.after(async () => {
@@ -140,13 +140,13 @@ test('no local port is left: the error says so, and later calls work', { skip },
   assert.deepEqual(await withTimeout(60_000, ended, 'the process'), [0, null])
   const { taken, without, then } = JSON.parse(output)
   assert.ok(taken >= 12, `${taken} connections`)
-  isUnavailable(without)
+  assertConnectionsFailed(without)
   assert.ok(without.votes.length >= 2)
   for (const { code, message } of without.votes) {
     assert.equal(code, 'CONNECT')
     assert.match(message, /address/i)
   }
-  works(then)
+  assertHeldAndReleased(then)
 })
 
 test('the 65,537th instance gets an error, and closing one makes room again', async (t) => {

@@ -7,7 +7,7 @@
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { startProcess } = require('../integration/cli/command')
-const { lockByHand, losesTail, startCluster } = require('./fault')
+const { lockByHand, restartWithTruncatedAof, startCluster } = require('./fault')
 const { Contenders } = require('../helpers/contenders')
 const { connectAllNodes, enableRestartGuard, uniqueKey } = require('../helpers/quorlock')
 const { sleep, waitFor } = require('../../testbed/wait')
@@ -28,16 +28,16 @@ async function setUp(t, serverOptions, { fencing, how = [{}] }) {
   const contenders = await Contenders.start(t, cluster.urls, { ttl: MAX_TTL, ms: HOLD_MS, options, how })
   /** This one takes no locks. It tells when nodes are in quarantine, and when they vote again. */
   const watching = await connectAllNodes(t, cluster.urls, options)
-  const nodesAre = (state, count) =>
+  const waitForNodes = (state, count) =>
     waitFor(() => watching.stats().nodes.filter((node) => node.state === state).length === count, {
       deadline: 10 * quarantine(fencing),
       what: `${count} nodes are ${state}`,
     })
   await contenders.waitForProgress('at first', SOME)
-  return { cluster, contenders, nodesAre }
+  return { cluster, contenders, waitForNodes }
 }
 
-async function isSound(t, contenders) {
+async function assertNoViolations(t, contenders) {
   const { holds, faults, outcomes } = await contenders.end()
   const lost = outcomes.reduce((sum, outcome) => sum + outcome.lost, 0)
   t.diagnostic(`${holds.length} holds, ${lost} lost, ${JSON.stringify(outcomes.map(({ errors }) => errors))}`)
@@ -48,7 +48,7 @@ async function isSound(t, contenders) {
 describe('three processes take one lock in turn', { concurrency: 2 }, () => {
   for (const [what, serverOptions, restart] of [
     ['without its data', {}, (server) => server.restart()],
-    ['without the end of its append-only file', { appendonly: true }, losesTail],
+    ['without the end of its append-only file', { appendonly: true }, restartWithTruncatedAof],
   ]) {
     for (const [kind, calls] of [
       ['without tokens', { fencing: false }],
@@ -58,28 +58,28 @@ describe('three processes take one lock in turn', { concurrency: 2 }, () => {
       const how = `${what}, ${kind}`
 
       test(`one server after the other restarts ${how}: no lock has two holders`, async (t) => {
-        const { cluster, contenders, nodesAre } = await setUp(t, serverOptions, calls)
+        const { cluster, contenders, waitForNodes } = await setUp(t, serverOptions, calls)
         for (const server of cluster.servers) {
           await restart(server, contenders.keys[0])
-          await nodesAre('quarantined', 1)
+          await waitForNodes('quarantined', 1)
           await contenders.waitForProgress('while it is in quarantine', SOME)
-          await nodesAre('up', 3)
+          await waitForNodes('up', 3)
           // By then each lock that was granted without its vote has expired, or was renewed there.
           await sleep(MAX_TTL)
           await contenders.waitForProgress('with it', SOME)
         }
-        const outcomes = await isSound(t, contenders)
+        const outcomes = await assertNoViolations(t, contenders)
         for (const { errors } of outcomes) assert.equal(errors.ERR_QUORUM_UNAVAILABLE, undefined)
       })
 
       for (const count of [2, 3]) {
         test(`${count} of 3 servers restart together, each ${how}: no lock has two holders`, async (t) => {
-          const { cluster, contenders, nodesAre } = await setUp(t, serverOptions, calls)
+          const { cluster, contenders, waitForNodes } = await setUp(t, serverOptions, calls)
           await Promise.all(cluster.servers.slice(-count).map((server) => restart(server, contenders.keys[0])))
-          await nodesAre('quarantined', count)
-          await nodesAre('up', 3)
+          await waitForNodes('quarantined', count)
+          await waitForNodes('up', 3)
           await contenders.waitForProgress('afterwards', SOME)
-          await isSound(t, contenders)
+          await assertNoViolations(t, contenders)
         })
       }
     }
@@ -95,9 +95,9 @@ test('one server after the other restarts: a majority stays enough for a lock', 
   for (const [i, server] of servers.entries()) {
     await sleep(5000) // in the first seconds, a restart looks like the start of the whole cluster
     await server.restart()
-    const stateIs = (state) => waitFor(() => watching.stats().nodes[i].state === state, { what: `it is ${state}` })
-    await stateIs('quarantined')
-    await stateIs('up')
+    const waitForState = (state) => waitFor(() => watching.stats().nodes[i].state === state, { what: `it is ${state}` })
+    await waitForState('quarantined')
+    await waitForState('up')
     const late = startProcess(t, `late ${i}`, options)
     await late.do('connect')
     processes.push(late)

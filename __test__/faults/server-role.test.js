@@ -6,7 +6,7 @@
 
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { cannotLock, startCluster, startServer, stateOf, works } = require('./fault')
+const { assertCannotLock, startCluster, startServer, stateOf, assertLocksWork } = require('./fault')
 const { getUrls } = require('../../testbed/cluster')
 const { connectAllNodes, createRedlock, uniqueKey, useLongNodeTimeout } = require('../helpers/quorlock')
 const { isBeforeRedis7 } = require('../../testbed/redis-server')
@@ -22,9 +22,9 @@ describe('servers that may not vote', { concurrency: true }, () => {
     const other = await startServer(t)
     const redlock = createRedlock(t, [primary.url, replica.url, other.url])
     await waitFor(() => stateOf(redlock, 1) === 'down')
-    await works(redlock)
+    await assertLocksWork(redlock)
     await other.kill()
-    await cannotLock(redlock, { code: 'NOT_MASTER' }, 1)
+    await assertCannotLock(redlock, { code: 'NOT_MASTER' }, 1)
     await replica.command('REPLICAOF', 'NO', 'ONE')
     const lock = await redlock.acquire(uniqueKey(), 5000, { wait: 20_000 })
     assert.equal(await lock.release(), 'released')
@@ -44,7 +44,7 @@ describe('servers that may not vote', { concurrency: true }, () => {
 
   test('two of three nodes are one server: it and the third node are a quorum', async (t) => {
     const [one, other] = (await startCluster(t, 2)).servers
-    await works(createRedlock(t, [one.url, `redis://localhost:${one.port}`, other.url]))
+    await assertLocksWork(createRedlock(t, [one.url, `redis://localhost:${one.port}`, other.url]))
   })
 
   test('a server has no vote while it loads its data', async (t) => {
@@ -57,9 +57,9 @@ describe('servers that may not vote', { concurrency: true }, () => {
     await slow.launch({ loading: true, args: ['--key-load-delay', 200_000] })
     const nodes = [slow, ...others].map(({ url }) => url)
     const redlock = createRedlock(t, nodes, { nodeTimeout: 3000, connectTimeout: 10_000 })
-    await works(redlock)
+    await assertLocksWork(redlock)
     await others[0].kill()
-    await cannotLock(redlock, { code: 'LOADING' })
+    await assertCannotLock(redlock, { code: 'LOADING' })
     // Redis 6.2 refuses settings while it loads, and takes the eight seconds.
     await slow.command('CONFIG', 'SET', 'key-load-delay', 0).catch(() => {})
     const lock = await redlock.acquire(uniqueKey(), 5000, { wait: 30_000 })
@@ -98,7 +98,7 @@ describe('servers that may not vote', { concurrency: true }, () => {
       redlock.on('nodeUp', ({ node: name }) => changes.push(`up ${name}`))
       // Time for several tries to connect, whose pauses double from 20 ms.
       const end = performance.now() + 700
-      while (performance.now() < end) await works(redlock)
+      while (performance.now() < end) await assertLocksWork(redlock)
       const about = () => changes.filter((change) => change.includes(`:${node.port}`))
       await waitFor(() => about().length > 0, { what: 'the node is announced down' })
       assert.equal(about().length, 1, about().join())

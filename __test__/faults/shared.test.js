@@ -17,15 +17,16 @@ const WAIT = { wait: TTL }
 const SHARED = { ...WAIT, shared: true }
 
 const cluster = useCluster(3)
-const one = (t, options) => connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, fencing: false, ...options })
-const both = (t) => Promise.all([one(t), one(t, AS_OTHER_PROCESS)])
+const connectInstance = (t, options) =>
+  connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, fencing: false, ...options })
+const connectTwoInstances = (t) => Promise.all([connectInstance(t), connectInstance(t, AS_OTHER_PROCESS)])
 
 /** A call waits to have the key alone, and lets nobody else share it. */
 const waitForIntentLock = (key) =>
   waitFor(async () => !(await cluster.all('EXISTS', `${key}:quorlock:intent`)).includes(0))
 
 test('a process dies that shares a key: its lock ends, although another one extends its own', async (t) => {
-  const redlock = await one(t)
+  const redlock = await connectInstance(t)
   const key = uniqueKey()
   const lock = await redlock.acquire(key, TTL, SHARED)
   const dying = startProcess(t, 'dying', { nodes: cluster.urls })
@@ -37,7 +38,7 @@ test('a process dies that shares a key: its lock ends, although another one exte
 })
 
 test('a call that wants a key alone gives up, or its process dies: the call behind it shares the key', async (t) => {
-  const [redlock, other] = await both(t)
+  const [redlock, other] = await connectTwoInstances(t)
   const key = uniqueKey()
   const first = await redlock.acquire(key, TTL, SHARED)
   const controller = new AbortController()
@@ -58,7 +59,7 @@ test('a call that wants a key alone gives up, or its process dies: the call behi
 })
 
 test('inside a shared lock, a call shares its key again, and another process waits between them: the error says why', async (t) => {
-  const [redlock, other] = await both(t)
+  const [redlock, other] = await connectTwoInstances(t)
   const key = uniqueKey()
   let between
   const outer = async () => {

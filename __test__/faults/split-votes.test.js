@@ -12,7 +12,7 @@ const { withTimeout } = require('../../testbed/wait')
 
 const TICKS = 100
 
-async function far(t, server, ms) {
+async function startSlowProxy(t, server, ms) {
   const proxy = await TcpProxy.start(server.port)
   t.after(() => proxy.stop())
   proxy.toServer.delay(ms)
@@ -20,17 +20,17 @@ async function far(t, server, ms) {
 }
 
 /** Three instances that share nothing, as if in three processes. The way to a far server takes so many ms longer. */
-async function replicas(t, { servers, urls }, ms) {
+async function connectInstances(t, { servers, urls }, ms) {
   return Promise.all(
     [0, 1, 2].map(async (own) => {
-      const nodes = await Promise.all(servers.map((server, i) => (i === own ? urls[i] : far(t, server, ms))))
+      const nodes = await Promise.all(servers.map((server, i) => (i === own ? urls[i] : startSlowProxy(t, server, ms))))
       return connectAllNodes(t, nodes, { maxHold: 600_000 + own, nodeTimeout: 5000 })
     }),
   )
 }
 
 test('three processes start the same job a hundred times: each time one of them does it, and the others skip', async (t) => {
-  const all = await replicas(t, await startCluster(t), 4)
+  const all = await connectInstances(t, await startCluster(t), 4)
   for (let tick = 0; tick < TICKS; tick += 1) {
     const key = uniqueKey()
     let runs = 0
@@ -56,7 +56,7 @@ test('three processes start the same job a hundred times: each time one of them 
 
 test('one server is down, and another one is far: a call is skipped all the same', async (t) => {
   const cluster = await startCluster(t)
-  const [, holding, redlock] = await replicas(t, cluster, 50)
+  const [, holding, redlock] = await connectInstances(t, cluster, 50)
   await cluster.servers[0].stop()
   const key = uniqueKey()
   await holding.withLock(key, 20_000, async () => {

@@ -24,7 +24,7 @@ const UNKNOWN_KEY = /no cipher, curve or type of key that the client has/
 const NEEDS_EVAL = /the server refuses EVAL, which locks need/
 
 /** `expected`: whether both connect, or what quorlock says if only ioredis does. */
-function check(what, { ioredis, quorlock }, expected) {
+function assertParity(what, { ioredis, quorlock }, expected) {
   if (expected instanceof RegExp) assert.match(String(quorlock), expected, what)
   else assert.equal(quorlock === true, expected, `${what}: ${quorlock}`)
   assert.equal(ioredis, expected !== false, `${what}: ioredis`)
@@ -167,7 +167,7 @@ test('without TLS, quorlock connects where ioredis does', async (t) => {
   for (const [what, options, node, expected] of withoutTls()) {
     const kind = JSON.stringify(options)
     if (!servers.has(kind)) servers.set(kind, await startServer(t, options))
-    check(what, await tryBothClients(node(servers.get(kind).port)), expected)
+    assertParity(what, await tryBothClients(node(servers.get(kind).port)), expected)
   }
 })
 
@@ -183,7 +183,7 @@ describe('with TLS, quorlock connects where ioredis does', {
   test('the options decide', async (t) => {
     for (const [what, { args, ...own }, options, expected] of withTls(files)) {
       const { port } = await startServer(t, { args, tls: { ca: files.ca, ...own } })
-      check(what, await tryBothClients({ host: '127.0.0.1', port, tls: options }), expected)
+      assertParity(what, await tryBothClients({ host: '127.0.0.1', port, tls: options }), expected)
     }
   })
 
@@ -194,7 +194,7 @@ describe('with TLS, quorlock connects where ioredis does', {
       const { stdout } = await promisify(execFile)(process.execPath, ['-e', script], {
         env: { PATH: process.env.PATH, ...env },
       })
-      check(what, JSON.parse(stdout), expected)
+      assertParity(what, JSON.parse(stdout), expected)
     }
   })
 

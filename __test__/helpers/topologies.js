@@ -1,7 +1,7 @@
 'use strict'
 
 // Starts Sentinel and Redis Cluster deployments. They begin with long failure detection timeouts, because a busy
-// machine could otherwise trigger a spurious failover. After `noticeSoon()`, they detect a dead primary in half a
+// machine could otherwise trigger a spurious failover. After `speedUpFailureDetection()`, they detect a dead primary in half a
 // second.
 
 const { freePort } = require('../../testbed/ports')
@@ -52,8 +52,8 @@ async function startSentinels(t, options = {}, { config = '', ...sentinelOptions
   }
   for (const server of sentinels) await waitFor(() => knowsAll(server), { deadline: 60_000, every: 50 })
   const set = ['SENTINEL', 'SET', GROUP, 'down-after-milliseconds', FAILURE_DETECTION_MS]
-  const noticeSoon = () => Promise.all(sentinels.map((server) => server.command(...set)))
-  return { primary, replica, sentinels, noticeSoon, hosts: sentinels.map(getAddress) }
+  const speedUpFailureDetection = () => Promise.all(sentinels.map((server) => server.command(...set)))
+  return { primary, replica, sentinels, speedUpFailureDetection, hosts: sentinels.map(getAddress) }
 }
 
 /**
@@ -102,8 +102,8 @@ async function startSharded(t, options = {}) {
     (await server.command('CLUSTER', 'NODES')).match(/slave/g)?.length === 3
   for (const server of servers) await waitFor(() => isReady(server), { deadline: 60_000, every: 20 })
   const set = ['CONFIG', 'SET', 'cluster-node-timeout', FAILURE_DETECTION_MS]
-  const noticeSoon = () => Promise.all(servers.map((server) => server.command(...set)))
-  return { servers, noticeSoon, hosts: servers.map(getAddress) }
+  const speedUpFailureDetection = () => Promise.all(servers.map((server) => server.command(...set)))
+  return { servers, speedUpFailureDetection, hosts: servers.map(getAddress) }
 }
 
 /**

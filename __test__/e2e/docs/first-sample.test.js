@@ -49,15 +49,15 @@ async function makeApplication(options) {
     const shop = path.join(folder, 'shop')
     return { shop, build: () => runNode([nest, 'build'], { cwd: shop, env }) }
   }
-  const must = async (cwd, ...command) => {
+  const runOrFail = async (cwd, ...command) => {
     const { code, output } = await runCommand(command[0], command.slice(1), { cwd, env })
     assert.equal(code, 0, output)
   }
   const folder = temporaryFolder('nest-new')
   const shop = path.join(folder, 'shop')
-  await must(folder, 'npx', '--yes', `@nestjs/cli@${version}`, ...all)
-  await must(shop, 'npm', 'install', pack().tarball)
-  return { shop, build: () => must(shop, 'npm', 'run', 'build') }
+  await runOrFail(folder, 'npx', '--yes', `@nestjs/cli@${version}`, ...all)
+  await runOrFail(shop, 'npm', 'install', pack().tarball)
+  return { shop, build: () => runOrFail(shop, 'npm', 'run', 'build') }
 }
 
 /** Does what the page says: saves the two files, and adds their module. */

@@ -59,7 +59,7 @@ test('the password of `default` changes as the page says: replication and the ne
   for (const type of ['replica', 'pubsub', 'normal']) await onAll([primary, replica], ['CLIENT', 'KILL', 'TYPE', type])
   const isLinked = async () => /master_link_status:up/.test(await replica.command('INFO', 'replication'))
   await waitFor(isLinked, { deadline: 60_000, what: 'the replica follows its primary' })
-  await servers.noticeSoon()
+  await servers.speedUpFailureDetection()
   await primary.kill()
   const lock = await redlock.acquire(uniqueKey(), 5000, { wait: 120_000 })
   assert.equal(await lock.release(), 'released')

@@ -46,15 +46,15 @@ class Buyer {
   }
 
   /** Waits until these lines have appeared after the earlier ones, and checks that nothing else has. */
-  async shows(lines) {
+  async waitForOutput(lines) {
     this.#expected += lines
     const hasEnded = () => this.process.stdout.readableEnded
     const isLongEnough = () => this.#screen().length >= this.#expected.length
     await waitFor(() => isLongEnough() || hasEnded(), { deadline: DEADLINE, what: lines })
-    this.showsNothingNew()
+    this.assertNoNewOutput()
   }
 
-  showsNothingNew() {
+  assertNoNewOutput() {
     assert.equal(this.#screen(), this.#expected, this.stderr)
   }
 
@@ -68,10 +68,10 @@ class Buyer {
   }
 
   /** Checks the last line, and that the process ends by itself. It prints nothing to stderr, except for `warning`. */
-  async endsWith(line, warning) {
-    await this.shows(`${line}\n`)
+  async assertEndsWith(line, warning) {
+    await this.waitForOutput(`${line}\n`)
     assert.deepEqual(await withTimeout(DEADLINE, this.ended, 'the buyer'), [0, null], this.stderr)
-    this.showsNothingNew()
+    this.assertNoNewOutput()
 
     if (warning) assert.ok(this.stderr.includes(warning), this.stderr)
     else assert.equal(this.stderr, '')
@@ -100,7 +100,7 @@ class Reader {
     return text.replaceAll(/localhost:(\d+)/g, (_, port) => `localhost:${this.#servers.get(port).port}`)
   }
 
-  savesFile() {
+  saveFile() {
     const code = this.next('js')
     fs.writeFileSync(path.join(this.folder, code.match(/^\/\/ (.*)/)[1]), this.withRealPorts(code))
   }
@@ -110,24 +110,24 @@ class Reader {
     return { command, output }
   }
 
-  runsCommand() {
+  runCommand() {
     const { command, output } = this.#nextCommand()
     assert.equal(execSync(command, { cwd: this.folder, encoding: 'utf8' }), output)
   }
 
-  async startsBuyer() {
+  async startBuyer() {
     const { command, output } = this.#nextCommand()
     const [program, ...args] = command.split(' ')
     assert.equal(program, 'node')
 
     const buyer = new Buyer(args, this.folder)
     this.t.after(() => buyer.process.kill('SIGKILL'))
-    await buyer.shows(output)
+    await buyer.waitForOutput(output)
     return buyer
   }
 
   /** Starts and kills servers. `pause` is the time that the reader takes between two commands. */
-  async managesServers({ pause = 0 } = {}) {
+  async manageServers({ pause = 0 } = {}) {
     const withDocker = []
 
     for (const line of this.next('sh').trim().split('\n')) {
@@ -156,7 +156,7 @@ class Reader {
   }
 
   /** Waits until a buyer has been refused the lock, and has joined its queue. */
-  seesWaiter() {
+  waitForWaiter() {
     const isQueued = async () => (await this.ask('EXISTS', `${KEY}:quorlock:queue`)).includes(1)
     return waitFor(isQueued, { deadline: DEADLINE })
   }
@@ -165,7 +165,7 @@ class Reader {
    * Stands for the five seconds that the page tells the reader to wait. By then, every server has the lock, and a
    * membership record that names all three as voters, which is what lets the next process trust them.
    */
-  seesAllServersVote() {
+  waitUntilAllServersVote() {
     const namesThreeVoters = (records) => records.some((record) => /\/\w+,\w+,\w+\//.test(record))
     const areRecorded = async () => (await this.ask('HKEYS', ':quorlock:nodes')).every(namesThreeVoters)
     const haveLock = async () => !(await this.ask('EXISTS', KEY)).includes(0)
@@ -176,45 +176,45 @@ class Reader {
 async function createShop(reader) {
   // The workspace has the package as npm installs it.
   assert.match(reader.next('sh'), /^npm init -y\nnpm install quorlock$/m)
-  reader.savesFile()
-  reader.savesFile()
+  reader.saveFile()
+  reader.saveFile()
 }
 
 async function sellTwice(reader) {
-  const alice = await reader.startsBuyer()
-  const bob = await reader.startsBuyer()
+  const alice = await reader.startBuyer()
+  const bob = await reader.startBuyer()
 
   alice.pressEnter()
-  await alice.endsWith(quoted('Sold to Alice.'))
+  await alice.assertEndsWith(quoted('Sold to Alice.'))
   bob.pressEnter()
-  await bob.endsWith(quoted('Sold to Bob.'))
-  reader.runsCommand()
+  await bob.assertEndsWith(quoted('Sold to Bob.'))
+  reader.runCommand()
 }
 
 async function addLock(reader) {
-  await reader.managesServers()
-  reader.savesFile()
-  reader.savesFile()
-  reader.runsCommand()
+  await reader.manageServers()
+  reader.saveFile()
+  reader.saveFile()
+  reader.runCommand()
 
-  const alice = await reader.startsBuyer()
-  const bob = await reader.startsBuyer()
-  await reader.seesWaiter()
-  bob.showsNothingNew()
+  const alice = await reader.startBuyer()
+  const bob = await reader.startBuyer()
+  await reader.waitForWaiter()
+  bob.assertNoNewOutput()
 
   alice.pressEnter()
-  await alice.endsWith(quoted('Sold to Alice.'))
-  await bob.endsWith(quoted('Sold out.'))
-  reader.runsCommand()
+  await alice.assertEndsWith(quoted('Sold to Alice.'))
+  await bob.assertEndsWith(quoted('Sold out.'))
+  reader.runCommand()
 }
 
 async function killHolder(reader) {
-  reader.runsCommand()
-  const alice = await reader.startsBuyer()
-  const bob = await reader.startsBuyer()
-  await reader.seesWaiter()
+  reader.runCommand()
+  const alice = await reader.startBuyer()
+  const bob = await reader.startBuyer()
+  await reader.waitForWaiter()
   await sleep(TTL + 500)
-  bob.showsNothingNew()
+  bob.assertNoNewOutput()
 
   const holder = await reader.ask('GET', KEY)
   const askedAt = performance.now()
@@ -223,33 +223,33 @@ async function killHolder(reader) {
   alice.process.kill('SIGINT')
   assert.deepEqual(await withTimeout(DEADLINE, alice.ended, 'Alice'), [null, 'SIGINT'])
 
-  await bob.shows(reader.next('console'))
+  await bob.waitForOutput(reader.next('console'))
   assert.ok(performance.now() - askedAt >= remaining - 100, 'Bob had to wait for the lock to expire')
   assert.notDeepEqual(await reader.ask('GET', KEY), holder)
   bob.pressEnter()
-  await bob.endsWith(quoted('Sold to Bob.'))
+  await bob.assertEndsWith(quoted('Sold to Bob.'))
 }
 
 const refusedWarning = (reader) => reader.withRealPorts(quoted('localhost:6401 refused the connection'))
 
 async function killOneOfThree(reader) {
   // The restart guard has an exception for servers that start within two seconds, on which the page must not rely.
-  await reader.managesServers({ pause: 3100 })
-  reader.savesFile()
-  reader.runsCommand()
+  await reader.manageServers({ pause: 3100 })
+  reader.saveFile()
+  reader.runCommand()
 
-  const alice = await withoutQuarantine(reader.startsBuyer())
-  await reader.seesAllServersVote()
-  await reader.managesServers()
-  const bob = await reader.startsBuyer()
+  const alice = await withoutQuarantine(reader.startBuyer())
+  await reader.waitUntilAllServersVote()
+  await reader.manageServers()
+  const bob = await reader.startBuyer()
   await waitFor(() => bob.stderr.includes(refusedWarning(reader)), { deadline: DEADLINE })
   await sleep(TTL + 500)
-  bob.showsNothingNew()
+  bob.assertNoNewOutput()
 
   alice.pressEnter()
-  await alice.endsWith(quoted('Sold to Alice.'))
-  await withoutQuarantine(bob.endsWith(quoted('Sold out.'), refusedWarning(reader)))
-  reader.runsCommand()
+  await alice.assertEndsWith(quoted('Sold to Alice.'))
+  await withoutQuarantine(bob.assertEndsWith(quoted('Sold out.'), refusedWarning(reader)))
+  reader.runCommand()
 }
 
 /** A quarantine would keep the buyer waiting until the servers are a minute old. */
@@ -258,13 +258,13 @@ function withoutQuarantine(step) {
 }
 
 async function loseMajority(reader) {
-  reader.runsCommand()
-  const alice = await withoutQuarantine(reader.startsBuyer())
-  await reader.managesServers()
-  await alice.shows(reader.next('console'))
+  reader.runCommand()
+  const alice = await withoutQuarantine(reader.startBuyer())
+  await reader.manageServers()
+  await alice.waitForOutput(reader.next('console'))
 
   alice.pressEnter()
-  await alice.endsWith(reader.next('console').trim(), refusedWarning(reader))
+  await alice.assertEndsWith(reader.next('console').trim(), refusedWarning(reader))
   assert.equal(fs.readFileSync(path.join(reader.folder, 'orders.txt'), 'utf8'), '')
 }
 
@@ -278,7 +278,7 @@ test('the tutorial works word for word', async (t) => {
   await killHolder(reader)
   await killOneOfThree(reader)
   await loseMajority(reader)
-  await reader.managesServers()
+  await reader.manageServers()
 
   assert.deepEqual(reader.blocks, [])
   assert.deepEqual(await reader.ask('PING'), [], 'no server is left running')

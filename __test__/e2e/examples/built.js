@@ -14,7 +14,7 @@ const EXAMPLES = path.join(__dirname, '../../../examples')
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
 
 /** Waits for a condition. The deadline only ends a test that has failed. */
-const soon = (condition, what) => waitFor(condition, { deadline: 120_000, every: 20, what })
+const waitUntil = (condition, what) => waitFor(condition, { deadline: 120_000, every: 20, what })
 
 /**
  * Starts the example until test `t` ends. `blocker` is a connection to its database: `end()` also ends the locks that it holds.
@@ -39,4 +39,4 @@ async function open(t, name, start) {
 /** One file of examples/. */
 const load = (file) => import(pathToFileURL(path.join(EXAMPLES, file)).href)
 
-module.exports = { load, open, soon }
+module.exports = { load, open, waitUntil }

@@ -7,7 +7,7 @@ const assert = require('node:assert/strict')
 const { randomInt } = require('node:crypto')
 const { describe, test } = require('node:test')
 const { sleep } = require('../../../testbed/wait')
-const { load, open, soon } = require('./built')
+const { load, open, waitUntil } = require('./built')
 
 const RUN_MS = 10 * 60_000
 const SIZES = ['XS', 'S', 'M', 'L', 'XL']
@@ -75,7 +75,7 @@ describe('under random kills and freezes, paid orders and stock add up for every
       await Promise.all(loops)
 
       const unsettled = "SELECT FROM orders WHERE status NOT IN ('paid', 'cancelled')"
-      await soon(async () => (await sql(unsettled)).length === 0, 'all orders are settled')
+      await waitUntil(async () => (await sql(unsettled)).length === 0, 'all orders are settled')
       const orders = await sql('SELECT id, variant, status FROM orders')
       const paid = orders.filter(({ status }) => status === 'paid')
       const { stock } = (await client.get('/api/v1/inventory/shirt')).body

@@ -10,7 +10,7 @@ const { waitFor } = require('../../../testbed/wait')
 const { load, open } = require('./built')
 
 /** A whole sale takes much longer than the steps of other tests. */
-const soon = (condition, what) => waitFor(condition, { deadline: 300_000, every: 50, what })
+const waitUntil = (condition, what) => waitFor(condition, { deadline: 300_000, every: 50, what })
 
 /** Starts the page's program, and keeps its latest events in `page.seen` and `page.failure`, as a browser would. */
 async function startPage() {
@@ -39,7 +39,7 @@ async function startPage() {
   const close = async () => {
     leave.abort()
     child.process.disconnect()
-    await soon(() => child.process.exitCode !== null, 'the program has ended')
+    await waitUntil(() => child.process.exitCode !== null, 'the program has ended')
     await following
   }
   return { child, close, env, page, press }
@@ -48,18 +48,19 @@ async function startPage() {
 test('the page of the flash sale', async (t) => {
   const { findFault, news } = await load('flash-sale/page/news.js')
   const { child, env, page, press, sql } = await open(t, 'flash-sale', startPage)
-  const says = (expected) => soon(() => assert.match(news(page.seen).join(' '), expected) ?? true, 'the page says it')
+  const waitForNews = (expected) =>
+    waitUntil(() => assert.match(news(page.seen).join(' '), expected) ?? true, 'the page says it')
   const isRed = () => findFault(page.seen.sale) !== undefined
   const EXACT = /^Exactly 100 shirts sold, to 100 people\. The other 400 paid nothing\./
 
   await t.test('says that the sale waits for a frozen warehouse, and that exactly the stock was sold', async () => {
     await press('change', { name: 'Warehouse', state: 'frozen' })
     await press('buy', { buyers: 500 })
-    await says(/^The warehouse is not running/)
+    await waitForNews(/^The warehouse is not running/)
     assert.equal(page.seen.sale.sold, 0)
 
     await press('change', { name: 'Warehouse', state: 'running' })
-    await says(EXACT)
+    await waitForNews(EXACT)
     assert.deepEqual([isRed(), page.failure], [false, undefined])
   })
 
@@ -126,17 +127,17 @@ test('the page of the flash sale', async (t) => {
   ]) {
     await t.test(`turns red with the lock on if ${fault}`, async () => {
       await plant()
-      await says(verdict)
+      await waitForNews(verdict)
       assert.equal(isRed(), true)
       await undo()
-      await says(EXACT)
+      await waitForNews(EXACT)
     })
   }
 
   await t.test('turns red without the lock, although nothing is planted', async () => {
     await press('open', { isLocked: false })
     await press('buy', { buyers: 500 })
-    await soon(() => !page.seen.sale.isLocked && page.seen.sale.sold > 100, 'the shop oversells')
+    await waitUntil(() => !page.seen.sale.isLocked && page.seen.sale.sold > 100, 'the shop oversells')
     assert.equal(isRed(), true)
     assert.ok(page.seen.sale.shelf.some(({ buyers }) => buyers[0] > 1))
     await press('open', { isLocked: true })
@@ -145,14 +146,14 @@ test('the page of the flash sale', async (t) => {
   await t.test('shows and prints the error if a buyer gets a 500', async () => {
     await sql('ALTER TABLE orders ADD CHECK (quantity > 1) NOT VALID')
     await press('buy', { buyers: 1 })
-    await soon(() => /unexpected response 500/.test(page.failure), 'the page shows the error')
-    await soon(() => /unexpected response 500/.test(child.stderr), 'the error is printed')
+    await waitUntil(() => /unexpected response 500/.test(page.failure), 'the page shows the error')
+    await waitUntil(() => /unexpected response 500/.test(child.stderr), 'the error is printed')
   })
 
   await t.test('shows and prints the error if it cannot count the orders', async () => {
     await sql('ALTER TABLE orders RENAME TO gone')
-    await soon(() => /"orders" does not exist/.test(page.failure), 'the page shows the error')
-    await soon(() => /"orders" does not exist/.test(child.stderr), 'the error is printed')
+    await waitUntil(() => /"orders" does not exist/.test(page.failure), 'the page shows the error')
+    await waitUntil(() => /"orders" does not exist/.test(child.stderr), 'the error is printed')
   })
 })
 

@@ -6,7 +6,7 @@ const fs = require('node:fs')
 const { createServer } = require('node:http')
 const path = require('node:path')
 const { test } = require('node:test')
-const { load, open, soon } = require('./built')
+const { load, open, waitUntil } = require('./built')
 
 /** Stops each order between its reservation and the answer. */
 const STOP = `
@@ -55,13 +55,13 @@ async function startRelay(t) {
 }
 
 /** Waits until a statement has run into a trigger of {@link STOP}. */
-const untilStopped = ({ sql }) =>
-  soon(async () => (await sql(`SELECT ${STOPPED}`)).length > 0, 'a statement is stopped')
+const waitUntilStopped = ({ sql }) =>
+  waitUntil(async () => (await sql(`SELECT ${STOPPED}`)).length > 0, 'a statement is stopped')
 
 /** Kills the process that holds the lock, before its stopped statement has any effect. */
 async function killStoppedHolder(shop) {
   const { Client } = await load('shared/client.mjs')
-  await untilStopped(shop)
+  await waitUntilStopped(shop)
   const running = shop.applications.filter(({ gone }) => !gone.aborted)
   const states = await Promise.all(running.map((one) => new Client(one).get('/api/v1/locks/status')))
   await running[states.findIndex(({ body }) => body.locks.length > 0)].kill()
@@ -103,7 +103,7 @@ for (const { orderPath, env, items } of [
       [201, 'SOLD_OUT'].map((one) => results.filter((result) => result === one).length),
       [items, 2 * items],
     )
-    await soon(async () => (await sql("SELECT FROM orders WHERE status <> 'paid'")).length === 0, 'the payments')
+    await waitUntil(async () => (await sql("SELECT FROM orders WHERE status <> 'paid'")).length === 0, 'the payments')
     assert.deepEqual((await client.get('/api/v1/inventory/shirt')).body.stock, { M: 0 })
     const payments = 'SELECT count(*)::int, bool_or(refunded) AS refunded FROM payments'
     assert.deepEqual(await sql(payments), [{ count: items, refunded: false }])
@@ -140,12 +140,12 @@ for (const { orderPath, env, items } of [
     const buyTwice = (size) =>
       Promise.all(
         ['anna', 'ben'].map(async (buyer, i) => {
-          await soon(() => stalled.length >= i * variants.length, 'the first requests are stalled')
+          await waitUntil(() => stalled.length >= i * variants.length, 'the first requests are stalled')
           return buyInsistently(client, `${buyer}-${size}`, size)
         }),
       )
     const sales = Promise.all(variants.map(buyTwice))
-    await soon(() => stalled.length >= 2 * variants.length, 'the next holders have sent their requests')
+    await waitUntil(() => stalled.length >= 2 * variants.length, 'the next holders have sent their requests')
     relay.stalled = undefined
     for (const passOn of stalled) passOn()
 
@@ -161,13 +161,13 @@ for (const { orderPath, env, items } of [
     for (const [buyer, outcome] of Object.entries({ anna: 'bought', ben: 'SOLD_OUT' })) {
       await blocker.query('SELECT pg_advisory_lock(1)')
       const answer = order(client, buyer)
-      await untilStopped(shop)
+      await waitUntilStopped(shop)
       await sql(`UPDATE orders SET fence = fence + 1 WHERE user_id = '${buyer}'`)
       await blocker.query('SELECT pg_advisory_unlock(1)')
 
       assert.equal((await answer).body.code, 'STALE_TOKEN')
       assert.equal(await buyInsistently(client, buyer), outcome)
-      await soon(async () => (await sql("SELECT FROM orders WHERE status <> 'paid'")).length === 0, 'the payment')
+      await waitUntil(async () => (await sql("SELECT FROM orders WHERE status <> 'paid'")).length === 0, 'the payment')
     }
   })
 
@@ -213,7 +213,7 @@ for (const { orderPath, env, items } of [
     })
     const unknown = await decrement({ variant: 'constructor', requests: 1 })
     assert.deepEqual(unknown.body, { stockBefore: 0, stockAfter: 0, successes: 0, failures: 1 })
-    await soon(async () => (await sql("SELECT FROM orders WHERE status = 'paid'")).length === 6, 'the payments')
+    await waitUntil(async () => (await sql("SELECT FROM orders WHERE status = 'paid'")).length === 6, 'the payments')
 
     for (const invalid of [
       {},
@@ -234,10 +234,10 @@ test('an order that was created long before its reservation is still charged, an
     ALTER TABLE payments ADD CONSTRAINT broken CHECK (false)`)
 
   assert.equal(await buyInsistently(client, 'anna'), 'bought')
-  await soon(() => /is settled later: .*"broken"/.test(applications[0].output), 'the failure is logged')
+  await waitUntil(() => /is settled later: .*"broken"/.test(applications[0].output), 'the failure is logged')
 
   await sql('ALTER TABLE payments DROP CONSTRAINT broken')
-  await soon(async () => (await sql("SELECT FROM orders WHERE status = 'reserved'")).length === 0, 'the payment')
+  await waitUntil(async () => (await sql("SELECT FROM orders WHERE status = 'reserved'")).length === 0, 'the payment')
   assert.deepEqual(await sql('SELECT status FROM orders'), [{ status: 'paid' }])
 })
 

@@ -7,7 +7,7 @@ const assert = require('node:assert/strict')
 const { createRequire } = require('node:module')
 const { after, before, describe, test } = require('node:test')
 const { Child } = require('../../../testbed/child')
-const { load, soon } = require('./built')
+const { load, waitUntil } = require('./built')
 
 const { Client } = createRequire(require.resolve('../../../examples/game/package.json'))('pg')
 
@@ -52,40 +52,40 @@ describe("the game's page", () => {
     throw new Error('the stream of events has ended')
   }
 
-  const shows = (isRed) => (name, pattern) =>
-    soon(async () => {
+  const createVerdictWaiter = (isRed) => (name, pattern) =>
+    waitUntil(async () => {
       const { text, isWrong = false } = (await readVerdicts())[name]
       assert.match(text, pattern)
       assert.equal(isWrong, isRed)
       return true
     }, `the verdict on the ${name}`)
-  const [showsGreen, showsRed] = [shows(false), shows(true)]
+  const [waitForGreen, waitForRed] = [createVerdictWaiter(false), createVerdictWaiter(true)]
 
   /** A battle that does not end during a test. */
   const openBattle = (isLocked) => press('open', { isLocked, turns: 100 })
 
   test('the battle turns red with the lock on, if a player is too many or missing, or shares a place', async () => {
     await openBattle(true)
-    await showsGreen('battle', /^Ten are in, ten are not/)
-    await showsGreen('rule', /^The lock gives it to one/)
+    await waitForGreen('battle', /^Ten are in, ten are not/)
+    await waitForGreen('rule', /^The lock gives it to one/)
     await press('join')
-    await showsGreen('battle', /^All ten places are taken/)
+    await waitForGreen('battle', /^All ten places are taken/)
 
     await sql(`INSERT INTO seats VALUES (${LATEST}, 10, 'You')`)
-    await showsRed('battle', /^11 players are in a battle for ten/)
-    await showsRed('rule', /^The lock is on/)
+    await waitForRed('battle', /^11 players are in a battle for ten/)
+    await waitForRed('rule', /^The lock is on/)
 
     await sql(`DELETE FROM seats WHERE combat_id = ${LATEST} AND seat = 1`)
-    await showsRed('battle', /^Some players share a place/)
+    await waitForRed('battle', /^Some players share a place/)
 
     await sql(`DELETE FROM seats WHERE combat_id = ${LATEST} AND player_id = 'You'`)
-    await showsRed('battle', /^9 players are in a battle for ten/)
+    await waitForRed('battle', /^9 players are in a battle for ten/)
   })
 
   test('the battle turns red without the lock, and stays red when it is over', async () => {
     await press('open', { isLocked: false, turns: 1 })
-    await showsGreen('turns', /^The battle is over/)
-    await showsRed('battle', /players are in a battle for ten|share a place/)
+    await waitForGreen('turns', /^The battle is over/)
+    await waitForRed('battle', /players are in a battle for ten|share a place/)
   })
 
   test('a request that fails is reported as an error, and not as a refusal', async () => {
@@ -94,43 +94,43 @@ describe("the game's page", () => {
     await sql('ALTER TABLE withdrawals RENAME planted TO officer_id')
     assert.equal(response.status, 500)
     assert.match(await response.text(), /withdrawals was answered with 500/)
-    await showsGreen('treasury', /^One withdrawal a day is allowed/)
+    await waitForGreen('treasury', /^One withdrawal a day is allowed/)
   })
 
   test('the treasury turns red if gold is missing, a withdrawal is lost, or the guild withdraws twice', async () => {
     await press('withdraw')
-    await showsGreen('treasury', /^\w+ has 100 gold\. \w+ asked at the same moment and was refused/)
+    await waitForGreen('treasury', /^\w+ has 100 gold\. \w+ asked at the same moment and was refused/)
 
     await sql('DELETE FROM withdrawals')
-    await showsRed('treasury', /^0 of 1000 gold were withdrawn, but 900 are left/)
+    await waitForRed('treasury', /^0 of 1000 gold were withdrawn, but 900 are left/)
 
     await sql('UPDATE treasuries SET gold = 1000')
-    await showsRed('treasury', /^Officers paid: 1 of 2\. Withdrawals in the database: 0/)
+    await waitForRed('treasury', /^Officers paid: 1 of 2\. Withdrawals in the database: 0/)
 
     await sql('ALTER TABLE withdrawals DROP CONSTRAINT withdrawals_pkey')
     await press('withdraw')
-    await showsRed('treasury', /more than once in a day/)
+    await waitForRed('treasury', /more than once in a day/)
   })
 
   test('the zones turn red if one of them misses its event', async (t) => {
-    await showsGreen('zones', /^All 81 zones/)
+    await waitForGreen('zones', /^All 81 zones/)
     // The game skips a zone whose row is locked.
     await sql('BEGIN')
     t.after(() => sql('ROLLBACK'))
     await sql('SELECT FROM zones WHERE id = 1 FOR UPDATE')
-    await showsRed('zones', /^80 of 81 zones/)
+    await waitForRed('zones', /^80 of 81 zones/)
   })
 
   test('the turns stay green if a process is killed, and turn red if a turn is played twice', async () => {
     await openBattle(true)
-    await soon(async () => {
+    await waitUntil(async () => {
       await press('kill')
       return /^Game process \d was killed/.test((await readVerdicts()).turns.text)
     }, 'a process in the middle of a turn')
-    await showsGreen('turns', /Another one played it again, and it counts once|just after it had finished/)
+    await waitForGreen('turns', /Another one played it again, and it counts once|just after it had finished/)
 
     await sql('ALTER TABLE turns DROP CONSTRAINT turns_pkey')
     await sql(`INSERT INTO turns SELECT * FROM turns WHERE combat_id = ${LATEST} AND turn = 1`)
-    await showsRed('turns', /^Turns counted: \d+\. Turns in the database: \d+/)
+    await waitForRed('turns', /^Turns counted: \d+\. Turns in the database: \d+/)
   })
 })

@@ -2,7 +2,7 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { load, open, soon } = require('./built')
+const { load, open, waitUntil } = require('./built')
 
 /** The process that waits for the table of players while it pays. */
 const PAYING = `
@@ -29,10 +29,10 @@ test('thirty players want ten places, and a process dies while it pays: ten play
     'the same player has the same seat again',
   )
 
-  const { name } = await soon(async () => (await sql(PAYING))[0], 'a payment')
+  const { name } = await waitUntil(async () => (await sql(PAYING))[0], 'a payment')
   await applications.find(({ pid }) => name === `node ${pid}`).kill()
   await blocker.end()
-  await soon(async () => (await sql('SELECT FROM players WHERE gold > 100')).length === 10, 'the rewards')
+  await waitUntil(async () => (await sql('SELECT FROM players WHERE gold > 100')).length === 10, 'the rewards')
   assert.deepEqual(await sql('SELECT gold::int, count(*)::int FROM players GROUP BY gold ORDER BY gold'), [
     { gold: 100, count: 20 },
     { gold: 125, count: 10 },

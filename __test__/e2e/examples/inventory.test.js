@@ -12,7 +12,7 @@ const { Child } = require('../../../testbed/child')
 const { Cluster } = require('../../../testbed/cluster')
 const { freePort } = require('../../../testbed/ports')
 const { withTimeout } = require('../../../testbed/wait')
-const { soon } = require('./built')
+const { waitUntil } = require('./built')
 
 /** The stock of each product in schema.sql. */
 const STOCK = 30
@@ -82,7 +82,7 @@ async function startInstance() {
 
   const readLog = () => child.stdout + child.stderr
 
-  await soon(() => child.process.exitCode !== null || request('GET', '/products'), 'the instance has started')
+  await waitUntil(() => child.process.exitCode !== null || request('GET', '/products'), 'the instance has started')
   assert.equal(child.process.exitCode, null, readLog())
   return { order, readLog }
 }
@@ -97,7 +97,7 @@ async function sendCrowd(meanwhile = () => {}) {
   const answers = Promise.all(Array.from({ length: BUYERS }, (_, i) => instances[i % 2].order('book')))
 
   try {
-    await soon(async () => (await countBlocked()) > 0, 'a buyer waits for the row')
+    await waitUntil(async () => (await countBlocked()) > 0, 'a buyer waits for the row')
     await meanwhile(blocker)
   } finally {
     await blocker.query('COMMIT')
@@ -133,7 +133,7 @@ async function waitUntilOnRedis() {
       await order('book')
       return !WARNING.test(readLog().split(RECOVERY).at(-1))
     }
-    await soon(isOnRedis, 'the instance gets its locks from Redis')
+    await waitUntil(isOnRedis, 'the instance gets its locks from Redis')
   }
 }
 
@@ -171,10 +171,10 @@ test('two instances sell exactly the stock, and keep using Redis, when one node 
 test('two instances sell exactly the stock, and log a warning, when all three nodes are killed', async () => {
   const statuses = await sendCrowd(async () => {
     await Promise.all(cluster.servers.map((server) => server.kill()))
-    await soon(async () => (await countBlocked()) > 1, 'two buyers are inside the lock')
+    await waitUntil(async () => (await countBlocked()) > 1, 'two buyers are inside the lock')
   })
 
   await assertSold(statuses, STOCK)
-  for (const { readLog } of instances) await soon(() => WARNING.test(readLog()), 'the warning')
+  for (const { readLog } of instances) await waitUntil(() => WARNING.test(readLog()), 'the warning')
   assert.match(read('README.md'), WARNING)
 })

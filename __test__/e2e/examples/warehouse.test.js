@@ -7,7 +7,7 @@ const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
 const { test } = require('node:test')
-const { load, soon } = require('./built')
+const { load, waitUntil } = require('./built')
 
 const MAIN = path.join(__dirname, '../../../examples/flash-sale/warehouse/main.mjs')
 const FOREVER_MS = 600_000
@@ -31,7 +31,8 @@ async function openWarehouse(t, WORK_MS) {
     warehouse,
     book: (quantities, token) => client.post('/shirt/M', quantities, { 'fencing-token': String(token) }),
     readStock: async () => (await client.get('/shirt')).body.M,
-    untilSeen: (token) => soon(() => JSON.parse(fs.readFileSync(file, 'utf8')).fence === token, `token ${token}`),
+    waitForToken: (token) =>
+      waitUntil(() => JSON.parse(fs.readFileSync(file, 'utf8')).fence === token, `token ${token}`),
   }
 }
 
@@ -47,18 +48,18 @@ test('a cancelled booking is not reported as booked, and takes stock again if it
 })
 
 test('a request is refused if a larger token arrives while the warehouse works on it', async (t) => {
-  const { book, readStock, untilSeen } = await openWarehouse(t, 4000)
+  const { book, readStock, waitForToken } = await openWarehouse(t, 4000)
   const earlier = book({ anna: 1 }, 2)
-  await untilSeen(2)
+  await waitForToken(2)
   assert.equal((await book({}, 3)).status, 200)
   assert.equal((await earlier).status, 409)
   assert.equal(await readStock(), 1)
 })
 
 test('a request with a stale token or none is refused, even after a crash of the warehouse', async (t) => {
-  const { warehouse, book, untilSeen } = await openWarehouse(t, FOREVER_MS)
+  const { warehouse, book, waitForToken } = await openWarehouse(t, FOREVER_MS)
   const interrupted = book({ anna: 1 }, 10)
-  await untilSeen(10)
+  await waitForToken(10)
   await warehouse.kill()
   await interrupted
   await warehouse.launch()

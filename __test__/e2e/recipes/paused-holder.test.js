@@ -42,7 +42,7 @@ for (const [name, start, words] of [
     })
 
     /** Two processes add 1, `rounds` times. Resolves with the sum that is missing at the end. */
-    async function missing(t, first, rounds) {
+    async function countLostUpdates(t, first, rounds) {
       await query('DELETE FROM counter')
       await query('INSERT INTO counter VALUES (0)')
       const script = path.join(__dirname, 'fixtures', 'adder.js')
@@ -65,11 +65,11 @@ for (const [name, start, words] of [
     }
 
     test('without the statement, an update is lost', async (t) => {
-      assert.equal(await missing(t, undefined, 1), 1)
+      assert.equal(await countLostUpdates(t, undefined, 1), 1)
     })
 
     test('with the statement, none is', async (t) => {
-      assert.equal(await missing(t, page.match(words)[0], ROUNDS), 0)
+      assert.equal(await countLostUpdates(t, page.match(words)[0], ROUNDS), 0)
     })
   })
 }

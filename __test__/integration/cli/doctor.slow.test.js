@@ -9,9 +9,10 @@ const assert = require('node:assert/strict')
 const { existsSync, mkdirSync, readFileSync, symlinkSync } = require('node:fs')
 const { join } = require('node:path')
 const { describe, test } = require('node:test')
+const { startCluster } = require('../../faults/fault')
 const { Clock, getClockSkipReason } = require('../../helpers/clock-shim')
 const { startServersWithClocks } = require('../../helpers/clocked-servers')
-const { Cluster, useCluster } = require('../../../testbed/cluster')
+const { useCluster } = require('../../../testbed/cluster')
 const { makeCertificates } = require('../../helpers/pem')
 const { TcpProxy } = require('../../../testbed/proxy')
 const { connectAllNodes, connectRedlock, enableRestartGuard, uniqueKey } = require('../../helpers/quorlock')
@@ -22,12 +23,6 @@ const { waitFor } = require('../../../testbed/wait')
 const { asked, quorlock, startProcess } = require('./command')
 
 enableRestartGuard()
-
-async function startCluster(t, count) {
-  const cluster = await Cluster.start(count)
-  t.after(() => cluster.stop())
-  return cluster
-}
 
 const textsOf = (warnings) => warnings.map(({ text }) => text).join('\n')
 

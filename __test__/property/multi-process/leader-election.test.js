@@ -26,7 +26,7 @@ test('there is always a next leader, and no leader acts after its successor has 
     t.after(() => child.stop())
     return child
   }
-  const leaderAfter = async (what, previous) => {
+  const waitForLeaderAfter = async (what, previous) => {
     const since = now()
     const find = () => acts.findLast(({ at, child }) => at > since && child !== previous)
     await waitFor(find, { what: `a leader after ${what}`, deadline: 60_000 })
@@ -34,13 +34,13 @@ test('there is always a next leader, and no leader acts after its successor has 
   }
   for (let i = 0; i < 3; i += 1) start()
 
-  const killed = await leaderAfter('the start')
+  const killed = await waitForLeaderAfter('the start')
   await killed.stop()
   start()
 
-  const frozen = await leaderAfter('a kill', killed)
+  const frozen = await waitForLeaderAfter('a kill', killed)
   frozen.kill('SIGSTOP')
-  await leaderAfter('a freeze', frozen)
+  await waitForLeaderAfter('a freeze', frozen)
   frozen.kill('SIGCONT')
 
   for (const server of servers) server.pause()
@@ -49,10 +49,10 @@ test('there is always a next leader, and no leader acts after its successor has 
   const resumedAt = now()
   for (const server of servers) server.resume()
 
-  const stopped = await leaderAfter('an outage')
+  const stopped = await waitForLeaderAfter('an outage')
   stopped.kill('SIGTERM')
   assert.deepEqual(await stopped.ended, { code: 0, signal: null, stdout: '', stderr: '' })
-  await leaderAfter('a shutdown', stopped)
+  await waitForLeaderAfter('a shutdown', stopped)
 
   // The margin is for a renewal that the servers had answered just before they stopped.
   const isInOutage = ({ at }) => at > pausedAt + (TTL + 500) * 1000 && at < resumedAt

@@ -62,7 +62,7 @@ async function readLocks(servers) {
 }
 
 /** Lets a server fail until the time is over. Resolves with each failure, and what the `others` had before and after it. */
-async function failAgain(server, others, clock, random) {
+async function failRepeatedly(server, others, clock, random) {
   const pick = (list) => list[Math.floor(random() * list.length)]
   let ahead = 0
   const ways = {
@@ -105,7 +105,7 @@ async function run(t, fencing) {
   })
   const failing = Math.floor(random() * cluster.servers.length)
   const others = cluster.servers.filter((_, i) => i !== failing)
-  const failures = await failAgain(cluster.servers[failing], others, clocks[failing], random)
+  const failures = await failRepeatedly(cluster.servers[failing], others, clocks[failing], random)
   const { holds, faults } = await contenders.end({ expected: EXPECTED })
 
   const early = new Set()
