@@ -124,7 +124,7 @@ test('the only node has been unavailable for longer than a call would wait: the 
   await server.kill()
   const WAIT = 3000
   await assert.rejects(redlock.acquire(uniqueKey(), 1000, { wait: WAIT }), QuorumUnavailableError)
-  await sleep(100)
+  await sleep(100) // Now the outage has clearly lasted for longer than WAIT.
   const { ms } = await measureCall(() =>
     assert.rejects(redlock.acquire(uniqueKey(), 1000, { wait: WAIT }), QuorumUnavailableError),
   )
@@ -147,7 +147,7 @@ describe('a stopped node runs old requests when it goes on', { concurrency: true
       }
       server.resume()
       for (const key of keys) await waitUntilFree(cluster, key)
-      await sleep(300) // Nothing comes after that.
+      await sleep(300) // No late request may set the keys again.
       for (const key of keys) assert.equal(await cluster.countHolding(key), 0)
     })
   }
@@ -164,7 +164,7 @@ describe('a stopped node runs old requests when it goes on', { concurrency: true
     assert.equal((await asking).error.message, 'enough')
     for (const { server } of stopped) server.resume()
     for (const key of [failed, cancelled]) await waitUntilFree(cluster, key)
-    await sleep(300) // Nothing comes after that.
+    await sleep(300) // No late request may set the keys again.
     for (const key of [failed, cancelled]) assert.equal(await cluster.countHolding(key), 0)
   })
 })
@@ -178,7 +178,7 @@ test('a node is stopped for a moment: close() waits until the node has run the r
   await Promise.all(Array.from({ length: 20_000 }, (_, i) => redlock.acquire(`${key}${i}`, 60_000)))
   servers[0].pause()
   const closed = redlock.close({ timeout: 0 })
-  await sleep(100)
+  await sleep(100) // The server stays frozen while close() sends the releases.
   servers[0].resume()
   await closed
   assert.deepEqual(await getLeftoverKeys(servers[0]), [])

@@ -90,7 +90,7 @@ describe('attempts to connect hang', { concurrency: true }, () => {
     const context = await setUp(t)
     await restartIntoSilence(context)
     const { accepted } = context.proxy
-    await sleep(1000)
+    await sleep(1000) // A holder would make four more attempts in this time.
     assert.equal(context.proxy.accepted, accepted)
   })
 })
@@ -118,7 +118,7 @@ describe('connecting is slow', { concurrency: true }, () => {
     given.calls = 0
     await proxy.refuse()
     await waitFor(() => stateOf(redlock, 0) === 'down')
-    await sleep(1500)
+    await sleep(1500) // Long enough for several attempts.
     // The first call was for the attempt to resume the connection, which has ended after nodeTimeout.
     assert.ok(given.calls <= 2, `asked ${given.calls} times`)
   })

@@ -94,7 +94,7 @@ test('an outage has ended while calls wait for a held key: they get the lock', a
   const waiting = Promise.all([10_000, 5000].map((ttl) => redlock.withLock(key, ttl, () => 'ran')))
   await assert.rejects(impatient, { code: 'ERR_QUORUM_UNAVAILABLE' })
   await Promise.all(nodes.map(({ proxy }) => proxy.accept()))
-  await sleep(8000)
+  await sleep(8000) // Longer than the 6,550 ms after which a call gives up on an outage.
   await theirs.release()
   assert.deepEqual(await waiting, ['ran', 'ran'])
 })

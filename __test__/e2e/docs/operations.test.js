@@ -38,7 +38,7 @@ test('the screens of the page are what the commands print', async (t) => {
   await waitFor(async () => (await asked(urls, 'list', '*')).locks[0]?.on === 3)
   await show('unlock', urls, 'unlock', key, '--yes')
 
-  await sleep(3000)
+  await sleep(3000) // Servers that start within two seconds of each other count as a cold start.
   ill.servers[1].pause()
   await ill.servers[2].restart()
   await waitFor(() => redlock.stats().nodes[2].state === 'quarantined')

@@ -213,7 +213,7 @@ async function killHolder(reader) {
   const alice = await reader.startBuyer()
   const bob = await reader.startBuyer()
   await reader.waitForWaiter()
-  await sleep(TTL + 500)
+  await sleep(TTL + 500) // Without renewal, Alice's lock would expire in this time.
   bob.assertNoNewOutput()
 
   const holder = await reader.ask('GET', KEY)
@@ -243,7 +243,7 @@ async function killOneOfThree(reader) {
   await reader.manageServers()
   const bob = await reader.startBuyer()
   await waitFor(() => bob.stderr.includes(refusedWarning(reader)), { deadline: DEADLINE })
-  await sleep(TTL + 500)
+  await sleep(TTL + 500) // Without renewal, Alice's lock would expire in this time.
   bob.assertNoNewOutput()
 
   alice.pressEnter()

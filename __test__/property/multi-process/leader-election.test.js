@@ -45,7 +45,7 @@ test('there is always a next leader, and no leader acts after its successor has 
 
   for (const server of servers) server.pause()
   const pausedAt = now()
-  await sleep(2 * TTL)
+  await sleep(2 * TTL) // The outage outlasts the leader's lock.
   const resumedAt = now()
   for (const server of servers) server.resume()
 

@@ -42,6 +42,7 @@ async function lockThroughFailovers(t, options, failOver) {
   await Promise.all(children.map((child) => child.message(undefined, 120_000)))
 
   for (let i = 0; i < FAILOVERS; i++) {
+    // The load runs for a while before and after the failover, so that locks are acquired, renewed and released across it.
     await sleep(1500)
     await failOver()
     await sleep(2500)
