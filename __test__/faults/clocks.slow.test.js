@@ -35,9 +35,9 @@ async function setUp(t, options) {
 
 describe('the clock of one node is wrong', { concurrency: true, skip }, () => {
   for (const fencing of [false, true]) {
-    const how = fencing ? 'with tokens' : 'without tokens'
+    const how = fencing ? 'with fencing tokens' : 'without fencing tokens'
 
-    test(`one clock is a minute ahead, ${how}: its node loses the key, and the lock stays held`, async (t) => {
+    test(`a lock stays held when one node's clock jumps a minute ahead and expires the key there, ${how}`, async (t) => {
       const { cluster, clocks, other, key, acquireOnAllNodes } = await setUp(t, { fencing })
       const lock = await acquireOnAllNodes(5000, { renew: true })
       clocks[0].step(MINUTE)
@@ -51,7 +51,7 @@ describe('the clock of one node is wrong', { concurrency: true, skip }, () => {
       assert.equal(await next.release(), 'released')
     })
 
-    test(`one clock is a minute behind, ${how}: the key of a dead holder keeps nobody out`, async (t) => {
+    test(`a dead holder's lock can be acquired after its TTL although one node's clock is a minute behind, ${how}`, async (t) => {
       const { cluster, clocks, other, key } = await setUp(t, { fencing })
       await lockByHand(cluster.servers, key, 2000)
       clocks[0].step(-MINUTE)
@@ -62,7 +62,7 @@ describe('the clock of one node is wrong', { concurrency: true, skip }, () => {
   }
 
   for (const rate of [1.1, 0.9]) {
-    test(`one clock runs ${rate} times as fast: processes exclude each other`, async (t) => {
+    test(`processes never hold a lock at the same time when one node's clock runs at ${rate} times the real speed`, async (t) => {
       const { cluster, clocks } = await startServersWithClocks(t)
       clocks[0].run(rate)
       const contenders = await Contenders.start(t, cluster.urls, { ttl: 500, options: { fencing: true } })
@@ -73,7 +73,7 @@ describe('the clock of one node is wrong', { concurrency: true, skip }, () => {
     })
   }
 
-  test('one clock is a minute ahead, and one behind, when the client connects: a warning names each', async (t) => {
+  test('the client warns about each server whose clock is a minute ahead or behind when it connects', async (t) => {
     const { cluster, clocks } = await startServersWithClocks(t)
     const warned = captureWarnings(t, 'NODE')
     const [ahead, , behind] = cluster.urls.map((url) => new URL(url).host)
@@ -91,7 +91,7 @@ describe('the clock of one node is wrong', { concurrency: true, skip }, () => {
 // must not run beside others.
 describe('the clock of the nearest node is behind', { skip }, () => {
   for (const seconds of [6, 60, 7200]) {
-    test(`one clock is ${seconds} s behind, with tokens: a call gets a free key in one round`, async (t) => {
+    test(`a free key is acquired with a fencing token at the first attempt although one node's clock is ${seconds} s behind`, async (t) => {
       const { clocks, cluster } = await startServersWithClocks(t)
       clocks[0].step(-seconds * 1000)
       const proxies = await startProxies(t, cluster)
@@ -115,7 +115,7 @@ describe('the clock of the nearest node is behind', { skip }, () => {
 })
 
 describe('the clocks of several nodes are wrong', { concurrency: true, skip }, () => {
-  test('two clocks are a minute ahead: a lock may have two holders, but their tokens differ', async (t) => {
+  test("a second holder gets a larger fencing token when two nodes' clocks jump ahead and expire a lock early", async (t) => {
     const { cluster, clocks, other, key, acquireOnAllNodes } = await setUp(t, { fencing: true })
     const lock = await acquireOnAllNodes(5000, { renew: true })
     const { signal } = lock
@@ -136,9 +136,9 @@ describe('the clocks of several nodes are wrong', { concurrency: true, skip }, (
   })
 
   for (const fencing of [false, true]) {
-    const how = fencing ? 'with tokens' : 'without tokens'
+    const how = fencing ? 'with fencing tokens' : 'without fencing tokens'
 
-    test(`two clocks are a minute behind, ${how}: the lock of a dead holder lasts longer, and errors say so`, async (t) => {
+    test(`a dead holder's lock lasts longer when two nodes' clocks are a minute behind, and the error reports the remaining time, ${how}`, async (t) => {
       const { cluster, clocks, other, key } = await setUp(t, { fencing, maxTtl: 5000 })
       await lockByHand(cluster.servers, key, 2000)
       for (const clock of clocks.slice(1)) clock.step(-MINUTE)
@@ -156,7 +156,7 @@ describe('the clocks of several nodes are wrong', { concurrency: true, skip }, (
   }
 
   for (const seconds of [20, 60]) {
-    test(`two clocks are ${seconds} s behind: the next token of a key is larger`, async (t) => {
+    test(`fencing tokens keep growing when the clocks of two nodes jump back by ${seconds} s`, async (t) => {
       const { clocks, other, key, acquireOnAllNodes } = await setUp(t, { fencing: true })
       const before = await acquireOnAllNodes(5000)
       assert.equal(await before.release(), 'released')
@@ -167,7 +167,7 @@ describe('the clocks of several nodes are wrong', { concurrency: true, skip }, (
     })
   }
 
-  test('two clocks run 10 % too slow, and a holder is stopped: nobody gets its lock too early', async (t) => {
+  test("a frozen holder's lock is not granted to another process too early when two nodes' clocks run 10 % slow", async (t) => {
     const { cluster, clocks } = await startServersWithClocks(t)
     for (const clock of clocks.slice(1)) clock.run(0.9)
     const contenders = await Contenders.start(t, cluster.urls, { ttl: 500, options: { fencing: true } })
@@ -181,7 +181,7 @@ describe('the clocks of several nodes are wrong', { concurrency: true, skip }, (
   })
 })
 
-test("a holder's clock is ahead, one node is busy and another forgets its token: the next token is larger", async (t) => {
+test("the next fencing token is larger even if the last holder's clock was ahead and one node has lost the last token", async (t) => {
   const cluster = await startCluster(t)
   const redlock = await connectAllNodes(t, cluster.urls, { fencing: true })
   const [forgetful, other, busy] = cluster.servers
@@ -203,7 +203,7 @@ test("a holder's clock is ahead, one node is busy and another forgets its token:
   assert.ok(next.fencingToken > lock.fencingToken, `${next.fencingToken} after ${lock.fencingToken}`)
 })
 
-test('the clocks of clients are wrong by ten years, and jump: no lock is lost, and tokens grow', {
+test('locks and fencing tokens stay correct when the clocks of the clients are wrong by ten years and jump', {
   skip,
 }, async (t) => {
   const cluster = await startCluster(t)

@@ -31,7 +31,7 @@ async function assertNoViolations(t, contenders) {
   assert.deepEqual(faults, [])
 }
 
-test('processes have the lowest priority, while others use all CPUs: no lock has two holders', {
+test('no lock has two holders when the processes run at the lowest priority on a fully loaded machine', {
   skip: procSkipReason,
 }, async (t) => {
   const contenders = await setUp(t)
@@ -44,7 +44,7 @@ test('processes have the lowest priority, while others use all CPUs: no lock has
 })
 
 for (const share of [0.1, 0.03]) {
-  test(`processes share ${share * 100} % of one CPU (cgroup): no lock has two holders`, async (t) => {
+  test(`no lock has two holders when a cgroup limits the processes to ${share * 100} % of one CPU`, async (t) => {
     const contenders = await setUp(t)
     if (!limitCpu(t, contenders.pids, share)) {
       return t.skip('no cgroup can be made here: the test with the lowest priority stands for it')

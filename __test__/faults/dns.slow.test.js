@@ -84,8 +84,8 @@ async function startClusterWithDns(t) {
   return { resolver, servers, urls: servers.map((server, i) => urlOf(`node${i}.test`, server)) }
 }
 
-describe('names of nodes', { concurrency: true, skip }, () => {
-  test('a name gets the address of another server, and the old one stays up: there is one holder', async (t) => {
+describe('nodes that are given by host name', { concurrency: true, skip }, () => {
+  test("old and new processes never hold the same lock when a node's host name is pointed at another server", async (t) => {
     const { servers } = await startCluster(t)
     const next = await startServer(t, { port: servers[0].port, args: ['--bind', '127.0.0.2'] })
     const names = ['one.test', 'two.test', 'three.test']
@@ -117,7 +117,7 @@ describe('names of nodes', { concurrency: true, skip }, () => {
     await waitFor(hasFollowed, { deadline: 100_000, every: 100, what: 'the process uses the new server' })
   })
 
-  test('all names were missing for longer than a call would wait: the client looks them up again', async (t) => {
+  test('the client keeps looking up host names that do not resolve, and locks once they do', async (t) => {
     const { servers } = await startCluster(t)
     const names = servers.map((_, i) => `late-${i}.test`)
     const client = new ProcessWithDns(
@@ -133,7 +133,7 @@ describe('names of nodes', { concurrency: true, skip }, () => {
     assert.equal((await client.ask('cycle', WAIT)).answer, 'released')
   })
 
-  test('a name leads to a primary and its replica, which swap roles: the client uses the primary', async (t) => {
+  test('the client follows the primary when one host name resolves to a primary and a replica that swap roles', async (t) => {
     const first = await startServer(t)
     const second = await startServer(t, { port: first.port, args: ['--bind', '127.0.0.2'] })
     const client = new ProcessWithDns(t, [urlOf('both.test', first)], ['127.0.0.1 both.test', '127.0.0.2 both.test'])
@@ -148,7 +148,7 @@ describe('names of nodes', { concurrency: true, skip }, () => {
     }
   })
 
-  test('a name leads to servers of which the first hangs: the client uses the next one', async (t) => {
+  test('the client tries the next address of a host name when the server at the first address hangs', async (t) => {
     const address = ['--bind', '127.0.0.2']
     const replica = await startServer(t)
     const { port } = await startServer(t, { port: replica.port, args: address })
@@ -164,8 +164,8 @@ describe('names of nodes', { concurrency: true, skip }, () => {
   })
 
   // One after the other, since these tests share the address of the resolver.
-  describe('the resolver', { concurrency: false }, () => {
-    test('a name leads to two servers in turn: all processes use the same one, also after its restart', async (t) => {
+  describe('lookups through a DNS server', { concurrency: false }, () => {
+    test('all processes choose the same server behind a round-robin DNS name, even after that server restarts', async (t) => {
       const first = await startServer(t)
       const second = await startServer(t, { port: first.port, args: ['--bind', '127.0.0.2'] })
       const resolver = new DnsServer(['127.0.0.2', '127.0.0.1'])
@@ -203,7 +203,7 @@ describe('names of nodes', { concurrency: true, skip }, () => {
       return client
     }
 
-    test('the resolver never answers: the node is down, and other nodes and the event loop are unaffected', async (t) => {
+    test('a DNS lookup that hangs marks its node as down, and delays neither the other nodes nor the event loop', async (t) => {
       const client = await setUp(t)
       await client.ask('cycle') // waits for servers that have just started
       for (let i = 0; i < 20; i++) {
@@ -216,7 +216,7 @@ describe('names of nodes', { concurrency: true, skip }, () => {
       assert.ok(blocked < 1000, `the event loop was blocked for ${blocked} ms`)
     })
 
-    test('the first name server is dead: the node is up when the second one has answered', async (t) => {
+    test('a node comes up through the second DNS server when the first one does not answer', async (t) => {
       const silent = dgram.createSocket('udp4').bind(53, RESOLVER)
       const resolver = new DnsServer(['127.0.0.1'])
       const second = RESOLVER.replace('127.53', '127.54')
@@ -231,7 +231,7 @@ describe('names of nodes', { concurrency: true, skip }, () => {
       await client.waitForState(0, /^up/)
     })
 
-    test('an outage of the name servers is over: there are locks within seconds, also if the system waits for longer', async (t) => {
+    test("locking resumes within seconds after a DNS outage, even if the system's resolver has a longer timeout", async (t) => {
       const { resolver, urls } = await startClusterWithDns(t)
       resolver.isDown = true
       const client = new ProcessWithDns(t, urls, [], [RESOLVER], 30)
@@ -243,7 +243,7 @@ describe('names of nodes', { concurrency: true, skip }, () => {
       assert.equal(answer, 'released')
     })
 
-    test('the servers restart while no name server answers: there are locks before the end of the outage', async (t) => {
+    test('the client reconnects to restarted servers at their known addresses during a DNS outage', async (t) => {
       const { resolver, servers, urls } = await startClusterWithDns(t)
       const client = new ProcessWithDns(t, urls, [], [RESOLVER], 30)
       await client.ask('cycle')
@@ -257,7 +257,7 @@ describe('names of nodes', { concurrency: true, skip }, () => {
       assert.ok(resolver.lost.size > 0, 'the process has asked meanwhile')
     })
 
-    test('a server that no call needs is unavailable: the client rarely asks for its address, until it is needed', async (t) => {
+    test('the client rarely looks up a dead node that the quorum does not need, but finds its new address once it does', async (t) => {
       const { resolver, servers, urls } = await startClusterWithDns(t)
       const client = new ProcessWithDns(t, urls, [], [RESOLVER])
       await client.ask('cycle')
@@ -279,7 +279,7 @@ describe('names of nodes', { concurrency: true, skip }, () => {
       ['close() and the end of the process do', (client) => client.process.disconnect(), 0],
       ['process.exit() does', (client) => client.tell('exit'), 3],
     ]) {
-      test(`the resolver never answers: ${what} not wait for it`, async (t) => {
+      test(`${what} not wait for a DNS lookup that hangs`, async (t) => {
         const client = await setUp(t)
         await client.ask('cycle')
         if (code === 0) {

@@ -36,35 +36,35 @@ const { sleep, measureCall, waitFor, withTimeout } = require('../../testbed/wait
 /** The client may time out while it waits for an answer or while it connects again. */
 const LATE = ['TIMEOUT', 'CONNECT']
 
-describeFault('a node is killed', {
+describeFault('the server is killed', {
   inject: ({ server }) => server.kill(),
   heal: ({ server }) => server.launch(),
   code: LATE,
   silent: true,
 })
 
-describeFault('a node refuses connections', {
+describeFault('connections are refused', {
   inject: ({ proxy }) => proxy.refuse(),
   heal: ({ proxy }) => proxy.accept(),
   code: 'CONNECT',
   silent: true,
 })
 
-describeFault('a node is stopped (SIGSTOP)', {
+describeFault('the server is frozen by SIGSTOP', {
   inject: ({ server }) => server.pause(),
   heal: ({ server }) => server.resume(),
   code: LATE,
   silent: true,
 })
 
-describeFault('a node does not write for a while (CLIENT PAUSE WRITE)', {
+describeFault('writes are paused by CLIENT PAUSE', {
   inject: ({ server }) => server.command('CLIENT', 'PAUSE', 60_000, 'WRITE'),
   heal: ({ server }) => server.command('CLIENT', 'UNPAUSE'),
   code: LATE,
   announced: false, // It answers new connections, so it may be announced up again meanwhile.
 })
 
-describeFault('a node answers later than the node timeout', {
+describeFault('replies take longer than nodeTimeout', {
   inject: ({ proxy }) => proxy.toClient.delay(2 * LONG_TIMEOUT),
   heal: ({ proxy }) => proxy.toClient.pass(),
   code: LATE,
@@ -75,9 +75,9 @@ describeFault('a node answers later than the node timeout', {
 describe('two of three nodes do not answer', { concurrency: true }, () => {
   for (const [what, end, begin] of [
     ['killed', (server) => server.kill(), (server) => server.launch()],
-    ['stopped', (server) => server.pause(), (server) => server.resume()],
+    ['frozen', (server) => server.pause(), (server) => server.resume()],
   ]) {
-    test(`two nodes are ${what}: the lock ends in time, and a waiting call gets it when they are back`, async (t) => {
+    test(`a lock expires when two of three nodes are ${what}, and a waiting call acquires it once they are back`, async (t) => {
       const context = await setUp(t)
       const { redlock, nodes } = context
       const lost = []
@@ -105,7 +105,7 @@ describe('two of three nodes do not answer', { concurrency: true }, () => {
     })
   }
 
-  test("two nodes refuse connections: release() returns 'unknown', and the key is released when they are back", async (t) => {
+  test("release() returns 'unknown' while two of three nodes refuse connections, and the key is deleted once they are back", async (t) => {
     const { redlock, nodes, cluster } = await setUp(t)
     const key = uniqueKey()
     const lock = await redlock.acquire(key, 30_000)
@@ -118,7 +118,7 @@ describe('two of three nodes do not answer', { concurrency: true }, () => {
   })
 })
 
-test('the only node has been unavailable for longer than a call would wait: the call fails at once, and one with a long wait does not', async (t) => {
+test("a call fails at once if the only node has been down for longer than the call's wait, while a call with a longer wait succeeds later", async (t) => {
   const server = await startServer(t)
   const redlock = await connectAllNodes(t, server.url)
   await server.kill()
@@ -134,9 +134,9 @@ test('the only node has been unavailable for longer than a call would wait: the 
   assert.equal(await (await longWaiter).release(), 'released')
 })
 
-describe('a stopped node runs old requests when it goes on', { concurrency: true }, () => {
+describe('a frozen node executes old requests when it resumes', { concurrency: true }, () => {
   for (const fencing of [false, true]) {
-    test(`requests of released locks leave no key, ${fencing ? 'with' : 'without'} tokens`, async (t) => {
+    test(`a frozen node keeps no keys of already released locks after it resumes, ${fencing ? 'with' : 'without'} fencing tokens`, async (t) => {
       const { redlock, nodes, cluster } = await setUp(t, { options: { ...GENEROUS_TIMEOUT, fencing } })
       const [{ server }] = nodes
       server.pause()
@@ -152,7 +152,7 @@ describe('a stopped node runs old requests when it goes on', { concurrency: true
     })
   }
 
-  test('requests of failed and cancelled calls leave no key', async (t) => {
+  test('frozen nodes keep no keys of failed or cancelled calls after they resume', async (t) => {
     const { redlock, nodes, cluster } = await setUp(t)
     const stopped = nodes.slice(1)
     for (const { server } of stopped) server.pause()
@@ -170,7 +170,7 @@ describe('a stopped node runs old requests when it goes on', { concurrency: true
 })
 
 // Not beside other tests: it keeps the event loop busy.
-test('a node is stopped for a moment: close() waits until the node has run the releases', async (t) => {
+test('close() waits until a briefly frozen node has executed all releases', async (t) => {
   const { servers, urls } = await startCluster(t)
   const redlock = await connectAllNodes(t, urls, { nodeTimeout: 60_000, wait: 60_000 })
   // These locks need so many releases that the socket's buffers are full while the server does not read.
@@ -185,7 +185,7 @@ test('a node is stopped for a moment: close() waits until the node has run the r
 })
 
 describe('a service starts before its nodes', { concurrency: true }, () => {
-  test('calls fail and say so until the nodes have started', async (t) => {
+  test('calls fail with a connection error before the servers have started, and succeed afterwards', async (t) => {
     const ports = await Promise.all([freePort(), freePort(), freePort()])
     const redlock = createRedlock(
       t,
@@ -206,14 +206,14 @@ describe('a service starts before its nodes', { concurrency: true }, () => {
     await assertLocksWork(redlock)
   })
 
-  test('close() ends connect()', async (t) => {
+  test('close() rejects a connect() call that is still waiting for a server', async (t) => {
     const redlock = createRedlock(t, `redis://127.0.0.1:${await freePort()}`)
     const closed = measureCall(() => redlock.connect({ timeout: 30_000 }))
     await withTimeout(MAX_CALL_MS / 2, redlock.close(), 'close()')
     assert.equal((await closed).error.code, 'ERR_REDLOCK_CLOSED')
   })
 
-  test('the name of a node does not exist: the node is down, and every call succeeds', async (t) => {
+  test('locking works when the host name of one of three nodes does not exist, and that node is reported as down', async (t) => {
     const { cluster } = await setUp(t)
     const redlock = createRedlock(t, [...cluster.urls.slice(1), 'redis://no-such-host.invalid:6379'], GENEROUS_TIMEOUT)
     await redlock.connect()
@@ -226,7 +226,7 @@ describe('a service starts before its nodes', { concurrency: true }, () => {
   })
 })
 
-test('a node stays down: the client waits longer before each new connection', async (t) => {
+test('the client backs off between its attempts to reconnect to a node that stays down', async (t) => {
   const { redlock, nodes } = await setUp(t, { options: GENEROUS_TIMEOUT })
   const [{ proxy }] = nodes
   // The proxy accepts the connection and closes it: it does not count refused ones.

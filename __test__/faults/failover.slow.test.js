@@ -88,7 +88,7 @@ const waitForRenewal = (lock) =>
   waitFor(() => lock.extend(60_000).then(() => true), { deadline: 50_000, what: 'the next primary renews the lock' })
 
 describe('Sentinel', LIMITED_CONCURRENCY, () => {
-  test('the primary dies: the next one gives locks, and running work keeps its lock', async (t) => {
+  test('after a Sentinel failover, the new primary grants locks and existing holders keep theirs', async (t) => {
     const servers = await startSentinels(t)
     const { primary, replica, hosts } = servers
     const client = new Redis({ sentinels: hosts, name: GROUP, lazyConnect: true })
@@ -97,7 +97,7 @@ describe('Sentinel', LIMITED_CONCURRENCY, () => {
     await failOver(redlock, servers, primary, async (lock, key) => (await replica.getLockId(key)) === lock.id)
   })
 
-  test('the primary freezes while a holder connects to it: the holder moves on to the next one', async (t) => {
+  test('a holder that is reconnecting to a frozen primary renews its lock on the new primary that Sentinel elects', async (t) => {
     const { primary, replica, hosts, speedUpFailureDetection } = await startSentinels(t)
     const proxy = await TcpProxy.start(primary.port)
     t.after(() => proxy.stop())
@@ -114,7 +114,7 @@ describe('Sentinel', LIMITED_CONCURRENCY, () => {
     assert.equal(await replica.getLockId(lock.key), lock.id)
   })
 
-  test('operators change the primary twice, and the earlier one goes on: the locks follow', async (t) => {
+  test('locks follow the primary through two manual Sentinel failovers while the old primary keeps running', async (t) => {
     const { primary, replica, sentinels, hosts } = await startSentinels(t)
     const redlock = await connectRedlock(t, [{ sentinels: hosts, group: GROUP }])
     const end = await holdLock(redlock)
@@ -128,10 +128,10 @@ describe('Sentinel', LIMITED_CONCURRENCY, () => {
 
   // The earlier primary goes on taking writes for some ten seconds.
   for (const [what, user] of [
-    ['', 'user default on nopass ~* &* +@all'],
-    [' without the right to SUBSCRIBE', 'user default on nopass ~* &* +@all -subscribe'],
+    [' with all permissions', 'user default on nopass ~* &* +@all'],
+    [' that may not SUBSCRIBE', 'user default on nopass ~* &* +@all -subscribe'],
   ]) {
-    test(`operators change the primary: clients${what} move together, so a lock has one holder`, async (t) => {
+    test(`a lock keeps a single holder through a manual Sentinel failover, for clients${what}`, async (t) => {
       const { replica, sentinels, hosts } = await startSentinels(t, {}, { config: user })
       const node = { sentinels: hosts, group: GROUP }
       const rival = await connectRedlock(t, [node], AS_OTHER_PROCESS)
@@ -148,7 +148,7 @@ describe('Sentinel', LIMITED_CONCURRENCY, () => {
     })
   }
 
-  test('the settings name one Sentinel, which dies before the primary: the others tell of the next one', async (t) => {
+  test('the client finds the new primary through other Sentinels when the only configured Sentinel has died', async (t) => {
     const servers = await startSentinels(t)
     const { primary, replica, sentinels, hosts } = servers
     const [first, ...others] = sentinels
@@ -169,7 +169,7 @@ describe('Sentinel', LIMITED_CONCURRENCY, () => {
     for (const { accepted } of proxies) assert.ok(accepted > 0, 'the client asks at the addresses of natMap')
   })
 
-  test('the primary is unavailable: the client asks the Sentinels again and again, but does not connect to them each time', async (t) => {
+  test('the client reuses its connections to the Sentinels while it waits for a new primary', async (t) => {
     const { primary, sentinels } = await startSentinels(t)
     const proxies = await Promise.all(sentinels.map(({ port }) => TcpProxy.start(port)))
     t.after(() => Promise.all(proxies.map((proxy) => proxy.stop())))
@@ -184,7 +184,7 @@ describe('Sentinel', LIMITED_CONCURRENCY, () => {
     for (const [i, count] of accepted().entries()) assert.ok(count - before[i] <= 10, `${before} to ${accepted()}`)
   })
 
-  test('the password of the Sentinels changes: the process is warned, and a function gives the new one', async (t) => {
+  test("when the Sentinels' password changes, a client with a password function survives a failover and one with a fixed password warns", async (t) => {
     const config = `requirepass first\nsentinel sentinel-pass first`
     const servers = await startSentinels(t, {}, { config, password: 'first' })
     const { primary, replica, sentinels, hosts } = servers
@@ -211,7 +211,7 @@ describe('Sentinel', LIMITED_CONCURRENCY, () => {
     assert.match(warned().join(), /^fixed: .*the Sentinels refuse it: Sentinel [\d.:]+: WRONGPASS [^,]*$/)
   })
 
-  test('a Sentinel that was cut off names an earlier primary: the latest change counts', async (t) => {
+  test('the client uses the newest primary when one Sentinel still reports an outdated one', async (t) => {
     const { replica, sentinels, hosts } = await startSentinels(t)
     const [first, ...others] = sentinels
     await waitFor(() => others[0].command('SENTINEL', 'FAILOVER', GROUP), { every: 50 })
@@ -225,7 +225,7 @@ describe('Sentinel', LIMITED_CONCURRENCY, () => {
     assert.equal(await replica.getLockId(key), lock.id)
   })
 
-  test('each Sentinel names another server, as after a restart of all: the client uses the one that is a primary', async (t) => {
+  test('the client picks the server that really is the primary when each Sentinel reports a different one', async (t) => {
     // Sentinels tell each other by PUBLISH which server is newest, and would soon agree.
     const args = ['--rename-command', 'PUBLISH', '']
     const primary = await startServer(t, { args })
@@ -258,7 +258,7 @@ describe('Sentinel', LIMITED_CONCURRENCY, () => {
     )
   })
 
-  test('servers and Sentinels use TLS', { skip: skipTls }, async (t) => {
+  test('locking works when both the servers and the Sentinels use TLS', { skip: skipTls }, async (t) => {
     const files = makeCertificates()
     t.after(() => files.remove())
     const tls = { ca: files.ca, ...files.server }
@@ -276,7 +276,7 @@ describe('Sentinel', LIMITED_CONCURRENCY, () => {
     }
   })
 
-  test('each server has its own certificate: what the error says works even after a failover', {
+  test('a tls.servername that all certificates share, as the TLS error advises, keeps working after a Sentinel failover', {
     skip: skipTls,
   }, async (t) => {
     const files = makeCertificates()
@@ -297,7 +297,7 @@ describe('Sentinel', LIMITED_CONCURRENCY, () => {
     await failOver(redlock, servers, primary, async (lock, key) => (await replica.getLockId(key)) === lock.id)
   })
 
-  test('servers and Sentinels have different users and passwords, and other addresses from here', async (t) => {
+  test('the client supports separate credentials for Sentinels and a natMap, and explains each wrong Sentinel setting', async (t) => {
     const aclfile = 'user default on >s3cret ~* &* +@all\nuser app on >app-s3cret ~* &* +@all\n'
     const options = { password: 's3cret', aclfile, args: ['--masterauth', 's3cret'] }
     const config = `requirepass watch\nsentinel auth-pass ${GROUP} s3cret\nsentinel sentinel-pass watch`
@@ -352,8 +352,8 @@ describe('Sentinel', LIMITED_CONCURRENCY, () => {
   })
 })
 
-describe('cluster', LIMITED_CONCURRENCY, () => {
-  test('several keys and a limit work, and running work keeps its lock when the primary dies', async (t) => {
+describe('Redis Cluster', LIMITED_CONCURRENCY, () => {
+  test('multi-key locks and semaphores work on a Redis Cluster, and a holder keeps its lock when the primary dies', async (t) => {
     const cluster = await startSharded(t)
     const { servers, hosts } = cluster
     const client = new Redis.Cluster(hosts, { lazyConnect: true })
@@ -373,7 +373,7 @@ describe('cluster', LIMITED_CONCURRENCY, () => {
     })
   })
 
-  test('the primary freezes: a holder moves on to the next one', async (t) => {
+  test('a holder renews its lock on the new primary when the primary of a Redis Cluster freezes', async (t) => {
     const { servers, speedUpFailureDetection } = await startSharded(t)
     const owner = await findSlotOwner(servers, PREFIX)
     const redlock = await connectRedlock(t, owner.url, { keyPrefix: PREFIX, ...HANGING })
@@ -384,7 +384,7 @@ describe('cluster', LIMITED_CONCURRENCY, () => {
     await waitForRenewal(lock)
   })
 
-  test('operators change the primary: its replica refuses the lock that is held', async (t) => {
+  test('a held lock still excludes other processes after a manual CLUSTER FAILOVER', async (t) => {
     const { servers } = await startSharded(t)
     const owner = await findSlotOwner(servers, PREFIX)
     const replica = servers[servers.indexOf(owner) + 3]
@@ -398,7 +398,7 @@ describe('cluster', LIMITED_CONCURRENCY, () => {
     await held.extend(60_000)
   })
 
-  test('the slot of the locks moves under load: no lock is lost, and no call fails', async (t) => {
+  test('no lock is lost and no call fails while the hash slot of the locks migrates under load', async (t) => {
     const { servers } = await startSharded(t)
     const redlock = await connectRedlock(t, servers[0].url, { keyPrefix: PREFIX })
     const held = await Promise.all([1, 2, 3].map(() => holdLock(redlock)))
@@ -422,7 +422,7 @@ describe('cluster', LIMITED_CONCURRENCY, () => {
     for (const end of held) await end()
   })
 
-  test('a waiting call hears of a release after the slot has moved', async (t) => {
+  test("a waiting call is notified of a release after the lock's hash slot has moved to another server", async (t) => {
     const { servers, hosts } = await startSharded(t)
     const nodes = [createCluster({ rootNodes: hosts.map((socket) => ({ socket })) })]
     const [holder, waiter] = await Promise.all(
@@ -446,7 +446,9 @@ describe('cluster', LIMITED_CONCURRENCY, () => {
     assert.ok((await to.countCalls('publish', 'spublish')) > before, 'the release has notified the waiter')
   })
 
-  test('notifications stay in the shard of the locks', { skip: isBeforeRedis7() }, async (t) => {
+  test('notifications on a Redis Cluster use sharded pub/sub instead of being broadcast', {
+    skip: isBeforeRedis7(),
+  }, async (t) => {
     const { servers } = await startSharded(t)
     const owner = await findSlotOwner(servers, PREFIX)
     const both = await Promise.all(
@@ -463,14 +465,14 @@ describe('cluster', LIMITED_CONCURRENCY, () => {
     assert.equal(await owner.countCalls('publish', 'subscribe'), 0)
   })
 
-  test('the settings name one server, which has the locks and dies: the others tell of the next one', async (t) => {
+  test('the client finds the new primary of a Redis Cluster when the only configured server dies', async (t) => {
     const cluster = await startSharded(t)
     const owner = await findSlotOwner(cluster.servers, PREFIX)
     const redlock = await connectRedlock(t, owner.url, { keyPrefix: PREFIX })
     await failOver(redlock, cluster, owner, () => true)
   })
 
-  test('a provider replaces the server behind the only known address: the client asks there again', async (t) => {
+  test('the client survives a Redis Cluster failover when its only configured address now leads to another server', async (t) => {
     const cluster = await startSharded(t)
     const { servers } = cluster
     const owner = await findSlotOwner(servers, PREFIX)
@@ -481,7 +483,7 @@ describe('cluster', LIMITED_CONCURRENCY, () => {
     await failOver(redlock, cluster, owner, () => true)
   })
 
-  test('a keyPrefix without a hash tag: primaries and replicas say what to write', async (t) => {
+  test('connecting to a Redis Cluster without a hash tag in keyPrefix fails with an error that shows how to add one', async (t) => {
     const { servers } = await startSharded(t)
     for (const { url } of [servers[0], servers[3]]) {
       await assert.rejects(
@@ -491,7 +493,7 @@ describe('cluster', LIMITED_CONCURRENCY, () => {
     }
   })
 
-  test('a server was removed from its cluster, or that names an address that leads nowhere: the error says so', async (t) => {
+  test('the error explains when a Redis Cluster server has no slots or announces an unreachable address', async (t) => {
     const bus = isBeforeRedis7() ? [] : ['--cluster-port', await freePort()]
     const port = await freePort()
     const args = ['--cluster-enabled', 'yes', '--cluster-announce-ip', '127.0.0.1', '--cluster-announce-port', port]
@@ -506,7 +508,7 @@ describe('cluster', LIMITED_CONCURRENCY, () => {
     await waitFor(async () => unreachable.test(await faultOf()), { what: 'the error says who named the address' })
   })
 
-  test('a single server does not mind a hash tag, also if the provider forbids CLUSTER', async (t) => {
+  test('a keyPrefix with a hash tag works on a standalone server, even if the CLUSTER command is disabled', async (t) => {
     for (const args of [[], ['--rename-command', 'CLUSTER', '']]) {
       const { url } = await startServer(t, { args })
       const redlock = await connectRedlock(t, url, { keyPrefix: PREFIX })
@@ -514,7 +516,7 @@ describe('cluster', LIMITED_CONCURRENCY, () => {
     }
   })
 
-  test('with TLS, the certificate has the names that the servers announce', { skip: skipTls }, async (t) => {
+  test('locking works on a Redis Cluster with TLS whose servers announce host names', { skip: skipTls }, async (t) => {
     const files = makeCertificates()
     t.after(() => files.remove())
     const tls = { ca: files.ca, ...files.server }

@@ -196,7 +196,7 @@ async function restartWithTruncatedAof(server, key) {
 function describeFault(what, settings) {
   const { inject, heal, code, first = code, message, announced = true, silent, serverOptions, options } = settings
   describe(what, { concurrency: true }, () => {
-    test(`${what} (one node): every call succeeds`, async (t) => {
+    test(`every call succeeds when ${what} on one of three nodes`, async (t) => {
       const context = await setUp(t, { serverOptions, options: { nodeTimeout: LONG_TIMEOUT, ...options } })
       const { redlock, nodes } = context
       const [faulty] = nodes
@@ -219,7 +219,7 @@ function describeFault(what, settings) {
       }
     })
 
-    test(`${what} (two nodes): every call fails in time, and its error says why`, async (t) => {
+    test(`calls fail promptly with an error that gives the cause when ${what} on two of three nodes`, async (t) => {
       // Without a short timeout, the error of a node that is only slow says what is wrong with it.
       const timeouts = silent ? undefined : GENEROUS_TIMEOUT
       const context = await setUp(t, { serverOptions, options: { ...timeouts, ...options } })

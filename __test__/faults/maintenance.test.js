@@ -81,7 +81,7 @@ describe('restarts', { concurrency: true }, () => {
       await waitForStates(redlock, ...states)
     }
 
-    test('running and new processes go on locking, and the leader keeps its term', async (t) => {
+    test('running and new processes keep locking during a rolling restart, and the leader stays the leader', async (t) => {
       const { cluster } = await startOldServers(t)
       const redlock = await connectAllNodes(t, cluster.urls, OPTIONS)
       const key = uniqueKey()
@@ -110,7 +110,7 @@ describe('restarts', { concurrency: true }, () => {
       await leading
     })
 
-    test('fencing tokens keep growing, whichever process asks', async (t) => {
+    test('fencing tokens keep growing across processes during a rolling restart', async (t) => {
       const { cluster } = await startOldServers(t)
       const redlock = await connectAllNodes(t, cluster.urls, { ...OPTIONS, fencing: true })
       const key = uniqueKey()
@@ -131,7 +131,7 @@ describe('restarts', { concurrency: true }, () => {
       )
     })
 
-    test('a shared lock stays held, admits other readers, and keeps writers out', async (t) => {
+    test('a shared lock stays held during a rolling restart, admits other readers, and keeps writers out', async (t) => {
       const { cluster } = await startOldServers(t)
       const holder = await connectAllNodes(t, cluster.urls, { ...OPTIONS, ...AS_OTHER_PROCESS })
       const other = await connectAllNodes(t, cluster.urls, OPTIONS)
@@ -149,7 +149,7 @@ describe('restarts', { concurrency: true }, () => {
     })
   })
 
-  describe('a wide round', withOldServers, () => {
+  describe('two of three servers have restarted recently', withOldServers, () => {
     /** Restarts these nodes, and resolves with an instance that has seen them restart. */
     async function restartUnder(t, cluster, nodes) {
       const { redlock, proxies } = await startNewcomer(t, cluster)
@@ -159,7 +159,7 @@ describe('restarts', { concurrency: true }, () => {
       return { rival: redlock, proxies }
     }
 
-    test('is refused by a lock that one of its two servers has forgotten, whatever the TTLs', async (t) => {
+    test('a lock that only one of three servers still remembers after restarts keeps other processes out, whatever their TTL', async (t) => {
       const { cluster } = await startOldServers(t)
       const [exclusive, shared] = await holdOnBareQuorum(t, cluster, (holder) =>
         Promise.all([false, true].map((shared) => holder.acquire(uniqueKey(), LONG_TTL, { ...PATIENTLY, shared }))),
@@ -178,7 +178,7 @@ describe('restarts', { concurrency: true }, () => {
       assert.ok(exclusive.isHeld && shared.isHeld)
     })
 
-    test('after both servers of a lock have forgotten it, a rival with the same TTL waits until it has expired', async (t) => {
+    test('after both servers that stored a lock restart empty, a process with the same TTL gets the lock only once it has expired', async (t) => {
       const ttl = 6000
       const { cluster } = await startOldServers(t)
       const lock = await holdOnBareQuorum(t, cluster, (holder) => holder.acquire(uniqueKey(), ttl, PATIENTLY))
@@ -189,7 +189,7 @@ describe('restarts', { concurrency: true }, () => {
     })
 
     // The guarantees name this exception.
-    test('after both servers of a lock have forgotten it, only a rival with a shorter TTL becomes a second holder', async (t) => {
+    test('after both servers that stored a lock restart empty, only a process with a shorter TTL can become a second holder', async (t) => {
       const { cluster } = await startOldServers(t)
       const lock = await holdOnBareQuorum(t, cluster, (holder) => holder.acquire(uniqueKey(), LONG_TTL, PATIENTLY))
       const { rival } = await restartUnder(t, cluster, [1, 2])
@@ -208,7 +208,7 @@ describe('restarts', { concurrency: true }, () => {
       ['seconds', 12_000],
       ['hours', HOUR],
     ]) {
-      test(`locks without the oldest of three servers that were started by hand, ${pace} apart`, async (t) => {
+      test(`old and new processes can lock when the oldest of three servers that were started ${pace} apart is down`, async (t) => {
         const { cluster } = await startServersWithUptimes(t, [2 * gap, gap, 0])
         const proxies = await startProxies(t, cluster)
         proxies[2].toClient.delay(30) // The youngest server is the last to connect.
@@ -221,7 +221,7 @@ describe('restarts', { concurrency: true }, () => {
       })
     }
 
-    test('reports the server as quarantined, although nobody has locked for minutes', async (t) => {
+    test('a new process quarantines a server that has just restarted, although nobody has locked for minutes', async (t) => {
       const { cluster, clocks } = await startOldServers(t)
       const service = await connectAllNodes(t, cluster.urls)
       await lockFreeKey(service)
@@ -233,7 +233,7 @@ describe('restarts', { concurrency: true }, () => {
       await waitForStates(script, 'quarantined', 'up', 'up')
     })
 
-    test('does not take it for a change of the nodes, so a quorum is enough', async (t) => {
+    test('a new process does not mistake an earlier server restart for a change of the node list', async (t) => {
       const { cluster, clocks } = await startOldServers(t)
       const earlier = await connectAllNodes(t, cluster.urls, { maxTtl: 5000 })
       await lockFreeKey(earlier)
@@ -249,7 +249,7 @@ describe('restarts', { concurrency: true }, () => {
       await later.withLock(key, 5000, () => {}, PATIENTLY)
     })
 
-    test('does not vouch for the server under one key prefix because it is new to another', async (t) => {
+    test('a restarted server stays quarantined for one key prefix although a client with a new prefix has used it', async (t) => {
       const { cluster } = await startOldServers(t)
       const orders = { keyPrefix: 'orders:' }
       const lock = await holdOnBareQuorum(t, cluster, (holder) => holder.acquire('order', LONG_TTL, PATIENTLY), orders)
@@ -266,26 +266,30 @@ describe('restarts', { concurrency: true }, () => {
   })
 
   const withSignals = { skip: process.platform === 'win32' && 'Windows cannot freeze a process' }
-  test('a process that was frozen until all quarantines had ended begins none of its own', withSignals, async (t) => {
-    const options = { ...GENEROUS_TIMEOUT, maxTtl: SHORT_TTL, defaultTtl: SHORT_TTL }
-    const { servers, urls } = await startCluster(t)
-    const watcher = await connectAllNodes(t, urls, { ...options, restartGuard: 'strict' }) // It shortens no quarantine.
-    const frozen = startProcess(t, 'frozen', { ...options, nodes: urls })
-    await frozen.do('connect')
+  test(
+    'a process that was frozen during a restart of all servers does not quarantine them again when it resumes much later',
+    withSignals,
+    async (t) => {
+      const options = { ...GENEROUS_TIMEOUT, maxTtl: SHORT_TTL, defaultTtl: SHORT_TTL }
+      const { servers, urls } = await startCluster(t)
+      const watcher = await connectAllNodes(t, urls, { ...options, restartGuard: 'strict' }) // It shortens no quarantine.
+      const frozen = startProcess(t, 'frozen', { ...options, nodes: urls })
+      await frozen.do('connect')
 
-    process.kill(frozen.child.pid, 'SIGSTOP')
-    await sleep(1000) // uptimes are in whole seconds
-    await Promise.all(servers.map((server) => server.restart()))
-    await waitForStates(watcher, 'quarantined', 'quarantined', 'quarantined')
-    await waitForStates(watcher, 'up', 'up', 'up')
-    await sleep(2000) // and so each process may be a second off, in either direction
-    process.kill(frozen.child.pid, 'SIGCONT')
+      process.kill(frozen.child.pid, 'SIGSTOP')
+      await sleep(1000) // uptimes are in whole seconds
+      await Promise.all(servers.map((server) => server.restart()))
+      await waitForStates(watcher, 'quarantined', 'quarantined', 'quarantined')
+      await waitForStates(watcher, 'up', 'up', 'up')
+      await sleep(2000) // and so each process may be a second off, in either direction
+      process.kill(frozen.child.pid, 'SIGCONT')
 
-    const answers = []
-    await waitFor(async () => {
-      answers.push(await frozen.do('tryAcquire', uniqueKey(), SHORT_TTL))
-      return answers.at(-1) === 'granted'
-    })
-    assert.doesNotMatch(answers.join('\n'), /QUARANTINED/)
-  })
+      const answers = []
+      await waitFor(async () => {
+        answers.push(await frozen.do('tryAcquire', uniqueKey(), SHORT_TTL))
+        return answers.at(-1) === 'granted'
+      })
+      assert.doesNotMatch(answers.join('\n'), /QUARANTINED/)
+    },
+  )
 })

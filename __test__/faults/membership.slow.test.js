@@ -27,13 +27,13 @@ const TRIES = 200
  * failed.
  */
 const CHANGES = [
-  ['one node becomes three', [0], [0, 1, 2]],
-  ['one of three nodes is replaced', [0, 1, 2], [0, 1, 3]],
-  ['one node is to be replaced, and both are used', [0], [0, 1]],
-  ['then the earlier one is left out', [0, 1], [1]],
-  ['a cluster becomes one of three nodes', ['cluster'], ['cluster', 0, 1]],
-  ['then it is replaced', ['cluster', 0, 1], [2, 0, 1]],
-  ['three nodes that are all needed become one', [0, 1, 2], [0], 3],
+  ['grows from one node to three', [0], [0, 1, 2]],
+  ['replaces one of three nodes', [0, 1, 2], [0, 1, 3]],
+  ['adds a second node to a single one', [0], [0, 1]],
+  ['removes the older of two nodes', [0, 1], [1]],
+  ['adds two nodes to a Redis Cluster node', ['cluster'], ['cluster', 0, 1]],
+  ['replaces the Redis Cluster among its three nodes', ['cluster', 0, 1], [2, 0, 1]],
+  ['shrinks from three nodes with a quorum of three to one node', [0, 1, 2], [0], 3],
 ]
 /** A cluster needs the hash tag. */
 const keyPrefix = '{locks}:'
@@ -50,7 +50,7 @@ async function startOneShardCluster(t) {
 
 describe('a rolling deployment changes the nodes', { concurrency: true }, () => {
   for (const [what, before, after, quorum] of CHANGES) {
-    test(`${what}: there is one holder in ${TRIES} tries`, async (t) => {
+    test(`old and new processes never hold the same lock when a deployment ${what}`, async (t) => {
       const { urls } = await startCluster(t, 4)
       if (before.includes('cluster')) urls.cluster = await startOneShardCluster(t)
       const [old, now] = [before, after].map((list) => list.map((node) => urls[node]))
@@ -74,7 +74,7 @@ describe('a rolling deployment changes the nodes', { concurrency: true }, () => 
     })
   }
 
-  test('a key that holds a list is refused', async (t) => {
+  test('a key that holds a list is still reported as other data while processes use different node lists', async (t) => {
     const cluster = await startCluster(t, 3)
     await connectRedlock(t, cluster.urls.slice(0, 1))
     const redlock = await connectRedlock(t, cluster.urls, GENEROUS_TIMEOUT)
@@ -85,7 +85,7 @@ describe('a rolling deployment changes the nodes', { concurrency: true }, () => 
     }
   })
 
-  test('stats() of both processes say so', async (t) => {
+  test('stats().otherNodes becomes true in both processes when they use different node lists', async (t) => {
     const { urls } = await startCluster(t, 3)
     const both = [await connectRedlock(t, urls[0]), await connectRedlock(t, urls)]
     // A process without locks looks only now and then.
@@ -94,7 +94,7 @@ describe('a rolling deployment changes the nodes', { concurrency: true }, () => 
   })
 })
 
-test('a lock is kept, and two nodes restart while no process runs: nobody gets it', {
+test('a lock kept by holdForTtl is not granted again after two nodes restart while no process is running', {
   skip: getClockSkipReason(),
 }, async (t) => {
   const { cluster, clocks } = await startServersWithClocks(t)
@@ -114,7 +114,7 @@ test('a lock is kept, and two nodes restart while no process runs: nobody gets i
 describe('a process starts after a node has restarted without its data', { concurrency: true }, () => {
   // Without the guard there are two holders: that shows that the fault is real.
   for (const restartGuard of ['observed', false]) {
-    test(`restartGuard: ${restartGuard}`, async (t) => {
+    test(`a process that starts after a node has lost its data ${restartGuard ? 'cannot take a held lock' : 'takes a held lock if restartGuard is off'}`, async (t) => {
       const cluster = await startCluster(t, 3)
       const { urls, servers } = cluster
       const proxies = await startProxies(t, cluster)

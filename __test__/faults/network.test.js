@@ -31,11 +31,11 @@ const describeNetworkFault = (what, inject) =>
 
 describeNetworkFault('requests are lost', ({ proxy }) => proxy.toServer.swallow())
 describeNetworkFault('replies are lost', ({ proxy }) => proxy.toClient.swallow())
-describeNetworkFault('the connection is half open: both directions are lost', ({ proxy }) => proxy.halfOpen())
-describeNetworkFault('replies are held back, and then arrive all at once', ({ proxy }) => proxy.toClient.hold())
+describeNetworkFault('the connection is half open', ({ proxy }) => proxy.halfOpen())
+describeNetworkFault('replies are held back', ({ proxy }) => proxy.toClient.hold())
 
 describe('the network is slow', { concurrency: true }, () => {
-  test('the network delivers single bytes: no node is announced down, and the time of the call counts', async (t) => {
+  test("a network that delivers one byte at a time marks no node as down, and the delay is deducted from the lock's remaining time", async (t) => {
     const { redlock, nodes, changes } = await setUp(t, { options: { nodeTimeout: 5000 } })
     for (const { proxy } of nodes) {
       proxy.toServer.slice(1)
@@ -54,7 +54,7 @@ describe('the network is slow', { concurrency: true }, () => {
     assert.deepEqual(changes, [])
   })
 
-  test('the nodes answer after 20, 60 and 3,000 ms: the call ends with the second answer', async (t) => {
+  test('acquire() resolves as soon as two of three nodes have answered, without waiting for the slowest', async (t) => {
     const { redlock, nodes } = await setUp(t, { options: GENEROUS_TIMEOUT })
     for (const [i, ms] of [20, 60, 3000].entries()) nodes[i].proxy.toClient.delay(ms)
     const { value: lock, ms } = await measureCall(() => redlock.acquire(uniqueKey(), 20_000))
@@ -68,7 +68,7 @@ describe('the network is slow', { concurrency: true }, () => {
 describe('the network loses large packets', { concurrency: true }, () => {
   const SIZE = 1400
 
-  test('large answers never arrive, nor does anything after them: calls succeed', async (t) => {
+  test('locking works on a network that drops large replies', async (t) => {
     const cluster = await startCluster(t)
     const proxies = await startProxies(t, cluster)
     for (const { toClient } of proxies) toClient.corrupt((chunk) => (chunk.length > SIZE ? null : chunk))
@@ -84,7 +84,7 @@ describe('the network loses large packets', { concurrency: true }, () => {
   const skip =
     noNamespace && 'this takes root, unshare, ip and iptables: transport/tcp.rs tests the size of the packets'
 
-  test('a tunnel carries smaller packets than the network believes: calls succeed', { skip }, async (t) => {
+  test('locking works through a tunnel that silently drops packets above its MTU', { skip }, async (t) => {
     const words = [...UNSHARE_ARGS, `${prepare} && exec "$@"`, 'sh', process.execPath, TUNNEL]
     const child = spawn('unshare', words, { stdio: ['ignore', 'pipe', 'inherit'] })
     t.after(() => child.kill('SIGKILL'))
@@ -96,7 +96,7 @@ describe('the network loses large packets', { concurrency: true }, () => {
 describe('two of three nodes run a request, and their replies are lost', { concurrency: true }, () => {
   const loseReplies = (nodes, key) => Promise.all(nodes.slice(1).map(({ proxy }) => proxy.loseReply(key)))
 
-  test('the replies to an acquire are lost: the next round has a new id, and nothing is left of the first', async (t) => {
+  test('an acquire whose replies are lost is retried with a new lock ID, and leaves no key of the first attempt', async (t) => {
     const { redlock, nodes, cluster } = await setUp(t)
     const key = uniqueKey()
     const ids = []
@@ -121,7 +121,7 @@ describe('two of three nodes run a request, and their replies are lost', { concu
     await waitUntilFree(cluster, key)
   })
 
-  test('the replies to an extension are lost: the lock stays held', async (t) => {
+  test('a lock stays held when the replies to a renewal are lost', async (t) => {
     const { redlock, nodes, cluster } = await setUp(t)
     const key = uniqueKey()
     const lock = await redlock.acquire(key, 2000, { renew: true })
@@ -133,7 +133,7 @@ describe('two of three nodes run a request, and their replies are lost', { concu
     assert.equal(await lock.release(), 'released')
   })
 
-  test('the replies to a release are lost: the client sends it again', async (t) => {
+  test('release() still succeeds when its first replies are lost', async (t) => {
     const { redlock, nodes, cluster } = await setUp(t)
     const key = uniqueKey()
     const lock = await redlock.acquire(key, 30_000)
@@ -146,7 +146,7 @@ describe('two of three nodes run a request, and their replies are lost', { concu
 })
 
 describe('a NAT forgets its connections, and lets new ones through', { concurrency: true }, () => {
-  test('the next call succeeds, and running work keeps its lock', async (t) => {
+  test('new calls succeed and held locks are renewed after a NAT silently drops all connections', async (t) => {
     const { redlock, nodes } = await setUp(t)
     const held = await redlock.acquire(uniqueKey(), 10_000, { renew: true })
     for (const { proxy } of nodes) proxy.vanish()
@@ -157,7 +157,7 @@ describe('a NAT forgets its connections, and lets new ones through', { concurren
     assert.equal(held.isHeld, true)
   })
 
-  test('a waiting call hears of a release', async (t) => {
+  test('waiting calls get a freed lock after a NAT silently drops all connections', async (t) => {
     const { redlock, nodes, cluster } = await setUp(t)
     const wait = async (key) => {
       await lockByHand(cluster.servers, key)
@@ -175,7 +175,7 @@ describe('a NAT forgets its connections, and lets new ones through', { concurren
 })
 
 describe('connections end', { concurrency: true }, () => {
-  test('connections end again and again: locks exclude each other, and a renewed lock stays held', async (t) => {
+  test('locks stay exclusive and a renewed lock stays held while connections are reset repeatedly', async (t) => {
     const context = await setUp(t)
     const { redlock, nodes, cluster } = context
     const held = await redlock.acquire(uniqueKey(), 5000, { renew: true })
@@ -199,7 +199,7 @@ describe('connections end', { concurrency: true }, () => {
     await assertLocksWork(redlock)
   })
 
-  test('idle connections end: the next call succeeds, although it never waits, and no node is announced down', async (t) => {
+  test('a call that does not wait still succeeds after idle connections were reset, and no node is reported as down', async (t) => {
     const { redlock, nodes, changes } = await setUp(t, { options: { ...GENEROUS_TIMEOUT, fallback: 'local' } })
     const closed = async () => {
       // A connection that ends within a second counts against the server.
@@ -218,7 +218,7 @@ describe('connections end', { concurrency: true }, () => {
   })
 
   const skip = !fs.existsSync('/proc/net/tcp') && 'the kernel does not show its timers'
-  test('a connection is idle: the kernel checks it with TCP keep-alive', { skip }, async (t) => {
+  test('idle connections have TCP keep-alive enabled', { skip }, async (t) => {
     const { redlock, nodes } = await setUp(t)
     await assertLocksWork(redlock)
     const ports = nodes.map(({ proxy }) => proxy.port)

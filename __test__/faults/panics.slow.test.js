@@ -16,7 +16,7 @@ const LIBRARY = { darwin: 'libquorlock.dylib', win32: 'quorlock.dll' }[process.p
 const SCRIPT = path.join(__dirname, 'fixtures', 'panic.js')
 const CLOSED = 'ERR_REDLOCK_CLOSED'
 
-describe('a panic', () => {
+describe('a panic in native code', () => {
   const cluster = useCluster(3)
 
   async function run(t, location) {
@@ -36,7 +36,7 @@ describe('a panic', () => {
 
   const locations = { 'the timer': false, 'a supervisor': false, 'a call': true }
   for (const [location, isAtOnce] of Object.entries(locations)) {
-    test(`in ${location} ends every call and every lock, and the process is told`, async (t) => {
+    test(`a Rust panic in ${location} rejects all pending calls, aborts all locks and emits a warning`, async (t) => {
       const seen = await run(t, location)
       assert.match(seen.stderr, new RegExp(`panicked at .*\\n.*on purpose, in ${location}`))
       assert.equal(seen.warnings.length, 2, 'one for each instance')

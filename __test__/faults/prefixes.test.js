@@ -60,7 +60,7 @@ async function assertHandoverNotifies(server, holder, waiter, options = {}) {
 
 describe('an ACL for one prefix', { concurrency: true }, () => {
   for (const keyPrefix of ['app:', 'zürich:🔒:', 'p'.repeat(512)]) {
-    test(`covers all that locks with the prefix ${keyPrefix.slice(0, 10)} need`, async (t) => {
+    test(`an ACL limited to the key prefix "${keyPrefix.slice(0, 10)}" allows everything that locks with that prefix need`, async (t) => {
       const { server, url } = await startWithUser(t, `~${keyPrefix}*`, `&${keyPrefix}*`)
       const holder = await connectRedlock(t, url, { keyPrefix, fencing: true })
       const waiter = await connectRedlock(t, url, { keyPrefix, fencing: false })
@@ -76,7 +76,7 @@ describe('an ACL for one prefix', { concurrency: true }, () => {
 })
 
 describe('several prefixes on one connection', () => {
-  test('each has a channel for as long as an instance uses it, also on the next connection', async (t) => {
+  test('each key prefix stays subscribed to its channel, across reconnects, until its last instance closes', async (t) => {
     const server = await startServer(t)
     const prefixes = async () => (await channelsOf(server)).map((channel) => channel.split(':quorlock:')[0]).sort()
     const waitForSubscriptions = (...wanted) => waitFor(async () => String(await prefixes()) === String(wanted))
@@ -94,7 +94,7 @@ describe('several prefixes on one connection', () => {
     await waitForSubscriptions('b')
   })
 
-  test('an instance that waits in its very first call is notified', async (t) => {
+  test('a new instance on a shared connection is notified of a release even if its very first call has to wait', async (t) => {
     const { server, url } = await startWithUser(t, '~*', '&*')
     await connectRedlock(t, url, { keyPrefix: 'first:' })
     const holder = await connectRedlock(t, url, { keyPrefix: 'second:', ...AS_OTHER_PROCESS })
@@ -105,7 +105,7 @@ describe('several prefixes on one connection', () => {
     ['channels', ['~*', '&good:*']],
     ['keys and channels', ['~good:*', '&good:*']],
   ]) {
-    test(`the ${what} of the first prefix are refused: the second one is still notified`, async (t) => {
+    test(`waiters with one key prefix are still notified when the ACL denies the ${what} of another prefix on the same connection`, async (t) => {
       const { server, url } = await startWithUser(t, ...permissions)
       const warned = captureWarnings(t, 'NODE')
       const refused = await connectRedlock(t, url, { keyPrefix: 'bad:' })

@@ -24,17 +24,17 @@ const firstOf = (answer) => (Array.isArray(answer) ? answer[0] : answer)
 
 /** Each releases a lock that `id` holds, and returns the answer for its key. */
 const releases = {
-  'a release': async (client, key) => {
+  'releasing a lock': async (client, key) => {
     await client.command('SET', key, 'id', 'PX', 60_000)
     return firstOf(await client.command('EVAL', release, 2, key, queueOf(key), 1, 'id', 1, waiterId(9)))
   },
-  'a release of several locks': async (client, key) => {
+  'releasing several locks at once': async (client, key) => {
     const keys = [key, uniqueKey()]
     for (const one of keys) await client.command('SET', one, 'id', 'PX', 60_000)
     const args = [2, 'id', 'id', 1, waiterId(9)]
     return firstOf(await client.command('EVAL', release, 4, ...keys, ...keys.map(queueOf), ...args))
   },
-  'the end of a shared lock': async (client, key) => {
+  'releasing a shared lock': async (client, key) => {
     const keys = [key, `${key}:quorlock:shared`]
     await client.command('EVAL', share, 2, ...keys, 'acquire', 1, SHARED_VALUE, 60_000)
     return firstOf(
@@ -43,7 +43,7 @@ const releases = {
   },
 }
 
-describe('a release', () => {
+describe('the release scripts', () => {
   let server
   before(async () => {
     server = await RedisServer.start()
@@ -71,7 +71,7 @@ describe('a release', () => {
       return [answer, await server.command('ZRANGE', queueOf(key), 0, -1)]
     }
 
-    test(`${what} takes its holder out of the queue, leaves out processes that have ended, and calls the next`, async (t) => {
+    test(`${what} removes the holder and dead processes from the wait queue, and notifies the next waiter`, async (t) => {
       const client = await connectAsUser(t)
       assert.deepEqual(await releaseWithWaiters(client, waiterId(9), waiterId(2), 'x', waiterId(1), waiterId(3)), [
         waiterId(1),
@@ -81,7 +81,7 @@ describe('a release', () => {
       assert.deepEqual(await releaseWithWaiters(client), [1, []])
     })
 
-    test(`${what} succeeds if somebody has written another value in place of the queue`, async (t) => {
+    test(`${what} succeeds even if the key of the wait queue holds other data`, async (t) => {
       const client = await connectAsUser(t)
       const key = uniqueKey()
       await server.command('SET', queueOf(key), 'other')
@@ -89,7 +89,7 @@ describe('a release', () => {
       assert.equal(await server.command('EXISTS', key), 0)
     })
 
-    test(`${what} succeeds if the server refuses to call the next`, async (t) => {
+    test(`${what} succeeds even if the ACL forbids notifying the next waiter`, async (t) => {
       assert.deepEqual(await releaseWithWaiters(await connectAsUser(t, '-publish'), waiterId(2), waiterId(1)), [
         1,
         [waiterId(2), waiterId(1)],
@@ -98,7 +98,7 @@ describe('a release', () => {
         1,
         [waiterId(2), waiterId(1)],
       ])
-      if (what === 'the end of a shared lock') return // It needs the other commands itself.
+      if (what === 'releasing a shared lock') return // It needs the other commands itself.
       assert.deepEqual(await releaseWithWaiters(await connectAsUser(t, '-zrem'), waiterId(2), waiterId(1)), [
         1,
         [waiterId(2), waiterId(1)],

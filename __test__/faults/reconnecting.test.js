@@ -49,18 +49,20 @@ describe('attempts to connect hang', { concurrency: true }, () => {
     await waitUntilRestored(context.server, lock)
   }
 
-  test('a holder restores its key when the server answers new connections again', async (t) => {
+  test('a holder restores its key on a restarted server although an earlier connection attempt still hangs', async (t) => {
     await assertRestoresKey(await setUp(t))
   })
 
-  test('a holder restores its key although a TLS handshake hangs', { skip: skipTls }, async (t) => {
+  test('a holder restores its key on a restarted server although an earlier TLS handshake still hangs', {
+    skip: skipTls,
+  }, async (t) => {
     const files = makeCertificates()
     t.after(() => files.remove())
     const serverOptions = { tls: { ca: files.ca, ...files.server } }
     await assertRestoresKey(await setUp(t, { serverOptions, nodeOptions: { tls: { ca: readPem(files.ca) } } }))
   })
 
-  test('a holder restores its key although its old connection was never closed', async (t) => {
+  test('a holder restores its key on a restarted server although its old connection was never closed', async (t) => {
     const { server, proxy, redlock } = await setUp(t)
     const lock = await redlock.acquire(uniqueKey(), TTL)
     proxy.vanish()
@@ -74,7 +76,7 @@ describe('attempts to connect hang', { concurrency: true }, () => {
     await waitUntilRestored(server, lock)
   })
 
-  test('a holder makes at most four attempts a second, and closes the surplus ones', async (t) => {
+  test('a lock holder starts at most four connection attempts a second while they hang, and closes the surplus ones', async (t) => {
     const context = await setUp(t)
     const { proxy, redlock } = context
     await redlock.acquire(uniqueKey(), TTL)
@@ -86,7 +88,7 @@ describe('attempts to connect hang', { concurrency: true }, () => {
     await waitFor(() => proxy.connections <= 5)
   })
 
-  test('a process without locks waits for its one attempt', async (t) => {
+  test('a process that holds no locks starts no second connection attempt while the first one hangs', async (t) => {
     const context = await setUp(t)
     await restartIntoSilence(context)
     const { accepted } = context.proxy
@@ -96,7 +98,7 @@ describe('attempts to connect hang', { concurrency: true }, () => {
 })
 
 describe('connecting is slow', { concurrency: true }, () => {
-  test('a holder reaches a server that needs longer than the reclaim period for the handshake', async (t) => {
+  test('a holder restores its key on a restarted server even if the handshake is very slow', async (t) => {
     const { server, proxy, redlock } = await setUp(t)
     const lock = await redlock.acquire(uniqueKey(), TTL)
     proxy.toClient.delay(700)
@@ -105,7 +107,7 @@ describe('connecting is slow', { concurrency: true }, () => {
     await waitUntilRestored(server, lock)
   })
 
-  test("a holder's attempts share one call of a slow password function", async (t) => {
+  test('overlapping attempts to reconnect share one call of a slow password function', async (t) => {
     const given = { password: 'secret', calls: 0 }
     const password = () => {
       given.calls += 1

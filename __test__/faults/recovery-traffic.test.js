@@ -14,7 +14,7 @@ const waitForState = (redlock, node, state) =>
   waitFor(() => stateOf(redlock, node) === state, { what: `node ${node} is ${state}` })
 
 for (const fencing of [false, true]) {
-  test(`a full node is up again without a call, and keeps no key of the probes (fencing: ${fencing})`, async (t) => {
+  test(`a node that was out of memory is marked as up again without any lock call, and keeps no probe keys, ${fencing ? 'with' : 'without'} fencing tokens`, async (t) => {
     const cluster = await startCluster(t, 1)
     const [server] = cluster.servers
     const redlock = await connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, fencing })
@@ -31,7 +31,7 @@ for (const fencing of [false, true]) {
   })
 }
 
-test('a full node is probed instead of being asked by every lock, and gets all locks once it has room', async (t) => {
+test('a node that is out of memory is not flooded with retries, and receives all held locks once it has room', async (t) => {
   const cluster = await startCluster(t)
   const full = cluster.servers[2]
   const redlock = await connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, fencing: false })
@@ -49,7 +49,7 @@ test('a full node is probed instead of being asked by every lock, and gets all l
   for (const key of keys) await waitUntilOnAllNodes(cluster, key)
 })
 
-test('releases are repeated on a server that restarts from a snapshot, but not on an empty one', async (t) => {
+test('the client repeats recent releases on a server that restarts from a snapshot, but not on one that restarts empty', async (t) => {
   const cluster = await startCluster(t, 1)
   const [server] = cluster.servers
   const redlock = await connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, fencing: false })

@@ -39,7 +39,7 @@ async function waitForRenewal(lock) {
 
 describe('a renewed lock stays held', { concurrency: true }, () => {
   for (const count of [1, 3]) {
-    test(`${count} of ${count} servers answer later than nodeTimeout`, async (t) => {
+    test(`a lock keeps being renewed when ${count === 1 ? 'the only server answers' : 'all three servers answer'} more slowly than nodeTimeout`, async (t) => {
       const proxies = await startProxies(t, await startCluster(t, count))
       const redlock = await connectAllNodes(t, getUrls(proxies), { nodeTimeout: 200 })
       const lock = await redlock.acquire(uniqueKey(), TTL, { renew: true, wait: 30_000 })
@@ -48,14 +48,14 @@ describe('a renewed lock stays held', { concurrency: true }, () => {
     })
   }
 
-  test('a NAT forgets every connection, and lets new ones through', async (t) => {
+  test('a lock keeps being renewed after a NAT silently drops all connections', async (t) => {
     const { redlock, nodes } = await setUp(t)
     const lock = await redlock.acquire(uniqueKey(), TTL, { renew: true, wait: 30_000 })
     for (const { proxy } of nodes) proxy.vanish()
     await waitForRenewal(lock)
   })
 
-  test('each of its two keys is on a different pair of servers', async (t) => {
+  test('a lock on two keys keeps being renewed when each key is stored on a different pair of servers', async (t) => {
     const { redlock, cluster } = await setUp(t, { options: GENEROUS_TIMEOUT })
     const keys = [uniqueKey(), uniqueKey()]
     await lockByHand([cluster.servers[0]], keys[0])
@@ -66,7 +66,7 @@ describe('a renewed lock stays held', { concurrency: true }, () => {
   })
 })
 
-test('a release is sent again because another one in its pipeline failed: it is not reported as lost', async (t) => {
+test('a release is not reported as a lost lock when it is resent because another release in its pipeline failed', async (t) => {
   const aclfile = 'user default on nopass ~* &* +@all\nuser app on >secret ~a* ~b ~:quorlock:* &* +@all\n'
   const { urls } = await startCluster(t, 1, { aclfile })
   const redlock = await connectRedlock(t, [{ url: urls[0], username: 'app', password: 'secret' }], {
@@ -80,7 +80,7 @@ test('a release is sent again because another one in its pipeline failed: it is 
   }
 })
 
-test('an outage has ended while calls wait for a held key: they get the lock', async (t) => {
+test('calls that began to wait during an outage keep waiting once it ends, and get the lock when it is released', async (t) => {
   const { redlock, nodes, cluster } = await setUp(t, { options: GENEROUS_TIMEOUT })
   const key = uniqueKey()
   const theirs = await (await connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, ...AS_OTHER_PROCESS })).acquire(
@@ -99,7 +99,7 @@ test('an outage has ended while calls wait for a held key: they get the lock', a
   assert.deepEqual(await waiting, ['ran', 'ran'])
 })
 
-test('a call that has to poll finds the last free permits of a semaphore', async (t) => {
+test('a call that polls because it may not use pub/sub finds the last free permit of a semaphore', async (t) => {
   const aclfile = 'user default on nopass ~* &* +@all\nuser app on >secret ~* resetchannels +@all\n'
   const { urls } = await startCluster(t, 3, { aclfile })
   const holder = await connectAllNodes(t, urls, { ...GENEROUS_TIMEOUT, ...AS_OTHER_PROCESS })
@@ -113,7 +113,7 @@ test('a call that has to poll finds the last free permits of a semaphore', async
   }
 })
 
-test('retryCount limits the attempts of a call that has to poll', async (t) => {
+test('retryCount limits the attempts of a call that polls because it may not use pub/sub', async (t) => {
   const aclfile = 'user default on nopass ~* &* +@all\nuser app on >secret ~* resetchannels +@all\n'
   const { urls, servers } = await startCluster(t, 1, { aclfile })
   const redlock = await connectAllNodes(t, [{ url: urls[0], username: 'app', password: 'secret' }], GENEROUS_TIMEOUT)
@@ -126,7 +126,7 @@ test('retryCount limits the attempts of a call that has to poll', async (t) => {
   )
 })
 
-test('a new process keeps to a short wait, although its servers never answer', async (t) => {
+test('a first call with a short wait fails without waiting for connectTimeout when the servers never answer', async (t) => {
   const proxies = await startProxies(t, await startCluster(t))
   for (const proxy of proxies) proxy.halfOpen()
   const calling = createRedlock(t, getUrls(proxies), { connectTimeout: 60_000 }).acquire(uniqueKey(), 5000, {
@@ -138,7 +138,7 @@ test('a new process keeps to a short wait, although its servers never answer', a
 describe('holdForTtl: true after a renewal', { concurrency: true }, () => {
   const keep = { holdForTtl: true, wait: 30_000 }
 
-  test('the key expires with its first ttl', async (t) => {
+  test('with holdForTtl, the key expires at the end of its original TTL even if the lock was renewed', async (t) => {
     const { redlock, cluster } = await setUp(t, { options: GENEROUS_TIMEOUT })
     const key = uniqueKey()
     const work = async (lock) => {
@@ -151,7 +151,7 @@ describe('holdForTtl: true after a renewal', { concurrency: true }, () => {
     assert.ok(left.filter((ms) => ms <= (TTL * 2) / 3 + 500).length >= 2, `${left} ms are left`)
   })
 
-  test('the key is released if the work has outlasted that ttl', async (t) => {
+  test('with holdForTtl, the key is released at once if the callback has run for longer than the TTL', async (t) => {
     const { redlock, cluster } = await setUp(t, { options: GENEROUS_TIMEOUT })
     const key = uniqueKey()
     await redlock.withLock(key, TTL, () => sleep(TTL + 500), keep)

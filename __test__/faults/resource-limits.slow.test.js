@@ -20,7 +20,7 @@ const SCRIPT = path.join(__dirname, 'fixtures/resource-limits.js')
 describe('very many calls', () => {
   const cluster = useCluster(3)
 
-  test('1,000 calls wait for one key: one of them asks the nodes for all', async (t) => {
+  test('1,000 calls that wait for one key send no more requests than a single waiter may, and then run one at a time', async (t) => {
     const holding = await connectRedlock(t, cluster.urls)
     const redlock = await connectRedlock(t, cluster.urls, AS_OTHER_PROCESS)
     const key = uniqueKey()
@@ -53,7 +53,7 @@ describe('very many calls', () => {
     await waitUntilFree(cluster, key)
   })
 
-  test('50,000 calls share a key: each gets it, and the process keeps its other lock', async (t) => {
+  test('50,000 concurrent calls all get a shared lock on one key, and the process does not lose its other lock', async (t) => {
     const MANY = 50_000
     const redlock = await connectRedlock(t, cluster.urls, { ...GENEROUS_TIMEOUT, wait: 300_000 })
     const other = await redlock.acquire(uniqueKey(), 10_000, { renew: true })
@@ -68,7 +68,7 @@ describe('very many calls', () => {
     await waitUntilFree(cluster, key)
   })
 
-  test('a program locks 50,000 keys at once: each call gets its lock, also one with a short wait', async (t) => {
+  test('50,000 concurrent calls for different keys all get their locks, and a call with a shorter wait need not queue behind them', async (t) => {
     const MANY = 50_000
     const redlock = await connectRedlock(t, cluster.urls, { nodeTimeout: 1000, wait: 60_000 })
     const downs = []
@@ -103,7 +103,7 @@ const assertHeldAndReleased = ({ held, released, ...rest }) =>
 const noPrlimit = spawnSync('prlimit', ['--version']).error && 'there is no prlimit to lower the limit with'
 
 describe('there are too few file descriptors', { skip: noPrlimit }, () => {
-  test('every call ends with a lock or with an error that says why, and later calls work', async (t) => {
+  test('when file descriptors run out, each call gets its lock or a connection error, and later calls succeed', async (t) => {
     const { urls } = await startCluster(t)
     const child = new Child(SCRIPT, { args: ['few', ...urls] })
     t.after(() => child.stop())
@@ -125,7 +125,9 @@ const prepare = "ip link set lo up && echo '40000 40003' > /proc/sys/net/ipv4/ip
 const noNamespace = spawnSync('unshare', [...UNSHARE_ARGS, prepare]).status !== 0
 const skip = noNamespace && 'a network of its own takes root, unshare and ip: the tests of descriptors stand for it'
 
-test('no local port is left: the error says so, and later calls work', { skip }, async (t) => {
+test('a call fails with a connection error when no local port is left, and later calls succeed', {
+  skip,
+}, async (t) => {
   const words = [...UNSHARE_ARGS, `${prepare} && exec "$@"`, 'sh', process.execPath, SCRIPT, 'ports']
   const child = spawn('unshare', words, { stdio: ['ignore', 'pipe', 'inherit'] })
   const ended = once(child, 'close')
@@ -149,7 +151,7 @@ test('no local port is left: the error says so, and later calls work', { skip },
   assertHeldAndReleased(then)
 })
 
-test('the 65,537th instance gets an error, and closing one makes room again', async (t) => {
+test('creating more than 65,536 Redlock instances throws a RangeError, and closing one makes room for another', async (t) => {
   const child = new Child(SCRIPT, { args: ['instances', 'memory:many'] })
   t.after(() => child.stop())
   const { opened, refusal, next } = await child.message(undefined, 240_000)

@@ -48,16 +48,16 @@ async function assertNoViolations(t, contenders) {
 describe('three processes take one lock in turn', { concurrency: 2 }, () => {
   for (const [what, serverOptions, restart] of [
     ['without its data', {}, (server) => server.restart()],
-    ['without the end of its append-only file', { appendonly: true }, restartWithTruncatedAof],
+    ['with a truncated append-only file', { appendonly: true }, restartWithTruncatedAof],
   ]) {
     for (const [kind, calls] of [
-      ['without tokens', { fencing: false }],
-      ['with tokens', { fencing: true }],
-      ['two of three calls share the lock', { fencing: false, how: [{ shared: true }, { shared: true }, {}] }],
+      ['without fencing tokens', { fencing: false }],
+      ['with fencing tokens', { fencing: true }],
+      ['with a mix of shared and exclusive locks', { fencing: false, how: [{ shared: true }, { shared: true }, {}] }],
     ]) {
       const how = `${what}, ${kind}`
 
-      test(`one server after the other restarts ${how}: no lock has two holders`, async (t) => {
+      test(`no lock has two holders when one server after another restarts ${how}`, async (t) => {
         const { cluster, contenders, waitForNodes } = await setUp(t, serverOptions, calls)
         for (const server of cluster.servers) {
           await restart(server, contenders.keys[0])
@@ -73,7 +73,7 @@ describe('three processes take one lock in turn', { concurrency: 2 }, () => {
       })
 
       for (const count of [2, 3]) {
-        test(`${count} of 3 servers restart together, each ${how}: no lock has two holders`, async (t) => {
+        test(`no lock has two holders when ${count} of 3 servers restart together, each ${how}`, async (t) => {
           const { cluster, contenders, waitForNodes } = await setUp(t, serverOptions, calls)
           await Promise.all(cluster.servers.slice(-count).map((server) => restart(server, contenders.keys[0])))
           await waitForNodes('quarantined', count)
@@ -86,7 +86,7 @@ describe('three processes take one lock in turn', { concurrency: 2 }, () => {
   }
 })
 
-test('one server after the other restarts: a majority stays enough for a lock', async (t) => {
+test('two of three votes are still enough for a lock after each step of a rolling restart', async (t) => {
   const { servers, urls } = await startCluster(t)
   const options = { nodes: urls, maxTtl: MAX_TTL, defaultTtl: MAX_TTL }
   const processes = ['one', 'two', 'three'].map((name) => startProcess(t, name, options))

@@ -34,7 +34,7 @@ describe('servers that may not vote', { concurrency: true }, () => {
     ['three addresses', ({ url, port, socket }) => [url, `redis://localhost:${port}`, `unix://${socket}`]],
     ['two databases', ({ url }) => [`${url}/0`, `${url}/1`]],
   ]) {
-    test(`the nodes are ${what} of one server: they have one vote`, async (t) => {
+    test(`${what} of the same server count as one vote, and the others are reported as DUPLICATE`, async (t) => {
       const urls = urlsOf(await startServer(t))
       const { error } = await measureCall(() => createRedlock(t, urls).acquire(uniqueKey(), 5000, { wait: 0 }))
       assert.equal(error?.code, 'ERR_QUORUM_UNAVAILABLE')
@@ -42,12 +42,12 @@ describe('servers that may not vote', { concurrency: true }, () => {
     })
   }
 
-  test('two of three nodes are one server: it and the third node are a quorum', async (t) => {
+  test('locking works when two of three configured nodes are the same server', async (t) => {
     const [one, other] = (await startCluster(t, 2)).servers
     await assertLocksWork(createRedlock(t, [one.url, `redis://localhost:${one.port}`, other.url]))
   })
 
-  test('a server has no vote while it loads its data', async (t) => {
+  test('a server has no vote while it is loading its data from disk', async (t) => {
     const [slow, ...others] = (await startCluster(t, 3, { args: ['--rdbcompression', 'no'] })).servers
     // A server that loads its data answers after each 2 MiB: here after each key.
     await slow.command('EVAL', "for i = 1, 40 do redis.call('SET', 'k' .. i, string.rep('x', 2200000)) end", 0)
@@ -66,13 +66,13 @@ describe('servers that may not vote', { concurrency: true }, () => {
     assert.equal(await lock.release(), 'released')
   })
 
-  test('a server of a cluster has no vote if keyPrefix has no hash tag, and the error says how to write it', async (t) => {
+  test('a Redis Cluster server has no vote if keyPrefix has no hash tag, and the error shows how to add one', async (t) => {
     const redlock = createRedlock(t, (await startServer(t, { args: ['--cluster-enabled', 'yes'] })).url)
     await waitFor(() => stateOf(redlock, 0) === 'down')
     assert.match(redlock.stats().nodes[0].error, /one of a cluster.* keyPrefix: '\{locks\}:'$/)
   })
 
-  test('a server may evict keys: a warning with a code of its own says so, and the server has a vote', async (t) => {
+  test('a server that may evict keys causes a QUORLOCK_EVICTION warning, but still grants locks', async (t) => {
     const server = await startServer(t, { args: ['--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru'] })
     await server.command('ACL', 'SETUSER', 'default', isBeforeRedis7() ? '-script' : '-script|load')
     const warned = [captureWarnings(t, 'EVICTION'), captureWarnings(t, 'NODE')]
@@ -86,7 +86,7 @@ describe('servers that may not vote', { concurrency: true }, () => {
     assert.equal(await lock.release(), 'released')
   })
 
-  test('a node stays unusable: the client announces it as down once', async (t) => {
+  test('nodeDown is emitted only once for a node that stays unusable', async (t) => {
     const [primary, gone, ...others] = (await startCluster(t, 4)).servers
     const closed = await startServer(t, { password: 'open sesame' })
     const replica = await startServer(t, { replicaOf: primary.port })

@@ -25,7 +25,7 @@ const connectTwoInstances = (t) => Promise.all([connectInstance(t), connectInsta
 const waitForIntentLock = (key) =>
   waitFor(async () => !(await cluster.all('EXISTS', `${key}:quorlock:intent`)).includes(0))
 
-test('a process dies that shares a key: its lock ends, although another one extends its own', async (t) => {
+test('the shared lock of a dead process expires even though another reader extends its own', async (t) => {
   const redlock = await connectInstance(t)
   const key = uniqueKey()
   const lock = await redlock.acquire(key, TTL, SHARED)
@@ -37,7 +37,7 @@ test('a process dies that shares a key: its lock ends, although another one exte
   await withTimeout(SOON, redlock.acquire(key, TTL, WAIT), 'the call that wants the key alone')
 })
 
-test('a call that wants a key alone gives up, or its process dies: the call behind it shares the key', async (t) => {
+test('a reader that is queued behind a writer gets the shared lock when the writer gives up or dies', async (t) => {
   const [redlock, other] = await connectTwoInstances(t)
   const key = uniqueKey()
   const first = await redlock.acquire(key, TTL, SHARED)
@@ -58,7 +58,7 @@ test('a call that wants a key alone gives up, or its process dies: the call behi
   assert.equal(first.isHeld, true)
 })
 
-test('inside a shared lock, a call shares its key again, and another process waits between them: the error says why', async (t) => {
+test('a nested shared lock that is blocked by a waiting writer fails with an error saying that this process is a holder', async (t) => {
   const [redlock, other] = await connectTwoInstances(t)
   const key = uniqueKey()
   let between

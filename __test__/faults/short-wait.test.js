@@ -10,7 +10,7 @@ const { startServer } = require('./fault')
 const codesOf = (redlock, key) =>
   Promise.all([1, 2, 3].map(() => redlock.withLock(key, 30_000, () => 'ran', { wait: 500 }).catch(({ code }) => code)))
 
-test('the server hangs, and nobody holds the key: no call reports contention', async (t) => {
+test('calls for a free key report an unavailable quorum, not contention, when the server hangs', async (t) => {
   const server = await startServer(t)
   const redlock = await connectRedlock(t, server.url, { nodeTimeout: 1000 })
   await redlock.withLock(uniqueKey(), 30_000, () => {})
@@ -18,7 +18,7 @@ test('the server hangs, and nobody holds the key: no call reports contention', a
   assert.deepEqual(await codesOf(redlock, uniqueKey()), Array(3).fill('ERR_QUORUM_UNAVAILABLE'))
 })
 
-test('the server hangs, and this process holds the key: the calls are contended, and do not fall back', async (t) => {
+test('calls for a key that this process holds report contention, and do not use the fallback, when the server hangs', async (t) => {
   const server = await startServer(t)
   const redlock = await connectRedlock(t, server.url, { nodeTimeout: 5000, fallback: 'local' })
   const { key } = await redlock.acquire(uniqueKey(), 60_000)

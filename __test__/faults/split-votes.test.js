@@ -29,7 +29,7 @@ async function connectInstances(t, { servers, urls }, ms) {
   )
 }
 
-test('three processes start the same job a hundred times: each time one of them does it, and the others skip', async (t) => {
+test('exactly one of three simultaneous tryWithLock() calls runs its job, even when the servers split their votes', async (t) => {
   const all = await connectInstances(t, await startCluster(t), 4)
   for (let tick = 0; tick < TICKS; tick += 1) {
     const key = uniqueKey()
@@ -54,7 +54,7 @@ test('three processes start the same job a hundred times: each time one of them 
   }
 })
 
-test('one server is down, and another one is far: a call is skipped all the same', async (t) => {
+test('tryWithLock() skips its job for a held lock even when one server is down and another is slow', async (t) => {
   const cluster = await startCluster(t)
   const [, holding, redlock] = await connectInstances(t, cluster, 50)
   await cluster.servers[0].stop()

@@ -162,7 +162,7 @@ const byEnvironment = (files) => {
   ]
 }
 
-test('without TLS, quorlock connects where ioredis does', async (t) => {
+test('without TLS, quorlock connects with the same options as ioredis, apart from the listed exceptions', async (t) => {
   const servers = new Map()
   for (const [what, options, node, expected] of withoutTls()) {
     const kind = JSON.stringify(options)
@@ -180,14 +180,14 @@ describe('with TLS, quorlock connects where ioredis does', {
   })
   after(() => files.remove())
 
-  test('the options decide', async (t) => {
+  test('quorlock accepts and rejects the same TLS options and certificates as ioredis, apart from the listed exceptions', async (t) => {
     for (const [what, { args, ...own }, options, expected] of withTls(files)) {
       const { port } = await startServer(t, { args, tls: { ca: files.ca, ...own } })
       assertParity(what, await tryBothClients({ host: '127.0.0.1', port, tls: options }), expected)
     }
   })
 
-  test('the environment decides', async (t) => {
+  test('quorlock honours the same TLS environment variables as ioredis', async (t) => {
     const { port } = await startServer(t, { tls: { ca: files.ca, ...files.server } })
     const script = `require(${JSON.stringify(require.resolve('../helpers/tls-clients'))}).tryBothClients('rediss://127.0.0.1:${port}').then((both) => console.log(JSON.stringify(both)))`
     for (const [what, env, expected] of byEnvironment(files)) {
@@ -198,7 +198,7 @@ describe('with TLS, quorlock connects where ioredis does', {
     }
   })
 
-  test('three servers behind one address, told apart by servername, are three nodes', async (t) => {
+  test('three servers behind one TLS address count as three nodes if their servername differs', async (t) => {
     const cluster = await startCluster(t)
     const names = ['a.test', 'b.test', 'c.test']
     const { cert, key } = files.make('three', [`subjectAltName=${names.map((name) => `DNS:${name}`)}`])

@@ -14,9 +14,9 @@ const { sleep } = require('../../testbed/wait')
 
 describe('copies of one saved machine', { concurrency: true, skip: getShimSkipReason('same-random') }, () => {
   for (const fencing of [false, true]) {
-    const how = fencing ? 'with tokens' : 'without tokens'
+    const how = fencing ? 'with fencing tokens' : 'without fencing tokens'
 
-    test(`the copies want the same keys: they exclude each other, and no two locks have one id, ${how}`, async (t) => {
+    test(`clones of a VM snapshot with identical random numbers still exclude each other and never share a lock ID, ${how}`, async (t) => {
       const nodes = await startProxies(t, await startCluster(t))
       const env = { LD_PRELOAD: getShimPath('same-random') }
       const contenders = await Contenders.start(t, getUrls(nodes), { count: 3, env, options: { fencing } })

@@ -14,7 +14,7 @@ const { makeWorkspace, readSamples, root, saveSample } = require('./samples')
 /** Types that describe objects of other libraries, or values that quorlock passes to the user. */
 const FOREIGN = /^(MetricsMeter|PromClient|PromRegistry|WaitTracer|PostgresPool|FallbackCallOptions)$/
 
-test('every public method, option and decorator appears in a sample', async () => {
+test('every public method, option and decorator is used in a sample of the documentation', async () => {
   const { folder } = await makeWorkspace()
   const samples = readSamples().map((sample) =>
     sample.directive === 'excerpt' ? saveExcerpt(folder, sample) : { file: saveSample(folder, sample) },
@@ -52,7 +52,7 @@ test('every public method, option and decorator appears in a sample', async () =
   )
 })
 
-test('the page of the NestJS API lists what each entry for NestJS exports', () => {
+test('the NestJS API page lists exactly what each NestJS entry point exports', () => {
   const page = fs.readFileSync(path.join(root, 'docs/nestjs/api.md'), 'utf8')
   for (const entry of Object.keys(entries).filter((name) => name.startsWith('./nestjs'))) {
     const section = page.split('\n## ').find((text) => text.startsWith(`\`quorlock${entry.slice(1)}\``)) ?? ''

@@ -10,7 +10,7 @@ const { test } = require('node:test')
 const read = (name) => fs.readFileSync(path.join(__dirname, '../../..', name), 'utf8')
 const results = read('benchmarks/RESULTS.md').split('\n')
 
-test('the table in the README has the locks per second of RESULTS.md, all of them and nothing else', () => {
+test("the README's performance table has exactly the throughput rows of benchmarks/RESULTS.md", () => {
   const [, table] = read('README.md').match(/^## Performance\n\n(.*?)\n\n/ms)
   const [header, alignment, ...rows] = results.filter((line) => line.startsWith('|'))
   const throughput = rows.filter((row) => row.startsWith('| locks per second'))
@@ -18,7 +18,7 @@ test('the table in the README has the locks per second of RESULTS.md, all of the
   assert.deepEqual(table.split('\n'), [header, alignment, ...throughput])
 })
 
-test('the figures of the chart are those of RESULTS.md', () => {
+test('the benchmark chart shows the same figures as benchmarks/RESULTS.md', () => {
   const [, title, bars] = read('docs/bench.svg').match(/<title id="t">(.+?): (.+)<\/title>/)
   const row = results.find((line) => line.startsWith(`| ${title.toLowerCase()} |`))
   const figures = row

@@ -37,7 +37,7 @@ before(async () => {
 })
 after(() => certificates?.remove())
 
-test('every sample that names this file has a test here', () => {
+test('every sample of the connection guide that is marked tested-by has a test in this file', () => {
   const source = fs.readFileSync(__filename, 'utf8')
   assert.deepEqual(
     samples.map(({ name }) => name).filter((name) => !source.includes(`'${name}'`)),
@@ -45,7 +45,7 @@ test('every sample that names this file has a test here', () => {
   )
 })
 
-test('an ACL user and a database', async (t) => {
+test('the documented sample with an ACL user and a database number acquires a lock', async (t) => {
   const server = await startServer(t, { password: 'not for the sample' })
   await server.command('ACL', 'SETUSER', 'quorlock', 'on', `>${secrets.REDIS_PASSWORD}`, '~*', '&*', '+@all')
   await server.command('SELECT', 2)
@@ -56,13 +56,13 @@ test('an ACL user and a database', async (t) => {
   })
 })
 
-test('a unix socket', { skip: process.platform === 'win32' }, async (t) => {
+test('the documented sample for a unix socket acquires a lock', { skip: process.platform === 'win32' }, async (t) => {
   const server = await startServer(t)
   const places = { '/run/redis/redis.sock': server.socket }
   await runSample('socket.ts', places, ({ redlock }) => assertLocksOn(server, redlock))
 })
 
-test("BullMQ's connection", async (t) => {
+test("the documented sample that reuses BullMQ's connection settings acquires a lock", async (t) => {
   const server = await startServer(t)
   await runSample('queues.ts', { 'redis.internal:6379': server }, async ({ redlock, queue }) => {
     try {
@@ -74,7 +74,7 @@ test("BullMQ's connection", async (t) => {
   })
 })
 
-test('Sentinel, while the first one is down', async (t) => {
+test('the documented Sentinel sample acquires a lock while the first Sentinel is down', async (t) => {
   const { primary, sentinels } = await startSentinels(t)
   await sentinels[0].kill()
 
@@ -82,7 +82,7 @@ test('Sentinel, while the first one is down', async (t) => {
   await runSample('sentinel.ts', places, ({ redlock }) => assertLocksOn(primary, redlock))
 })
 
-test('Sentinel with credentials and TLS', needsTls, async (t) => {
+test('the documented sample for Sentinel with credentials and TLS acquires a lock', needsTls, async (t) => {
   const tls = { ca: certificates.ca, ...certificates.server }
   const password = secrets.REDIS_PASSWORD
   const config = [
@@ -100,17 +100,17 @@ test('Sentinel with credentials and TLS', needsTls, async (t) => {
   await runSample('sentinel-tls.ts', { ...places, ...trustOurCa() }, ({ redlock }) => assertLocksOn(primary, redlock))
 })
 
-test('a cluster', async (t) => {
+test('the documented Redis Cluster samples lock on the server that owns the hash slot', async (t) => {
   const primaries = (await startSharded(t)).servers.slice(0, 3)
   const owner = await findSlotOwner(primaries, '{locks}:')
   const others = primaries.filter((server) => server !== owner)
   const locksOnOwner = ({ redlock }) => assertLocksOn(owner, redlock, '{locks}:')
 
-  await t.test('through servers that do not have the locks', () =>
+  await t.test("the Redis Cluster sample finds the slot's owner when only other servers are configured", () =>
     runSample('cluster.ts', { 'cluster-1:6379': others[0], 'cluster-2:6379': others[1] }, locksOnOwner),
   )
 
-  await t.test('through a gateway', async (t) => {
+  await t.test('the natMap sample reaches a Redis Cluster through a gateway', async (t) => {
     const places = {}
     for (const [i, server] of [...others, owner].entries()) {
       places[`10.0.0.${i + 1}:6379`] = `127.0.0.1:${server.port}`
@@ -121,54 +121,66 @@ test('a cluster', async (t) => {
   })
 })
 
-test('TLS with a private authority', needsTls, async (t) => {
+test('the documented sample for TLS with a private CA acquires a lock', needsTls, async (t) => {
   const server = await startTlsServer(t, certificates.server)
   const places = { 'redis.internal:6379': server, ...trustOurCa() }
   await runSample('tls.ts', places, ({ redlock }) => assertLocksOn(server, redlock))
 })
 
-test('a client certificate with an encrypted key, and a server name', needsTls, async (t) => {
-  const server = await startTlsServer(t, { ...certificates.named, clientAuth: true })
-  const encryption = { type: 'pkcs8', format: 'pem', cipher: 'aes-256-cbc', passphrase: secrets.KEY_PASSPHRASE }
-  const keyFile = path.join(folder, 'encrypted.key')
-  fs.writeFileSync(keyFile, createPrivateKey(readPem(certificates.client.key)).export(encryption))
+test(
+  'the documented sample for mutual TLS with an encrypted key and a server name acquires a lock',
+  needsTls,
+  async (t) => {
+    const server = await startTlsServer(t, { ...certificates.named, clientAuth: true })
+    const encryption = { type: 'pkcs8', format: 'pem', cipher: 'aes-256-cbc', passphrase: secrets.KEY_PASSPHRASE }
+    const keyFile = path.join(folder, 'encrypted.key')
+    fs.writeFileSync(keyFile, createPrivateKey(readPem(certificates.client.key)).export(encryption))
 
-  const places = {
-    '10.0.0.1:6379': server,
-    'redis.example.com': 'redis.test',
-    '/etc/redis/client.crt': certificates.client.cert,
-    '/etc/redis/client.key': keyFile,
-    ...trustOurCa(),
-  }
-  await runSample('mutual-tls.ts', places, ({ redlock }) => assertLocksOn(server, redlock))
-})
+    const places = {
+      '10.0.0.1:6379': server,
+      'redis.example.com': 'redis.test',
+      '/etc/redis/client.crt': certificates.client.cert,
+      '/etc/redis/client.key': keyFile,
+      ...trustOurCa(),
+    }
+    await runSample('mutual-tls.ts', places, ({ redlock }) => assertLocksOn(server, redlock))
+  },
+)
 
-test('a certificate for another name', needsTls, async (t) => {
-  const server = await startTlsServer(t, certificates.named)
-  const places = { '10.0.0.1:6379': server, ...trustOurCa() }
-  await runSample('any-name.ts', places, ({ redlock }) => assertLocksOn(server, redlock))
-})
+test(
+  'the documented sample that skips the host name check accepts a certificate for another name',
+  needsTls,
+  async (t) => {
+    const server = await startTlsServer(t, certificates.named)
+    const places = { '10.0.0.1:6379': server, ...trustOurCa() }
+    await runSample('any-name.ts', places, ({ redlock }) => assertLocksOn(server, redlock))
+  },
+)
 
-test('a certificate that nobody trusts', needsTls, async (t) => {
+test('the documented sample that skips verification accepts a self-signed certificate', needsTls, async (t) => {
   const server = await startTlsServer(t, certificates.own)
   await runSample('unverified.ts', { 'redis.internal:6379': server }, ({ redlock }) => assertLocksOn(server, redlock))
 })
 
-test('a password that changes while the sample runs', needsTls, async (t) => {
-  const server = await startTlsServer(t, certificates.server, { password: 'old' })
-  const passwordFile = path.join(folder, 'password')
-  fs.writeFileSync(passwordFile, 'old\n')
+test(
+  'the documented sample with a password function keeps locking after the password is rotated',
+  needsTls,
+  async (t) => {
+    const server = await startTlsServer(t, certificates.server, { password: 'old' })
+    const passwordFile = path.join(folder, 'password')
+    fs.writeFileSync(passwordFile, 'old\n')
 
-  const places = { 'redis.internal:6379': server, '/run/secrets/redis-password': passwordFile, ...trustOurCa() }
-  await runSample('rotating.ts', places, async ({ redlock }) => {
-    await assertLocksOn(server, redlock)
+    const places = { 'redis.internal:6379': server, '/run/secrets/redis-password': passwordFile, ...trustOurCa() }
+    await runSample('rotating.ts', places, async ({ redlock }) => {
+      await assertLocksOn(server, redlock)
 
-    fs.writeFileSync(passwordFile, 'new\n')
-    await server.command('CONFIG', 'SET', 'requirepass', 'new')
-    for (const type of ['normal', 'pubsub']) await server.command('CLIENT', 'KILL', 'TYPE', type)
-    await assertLocksOn(server, redlock)
-  })
-})
+      fs.writeFileSync(passwordFile, 'new\n')
+      await server.command('CONFIG', 'SET', 'requirepass', 'new')
+      for (const type of ['normal', 'pubsub']) await server.command('CLIENT', 'KILL', 'TYPE', type)
+      await assertLocksOn(server, redlock)
+    })
+  },
+)
 
 const trustOurCa = () => ({ '/etc/redis/ca.crt': certificates.ca })
 

@@ -18,7 +18,7 @@ const PROGRAM = "'df', ['-h']"
 const IGNORES_SIGTERM = "trap '' TERM; echo started; sleep 60 | cat"
 const script = readSamples(['docs/guide/scheduled-jobs.md']).find(({ code }) => code.includes(PROGRAM))
 
-describe('a program that a script runs once', { skip: process.platform === 'win32' }, () => {
+describe('the crontab script of the guide on scheduled jobs', { skip: process.platform === 'win32' }, () => {
   const cluster = useCluster(3)
   let folder
 
@@ -40,18 +40,18 @@ describe('a program that a script runs once', { skip: process.platform === 'win3
     return child
   }
 
-  test('SIGTERM ends a whole pipeline', async (t) => {
+  test('the documented crontab script ends its whole shell pipeline on SIGTERM', async (t) => {
     const child = start(t, 'kill $PPID; sleep 60 | cat') // as early as possible
     await withTimeout(40_000, child.ended, 'nobody has its output any more')
   })
 
-  test('after SIGTERM the program can clean up', async (t) => {
+  test('the documented crontab script lets its program clean up after SIGTERM', async (t) => {
     const child = start(t, "trap 'sleep 0.2; echo clean; exit 4' TERM; kill $PPID; while :; do sleep 0.1; done")
     const { code, stdout } = await withTimeout(40_000, child.ended, 'the script')
     assert.deepEqual({ code, stdout }, { code: 4, stdout: 'clean\n' })
   })
 
-  test('the program ends if the script is killed', async (t) => {
+  test('the program that the documented crontab script runs ends if the script is killed', async (t) => {
     const child = start(t, IGNORES_SIGTERM)
     await waitFor(() => child.stdout.includes('started'))
 
@@ -59,7 +59,7 @@ describe('a program that a script runs once', { skip: process.platform === 'win3
     await withTimeout(40_000, child.ended, 'nobody has its output any more')
   })
 
-  test('the program ends if the lock is lost', async (t) => {
+  test('the documented crontab script ends its program if the lock is lost', async (t) => {
     const child = start(t, IGNORES_SIGTERM, 5000)
     await waitFor(() => child.stdout.includes('started'))
 
@@ -69,7 +69,7 @@ describe('a program that a script runs once', { skip: process.platform === 'win3
     assert.match(stderr, /LockLostError/)
   })
 
-  test('the script waits for work in the background', async (t) => {
+  test('the documented crontab script waits for the background processes of its program', async (t) => {
     const child = start(t, '(sleep 1; touch done) & exit 3')
     const [code] = await once(child.process, 'exit')
     assert.ok(fs.existsSync(path.join(folder, 'done')))

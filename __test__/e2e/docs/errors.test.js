@@ -39,9 +39,19 @@ const ALL = 'user default on nopass ~* &* +@all'
 
 /** What happens, the node, how the message of its vote ends, and what the line says. */
 const situations = [
-  ['nobody listens', async () => `redis://127.0.0.1:${await freePort()}`, /refused \(os error \d+\)$/, /address/],
-  ['a proxy has no server', listener('redis', closes), /^the connection was closed in the handshake$/, /log/],
-  ['with TLS, nobody answers', listener('rediss', () => {}), /no answer within 2000 ms \(connectTimeout\)$/, /load/],
+  [
+    'nothing listens on the port',
+    async () => `redis://127.0.0.1:${await freePort()}`,
+    /refused \(os error \d+\)$/,
+    /address/,
+  ],
+  ['a proxy has no server behind it', listener('redis', closes), /^the connection was closed in the handshake$/, /log/],
+  [
+    'a TLS handshake gets no answer',
+    listener('rediss', () => {}),
+    /no answer within 2000 ms \(connectTimeout\)$/,
+    /load/,
+  ],
   [
     'the server has no TLS',
     async (t) => (await start(t)).url.replace('redis', 'rediss'),
@@ -49,29 +59,39 @@ const situations = [
     /rediss:/,
   ],
   ['a password is missing', async (t) => (await start(t, { password: 'a' })).url, /without a password$/, /password/],
-  ['the company has switched EVAL off', withoutCommand('EVAL'), /unknown command 'EVAL'$/, /quotes the reply/],
-  ['the company has switched SET off', withoutCommand('SET'), /unknown command 'SET'$/, /quotes the reply/],
-  ['a quota is used up', listener('redis', says('-ERR max daily request limit exceeded\r\n')), /exceeded$/, /quotes/],
-  ['the memory is full', async (t) => (await start(t, { args: ['--maxmemory', 1] })).url, /^OOM /, /maxmemory/],
+  ['the EVAL command is disabled', withoutCommand('EVAL'), /unknown command 'EVAL'$/, /quotes the reply/],
+  ['the SET command is disabled', withoutCommand('SET'), /unknown command 'SET'$/, /quotes the reply/],
+  [
+    'the request quota of a provider is used up',
+    listener('redis', says('-ERR max daily request limit exceeded\r\n')),
+    /exceeded$/,
+    /quotes/,
+  ],
+  [
+    'the server is out of memory',
+    async (t) => (await start(t, { args: ['--maxmemory', 1] })).url,
+    /^OOM /,
+    /maxmemory/,
+  ],
   [
     'a permission is missing',
     async (t) => (await start(t, { aclfile: `${ALL}\nuser a on >b ~* &* +@all -set` })).url.replace('//', '//a:b@'),
     /^NOPERM /,
     /permissions/,
   ],
-  ['it is a replica', async (t) => (await start(t, { replicaOf: 1 })).url, /is a replica of /, /primary/],
+  ['the server is a replica', async (t) => (await start(t, { replicaOf: 1 })).url, /is a replica of /, /primary/],
   ['the database does not exist', async (t) => `${(await start(t)).url}/99`, /, for db 99$/, /quotes/],
   [
-    'a replica is missing',
+    'the server has too few replicas to accept writes',
     async (t) => (await start(t, { args: ['--min-replicas-to-write', 1] })).url,
     /Not enough good replicas to write\.$/,
     /no writes/,
   ],
 ]
 
-describe('docs/reference/errors.md helps', { concurrency: 4 }, () => {
+describe('the table of vote codes in docs/reference/errors.md', { concurrency: 4 }, () => {
   for (const [what, nodeOf, message, advice] of situations) {
-    test(what, async (t) => {
+    test(`the error reference gives fitting advice for the error that occurs when ${what}`, async (t) => {
       const redlock = createRedlock(t, await nodeOf(t))
       const isKnown = ({ votes }) => votes?.[0]?.message !== 'still connecting' && votes
       const ask = () => redlock.acquire(uniqueKey(), 5000, { wait: 0 }).catch((error) => error)

@@ -133,7 +133,7 @@ let first
 const repeated = (count, text) => Array(count).fill(text)
 
 for (const [name, options] of Object.entries(answers)) {
-  test(`nest new with ${name}: three books are sold to three of five buyers, with one server`, async (t) => {
+  test(`the README's quick start sells three books to three of five buyers in a project from "nest new" with ${name}`, async (t) => {
     const made = await makeApplication(options)
     first ??= made
     await addSample(made, replaced(code, NODES, JSON.stringify(cluster.urls[0])))
@@ -142,7 +142,7 @@ for (const [name, options] of Object.entries(answers)) {
   })
 }
 
-test('without the @WithLock line, five books are sold although there are three', async (t) => {
+test("the README's quick start sells five of its three books when @WithLock is removed", async (t) => {
   const made = await (first ?? makeApplication([]))
   const unlocked = replaced(code, code.match(/^ *@WithLock.*\n/m)[0], '')
   // On a busy machine, the orders can arrive far apart. So the warehouse, instead of sleeping, waits for all five.
@@ -172,7 +172,7 @@ async function startWarehouse(t) {
   return { sample: `{ count: ${ask('GET')}, reserve: ${ask('POST')} }`, left: () => books }
 }
 
-test('two processes sell each of 100 books once, while one of three servers dies', async (t) => {
+test("two processes of the README's quick start sell each of 100 books once while one of three servers dies", async (t) => {
   const made = await (first ?? makeApplication([]))
   const warehouse = await startWarehouse(t)
   const sample = replaced(code, NODES, JSON.stringify(cluster.urls))

@@ -26,7 +26,7 @@ function anchorsOf(file) {
   )
 }
 
-test('messages and comments name pages that the package has', () => {
+test('every documentation page and heading that an error message or source comment names exists', () => {
   const code = execFileSync(
     'git',
     ['-c', 'safe.directory=*', 'grep', '-hoE', 'docs/[a-z/-]+\\.md(#[a-z-]+)?', '--', 'lib', 'src', 'crates'],
@@ -44,7 +44,7 @@ test('messages and comments name pages that the package has', () => {
   }
 })
 
-test('samples that release the lock at the end of a block await what they return', () => {
+test('samples with "await using" use "return await", so that the lock is not released early', () => {
   const args = [
     '-c',
     'safe.directory=*',
@@ -62,7 +62,7 @@ test('samples that release the lock at the end of a block await what they return
   for (const sample of samples) assert.match(sample, /await using .*\n.*return await /)
 })
 
-test('links lead somewhere', () => {
+test('every relative link in the Markdown files leads to an existing file and heading', () => {
   const broken = []
   for (const page of pages) {
     const text = fs.readFileSync(path.join(root, page), 'utf8').replaceAll(/^```.*?^```/gms, '')

@@ -19,7 +19,7 @@ enableRestartGuard()
 
 const page = path.join(__dirname, '../../../docs/operations/troubleshooting.md')
 
-test('the screens of the page are what the commands print', async (t) => {
+test('the output shown on the troubleshooting page matches what the commands really print', async (t) => {
   const [cluster, ill] = [await Cluster.start(3), await Cluster.start(3)]
   t.after(() => Promise.all([cluster.stop(), ill.stop()]))
   const { urls } = cluster
@@ -54,7 +54,7 @@ test('the screens of the page are what the commands print', async (t) => {
   assert.deepEqual(screensOf(text), screensOf(written))
 })
 
-test('each command of the page does what the page says', async (t) => {
+test('each command on the troubleshooting page does what the page says', async (t) => {
   const cluster = await Cluster.start(3, { args: ['--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru'] })
   t.after(() => cluster.stop())
   const [key, ttl] = ['lock:report', 2000]

@@ -35,12 +35,12 @@ const tables = [...read('docs/reference/options.md').matchAll(/^<!-- options: (.
   ([, owners, rows]) => ({ owners: owners.split(' '), options: findAll(rows, /^\| `(\w+)` \|/gm) }),
 )
 
-test('every set of options has a table', () => {
+test('the options reference has a table for every options type', () => {
   assert.ok(declared.has('RedlockOptions'))
   assert.deepEqual(tables.flatMap(({ owners }) => owners).sort(), [...declared.keys()].sort())
 })
 
-test('every table lists exactly the declared options', () => {
+test('every table of the options reference lists exactly the options that the typings declare', () => {
   for (const { owners, options } of tables) {
     assert.deepEqual(options.toSorted(), owners.flatMap((owner) => declared.get(owner)).sort(), owners.join(' '))
   }

@@ -22,7 +22,7 @@ function commandOf(pattern) {
   return found[1].replaceAll("'", '').split(' ')
 }
 
-test('a server with data gets the settings of the page: its next restart keeps the data', async (t) => {
+test('a server that enables appendonly as the production guide describes keeps its data through the next restart', async (t) => {
   assert.match(
     readPage('production.md'),
     /set `maxmemory-policy noeviction` and `appendonly yes` with `CONFIG SET`, then in its configuration/,
@@ -40,7 +40,7 @@ test('a server with data gets the settings of the page: its next restart keeps t
   assert.equal(await server.command('GET', 'order'), 'paid')
 })
 
-test('the password of `default` changes as the page says: replication and the next failover work', async (t) => {
+test("replication and failover still work after the default user's password is changed as the maintenance guide describes", async (t) => {
   const options = { password: 'old', args: ['--masterauth', 'old'] }
   const servers = await startSentinels(t, options, { config: `sentinel auth-pass ${GROUP} old` })
   const { primary, replica, sentinels, hosts } = servers

@@ -14,13 +14,13 @@ const read = (page) => fs.readFileSync(path.join(root, page), 'utf8').replaceAll
 const installation = read('docs/start/installation.md')
 
 for (const page of ['README.md', 'SECURITY.md', 'CHANGELOG.md']) {
-  test(`${page} says what has run where, in the words of the installation page`, () => {
+  test(`${page} lists the tested platforms in the same words as the installation page`, () => {
     const [, sentence] = installation.match(/## What has been tested where (.+?\.) /)
     assert.ok(read(page).includes(sentence), sentence)
   })
 }
 
-test('the oldest TypeScript in the requirements is the oldest with which the typings are tested', () => {
+test('the minimum TypeScript version in the documentation is the oldest one that the typings are tested with', () => {
   const { versionMajorMinor } = require(compilers[0])
   assert.equal(installation.match(/\| TypeScript \(optional\) \| (\S+) or later \|/)?.[1], versionMajorMinor)
 })

@@ -52,17 +52,17 @@ function readWithoutComments(file) {
   return ts.createPrinter({ removeComments: true }).printFile(source)
 }
 
-test('every directive is known', () => {
+test('every "sample:" comment in the documentation uses a known directive', () => {
   const known = withDirective(undefined, 'redis-down', 'stderr', 'excerpt', 'tested-by')
   assert.deepEqual(samples.filter((sample) => !known.includes(sample)).map(titleOf), [])
 })
 
-test(`no sample is wider than ${MAX_COLUMNS} columns`, () => {
+test(`no sample in the documentation is wider than ${MAX_COLUMNS} columns`, () => {
   const isWide = ({ code }) => code.split('\n').some((line) => line.length > MAX_COLUMNS)
   assert.deepEqual(samples.filter(isWide).map(titleOf), [])
 })
 
-test('every excerpt is part of its file', () => {
+test('every code excerpt in the documentation matches the file that it quotes', () => {
   // Excerpts may be indented and wrapped differently, to fit the page.
   const normalize = (code) => code.replaceAll(/\s+|,(?=\s*[)\]}])/g, '')
   const isQuoted = ({ code, name, argument }) =>
@@ -75,7 +75,7 @@ test('every excerpt is part of its file', () => {
   )
 })
 
-test('every test that is named by a sample reads its page', () => {
+test('every test that a "tested-by" comment names really reads that documentation page', () => {
   const isRead = ({ page, argument }) => argument.endsWith('.test.js') && readWithoutComments(argument).includes(page)
   assert.deepEqual(
     withDirective('tested-by')
@@ -89,7 +89,7 @@ for (const [page, file] of [
   ['docs/recipes/token-refresh.md', 'examples/recipes/tables.sql'],
   ['docs/recipes/bullmq.md', '__test__/nestjs/app/recipes.test.ts'],
 ]) {
-  test(`${page} creates its tables as ${file} does`, () => {
+  test(`the CREATE TABLE statements in ${page} match those in ${file}`, () => {
     const listTables = (text) => text.replaceAll(/\s+/g, ' ').match(/CREATE TABLE .*?;/g) ?? []
     const [shown, tested] = [page, file].map(read).map(listTables)
     assert.notEqual(shown.length, 0)
@@ -135,7 +135,7 @@ describe('samples', () => {
   ]) {
     const files = programs.filter((sample) => sample.language === language).map(getSamplePath)
     if (files.length === 0) continue
-    test(`compile: ${language}`, () => {
+    test(`all ${language === 'js' ? 'JavaScript' : 'TypeScript'} samples in the documentation compile`, () => {
       const options = { cwd: workspace.folder, skipLibCheck: true, flags: [...relaxed, ...flags], outDir: 'built' }
       compile('typescript-latest', files, options)
     })
@@ -145,7 +145,7 @@ describe('samples', () => {
     const driver = findDriver(sample)
     if (!driver && isImported(sample)) continue
 
-    test(titleOf(sample), async (t) => {
+    test(`the sample at ${titleOf(sample)} runs as documented`, async (t) => {
       assert.ok(
         driver || !/^export /m.test(sample.code),
         `It exports something, so ${driverFileOf(sample)} must call it.`,

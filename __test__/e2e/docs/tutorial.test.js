@@ -268,7 +268,7 @@ async function loseMajority(reader) {
   assert.equal(fs.readFileSync(path.join(reader.folder, 'orders.txt'), 'utf8'), '')
 }
 
-test('the tutorial works word for word', async (t) => {
+test('following the tutorial step by step produces exactly the output that it shows', async (t) => {
   const { folder } = await makeWorkspace()
   const reader = new Reader(t, folder)
 

@@ -20,7 +20,7 @@ const readFigure = (stdout, row) => Number(stdout.match(new RegExp(`^ ${row} +â”
 
 // The demo mostly waits for its buyers to arrive.
 describe('the demo', { concurrency: true }, () => {
-  test('it fails if the sale with the lock oversells', async () => {
+  test('the flash sale demo exits with an error if the sale with the lock oversells', async () => {
     const { code, stdout, stderr } = await runDemo('no lock', '--memory')
     assert.equal(code, 1)
     assert.ok(readFigure(stdout, 'oversold') > 0)
@@ -28,20 +28,20 @@ describe('the demo', { concurrency: true }, () => {
     assert.doesNotMatch(stdout, /exactly/)
   })
 
-  test('it fails if an update of the stock is lost, although there are enough items for everybody', async () => {
+  test('the flash sale demo exits with an error if a stock update is lost, even when there are enough items for everybody', async () => {
     const { code, stdout, stderr } = await runDemo('no lock', '--memory --items 1000')
     assert.equal(code, 1)
     assert.ok(readFigure(stdout, 'error in the stock') > 0)
     assert.match(stderr, /went wrong: 1000 sold, 1000 expected, [1-9]\d* of 1000 left/)
   })
 
-  test('it fails if buyers are refused although not all items were sold', async () => {
+  test('the flash sale demo exits with an error if buyers are refused before all items are sold', async () => {
     const { code, stderr } = await runDemo('stolen stock', '--memory --buyers 10')
     assert.equal(code, 1)
     assert.match(stderr, /went wrong: 0 sold, 10 expected/)
   })
 
-  test('it fails and shows the error if a buyer fails, although exactly the stock was sold', async () => {
+  test('the flash sale demo fails and prints the error of a failed buyer, even when exactly the stock was sold', async () => {
     const { code, stdout, stderr } = await runDemo('closed client', '--memory --buyers 3 --items 1')
     assert.equal(code, 1)
     assert.equal(readFigure(stdout, 'failed'), 2)
@@ -49,19 +49,19 @@ describe('the demo', { concurrency: true }, () => {
     assert.match(stderr, /went wrong: 1 sold, 1 expected, 0 of 1 left, 2 failed/)
   })
 
-  test('it fails if one of its processes ends during the sale', async () => {
+  test('the flash sale demo exits with an error if one of its processes crashes during the sale', async () => {
     const { code, stderr } = await runDemo('crash', '--memory')
     assert.equal(code, 1)
     assert.match(stderr, /A process of the demo ended with 7/)
   })
 
-  test('it does not claim that the sale without the lock oversold if it did not', async () => {
+  test('the flash sale demo does not claim that the sale without the lock oversold when it did not', async () => {
     const { code, stdout } = await runDemo('none', '--memory --buyers 1')
     assert.equal(code, 0)
     assert.match(stdout, /Without it 1 were: nothing was oversold this time\./)
   })
 
-  test('the node is dead before the last item is sold, however long the kill takes', async () => {
+  test('the flash sale demo kills its Redis node before the last item is sold, however long the kill takes', async () => {
     const { code, stdout, stderr } = await runDemo('slow kill', '--buyers 200 --items 10 --processes 2')
     assert.equal(code, 0, stderr)
     assert.match(stdout, /Redis node 2 of 3 killed, with [1-9]\d* items left/)

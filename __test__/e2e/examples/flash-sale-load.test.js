@@ -40,7 +40,11 @@ for (const [fault, plant, ...failing] of [
     ...[SOLD, TOLD, CHARGED],
   ],
   ['one size is oversold, and another undersold', ({ orders }) => set(orders[0], { variant: 'M' }), SOLD],
-  ['the stocks only add up to zero', ({ stock }) => set(stock, { S: 1, M: -1 }), 'the warehouse is empty'],
+  [
+    'the stocks of the sizes add up to zero without each being zero',
+    ({ stock }) => set(stock, { S: 1, M: -1 }),
+    'the warehouse is empty',
+  ],
   ['a buyer has two orders', ({ orders }) => set(orders[0], { userId: 'buyer-1' }), 'nobody has two orders'],
   [
     'the copies of a request get different orders',
@@ -49,20 +53,24 @@ for (const [fault, plant, ...failing] of [
   ],
   ['a buyer is told of an order that does not exist', ({ outcomes }) => set(outcomes[0], { orderIds: ['x'] }), TOLD],
   [
-    'a buyer gets another final refusal',
+    'a buyer is refused for another reason than "sold out"',
     ({ outcomes }) => set(outcomes[3], { ended: 'KEY_USED' }),
     'every buyer has bought, or heard "sold out"',
   ],
   ['a request ends with a 500', ({ journal }) => journal.answers.push({ status: 500 }), 'refusals are 409 or 503'],
   ['an order stays unpaid', ({ orders }) => set(orders[0], { status: 'reserved' }), 'every order is paid'],
   ['the wrong order is charged', ({ charged }) => charged.splice(0, 1, 'x'), CHARGED],
-  ['the fault comes before the first sale', ({ faults }) => set(faults[0], { from: 0 }), AROUND],
-  ['the fault comes after the last sale', ({ faults }) => set(faults[0], { from: 40, to: 50, repairedAt: 55 }), AROUND],
-  ['the only sale during the fault began before it', ({ outcomes }) => set(outcomes[1], { from: 9 }), AROUND],
-  ['the sale ends before the repair does', ({ faults }) => set(faults[0], { repairedAt: 40 }), AROUND],
+  ['the injected fault comes before the first sale', ({ faults }) => set(faults[0], { from: 0 }), AROUND],
+  [
+    'the injected fault comes after the last sale',
+    ({ faults }) => set(faults[0], { from: 40, to: 50, repairedAt: 55 }),
+    AROUND,
+  ],
+  ['the only sale during the injected fault began before it', ({ outcomes }) => set(outcomes[1], { from: 9 }), AROUND],
+  ['the sale ends before the injected fault is repaired', ({ faults }) => set(faults[0], { repairedAt: 40 }), AROUND],
   ['a process has to be killed', ({ exitCodes }) => exitCodes.push('SIGKILL'), 'processes end when they are told to'],
 ]) {
-  test(`if ${fault}, these checks fail: ${failing.join('; ') || 'none'}`, async () => {
+  test(`the flash sale's load test reports ${failing.length > 0 ? 'exactly the expected failures' : 'no failure'} if ${fault}`, async () => {
     const { checkSale } = await load('flash-sale/run/checks.mjs')
     const sale = createSale()
     plant(sale)
@@ -74,7 +82,7 @@ for (const [fault, plant, ...failing] of [
   })
 }
 
-test('a run against a shop with every bug prints only failed checks, and ends with exit code 1', async (t) => {
+test("the flash sale's load test fails every check and exits with code 1 against a shop with every bug planted", async (t) => {
   const { runLoad } = await load('flash-sale/run/load.mjs')
   const log = t.mock.method(console, 'log', () => {})
   t.mock.method(console, 'error', () => {})

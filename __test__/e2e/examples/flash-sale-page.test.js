@@ -45,7 +45,7 @@ async function startPage() {
   return { child, close, env, page, press }
 }
 
-test('the page of the flash sale', async (t) => {
+test("the flash sale's web page reports the true state of a running sale", async (t) => {
   const { findFault, news } = await load('flash-sale/page/news.js')
   const { child, env, page, press, sql } = await open(t, 'flash-sale', startPage)
   const waitForNews = (expected) =>
@@ -53,16 +53,19 @@ test('the page of the flash sale', async (t) => {
   const isRed = () => findFault(page.seen.sale) !== undefined
   const EXACT = /^Exactly 100 shirts sold, to 100 people\. The other 400 paid nothing\./
 
-  await t.test('says that the sale waits for a frozen warehouse, and that exactly the stock was sold', async () => {
-    await press('change', { name: 'Warehouse', state: 'frozen' })
-    await press('buy', { buyers: 500 })
-    await waitForNews(/^The warehouse is not running/)
-    assert.equal(page.seen.sale.sold, 0)
+  await t.test(
+    "the flash sale's page says that the sale is waiting for a frozen warehouse, and later that exactly the stock was sold",
+    async () => {
+      await press('change', { name: 'Warehouse', state: 'frozen' })
+      await press('buy', { buyers: 500 })
+      await waitForNews(/^The warehouse is not running/)
+      assert.equal(page.seen.sale.sold, 0)
 
-    await press('change', { name: 'Warehouse', state: 'running' })
-    await waitForNews(EXACT)
-    assert.deepEqual([isRed(), page.failure], [false, undefined])
-  })
+      await press('change', { name: 'Warehouse', state: 'running' })
+      await waitForNews(EXACT)
+      assert.deepEqual([isRed(), page.failure], [false, undefined])
+    },
+  )
 
   const { product } = page.seen.sale
   const [first, second] = await sql("SELECT id, user_id FROM orders WHERE variant = 'M' LIMIT 2")
@@ -125,7 +128,7 @@ test('the page of the flash sale', async (t) => {
       verdict: /^1 buyer was promised a shirt\./,
     },
   ]) {
-    await t.test(`turns red with the lock on if ${fault}`, async () => {
+    await t.test(`the flash sale's page shows a failure, even with locking on, if ${fault}`, async () => {
       await plant()
       await waitForNews(verdict)
       assert.equal(isRed(), true)
@@ -134,7 +137,7 @@ test('the page of the flash sale', async (t) => {
     })
   }
 
-  await t.test('turns red without the lock, although nothing is planted', async () => {
+  await t.test("the flash sale's page shows that the shop oversells when locking is off", async () => {
     await press('open', { isLocked: false })
     await press('buy', { buyers: 500 })
     await waitUntil(() => !page.seen.sale.isLocked && page.seen.sale.sold > 100, 'the shop oversells')
@@ -143,14 +146,14 @@ test('the page of the flash sale', async (t) => {
     await press('open', { isLocked: true })
   })
 
-  await t.test('shows and prints the error if a buyer gets a 500', async () => {
+  await t.test("the flash sale's page shows and logs the error if a buyer gets an HTTP 500", async () => {
     await sql('ALTER TABLE orders ADD CHECK (quantity > 1) NOT VALID')
     await press('buy', { buyers: 1 })
     await waitUntil(() => /unexpected response 500/.test(page.failure), 'the page shows the error')
     await waitUntil(() => /unexpected response 500/.test(child.stderr), 'the error is printed')
   })
 
-  await t.test('shows and prints the error if it cannot count the orders', async () => {
+  await t.test("the flash sale's page shows and logs the error if the orders cannot be counted", async () => {
     await sql('ALTER TABLE orders RENAME TO gone')
     await waitUntil(() => /"orders" does not exist/.test(page.failure), 'the page shows the error')
     await waitUntil(() => /"orders" does not exist/.test(child.stderr), 'the error is printed')
@@ -184,7 +187,7 @@ for (const [situation, state, expected] of [
   ['the stock has not been counted', { sold: 100, people: 100, left: 0, waiting: 0 }, /being counted/],
   ['a sale without the lock ends', { isLocked: false, sold: 260, left: 0, waiting: 0 }, /^160 people paid for nothing/],
 ]) {
-  test(`the page's news if ${situation}`, async () => {
+  test(`the flash sale's page shows the right status message when ${situation}`, async () => {
     const { news } = await load('flash-sale/page/news.js')
     assert.match(news(createState(state)).join(' '), expected)
   })

@@ -83,7 +83,7 @@ for (const { orderPath, env, items } of [
   { orderPath: 'withLock', env: { BATCH_ORDERS: 'false' }, items: 10 },
   { orderPath: 'batch', env: {}, items: 100 },
 ]) {
-  test(`${orderPath}: a process dies during a reservation, and a lock node, too: each item is sold and charged once`, async (t) => {
+  test(`the flash sale sells and charges each item once when a process and a Redis node die during a reservation (using ${orderPath})`, async (t) => {
     const { Journal } = await load('shared/journal.mjs')
     const shop = await openShop(t, { items, processes: 3, env })
     const { blocker, client, nodes, sql } = shop
@@ -109,7 +109,7 @@ for (const { orderPath, env, items } of [
     assert.deepEqual(await sql(payments), [{ count: items, refunded: false }])
   })
 
-  test(`${orderPath}: the last item is sold once, after a reservation and then its clean-up were killed`, async (t) => {
+  test(`the flash sale sells the last item once when processes are killed during a reservation and during its clean-up (using ${orderPath})`, async (t) => {
     const { Client } = await load('shared/client.mjs')
     const shop = await openShop(t, { items: 1, processes: 3, env })
     const { applications, blocker, client, sql } = shop
@@ -129,7 +129,7 @@ for (const { orderPath, env, items } of [
     )
   })
 
-  test(`${orderPath}: the last item is sold once, although the warehouse stalls until the shop gives up`, async (t) => {
+  test(`the flash sale sells the last item once when the warehouse stalls until the shop times out (using ${orderPath})`, async (t) => {
     // Without tokens, it depends on the order of two writes whether a size is oversold, so try several.
     const variants = ['XXS', 'XS', 'S', 'M', 'L', 'XL', 'XXL']
     const relay = await startRelay(t)
@@ -152,7 +152,7 @@ for (const { orderPath, env, items } of [
     for (const results of await sales) assert.deepEqual(results.sort(), ['SOLD_OUT', 'bought'])
   })
 
-  test(`${orderPath}: a holder changes no order that a later holder has claimed`, async (t) => {
+  test(`in the flash sale, a stale lock holder cannot change an order that a later holder has claimed (using ${orderPath})`, async (t) => {
     const shop = await openShop(t, { items: 1, env })
     const { blocker, client, sql } = shop
     await sql(`${STOP}; ${STOP_CLEAN_UP}`)
@@ -171,7 +171,7 @@ for (const { orderPath, env, items } of [
     }
   })
 
-  test(`${orderPath}: an order that another holder deletes or creates again gets no wrong answer`, async (t) => {
+  test(`the flash sale gives a buyer no wrong answer when another lock holder deletes or recreates the order (using ${orderPath})`, async (t) => {
     const { client, sql } = await openShop(t, { items: 1, env })
     const interfere = (when, statement) =>
       sql(`
@@ -186,7 +186,7 @@ for (const { orderPath, env, items } of [
     assert.equal(await buyInsistently(client, 'ben', 'L'), 'SOLD_OUT')
   })
 
-  test(`${orderPath}: test-decrement places real orders, and a repeated order reserves nothing`, async (t) => {
+  test(`the flash sale reserves nothing for a repeated order, and its test-decrement endpoint places real orders (using ${orderPath})`, async (t) => {
     const { client, sql } = await openShop(t, { items: 6, env })
     const buy = (changes) =>
       client.post(
@@ -227,7 +227,7 @@ for (const { orderPath, env, items } of [
   })
 }
 
-test('an order that was created long before its reservation is still charged, and a failed charge is logged', async (t) => {
+test('the flash sale logs a failed charge and retries it, even for an order that was created an hour before its reservation', async (t) => {
   const { applications, client, sql } = await openShop(t, { items: 1 })
   await sql(`
     ALTER TABLE orders ALTER created_at SET DEFAULT now() - interval '1 hour';
@@ -241,12 +241,12 @@ test('an order that was created long before its reservation is still charged, an
   assert.deepEqual(await sql('SELECT status FROM orders'), [{ status: 'paid' }])
 })
 
-test('test-decrement does not exist in production', async (t) => {
+test("the flash sale's test-decrement endpoint does not exist in production", async (t) => {
   const { client } = await openShop(t, { items: 1, env: { NODE_ENV: 'production' } })
   assert.equal((await client.post(DECREMENT, { ...SHIRT, requests: 1 })).status, 404)
 })
 
-test('the README shows the order path as it is', () => {
+test("the code excerpts in the flash sale's README match its source files", () => {
   const read = (file) => fs.readFileSync(path.join(__dirname, '../../../examples/flash-sale', file), 'utf8')
   const unindent = (code) => code.replace(/^ +/gm, '')
   const excerpts = [...read('README.md').matchAll(/```[jt]s\n\/\/ (\S+)\n(.+?)```/gs)]

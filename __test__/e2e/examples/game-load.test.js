@@ -37,7 +37,7 @@ async function countTurns(connectionString) {
   return rowCount
 }
 
-test("the game's load test, with every rule broken", async (t) => {
+test("the game's load test detects a planted violation of each of its rules", async (t) => {
   const { startService } = await load('shared/service.mjs')
   const { play, report } = await load('game/run/load.mjs')
   const game = await startService({ main: require.resolve('./planted/game.mjs'), processes: 3 })
@@ -58,17 +58,20 @@ test("the game's load test, with every rule broken", async (t) => {
   }
   const found = await play(game)
 
-  await t.test('turns are still played during a fault that comes late', () => {
+  await t.test("the game's load test keeps playing turns while a node is down, even if the kill comes late", () => {
     assert.ok(turns.atLaunch > turns.atKill)
   })
 
   for (const patience of [1, 20]) {
-    await t.test(`every verdict fails, with a patience of ${patience}`, (t) => {
-      const log = t.mock.method(console, 'log', () => {})
-      assert.equal(report(found, { patience }), 1)
-      const lines = stripVTControlCharacters(log.mock.calls.at(-1).arguments[0]).split('\n')
-      assert.equal(lines.length, VERDICTS.length, 'each verdict needs a planted fault')
-      for (const [i, line] of lines.entries()) assert.match(line, new RegExp(`^ ✖ ${VERDICTS[i].source}`))
-    })
+    await t.test(
+      `every check of the game's load test fails against a broken game, with --patience ${patience}`,
+      (t) => {
+        const log = t.mock.method(console, 'log', () => {})
+        assert.equal(report(found, { patience }), 1)
+        const lines = stripVTControlCharacters(log.mock.calls.at(-1).arguments[0]).split('\n')
+        assert.equal(lines.length, VERDICTS.length, 'each verdict needs a planted fault')
+        for (const [i, line] of lines.entries()) assert.match(line, new RegExp(`^ ✖ ${VERDICTS[i].source}`))
+      },
+    )
   }
 })

@@ -64,7 +64,7 @@ describe("the game's page", () => {
   /** A battle that does not end during a test. */
   const openBattle = (isLocked) => press('open', { isLocked, turns: 100 })
 
-  test('the battle turns red with the lock on, if a player is too many or missing, or shares a place', async () => {
+  test("the game's page shows a failure, even with locking on, if a battle has too many or too few players or two share a seat", async () => {
     await openBattle(true)
     await waitForGreen('battle', /^Ten are in, ten are not/)
     await waitForGreen('rule', /^The lock gives it to one/)
@@ -82,13 +82,13 @@ describe("the game's page", () => {
     await waitForRed('battle', /^9 players are in a battle for ten/)
   })
 
-  test('the battle turns red without the lock, and stays red when it is over', async () => {
+  test("the game's page shows an overfilled battle as a failure when locking is off, even after the battle ends", async () => {
     await press('open', { isLocked: false, turns: 1 })
     await waitForGreen('turns', /^The battle is over/)
     await waitForRed('battle', /players are in a battle for ten|share a place/)
   })
 
-  test('a request that fails is reported as an error, and not as a refusal', async () => {
+  test("the game's page reports a failed withdrawal request as an error, and not as a refusal", async () => {
     await sql('ALTER TABLE withdrawals RENAME officer_id TO planted')
     const response = await press('withdraw')
     await sql('ALTER TABLE withdrawals RENAME planted TO officer_id')
@@ -97,7 +97,7 @@ describe("the game's page", () => {
     await waitForGreen('treasury', /^One withdrawal a day is allowed/)
   })
 
-  test('the treasury turns red if gold is missing, a withdrawal is lost, or the guild withdraws twice', async () => {
+  test("the game's page shows a failure if gold is missing, a withdrawal is lost, or a guild withdraws twice", async () => {
     await press('withdraw')
     await waitForGreen('treasury', /^\w+ has 100 gold\. \w+ asked at the same moment and was refused/)
 
@@ -112,7 +112,7 @@ describe("the game's page", () => {
     await waitForRed('treasury', /more than once in a day/)
   })
 
-  test('the zones turn red if one of them misses its event', async (t) => {
+  test("the game's page shows a failure if a zone misses its scheduled event", async (t) => {
     await waitForGreen('zones', /^All 81 zones/)
     // The game skips a zone whose row is locked.
     await sql('BEGIN')
@@ -121,7 +121,7 @@ describe("the game's page", () => {
     await waitForRed('zones', /^80 of 81 zones/)
   })
 
-  test('the turns stay green if a process is killed, and turn red if a turn is played twice', async () => {
+  test("the game's page shows no failure when a process is killed during a turn, but does when a turn is played twice", async () => {
     await openBattle(true)
     await waitUntil(async () => {
       await press('kill')

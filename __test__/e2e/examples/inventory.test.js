@@ -137,18 +137,18 @@ async function waitUntilOnRedis() {
   }
 }
 
-test('two instances sell exactly the stock with three nodes', async () => {
+test('two instances of the inventory example sell exactly the stock when all three nodes are up', async () => {
   await assertSold(await sendCrowd(), STOCK)
   await waitUntilOnRedis()
 })
 
-test('a buyer sees the sale of a process that does not hold the Redis lock, and sells nothing twice', async () => {
+test('the inventory example does not oversell when a process without the Redis lock changes the stock', async () => {
   const statuses = await sendCrowd((other) => other.query("UPDATE products SET stock = 0 WHERE id = 'book'"))
 
   await assertSold(statuses, 0)
 })
 
-test('a waiting crowd leaves the connection pool free for other requests', async () => {
+test('buyers who wait for a lock in the inventory example leave the database pool free for other requests', async () => {
   await sendCrowd(async () => {
     for (const { order } of instances) {
       const { status } = await withTimeout(120_000, order('mug'), 'an order for another product')
@@ -161,14 +161,14 @@ test('a waiting crowd leaves the connection pool free for other requests', async
 
 // The remaining tests kill nodes, so they come last.
 
-test('two instances sell exactly the stock, and keep using Redis, when one node is killed', async () => {
+test('two instances of the inventory example sell exactly the stock and keep using Redis when one node is killed', async () => {
   const statuses = await sendCrowd(() => cluster.servers[0].kill())
 
   await assertSold(statuses, STOCK)
   await waitUntilOnRedis()
 })
 
-test('two instances sell exactly the stock, and log a warning, when all three nodes are killed', async () => {
+test('two instances of the inventory example sell exactly the stock and log a warning when all three nodes are killed', async () => {
   const statuses = await sendCrowd(async () => {
     await Promise.all(cluster.servers.map((server) => server.kill()))
     await waitUntil(async () => (await countBlocked()) > 1, 'two buyers are inside the lock')

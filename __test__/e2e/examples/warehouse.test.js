@@ -36,7 +36,7 @@ async function openWarehouse(t, WORK_MS) {
   }
 }
 
-test('a cancelled booking is not reported as booked, and takes stock again if it is repeated', async (t) => {
+test('the example warehouse forgets a cancelled booking, and takes stock again if the booking is repeated', async (t) => {
   const { book, readStock } = await openWarehouse(t, 1)
   assert.deepEqual((await book({ anna: 1 }, 2)).body, { anna: 0 })
   assert.deepEqual((await book({ anna: 0 }, 3)).body, {})
@@ -47,7 +47,7 @@ test('a cancelled booking is not reported as booked, and takes stock again if it
   assert.deepEqual((await book({ ben: 1, anna: 1 }, 6)).body, { ben: 0 })
 })
 
-test('a request is refused if a larger token arrives while the warehouse works on it', async (t) => {
+test('the example warehouse refuses a request if a larger fencing token arrives while the request is in progress', async (t) => {
   const { book, readStock, waitForToken } = await openWarehouse(t, 4000)
   const earlier = book({ anna: 1 }, 2)
   await waitForToken(2)
@@ -56,7 +56,7 @@ test('a request is refused if a larger token arrives while the warehouse works o
   assert.equal(await readStock(), 1)
 })
 
-test('a request with a stale token or none is refused, even after a crash of the warehouse', async (t) => {
+test('the example warehouse refuses a request with a stale or missing fencing token, even after a crash', async (t) => {
   const { warehouse, book, waitForToken } = await openWarehouse(t, FOREVER_MS)
   const interrupted = book({ anna: 1 }, 10)
   await waitForToken(10)

@@ -23,14 +23,14 @@ describe('the packed package', () => {
     folder = installed()
   })
 
-  test('holds the licences and the texts for users', () => {
+  test('the npm package contains the licences, the README, the changelog and the security policy', () => {
     const paths = files.map((file) => file.path)
     for (const wanted of ['README.md', 'CHANGELOG.md', 'SECURITY.md', 'LICENSE', 'THIRD_PARTY_LICENSES']) {
       assert.ok(paths.includes(wanted), `${wanted} is missing`)
     }
   })
 
-  test('holds nothing else', () => {
+  test('the npm package contains no unexpected files', () => {
     const belongs =
       /^(index\.(js|d\.ts)|dist\/[\w/.-]+\.(m?js(\.map)?|d\.m?ts)|lib\/[\w/.-]+\.m?ts|lib\/metrics\/(grafana\.json|alerts\.yml)|native\/quorlock\.[\w-]+\.node|docs\/(start|guide|nestjs|recipes|operations|explanation|reference)\/[a-z-]+\.md|docs\/[A-Z]+\.md|examples\/(recipes|three-redis)\/.+|[A-Z_]+(\.md)?|docs\/crates\.cdx\.json|package\.json)$/
     assert.deepEqual(
@@ -39,7 +39,7 @@ describe('the packed package', () => {
     )
   })
 
-  test('holds the code that its pages tell readers to copy', () => {
+  test('the npm package contains the example code that its documentation links to, and no tests', () => {
     const paths = files.map((file) => file.path)
     const linked = linksIn(path.join(folder, 'node_modules/quorlock'))
     const code = linked.filter(({ file }) => /^(?!crates\/).*\.(ts|mjs|lua|example)$/.test(file))
@@ -51,30 +51,30 @@ describe('the packed package', () => {
     )
   })
 
-  test('holds an addon below its budget', () => {
+  test('the native addon in the npm package is below its size limit', () => {
     for (const { path: name, size } of files.filter((file) => file.path.endsWith('.node'))) {
       assert.ok(size < support.sizeLimitBytes, `${name} has ${size} bytes`)
     }
   })
 
-  test('holds an addon without the function that panics, which only tests need', () => {
+  test('the packaged addon does not export panicIn(), which only tests need', () => {
     assert.equal(loadNative().panicIn, undefined)
   })
 
-  test('holds an addon with the functions that src/binding/binding.d.ts names', () => {
+  test('the packaged addon exports exactly what src/binding/binding.d.ts declares', () => {
     const types = fs.readFileSync(path.join(root, 'src/binding/binding.d.ts'), 'utf8')
     const names = [...types.matchAll(/^export declare (?:class|function) (\w+)/gm)].map(([, name]) => name)
     assert.deepEqual(Object.keys(loadNative()).sort(), names.sort())
   })
 
-  test('has no findings of publint, not even suggestions', async () => {
+  test('publint reports nothing about the npm package, not even suggestions', async () => {
     const { publint } = await import('publint')
     const pkgDir = path.join(folder, 'node_modules/quorlock')
     const { messages } = await publint({ pkgDir, pack: false, strict: true })
     assert.deepEqual(messages, [])
   })
 
-  test('has no findings of attw, in any resolution mode', () => {
+  test('"Are the types wrong?" reports no problem with the npm package in any resolution mode', () => {
     const cli = path.join(root, 'node_modules/@arethetypeswrong/cli/dist/index.js')
     const args = [cli, '--format', 'json', '--profile', 'strict', tarball]
     const { analysis, problems } = JSON.parse(execFileSync(process.execPath, args, { encoding: 'utf8', stdio: 'pipe' }))
@@ -82,7 +82,7 @@ describe('the packed package', () => {
     assert.deepEqual(problems ?? {}, {})
   })
 
-  test('installs without dependencies and without scripts', () => {
+  test('the npm package installs without dependencies or install scripts', () => {
     assert.deepEqual(
       fs.readdirSync(path.join(folder, 'node_modules')).filter((name) => !name.startsWith('.')),
       ['quorlock'],

@@ -51,8 +51,10 @@ const valid = { nodes: "'memory'" }
 
 const variable = (options) => `${imports} export const options: WithLockOptions = ${options}`
 
+const PLACES = { call: 'a withLock() call', decorated: 'a @WithLock decorator', variable: 'a WithLockOptions variable' }
+
 for (const compiler of compilers) {
-  describe(compiler, () => {
+  describe(`an editor that uses ${compiler}`, () => {
     let editor
 
     before(async () => {
@@ -65,14 +67,14 @@ for (const compiler of compilers) {
 
     const contexts = { call, decorated, variable }
     for (const [name, textOf] of Object.entries(contexts)) {
-      test(`${name}: the editor offers each option`, async () => {
+      test(`an editor autocompletes the lock options in ${PLACES[name]}`, async () => {
         const { completions } = await editor.ask(textOf('{ | }'))
         for (const option of ['wait', 'deferRelease', 'holdForTtl', 'throwIfLost', 'limit', 'shared']) {
           assert.ok(completions.includes(option), `${option} is not among ${completions}`)
         }
       })
 
-      test(`${name}: a misspelled option gives one error, which has the right name`, async () => {
+      test(`a misspelled option in ${PLACES[name]} gives one compiler error, which suggests the right name`, async () => {
         const ttl = name === 'decorated' ? 'ttl: 5000, ' : ''
         const { errors } = await editor.ask(textOf(`{ ${ttl}waitt: 100 }`))
         assert.equal(errors.length, 1, errors.join('\n'))
@@ -81,7 +83,9 @@ for (const compiler of compilers) {
     }
 
     // TypeScript 7.0 finds no text for options that pass through Pick or Omit.
-    test('a hover shows what each option does', { skip: compiler === 'typescript-latest' }, async () => {
+    test('hovering over any option in an editor shows its documentation', {
+      skip: compiler === 'typescript-latest',
+    }, async () => {
       const silent = []
       for (const [name, call] of Object.entries(calls)) {
         const { completions } = await editor.ask(`${imports} ${call}`)
@@ -95,7 +99,7 @@ for (const compiler of compilers) {
       assert.deepEqual(silent, [])
     })
 
-    test('a hover shows the options by the name that the manual has', async () => {
+    test('hovering over withLock or @WithLock in an editor shows the documented name of the options type', async () => {
       const method = 'withLock<number>(key: LockKey, ttl: number, '
       const { hover } = await editor.ask(`${imports} export const made = redlock.with|Lock('key', 5000, () => 1)`)
       assert.ok(hover.includes(method), hover)

@@ -48,7 +48,7 @@ for (const [entry, folders] of Object.entries({
   'quorlock/nestjs/metrics': inDist('errors metrics nestjs nestjs/metrics options runtime storage'),
   'quorlock/postgres': ['dist', ...inDist('admin calls engine errors events lock options postgres runtime storage')],
 })) {
-  test(`${entry} loads no other package, and only these folders: ${folders.join(', ')}`, () => {
+  test(`requiring ${entry} loads no other package, and only the parts of quorlock that it needs`, () => {
     assert.deepEqual(loadedBy(`require('${entry}')`), { folders, packages: [] })
   })
 }
@@ -63,7 +63,7 @@ describe('for browsers', () => {
   const browser = '--conditions=browser'
   const imported = (code) => node(folder, browser, '--input-type=module', '-e', code)
 
-  test('each entry can be imported, with all its names', () => {
+  test('every entry point can be imported in a browser build, with the same exports as on a server', () => {
     const text = `
       import fs from 'node:fs'
       const { exports } = JSON.parse(fs.readFileSync('node_modules/quorlock/package.json'))
@@ -76,18 +76,18 @@ describe('for browsers', () => {
   })
 
   for (const use of ['Redlock()', 'new Redlock()', 'Redlock.fromEnv()']) {
-    test(`${use} throws`, () => {
+    test(`${use} throws in a browser build, saying that quorlock works on servers only`, () => {
       const code = `import { Redlock } from 'quorlock'; ${use}`
       assert.throws(() => imported(code), /Redlock of quorlock works on servers only/)
     })
   }
 
-  test('tests with jsdom, which call require, get the real package', () => {
+  test('require() loads the real package under the browser condition, as tests with jsdom need', () => {
     assert.equal(node(folder, browser, '-p', "require('quorlock').isLockError(null)"), 'false')
   })
 })
 
-test('observeWithProm uses the prom-client of the project if it gets none', () => {
+test("observeWithProm() uses the project's own prom-client if none is passed", () => {
   const text = `
     import client from 'prom-client'
     import { Redlock } from 'quorlock'
@@ -118,7 +118,7 @@ for (const [how, imports] of Object.entries({
   after: "import * as common from '@nestjs/common'\nimport * as ours from 'quorlock/nestjs'",
   before: "import * as ours from 'quorlock/nestjs'\nimport * as common from '@nestjs/common'",
 })) {
-  test(`quorlock/nestjs, imported ${how} Nest, has the same classes as when it is required, and uses the same Nest`, () => {
+  test(`quorlock/nestjs exports the same classes through import and require when it is imported ${how} Nest`, () => {
     const text = `
       ${imports}
       import { Redlock } from 'quorlock'

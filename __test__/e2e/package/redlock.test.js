@@ -9,7 +9,7 @@ const path = require('node:path')
 const { test } = require('node:test')
 const { node, pack, root, temporaryFolder } = require('./packed')
 
-test('these lines lead to quorlock, and the old line leads back', () => {
+test("the migration guide's package.json lines replace redlock with quorlock, and restoring the old line undoes that", () => {
   const folder = temporaryFolder('migrated')
   const page = fs.readFileSync(path.join(root, 'docs', 'reference', 'migration.md'), 'utf8')
   const [lines] = page.match(/^"quorlock": "file:.+\n"redlock": "file:.+$/m)

@@ -41,7 +41,7 @@ function header(magic, fill, text = '') {
   return file
 }
 
-test('`npm pack` in a clone: npm does not warn of scripts when somebody installs the tarball', async () => {
+test("a tarball from `npm pack` in a clone has no install scripts, and the clone's package.json stays unchanged", async () => {
   const [clone, project] = [temporaryFolder('clone'), temporaryFolder('project')]
   const sources = ['index.js', 'lib', 'packages', 'scripts', 'src', 'crates']
   for (const name of ['package.json', 'Cargo.toml', 'Cargo.lock', ...sources])
@@ -96,7 +96,7 @@ describe('packing a release', () => {
     for (const [platform, content] of Object.entries(addons)) write(platform, content)
   })
 
-  test('makes one tarball with the addons of all platforms that the loader knows', () => {
+  test('the release script packs one tarball with the addons of all supported platforms', () => {
     const elsewhere = release()
     const [tarball, redlock] = fs.readdirSync(elsewhere).sort()
     assert.match(redlock, /^quorlock-redlock-/)
@@ -129,7 +129,7 @@ describe('packing a release', () => {
     assert.equal(scripts, undefined)
   })
 
-  test('makes tarballs in which each link leads to a file, or to one in the repository', () => {
+  test('every link in the release tarballs leads to a packed file or to a file in the repository', () => {
     const elsewhere = release()
     const repository = /^https:\/\/github\.com\/someone\/quorlock\/(?:blob|raw)\/v\d+\.\d+\.\d+\/(.+)/
     for (const tarball of fs.readdirSync(elsewhere)) {
@@ -145,7 +145,7 @@ describe('packing a release', () => {
     }
   })
 
-  test('refuses when one addon is missing', () => {
+  test('the release script fails if the addon of one platform is missing', () => {
     fs.rmSync(path.join(folder, 'quorlock.darwin-x64.node'))
     const elsewhere = temporaryFolder('release')
     const { status, stderr } = pack(elsewhere)
@@ -154,7 +154,7 @@ describe('packing a release', () => {
     assert.deepEqual(fs.readdirSync(elsewhere), [])
   })
 
-  test('refuses without a repository, where the links of the README lead', () => {
+  test("the release script fails without GITHUB_REPOSITORY, which the README's links need", () => {
     const elsewhere = temporaryFolder('release')
     const { status, stderr } = pack(elsewhere, '')
     assert.equal(status, 1)
@@ -163,16 +163,16 @@ describe('packing a release', () => {
   })
 
   for (const [what, platform, content, fault] of [
-    ['of another processor', 'linux-arm64-gnu', addons['linux-x64-gnu'], /is no library for linux-arm64-gnu/],
-    ['of another libc', 'linux-x64-musl', addons['linux-x64-gnu'], /is no library for linux-x64-musl/],
-    ['of another system', 'darwin-arm64', addons['win32-x64-msvc'], /is no library for darwin-arm64/],
+    ['for the wrong processor', 'linux-arm64-gnu', addons['linux-x64-gnu'], /is no library for linux-arm64-gnu/],
+    ['for the wrong libc', 'linux-x64-musl', addons['linux-x64-gnu'], /is no library for linux-x64-musl/],
+    ['for the wrong operating system', 'darwin-arm64', addons['win32-x64-msvc'], /is no library for darwin-arm64/],
     ['that is empty', 'win32-x64-msvc', '', /is no library for win32-x64-msvc/],
-    ['for a newer glibc', 'linux-x64-gnu', elf(62, 'libc.so.6 GLIBC_2.4 GLIBC_2.34'), /needs glibc 2\.34/],
+    ['that needs too new a glibc', 'linux-x64-gnu', elf(62, 'libc.so.6 GLIBC_2.4 GLIBC_2.34'), /needs glibc 2\.34/],
     ['that needs the C runtime of Windows', 'win32-x64-msvc', windows('VCRUNTIME140.dll'), /\+crt-static/],
     ['that is too large', 'linux-x64-gnu', Buffer.alloc(9_000_000), /has 9000000 bytes, the limit is/],
     ['that was built for debugging', 'win32-x64-msvc', windows('panicIn'), /is a debug build/],
   ]) {
-    test(`refuses an addon ${what}`, () => {
+    test(`the release script rejects an addon ${what}`, () => {
       assert.deepEqual(validateAddons(folder), [])
       write(platform, content)
       const problems = validateAddons(folder)

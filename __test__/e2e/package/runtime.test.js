@@ -41,10 +41,11 @@ function write(name, text) {
 
 describe('in Node', () => {
   for (const name of Object.keys(applications)) {
-    test(`${name} locks`, () => assert.equal(node(folder, name), 'true'))
+    test(`the installed package acquires a lock in Node.js from ${name}`, () =>
+      assert.equal(node(folder, name), 'true'))
   }
 
-  test('require and import give the same classes', () => {
+  test('require and import give the same exports for each entry point', () => {
     write(
       'both.mjs',
       `import { createRequire } from 'node:module'
@@ -62,7 +63,7 @@ describe('in Node', () => {
     assert.equal(node(folder, 'both.mjs'), '[]')
   })
 
-  test('only the entries and package.json can be loaded', () => {
+  test("the package's internal files cannot be required, but its package.json can", () => {
     write(
       'deep.cjs',
       `for (const name of ['index.js', 'dist/redlock.js', 'dist/metrics/prom.js', 'dist/nestjs/redlock.module.js']) {
@@ -82,7 +83,7 @@ describe('without its native file', () => {
     import: `import('quorlock').catch((error) => { ${report} })`,
   }
 
-  test('require and import give an error that names the platform, and that a program can catch', () => {
+  test('loading the package without its native addon throws a catchable error that names the platform', () => {
     const broken = installed()
     fs.rmSync(path.join(broken, 'node_modules/quorlock/native'), { recursive: true })
     for (const program of Object.values(programs)) {
@@ -107,7 +108,7 @@ describe('packed by the Dockerfile', () => {
     return clone
   }
 
-  test('it has all files, keeps the binaries of other platforms, and locks', async (t) => {
+  test('the package that the Dockerfile builds has all files, keeps the binaries of other platforms, and acquires a lock', async (t) => {
     const { addonPath, isAddonFresh } = await import('../../../scripts/support/addon.mjs')
     if (!isAddonFresh()) return t.skip('there is no optimised addon that is newer than its sources')
     const clone = copyContext()
@@ -140,7 +141,7 @@ describe('bundled with an application and minified, with the usual loader for .n
   const bundlers = {
     esbuild: (entry, target) => esbuild('as CommonJS', entry, path.join(target, 'bundle.js')),
 
-    'esbuild, as an ES module': (entry, target) => esbuild('as an ES module', entry, path.join(target, 'bundle.mjs')),
+    'esbuild as an ES module': (entry, target) => esbuild('as an ES module', entry, path.join(target, 'bundle.mjs')),
 
     async webpack(entry, target) {
       const stats = await promisify(requireTool('webpack'))({
@@ -196,12 +197,12 @@ describe('bundled with an application and minified, with the usual loader for .n
 
   for (const [bundler, bundle] of Object.entries(bundlers)) {
     for (const name of Object.keys(applications)) {
-      test(`${bundler}: ${name} locks`, async (t) => {
+      test(`${name} acquires a lock after it is bundled and minified with ${bundler}`, async (t) => {
         assert.equal(await runBundled(t, bundle, name), 'true')
       })
     }
 
-    test(`${bundler}: errors and locks keep their names, and every copy of the package recognizes the errors`, async (t) => {
+    test(`errors and locks keep their class names, and another copy of quorlock recognizes the errors, after minifying with ${bundler}`, async (t) => {
       const unbundled = JSON.stringify(path.join(folder, 'node_modules/quorlock'))
       fs.writeFileSync(path.join(folder, 'names.cjs'), printNames.replace('UNBUNDLED', unbundled))
       assert.deepEqual(JSON.parse(await runBundled(t, bundle, 'names.cjs')), {
@@ -214,7 +215,7 @@ describe('bundled with an application and minified, with the usual loader for .n
   }
 })
 
-test("Vite's development server gives the browser a page that imports quorlock, and the other packages of the page", async (t) => {
+test("Vite's development server still serves a page's dependencies when the page imports quorlock", async (t) => {
   const { createServer } = await import(requireTool.resolve('vite'))
   const root = fs.mkdtempSync(`${folder}-page-`)
   fs.cpSync(path.join(folder, 'node_modules'), path.join(root, 'node_modules'), { recursive: true })
@@ -265,7 +266,9 @@ describe('in other runtimes', () => {
     ['Bun', '@oven/bun-linux-x64/bin/bun'],
     ['Deno', '@deno/linux-x64-glibc/deno', 'run', '--allow-ffi', '--allow-read', '--allow-env'],
   ]) {
-    test(`${name} locks on memory nodes and on Redis, and releases at its end what it holds`, { skip }, async (t) => {
+    test(`locking works in ${name}, in memory and on Redis, and held locks are released when the process exits`, {
+      skip,
+    }, async (t) => {
       const server = await RedisServer.start()
       t.after(() => server.stop())
       write('locks.mjs', script)

@@ -32,7 +32,7 @@ for (const [entry, { require: files }] of Object.entries(entries).filter(([name]
   describe(`the declarations of ${path.posix.join('quorlock', entry)}`, () => {
     const read = () => fs.readFileSync(path.join(project, 'node_modules', 'quorlock', files.types), 'utf8')
 
-    test('document every export and each of its members', () => {
+    test(`the typings of ${path.posix.join('quorlock', entry)} document every export and each of its members`, () => {
       const undocumented = [...collectDocs(read())].filter(([, { text }]) => text === '')
       assert.deepEqual(
         undocumented.map(([name]) => name),
@@ -40,7 +40,7 @@ for (const [entry, { require: files }] of Object.entries(entries).filter(([name]
       )
     })
 
-    test('have an example for every function and every method of a class or a lock', () => {
+    test(`the typings of ${path.posix.join('quorlock', entry)} have an example for every function and method that users call`, () => {
       const lacking = [...collectDocs(read())].filter(
         ([, { text, isCalled }]) => isCalled && !text.includes('@example'),
       )
@@ -50,7 +50,7 @@ for (const [entry, { require: files }] of Object.entries(entries).filter(([name]
       )
     })
 
-    test('import no optional package but those that the entry needs anyway', () => {
+    test(`the typings of ${path.posix.join('quorlock', entry)} import no optional package that the entry point does not need`, () => {
       const imported = ts.preProcessFile(read()).importedFiles.map(({ fileName }) => fileName)
       const isNeeded = (name) =>
         name.endsWith('../index.js') || (entry.startsWith('./nestjs') && name.startsWith('@nestjs/'))

@@ -25,7 +25,7 @@ describe('the types of the installed package', () => {
   })
 
   for (const compiler of compilers) {
-    test(`${compiler}, nodenext: the compiled programs run, also where it has replaced \`await using\``, () => {
+    test(`programs that use the package compile with ${compiler} for nodenext and run, including a downlevelled "await using"`, () => {
       const outDir = path.join(folder, compiler)
       compile(compiler, [...programs.esm, ...programs.commonjs], { cwd: folder, outDir })
       assert.doesNotMatch(fs.readFileSync(path.join(outDir, 'import.mjs'), 'utf8'), /^\s*await using/m)
@@ -34,14 +34,15 @@ describe('the types of the installed package', () => {
       }
     })
 
-    test(`${compiler}, node16`, () => {
+    test(`programs that use the package compile with ${compiler} and node16 module resolution`, () => {
       compile(compiler, [...programs.esm, ...programs.commonjs], { cwd: folder, modules: 'node16' })
     })
 
     // A bundler has no settings for CommonJS files.
-    test(`${compiler}, bundler`, () => compile(compiler, programs.esm, { cwd: folder, modules: 'bundler' }))
+    test(`programs that use the package compile with ${compiler} and bundler module resolution`, () =>
+      compile(compiler, programs.esm, { cwd: folder, modules: 'bundler' }))
 
-    test(`${compiler}, skipLibCheck, beside the types of pg`, () => {
+    test(`a program that uses the package together with the types of pg compiles with ${compiler}`, () => {
       compile(compiler, programs.besideOthers, { cwd: folder, skipLibCheck: true })
     })
   }
@@ -61,7 +62,7 @@ describe('the types in a project without @types/node', () => {
   })
 
   for (const compiler of compilers) {
-    test(`${compiler}, with skipLibCheck`, () => {
+    test(`a project without @types/node compiles against the package with ${compiler} and skipLibCheck`, () => {
       compile(compiler, ['plain.mts'], { cwd: folder, skipLibCheck: true, types: [] })
     })
   }
@@ -69,7 +70,7 @@ describe('the types in a project without @types/node', () => {
 
 describe('the types beside those of prom-client, OpenTelemetry and Nest', () => {
   for (const compiler of compilers) {
-    test(compiler, () => {
+    test(`the package's types are compatible with those of prom-client, OpenTelemetry and Nest under ${compiler}`, () => {
       const cwd = path.join(root, '__test__/integration/metrics')
       compile(compiler, ['typed.mts'], { cwd, skipLibCheck: true, flags: ['--experimentalDecorators'] })
     })

@@ -13,13 +13,13 @@ const { parsePackReport } = require('../../../scripts/support/npm-pack.cjs')
 const { RedisServer } = require('../../../testbed/redis-server')
 const { pack, root, temporaryFolder } = require('./packed')
 
-test('the report of `npm pack` is read in the formats of npm 10 and 11, and of npm 12', () => {
+test('the scripts can parse the JSON output of "npm pack" from npm 10, 11 and 12', () => {
   const report = { name: 'quorlock', filename: 'quorlock-0.1.0.tgz' }
   assert.deepEqual(parsePackReport(JSON.stringify([report])), report)
   assert.deepEqual(parsePackReport(JSON.stringify({ quorlock: report })), report)
 })
 
-test('the smoke test passes, and locks on the server that it is given', async (t) => {
+test('the release smoke test passes, and acquires locks on the server that it is given', async (t) => {
   const server = await RedisServer.start()
   t.after(() => server.stop())
 
@@ -35,14 +35,14 @@ test('the smoke test passes, and locks on the server that it is given', async (t
 describe('a pinned download', () => {
   const sha256 = createHash('sha256').update('expected').digest('hex')
 
-  test('is written if its checksum matches', async () => {
+  test('a downloaded file is saved if its checksum matches the pinned one', async () => {
     const { download } = await import('../../../scripts/support/download.mjs')
     const file = path.join(temporaryFolder('download'), 'file')
     await download({ url: 'data:,expected', sha256 }, file)
     assert.equal(fs.readFileSync(file, 'utf8'), 'expected')
   })
 
-  test('is refused if its content has changed', async () => {
+  test('a downloaded file is rejected and not saved if its checksum differs from the pinned one', async () => {
     const { download } = await import('../../../scripts/support/download.mjs')
     const file = path.join(temporaryFolder('download'), 'file')
     await assert.rejects(download({ url: 'data:,changed', sha256 }, file), /has the SHA-256 checksum/)

@@ -13,7 +13,7 @@ const { waitFor } = require('../../../testbed/wait')
 
 const cluster = useCluster(3)
 
-test('three processes run each tick once', async (t) => {
+test('with the documented node-cron recipe, only one of three processes executes each scheduled run', async (t) => {
   const { folder } = await makeWorkspace()
   const { code } = readSamples(['docs/guide/scheduled-jobs.md']).find(({ name }) => name === 'report.mjs')
   const file = path.join(folder, 'cron.js')

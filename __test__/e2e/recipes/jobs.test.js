@@ -30,12 +30,14 @@ const manyOf = (request, length = 30) => Array.from({ length }, (_, i) => reques
 /**
  * How each recipe is tested:
  *
+ * - `recipe`: its name in the titles of the tests
  * - `requests`: the arguments of each call in the crowd. The tests with one call use the first
  * - `result` reads what the calls have left. After one call it must equal `once`, and after the crowd
  *   `all`, or else `once`
  */
 const jobs = {
   accessToken: {
+    recipe: 'OAuth refresh',
     requests: manyOf(() => ['ann']),
     result: async ({ query, outside }) => [
       outside.rotations.ann,
@@ -44,6 +46,7 @@ const jobs = {
     once: [1, 'ann 1', false],
   },
   token: {
+    recipe: 'shared API token',
     requests: manyOf(() => []),
     // After a crash, a second token may be needed. The newest one stays.
     result: async ({ query, outside: { tokens } }) => {
@@ -53,6 +56,7 @@ const jobs = {
     once: [true, true],
   },
   askPartner: {
+    recipe: 'API concurrency limit',
     requests: manyOf(() => ['how are you?']),
     result: ({ outside, succeeded }) => [succeeded, outside.mostAtOnce <= 5],
     once: [1, true],
@@ -152,7 +156,7 @@ describe('recipes', () => {
   }
 
   for (const name of Object.keys(jobs)) {
-    test(`${name}: one call`, async () => {
+    test(`the ${jobs[name].recipe} recipe leaves the expected result after a single call`, async () => {
       const { effects } = await call(replicas[0], 'whole', name, jobs[name].requests[0], { 'stop-after': 'Infinity' })
       assert.ok(effects > 0 && effects <= EFFECTS, `${name} has ${effects} effects`)
       assert.deepEqual(await resultOf(name, 'whole'), jobs[name].once)
@@ -161,7 +165,7 @@ describe('recipes', () => {
   }
 
   for (const [name, { requests, once, all = once }] of Object.entries(jobs)) {
-    test(`${name}: a crowd`, async () => {
+    test(`the ${jobs[name].recipe} recipe leaves the expected result after many concurrent and repeated calls to three processes`, async () => {
       const calls = [...requests, ...requests.slice(0, 20)].map((args, i) => call(replicas[i % 3], 'crowd', name, args))
       const answers = await Promise.all(calls)
       assert.ok(answers.every(({ status }) => status !== 500))
@@ -170,12 +174,12 @@ describe('recipes', () => {
     })
   }
 
-  test('profile: if the token expires meanwhile, all calls succeed with the next one', async () => {
+  test('with the shared API token recipe, all concurrent calls succeed with a new token when the old one expires', async () => {
     const answers = manyOf((i) => call(replicas[i % 3], 'crowd', 'profile', [`customer-${i}`]))
     for (const { result } of await Promise.all(answers)) assert.equal(result.status, 200)
   })
 
-  test('accessToken: the job finishes a refresh whose answer was lost, and a revoked tenant must connect again', async () => {
+  test('the OAuth refresh recipe completes a refresh whose response was lost, and answers 401 for a revoked tenant', async () => {
     const ask = (name, ...args) => call(replicas[0], 'whole', name, args)
     assert.equal((await ask('accessToken', 'bob')).status, 500)
     await tick('finishRefreshes', "SELECT refresh = 'bob 1' FROM connections WHERE tenant = 'bob'")
@@ -185,7 +189,7 @@ describe('recipes', () => {
   })
 
   for (const [fate, sandboxes] of Object.entries({ killed, frozen })) {
-    test(`a process is ${fate} after any effect, and each request is repeated at once`, async (t) => {
+    test(`the recipes recover when a process is ${fate} after any of its side effects and the request is retried elsewhere`, async (t) => {
       const { child, ...victim } = replicas[fate === 'killed' ? 1 : 2]
       const stopped = []
       for (const [name, { requests }] of Object.entries(jobs)) {
@@ -206,9 +210,12 @@ describe('recipes', () => {
       }
       await Promise.all(stopped.map(({ name, sandbox }) => repeat(name, sandbox)))
       for (const { name, sandbox } of stopped) {
-        await t.test(`${name}, ${sandbox}`, async () => {
-          assert.deepEqual(await resultOf(name, sandbox), jobs[name].once)
-        })
+        await t.test(
+          `the ${jobs[name].recipe} recipe leaves the expected result when its process is ${fate} after side effect ${sandboxes.indexOf(sandbox) + 1}`,
+          async () => {
+            assert.deepEqual(await resultOf(name, sandbox), jobs[name].once)
+          },
+        )
       }
     })
   }

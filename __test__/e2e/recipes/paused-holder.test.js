@@ -64,11 +64,11 @@ for (const [name, start, words] of [
       return 2 * rounds - (await query('SELECT value FROM counter')).value
     }
 
-    test('without the statement, an update is lost', async (t) => {
+    test(`an update in ${name} is lost when a lock holder freezes in a transaction that takes no database lock`, async (t) => {
       assert.equal(await countLostUpdates(t, undefined, 1), 1)
     })
 
-    test('with the statement, none is', async (t) => {
+    test(`no update in ${name} is lost when a lock holder freezes in a transaction that takes the documented database lock`, async (t) => {
       assert.equal(await countLostUpdates(t, page.match(words)[0], ROUNDS), 0)
     })
   })

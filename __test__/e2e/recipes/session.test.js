@@ -16,7 +16,7 @@ before(async () => {
 })
 
 for (const platform of ['Express', 'Fastify']) {
-  test(`${platform}: no item is lost, even if handlers fail, clients leave and others only read`, async (t) => {
+  test(`the session lock recipe loses no change on ${platform}, even if handlers fail, clients disconnect or other requests only read`, async (t) => {
     const child = new Child(path.join(built, 'sessions.js'), { args: [platform, ...cluster.urls] })
     t.after(() => child.stop())
     const urls = await child.message(Array.isArray, 120_000)

@@ -114,14 +114,14 @@ for (const [name, start] of Object.entries(stores)) {
       store = await start(suite)
     })
 
-    test('one holder can read and write several times', async () => {
+    test(`the documented fencing check for ${name} lets one holder read and write several times`, async () => {
       await store.create(1, 100)
       assert.equal(await store.read(1, 9), 100)
       for (const stock of [99, 98, 98]) assert.equal(await store.write(1, 9, stock), true)
       assert.equal(await store.read(1, 9), 98)
     })
 
-    test('after the read of a later holder, the reads and writes of an earlier one are refused', async () => {
+    test(`the documented fencing check for ${name} refuses an earlier holder once a later holder has read`, async () => {
       await store.create(2, 100)
       assert.equal(await store.read(2, 9), 100)
       assert.equal(await store.read(2, 10), 100)
@@ -130,7 +130,7 @@ for (const [name, start] of Object.entries(stores)) {
       assert.equal(await store.read(2, 10), 100)
     })
 
-    test('the token of a fallback is refused', async () => {
+    test(`the documented fencing check for ${name} refuses the token of a fallback lock`, async () => {
       await store.create(3, 100)
       assert.equal(await store.read(3, -1), null)
       assert.equal(await store.write(3, -1, 1), false)

@@ -10,10 +10,13 @@ const COUNT = process.env.CI ? 30 : 8
 const STEPS = 25
 
 for (const fencing of [false, true]) {
-  describe(`random histories on three Redis, ${fencing ? 'with' : 'without'} tokens`, { concurrency: true }, () => {
+  describe(`random sequences of calls on three Redis servers, ${fencing ? 'with' : 'without'} fencing tokens`, {
+    concurrency: true,
+  }, () => {
     const cluster = useCluster(3)
     for (let seed = 1; seed <= COUNT; seed += 1) {
-      test(`history ${seed}`, () => check(seed, () => onServers(cluster.urls, fencing), STEPS))
+      test(`a random sequence of lock calls on real servers behaves as the reference model predicts (seed ${seed})`, () =>
+        check(seed, () => onServers(cluster.urls, fencing), STEPS))
     }
   })
 }

@@ -10,7 +10,7 @@ const { startProcesses } = require('./processes')
 const PROCESSES = 4
 const TIMES = 1000
 
-test('4 processes add 1 to a counter 1,000 times each, while a node is killed and restarted', async (t) => {
+test('no update is lost when four processes each increment a counter 1,000 times while a node is killed and restarted', async (t) => {
   // With the append-only file, a restarted node still has its keys. Without them it could vote twice for one key.
   const nodeOptions = { appendonly: true }
   const processes = await startProcesses(t, 'increment.js', PROCESSES, { times: TIMES }, nodeOptions)

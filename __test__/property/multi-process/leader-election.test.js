@@ -17,7 +17,7 @@ const SCRIPT = path.join(__dirname, 'fixtures', 'candidate.js')
 /** Microseconds of the monotonic clock, which all processes of a machine share. */
 const now = () => Number(process.hrtime.bigint() / 1000n)
 
-test('there is always a next leader, and no leader acts after its successor has begun', async (t) => {
+test('a new leader is elected after a crash, a freeze, an outage and a shutdown, and the terms of leaders never overlap', async (t) => {
   const { servers, urls } = await startCluster(t, 3)
   const acts = []
   const start = () => {
@@ -66,7 +66,7 @@ test('there is always a next leader, and no leader acts after its successor has 
   assert.ok(new Set(tokens).size >= 5, 'each fault has ended a term')
 })
 
-test('a process that can never lead is told why', async (t) => {
+test('runAsLeader() rejects if its key holds other data, and warns if the password is wrong', async (t) => {
   const server = await startServer(t, { password: 'right' })
   const urlWith = (password) => `redis://:${password}@127.0.0.1:${server.port}`
   await server.command('HSET', 'leader', 'name', 'Ann')

@@ -57,14 +57,18 @@ async function run(t, mode) {
   return { lost, refused, left, added }
 }
 
-test('with tokens, a store loses nothing when suspended processes write late', { skip }, async (t) => {
+test('a store that checks fencing tokens loses no update when suspended processes write after their lock has expired', {
+  skip,
+}, async (t) => {
   const { lost, refused, left, added } = await run(t, 'fenced')
   assert.deepEqual(lost, [])
   assert.deepEqual([...left].toSorted(), added.toSorted())
   assert.ok(refused > 0, 'no process wrote late, so the test shows nothing')
 })
 
-test('without tokens, late writes delete what others have added', { skip }, async (t) => {
+test('a store without fencing tokens loses updates when suspended processes write after their lock has expired', {
+  skip,
+}, async (t) => {
   const { lost } = await run(t, 'plain')
   assert.ok(lost.length > 0, 'no process wrote late, so the test shows nothing')
 })

@@ -152,7 +152,7 @@ function askedAt({ id, holder }) {
 }
 
 for (const fencing of [false, true]) {
-  test(`a lock comes to the last server as soon as that is free, ${fencing ? 'with' : 'without'} tokens`, async (t) => {
+  test(`a lock that two of three servers granted is copied to the third as soon as the key is free there, ${fencing ? 'with' : 'without'} fencing tokens`, async (t) => {
     const { cluster } = await startServersWithClocks(t)
     const redlock = await connectAllNodes(t, cluster.urls, { fencing })
     const [key, last] = [uniqueKey(), cluster.servers[2]]
@@ -165,6 +165,6 @@ for (const fencing of [false, true]) {
     await lock.release()
   })
 
-  const name = `one server fails again and again, ${fencing ? 'with' : 'without'} tokens: each lock has one holder`
+  const name = `a lock that is on all three servers keeps a single holder while one server keeps losing keys, ${fencing ? 'with' : 'without'} fencing tokens`
   test(name, { skip: getClockSkipReason() }, (t) => run(t, fencing))
 }

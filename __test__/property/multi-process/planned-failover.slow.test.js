@@ -65,7 +65,7 @@ const isPrimary = async (server) => (await server.command('ROLE'))[0] === 'maste
 const isInSync = async (server) => (await server.command('INFO', 'replication')).includes('master_link_status:up')
 
 describe('planned failovers', { concurrency: true }, () => {
-  test('SENTINEL FAILOVER', async (t) => {
+  test('no lock is lost, held twice or left blocked when SENTINEL FAILOVER runs under load', async (t) => {
     const { primary, replica, sentinels, hosts } = await startSentinels(t)
     // Under load, Sentinel must not give up on a promotion, which these tests otherwise let it do after a second.
     for (const sentinel of sentinels) await sentinel.command('SENTINEL', 'SET', GROUP, 'failover-timeout', 10_000)
@@ -82,7 +82,7 @@ describe('planned failovers', { concurrency: true }, () => {
 
   // With TAKEOVER, the replica does not wait until it has all that the primary has done.
   for (const mode of [[], ['TAKEOVER']]) {
-    test(['CLUSTER FAILOVER', ...mode].join(' '), async (t) => {
+    test(`no lock is lost, held twice or left blocked when ${['CLUSTER FAILOVER', ...mode].join(' ')} runs under load`, async (t) => {
       const { servers } = await startSharded(t)
       const keyPrefix = '{locks}:'
       const owner = await findSlotOwner(servers, keyPrefix)

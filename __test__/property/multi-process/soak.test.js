@@ -11,7 +11,9 @@ const { Child } = require('../../../testbed/child')
 const seconds = Number(process.env.QUORLOCK_SOAK_SECONDS ?? 6)
 const seed = Number(process.env.QUORLOCK_SOAK_SEED ?? Math.floor(Math.random() * 2 ** 32))
 
-test(`${seconds} s of random work leave nothing behind`, { timeout: (seconds + 60) * 1000 }, async (t) => {
+test(`${seconds} s of random lock calls leak no keys, memory, timers or sockets`, {
+  timeout: (seconds + 60) * 1000,
+}, async (t) => {
   t.diagnostic(`QUORLOCK_SOAK_SEED=${seed}`)
   const child = new Child(path.join(__dirname, 'soak.js'), {
     args: [seconds, seed],

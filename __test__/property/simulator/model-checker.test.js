@@ -15,20 +15,20 @@ before(async () => {
 
 const search = (scope) => runCommand('node', ['scripts/model-check.mjs', scope])
 
-test('without the restart guard, the search finds two holders, and says which condition does not hold', async () => {
+test('the model checker finds two holders when the restart guard is off, and names the violated assumption', async () => {
   const { code, output } = await search('late=1 restarts=1 guard=0 step=250')
   assert.equal(code, 1, output)
   assert.match(output, /^ +\d+\. +\d+ ms {2}server \d restarts without its data$/m)
   assert.match(output, /a condition of docs\/explanation\/guarantees\.md does not hold: "No server loses keys"/)
 })
 
-test('an unknown word is refused with the list of all words', async () => {
+test('the model checker rejects an unknown parameter and lists the valid ones', async () => {
   const { code, output } = await search('lost=1')
   assert.equal(code, 2, output)
   assert.match(output, /`lost` is unknown[\s\S]*\n +late=0 +how many requests arrive late or never/)
 })
 
-test('each rule and condition is a sentence of the documentation', () => {
+test('every rule and assumption of the model checker appears word for word in the documentation', () => {
   const words = (text) =>
     text
       .replaceAll(/[*`]|\/\/!|\[|\]/g, '')

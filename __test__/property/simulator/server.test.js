@@ -56,13 +56,15 @@ function compare(mutant) {
   })
 }
 
-test('a simulated server does what a real one does', { skip }, async () => {
+test("the simulator's Redis server gives the same replies as a real one", { skip }, async () => {
   const { code, said } = await compare('')
   assert.equal(code, 0, said)
 })
 
 for (const mutant of mistakes) {
-  test(`a server that makes this mistake is found out: ${mutant}`, { skip }, async () => {
+  test(`the comparison with a real Redis server detects the bug ${mutant} when it is planted in the simulated server`, {
+    skip,
+  }, async () => {
     const { code, stdout, said } = await compare(mutant)
     assert.equal(code, 1, said)
     assert.match(stdout, /^seed \d+: /)
