@@ -54,7 +54,7 @@ class Child {
   async message(matches = () => true, deadline = 20_000) {
     const find = () => this.#messages.findIndex(matches)
     await waitFor(() => find() >= 0 || this.#exited, { deadline, every: 2, what: 'a message of the child' })
-    if (find() < 0) throw new Error(`the child ended instead of saying so: ${this.stderr}`)
+    if (find() < 0) throw new Error(`the child process ended before it sent the expected message: ${this.stderr}`)
     return this.#messages.splice(find(), 1)[0]
   }
 

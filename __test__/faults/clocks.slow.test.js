@@ -1,7 +1,7 @@
 'use strict'
 
-// Wall clocks jump or run at another rate. A clock of one node, or of any client, changes nothing. If two nodes are ahead,
-// a lock may have two holders, but their tokens differ. If two are behind, the locks of dead holders last longer.
+// Wall clocks jump or drift. A wrong clock on one node, or on any client, has no effect. If two nodes are ahead, a lock
+// may get two holders, but their fencing tokens differ. If two are behind, the locks of dead holders last longer.
 
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
@@ -80,7 +80,7 @@ describe('the clock of one node is wrong', { concurrency: true, skip }, () => {
     clocks[0].step(MINUTE)
     clocks[2].step(-MINUTE)
     await connectAllNodes(t, cluster.urls, { fencing: false })
-    // Tests beside this one cause warnings, too.
+    // Concurrent tests cause warnings too.
     const hasWarned = (text) => warned.some((one) => new RegExp(`^${text} this process's$`).test(one))
     await waitFor(() => hasWarned(`${ahead}: the server's clock is (59|6\\d)\\.\\d s ahead of`))
     await waitFor(() => hasWarned(`${behind}: the server's clock is (59|6\\d)\\.\\d s behind`))
@@ -128,7 +128,7 @@ describe('the clocks of several nodes are wrong', { concurrency: true, skip }, (
     assert.equal(next.isHeld, true)
     assert.equal(await lock.release(), 'expired')
     assert.equal(await next.release(), 'released')
-    // The clocks are right again, a minute before the last token.
+    // Correcting the clocks puts them a minute behind the last token.
     for (const clock of clocks) clock.real()
     const last = await other.acquire(key, 5000, { wait: 5000 })
     assert.ok(last.fencingToken > next.fencingToken, `${last.fencingToken} after ${next.fencingToken}`)
@@ -142,7 +142,7 @@ describe('the clocks of several nodes are wrong', { concurrency: true, skip }, (
       const { cluster, clocks, other, key } = await setUp(t, { fencing, maxTtl: 5000 })
       await lockByHand(cluster.servers, key, 2000)
       for (const clock of clocks.slice(1)) clock.step(-MINUTE)
-      // The error knows the remaining time if the nodes have told it before the wait is over.
+      // The error has the remaining time only if the nodes have reported it before the wait ends.
       const refused = async () => {
         const error = await other.acquire(key, 5000, { wait: 1500 }).catch((error) => error)
         return error.code === 'ERR_LOCK_CONTENDED' && error.votes.some(({ remaining }) => remaining > MINUTE / 2)
@@ -211,7 +211,7 @@ test('locks and fencing tokens stay correct when the clocks of the clients are w
   clocks[0].step(YEARS)
   clocks[1].step(-YEARS)
   const contenders = await Contenders.start(t, cluster.urls, {
-    ttl: 20_000, // No process stands still for so long.
+    ttl: 20_000, // No process stalls for this long.
     options: { fencing: true },
     env: (i) => clocks[i].env,
   })
@@ -227,10 +227,10 @@ test('locks and fencing tokens stay correct when the clocks of the clients are w
   const { holds, faults, outcomes } = await contenders.end({ expected })
   assert.deepEqual(faults, [])
   for (const { lost } of outcomes) assert.equal(lost, 0)
-  // An id begins with the time of its process.
+  // A lock ID begins with the time on its process's clock.
   const years = holds.map(({ id }) => new Date(Number.parseInt(id.slice(0, 12), 16)).getFullYear())
   assert.ok(Math.max(...years) - Math.min(...years) >= 19, 'the clocks were right: the test shows nothing')
-  // Nodes ignore times that are far from their own, so each token is of about this time.
+  // Nodes ignore timestamps that are far from their own clock, so every token is close to the real time.
   const now = Date.now() * 1000
   for (const { token } of holds) assert.ok(Math.abs(token - now) < 60 * MINUTE * 1000, `${token}, now ${now}`)
 })

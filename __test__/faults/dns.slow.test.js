@@ -1,7 +1,7 @@
 'use strict'
 
-// The name of a node is missing, changes its address, or is never resolved. Other nodes, the event loop, `close()` and the
-// end of the process do not wait for it.
+// A node's host name does not exist, changes its address, or takes forever to resolve. This must not delay the other
+// nodes, the event loop, `close()` or the exit of the process.
 // Cases from other projects: kubernetes/kubernetes#56903, kubernetes/kubernetes#125467, nodejs/node#8436,
 // argoproj/argo-cd#6336, redisson/redisson#1178, helm/charts#12851
 
@@ -19,12 +19,12 @@ const { uniqueKey } = require('../helpers/quorlock')
 const { sleep, measureCall, waitFor, withTimeout } = require('../../testbed/wait')
 
 const SCRIPT = path.join(__dirname, 'fixtures/dns-client.js')
-/** Only for this process: others may run the same test at the same time. */
+/** An address that is unique to this process, because other processes may run the same test at the same time. */
 const RESOLVER = `127.53.${Math.floor(process.pid / 254) % 256}.${(process.pid % 254) + 1}`
 const hasNamespaces = spawnSync('unshare', ['--mount', 'mount', '--bind', '/dev/null', '/etc/hosts']).status === 0
 const skip = !hasNamespaces && 'a mount namespace takes root: lost-data.test.js changes the server behind an address'
 
-/** A process with its own /etc/hosts, which has the lines `hosts`, and /etc/resolv.conf, which names `nameservers`. */
+/** A client process with a private /etc/hosts (the lines in `hosts`) and /etc/resolv.conf (`nameservers`). */
 class ProcessWithDns {
   #folder = fs.mkdtempSync(path.join(os.tmpdir(), 'quorlock-names-'))
   #messages = []
@@ -50,7 +50,7 @@ class ProcessWithDns {
     return path.join(this.#folder, name)
   }
 
-  /** Writes the mounted file itself: a new one in its place would not be seen. */
+  /** Overwrites the hosts file in place, because the bind mount would not show a replacement. */
   hosts(lines) {
     fs.writeFileSync(this.#file('hosts'), `127.0.0.1 localhost\n${lines.join('\n')}\n`)
   }
@@ -163,7 +163,7 @@ describe('nodes that are given by host name', { concurrency: true, skip }, () =>
     }
   })
 
-  // One after the other, since these tests share the address of the resolver.
+  // These tests run one at a time, because they share the resolver's address.
   describe('lookups through a DNS server', { concurrency: false }, () => {
     test('all processes choose the same server behind a round-robin DNS name, even after that server restarts', async (t) => {
       const first = await startServer(t)

@@ -1,7 +1,7 @@
 'use strict'
 
-// A node does not answer: it is killed, refuses connections, is stopped, busy or slow. Two of three nodes are enough for
-// every call. With fewer, calls fail in time, and locks end by their deadline.
+// A node does not answer because it is killed, frozen, paused or slow, or refuses connections. Two of three nodes are
+// enough for every call. With fewer, calls fail promptly and held locks expire.
 // Cases from other projects: simstudioai/sim#6864, hashicorp/consul#1290, redis/redis#1154, redisson/redisson#4025
 
 const { describe, test } = require('node:test')
@@ -169,7 +169,7 @@ describe('a frozen node executes old requests when it resumes', { concurrency: t
   })
 })
 
-// Not beside other tests: it keeps the event loop busy.
+// This test keeps the event loop busy, so it must not run concurrently with others.
 test('close() waits until a briefly frozen node has executed all releases', async (t) => {
   const { servers, urls } = await startCluster(t)
   const redlock = await connectAllNodes(t, urls, { nodeTimeout: 60_000, wait: 60_000 })
@@ -229,13 +229,14 @@ describe('a service starts before its nodes', { concurrency: true }, () => {
 test('the client backs off between its attempts to reconnect to a node that stays down', async (t) => {
   const { redlock, nodes } = await setUp(t, { options: GENEROUS_TIMEOUT })
   const [{ proxy }] = nodes
-  // The proxy accepts the connection and closes it: it does not count refused ones.
+  // The proxy cannot count refused connections, so make it accept each one and then close it.
   proxy.target = 1
   proxy.reset()
   const [before, since] = [proxy.accepted, performance.now()]
   await waitFor(() => redlock.stats().nodes[0].state === 'down')
   while (performance.now() < since + 2000) await assertLocksWork(redlock)
-  // The pauses double from 20 ms to 250 ms, and each is drawn from its upper half: from the fifth on, it lasts at least 125 ms.
+  // The backoff doubles from 20 ms to 250 ms, and jitter shortens it by up to half. From the fifth attempt on, each
+  // pause therefore lasts at least 125 ms.
   const [tries, ms] = [proxy.accepted - before, performance.now() - since]
   assert.ok(tries >= 2 && tries <= 5 + ms / 125, `${tries} tries in ${ms} ms`)
 })

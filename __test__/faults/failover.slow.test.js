@@ -1,7 +1,7 @@
 'use strict'
 
-// One Redis with failover: behind Sentinels, and as a cluster. Locks are at the present primary. When it dies, the next one gives
-// locks as soon as it answers, and running work keeps its lock.
+// A single node with failover, either behind Sentinel or as a Redis Cluster. Locks are stored on the current primary.
+// When it dies, the new primary takes over, and holders keep their locks.
 // Cases from other projects: mike-marcacci/node-redlock#294, mike-marcacci/node-redlock#64, redis/redis#1083,
 // bitnami/charts#3472, redis/redis-py#3284, redis/ioredis#754, redis/redis-py#892,
 // bitnami/bitnami-docker-redis-sentinel#28, redis/redis#7366, redis/redis#12271,
@@ -40,7 +40,7 @@ const skipTls =
   (!process.env.CI && !hasTls() && 'the server was built without TLS') ||
   (isBeforeRedis7() && 'Redis 6 announces no host names')
 const PREFIX = '{locks}:'
-/** Calls outlast a failover. */
+/** Long enough for a call to outlast a failover. */
 const LONG_WAIT = { wait: 120_000 }
 
 /** An attempt to connect to a frozen server hangs for longer than the test runs. */
@@ -49,7 +49,10 @@ const HANGING = { nodeTimeout: 1000, connectTimeout: 600_000 }
 /** Each test starts five servers or more. All at once, they would be too busy to answer in time. */
 const LIMITED_CONCURRENCY = { concurrency: 4 }
 
-/** Takes a lock. The returned function checks that it was held all the time, and that the present primary has it. */
+/**
+ * Acquires a lock. The returned function asserts that it was never lost, extends it on the current primary, and
+ * releases it.
+ */
 async function holdLock(redlock) {
   const lock = await redlock.acquire(uniqueKey(), 60_000)
   return async () => {
@@ -60,7 +63,7 @@ async function holdLock(redlock) {
   }
 }
 
-/** The primary dies, and its replica has all locks. Resolves when that gives new locks. */
+/** Kills the primary once its replica is in sync, and asserts that the new primary grants locks and keeps old ones. */
 async function failOver(redlock, { speedUpFailureDetection }, primary, next) {
   const end = await holdLock(redlock)
   await primary.command('SET', `${PREFIX}last`, 1)
@@ -79,7 +82,7 @@ async function waitForLocksAt(redlock, server, prefix = '') {
   const isThere = () =>
     redlock.withLock(uniqueKey(), 5000, async ({ id, key }) => (await server.getLockId(prefix + key)) === id, LONG_WAIT)
   await waitFor(isThere, { deadline: 60_000, every: 10, what: 'locks are at the next primary' })
-  // The client may have brought that lock along. The server gives new ones a second later.
+  // That lock may only have been restored there. The server starts to grant new locks a second later.
   await redlock.withLock(uniqueKey(), 5000, () => {}, LONG_WAIT)
 }
 
@@ -126,7 +129,7 @@ describe('Sentinel', LIMITED_CONCURRENCY, () => {
     await end()
   })
 
-  // The earlier primary goes on taking writes for some ten seconds.
+  // The old primary keeps accepting writes for about ten seconds.
   for (const [what, user] of [
     [' with all permissions', 'user default on nopass ~* &* +@all'],
     [' that may not SUBSCRIBE', 'user default on nopass ~* &* +@all -subscribe'],
@@ -135,7 +138,7 @@ describe('Sentinel', LIMITED_CONCURRENCY, () => {
       const { replica, sentinels, hosts } = await startSentinels(t, {}, { config: user })
       const node = { sentinels: hosts, group: GROUP }
       const rival = await connectRedlock(t, [node], AS_OTHER_PROCESS)
-      // Without news of the change, the holder would look for the primary this much later.
+      // Stagger the clients. Unless they are told of the failover, they then look up the primary three seconds apart.
       await sleep(3000)
       const holder = await connectRedlock(t, [node])
       const change = () => sentinels[0].command('SENTINEL', 'FAILOVER', GROUP).then(() => true)
@@ -235,7 +238,7 @@ describe('Sentinel', LIMITED_CONCURRENCY, () => {
         const lines = [
           `sentinel monitor ${GROUP} 127.0.0.1 ${port} 2`,
           `sentinel config-epoch ${GROUP} ${i}`,
-          // A Sentinel takes a replica in the primary's place for dead, and would replace it.
+          // A Sentinel considers a primary down if it reports itself as a replica, and would start a failover.
           `sentinel down-after-milliseconds ${GROUP} 3600000`,
         ]
         const sentinel = await startServer(t, { config: lines.join('\n'), args: ['--sentinel'] })

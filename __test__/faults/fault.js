@@ -1,10 +1,9 @@
 'use strict'
 
-// What the tests of this folder share, and `fault()`, which tests one fault on three real servers with a proxy before
-// each:
-//   one node has the fault     every call succeeds, and no call waits for that node
-//   two nodes have the fault   every call fails in time, and its error says why for each node
-// When the fault is over, every node votes again, and no key is left on it. Each change of a node's state is announced once.
+// Shared helpers of the fault tests. `describeFault()` tests one fault on three real servers, each behind a proxy. If
+// one node has the fault, every call must succeed without waiting for that node. If two have it, every call must fail
+// promptly, with an error that gives the cause for each node. After the fault, every node must vote again and keep no
+// leftover keys, and each change of a node's state must have been emitted once.
 
 const fs = require('node:fs')
 const path = require('node:path')
@@ -20,7 +19,7 @@ const NODE_TIMEOUT = 500
 const LONG_TIMEOUT = 4 * NODE_TIMEOUT
 /** No call waits for a node longer than the node timeout. The factor of ten is for a busy machine. */
 const MAX_CALL_MS = NODE_TIMEOUT * 10
-/** A call with these options polls so rarely that only a message of the nodes can end its wait. */
+/** A call with these options polls so rarely that only a notification can end its wait. */
 const NO_POLL = Object.freeze({ wait: 120_000, retryDelay: 100_000 })
 /** For tests whose nodes reply or crash but never hang, so that a slow reply on a busy machine is not a failure. */
 const GENEROUS_TIMEOUT = Object.freeze({ nodeTimeout: 5000 })
@@ -37,7 +36,7 @@ async function startCluster(t, count = 3, options = {}) {
   return cluster
 }
 
-/** Three servers, and `nodes` for a user who gets no notifications, because it may not SUBSCRIBE. */
+/** Starts three servers. The returned `nodes` log in as a user who may not SUBSCRIBE, and so gets no notifications. */
 async function startClusterWithoutPubSub(t) {
   const aclfile = 'user default on nopass ~* &* +@all\nuser app on >secret ~* &* +@all -subscribe\n'
   const cluster = await startCluster(t, 3, { aclfile })
@@ -45,8 +44,8 @@ async function startClusterWithoutPubSub(t) {
 }
 
 /**
- * A Redlock over three servers with a proxy before each. All nodes are up, and `changes` records every later change of
- * state. A node that comes back votes at once: `lost-data` tests what prevents that by default.
+ * Connects a Redlock to three servers, each behind a proxy. All nodes are up, and `changes` records every later change
+ * of state. The restart guard is off, so a node that comes back votes at once. lost-data.test.js tests the guard.
  */
 async function setUp(t, { serverOptions, options } = {}) {
   const cluster = await startCluster(t, 3, serverOptions)
@@ -55,15 +54,15 @@ async function setUp(t, { serverOptions, options } = {}) {
   const up = new Set()
   redlock.on('nodeUp', ({ node }) => up.add(node))
   await waitFor(() => up.size === 3, { what: 'every node is announced up' })
-  // The first call also waits until each node has told which lists of nodes are in use.
+  // The first call also waits until each node has reported which node lists are in use.
   await redlock.withLock(uniqueKey(), 5000, () => {})
   const nodes = proxies.map((proxy, i) => ({ proxy, server: cluster.servers[i], name: redlock.stats().nodes[i].name }))
   return { cluster, nodes, redlock, changes: recordStateChanges(redlock) }
 }
 
 /**
- * `['down a', 'up a', ...]`, in the order of the events, for all nodes or for these. A node that is down is reported
- * again when its reason changes. This counts once.
+ * Returns a live list such as `['down a', 'up a']`, for all nodes or only those in `names`. A node that is down emits
+ * `nodeDown` again when the reason changes, but such repetitions are recorded only once.
  */
 function recordStateChanges(redlock, names) {
   const changes = []
@@ -116,7 +115,7 @@ async function assertLocksWork(redlock, count = 3) {
   return times
 }
 
-/** Of 600 calls, 99 % end within the node timeout: they do not wait for the silent node. */
+/** Asserts that 99 % of 600 calls end within the node timeout, which shows that they do not wait for a silent node. */
 async function assertLocksWorkFast(redlock) {
   const times = await assertLocksWork(redlock, 200)
   const p99 = times.sort((a, b) => a - b)[Math.floor(times.length * 0.99)]
@@ -141,8 +140,8 @@ async function waitUntilAllNodesVote({ redlock, cluster }) {
 }
 
 /**
- * The call fails in time, since too many nodes are `faulty`, and its error says so with `code` and `message` for each
- * of them. It fails as soon as no quorum is possible, so the third of three faulty nodes may be missing in the error.
+ * Asserts that the call fails promptly, and that its error has the given `code` and `message` for each `faulty` node. A
+ * call fails as soon as a quorum is impossible, so the error may omit the last of three faulty nodes.
  */
 async function assertUnavailable(call, { code, message }, faulty) {
   const { error, ms } = await measureCall(call)
@@ -161,7 +160,10 @@ async function assertUnavailable(call, { code, message }, faulty) {
   return error
 }
 
-/** The same for a new lock, and the nodes at these positions. A busy machine may need long to find out what is wrong with them. */
+/**
+ * Like assertUnavailable(), for a new lock and the nodes at the indexes `at` (by default the first). It first waits
+ * until the client has tried those nodes, which can take long on a busy machine.
+ */
 async function assertCannotLock(redlock, expected, ...at) {
   const faulty = () => (at.length > 0 ? at : [0]).map((i) => redlock.stats().nodes[i])
   await waitFor(() => faulty().every(({ state }) => state !== 'connecting'), { what: 'the nodes have been tried' })
@@ -185,13 +187,15 @@ async function restartWithTruncatedAof(server, key) {
 }
 
 /**
- * Registers the two tests of one fault.
- *   inject(node), heal(node)   begin and end the fault at one node `{ proxy, server, name }`
- *   code, message              of the votes; `first`: the codes of the first call that meets the fault
- *   announced                  whether the client reports the node as down, and then as up
- *   silent                     the node does not answer: calls must be as fast as without it
- *   serverOptions, options     of the servers and of the Redlock
- *   atTwo(context, nodes)      further checks while two nodes have it
+ * Registers the two tests of one fault. Their titles continue `what` with "on one of three nodes" and "on two of three
+ * nodes". The settings are:
+ *
+ * - `inject(node)` and `heal(node)` start and end the fault on a node, which is `{ proxy, server, name }`.
+ * - `code` and `message` are expected in the votes. `first` replaces `code` for the first call that meets the fault.
+ * - `announced` says whether the client emits `nodeDown` and then `nodeUp`.
+ * - `silent` says that the node does not answer, in which case calls must not be slowed down by it.
+ * - `serverOptions` and `options` are passed to the servers and to the Redlock.
+ * - `checkWithTwoFaulty(context, nodes)` makes further checks while two nodes have the fault.
  */
 function describeFault(what, settings) {
   const { inject, heal, code, first = code, message, announced = true, silent, serverOptions, options } = settings
@@ -220,7 +224,7 @@ function describeFault(what, settings) {
     })
 
     test(`calls fail promptly with an error that gives the cause when ${what} on two of three nodes`, async (t) => {
-      // Without a short timeout, the error of a node that is only slow says what is wrong with it.
+      // With a generous timeout, a node that is merely slow still gets to report its real error.
       const timeouts = silent ? undefined : GENEROUS_TIMEOUT
       const context = await setUp(t, { serverOptions, options: { ...timeouts, ...options } })
       const { redlock, nodes } = context

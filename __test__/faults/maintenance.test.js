@@ -281,7 +281,7 @@ describe('restarts', { concurrency: true }, () => {
       await Promise.all(servers.map((server) => server.restart()))
       await waitForStates(watcher, 'quarantined', 'quarantined', 'quarantined')
       await waitForStates(watcher, 'up', 'up', 'up')
-      await sleep(2000) // and so each process may be a second off, in either direction
+      await sleep(2000) // Uptimes are rounded, so each process may be a second off in either direction.
       process.kill(frozen.child.pid, 'SIGCONT')
 
       const answers = []

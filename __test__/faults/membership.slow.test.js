@@ -1,7 +1,7 @@
 'use strict'
 
-// Processes with different lists of nodes, as in a rolling deployment, and processes that start after a restart that they
-// have not seen. The records on the nodes tell them.
+// Processes use different node lists, as in a rolling deployment, or start after a server restart that they have not
+// seen. In both cases, they find out from the membership records on the nodes.
 
 const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
@@ -17,14 +17,14 @@ const { sleep, waitFor } = require('../../testbed/wait')
 
 enableRestartGuard()
 
-// Each try warns on stderr.
+// Each attempt would print a warning.
 process.removeAllListeners('warning')
 
 const TRIES = 200
 /**
- * A process starts with these nodes while the lock has a holder with the other ones. docs/operations/maintenance.md tells people to do this, and
- * that a server must not fail meanwhile. The processes use a generous timeout, so a slow server does not count as
- * failed.
+ * Each row has a change, the node list before and after it, and optionally the old quorum.
+ * docs/operations/maintenance.md recommends these steps, provided that no server fails meanwhile. The processes use a
+ * generous timeout, so that a slow server does not count as failed.
  */
 const CHANGES = [
   ['grows from one node to three', [0], [0, 1, 2]],
@@ -88,7 +88,7 @@ describe('a rolling deployment changes the nodes', { concurrency: true }, () => 
   test('stats().otherNodes becomes true in both processes when they use different node lists', async (t) => {
     const { urls } = await startCluster(t, 3)
     const both = [await connectRedlock(t, urls[0]), await connectRedlock(t, urls)]
-    // A process without locks looks only now and then.
+    // A process that holds no locks reads the membership records only rarely.
     for (const one of both) await one.tryAcquire(uniqueKey(), 60_000)
     await waitFor(() => both.every((one) => one.stats().otherNodes), { deadline: 200_000, every: 200 })
   })
@@ -112,7 +112,7 @@ test('a lock kept by holdForTtl is not granted again after two nodes restart whi
 })
 
 describe('a process starts after a node has restarted without its data', { concurrency: true }, () => {
-  // Without the guard there are two holders: that shows that the fault is real.
+  // The run without the guard gets two holders, which proves that the fault is real.
   for (const restartGuard of ['observed', false]) {
     test(`a process that starts after a node has lost its data ${restartGuard ? 'cannot take a held lock' : 'takes a held lock if restartGuard is off'}`, async (t) => {
       const cluster = await startCluster(t, 3)
@@ -122,7 +122,7 @@ describe('a process starts after a node has restarted without its data', { concu
       await sleep(5000) // in the first seconds, a restart looks like the start of the whole cluster
       await servers[2].kill()
       const lock = await holder.acquire(uniqueKey(), 30_000)
-      // A holder that reaches the nodes brings its keys back.
+      // Cut the holder off, because it would otherwise restore its keys.
       for (const proxy of proxies) proxy.halfOpen()
       await servers[1].restart()
       await servers[2].launch()

@@ -1,7 +1,7 @@
 'use strict'
 
-// The network between the client and a node loses one direction, delays or cuts. A lock is valid as long as its holder
-// believes, and nothing of it stays on the nodes.
+// The network between the client and a node drops, delays or resets traffic. A lock must stay valid for as long as its
+// holder believes it is, and must leave no keys behind.
 // Cases from other projects: redis/node-redis#3185, PowerDNS/weakforced#313, StackExchange/StackExchange.Redis#1848,
 // redis/redis#11856, zalando-zmon/zmon-worker#338
 
@@ -76,7 +76,7 @@ describe('the network loses large packets', { concurrency: true }, () => {
     await redlock.withLock(uniqueKey(), 5000, () => {})
   })
 
-  // A network of its own, and processes of its own: nothing outlives the first of them.
+  // New network and PID namespaces, so that nothing outlives the child process.
   const UNSHARE_ARGS = ['--net', '--pid', '--fork', '--kill-child', 'sh', '-c']
   const rule = `iptables -A INPUT -p tcp -m length --length ${SIZE + 1}:65535 -j DROP`
   const prepare = `ip link set lo up mtu 1500 gso_max_segs 1 && ${rule}`
@@ -110,7 +110,7 @@ describe('two of three nodes run a request, and their replies are lost', { concu
     await lost
     assert.ok(lock.attempts > 1, 'the first round had no quorum')
     assert.equal(new Set(ids).size, ids.length, 'no id is sent twice')
-    // With fencing a script has them, which this test does not read.
+    // With fencing, the IDs are arguments of a script, which this test does not parse.
     if (!lock.fencingToken) assert.ok(ids.length > 1 && ids.at(-1) === lock.id, String(ids))
     await waitFor(async () => {
       const found = await cluster.getLockIds(key)
@@ -202,7 +202,7 @@ describe('connections end', { concurrency: true }, () => {
   test('a call that does not wait still succeeds after idle connections were reset, and no node is reported as down', async (t) => {
     const { redlock, nodes, changes } = await setUp(t, { options: { ...GENEROUS_TIMEOUT, fallback: 'local' } })
     const closed = async () => {
-      // A connection that ends within a second counts against the server.
+      // A connection that ends within its first second counts as a failure of the server, so let it get older.
       await sleep(1100)
       for (const { proxy } of nodes) proxy.reset()
     }

@@ -1,7 +1,7 @@
 'use strict'
 
-// Native code panics on purpose, in each of its tasks and on the JavaScript thread. Every call ends, every signal aborts, and a
-// warning tells the process. Only the addon of a quick build can do that.
+// Native code panics on purpose, in each of its tasks and on the JavaScript thread. Every call must settle, every
+// signal must abort, and the process must get a warning. Only the debug build of the addon can trigger these panics.
 
 const path = require('node:path')
 const { describe, test } = require('node:test')
@@ -56,7 +56,7 @@ describe('a panic in native code', () => {
       )
       assert.deepEqual(seen.lost, ['broken', 'broken', 'broken'])
       assert.equal(seen.withLockOutcome, 'stopped')
-      // What was asked for just before the panic may have been answered.
+      // A request that was made just before the panic may still have been answered.
       if (isAtOnce) assert.deepEqual([seen.release, seen.extension.reason], ['unknown', 'broken'])
 
       assert.deepEqual([seen.states, seen.locks], [['closed', 'closed', 'closed'], []])

@@ -1,7 +1,7 @@
 'use strict'
 
-// The queue of a lock is broken, or the server refuses it. A release deletes the key all the same, and says so. Here the scripts of
-// the client run by themselves, so that nothing else can help.
+// A lock's wait queue is corrupt, or the ACL denies access to it. A release must still delete the key and report
+// success. These tests run the Lua scripts directly, so that the client cannot hide their failures.
 
 const { readFileSync } = require('node:fs')
 const { join } = require('node:path')
@@ -50,7 +50,7 @@ describe('the release scripts', () => {
   })
   after(() => server.stop())
 
-  /** A client whose user has these permissions, and one that receives the notifications for engine 1. */
+  /** Returns a client with these ACL permissions. A second connection subscribes to the notifications of engine 1. */
   async function connectAsUser(t, ...permissions) {
     const user = uniqueKey().replaceAll(/\W/g, '')
     await server.command('ACL', 'SETUSER', user, 'on', '>secret', '~*', '&*', '+@all', ...permissions)
@@ -62,7 +62,7 @@ describe('the release scripts', () => {
   }
 
   for (const [what, run] of Object.entries(releases)) {
-    /** Runs it while these calls wait. Returns its reply and the waiters that remain in the queue. */
+    /** Runs the release with these waiters in the queue. Returns its reply and the waiters that remain. */
     const releaseWithWaiters = async (client, ...waiterIds) => {
       const key = uniqueKey()
       for (const [since, one] of waiterIds.entries()) await server.command('ZADD', queueOf(key), since, one)

@@ -90,7 +90,7 @@ test('calls that began to wait during an outage keep waiting once it ends, and g
   await Promise.all(nodes.map(({ proxy }) => proxy.refuse()))
   await waitFor(() => nodes.every((_, node) => stateOf(redlock, node) === 'down'))
   const impatient = redlock.withLock(key, 10_000, assert.fail, { wait: 200 })
-  // With a shorter ttl, the last call cannot take over the lock of the one before it, and has to ask the servers itself.
+  // The second call has a different TTL, so it cannot take over the first one's lock and has to ask the servers itself.
   const waiting = Promise.all([10_000, 5000].map((ttl) => redlock.withLock(key, ttl, () => 'ran')))
   await assert.rejects(impatient, { code: 'ERR_QUORUM_UNAVAILABLE' })
   await Promise.all(nodes.map(({ proxy }) => proxy.accept()))

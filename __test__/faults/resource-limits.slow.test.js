@@ -1,7 +1,7 @@
 'use strict'
 
-// A process reaches a limit: very many calls at once, no file descriptor left, or no local port. Every call ends with a
-// lock or with an error that says why. Afterwards everything works.
+// A process hits a limit: it makes a huge number of calls, or runs out of file descriptors or local ports. Every call
+// must end with a lock or with an error that gives the cause, and later calls must work again.
 // Cases from other projects: redis/node-redis#435, mike-marcacci/node-redlock#37
 
 const { execFileSync, spawn, spawnSync } = require('node:child_process')
@@ -46,7 +46,7 @@ describe('very many calls', () => {
     assert.equal(await holder.release(), 'released')
     await withTimeout(60_000, Promise.all(waiting), 'all calls')
     assert.deepEqual({ most, done }, { most: 1, done: 1000 })
-    // The calls of one process pass the lock on without the nodes.
+    // Calls in one process hand the lock over to each other without asking the nodes.
     const all = (await requests()) - before
     assert.ok(all < 1000 / 5, `${all} requests in all`)
     assert.equal(redlock.stats().waiting, 0)
@@ -119,7 +119,7 @@ describe('there are too few file descriptors', { skip: noPrlimit }, () => {
   })
 })
 
-/** A network of its own with four local ports, and processes of its own: nothing outlives the first of them. */
+/** New network and PID namespaces, so that the child has only four local ports and nothing outlives it. */
 const UNSHARE_ARGS = ['--net', '--pid', '--fork', '--kill-child', 'sh', '-c']
 const prepare = "ip link set lo up && echo '40000 40003' > /proc/sys/net/ipv4/ip_local_port_range"
 const noNamespace = spawnSync('unshare', [...UNSHARE_ARGS, prepare]).status !== 0

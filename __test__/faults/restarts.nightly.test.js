@@ -1,7 +1,7 @@
 'use strict'
 
-// Servers restart without their data, or without the newest of them, while several processes take one lock in turn. One
-// server restarts after the other, or two together, or all three. No lock has two holders.
+// Servers restart and lose all or some of their data while several processes compete for one lock. They restart one
+// after another, two together, or all three together. No lock may get two holders.
 // Cases from other projects: go-redsync/redsync#147
 
 const { describe, test } = require('node:test')
@@ -19,14 +19,17 @@ const MAX_TTL = 1000
 const HOLD_MS = 400
 /** The number of completed callbacks, summed over all processes. */
 const SOME = { count: 4, together: true }
-/** `maxTtl`, its drift, and the second by which an uptime may be too short. Ten seconds more with fencing. */
+/**
+ * The length of a quarantine in ms: `maxTtl`, its clock drift, and one second because uptimes are rounded. Fencing adds
+ * ten seconds.
+ */
 const quarantine = (fencing) => MAX_TTL + 12 + 1000 + (fencing ? 10_000 : 0)
 
 async function setUp(t, serverOptions, { fencing, how = [{}] }) {
   const cluster = await startCluster(t, 3, serverOptions)
   const options = { maxTtl: MAX_TTL, defaultTtl: MAX_TTL, fencing }
   const contenders = await Contenders.start(t, cluster.urls, { ttl: MAX_TTL, ms: HOLD_MS, options, how })
-  /** This one takes no locks. It tells when nodes are in quarantine, and when they vote again. */
+  /** This instance takes no locks. It only shows when nodes enter and leave quarantine. */
   const watching = await connectAllNodes(t, cluster.urls, options)
   const waitForNodes = (state, count) =>
     waitFor(() => watching.stats().nodes.filter((node) => node.state === state).length === count, {

@@ -1,7 +1,7 @@
 'use strict'
 
-// A server that may not vote as it is configured: a replica, one that still loads its data, one of a cluster, or one
-// that the list of nodes names twice. The client finds out by itself and says so.
+// Some servers must not vote: a replica, a server that is still loading its data, a Redis Cluster server without a hash
+// tag, or a server that is listed twice. The client detects each case and reports it.
 // Cases from other projects: mike-marcacci/node-redlock#294, shlinkio/shlink#1701
 
 const { describe, test } = require('node:test')

@@ -1,6 +1,6 @@
 'use strict'
 
-// Several processes share a key. One of them dies, or another call waits to have the key alone, and then gives up or dies.
+// Several processes hold a shared lock. A reader dies, or a waiting writer gives up or dies.
 // Cases from other projects: ORESoftware/live-mutex#94, redisson/redisson#7098, redisson/redisson#2140, dotnet/corefx#3364
 
 const { test } = require('node:test')
@@ -21,7 +21,7 @@ const connectInstance = (t, options) =>
   connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, fencing: false, ...options })
 const connectTwoInstances = (t) => Promise.all([connectInstance(t), connectInstance(t, AS_OTHER_PROCESS)])
 
-/** A call waits to have the key alone, and lets nobody else share it. */
+/** Waits until a writer has announced itself on every node, which keeps new readers out. */
 const waitForIntentLock = (key) =>
   waitFor(async () => !(await cluster.all('EXISTS', `${key}:quorlock:intent`)).includes(0))
 

@@ -1,6 +1,7 @@
 'use strict'
 
-// Calls for one key wait behind each other in their process. What they report when their wait ends before a hanging server's timeout.
+// Calls for one key queue up in their process. These tests check which error they report when their wait ends before
+// the request to a hanging server has timed out.
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')

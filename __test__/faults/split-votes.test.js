@@ -1,7 +1,7 @@
 'use strict'
 
-// tryWithLock() on three servers. Three processes ask at the same moment, and each server is near to one of them. So each
-// process has the vote of one server, and is refused by the two others. Nobody has the lock, and one of them must do the work.
+// Three processes call tryWithLock() at the same moment, and each is closest to a different server. Each process
+// therefore wins one vote and loses two. Although nobody has won the lock, one of them must still do the work.
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
@@ -19,7 +19,10 @@ async function startSlowProxy(t, server, ms) {
   return proxy.url
 }
 
-/** Three instances that share nothing, as if in three processes. The way to a far server takes so many ms longer. */
+/**
+ * Connects three instances that behave like separate processes. Each reaches one server directly, and the others with a
+ * delay of `ms`.
+ */
 async function connectInstances(t, { servers, urls }, ms) {
   return Promise.all(
     [0, 1, 2].map(async (own) => {

@@ -1,7 +1,7 @@
 'use strict'
 
-// Wherever ioredis connects, with the same options and in the same environment, quorlock connects, too. The tables have each exception, with
-// what quorlock says. docs/operations/connecting.md names them as well.
+// Wherever ioredis can connect, quorlock can connect with the same options and environment. The tables list each
+// exception with quorlock's error message, and docs/operations/connecting.md documents them.
 
 const { execFile, execFileSync } = require('node:child_process')
 const { once } = require('node:events')
@@ -23,7 +23,7 @@ const SIGNATURE = /have it signed with RSA, Ed25519, or ECDSA/
 const UNKNOWN_KEY = /no cipher, curve or type of key that the client has/
 const NEEDS_EVAL = /the server refuses EVAL, which locks need/
 
-/** `expected`: whether both connect, or what quorlock says if only ioredis does. */
+/** `expected` is true if both clients connect, false if neither does, or quorlock's error if only ioredis does. */
 function assertParity(what, { ioredis, quorlock }, expected) {
   if (expected instanceof RegExp) assert.match(String(quorlock), expected, what)
   else assert.equal(quorlock === true, expected, `${what}: ${quorlock}`)

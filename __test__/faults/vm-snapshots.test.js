@@ -1,7 +1,7 @@
 'use strict'
 
-// One machine is saved and restored several times, as warm serverless instances and sandboxes are. The copies have equal
-// random numbers. Here they are processes that get the same ones from the system.
+// A VM snapshot is restored several times, as happens with serverless instances and sandboxes, so all clones generate
+// the same random numbers. The tests imitate this with processes that get identical random bytes from the system.
 // Cases from other projects: firecracker-microvm/firecracker#2370
 
 const { describe, test } = require('node:test')
@@ -21,7 +21,8 @@ describe('copies of one saved machine', { concurrency: true, skip: getShimSkipRe
       const env = { LD_PRELOAD: getShimPath('same-random') }
       const contenders = await Contenders.start(t, getUrls(nodes), { count: 3, env, options: { fencing } })
       await contenders.waitForProgress('at first')
-      // A restored machine finds its connections closed. One that ends within a second counts against the server.
+      // A restored VM finds its connections closed. Let them get older than a second first, because a connection that
+      // ends sooner counts as a failure of the server.
       await sleep(1100)
       for (const node of nodes) node.reset()
       await contenders.waitForProgress('over new connections')

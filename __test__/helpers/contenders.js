@@ -73,7 +73,7 @@ class Contenders {
     const sum = (sections) => sections.reduce((all, one) => all + one, 0)
     const each = () => this.#sections.every((sections, i) => sections >= before[i] + count)
     const all = () => sum(this.#sections) >= sum(before) + count
-    await waitFor(together ? all : each, { deadline, what: `they get on ${what}` })
+    await waitFor(together ? all : each, { deadline, what: `the processes make progress ${what}` })
   }
 
   /**

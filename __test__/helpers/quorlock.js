@@ -113,7 +113,7 @@ const waitForWaiters = (servers, count = 1) => {
   }
   const hasEnoughWaiters = async () =>
     (await Promise.all(servers.map(countWaiters))).reduce((sum, size) => sum + size) >= count
-  return waitFor(hasEnoughWaiters, { what: `${count} wait` })
+  return waitFor(hasEnoughWaiters, { what: `${count} calls are queued` })
 }
 
 module.exports = {

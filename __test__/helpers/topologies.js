@@ -1,8 +1,8 @@
 'use strict'
 
 // Starts Sentinel and Redis Cluster deployments. They begin with long failure detection timeouts, because a busy
-// machine could otherwise trigger a spurious failover. After `speedUpFailureDetection()`, they detect a dead primary in half a
-// second.
+// machine could otherwise trigger a spurious failover. After `speedUpFailureDetection()`, they detect a dead primary
+// in half a second.
 
 const { freePort } = require('../../testbed/ports')
 const { RedisServer, isBeforeRedis7 } = require('../../testbed/redis-server')

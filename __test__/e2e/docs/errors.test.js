@@ -1,7 +1,7 @@
 'use strict'
 
-// In real failures, the code of the vote leads to the row of docs/reference/errors.md that helps, and the error gives
-// advice only if it fits.
+// For each real failure, the vote's code must lead to a row of docs/reference/errors.md that helps, and the error may
+// give advice only if it applies.
 
 const assert = require('node:assert/strict')
 const { readFileSync } = require('node:fs')
@@ -24,7 +24,7 @@ async function start(t, options) {
 
 const withoutCommand = (name) => async (t) => (await start(t, { args: ['--rename-command', name, ''] })).url
 
-/** A program that accepts connections, and then does this. */
+/** Starts a server that passes each connection to `work`, and resolves with its URL. */
 const listener = (scheme, work) => async (t) => {
   const sockets = []
   const server = net.createServer((socket) => work(sockets[sockets.push(socket) - 1].on('error', () => {})))
@@ -37,7 +37,10 @@ const says = (text) => (socket) => socket.once('data', () => socket.end(text))
 
 const ALL = 'user default on nopass ~* &* +@all'
 
-/** What happens, the node, how the message of its vote ends, and what the line says. */
+/**
+ * Each row has a situation, a function that returns the node, the vote's expected message, and the page's expected
+ * advice.
+ */
 const situations = [
   [
     'nothing listens on the port',

@@ -113,11 +113,11 @@ function runOn({ ports, urls }, command) {
   })
 }
 
-/** Gives the servers names that tell readers something. They are as long as the addresses, so tables stay as they are. */
+/** Replaces the addresses with readable host names of the same length, so that tables keep their alignment. */
 const withNames = (text, urls) =>
   urls.reduce((named, url, i) => named.replaceAll(new URL(url).host, `redis-${i + 1}.eu:6379`), text)
 
-/** The text without what differs each time, and without line breaks, which depend on that. */
+/** Masks everything that differs between runs, including the line breaks that depend on it. */
 const masked = (text) =>
   text
     .replaceAll(/\d\d:\d\d:\d\d/g, '<clock>')

@@ -1,7 +1,7 @@
 'use strict'
 
-// Follows docs/operations/production.md and maintenance.md on real servers, and then lets the next restart or failover
-// come.
+// Follows docs/operations/production.md and maintenance.md on real servers, and then checks that the next restart or
+// failover goes well.
 
 const assert = require('node:assert/strict')
 const fs = require('node:fs')

@@ -1,6 +1,6 @@
 'use strict'
 
-// The pages agree with each other on what has run where, and with the tests on what is required.
+// The pages must agree with each other on the tested platforms, and with the tests on the minimum versions.
 
 const assert = require('node:assert/strict')
 const fs = require('node:fs')

@@ -1,6 +1,6 @@
 'use strict'
 
-// The built service of an example, with real servers.
+// Starts the built examples against real servers.
 
 const fs = require('node:fs')
 const path = require('node:path')
@@ -10,7 +10,7 @@ const { waitFor } = require('../../../testbed/wait')
 
 const EXAMPLES = path.join(__dirname, '../../../examples')
 
-// Servers and processes end when this process exits. A signal alone would end it without that.
+// Servers and child processes are stopped by exit handlers, which a signal alone would skip.
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
 
 /** Waits for a condition. The deadline only ends a test that has failed. */
@@ -36,7 +36,7 @@ async function open(t, name, start) {
   return { ...service, blocker, sql: async (text) => (await database.query(text)).rows }
 }
 
-/** One file of examples/. */
+/** Imports a file from examples/. */
 const load = (file) => import(pathToFileURL(path.join(EXAMPLES, file)).href)
 
 module.exports = { load, open, waitUntil }

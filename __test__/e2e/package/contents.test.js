@@ -1,6 +1,6 @@
 'use strict'
 
-// What npm pack puts into the package: everything that a user needs, and nothing else; and what publint and attw say of it.
+// The package must contain everything that users need and nothing else, and must pass publint and attw.
 // Cases from other projects: visgl/react-map-gl#2486
 
 const assert = require('node:assert/strict')

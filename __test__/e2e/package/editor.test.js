@@ -46,7 +46,7 @@ const calls = {
   'acquire in Postgres': "locks.acquire('key', 5000, { | })",
   'createLock in Postgres': "locks.createLock('key', { | })",
 }
-/** Options with which a call is valid. Editors find no text in one that is not. */
+/** Values that make a call valid, because editors show no documentation inside an invalid call. */
 const valid = { nodes: "'memory'" }
 
 const variable = (options) => `${imports} export const options: WithLockOptions = ${options}`

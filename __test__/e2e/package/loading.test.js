@@ -1,7 +1,7 @@
 'use strict'
 
-// Packages that only some users install: an entry loads them only if it needs them. The project has Nest 12, which consists
-// of ES modules, and prom-client.
+// An entry point loads optional peer dependencies only if it needs them. The test project has prom-client and Nest 12,
+// which consists of ES modules.
 
 const assert = require('node:assert/strict')
 const fs = require('node:fs')
@@ -16,7 +16,7 @@ before(() => {
   folder = consumerOf(12)
 })
 
-/** Runs `text` as a module or a script of the project; gives what it printed, parsed. */
+/** Runs `text` as a module or a script in the project, and returns its output, parsed as JSON. */
 function run(type, text) {
   const file = path.join(folder, `program.${type}`)
   fs.writeFileSync(file, text)

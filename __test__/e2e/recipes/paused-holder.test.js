@@ -41,7 +41,7 @@ for (const [name, start, words] of [
       await query('CREATE TABLE locks (name varchar(255) PRIMARY KEY)')
     })
 
-    /** Two processes add 1, `rounds` times. Resolves with the sum that is missing at the end. */
+    /** Lets two processes each add 1, `rounds` times, and resolves with the number of lost updates. */
     async function countLostUpdates(t, first, rounds) {
       await query('DELETE FROM counter')
       await query('INSERT INTO counter VALUES (0)')
@@ -56,7 +56,7 @@ for (const [name, start, words] of [
         // The message comes just before the process stops. A SIGCONT before that would have no effect.
         await waitFor(() => isStopped(child.pid), { every: 1 })
         const goOn = () => child.kill('SIGCONT')
-        // The statement waits for the frozen process. So that one must go on soon after.
+        // The database lock waits for the frozen process, so that process must resume soon afterwards.
         await add(redlock, query, first, first && { begins: () => setTimeout(goOn, 10) })
         goOn()
         await child.message((message) => message === 'added')

@@ -1,6 +1,6 @@
 'use strict'
 
-// Where histories run: on nodes in memory, whose clock the test moves, on real servers, or on a fallback.
+// The backends on which histories run: in-memory nodes with a manual clock, real servers, or a fallback.
 
 const { TestRedlock } = require('../../../dist/testing')
 const { FallbackLock, Redlock, AS_OTHER_PROCESS } = require('../../helpers/quorlock')

@@ -25,7 +25,7 @@ const steps = {
   'fail or heal a node': (model, pick) => model.failNodes(pick([0, 1])),
   'pass time': (model, pick) => model.pass(pick([100, 600, 2 * SHORT])),
 }
-/** The steps that are listed again run more often. So more calls have to wait. */
+/** Steps that are listed more than once are picked more often, so that more calls have to wait. */
 const names = [...Object.keys(steps), 'acquire', 'withLock', 'withLock', 'release', 'finish a function', 'pass time']
 
 /** Each step is a list of random numbers, so a history remains valid if steps are removed. */

@@ -18,7 +18,7 @@ const FOREVER = 10_000_000
 /** A lock that was handed over may last a tenth less. Nodes keep a key a little longer than its holder believes. */
 const SURE = 0.85
 const RELEASED_BY = 500
-/** A call that no report reaches asks again by then. */
+/** A waiter that misses its notification retries within this many ms. */
 const SOON = 7000
 
 const isWaiting = ({ lock, outcome }) => !lock && !outcome
@@ -197,7 +197,10 @@ class Model {
     Object.assign(call, { isOver: true, isKept: call.holdForTtl === true && isHeld })
   }
 
-  /** With real servers, a lock may end between a check and a step. Nobody knows whether its function has ended before. */
+  /**
+   * With real servers, a lock may expire between a check and the next step, so it is unknown whether its callback ended
+   * first.
+   */
   #noteEnd(call) {
     const { aborted, reason } = call.signal
     if (aborted && !call.isLost) Object.assign(call, { isLost: reason.reason, hasJustEnded: true })
@@ -339,7 +342,7 @@ class Model {
     if (call.isClosed) return assert.ok(error instanceof RedlockClosedError, String(error))
     if (call.reason) return assert.equal(error, call.reason)
     assert.notEqual(call.isBlocked, false, `${kindOf(call)} got none, although its keys were free: ${error}`)
-    // A call that would share the key is not skipped for one that only waits to have it alone.
+    // tryWithLock() does not skip a reader merely because a writer is waiting.
     if (call.isTry && !(call.shared && error)) return assert.deepEqual(outcome, { value: undefined })
     if (how === 'tryAcquire') assert.equal(value, null)
     else {

@@ -1,7 +1,7 @@
 'use strict'
 
-// Processes are suspended for longer than their lock lasts, and then write. A store that checks tokens loses nothing. One
-// that does not loses what others have written meanwhile.
+// Processes are suspended until their lock has expired, and then write. A store that checks fencing tokens loses no
+// update, while a store without them loses what others have written in the meantime.
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')

@@ -29,7 +29,7 @@ const seed = Number(process.env.QUORLOCK_ONE_SERVER_SEED ?? Math.floor(Math.rand
 const HOUR = 3_600_000
 /** The shortest and the longest time between two failures, in milliseconds. */
 const PAUSES = [100, 300]
-/** What each process wants, and how. The second permit of a semaphore has its own Redis key. */
+/** The keys that each process locks, with their options. The second permit of a semaphore has its own Redis key. */
 const CALLS = [0, 1, 2, 3].flatMap((i) => [
   { key: `renewed ${i}`, how: { renew: true } },
   { key: `not renewed ${i}`, how: { renew: false } },
@@ -50,7 +50,7 @@ const LOCKS = [...new Set(CALLS.flatMap(({ key, how }) => (how.limit ? [key, `${
 
 const micros = () => Number(process.hrtime.bigint() / 1000n)
 
-/** What these servers have: for each lock, an id and the last token of each server. */
+/** Reads, for each lock, the holder's ID and the last fencing token on each of these servers. */
 async function readLocks(servers) {
   const keys = [...LOCKS, ...LOCKS.map((key) => `${key}:quorlock:token`)]
   const values = await Promise.all(servers.map((server) => server.command('MGET', ...keys)))
@@ -61,7 +61,10 @@ async function readLocks(servers) {
   return new Map(LOCKS.map((key, i) => [key, of(i)]))
 }
 
-/** Lets a server fail until the time is over. Resolves with each failure, and what the `others` had before and after it. */
+/**
+ * Injects failures into a server until the time is up. Resolves with each failure, and the locks on the `others` before
+ * and after it.
+ */
 async function failRepeatedly(server, others, clock, random) {
   const pick = (list) => list[Math.floor(random() * list.length)]
   let ahead = 0
@@ -123,8 +126,8 @@ async function run(t, fencing) {
 }
 
 /**
- * Whether a failure came before one of the two locks, or its token, was on all servers. Two locks that overlap are both on too
- * few servers, so what follows has the same cause: `early` collects them.
+ * Whether the server failed before one of the two locks, or its token, had reached all servers. Two overlapping locks
+ * are both on too few servers, so later violations that involve them have the same cause. `early` collects those locks.
  */
 function isEarly({ key, holds }, failures, early) {
   const { from } = holds[1]

@@ -19,7 +19,7 @@ const PROCESSES = 3
 const STALE_MS = 6000
 const LONG_DEADLINE = { deadline: 120_000, every: 50 }
 
-/** For how long, at most, a key that all the time had waiters went without a holder, in ms. */
+/** The longest time in ms for which a key had no holder, although it always had waiters. */
 function longestGap(holds) {
   const freeSince = new Map()
   let longest = 0

@@ -1,8 +1,8 @@
 'use strict'
 
-// The simulator's servers are those that everything is proven with. Here one of them is run beside a real redis-server,
-// on a clock that stands still and is moved on between requests: the answers, the keys, their times to live and the
-// fences must be the same. And it must be seen where a server makes a mistake.
+// Every result of the simulator depends on its model of a Redis server, so this test runs that model beside a real
+// redis-server. The clock is frozen, and advanced between requests. The replies, keys, TTLs and fencing tokens must be
+// identical, and bugs that are planted in the model must be detected.
 
 const { before, after, test } = require('node:test')
 const assert = require('node:assert/strict')
@@ -12,7 +12,7 @@ const { Clock, getClockSkipReason } = require('../../helpers/clock-shim')
 
 const histories = 300
 const limitMs = 5 * 60_000
-// Those that a server makes, not a client.
+// The planted bugs that affect the server rather than the client.
 const mistakes = [
   'TokenAtFenceAccepted',
   'TextCompare',
@@ -45,7 +45,7 @@ after(async () => {
   clock?.stop()
 })
 
-/** Not spawnSync: the server writes its log to a pipe that this process reads. */
+/** This must be asynchronous, because the server writes its log to a pipe that this process has to keep reading. */
 function compare(mutant) {
   const words = ['differ', server.socket, clock.path, String(histories), '0']
   const env = { ...process.env, QUORLOCK_MUTANT: mutant }
