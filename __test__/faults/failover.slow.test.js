@@ -90,7 +90,7 @@ async function waitForLocksAt(redlock, server, prefix = '') {
 const waitForRenewal = (lock) =>
   waitFor(() => lock.extend(60_000).then(() => true), { deadline: 50_000, what: 'the next primary renews the lock' })
 
-describe('Sentinel', LIMITED_CONCURRENCY, () => {
+describe('locking behind Redis Sentinel', LIMITED_CONCURRENCY, () => {
   test('after a Sentinel failover, the new primary grants locks and existing holders keep theirs', async (t) => {
     const servers = await startSentinels(t)
     const { primary, replica, hosts } = servers
@@ -355,7 +355,7 @@ describe('Sentinel', LIMITED_CONCURRENCY, () => {
   })
 })
 
-describe('Redis Cluster', LIMITED_CONCURRENCY, () => {
+describe('locking on a Redis Cluster', LIMITED_CONCURRENCY, () => {
   test('multi-key locks and semaphores work on a Redis Cluster, and a holder keeps its lock when the primary dies', async (t) => {
     const cluster = await startSharded(t)
     const { servers, hosts } = cluster

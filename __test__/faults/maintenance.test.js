@@ -62,7 +62,7 @@ async function holdOnBareQuorum(t, cluster, acquire, options) {
 
 const lockFreeKey = (redlock, ttl = SHORT_TTL) => redlock.withLock(uniqueKey(), ttl, () => {}, PATIENTLY)
 
-describe('restarts', { concurrency: true }, () => {
+describe('locking while servers are restarted for maintenance', { concurrency: true }, () => {
   const withOldServers = { concurrency: true, skip: getClockSkipReason() }
 
   describe('a rolling restart', withOldServers, () => {
@@ -203,7 +203,7 @@ describe('restarts', { concurrency: true }, () => {
     })
   })
 
-  describe('a process that has not seen a restart', withOldServers, () => {
+  describe('a process starts after a server restart that it has not seen', withOldServers, () => {
     for (const [pace, gap] of [
       ['seconds', 12_000],
       ['hours', HOUR],

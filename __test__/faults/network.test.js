@@ -174,7 +174,7 @@ describe('a NAT forgets its connections, and lets new ones through', { concurren
   })
 })
 
-describe('connections end', { concurrency: true }, () => {
+describe('connections are idle or get reset', { concurrency: true }, () => {
   test('locks stay exclusive and a renewed lock stays held while connections are reset repeatedly', async (t) => {
     const context = await setUp(t)
     const { redlock, nodes, cluster } = context

@@ -58,7 +58,7 @@ async function assertHandoverNotifies(server, holder, waiter, options = {}) {
   assert.ok(server.notifications > before, 'the waiter was notified')
 }
 
-describe('an ACL for one prefix', { concurrency: true }, () => {
+describe('an ACL restricts the client to one key prefix', { concurrency: true }, () => {
   for (const keyPrefix of ['app:', 'zürich:🔒:', 'p'.repeat(512)]) {
     test(`an ACL limited to the key prefix "${keyPrefix.slice(0, 10)}" allows everything that locks with that prefix need`, async (t) => {
       const { server, url } = await startWithUser(t, `~${keyPrefix}*`, `&${keyPrefix}*`)
@@ -75,7 +75,7 @@ describe('an ACL for one prefix', { concurrency: true }, () => {
   }
 })
 
-describe('several prefixes on one connection', () => {
+describe('instances with different key prefixes share a connection', () => {
   test('each key prefix stays subscribed to its channel, across reconnects, until its last instance closes', async (t) => {
     const server = await startServer(t)
     const prefixes = async () => (await channelsOf(server)).map((channel) => channel.split(':quorlock:')[0]).sort()

@@ -17,7 +17,7 @@ const { sleep, waitFor, withTimeout } = require('../../testbed/wait')
 
 const SCRIPT = path.join(__dirname, 'fixtures/resource-limits.js')
 
-describe('very many calls', () => {
+describe('a process makes thousands of calls at once', () => {
   const cluster = useCluster(3)
 
   test('1,000 calls that wait for one key send no more requests than a single waiter may, and then run one at a time', async (t) => {

@@ -12,7 +12,10 @@ const { startProxies, getUrls } = require('../../testbed/cluster')
 const { getShimPath, getShimSkipReason } = require('../helpers/shim')
 const { sleep } = require('../../testbed/wait')
 
-describe('copies of one saved machine', { concurrency: true, skip: getShimSkipReason('same-random') }, () => {
+describe('processes are cloned from one VM snapshot', {
+  concurrency: true,
+  skip: getShimSkipReason('same-random'),
+}, () => {
   for (const fencing of [false, true]) {
     const how = fencing ? 'with fencing tokens' : 'without fencing tokens'
 

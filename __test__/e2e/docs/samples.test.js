@@ -100,7 +100,7 @@ for (const [page, file] of [
   })
 }
 
-describe('samples', () => {
+describe('the code samples of the documentation', () => {
   const cluster = useCluster(3)
   const env = {
     NODE_TEST_CONTEXT: undefined, // otherwise a sample's test runner would report to ours

@@ -19,7 +19,7 @@ function runDemo(fault, options) {
 const readFigure = (stdout, row) => Number(stdout.match(new RegExp(`^ ${row} +│ +(\\d+)`, 'm'))[1])
 
 // The demo mostly waits for its buyers to arrive.
-describe('the demo', { concurrency: true }, () => {
+describe('the flash sale demo', { concurrency: true }, () => {
   test('the flash sale demo exits with an error if the sale with the lock oversells', async () => {
     const { code, stdout, stderr } = await runDemo('no lock', '--memory')
     assert.equal(code, 1)

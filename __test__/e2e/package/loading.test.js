@@ -59,7 +59,7 @@ test('quorlock/nestjs loads Nest, but not @nestjs/terminus', () => {
   assert.ok(!packages.includes('@nestjs/terminus'))
 })
 
-describe('for browsers', () => {
+describe('the package in a browser build', () => {
   const browser = '--conditions=browser'
   const imported = (code) => node(folder, browser, '--input-type=module', '-e', code)
 

@@ -39,7 +39,7 @@ function write(name, text) {
   fs.writeFileSync(path.join(folder, name), text)
 }
 
-describe('in Node', () => {
+describe('the installed package in Node.js', () => {
   for (const name of Object.keys(applications)) {
     test(`the installed package acquires a lock in Node.js from ${name}`, () =>
       assert.equal(node(folder, name), 'true'))
@@ -76,7 +76,7 @@ describe('in Node', () => {
   })
 })
 
-describe('without its native file', () => {
+describe('the installed package without its native addon', () => {
   const report = 'console.log(JSON.stringify({ code: error.code, message: error.message }))'
   const programs = {
     require: `try { require('quorlock') } catch (error) { ${report} }`,
@@ -94,7 +94,7 @@ describe('without its native file', () => {
   })
 })
 
-describe('packed by the Dockerfile', () => {
+describe('the package that the Dockerfile builds', () => {
   /** The files of this clone that Docker copies. */
   function copyContext() {
     const patterns = fs.readFileSync(path.join(root, 'scripts/Dockerfile.dockerignore'), 'utf8').trim().split('\n')
@@ -136,7 +136,7 @@ describe('packed by the Dockerfile', () => {
   })
 })
 
-describe('bundled with an application and minified, with the usual loader for .node files', () => {
+describe('the package in a minified application bundle', () => {
   /** Each writes the bundle into the folder, and gives the name of the file. */
   const bundlers = {
     esbuild: (entry, target) => esbuild('as CommonJS', entry, path.join(target, 'bundle.js')),
@@ -238,7 +238,7 @@ test("Vite's development server still serves a page's dependencies when the page
   )
 })
 
-describe('in other runtimes', () => {
+describe('the installed package in Bun and Deno', () => {
   const CALLS = 20
 
   // The last lock is still held when the process ends.

@@ -69,7 +69,7 @@ const EFFECTS = 6
 const createSandboxNames = (fate) => Array.from({ length: EFFECTS }, (_, i) => `${fate}${i + 1}`)
 const [killed, frozen] = ['killed', 'frozen'].map(createSandboxNames)
 
-describe('recipes', () => {
+describe('the recipes in examples/recipes', () => {
   const suite = createSuiteScope()
   const cluster = useCluster(3)
   let folder

@@ -25,7 +25,7 @@ for (const [name, start, words] of [
   ['Postgres', startPostgres, /^SELECT pg_advisory_xact_lock.+?(?=;)/m],
   ['MariaDB', startMariadb, /^INSERT INTO locks .+?(?=;)/m],
 ]) {
-  describe(name, () => {
+  describe(`a lock holder freezes inside a ${name} transaction`, () => {
     const suite = createSuiteScope()
     const cluster = useCluster(1)
     let url

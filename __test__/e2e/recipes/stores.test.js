@@ -107,7 +107,7 @@ const stores = {
 }
 
 for (const [name, start] of Object.entries(stores)) {
-  describe(name, () => {
+  describe(`the documented fencing check for ${name}`, () => {
     const suite = createSuiteScope()
     let store
     before(async () => {
