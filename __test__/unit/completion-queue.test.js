@@ -13,7 +13,7 @@ setFlagsFromString('--expose-gc')
 const collectGarbage = runInNewContext('gc')
 const turn = () => new Promise(setImmediate)
 
-test('1,000 locks in memory are taken and released in a loop: the event loop turns meanwhile', async (t) => {
+test('a tight loop of 1,000 in-memory acquisitions and releases does not starve the event loop', async (t) => {
   const redlock = createRedlock(t, 'memory')
   let turns = 0
   let isOver = false
@@ -29,7 +29,7 @@ test('1,000 locks in memory are taken and released in a loop: the event loop tur
   assert.ok(turns > 30, `${turns} turns`)
 })
 
-test('nobody refers to an instance: its waiting call gets the lock, and then it is garbage-collected', async (t) => {
+test('an unreferenced Redlock survives until its waiting call gets the lock, and is then garbage-collected', async (t) => {
   const key = uniqueKey()
   const holder = await createRedlock(t, 'memory').acquire(key, 60_000)
   const forget = async () => {

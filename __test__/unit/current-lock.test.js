@@ -6,7 +6,7 @@ const { runInLockContext, currentLock } = require('../../dist/nestjs/current-loc
 const { createRedlock, uniqueKey } = require('../helpers/quorlock')
 const { waitFor } = require('../../testbed/wait')
 
-test('currentLock() is the innermost lock that a method holds, until that lock is released', async (t) => {
+test('currentLock() returns the innermost lock of the running method until that lock is released', async (t) => {
   const redlock = createRedlock(t, 'memory')
   const [outer, inner] = await Promise.all([uniqueKey(), uniqueKey()].map((key) => redlock.acquire(key, 5000)))
   assert.equal(currentLock(), undefined)
@@ -26,7 +26,7 @@ test('currentLock() is the innermost lock that a method holds, until that lock i
   assert.equal(await later, undefined)
 })
 
-test('currentLock() is also a lost lock', async (t) => {
+test('currentLock() still returns a lock after it has been lost', async (t) => {
   const redlock = createRedlock(t, 'memory')
   const lock = await redlock.acquire(uniqueKey(), 100)
   await runInLockContext(lock, async () => {

@@ -9,13 +9,13 @@ const { decodeVotes, quorumNamesHolder } = require('../../dist/errors/votes')
 const errors = { ...require('../../dist/errors/classes'), ...require('../../dist/errors/messages') }
 const { LockError, LockLostError, isLockError } = errors
 
-test('isLockError() is false for errors of others, also if they have the same code', () => {
+test('isLockError() is false for values that are not quorlock errors, even if they have the same code', () => {
   for (const other of [undefined, null, 'ERR_LOCK_LOST', {}, new Error('x'), { code: 'ERR_LOCK_LOST' }, () => {}]) {
     assert.ok(!isLockError(other) && !(other instanceof LockError) && !(other instanceof LockLostError))
   }
 })
 
-test("a user's subclass has its own instanceof", () => {
+test("instanceof distinguishes a user's subclass of LockLostError from LockLostError itself", () => {
   class Mine extends LockLostError {}
   const mine = new Mine('text')
   assert.ok(mine instanceof Mine && mine instanceof LockLostError && mine instanceof LockError)
@@ -23,14 +23,14 @@ test("a user's subclass has its own instanceof", () => {
   assert.equal(mine.code, 'ERR_LOCK_LOST')
 })
 
-test('loggers do not write what the function of a lost lock returned', () => {
+test('the result on a LockLostError is not enumerable, so that loggers do not print it', () => {
   const error = new LockLostError('text', { key: 'a', result: { card: 4111n } })
   assert.equal(error.result.card, 4111n)
   assert.equal(JSON.parse(JSON.stringify(error)).key, 'a')
   assert.ok(!Object.keys(error).includes('result'))
 })
 
-test('a value that no lock client wrote stays out of errors', () => {
+test('the votes in an error leave out a Redis value that was not written by a lock client', () => {
   const texts = ['a customer record', `${'e'.repeat(32)} `, `${'e'.repeat(32)} Jane Doe`, `x${'e'.repeat(32)}`]
   for (const holder of texts) {
     assert.deepEqual(decodeVotes([{ node: 0, vote: 1, holder }], ['n0']), [{ node: 'n0', vote: 'refused' }])
@@ -40,7 +40,7 @@ test('a value that no lock client wrote stays out of errors', () => {
 const contended = (votes, memory, isOwn) => errors.contendedError('k', { attempts: 1, votes, isOwn }, 3, memory)
 const [granted, refused, faulted] = ['granted', 'refused', 'faulted'].map((vote) => ({ node: 'n0', vote }))
 
-test('another holds a lock only if a quorum of nodes names it', () => {
+test('a lock counts as held by another caller only if a quorum of nodes reports the same holder or shared holders', () => {
   const [one, other] = ['0', '1'].map((digit) => digit.repeat(32))
   for (const [holders, expected] of [
     [[one, one, null], true],
@@ -57,7 +57,7 @@ test('another holds a lock only if a quorum of nodes names it', () => {
   }
 })
 
-test('tryWithLock() skips a call only if another surely holds the lock', () => {
+test('only errors that prove another caller holds the lock count as contention that tryWithLock() may skip', () => {
   const held = { attempts: 1, votes: [refused, refused], isHeld: true }
   for (const [error, expected] of [
     [errors.contendedError('k', held, 3), true],
@@ -83,7 +83,7 @@ const sharing = decodeVotes(
   ['n0', 'n1', 'n2'],
 )
 
-test('a vote says whether the holder shares the key', () => {
+test('a decoded vote of a node says whether the holder has a shared lock', () => {
   assert.deepEqual(sharing[1], {
     node: 'n1',
     vote: 'refused',
@@ -96,7 +96,7 @@ test('a vote says whether the holder shares the key', () => {
 
 const NESTED = 'Locks are not reentrant, so check that this call is not nested in the holder'
 
-test('an error about a shared key says who shares it', () => {
+test('the error for a key under a shared lock names the processes that share it', () => {
   const text = (isOwn) => errors.contendedError('k', { attempts: 1, votes: sharing, isOwn }, 3).message
   const by = 'could not lock "k": shared by orders@pod-7f9c:17 on 3 of 3 nodes after 1 attempt'
   const votes = ' (n0 refused; n1 refused, shared by stock@pod-2a11:9; n2 refused, shared by 99999999)'
@@ -113,29 +113,38 @@ const restarted = decodeVotes(
   ['n0', 'n1'],
 )
 
-for (const [error, text] of [
+for (const [title, error, text] of [
   [
+    'the error for a missing quorum says how many nodes can vote and when to try again',
     errors.unavailableError('k', { attempts: 2, retryAfter: 500, votes: restarted }, 3, 2),
     'could not lock "k": too few nodes are available after 2 attempts: 1 of 3 can vote, and the quorum is 2. ' +
       'Try again in 500 ms (n0 failed: QUARANTINED restarted; n1 failed: QUARANTINED restarted)',
   ],
   [
+    'the error for a missing quorum explains that more votes are needed while nodes are quarantined',
     errors.unavailableError('k', { attempts: 1, hasYoungVoters: true, votes: [faulted] }, 3, 2),
     'could not lock "k": too few nodes are available after 1 attempt: 2 of 3 can vote, and the quorum is 2. ' +
       'While quarantined nodes vote, a lock needs more than a quorum (n0 failed)',
   ],
   [
+    'the error for a contended lock does not count nodes when there is only one',
     errors.contendedError('k', { attempts: 1, votes: [refused] }, 1),
     'could not lock "k": held by another caller after 1 attempt (n0 refused)',
   ],
   [
+    'the error for a contended in-memory lock explains how to isolate tests from each other',
     contended(inMemory, ''),
     heldInMemory(
       "All instances on 'memory' in this process share their locks. To isolate tests, use 'memory:<unique name>' or a TestRedlock",
     ),
   ],
-  [contended(inMemory, '', true), heldInMemory(NESTED, 'this process')],
   [
+    'the error for an in-memory lock that this process holds warns about nested calls',
+    contended(inMemory, '', true),
+    heldInMemory(NESTED, 'this process'),
+  ],
+  [
+    'the error for a single unavailable node names its address and the cause',
     errors.unavailableError(
       'k',
       { attempts: 7, votes: decodeVotes([{ node: 0, vote: 2, code: 'CONNECT', message: 'refused' }], ['h:6379']) },
@@ -144,21 +153,31 @@ for (const [error, text] of [
     ),
     'could not lock "k": Redis at h:6379 is unavailable after 7 attempts: CONNECT refused',
   ],
-  [contended([], ''), 'could not lock "k": the lock was not granted in time after 1 attempt'],
-  [contended([granted]), 'could not lock "k": the lock was not granted in time after 1 attempt (n0 granted)'],
   [
+    'the error for a call that received no votes says that the lock was not granted in time',
+    contended([], ''),
+    'could not lock "k": the lock was not granted in time after 1 attempt',
+  ],
+  [
+    'the error for a call that no node refused says that the lock was not granted in time',
+    contended([granted]),
+    'could not lock "k": the lock was not granted in time after 1 attempt (n0 granted)',
+  ],
+  [
+    'the error for a contended lock leaves out the age of the lock if its timestamp is in the future',
     contended(decodeVotes([{ node: 0, vote: 1, holder: inTheFuture }], ['n0'])),
     'could not lock "k": held by orders@pod-7f9c:17 on 1 of 3 nodes after 1 attempt (n0 refused)',
   ],
   [
+    'an error message shortens long keys and long lists of keys',
     errors.closedError('lock', ['a', 'b', 'x'.repeat(100), 'd', 'e']),
     `could not lock "a", "b", "${'x'.repeat(80)}…" and 2 more: this Redlock is closed or shutting down`,
   ],
 ]) {
-  test(text.slice(0, 100), () => assert.equal(error.message, text))
+  test(title, () => assert.equal(error.message, text))
 }
 
-test('the message of a loss lists the votes unless all are granted', () => {
+test('the error for a lost lock lists the votes of the nodes only if some node did not grant it', () => {
   const lost = (votes) => errors.lostError({ key: 'k', reason: 'expired', attempts: 1, votes })
   const text = 'lost the lock "k": it expired because it was not renewed in time'
 
@@ -167,7 +186,7 @@ test('the message of a loss lists the votes unless all are granted', () => {
   assert.equal(lost([granted, { node: 'n1', vote: 'pending' }]).message, `${text} (n0 granted; n1 pending)`)
 })
 
-test('an error says once that this process is the holder, beside its name', () => {
+test('the error for a lock that this process holds adds “(this process)” once, after the name of the holder', () => {
   const votes = [{ node: 'n0', vote: 'refused', holder: 'f'.repeat(32), heldBy: 'orders@pod-7f9c:17' }]
   assert.equal(
     contended(votes, undefined, true).message,

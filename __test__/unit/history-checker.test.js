@@ -19,54 +19,68 @@ const first = event(10, 'granted', 1, 100)
 /** Three locks with these tokens, one after the other. */
 const sequentialGrants = (...tokens) => tokens.map((token, i) => event(i * 100, 'granted', i, i * 100 + 50, { token }))
 const lostAt = (at, reason) => event(at, 'lost', 1, at, { reason })
+const FINDINGS = {
+  overlap: 'an overlap',
+  revival: 'a fault',
+  disorder: 'tokens out of order',
+  double: 'a duplicate token',
+}
 
 for (const [what, events, ...expected] of [
   [
-    'the second lock begins after the release of the first',
+    'a second lock begins after the release of the first',
     [first, event(50, 'releasing', 1, 100), event(51, 'granted', 2, 151)],
   ],
-  ['the second lock begins at the end of the first', [first, event(100, 'granted', 2, 200)]],
-  ['the second lock begins before the end of the first', [first, event(99, 'granted', 2, 200)], 'overlap'],
-  ['the first lock was renewed', [first, event(90, 'held', 1, 300), event(200, 'granted', 2, 300)], 'overlap'],
+  ['a second lock begins exactly when the first expires', [first, event(100, 'granted', 2, 200)]],
+  ['a second lock begins before the first expires', [first, event(99, 'granted', 2, 200)], 'overlap'],
   [
-    'both locks are shared',
+    'a second lock begins while the first is still valid after a renewal',
+    [first, event(90, 'held', 1, 300), event(200, 'granted', 2, 300)],
+    'overlap',
+  ],
+  [
+    'two shared locks are held at the same time',
     [event(10, 'granted', 1, 100, { shared: true }), event(20, 'granted', 2, 50, { shared: true })],
   ],
   [
-    'a shared lock begins before the end of a plain one',
+    'a shared lock begins before an exclusive one expires',
     [first, event(50, 'granted', 2, 60, { shared: true })],
     'overlap',
   ],
-  ['the locks are of different keys', [first, event(20, 'granted', 2, 100, { key: 'other' })]],
+  ['two simultaneous locks have different keys', [first, event(20, 'granted', 2, 100, { key: 'other' })]],
   [
-    'they have one of several keys in common',
+    'two simultaneous locks have one of several keys in common',
     [first, event(20, 'granted', 2, 100, { key: ['other', 'key'] })],
     'overlap',
   ],
   [
-    'a lock was lost early, and last seen before the second one began',
+    'a lock that was lost early was last seen held before the next one began',
     [first, event(20, 'held', 1, 100), event(21, 'granted', 2, 141), lostAt(40)],
   ],
   [
-    'it was seen after the second one began',
+    'a lock that was lost early was still seen held after the next one began',
     [first, event(19, 'granted', 2, 141), event(20, 'held', 1, 100), lostAt(40)],
     'overlap',
   ],
-  ['its loss was told late, and its keys were gone', [first, event(50, 'granted', 2, 99), lostAt(200, 'gone')]],
   [
-    'its loss was told late, and it had expired',
+    'a second lock begins early because the keys of the first were deleted',
+    [first, event(50, 'granted', 2, 99), lostAt(200, 'gone')],
+  ],
+  [
+    'a second lock begins during the validity of one that is later reported as expired',
     [first, event(50, 'granted', 2, 99), lostAt(200, 'expired')],
     'overlap',
   ],
-  ['a lost lock is valid again', [first, lostAt(100), event(101, 'held', 1, 200)], 'revival'],
-  ['tokens grow', sequentialGrants(1, 2, 9)],
-  ['a token is smaller than an earlier one', sequentialGrants(1, 3, 2, 4), 'disorder'],
-  ['two locks have one token', sequentialGrants(1, 2, 2), 'double'],
+  ['a lost lock becomes valid again', [first, lostAt(100), event(101, 'held', 1, 200)], 'revival'],
+  ['fencing tokens keep increasing', sequentialGrants(1, 2, 9)],
+  ['a fencing token is smaller than an earlier one', sequentialGrants(1, 3, 2, 4), 'disorder'],
+  ['two locks have the same fencing token', sequentialGrants(1, 2, 2), 'double'],
 ]) {
-  test(`${expected.join(' and ') || 'no fault'}: ${what}`, () => assert.deepEqual(kinds(events), expected))
+  test(`the history checker reports ${FINDINGS[expected[0]] ?? 'no fault'} when ${what}`, () =>
+    assert.deepEqual(kinds(events), expected))
 }
 
-test('the checker reads what all recorders have written, in the order of their times', (t) => {
+test('the history checker merges the files of all recorders in time order, and ignores a half-written line', (t) => {
   const folder = createHistoryDir(t)
   const [one, other] = [new Recorder(folder, 'one'), new Recorder(folder, 'other')]
   const controller = new AbortController()

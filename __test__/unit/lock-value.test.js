@@ -11,7 +11,7 @@ const { test } = require('node:test')
 const { parseLockValue } = require('../../dist/storage/lock-value')
 const { createClientName } = require('../../dist/storage/client-name')
 
-test('a value has at most 128 bytes, which is what a refused call reads', (t) => {
+test('the longest possible lock value fits the 128 bytes that a refused caller reads from Redis', (t) => {
   t.mock.method(os, 'hostname', () => 'h'.repeat(200))
   const heldBy = createClientName('x'.repeat(200)).replace(/\d+$/, '4294967295') // the longest id of a process
   const [id, value] = ['f'.repeat(32), `${'f'.repeat(32)} ${heldBy} shared`]
@@ -19,7 +19,7 @@ test('a value has at most 128 bytes, which is what a refused call reads', (t) =>
   assert.deepEqual(parseLockValue(value), { id, heldBy, shared: true })
 })
 
-test('processes on hosts with long names have different names', (t) => {
+test('client names stay distinct when long host names are shortened', (t) => {
   const domain = `.${'d'.repeat(50)}.internal`
   const hosts = [
     `web-0${domain}`,
@@ -32,7 +32,7 @@ test('processes on hosts with long names have different names', (t) => {
   assert.equal(new Set(names).size, hosts.length, names.join())
 })
 
-test('a process has a name even if the runtime refuses to tell the host name, as Deno does', (t) => {
+test("the client name uses 'unknown' as the host if the runtime denies access to the host name, as Deno does", (t) => {
   t.mock.method(os, 'hostname', () => {
     throw new Error('Requires sys access to "hostname"')
   })
@@ -41,7 +41,7 @@ test('a process has a name even if the runtime refuses to tell the host name, as
   assert.equal(parseLockValue(`${'f'.repeat(32)} ${heldBy}`).heldBy, heldBy)
 })
 
-test('a process has the name by which operators know its service', (t) => {
+test('the default client name comes from OTEL_SERVICE_NAME, PM2, npm or the package.json of the application', (t) => {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), 'quorlock-name-'))
   t.after(() => fs.rmSync(folder, { recursive: true }))
   const write = (name, text) => fs.writeFileSync(path.join(folder, name), text)

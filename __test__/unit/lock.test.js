@@ -22,7 +22,7 @@ for (const [what, read] of Object.entries({
     return signal.aborted
   },
 })) {
-  test(`after a pause, ${what} shows the loss on the first line`, async (t) => {
+  test(`${what} shows that a lock has expired immediately after the event loop was blocked`, async (t) => {
     const redlock = createRedlock(t, 'memory')
     const told = []
     redlock.on('lost', ({ reason }) => told.push(reason))
@@ -40,7 +40,7 @@ for (const [what, read] of Object.entries({
   })
 }
 
-test('what takes an AbortSignal takes that of a lock', async (t) => {
+test('lock.signal aborts fetch(), timers, events.once() and stream pipelines like any other AbortSignal', async (t) => {
   const server = http.createServer(() => {}).listen(0, '127.0.0.1')
   t.after(() => server.close())
   await once(server, 'listening')

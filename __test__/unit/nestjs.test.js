@@ -79,7 +79,7 @@ test('@TryWithLock skips the method while the injected RedlockService holds the 
   assert.equal(await orders.rebuild(key), key)
 })
 
-test('forRootAsync takes the options from a factory', async (t) => {
+test('RedlockModule.forRootAsync() takes its options from a factory', async (t) => {
   const useFactory = async () => ({ nodes: 'memory', wait: 0 })
   const { orders } = await start(t, RedlockModule.forRootAsync({ useFactory }))
   await orders.redlock.withLock('async', TTL, () =>

@@ -6,7 +6,7 @@ const { formatNoServerWarning } = require('../../dist/engine/node-reports')
 
 const TIMEOUT = 'no answer within 2000 ms (connectTimeout)'
 
-test('a refused connection on loopback gets the hint on every system, and in every language', () => {
+test('a refused connection to localhost produces the hint to start Redis, whatever the system or its language', () => {
   for (const message of [
     'connect to 127.0.0.1:7000: Connection refused (os error 111)',
     'connect to [::1]:7000: Connection refused (os error 61)',
@@ -17,12 +17,12 @@ test('a refused connection on loopback gets the hint on every system, and in eve
   }
 })
 
-test('a connection on loopback that is not accepted in time gets the hint', () => {
+test('a connection to localhost that times out produces the hint to start Redis', () => {
   const warning = formatNoServerWarning('node', `connect to 127.0.0.1:7000: ${TIMEOUT}`)
   assert.match(warning, /^node did not accept the connection in time\. .*--port 7000`/)
 })
 
-test('there is no hint if starting a server on this machine would not help', () => {
+test('the hint to start a local Redis is not given for failures that a local server would not fix', () => {
   for (const message of [
     'connect to 10.0.0.1:7000: Connection refused (os error 111)',
     `connect to 10.0.0.1:7000: ${TIMEOUT}`,

@@ -112,7 +112,7 @@ for (const [what, parse] of Object.entries({
   options: (wild) => parseOptions(wild.options()).native.nodes,
   'environment variables': (wild) => parseNodes(nodesFromEnv(wild.environment())).nodeConfigs,
 })) {
-  test(what, () => {
+  test(`random ${what} are either parsed into valid nodes or rejected with a short error that has no password`, () => {
     let correct = 0
     for (let seed = FIRST; seed < FIRST + CASES; seed += 1) {
       try {

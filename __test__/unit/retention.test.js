@@ -26,7 +26,7 @@ async function isCollected(reference) {
   return false
 }
 
-test('a dropped Redlock is collected while its password function is pending', async (t) => {
+test('an unreferenced Redlock is garbage-collected even while its password function is pending', async (t) => {
   const server = createServer((socket) => socket.unref().on('error', () => {})).listen(0, '127.0.0.1')
   t.after(() => void server.close())
   await once(server, 'listening')
@@ -44,7 +44,7 @@ test('a dropped Redlock is collected while its password function is pending', as
   for (const resolve of resolvers) resolve('too late')
 })
 
-test('the log of RedlockModule does not keep an error that it has written', async (t) => {
+test('the logger of RedlockModule does not keep a logged error from being garbage-collected', async (t) => {
   const redlock = createRedlock(t, 'memory')
   const warnings = []
   attachLogger(redlock, { log() {}, warn: (line) => warnings.push(line) })

@@ -27,7 +27,7 @@ function evaluate(source, env) {
 }
 
 describe('npm test', { skip: process.platform === 'win32' && 'on Windows, contributors use WSL' }, () => {
-  test('with 16 cores, fewer files run at once than there are port ranges', () => {
+  test('npm test runs at most 12 files at once on 16 cores, so that each file has its own port range', () => {
     const command = evaluate(`
       import os from 'node:os'
       import { syncBuiltinESMExports } from 'node:module'
@@ -38,7 +38,7 @@ describe('npm test', { skip: process.platform === 'win32' && 'on Windows, contri
     assert.match(command, / --test-concurrency=12 /)
   })
 
-  test('it does without a redis-server that it cannot install, except in CI or if a server is named', () => {
+  test('npm test continues without a redis-server that it cannot install, except in CI or if a server is specified', () => {
     const source = `
       import { mustDoWithoutRedis } from './install-prerequisites.mjs'
       console.log(String(await mustDoWithoutRedis()))`
@@ -67,7 +67,7 @@ describe('npm test', { skip: process.platform === 'win32' && 'on Windows, contri
     assert.equal(evaluate(on('darwin'), { CI: 'true' }), 'skipped')
   })
 
-  test('a stage with `skip` is reported and does not fail the run, but a stage that needs it does', () => {
+  test('a skipped stage of npm test is reported, and fails the run only if another stage depends on it', () => {
     const runWith = (needs) =>
       run(`
         import { runStages } from './stages.mjs'
@@ -82,7 +82,7 @@ describe('npm test', { skip: process.platform === 'win32' && 'on Windows, contri
     assert.equal(runWith(['first']).status, 1)
   })
 
-  test('it ends with the counts of node --test, also if tests fail and the output is coloured', (t) => {
+  test('npm test ends with the correct totals of node --test, even if tests fail and the output is coloured', (t) => {
     const folder = fs.mkdtempSync(path.join(os.tmpdir(), 'quorlock-counts-'))
     t.after(() => fs.rmSync(folder, { recursive: true }))
     const file = path.join(folder, 'mixed.test.js')
@@ -109,7 +109,7 @@ describe('npm test', { skip: process.platform === 'win32' && 'on Windows, contri
     assert.equal(stdout.split('\n').at(-1), 'JavaScript tests: 4 passed, 4 failed, 2 skipped')
   })
 
-  test('it adds up the test binaries of cargo, and names the stages whose results are missing', () => {
+  test('npm test adds up the results of all cargo test binaries, and names the stages whose results are missing', () => {
     const passed = 'test result: ok. 82 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; finished in 2.84s'
     const failed = 'test result: FAILED. 5 passed; 1 failed; 2 ignored; 0 measured; 0 filtered out; finished in 0.01s'
     const printing = (lines, code) => ({

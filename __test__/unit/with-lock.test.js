@@ -17,19 +17,19 @@ function runWithLockAfter(t, work, options) {
   return redlock.withLock(uniqueKey(), 200, ({ isHeld }) => isHeld, { renew: false, ...options })
 }
 
-test('if the lock expires before the function starts, withLock() takes it again while `wait` lasts', async (t) => {
+test('if the lock expires before the callback starts, withLock() acquires it again as long as `wait` allows', async (t) => {
   assert.equal(await runWithLockAfter(t, () => blockEventLoop(300), { wait: 60_000 }), true)
   const late = runWithLockAfter(t, () => blockEventLoop(300), { wait: 0 })
   await assert.rejects(late, { code: 'ERR_LOCK_CONTENDED', message: /lost before the callback could start/ })
 })
 
-test('withLock() does not call the function if the signal aborts after the grant', async (t) => {
+test('withLock() does not run the callback if the signal aborts just after the lock is granted', async (t) => {
   const controller = new AbortController()
   const aborted = runWithLockAfter(t, () => controller.abort('mine'), { signal: controller.signal })
   await assert.rejects(aborted, (error) => error === 'mine')
 })
 
-test('a result that goes on without the lock is refused', async (t) => {
+test('withLock() rejects a callback that returns an open stream or a generator, whose work would outlive the lock', async (t) => {
   const redlock = createRedlock(t, 'memory')
   const give = (result) => redlock.withLock(uniqueKey(), 5000, () => result)
   const message =
@@ -51,7 +51,7 @@ test('a result that goes on without the lock is refused', async (t) => {
   assert.equal(redlock.stats().held, 0)
 })
 
-test('data is a result, even a stream that has ended', async (t) => {
+test('withLock() returns plain data and finished streams unchanged', async (t) => {
   const redlock = createRedlock(t, 'memory')
   const read = Readable.from(['a row'])
   await read.toArray()
@@ -62,12 +62,12 @@ test('data is a result, even a stream that has ended', async (t) => {
     assert.equal(await redlock.withLock(uniqueKey(), 5000, () => result), result)
 })
 
-test('the iterator of a web stream is rejected like the stream', async (t) => {
+test('withLock() rejects a callback that returns the iterator of a web stream', async (t) => {
   const call = createRedlock(t, 'memory').withLock(uniqueKey(), 5000, () => new ReadableStream().values())
   await assert.rejects(call, /must not be a stream/)
 })
 
-test('a result whose methods are only named like those of a stream is returned untouched', async (t) => {
+test('withLock() returns an object untouched if its methods merely have the same names as those of a stream', async (t) => {
   const redlock = createRedlock(t, 'memory')
   const called = []
   for (const names of [['getWriter'], ['getReader'], ['getStream'], ['pipe'], ['pipe', 'subscribe']]) {
@@ -81,7 +81,7 @@ test('a result whose methods are only named like those of a stream is returned u
   assert.deepEqual(called, [])
 })
 
-test("a user's own class called StreamableFile is returned untouched, and so is another package's ended stream", async (t) => {
+test("withLock() returns a user's own StreamableFile class, and another package's finished stream, untouched", async (t) => {
   const redlock = createRedlock(t, 'memory')
   class StreamableFile {
     getStream = () => assert.fail('it was called')
@@ -91,7 +91,7 @@ test("a user's own class called StreamableFile is returned untouched, and so is 
     assert.equal(await redlock.withLock(uniqueKey(), 5000, () => result), result)
 })
 
-test('a page of results is returned untouched, although it works with for await', async (t) => {
+test('withLock() returns a page of results untouched, even though the page is async-iterable', async (t) => {
   const redlock = createRedlock(t, 'memory')
   const fail = () => assert.fail('it was called')
   const page = { data: ['a row'], [Symbol.asyncIterator]: fail, destroy: fail }
@@ -99,13 +99,13 @@ test('a page of results is returned untouched, although it works with for await'
     assert.equal(await redlock.withLock(uniqueKey(), 5000, () => result), result)
 })
 
-test("another package's open stream is refused, but its destroy() is not called", async (t) => {
+test("withLock() rejects another package's open stream as a result, without calling its destroy()", async (t) => {
   const open = { pipe() {}, readable: true, async *[Symbol.asyncIterator]() {}, destroy: () => assert.fail('called') }
   const call = createRedlock(t, 'memory').withLock(uniqueKey(), 5000, () => open)
   await assert.rejects(call, { code: 'ERR_INVALID_ARG_VALUE' })
 })
 
-test('a lazy query that a listener returns is not run', async (t) => {
+test('a thenable that an event listener returns, such as a lazy query, is not run', async (t) => {
   const redlock = createRedlock(t, 'memory')
   const then = t.mock.fn()
   await new Promise((resolve) => {
@@ -141,7 +141,7 @@ const script = `
 
 for (const options of [{}, { fallback: 'local' }]) {
   for (const isWatched of [false, true]) {
-    test(`a rejection that nobody handles is reported, with ${JSON.stringify(options)} and ${isWatched ? 'a' : 'no'} subscriber`, () => {
+    test(`an ignored rejection of ${options.fallback ? 'FallbackLock' : 'Redlock'}.withLock() reaches 'unhandledRejection', ${isWatched ? 'with' : 'without'} a diagnostics subscriber`, () => {
       const words = ['-e', script, JSON.stringify([options, isWatched])]
       const { stdout, stderr } = spawnSync(process.execPath, words, { cwd: join(__dirname, '../..'), encoding: 'utf8' })
       assert.equal(stdout.trim(), '1 section', stderr)
@@ -149,7 +149,7 @@ for (const options of [{}, { fallback: 'local' }]) {
   }
 }
 
-test('a Response that may still be streaming gives one warning, and one with a complete body gives none', async (t) => {
+test('withLock() warns once about a returned Response that may still be streaming, but not about a complete one', async (t) => {
   const redlock = createRedlock(t, 'memory')
   const warned = captureWarnings(t, 'STREAM')
   const countAfter = async (...responses) => {

@@ -15,7 +15,7 @@ const { useCluster } = require('../../../testbed/cluster')
 const parts = ['examples', 'batch', 'provider', 'input', 'keys', 'wire']
 
 function contract(name, makeBackend) {
-  describe(`over ${name}`, () => {
+  describe(`the API on ${name}`, () => {
     const backend = makeBackend()
     for (const part of parts) describe(part, { concurrency: true }, () => require(`./parts/${part}`)(backend))
   })

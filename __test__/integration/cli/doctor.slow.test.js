@@ -27,7 +27,7 @@ enableRestartGuard()
 const textsOf = (warnings) => warnings.map(({ text }) => text).join('\n')
 
 describe('quorlock doctor', { concurrency: 2 }, () => {
-  test('a node is down: the next one that fails would stop everybody', async (t) => {
+  test('doctor warns that locks would not survive another failure when one of three nodes is down', async (t) => {
     const { urls, servers } = await startCluster(t)
     await servers[0].stop()
     const { code, stdout } = await quorlock(urls, 'doctor')
@@ -39,7 +39,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(stdout, /\nLocks do not survive the loss of one more server\.\n$/)
   })
 
-  test('the servers refuse writes: no locks', async (t) => {
+  test('doctor reports that no locks are granted, and advises raising maxmemory, when the servers are out of memory', async (t) => {
     const { urls, servers } = await startCluster(t)
     for (const server of servers) await server.command('CONFIG', 'SET', 'maxmemory', '1')
     const { code, stdout } = await quorlock(urls, 'doctor')
@@ -49,7 +49,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.equal((await asked(urls, 'doctor')).code, 0)
   })
 
-  test('the servers run, and refuse the connection: it says what helps, and not to restart them', async (t) => {
+  test('doctor advises a fix rather than a restart when servers refuse connections over maxclients or a wrong password', async (t) => {
     const { urls, servers } = await startCluster(t)
     await Promise.all(servers.map((server) => server.command('CONFIG', 'SET', 'maxclients', 1)))
     const full = await quorlock(urls, 'doctor')
@@ -71,7 +71,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.equal(stdout.match(/ REFUSING /g)?.length, 3, stdout)
   })
 
-  test('one server has another password: it names that server, since the others need the old one', async (t) => {
+  test('doctor names the one server that rejects the password', async (t) => {
     const { urls, servers, ports } = await startCluster(t)
     await servers[1].command('CONFIG', 'SET', 'requirepass', 'new')
     const { stdout } = await quorlock(urls, 'doctor')
@@ -81,7 +81,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(named.stdout, / AUTH 127\.0\.0\.1:\d+: NOAUTH [\s\S]*\nDo +use credentials that work on localhost:/)
   })
 
-  test('servers forbid a command that locks need: no locks with these credentials', async (t) => {
+  test('doctor advises granting permissions when an ACL forbids a command that locks need', async (t) => {
     const { urls, servers } = await startCluster(t)
     for (const server of servers.slice(1)) await server.command('ACL', 'SETUSER', 'default', '-eval')
     const { code, stdout } = await quorlock(urls, 'doctor')
@@ -93,7 +93,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     )
   })
 
-  test('what it says brings the locks back: the server cannot save its data, or is a replica', async (t) => {
+  test('the command that doctor advises restores locking on a server that cannot save its data or is a replica', async (t) => {
     const { urls, servers, ports } = await startCluster(t, 2)
     const [server] = servers
     const follow = async (advice, ...command) => {
@@ -119,7 +119,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
   })
 
   const hasFull = existsSync('/dev/full') && !isBeforeRedis7()
-  test('the disk is full: it does not name a setting that would not help', { skip: !hasFull }, async (t) => {
+  test('doctor advises freeing disk space when the disk of a server is full', { skip: !hasFull }, async (t) => {
     const { urls, servers } = await startCluster(t, 1)
     const folder = join(servers[0].dir, 'appendonlydir')
     mkdirSync(folder)
@@ -136,7 +136,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(stdout, /\nDo +free disk space on 127\.0\.0\.1:\d+\.\n/)
   })
 
-  test('a script blocks the server: it says how to end it, and does not blame permissions', async (t) => {
+  test('doctor advises SCRIPT KILL, and does not blame permissions, when a script blocks the server', async (t) => {
     const { urls, servers } = await startCluster(t, 1)
     await servers[0].command('CONFIG', 'SET', 'lua-time-limit', 1)
     const client = await RespClient.connect({ path: servers[0].socket })
@@ -155,7 +155,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(await script, /killed/i)
   })
 
-  test('the only server is a replica: it does not say to part it from its primary, which others may use', async (t) => {
+  test('doctor advises listing only primaries when the only node is a replica', async (t) => {
     const { urls, servers, ports } = await startCluster(t, 2)
     await servers[0].command('REPLICAOF', '127.0.0.1', ports[1])
     const { stdout } = await quorlock([urls[0]], 'doctor')
@@ -163,14 +163,14 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(stdout, /\nDo +list only primaries in nodes\.\n/)
   })
 
-  test('no server can be reached: perhaps only this command is cut off', async () => {
+  test('doctor says that the problem may be local to its own machine when it can reach no server', async () => {
     const { code, stdout } = await quorlock(['redis://127.0.0.1:1', 'redis://127.0.0.1:2'], 'doctor')
     assert.equal(code, 2)
     assert.match(stdout, /^NO LOCKS from here: /)
     assert.match(stdout, /\nDo +bring .* back if your services cannot connect either\.\n/)
   })
 
-  test('a full server evicts keys: what it says keeps the locks', async (t) => {
+  test('doctor advises more memory and noeviction for a full server that evicts keys, and passes once that is done', async (t) => {
     const { urls, servers } = await startCluster(t, 1)
     const [server] = servers
     await server.command('CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru')
@@ -184,7 +184,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.equal((await asked(urls, 'doctor')).code, 0)
   })
 
-  test('an eviction policy is only a note while memory is ample, and a warning before the server is full', async (t) => {
+  test('doctor reports an eviction policy as a note while memory is ample, and as a warning when it is nearly full', async (t) => {
     const { urls, servers } = await startCluster(t, 1)
     const [server] = servers
     await server.command('CONFIG', 'SET', 'maxmemory-policy', 'volatile-lru')
@@ -201,7 +201,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(textsOf(short.warnings), /may evict locks \(volatile-lru, [89]\d % of maxmemory in use, 0 keys/)
   })
 
-  test('servers forbid CLIENT, or names: it accuses nobody, and does not count the processes there', async (t) => {
+  test('doctor neither counts nor warns about client processes on servers that forbid CLIENT or CLIENT SETNAME', async (t) => {
     const { urls, servers } = await startCluster(t, 2)
     await servers[1].command('ACL', 'SETUSER', 'default', isBeforeRedis7() ? '-client' : '-client|setname')
     const server = await RedisServer.start({ args: ['--rename-command', 'CLIENT', ''] })
@@ -217,7 +217,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match((await quorlock(nodes, 'doctor')).stdout, / -\n/)
   })
 
-  test('no service is connected: the first line says so, unless one may be among the connections without a name', async (t) => {
+  test('doctor says that no service is connected only if the server has no unnamed connections', async (t) => {
     const { urls, servers } = await startCluster(t, 1)
     const firstLine = async () => (await quorlock(urls, 'doctor')).stdout.split('\n')[0]
     await servers[0].command('CLIENT', 'SETNAME', '')
@@ -226,7 +226,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.equal(await firstLine(), 'Locks are granted. No service is connected.')
   })
 
-  test('two names lead to one server: it votes once', async (t) => {
+  test('doctor counts a server only once, and warns, when two host names lead to it', async (t) => {
     const { urls } = await startCluster(t, 2)
     const nodes = [...urls, urls[0].replace('127.0.0.1', 'localhost')]
     const { code, stdout } = await quorlock(nodes, 'doctor')
@@ -238,7 +238,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(stdout, /\nLocks do not survive the loss of one more server\.\n$/)
   })
 
-  test('a server loads its data: it says to wait', async (t) => {
+  test('doctor advises waiting while a server is loading its data', async (t) => {
     const server = await RedisServer.start({ args: ['--rdbcompression', 'no'] })
     t.after(() => server.stop())
     // A server that loads its data answers after each 2 MiB: here after each key.
@@ -252,7 +252,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.doesNotMatch(stdout, /nodeTimeout/)
   })
 
-  test('a slow command blocks a server: it names the command, even if the server answers at the moment', async (t) => {
+  test('doctor names a slow command that blocked a server in the last minute, even if the server responds now', async (t) => {
     const { urls, servers } = await startCluster(t, 1)
     await servers[0].command('DEBUG', 'SLEEP', 4)
     const { code, stdout } = await quorlock(urls, 'doctor')
@@ -260,7 +260,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(stdout, /was blocked for .* of the last minute, longest by DEBUG\./)
   })
 
-  test('a server is older than the oldest that works', async (t) => {
+  test('doctor warns about a server that is older than Redis 6.2', async (t) => {
     const { ports } = await startCluster(t, 1)
     const proxy = await TcpProxy.start(ports[0])
     t.after(() => proxy.stop())
@@ -271,7 +271,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(textsOf(warnings), /^is Redis 5\.\S+\. Locks need 6\.2 or later/m)
   })
 
-  test('a server is far away: services that wait for less time get no locks', async (t) => {
+  test('doctor warns about a server that replies more slowly than the default nodeTimeout', async (t) => {
     const { ports } = await startCluster(t, 1)
     const proxy = await TcpProxy.start(ports[0])
     t.after(() => proxy.stop())
@@ -281,7 +281,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.equal(code, 1)
   })
 
-  test('two of three nodes restart: it agrees with a client on when the longest locks are granted', async (t) => {
+  test('doctor and a client agree on the remaining quarantine after two of three nodes have restarted', async (t) => {
     const { urls, servers } = await startCluster(t)
     const redlock = await connectAllNodes(t, urls, { fencing: true })
     // Servers that start within ten seconds of each other would grant all locks.
@@ -304,7 +304,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.ok(isBetween, `doctor says ${before} ms, then ${after} ms, and the client ${retryAfter} ms`)
   })
 
-  test('a restarted server has outlasted its quarantine, and the next one has not: only that one is quarantined', {
+  test('of two restarted servers, doctor reports only the one whose quarantine has not ended yet as quarantined', {
     skip: getClockSkipReason(),
   }, async (t) => {
     const { cluster, clocks } = await startServersWithClocks(t)
@@ -320,7 +320,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     )
   })
 
-  test('all processes use quorlock-redlock, with locks of up to a day: the vote of a restarted server counts', async (t) => {
+  test("doctor does not report a restarted server as quarantined if all clients use restartGuard: 'reclaim'", async (t) => {
     const { urls, servers } = await startCluster(t)
     await connectAllNodes(t, urls, { maxTtl: 86_400_000, restartGuard: 'reclaim' })
     await servers[0].restart()
@@ -331,7 +331,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     await waitFor(hasRestarted, { what: 'its vote counts' })
   })
 
-  test('only some processes use quorlock-redlock: its maxTtl is no mistake', async (t) => {
+  test("doctor does not warn about different maxTtl values when only some clients use restartGuard: 'reclaim'", async (t) => {
     const { urls } = await startCluster(t)
     await connectAllNodes(t, urls, { maxTtl: 86_400_000, restartGuard: 'reclaim' })
     await connectAllNodes(t, urls)
@@ -339,7 +339,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.doesNotMatch(textsOf(warnings), /different/)
   })
 
-  test('a name leads to another server, which has long been up: its vote does not count yet', {
+  test('doctor reports a node as quarantined when its address leads to a new server, even one with a long uptime', {
     skip: getClockSkipReason(),
   }, async (t) => {
     const { cluster, clocks } = await startServersWithClocks(t)
@@ -367,7 +367,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match((await quorlock(nodes, 'doctor')).stdout, /is new to your services and may lack held locks/)
   })
 
-  test('names lead nowhere: it does not call the servers down', async () => {
+  test('doctor advises checking DNS, and does not report the servers as down, when their host names do not resolve', async () => {
     const nodes = ['a', 'b', 'c'].map((name) => `redis://${name}.invalid`)
     const { code, stdout } = await quorlock(nodes, 'doctor')
     assert.equal(code, 2, stdout)
@@ -376,7 +376,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.equal(stdout.match(/ UNKNOWN /g)?.length, 3, stdout)
   })
 
-  test('a process with other nodes is named', async (t) => {
+  test('doctor names a process that is configured with a different list of nodes', async (t) => {
     const { urls } = await startCluster(t)
     await connectRedlock(t, urls)
     await startProcess(t, 'billing', { nodes: urls[0] }).do('connect')
@@ -391,7 +391,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(found, / Not connected to all of these: billing@\S+:\d+\. /)
   })
 
-  test('a process uses another server: it says so once the process must have noticed a restart', {
+  test('doctor warns about a process that uses an unlisted server, but only once a recent restart cannot explain it', {
     skip: getClockSkipReason(),
   }, async (t) => {
     // The other server ages, too, or a process would take it for restarted, and leave it out of its list.
@@ -405,13 +405,13 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     await waitFor(isTold)
   })
 
-  test('two containers have the same host name and process id: it counts both', async (t) => {
+  test('doctor counts two containers separately even if they have the same host name and process id', async (t) => {
     const { urls } = await startCluster(t, 1)
     for (let i = 0; i < 2; i++) await startProcess(t, 'billing', { nodes: urls }, 'pod').do('connect')
     assert.deepEqual((await asked(urls, 'doctor')).nodes[0].processes, ['billing@pod:1', 'billing@pod:1'])
   })
 
-  test('others use another db or prefix of the same servers: it names them, and all is well', async (t) => {
+  test('doctor lists services that use another database or keyPrefix as notes, and still exits with 0', async (t) => {
     const { urls } = await startCluster(t)
     await connectAllNodes(t, urls)
     await startProcess(t, 'stock', { nodes: urls.map((url) => `${url}/3`) }).do('connect')
@@ -425,7 +425,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match((await quorlock(urls, 'doctor')).stdout, /\nNotes:\n {2}db 3 /)
   })
 
-  test('a load balancer leads to two servers', async (t) => {
+  test('doctor warns when one address leads to several servers through a load balancer', async (t) => {
     const { servers } = await startCluster(t, 2)
     const balancer = await TcpProxy.start(servers[0].port)
     t.after(() => balancer.stop())
@@ -440,7 +440,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(textsOf(warnings), /^leads to several servers/m)
   })
 
-  test('the clock of a server is wrong', { skip: getClockSkipReason() }, async (t) => {
+  test('doctor warns about a server whose clock is ahead or has stopped', { skip: getClockSkipReason() }, async (t) => {
     const { cluster, clocks } = await startServersWithClocks(t)
     clocks[2].step(60_000)
     const { code, warnings } = await asked(cluster.urls, 'doctor')
@@ -458,7 +458,9 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     )
   })
 
-  test('the servers use TLS', { skip: !process.env.CI && !hasTls() }, async (t) => {
+  test('doctor connects over TLS, and explains an untrusted certificate, an expired one and a missing rediss://', {
+    skip: !process.env.CI && !hasTls(),
+  }, async (t) => {
     const files = makeCertificates()
     const server = await RedisServer.start({ tls: { ca: files.ca, ...files.server, clientAuth: true } })
     t.after(async () => {
@@ -482,13 +484,13 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(plain.stdout, /^NO LOCKS from here: [\s\S]*\nDo +write rediss:\/\/ for localhost:\d+\.\n/)
   })
 
-  test('the URL has TLS, and the server has not: it does not say to bring the server back', async (t) => {
+  test('doctor advises redis:// when a rediss:// URL points to a server without TLS', async (t) => {
     const { ports } = await startCluster(t, 1)
     const { stdout } = await quorlock([`rediss://127.0.0.1:${ports[0]}`], 'doctor')
     assert.match(stdout, /\nDo +write redis:\/\/ for 127\.0\.0\.1:\d+, without TLS settings such as --ca\.\n/)
   })
 
-  test('the node is behind Sentinels: doctor looks at the primary', async (t) => {
+  test('doctor examines the primary behind Sentinel, and reports a missing replica, primary or Sentinels', async (t) => {
     const { hosts, primary, replica, sentinels } = await startSentinels(t)
     const url = `redis+sentinel://${hosts.map(({ host, port }) => `${host}:${port}`)}/${GROUP}`
     const redlock = await connectRedlock(t, url)
@@ -506,7 +508,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match((await quorlock([url], 'doctor')).stdout, /\nDo +bring the Sentinels of mymaster back if /)
   })
 
-  test('the node is a cluster: the commands need the prefix, and look at the server that has the locks', async (t) => {
+  test('the command line asks for a --prefix with a hash tag on a Redis Cluster, and finds the locks once it has one', async (t) => {
     const { servers } = await startSharded(t)
     const [prefix, urls] = ['{locks}:', [servers[0].url]]
     const redlock = await connectRedlock(t, urls, { keyPrefix: prefix })
@@ -522,7 +524,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.deepEqual([all.locks.length, all.isLimited], [1, false])
   })
 
-  test('the user has few permissions: doctor says what it cannot see', async (t) => {
+  test('doctor says what it cannot check when its Redis user lacks permissions, without printing the password', async (t) => {
     const { urls, servers } = await startCluster(t, 1)
     await servers[0].command('ACL', 'SETUSER', 'ops', 'on', '>secret', '~*', '&*', '-@all', '+time', '+client|list')
     const url = urls[0].replace('//', '//ops:secret@')
@@ -553,13 +555,13 @@ describe('the documented permissions are enough', () => {
     return server.url.replace('//', `//${user}:secret@`)
   }
 
-  test('those of a service, for doctor in its container', async () => {
+  test('the ACL permissions that SECURITY.md gives a service are enough to run doctor without warnings', async () => {
     const { code, stdout } = await quorlock([await userWith('SECURITY.md', 'quorlock')], 'doctor')
     assert.equal(code, 0, stdout)
     assert.doesNotMatch(stdout, /Warnings/)
   })
 
-  test('those of an operator, for every command', async (t) => {
+  test('the ACL permissions that the docs give an operator are enough for doctor, list, inspect and unlock', async (t) => {
     const [server] = cluster.servers
     const url = await userWith('docs/reference/cli.md', 'operator')
     await server.command('ACL', 'LOG', 'RESET')
@@ -576,7 +578,7 @@ describe('the documented permissions are enough', () => {
     assert.deepEqual(refused, [])
   })
 
-  test('those of a service, to see what others report', async (t) => {
+  test('the ACL permissions of a service are enough for doctor to find clients with different maxTtl values', async (t) => {
     const url = await userWith('SECURITY.md', 'quorlock')
     for (const maxTtl of [5000, 6000]) await connectRedlock(t, cluster.urls, { maxTtl })
     const isTold = async () => /different values: .*5000, 6000/.test(textsOf((await asked([url], 'doctor')).warnings))

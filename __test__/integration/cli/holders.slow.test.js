@@ -17,7 +17,7 @@ const { asked, main, quorlock, startProcess } = require('./command')
 describe('quorlock list, inspect, unlock', () => {
   const cluster = useCluster(3)
 
-  test('a process is suspended: inspect and list show what it holds', async (t) => {
+  test('quorlock inspect and list show a lock whose holder process is suspended', async (t) => {
     const key = uniqueKey('lock')
     const worker = startProcess(t, 'worker', { nodes: cluster.urls })
     assert.equal(await worker.do('forget', key, 30_000), 'holds')
@@ -36,7 +36,7 @@ describe('quorlock list, inspect, unlock', () => {
   })
 
   for (const minutes of [-15, 15]) {
-    test(`a holder's clock is ${minutes} minutes ahead: others know for how long it has held the lock`, {
+    test(`the age of a lock is reported correctly when the clock of its holder is ${Math.abs(minutes)} minutes ${minutes < 0 ? 'behind' : 'ahead'}`, {
       skip: getClockSkipReason(),
     }, async (t) => {
       const key = uniqueKey('lock')
@@ -56,7 +56,7 @@ describe('quorlock list, inspect, unlock', () => {
     })
   }
 
-  test('list shows the locks that match, the oldest first, and nothing else', async (t) => {
+  test('quorlock list shows only the locks that match the pattern, oldest first', async (t) => {
     const prefix = `${uniqueKey('app')}[1]:`
     const redlock = await connectRedlock(t, cluster.urls, { keyPrefix: prefix })
     const held = []
@@ -85,7 +85,7 @@ describe('quorlock list, inspect, unlock', () => {
     assert.deepEqual([stdout, code], ['No locks match "nothing:*".\n', 0])
   })
 
-  test('one server of three is down: list and inspect show the lock. With two down, the exit code is 2', async (t) => {
+  test('quorlock list and inspect still show a lock with one of three servers down, and exit with 2 with two down', async (t) => {
     const { urls, servers } = await Cluster.start(3)
     t.after(() => Promise.all(servers.map((server) => server.stop())))
     const redlock = await connectRedlock(t, urls)
@@ -107,7 +107,7 @@ describe('quorlock list, inspect, unlock', () => {
     }
   })
 
-  test('there are more locks than list reads: it says so', async (t) => {
+  test('quorlock list says that its output is incomplete when a node has more than 10,000 locks', async (t) => {
     const { urls, servers } = await Cluster.start(1)
     t.after(() => servers[0].stop())
     const fill = "for i = 1, 20000 do redis.call('SET', 'lock:' .. i, ARGV[1], 'PX', 60000) end"
@@ -118,7 +118,7 @@ describe('quorlock list, inspect, unlock', () => {
     assert.match((await quorlock(urls, 'list', 'lock:12000')).stdout, /^lock:12000 .* 1 of 1$/m)
   })
 
-  test('a key has codes that a terminal obeys: they are not printed', async (t) => {
+  test('terminal control characters in a key are escaped in error messages and in the output of the command line', async (t) => {
     const key = uniqueKey('lock')
     const redlock = await connectRedlock(t, cluster.urls)
     const strange = `${key}\x1b[31m\n\x9b2J\u202e`
@@ -138,7 +138,7 @@ describe('quorlock list, inspect, unlock', () => {
     await lock.release()
   })
 
-  test('unlock and inspect get a key as list shows it, and the prefix once more: they do not call the lock free', async (t) => {
+  test('quorlock unlock and inspect point out a key that repeats the --prefix, instead of reporting it as free', async (t) => {
     const key = uniqueKey()
     await (await connectRedlock(t, cluster.urls, { keyPrefix: 'app:' })).acquire(key, 60_000)
     const advice = new RegExp(`is not\\. .* pass the key as ${key}`)
@@ -154,7 +154,7 @@ describe('quorlock list, inspect, unlock', () => {
     assert.match((await ask('unlock', key, '--yes')).screen, /Force-released on [23] of 3 nodes/)
   })
 
-  test('unlock and inspect get a pattern: they say that they take one key, unless a lock has exactly that key', async (t) => {
+  test('quorlock unlock and inspect explain that they take no patterns, unless a lock has exactly that key', async (t) => {
     const base = uniqueKey('load')
     const redlock = await connectRedlock(t, cluster.urls)
     await redlock.acquire(`${base}-1`, 60_000)
@@ -173,7 +173,7 @@ describe('quorlock list, inspect, unlock', () => {
     )
   })
 
-  test('the lock has a keyPrefix that the command did not get: inspect and unlock name it', async (t) => {
+  test('quorlock inspect and unlock suggest --prefix when the key is free but services use a keyPrefix', async (t) => {
     const key = uniqueKey('lock')
     const { urls, servers } = await Cluster.start(1)
     t.after(() => servers[0].stop())
@@ -185,7 +185,7 @@ describe('quorlock list, inspect, unlock', () => {
     assert.match((await quorlock(urls, 'inspect', key, '--prefix', 'shop:')).stdout, /^HELD by /)
   })
 
-  test('the user of a service, who may not ask for types, sees what holds a key', async (t) => {
+  test('quorlock inspect and unlock work for a Redis user that may not run TYPE', async (t) => {
     await cluster.all('ACL', 'SETUSER', 'service', 'on', '>secret', '~*', '&*', '+@all', '-type')
     const urls = cluster.urls.map((url) => url.replace('//', '//service:secret@'))
     const key = uniqueKey('lock')
@@ -202,7 +202,7 @@ describe('quorlock list, inspect, unlock', () => {
     assert.match((await quorlock(urls, 'inspect', key)).stdout, /^UNKNOWN: 0 of 3 nodes replied/)
   })
 
-  test('a key holds a text that never expires: inspect says so, and unlock leaves it', async () => {
+  test('quorlock inspect reports a key that holds other data as not a lock, and unlock does not delete it', async () => {
     const key = `${uniqueKey('lock')} 7`
     await cluster.all('SET', key, 'locked-by-import')
     const { code, stdout } = await quorlock(cluster.urls, 'inspect', key)
@@ -216,7 +216,7 @@ describe('quorlock list, inspect, unlock', () => {
     assert.deepEqual(await cluster.all('GET', key), Array(3).fill('locked-by-import'))
   })
 
-  test('one node holds a text: calls still get the lock, and inspect names only that node for DEL', async (t) => {
+  test('if only one node has other data under a key, the lock is still granted and inspect advises DEL on that node', async (t) => {
     const key = uniqueKey('lock')
     await cluster.servers[1].command('SET', key, 'locked-by-import')
     const { stdout } = await quorlock(cluster.urls, 'inspect', key)
@@ -227,7 +227,7 @@ describe('quorlock list, inspect, unlock', () => {
     assert.equal(await lock.release(), 'released')
   })
 
-  test('a lock has lost its expiry: list shows that, and what unlock says lets it expire, but nobody in earlier', async (t) => {
+  test('quorlock list flags a lock without an expiry, and the PEXPIRE that unlock advises leaves it with its holder', async (t) => {
     const key = uniqueKey('lock')
     const redlock = await connectRedlock(t, cluster.urls)
     const lock = await redlock.acquire(key, 30_000)
@@ -248,7 +248,7 @@ describe('quorlock list, inspect, unlock', () => {
     assert.equal(await lock.release(), 'released')
   })
 
-  test('after unlock, calls that still wait hear that the lock was force-released', async (t) => {
+  test('after quorlock unlock, the error of a refused acquire() says that an operator force-released the lock', async (t) => {
     const key = uniqueKey('lock')
     const redlock = await connectRedlock(t, cluster.urls)
     await redlock.acquire(key, 30_000)
@@ -259,7 +259,7 @@ describe('quorlock list, inspect, unlock', () => {
     assert.doesNotMatch(message, /ffff|held by/)
   })
 
-  test('a key has a limit: unlock takes one permit', async (t) => {
+  test('quorlock unlock releases only the permit of a semaphore that --permit names', async (t) => {
     const key = uniqueKey('lock')
     const redlock = await connectRedlock(t, cluster.urls)
     const locks = await Promise.all([1, 2, 3].map(() => redlock.acquire(key, 3000, { limit: 3, renew: true })))
@@ -273,7 +273,7 @@ describe('quorlock list, inspect, unlock', () => {
     await waitFor(() => !second.isHeld)
   })
 
-  test('a lock is force-released while its callback runs: the next holder comes after its validity', async (t) => {
+  test('after quorlock unlock, the next caller gets the lock only once the TTL of the previous holder has run out', async (t) => {
     const holder = await connectRedlock(t, cluster.urls)
     const next = startProcess(t, 'next', { nodes: cluster.urls })
     await next.do('connect')
@@ -295,7 +295,7 @@ describe('quorlock list, inspect, unlock', () => {
     }
   })
 
-  test('calls share a key: list and inspect name them, and unlock takes it from all of them', async (t) => {
+  test('quorlock list and inspect name the holders of a shared lock, and unlock revokes it for all of them', async (t) => {
     const key = uniqueKey('lock')
     const [stock, orders, restock] = ['stock', 'orders', 'restock'].map((service) =>
       startProcess(t, service, { nodes: cluster.urls }),
@@ -329,7 +329,7 @@ describe('quorlock list, inspect, unlock', () => {
     await assert.rejects(lock.extend(), { reason: /^(gone|revoked)$/ })
   })
 
-  test('the servers are out of memory: unlock force-releases a lock all the same', async (t) => {
+  test('quorlock unlock force-releases a lock even when the servers are out of memory', async (t) => {
     const redlock = await connectRedlock(t, cluster.urls)
     const locks = await Promise.all(
       [{}, { shared: true }].map((how) => redlock.acquire(uniqueKey('lock'), 30_000, how)),
@@ -345,7 +345,7 @@ describe('quorlock list, inspect, unlock', () => {
   })
 
   const hasScript = process.platform === 'linux' && spawnSync('script', ['--version']).status === 0
-  test('the lock ends before the operator confirms, and a node is down: its holder has lost it', {
+  test('quorlock unlock says that it is too late if the lock is released before the operator confirms', {
     skip: !hasScript,
   }, async (t) => {
     const { urls, servers } = await Cluster.start(3)
@@ -369,7 +369,7 @@ describe('quorlock list, inspect, unlock', () => {
     assert.equal(code, 1)
   })
 
-  test('nobody confirms: unlock changes nothing', async (t) => {
+  test('quorlock unlock leaves the lock in place when it has neither a terminal to ask on nor --yes', async (t) => {
     const key = uniqueKey('lock')
     const redlock = await connectRedlock(t, cluster.urls)
     const lock = await redlock.acquire(key, 30_000)

@@ -16,7 +16,7 @@ const nextMs = (since = Date.now()) => waitFor(() => Date.now() > since)
 describe('listLocks()', () => {
   const cluster = useCluster(3)
 
-  test('it finds the locks of other processes, as list does, and counts them by prefix', async (t) => {
+  test('listLocks() finds the same locks as quorlock list, including those of other processes, and filters by pattern', async (t) => {
     const keyPrefix = `${uniqueKey('app')}[1]:`
     const stock = startProcess(t, 'stock', { nodes: cluster.urls, keyPrefix })
     const redlock = await connectRedlock(t, cluster.urls, { keyPrefix, fencing: false })
@@ -51,7 +51,7 @@ describe('listLocks()', () => {
     assert.deepEqual(await redlock.listLocks('nothing'), [])
   })
 
-  test('a key has a limit: each pattern that finds the key finds all its holders', async (t) => {
+  test('listLocks() returns every holder of a semaphore for any pattern that matches its key', async (t) => {
     const redlock = await connectRedlock(t, cluster.urls)
     const key = uniqueKey('partner')
     for (let i = 0; i < 3; i += 1) await redlock.acquire(key, 30_000, { limit: 3 })
@@ -61,7 +61,7 @@ describe('listLocks()', () => {
     }
   })
 
-  test('one server of three is down: it finds all locks. With two down, it rejects', async (t) => {
+  test('listLocks() still finds a lock with one of three servers down, and rejects with two down', async (t) => {
     const { urls, servers } = await Cluster.start(3)
     t.after(() => Promise.all(servers.map((server) => server.stop())))
     const redlock = await connectRedlock(t, urls)
@@ -81,7 +81,7 @@ describe('listLocks()', () => {
     })
   })
 
-  test('the user may read only locks: it leaves out the rest. Without permission to SCAN, it rejects', async (t) => {
+  test('listLocks() skips keys that its Redis user may not read, and rejects if it cannot log in or run SCAN', async (t) => {
     const { urls, servers } = await Cluster.start(1)
     t.after(() => servers[0].stop())
     await servers[0].command('ACL', 'SETUSER', 'app', 'on', '>secret', '~lock:*', '~:quorlock:*', '+@all')
@@ -118,13 +118,13 @@ describe('listLocks()', () => {
       return Number(new RegExp(`cmdstat_${command}:calls=(\\d+)`).exec(stats)?.[1] ?? 0)
     }
 
-    test('the scan takes about 200 round trips per million keys', async (t) => {
+    test('listLocks() scans 100,000 unrelated keys in at most 25 SCAN calls', async (t) => {
       const { server, redlock } = await startCache(t, 100_000)
       assert.deepEqual(keysOf(await redlock.listLocks('lock:*')), ['lock:a'])
       assert.ok((await countCalls(server, 'scan')) <= 25)
     })
 
-    test('many keys without an expiry are not read, and a narrower pattern finds a lock among them', async (t) => {
+    test('listLocks() skips keys without an expiry when thousands match, but reads them for a narrower pattern', async (t) => {
       const { urls, server, redlock } = await startCache(t, 6000)
       await server.command('SET', 'lock:stuck', LOCK_VALUE)
       assert.deepEqual(keysOf(await redlock.listLocks()), ['lock:a'])
@@ -140,7 +140,7 @@ describe('listLocks()', () => {
       assert.deepEqual(keysOf(await redlock.listLocks('lock:*')), ['lock:a', 'lock:stuck'])
     })
 
-    test('keys with an expiry do not look recently used afterwards, from Redis 7.2 on', async (t) => {
+    test('listLocks() does not make cached keys look recently used, on Redis 7.2 or later', async (t) => {
       const { server, redlock } = await startCache(t, 1, 'PX', 600_000)
       if (!(await server.command('CLIENT', 'NO-TOUCH', 'OFF').catch(() => false))) return t.skip('needs Redis 7.2')
 
@@ -153,7 +153,7 @@ describe('listLocks()', () => {
     })
   })
 
-  test('the node is a cluster: it asks the server that has the locks', async (t) => {
+  test('listLocks() finds the locks on a Redis Cluster, whichever of its servers the URL names', async (t) => {
     const { servers } = await startSharded(t)
     for (const server of servers.slice(0, 2)) {
       const redlock = await connectRedlock(t, server.url, { keyPrefix: '{locks}:' })
@@ -162,13 +162,13 @@ describe('listLocks()', () => {
     }
   })
 
-  test('each call ends its connections', async (t) => {
+  test('listLocks() closes the connections that it has opened', async (t) => {
     const redlock = await connectRedlock(t, cluster.urls)
     await redlock.listLocks()
     await waitFor(async () => (await cluster.all('CLIENT', 'LIST')).every((list) => !list.includes('quorlock-admin')))
   })
 
-  test('bad input, memory and a closed instance have an error each', async (t) => {
+  test('listLocks() rejects for an invalid pattern, on the in-memory backend and on a closed instance', async (t) => {
     const redlock = createRedlock(t, cluster.urls)
     await assert.rejects(redlock.listLocks(null), {
       code: 'ERR_INVALID_ARG_TYPE',

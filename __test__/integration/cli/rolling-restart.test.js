@@ -35,7 +35,7 @@ async function startWideRounds(t) {
 }
 
 describe('after two of three servers have restarted', { concurrency: true }, () => {
-  test('an error says which setting shortens the wait, and when to try again', async (t) => {
+  test('after two of three servers restart, the error of acquire() says when to retry and which setting shortens the wait', async (t) => {
     const { redlock, servers } = await startWideRounds(t)
     const tooLong = await failureOf(redlock, 'a', 300_000)
     assert.match(tooLong.message, /a lock with a shorter ttl is granted sooner\. Try again in \d+ ms \(/)
@@ -51,7 +51,7 @@ describe('after two of three servers have restarted', { concurrency: true }, () 
     assert.doesNotMatch((await failureOf(redlock, 'a', 1000)).message, /ttl|Try again/i)
   })
 
-  test('an error explains why a single node can keep a call from its lock', async (t) => {
+  test('after two of three servers restart, the error of acquire() explains that a lock needs more than a quorum', async (t) => {
     const { redlock, servers } = await startWideRounds(t)
     await servers[0].command('SET', 'a', 'left behind', 'PX', 60_000)
     assert.match((await failureOf(redlock, 'a', 1000)).message, /on 1 of 3 nodes .* a lock needs more than a quorum/)
@@ -60,7 +60,7 @@ describe('after two of three servers have restarted', { concurrency: true }, () 
     assert.match((await failureOf(redlock, 'b', 1000)).message, /2 of 3 can vote, .* a lock needs more than a quorum/)
   })
 
-  test('stats() has a quorum only while all nodes grant locks', async (t) => {
+  test('after two of three servers restart, stats().hasQuorum is true only while all three nodes grant locks', async (t) => {
     const { redlock, servers } = await startWideRounds(t)
     assert.deepEqual([redlock.stats().hasQuorum, countNodes(redlock, 'up')], [true, 1])
 
@@ -69,7 +69,7 @@ describe('after two of three servers have restarted', { concurrency: true }, () 
     assert.equal(redlock.stats().hasQuorum, false)
   })
 
-  test('doctor says which locks are granted meanwhile, and writes no record', async (t) => {
+  test('after two of three servers restart, doctor says which TTLs are granted and leaves the membership record unchanged', async (t) => {
     const { redlock, urls, servers } = await startWideRounds(t)
     await redlock.close()
     const readRecords = () => Promise.all(servers.map((server) => server.command('HGETALL', ':quorlock:nodes')))
@@ -89,7 +89,7 @@ describe('after two of three servers have restarted', { concurrency: true }, () 
     assert.deepEqual(await readRecords(), records)
   })
 
-  test('a lock with the longest TTL is granted after the wait that doctor advises', async (t) => {
+  test('after two of three servers restart, a lock with the longest TTL is granted after the wait that doctor advises', async (t) => {
     const { redlock, urls } = await restartTwoServers(t, { maxTtl: 5000 })
     const { stdout } = await quorlock(urls, 'doctor')
 

@@ -13,7 +13,7 @@ const { RedisServer, getRedisSkipReason } = require('../../../testbed/redis-serv
 const { waitFor } = require('../../../testbed/wait')
 const { main, quorlock } = require('./command')
 
-test('wrong usage has its own exit code, and the help names all options', async () => {
+test('the command line exits with 64 and explains the mistake on wrong usage, and exits with 0 for --help', async () => {
   for (const words of [['nothing'], ['inspect'], ['doctor', '--bad'], ['doctor', 'redis://:secret@a']]) {
     const { code, stderr } = await quorlock(['redis://127.0.0.1:1'], ...words)
     assert.equal(code, 64, words.join(' '))
@@ -36,7 +36,7 @@ test('wrong usage has its own exit code, and the help names all options', async 
   assert.match(stdout, /--nodes URLS .*\n/)
 })
 
-test('REDIS_PASSWORD logs the operator in, but not where a service would not use it', {
+test('the command line uses REDIS_PASSWORD with --nodes or --user, but not with QUORLOCK_NODES alone, like a service', {
   skip: getRedisSkipReason(),
 }, async (t) => {
   const server = await RedisServer.start()
@@ -58,7 +58,7 @@ test('REDIS_PASSWORD logs the operator in, but not where a service would not use
     assert.equal((await quorlock([url], 'doctor', ...words)).code, 0)
 })
 
-test('the reader of a pipe ends first: the command ends quietly, with its own exit code', async () => {
+test('the command line prints no error and keeps its exit code when its output pipe is closed early', async () => {
   const child = spawn(process.execPath, [main, 'doctor', '--nodes', 'redis://127.0.0.1:1'])
   child.stdout.destroy()
   const [said, [code]] = await Promise.all([text(child.stderr), once(child, 'exit')])

@@ -24,7 +24,7 @@ describe('processes wait in the queue', () => {
     ['the second of four waiting processes is killed', 4, [1]],
     ['the first four of six waiting processes are killed', 6, [0, 1, 2, 3]],
   ]) {
-    test(`${what}: the others have the lock`, async (t) => {
+    test(`when ${what}, the other processes still get the lock`, async (t) => {
       const { holder, queue } = await setUp(t)
       const waiters = await queue.start(count)
       await Promise.all(dead.map((i) => waiters[i].stop()))
@@ -36,7 +36,7 @@ describe('processes wait in the queue', () => {
     })
   }
 
-  test('all waiting processes are killed and started again: the new ones have the lock', async (t) => {
+  test('when all waiting processes are killed, the processes that replace them get the lock', async (t) => {
     const { holder, queue } = await setUp(t)
     const old = await queue.start(4)
     await Promise.all(old.map((waiter) => waiter.stop()))
@@ -49,7 +49,7 @@ describe('processes wait in the queue', () => {
     ['the first of four waiting processes is frozen', 4, 1],
     ['the first four of six waiting processes are frozen', 6, 4],
   ]) {
-    test(`${what}: the others have the lock now, and the frozen ones later`, async (t) => {
+    test(`when ${what}, the others get the lock first, and a frozen process gets it once it resumes`, async (t) => {
       const { holder, queue } = await setUp(t)
       const waiters = await queue.start(count)
       const frozen = waiters.splice(0, frozenCount)
@@ -62,10 +62,10 @@ describe('processes wait in the queue', () => {
   }
 
   for (const [what, signal, code] of [
-    ['are told to end', 'SIGTERM', 0],
+    ['receive SIGTERM', 'SIGTERM', 0],
     ['are killed', 'SIGKILL', null],
   ]) {
-    test(`two hundred waiting instances ${what} at once: another service has the lock`, async (t) => {
+    test(`a waiting process gets the lock after 200 waiters ahead of it ${what} at once`, async (t) => {
       const { holder, queue } = await setUp(t)
       const old = await queue.start(2, { instances: 100 })
       const waiters = await queue.start(1)

@@ -41,24 +41,24 @@ const startDistantNodes = (t, { servers }, ms) =>
   )
 
 describe('a busy process does not starve another', { concurrency: true }, () => {
-  test('if they list the nodes in different orders', async (t) => {
+  test('a busy process does not starve another one that lists the nodes in a different order', async (t) => {
     const { urls } = await startCluster(t)
     await expectTurns(t, urls, rotate(urls))
   })
 
-  test('if they list the nodes in different orders, and the servers hide their run ids', async (t) => {
+  test('a busy process does not starve one that lists the nodes in a different order, even if servers hide their run ids', async (t) => {
     const cluster = await startCluster(t)
     await cluster.all('ACL', 'SETUSER', 'app', 'on', '>secret', '~*', '&*', '+@all', '-info')
     const nodes = cluster.urls.map((url) => ({ url, username: 'app', password: 'secret' }))
     await expectTurns(t, nodes, rotate(nodes))
   })
 
-  test('if the waiting process is too far away to react within the usual time', async (t) => {
+  test('a busy process does not starve another one that has a slow connection to the nodes', async (t) => {
     const cluster = await startCluster(t)
     await expectTurns(t, cluster.urls, await startDistantNodes(t, cluster, 60))
   })
 
-  test('if the busy process locks the key together with one that nobody else wants', async (t) => {
+  test('a process that keeps locking two keys together does not starve another one that wants only one of them', async (t) => {
     const cluster = await startCluster(t)
     await expectTurns(t, cluster.urls, await startDistantNodes(t, cluster, 4), [uniqueKey()])
   })
@@ -68,10 +68,10 @@ describe('a busy process does not starve another', { concurrency: true }, () => 
   for (const [situation, getNodeLists] of Object.entries({
     'the waiting process cannot reach a node': async (urls, node) => [urls, await withoutNode(urls, node)],
     'the busy process cannot reach a node': async (urls, node) => [await withoutNode(urls, node), urls],
-    'each cannot reach another node': (urls, node) =>
+    'each of them is cut off from a different node': (urls, node) =>
       Promise.all([withoutNode(urls, node), withoutNode(urls, (node + 1) % 3)]),
   })) {
-    test(`if ${situation}`, async (t) => {
+    test(`a busy process does not starve a waiting one if ${situation}`, async (t) => {
       const { urls } = await startCluster(t)
       await Promise.all([0, 1, 2].map(async (node) => expectTurns(t, ...(await getNodeLists(urls, node)))))
     })

@@ -15,11 +15,16 @@ const COUNT = 6
 /** What each process wants all the time: one key, or all of these. */
 const wishes = {
   'one key': [['a']],
-  'keys alone, shared, with a limit and together': [['a'], ['a', { shared: true }], [['a', 'b']], ['c', { limit: 2 }]],
+  'exclusive, shared, semaphore and multi-key locks': [
+    ['a'],
+    ['a', { shared: true }],
+    [['a', 'b']],
+    ['c', { limit: 2 }],
+  ],
 }
 
 for (const [what, calls] of Object.entries(wishes)) {
-  test(`processes want ${what}, and are replaced and frozen for ${seconds} s: no other process starves`, async (t) => {
+  test(`no process starves while processes that compete for ${what} are replaced or frozen in turn for ${seconds} s`, async (t) => {
     const cluster = await Cluster.start()
     t.after(() => cluster.stop())
     const contenders = await Contenders.start(t, cluster.urls, {

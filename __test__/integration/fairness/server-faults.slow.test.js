@@ -17,12 +17,12 @@ const NOT_MANY = 1000
 
 describe('servers refuse commands', { concurrency: true }, () => {
   for (const [what, permissions, most] of [
-    ['the client has all permissions', '+@all', FEW],
-    ['the client has no right to list commands', '+@all -@list', NOT_MANY],
-    ['the client has no right to PUBLISH', '+@all -publish', NOT_MANY],
-    ['the client has no right to SCRIPT', '+@all -script', NOT_MANY],
+    ['they have all Redis permissions', '+@all', FEW],
+    ['an ACL forbids the list commands', '+@all -@list', NOT_MANY],
+    ['an ACL forbids PUBLISH', '+@all -publish', NOT_MANY],
+    ['an ACL forbids SCRIPT', '+@all -script', NOT_MANY],
   ]) {
-    test(`${what}: eight waiting processes send few commands, and all have the lock`, async (t) => {
+    test(`eight waiting processes send few commands and all get the lock when ${what}`, async (t) => {
       const cluster = await startCluster(t)
       await cluster.all('ACL', 'SETUSER', 'app', 'on', '>secret', '~*', '&*', ...permissions.split(' '))
       const nodes = cluster.urls.map((url) => ({ url, username: 'app', password: 'secret' }))
@@ -45,15 +45,15 @@ describe('servers refuse commands', { concurrency: true }, () => {
   }
 })
 
-describe('servers forget, restart or stop', { concurrency: true }, () => {
+describe('servers lose their data, restart or stop', { concurrency: true }, () => {
   for (const [what, happens, after] of [
-    ['forgets everything', (server) => server.command('FLUSHALL')],
-    ['forgets its scripts', (server) => server.command('SCRIPT', 'FLUSH')],
-    ['ends all connections', (server) => server.command('CLIENT', 'KILL', 'TYPE', 'pubsub')],
+    ['loses all its data', (server) => server.command('FLUSHALL')],
+    ['loses its cached scripts', (server) => server.command('SCRIPT', 'FLUSH')],
+    ['closes its client connections', (server) => server.command('CLIENT', 'KILL', 'TYPE', 'pubsub')],
     ['restarts', (server) => server.restart()],
     ['stops', (server) => server.kill(), (server) => server.launch()],
   ]) {
-    test(`one server after the other ${what}: five waiting processes have the lock each time`, async (t) => {
+    test(`five waiting processes all get the lock when each server in turn ${what}`, async (t) => {
       const cluster = await startCluster(t)
       const [holding, ...redlocks] = await services(t, cluster.urls, 6)
       const key = uniqueKey()
@@ -69,7 +69,7 @@ describe('servers forget, restart or stop', { concurrency: true }, () => {
     })
   }
 
-  test('all servers forget everything: five waiting processes have the lock', async (t) => {
+  test('five waiting processes all get the lock after every server has lost its data', async (t) => {
     const cluster = await startCluster(t)
     const redlocks = await services(t, cluster.urls, 5)
     const key = uniqueKey()
@@ -80,7 +80,7 @@ describe('servers forget, restart or stop', { concurrency: true }, () => {
     await nothingStays(cluster)
   })
 
-  test('the only node is a Redis Cluster: five waiting processes have their locks', async (t) => {
+  test('five waiting processes all get their locks when the only node is a Redis Cluster', async (t) => {
     const { servers } = await startSharded(t)
     const [holding, ...redlocks] = await services(t, servers[0].url, 6, { keyPrefix: '{locks}:' })
     const keys = Array.from({ length: 3 }, () => uniqueKey())

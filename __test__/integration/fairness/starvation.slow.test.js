@@ -31,7 +31,7 @@ const {
 const LONG_WAIT = Object.freeze({ wait: 3 * SOON })
 const cluster = useCluster(3)
 
-test('sixteen processes come one after the other: they have the lock in about this order', async (t) => {
+test('sixteen waiting processes get the lock in roughly the order in which they asked for it', async (t) => {
   const [holding, ...redlocks] = await services(t, cluster.urls, 17)
   const key = uniqueKey()
   const holder = await holding.acquire(key, TTL)
@@ -50,7 +50,7 @@ test('sixteen processes come one after the other: they have the lock in about th
   assert.ok(overtaken <= pairs.length / 4, `the order was ${served}`)
 })
 
-test('processes take turns, and each serves its own waiters in order', async (t) => {
+test('a process with many waiters serves them in order, and lets another process have the lock before it is done', async (t) => {
   const [holding, busy, quiet] = await services(t, cluster.urls, 3)
   const key = uniqueKey()
   const holder = await holding.acquire(key, TTL)
@@ -71,7 +71,7 @@ test('processes take turns, and each serves its own waiters in order', async (t)
   )
 })
 
-test('the holder has died: eight waiting processes have the lock when it expires', async (t) => {
+test('eight waiting processes all get the lock after the lock of a crashed holder has expired', async (t) => {
   const redlocks = await services(t, cluster.urls, 8)
   const key = uniqueKey()
   await lockByHand(cluster.servers, key, 1000)
@@ -80,7 +80,7 @@ test('the holder has died: eight waiting processes have the lock when it expires
   await nothingStays(cluster)
 })
 
-test('eight processes wait: the list of all locks has only the one that is held', async (t) => {
+test('listLocks() returns only the held lock, and not the eight processes that wait for it', async (t) => {
   const [holding, ...redlocks] = await services(t, cluster.urls, 9)
   const key = uniqueKey()
   const holder = await holding.acquire(key, TTL)
@@ -94,7 +94,7 @@ test('eight processes wait: the list of all locks has only the one that is held'
   await areServed()
 })
 
-test('calls in the middle of the queue are cancelled or end their wait: the others have the lock', async (t) => {
+test('the remaining waiters get the lock after waiters in the middle of the queue are aborted or time out', async (t) => {
   const [holding, ...redlocks] = await services(t, cluster.urls, 10)
   const key = uniqueKey()
   const holder = await holding.acquire(key, TTL)
@@ -114,7 +114,7 @@ test('calls in the middle of the queue are cancelled or end their wait: the othe
   await nothingStays(cluster)
 })
 
-test('the head of the queue is cancelled while the lock is released: the others have the lock', async (t) => {
+test('the other waiters get the lock if the first in the queue is aborted just as the lock is released', async (t) => {
   const [holding, ...redlocks] = await services(t, cluster.urls, 4)
   for (let round = 0; round < 40; round++) {
     const key = uniqueKey()
@@ -170,7 +170,7 @@ async function poll(take, key, callback) {
 }
 
 for (const [name, open] of Object.entries(others)) {
-  test(`four processes and ${name} always want one key: none starves`, async (t) => {
+  test(`nobody starves when four quorlock processes and ${name} keep competing for one key`, async (t) => {
     const redlocks = await services(t, cluster.urls, 4)
     const take = await open(t)
     const key = uniqueKey()
@@ -181,7 +181,7 @@ for (const [name, open] of Object.entries(others)) {
   })
 }
 
-test('four processes want keys alone, shared, with a limit and together: no call starves', async (t) => {
+test('no call starves when four processes mix exclusive, shared, semaphore and multi-key locks on the same keys', async (t) => {
   const folder = createHistoryDir(t)
   const [a, b, c] = ['a', 'b', 'c'].map(uniqueKey)
   const kinds = [[a], [b], [[a, b]], [[b, c]], [a, { shared: true }], [b, { shared: true }], [c, { limit: 2 }]]
@@ -208,14 +208,14 @@ const COUNT = 32
 const ACQUISITIONS = 10
 
 for (const [what, how] of [
-  ['alone', {}],
-  ['with a limit', { limit: 5 }],
-  ['shared', { shared: true }],
+  ['exclusive lock', {}],
+  ['semaphore', { limit: 5 }],
+  ['shared lock', { shared: true }],
 ]) {
-  test(`${COUNT} processes always want one key ${what}: an acquisition costs few commands, and each process has its share`, async (t) => {
+  test(`${COUNT} processes that compete for one ${what} each get a fair share, at few Redis commands per acquisition`, async (t) => {
     const redlocks = await services(t, cluster.urls, COUNT)
     const key = uniqueKey()
-    const callback = what === 'alone' ? alone(5) : () => sleep(5)
+    const callback = what === 'exclusive lock' ? alone(5) : () => sleep(5)
     const calls = redlocks.map((redlock) => () => redlock.withLock(key, TTL, callback, { ...LONG_WAIT, ...how }))
     const costs = []
     // If a called process gets no CPU, others are called, too, which costs commands. So the best of three rounds counts.

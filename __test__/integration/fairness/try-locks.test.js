@@ -12,7 +12,7 @@ const { TTL, services } = require('./helpers')
 useLongNodeTimeout({ fencing: false })
 const cluster = useCluster(3)
 
-test('a reader that tries once is refused while a writer of its process waits for other readers', async (t) => {
+test('tryAcquire() for a shared lock returns null while a writer in the same process is waiting', async (t) => {
   const redlock = await connectAllNodes(t, cluster.urls)
   const key = uniqueKey()
   const reader = await redlock.acquire(key, TTL, { shared: true })
@@ -24,7 +24,7 @@ test('a reader that tries once is refused while a writer of its process waits fo
   assert.equal(await writer, 'written')
 })
 
-test('a call that tries once is skipped because of a reader, but not because of callers that poll isLocked()', async (t) => {
+test('tryWithLock() skips its callback while a shared lock is held, but not because of concurrent isLocked() calls', async (t) => {
   const redlock = await connectAllNodes(t, cluster.urls)
   const key = uniqueKey()
   const tryToWork = () => redlock.tryWithLock(key, TTL, () => 'done')
@@ -38,7 +38,7 @@ test('a call that tries once is skipped because of a reader, but not because of 
 })
 
 for (const nodeCount of [1, 3]) {
-  test(`ten processes that try once for ten permits all get one, with ${nodeCount} of the nodes`, async (t) => {
+  test(`ten concurrent tryAcquire() calls all get a permit of a semaphore with limit 10, on ${nodeCount === 1 ? 'one node' : 'three nodes'}`, async (t) => {
     const keyPrefix = uniqueKey()
     const redlocks = await services(t, cluster.urls.slice(0, nodeCount), 10, { keyPrefix })
 
@@ -51,7 +51,7 @@ for (const nodeCount of [1, 3]) {
   })
 }
 
-test('of two calls that try once on an instance that is still connecting, the first gets the lock', async (t) => {
+test('the first of two tryAcquire() calls gets the lock when the instance is still connecting', async (t) => {
   // The instances share this one's engine, and reuse each other's slots in it.
   await connectAllNodes(t, cluster.urls)
 

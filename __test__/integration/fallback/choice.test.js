@@ -27,7 +27,7 @@ const { withTimeout } = require('../../../testbed/wait')
 const forbidden = { acquire: () => assert.fail('it was asked'), withLock: () => assert.fail('it was asked') }
 const local = { fallback: 'local' }
 
-test('no call falls back while the first connections are pending', async (t) => {
+test('a FallbackLock does not use its fallback while it is still connecting to the nodes for the first time', async (t) => {
   const between = await startProxies(t, await startCluster(t))
   for (const proxy of between) proxy.toClient.hold()
   const redlock = createRedlock(t, getUrls(between), { connectTimeout: 60_000, fallback: forbidden })
@@ -37,8 +37,8 @@ test('no call falls back while the first connections are pending', async (t) => 
   assert.equal((await trying).degraded, false)
 })
 
-describe('with nodes that nobody can reach', () => {
-  test('a FallbackLock falls back; its Redlock does not', async (t) => {
+describe('with unreachable nodes', () => {
+  test('when the nodes are unreachable, a FallbackLock grants degraded locks while the Redlock that it wraps rejects', async (t) => {
     const redlock = createRedlock(t, await nowhere())
     const falling = new FallbackLock(redlock, 'local')
     const key = uniqueKey()
@@ -51,7 +51,7 @@ describe('with nodes that nobody can reach', () => {
     await assert.rejects(redlock.acquire(uniqueKey(), 1000, { wait: 0 }), QuorumUnavailableError)
   })
 
-  test("with a limit, 'local' gives each process all permits, and no other fallback is asked", async (t) => {
+  test("the 'local' fallback enforces a semaphore limit within the process, and a custom fallback is not used for semaphores", async (t) => {
     const redlock = createRedlock(t, await nowhere(), local)
     const key = uniqueKey()
     let [running, most] = [0, 0]
@@ -68,7 +68,7 @@ describe('with nodes that nobody can reach', () => {
     await assert.rejects(other.acquire(key, 5000, { limit: 2, wait: 0 }), QuorumUnavailableError)
   })
 
-  test('a closed Redlock, an aborted signal and wrong arguments do not fall back', async (t) => {
+  test('a FallbackLock rejects without using its fallback if it is closed, the signal is aborted or an argument is invalid', async (t) => {
     const redlock = await cutOff(t, { fallback: forbidden })
     const key = uniqueKey()
     const reason = new Error('enough')
@@ -80,7 +80,7 @@ describe('with nodes that nobody can reach', () => {
     await assert.rejects(redlock.withLock(key, 1000, assert.fail), RedlockClosedError)
   })
 
-  test('what is no fallback is refused, and not shown', () => {
+  test('the FallbackLock constructor rejects an invalid fallback without printing its value', () => {
     for (const [fallback, got] of [
       ['redis://:secret@a', 'a string'],
       [null, 'null'],
@@ -91,7 +91,7 @@ describe('with nodes that nobody can reach', () => {
     }
   })
 
-  test('the fallback gives a fencing token that every store refuses', async (t) => {
+  test('a lock granted by the fallback has the fencing token -1', async (t) => {
     const redlock = await cutOff(t, { fencing: true })
     assert.equal(await redlock.withLock(uniqueKey(), 1000, (lock) => lock.fencingToken), -1)
   })
@@ -100,7 +100,7 @@ describe('with nodes that nobody can reach', () => {
 describe('with nodes that answer', () => {
   const cluster = useCluster(3)
 
-  test('a call does not fall back because another holds the lock', async (t) => {
+  test('a FallbackLock does not use its fallback just because another caller holds the lock', async (t) => {
     const redlock = await connectAllNodes(t, cluster.urls, { nodeTimeout: 1000, fallback: forbidden })
     const key = uniqueKey()
     await redlock.withLock(key, 20_000, async (lock) => {
@@ -122,7 +122,7 @@ describe('with nodes that accept connections and never answer', () => {
     for (const server of servers) server.pause()
   }
 
-  test('the first call waits for connectTimeout and not longer', async (t) => {
+  test('the first call of a FallbackLock falls back after connectTimeout if the nodes never answer', async (t) => {
     pause(t, cluster.servers)
     const redlock = createRedlock(t, cluster.urls, { ...local, connectTimeout: 300, wait: 600_000 })
     const since = performance.now()
@@ -131,14 +131,14 @@ describe('with nodes that accept connections and never answer', () => {
     assert.equal(await fallsBack(redlock), true)
   })
 
-  test('a later call does not wait for nodes that were up before', async (t) => {
+  test('a FallbackLock falls back without waiting for connectTimeout when connected nodes stop answering', async (t) => {
     const redlock = await connectAllNodes(t, cluster.urls, { ...local, connectTimeout: 600_000, wait: 600_000 })
     pause(t, cluster.servers)
     assert.equal(await withTimeout(30_000, fallsBack(redlock)), true)
   })
 })
 
-test("'local' excludes all instances and threads of a process with the same nodes and prefix", async (t) => {
+test("a lock of the 'local' fallback excludes all instances and threads in the process that have the same nodes and prefix", async (t) => {
   const nodes = await nowhere()
   const key = uniqueKey()
   const file = path.join(__dirname, 'fixtures', 'thread.js')
@@ -166,7 +166,7 @@ test("'local' excludes all instances and threads of a process with the same node
 describe('a fallback gets the keys without the prefix', () => {
   const pg = usePostgres()
 
-  test('instances with different prefixes and one provider exclude each other and its direct callers', async (t) => {
+  test('instances with different key prefixes that share a Postgres fallback exclude each other and direct users of it', async (t) => {
     const fallback = new PostgresLockProvider({ pool: openPool(t, pg.url) })
     const [a, b] = await Promise.all(['a:', 'b:'].map((keyPrefix) => cutOff(t, { fallback, keyPrefix })))
     const key = uniqueKey()

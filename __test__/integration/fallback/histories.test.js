@@ -35,12 +35,13 @@ async function open(provide, name, isWrapped) {
 
 for (const [what, provide] of Object.entries(fallbacks)) {
   for (const isWrapped of [false, true]) {
-    const how = isWrapped ? ', which shows only acquire() and withLock()' : ''
+    const how = isWrapped ? ' behind the minimal provider interface' : ''
     describe(`random histories with ${what}${how}`, { concurrency: 4 }, () => {
       for (let seed = 1; seed <= COUNT; seed += 1) {
         let runs = 0
         const start = () => open(provide, `${what} ${isWrapped} ${seed} ${++runs}`, isWrapped)
-        test(`history ${seed}`, () => check(seed, start, STEPS))
+        test(`random calls behave as the lock model predicts when the fallback is ${what}${how} (seed ${seed})`, () =>
+          check(seed, start, STEPS))
       }
     })
   }

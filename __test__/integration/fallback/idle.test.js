@@ -13,7 +13,7 @@ const { waitFor, withTimeout } = require('../../../testbed/wait')
 
 const pg = usePostgres()
 
-test('a lock outlasts the limits of Postgres and of the pool for idle and old connections', async (t) => {
+test('a Postgres lock stays held beyond the idle timeouts and connection lifetime of the server and the pool', async (t) => {
   const limits = { idle_in_transaction_session_timeout: 100, idleTimeoutMillis: 100, maxLifetimeSeconds: 1 }
   const { provider } = openProvider(t, pg.url, {}, limits)
   const lock = await provider.acquire(uniqueKey(), 60_000)
@@ -22,7 +22,7 @@ test('a lock outlasts the limits of Postgres and of the pool for idle and old co
   assert.equal(await lock.release(), 'released')
 })
 
-test('a lock keeps no rows from VACUUM, whatever the default isolation is', async (t) => {
+test('a held Postgres lock does not hold back VACUUM, even if the default isolation level is serializable', async (t) => {
   const { provider } = openProvider(t, pg.url, {}, { options: '-c default_transaction_isolation=serializable' })
   const pool = openPool(t, pg.url)
   await provider.withLock(uniqueKey(), 60_000, async () => {
@@ -35,8 +35,8 @@ test('a lock keeps no rows from VACUUM, whatever the default isolation is', asyn
 const WAITING = "SELECT count(*)::int AS n FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
 
 for (const options of [{}, { shared: true }]) {
-  const how = options.shared ? 'a shared lock' : 'a lock'
-  test(`a migration under ${how} builds an index concurrently while another process waits for the lock`, async (t) => {
+  const how = options.shared ? 'a shared' : 'an exclusive'
+  test(`CREATE INDEX CONCURRENTLY finishes under ${how} Postgres lock while another process waits for that lock`, async (t) => {
     const pool = openPool(t, pg.url)
     await pool.query('CREATE TABLE IF NOT EXISTS orders AS SELECT 1 AS customer')
     const [one, other] = [openProvider(t, pg.url).provider, openProvider(t, pg.url).provider]

@@ -8,7 +8,7 @@ const { PostgresLockProvider } = require('./postgres')
 const { createRedlock, FallbackLock } = require('../../helpers/quorlock')
 const { openWithFallback } = require('../../unit/test-redlock/helpers')
 
-test('a fallback must take every ttl of its Redlock', (t) => {
+test('the FallbackLock constructor rejects a fallback whose maxTtl is smaller than that of the Redlock', (t) => {
   const fallback = new PostgresLockProvider({ pool: { connect: assert.fail, totalCount: 0 }, maxTtl: 100_000 })
   const redlock = (maxTtl) => createRedlock(t, 'memory', { maxTtl })
   const message = 'the fallback must take every ttl up to maxTtl (100001); got one whose own maxTtl is 100000'
@@ -16,7 +16,7 @@ test('a fallback must take every ttl of its Redlock', (t) => {
   assert.equal(new FallbackLock(redlock(100_000), fallback).maxTtl, 100_000)
 })
 
-test("maxHold ends a lock of 'local' that would be renewed for ever", async (t) => {
+test("a renewed lock of the 'local' fallback ends after maxHold", async (t) => {
   const { nodes, redlock } = openWithFallback(t, 'local', { maxHold: 60_000 })
   await nodes.failNodes(3)
   const short = await redlock.acquire('short', 5000, { wait: 0, renew: true, maxHold: 10_000 })

@@ -10,8 +10,8 @@ const { uniqueKey, LockLostError } = require('../../helpers/quorlock')
 const { waitFor, withTimeout } = require('../../../testbed/wait')
 const { createDeferred } = require('../../unit/test-redlock/helpers')
 
-describe("locks of 'local'", () => {
-  test('stats() counts the held locks and the waiting calls', async (t) => {
+describe("locks of the 'local' fallback", () => {
+  test("stats() counts the held locks and waiting calls of the 'local' fallback", async (t) => {
     const redlock = await cutOff(t)
     const counts = () => [redlock.stats().held, redlock.stats().waiting]
     assert.deepEqual(counts(), [0, 0])
@@ -27,7 +27,7 @@ describe("locks of 'local'", () => {
     assert.deepEqual(counts(), [0, 0])
   })
 
-  test('after its timeout, close() revokes them; throwIfLost: true then refuses the result', async (t) => {
+  test("close() revokes locks of the 'local' fallback after its timeout, so a call with throwIfLost rejects", async (t) => {
     const redlock = await cutOff(t)
     const lock = await redlock.acquire(uniqueKey(), 20_000)
     const entered = createDeferred()

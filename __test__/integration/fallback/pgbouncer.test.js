@@ -74,7 +74,7 @@ for (const mode of ['session', 'transaction']) {
   describe(`${mode} pooling`, () => {
     const bouncer = usePgbouncer(mode, 8)
 
-    test('processes exclude each other, and leave no lock behind', async (t) => {
+    test(`Postgres locks exclude each other and are all released behind PgBouncer in ${mode} pooling mode`, async (t) => {
       assert.deepEqual(await crowd(t, bouncer.url), { done: 40, most: 1, left: 0 })
     })
   })
@@ -83,7 +83,7 @@ for (const mode of ['session', 'transaction']) {
 describe('transaction pooling with one connection', () => {
   const bouncer = usePgbouncer('transaction', 1)
 
-  test('work through the same pool of PgBouncer waits until the lock is released', async (t) => {
+  test('a query waits until a Postgres lock is released if the lock occupies the only connection of PgBouncer', async (t) => {
     const { provider } = openProvider(t, bouncer.url)
     const pool = openPool(t, bouncer.url)
     const lock = await provider.acquire(uniqueKey(), 60_000)
@@ -101,7 +101,7 @@ describe('transaction pooling with one connection', () => {
 describe('statement pooling', () => {
   const bouncer = usePgbouncer('statement', 8)
 
-  test('a call gets no lock, and its error says why', async (t) => {
+  test('a Postgres lock fails with an explanation behind PgBouncer in statement pooling mode', async (t) => {
     const { provider } = openProvider(t, bouncer.url)
     await assert.rejects(provider.tryAcquire(uniqueKey(), 60_000), (error) => {
       assert.match(error.message, /transaction blocks not allowed in statement pooling mode/)

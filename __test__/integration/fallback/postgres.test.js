@@ -44,7 +44,7 @@ async function silence(t) {
 const isTimeout = (error) =>
   error instanceof QuorumUnavailableError && error.votes.length === 1 && error.votes[0].code === 'TIMEOUT'
 
-test('the error of a refused call says who has the lock, and after how many attempts', async (t) => {
+test('the error for a contended Postgres lock says that another caller holds it, and counts the attempts', async (t) => {
   const [{ provider }, { provider: other, pool }] = [openProvider(t, pg.url), openProvider(t, pg.url)]
   const { key, permit } = await provider.acquire(uniqueKey(), 20_000)
   assert.equal(permit, 0)
@@ -58,14 +58,14 @@ test('the error of a refused call says who has the lock, and after how many atte
   assert.equal(pool.idleCount, pool.totalCount)
 })
 
-test('a key has the same number in every version of this package', async (t) => {
+test('a key maps to a fixed Postgres advisory lock number, so that all versions of the package exclude each other', async (t) => {
   const { provider, pool } = openProvider(t, pg.url)
   const text = "SELECT (classid::bigint << 32) | objid::bigint AS number FROM pg_locks WHERE locktype = 'advisory'"
   const { rows } = await provider.withLock('lock:product:1', 5000, () => pool.query(text))
   assert.deepEqual(rows, [{ number: '-5360991645733539716' }])
 })
 
-test('the same key in another namespace is another lock, also where namespace and key make the same text', async (t) => {
+test('Postgres locks in different namespaces are independent, even if namespace and key concatenate to the same string', async (t) => {
   const { provider } = openProvider(t, pg.url, { namespace: 'a' })
   const { provider: other } = openProvider(t, pg.url, { namespace: 'ab' })
   const lock = await provider.acquire('bc', 5000)
@@ -74,7 +74,7 @@ test('the same key in another namespace is another lock, also where namespace an
   await lock.release()
 })
 
-test('calls for the same keys in different orders do not deadlock, and a call gets all keys or none', async (t) => {
+test('multi-key Postgres locks take all keys or none, and do not deadlock when callers list the keys in different orders', async (t) => {
   const [one, other] = [openProvider(t, pg.url), openProvider(t, pg.url)]
   const [a, b, c] = [uniqueKey(), uniqueKey(), uniqueKey()]
   const held = await one.provider.acquire(b, 20_000)
@@ -103,7 +103,7 @@ test('calls for the same keys in different orders do not deadlock, and a call ge
   assert.equal(await advisoryLocks(one.pool), 0)
 })
 
-test('100 waiting calls of one process use one connection, and are served in their order', async (t) => {
+test('100 calls that wait for one Postgres lock are served in order through a pool of two connections', async (t) => {
   const { provider, pool } = openProvider(t, pg.url, {}, { max: 2 })
   const key = uniqueKey()
   const order = []
@@ -118,7 +118,7 @@ test('100 waiting calls of one process use one connection, and are served in the
   assert.ok(pool.totalCount <= 2)
 })
 
-test('a call that is aborted while Postgres is asked leaves no lock and no transaction behind', async (t) => {
+test('aborting a Postgres acquire() in mid-query leaves no lock and no open transaction behind', async (t) => {
   const { provider, pool } = openProvider(t, pg.url)
   for (let i = 0; i < 20; i++) {
     const controller = new AbortController()
@@ -135,7 +135,7 @@ test('a call that is aborted while Postgres is asked leaves no lock and no trans
   assert.equal((await pool.query(open)).rows[0].n, 0)
 })
 
-test('calls wait for a connection of the pool as long as they were told, and return one that comes later', async (t) => {
+test('a Postgres lock call times out when the pool is exhausted, and returns a connection that arrives too late', async (t) => {
   const { provider, pool } = openProvider(t, pg.url, { answerTimeout: 100 }, { max: 1 })
   const taken = await pool.connect()
   for (const call of [
@@ -173,7 +173,7 @@ test('a call that Postgres does not answer in time is refused, and leaves no loc
   await waitFor(async () => (await advisoryLocks(admin)) === 0)
 })
 
-test('close() ends waiting calls and held locks, but not the pool', async (t) => {
+test('PostgresLockProvider.close() rejects waiting calls and ends held locks, but leaves the pool open', async (t) => {
   const { provider, pool } = openProvider(t, pg.url)
   const key = uniqueKey()
   const lock = await provider.acquire(key, 60_000)
@@ -209,7 +209,7 @@ test('when Postgres is killed, locks are lost and waiting calls are refused', as
   await assert.rejects(provider.tryAcquire(uniqueKey(), 1000), QuorumUnavailableError)
 })
 
-test('tryAcquire() waits only if it has a wait of its own', async (t) => {
+test('PostgresLockProvider.tryAcquire() ignores the default wait, and waits only if the call sets one', async (t) => {
   const { provider } = openProvider(t, pg.url, { wait: 60_000 })
   const lock = await provider.acquire(uniqueKey(), 20_000)
   const refused = await withTimeout(30_000, provider.tryAcquire(lock.key, 20_000), 'the call without a wait')
@@ -219,7 +219,7 @@ test('tryAcquire() waits only if it has a wait of its own', async (t) => {
   assert.equal((await waiting)?.isHeld, true)
 })
 
-test('a key that is asked for again inside, and wrong arguments, are refused', async (t) => {
+test('PostgresLockProvider refuses a nested call for a held key, and rejects invalid arguments', async (t) => {
   const { provider } = openProvider(t, pg.url)
   const key = uniqueKey()
   await provider.withLock(key, 5000, async () => {
@@ -238,7 +238,7 @@ test('a key that is asked for again inside, and wrong arguments, are refused', a
   assert.throws(() => provider.createLock([]), RangeError)
 })
 
-test('a renewed lock outlives its ttl, and ends after maxHold, however long the call has waited', async (t) => {
+test('a renewed Postgres lock outlives its TTL and ends after maxHold, which does not include the time spent waiting', async (t) => {
   const { provider } = openProvider(t, pg.url, { maxHold: 4500 })
   const { provider: other } = openProvider(t, pg.url)
   const key = uniqueKey()
@@ -262,7 +262,9 @@ const END_HOLDERS = `
   client.connect().then(() => client.query(text)).then(() => client.end())`
 
 const skip = process.platform === 'win32' && 'Node.js has no descriptors of sockets there'
-test('the event loop was blocked while Postgres ended the connection: no lock is held', { skip }, async (t) => {
+test('a lock is known to be lost at once if Postgres closed its connection while the event loop was blocked', {
+  skip,
+}, async (t) => {
   const { provider } = openProvider(t, pg.url)
   const lock = await provider.acquire(uniqueKey(), 60_000)
   const { signal } = lock
@@ -275,7 +277,7 @@ test('the event loop was blocked while Postgres ended the connection: no lock is
   assert.equal(await lock.release(), 'expired')
 })
 
-test('the event loop is blocked while Postgres answers: the answer counts, and the lock is held', async (t) => {
+test('extending a Postgres lock does not time out if the reply arrived while the event loop was blocked', async (t) => {
   const answerTimeout = 1000
   const { provider } = openProvider(t, pg.url, { answerTimeout })
   const lock = await provider.acquire(uniqueKey(), 60_000)
@@ -286,7 +288,7 @@ test('the event loop is blocked while Postgres answers: the answer counts, and t
   assert.equal(await lock.release(), 'released')
 })
 
-test('a lock sends its statements to pg one after the other', async (t) => {
+test('a Postgres lock never runs two queries at once on its connection, even with concurrent extend() and release()', async (t) => {
   const { provider, pool } = openProvider(t, pg.url)
   let atWork = 0
   let most = 0
@@ -310,7 +312,7 @@ test('a lock sends its statements to pg one after the other', async (t) => {
 
 const SHARED = { shared: true, wait: 60_000 }
 
-test('calls share a lock without a break: a plain call gets it soon, and alone', async (t) => {
+test('a writer gets a Postgres lock exclusively, and is not starved by a steady stream of readers', async (t) => {
   const readers = Array.from({ length: 8 }, () => openProvider(t, pg.url).provider)
   const { provider } = openProvider(t, pg.url)
   const key = uniqueKey()
@@ -337,14 +339,14 @@ test('calls share a lock without a break: a plain call gets it soon, and alone',
   await withTimeout(60_000, Promise.all(loops))
 })
 
-for (const how of ['by its wait', 'by its signal']) {
-  test(`a plain call ends ${how}: others can share the lock again`, async (t) => {
+for (const how of ['times out', 'is aborted']) {
+  test(`new readers can share a Postgres lock again after the waiting writer ${how}`, async (t) => {
     const [{ provider, pool: its }, { provider: other, pool }] = [openProvider(t, pg.url), openProvider(t, pg.url)]
     await Promise.all([its, pool].map(warmUp))
     const key = uniqueKey()
     const lock = await provider.acquire(key, 60_000, SHARED)
     const controller = new AbortController()
-    const isShort = how === 'by its wait'
+    const isShort = how === 'times out'
     const waiting = other.acquire(key, 5000, { wait: isShort ? 1000 : 600_000, signal: controller.signal })
     const failed = waiting.catch((error) => error)
     const blocked = "SELECT count(*)::int AS n FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
@@ -361,14 +363,14 @@ for (const how of ['by its wait', 'by its signal']) {
 
 // The provider sorts the keys before it asks Postgres. The test covers both orders.
 for (const index of [0, 1]) {
-  describe(`calls of one process for two keys, and for key ${index} of them`, () => {
+  describe(`calls of one process for two keys, of which the ${index === 0 ? 'first' : 'second'} is held`, () => {
     const scene = (t) => {
       const { provider, pool } = openProvider(t, pg.url)
       const keys = [uniqueKey(), uniqueKey()]
       return { provider, pool, keys, one: keys[index], other: keys[1 - index] }
     }
 
-    test('calls that wait for both end by their wait, their signal and close(), without asking Postgres', async (t) => {
+    test('a call that waits for two Postgres keys ends on its timeout, its signal or close(), without locking the free key', async (t) => {
       const { provider, pool, keys, one } = scene(t)
       const held = provider.acquire(one, 60_000, { renew: true })
       const short = assert.rejects(withTimeout(30_000, provider.acquire(keys, 5000, { wait: 100 })), LockContendedError)
@@ -396,7 +398,7 @@ for (const index of [0, 1]) {
       await withTimeout(30_000, closing)
     })
 
-    test('a call gets a free key although others wait for both', async (t) => {
+    test('a free Postgres key can be locked while another call waits for it together with a held key', async (t) => {
       const { provider, keys, one, other } = scene(t)
       const lock = await provider.acquire(one, 60_000)
       const both = provider.acquire(keys, 60_000, { wait: 600_000 })
@@ -430,7 +432,7 @@ async function proxied(t) {
   return { proxy, url: `postgres://${username}@127.0.0.1:${proxy.port}${pathname}` }
 }
 
-test('the network drops all packets: the holder hears that its lock is lost', async (t) => {
+test('the signal of a Postgres lock aborts when the network drops all packets', async (t) => {
   const { proxy, url } = await proxied(t)
   const { provider } = openProvider(t, url, { answerTimeout: 500 })
   const { signal } = await provider.acquire(uniqueKey(), 60_000)
@@ -439,7 +441,7 @@ test('the network drops all packets: the holder hears that its lock is lost', as
   assert.equal(signal.reason.reason, 'gone')
 })
 
-test('the server ends a connection in the moment in which the pool gives it: the process goes on', async (t) => {
+test('acquire() rejects, and the process does not crash, if Postgres closes a connection just as the pool hands it out', async (t) => {
   const { proxy, url } = await proxied(t)
   const { provider } = openProvider(t, url)
 
@@ -458,7 +460,7 @@ test('the server ends a connection in the moment in which the pool gives it: the
   await (await provider.acquire(uniqueKey(), 5000)).release()
 })
 
-test('wrong options', () => {
+test('the PostgresLockProvider constructor throws on invalid options', () => {
   const pool = { connect() {}, totalCount: 0 }
   const make = (options) => () => new PostgresLockProvider({ pool, ...options })
   assert.throws(make({ pool: undefined }), /pool must be a pool of the package pg, .*npm install pg/)
@@ -471,7 +473,7 @@ test('wrong options', () => {
   assert.throws(() => new PostgresLockProvider(pool), /options must be an object with a pool/)
 })
 
-test('with `deferRelease`, the lock lasts until `release` is called', async (t) => {
+test('with `deferRelease`, a Postgres lock stays held after the callback until `release` is called', async (t) => {
   const { provider } = openProvider(t, pg.url)
   const key = uniqueKey()
   let release
@@ -487,7 +489,7 @@ test('with `deferRelease`, the lock lasts until `release` is called', async (t) 
 
 describeThrowIfLost('PostgresLockProvider', pg)
 
-test('a lock excludes others in its database, and not in another one of the server', async (t) => {
+test('Postgres locks on the same key exclude each other within a database, but not across databases', async (t) => {
   const { provider, pool } = openProvider(t, pg.url)
   await pool.query('CREATE DATABASE customer')
   const { provider: other } = openProvider(t, pg.url.replace('/postgres?', '/customer?'))

@@ -30,7 +30,7 @@ async function everyCall(t, grant, check) {
   await check(() => redlock.withLock(uniqueKey(), 1000, assert.fail), 'withLock')
 }
 
-test('callers get its own lock, marked as degraded; it gets what is left of the wait', async (t) => {
+test('a custom fallback is passed the remaining wait, and its lock reaches the caller marked as degraded', async (t) => {
   const asked = []
   const lock = { release: async () => 'released' }
   const grant = (key, ttl, { wait, renew, throwIfLost, ...more }) => {
@@ -47,25 +47,28 @@ test('callers get its own lock, marked as degraded; it gets what is left of the 
   ])
 })
 
-describe('a provider that fails: the error has its cause and the votes of the nodes', () => {
+describe('a custom fallback that fails', () => {
   const rejects = {
-    'an error of its own': [new Error('out of order'), /has failed: out of order$/],
-    'an error that is no Error': ['gone', /has failed: gone$/],
-    nothing: [undefined, /has failed: undefined$/],
-    'a value without a text': [Object.create(null), /has failed: a value that no text can be made of$/],
-    'several errors without a message': [
+    'an Error': [new Error('out of order'), /has failed: out of order$/],
+    'a string': ['gone', /has failed: gone$/],
+    undefined: [undefined, /has failed: undefined$/],
+    'a value that cannot be converted to a string': [
+      Object.create(null),
+      /has failed: a value that no text can be made of$/,
+    ],
+    'an AggregateError without a message': [
       Object.assign(new AggregateError([]), { code: 'ECONNREFUSED' }),
       /has failed: ECONNREFUSED$/,
     ],
-    'an address with a password': [new Error('no route to https://me:secret@locks'), /has failed: Error$/],
-    'a long text': [new Error('x'.repeat(5000)), /x{200}…$/],
-    'no quorum of its own': [
+    'an error that contains a password': [new Error('no route to https://me:secret@locks'), /has failed: Error$/],
+    'an error with a very long message': [new Error('x'.repeat(5000)), /x{200}…$/],
+    'its own quorum error': [
       new QuorumUnavailableError('could not lock'),
       /too few nodes are available, and the fallback has failed: could not lock$/,
     ],
   }
   for (const [what, [value, message]] of Object.entries(rejects)) {
-    test(what, async (t) => {
+    test(`a call rejects with a readable QuorumUnavailableError if a custom fallback throws ${what}`, async (t) => {
       const fail = () => {
         throw value
       }
@@ -81,7 +84,7 @@ describe('a provider that fails: the error has its cause and the votes of the no
     })
   }
 
-  test('a connection that is refused', async (t) => {
+  test('a call rejects with a QuorumUnavailableError that names ECONNREFUSED if a custom fallback cannot connect', async (t) => {
     const port = await freePort()
     const connect = () =>
       new Promise((_, reject) => {
@@ -96,13 +99,13 @@ describe('a provider that fails: the error has its cause and the votes of the no
   })
 })
 
-describe('errors that come out as they are', () => {
+describe('errors that pass through a FallbackLock', () => {
   const others = {
-    'the lock was lost': new LockLostError('lost', { reason: 'gone' }),
-    'the provider was closed': new RedlockClosedError('closed'),
+    'a LockLostError': new LockLostError('lost', { reason: 'gone' }),
+    'a RedlockClosedError': new RedlockClosedError('closed'),
   }
   for (const [what, mine] of Object.entries(others)) {
-    test(what, async (t) => {
+    test(`${what} from a custom fallback reaches the caller unchanged`, async (t) => {
       const fail = () => {
         throw mine
       }
@@ -110,7 +113,7 @@ describe('errors that come out as they are', () => {
     })
   }
 
-  test('another holds the lock: tryAcquire gives null', async (t) => {
+  test('a LockContendedError from a custom fallback reaches the caller unchanged, and makes tryAcquire() return null', async (t) => {
     const mine = new LockContendedError('held')
     const redlock = await cutOff(t, { fallback: provider(() => Promise.reject(mine)) })
     await assert.rejects(redlock.acquire(uniqueKey(), 1000), (error) => error === mine)
@@ -118,7 +121,7 @@ describe('errors that come out as they are', () => {
     assert.equal(await redlock.tryAcquire(uniqueKey(), 1000), null)
   })
 
-  test("an error of the user's function, which is called once", async (t) => {
+  test('an error from a callback that runs under a fallback lock reaches the caller unchanged, without a retry', async (t) => {
     const refused = Object.assign(new Error('connect ECONNREFUSED'), { code: 'ECONNREFUSED' })
     for (const mine of [refused, new QuorumUnavailableError('of another Redlock')]) {
       for (const fallback of ['local', provider(() => ({}))]) {
@@ -131,7 +134,7 @@ describe('errors that come out as they are', () => {
   })
 })
 
-test('a signal ends the calls although the provider ignores it; a lock that comes later is given back', async (t) => {
+test('an abort rejects the call even if a custom fallback ignores the signal, and a lock that it grants later is released', async (t) => {
   const seen = { grant: undefined, released: 0 }
   const lock = {
     release: async () => {

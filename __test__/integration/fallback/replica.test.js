@@ -27,7 +27,7 @@ before(async () => {
 
 after(() => replica?.stop())
 
-test('a replica gives no lock, and its connection is closed', async (t) => {
+test('a Postgres replica grants no lock, and the connection to it is closed', async (t) => {
   const { provider, pool } = openProvider(t, replica.url)
   await assert.rejects(provider.tryAcquire(uniqueKey(), 5000), (error) => {
     assert.ok(error instanceof QuorumUnavailableError, String(error))

@@ -63,7 +63,7 @@ describe('two processes, one of which does not reach the nodes', () => {
 
   for (const fallback of ['local', 'postgres']) {
     describe(`fallback: ${fallback}`, () => {
-      test('both hold the lock at once: with a row lock, only one sells the last item', async (t) => {
+      test(`a row lock prevents overselling when one process holds the Redis lock and another the ${fallback} fallback lock`, async (t) => {
         const { count, waiting } = await shop(t, 1)
         const sees = await seller(t, cluster.urls, fallback, true)
         const blind = await seller(t, await cutOff(t), fallback, true)
@@ -81,7 +81,7 @@ describe('two processes, one of which does not reach the nodes', () => {
         assert.deepEqual(await count(), { stock: 0, sold: 1 })
       })
 
-      test('both hold the lock at once: without a row lock, both sell the last item', async (t) => {
+      test(`without a row lock, an item is sold twice when one process holds the Redis lock and another the ${fallback} fallback lock`, async (t) => {
         const { count } = await shop(t, 1)
         const sees = await seller(t, cluster.urls, fallback, false)
         const blind = await seller(t, await cutOff(t), fallback, false)

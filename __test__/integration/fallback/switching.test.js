@@ -35,7 +35,7 @@ async function refuseVotes(t) {
 const voteAgain = (redlock) =>
   waitFor(async () => (await fallsBack(redlock)) === false, { what: 'the nodes give a lock' })
 
-test('no quorum answers: calls go to the fallback without asking the nodes, until a quorum votes', async (t) => {
+test('during an outage, calls go straight to the fallback without asking the nodes, and return once the nodes recover', async (t) => {
   const redlock = await connectAllNodes(t, cluster.urls, falling)
   const changes = changesOf(redlock)
   await cluster.all('CONFIG', 'RESETSTAT')
@@ -59,7 +59,7 @@ test('no quorum answers: calls go to the fallback without asking the nodes, unti
   )
 })
 
-test('all calls want one key, which is never free: they return to the nodes', async (t) => {
+test('calls return from the fallback to the recovered nodes even if their key is never free', async (t) => {
   const redlock = await connectAllNodes(t, cluster.urls, falling)
   const resume = stop(t)
   const key = uniqueKey()
@@ -77,7 +77,7 @@ test('all calls want one key, which is never free: they return to the nodes', as
   await withTimeout(20_000, callers, 'the return to the nodes')
 })
 
-test('waiting calls go to the fallback when the nodes are down; those of the Redlock itself wait for the nodes', async (t) => {
+test('calls on a FallbackLock fall back when the nodes are down, while calls on its Redlock keep waiting for the nodes', async (t) => {
   const strict = await connectAllNodes(t, cluster.urls, { nodeTimeout: 1000, wait: 600_000 })
   const redlock = new FallbackLock(strict, 'local')
   const resume = stop(t)
@@ -89,7 +89,7 @@ test('waiting calls go to the fallback when the nodes are down; those of the Red
   assert.equal(await withTimeout(20_000, longWaiter), false)
 })
 
-test('the nodes answer and refuse every vote: a call falls back after its wait, and the next ones at once', async (t) => {
+test('when the nodes are out of memory, the first call falls back after its wait, and later calls fall back at once', async (t) => {
   const redlock = await connectAllNodes(t, cluster.urls, falling)
   const changes = changesOf(redlock)
   const vote = await refuseVotes(t)

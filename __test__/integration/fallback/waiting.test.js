@@ -8,7 +8,7 @@ const { cutOff } = require('./unreachable-nodes')
 const { uniqueKey, RedlockClosedError } = require('../../helpers/quorlock')
 
 describe('at the moment at which the fallback grants a lock', () => {
-  test('an aborted call either gets the lock or leaves it free', async (t) => {
+  test('a call that is aborted just as the fallback grants its lock either gets the lock or leaves it free', async (t) => {
     const redlock = await cutOff(t)
     for (let turns = 0; turns < 40; turns += 1) {
       const key = uniqueKey()
@@ -26,7 +26,7 @@ describe('at the moment at which the fallback grants a lock', () => {
     }
   })
 
-  test('close() in a listener of the event refuses the call', async (t) => {
+  test("acquire() rejects with RedlockClosedError if a listener of the 'degraded' event calls close()", async (t) => {
     const redlock = await cutOff(t)
     const closed = new Promise((resolve) => {
       redlock.once('degraded', () => resolve(redlock.close({ timeout: 0 })))

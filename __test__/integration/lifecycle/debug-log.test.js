@@ -31,7 +31,7 @@ async function readLog(child) {
   return lines.map((line) => line.slice(prefix.length).replace(/ \(call \d+\.\d+\)/, '')).join('\n')
 }
 
-test('names the nodes, and shows an acquisition and its release', async (t) => {
+test('the debug log names the nodes, and shows an acquisition and its release', async (t) => {
   const log = await readLog(start(t, 'plain'))
 
   const names = cluster.ports.map((port, index) => `node ${index} is 127.0.0.1:${port}`)
@@ -43,13 +43,13 @@ test('names the nodes, and shows an acquisition and its release', async (t) => {
 })
 
 for (const debug of ['', 'other']) {
-  test(`writes nothing with NODE_DEBUG=${debug}`, async (t) => {
+  test(`the debug log writes nothing when NODE_DEBUG is '${debug}'`, async (t) => {
     const { code, stderr } = await start(t, 'plain', { debug }).ended
     assert.deepEqual({ code, stderr }, { code: 0, stderr: '' })
   })
 }
 
-test('shows a wait in the local queue, and the handover', async (t) => {
+test('the debug log shows a call waiting behind another call of the same process, and the lock being handed over', async (t) => {
   const log = await readLog(start(t, 'handover'))
 
   assert.match(log, /^"handover" waits behind another call of this process$/m)
@@ -57,7 +57,7 @@ test('shows a wait in the local queue, and the handover', async (t) => {
   assert.match(log, /^"handover" acquired by a handover /m)
 })
 
-test('shows why a waiter slept and woke', async (t) => {
+test('the debug log shows why a waiter went to sleep and why it woke up', async (t) => {
   const child = start(t, 'notification')
   await waitFor(async () => (await cluster.countHolding('notification:quorlock:queue')) > 0)
   child.send('release')
@@ -68,7 +68,7 @@ test('shows why a waiter slept and woke', async (t) => {
   assert.match(log, /^"notification" woke: (a node has notified it|.* says that the key is free)$/m)
 })
 
-test('shows why a waiter gave up, but not the value of the key', async (t) => {
+test('the debug log shows why a waiter gave up, but not the value stored under the key', async (t) => {
   await cluster.all('SET', 'taken', 'private data', 'PX', 600_000)
   const log = await readLog(start(t, 'taken'))
 
@@ -79,14 +79,14 @@ test('shows why a waiter gave up, but not the value of the key', async (t) => {
   assert.doesNotMatch(log, /private/)
 })
 
-test('shows why a lock was lost', async (t) => {
+test('the debug log shows why a lock was lost', async (t) => {
   const log = await readLog(start(t, 'lost'))
 
   assert.match(log, /^"lost" lost: it expired, /m)
   assert.match(log, /^"lost" released, but it was already lost$/m)
 })
 
-test('shows why a node was not counted, and never a password', async (t) => {
+test('the debug log shows that a node rejected the login, and never prints the password', async (t) => {
   const server = await RedisServer.start({ password: 'right-s3cret' })
   t.after(() => server.stop())
   const runWith = (password) => readLog(start(t, 'plain', { nodes: [`redis://:${password}@127.0.0.1:${server.port}`] }))
@@ -102,12 +102,12 @@ test('shows why a node was not counted, and never a password', async (t) => {
   assert.doesNotMatch(refused + accepted, /s3cret|redis:\/\//)
 })
 
-test('escapes control characters in keys', async (t) => {
+test('the debug log escapes control characters in keys', async (t) => {
   const log = await readLog(start(t, 'escapes'))
   assert.ok(log.includes(String.raw`"a\nb\u{1b}[2J\"" released`), log)
 })
 
-test('locks keep working if stderr is closed', async (t) => {
+test('locks keep working if the debug log is on and stderr is closed', async (t) => {
   const child = start(t, 'flood', { nodes: ['memory'] })
   child.process.stderr.destroy()
 
@@ -115,7 +115,9 @@ test('locks keep working if stderr is closed', async (t) => {
   assert.deepEqual({ code, stdout }, { code: 0, stdout: 'done\n' })
 })
 
-test('locks keep working if nobody reads stderr', { skip: process.platform === 'win32' }, async (t) => {
+test('locks keep working if the debug log is on and nobody reads stderr', {
+  skip: process.platform === 'win32',
+}, async (t) => {
   const child = start(t, 'flood', { nodes: ['memory'] })
   child.process.stderr.pause()
 

@@ -22,7 +22,7 @@ describe('locks while the event loop is blocked', () => {
   /** One instance over memory, and one over Redis. */
   const both = (t) => Promise.all(['memory', cluster.urls].map((nodes) => connectRedlock(t, nodes)))
 
-  test('the event loop is blocked for twice the ttl: renewed locks are held, others have expired', async (t) => {
+  test('renewed locks stay held, and other locks expire, while the event loop is blocked for twice the TTL', async (t) => {
     const redlocks = await both(t)
     const take = (options) => Promise.all(redlocks.map((redlock) => redlock.acquire(uniqueKey(), 1500, options)))
     const [renewed, plain] = [await take({ renew: true }), await take()]
@@ -35,7 +35,7 @@ describe('locks while the event loop is blocked', () => {
     }
   })
 
-  test('the event loop is blocked for longer than stallLimit: renewed locks are lost', async (t) => {
+  test('renewed locks are lost when the event loop is blocked for longer than the stall limit', async (t) => {
     overrideTiming(t, { stallLimit: 500 })
     const redlocks = await both(t)
     const reasons = []
@@ -51,7 +51,7 @@ describe('locks while the event loop is blocked', () => {
     for (const lock of locks) assert.equal(await lock.release(), 'expired')
   })
 
-  test('the event loop is often blocked, but never for stallLimit: renewed locks are held', async (t) => {
+  test('renewed locks stay held when the event loop is blocked often, but never as long as the stall limit', async (t) => {
     overrideTiming(t, { stallLimit: 1000 })
     const redlocks = await both(t)
     const locks = await Promise.all(redlocks.map((redlock) => redlock.acquire(uniqueKey(), 1500, { renew: true })))
@@ -64,22 +64,26 @@ describe('locks while the event loop is blocked', () => {
     for (const lock of locks) assert.equal(await lock.release(), 'released')
   })
 
-  test('a lock expires before the blocked event loop can deliver it: the call tries again', needsSignals, async (t) => {
-    const redlock = await connectRedlock(t, cluster.urls)
-    // Stopped until the block begins: a quick answer would arrive before it.
-    for (const server of cluster.servers) server.pause()
-    const asking = redlock.acquire(uniqueKey(), 1000, { wait: 20_000 })
-    await Promise.resolve()
-    for (const server of cluster.servers) server.resume()
-    blockEventLoop(2500)
-    const lock = await asking
-    assert.ok(lock.attempts > 1, 'the first round came too late')
-    assert.equal(lock.isHeld, true)
-    assert.ok(lock.remaining > 0)
-  })
+  test(
+    'acquire() tries again if its lock expires before a blocked event loop can deliver it',
+    needsSignals,
+    async (t) => {
+      const redlock = await connectRedlock(t, cluster.urls)
+      // Stopped until the block begins: a quick answer would arrive before it.
+      for (const server of cluster.servers) server.pause()
+      const asking = redlock.acquire(uniqueKey(), 1000, { wait: 20_000 })
+      await Promise.resolve()
+      for (const server of cluster.servers) server.resume()
+      blockEventLoop(2500)
+      const lock = await asking
+      assert.ok(lock.attempts > 1, 'the first round came too late')
+      assert.equal(lock.isHeld, true)
+      assert.ok(lock.remaining > 0)
+    },
+  )
 
   test(
-    'a holder is stopped: another process gets the lock, and the first line after the pause knows it',
+    'a suspended process loses its lock to another one, and sees the loss as soon as it resumes',
     needsSignals,
     async (t) => {
       const key = uniqueKey()
@@ -107,7 +111,7 @@ describe('locks while the event loop is blocked', () => {
 describe('answers while the event loop is blocked', () => {
   const cluster = useCluster(3)
 
-  test('the event loop is blocked: the I/O thread reads answers in time', async (t) => {
+  test('acquire() and release() do not time out when the event loop is blocked for longer than nodeTimeout', async (t) => {
     const redlock = await connectAllNodes(t, cluster.urls, { nodeTimeout: 1000 })
     for (let i = 0; i < 2; i += 1) {
       const asked = redlock.acquire(uniqueKey(), 30_000, { wait: 0 })
@@ -122,7 +126,7 @@ describe('answers while the event loop is blocked', () => {
   })
 
   test(
-    'a stopped node gets more requests than a socket takes: it answers all when it goes on',
+    'all calls succeed when a paused node resumes, even if their requests overflowed the socket buffer',
     needsSignals,
     async (t) => {
       const [server] = cluster.servers

@@ -29,10 +29,10 @@ describe('exceptions', () => {
   const cluster = useCluster(3)
 
   for (const [scenario, what, output] of [
-    ['ticks', 'in 20 ticks right after answers', '20\n'],
-    ['stream', 'in a withLock callback, by a stream without a listener', 'a stream that nobody listens to\n'],
+    ['ticks', 'in process.nextTick() right after acquire()', '20\n'],
+    ['stream', 'by a stream without an error listener in a withLock() callback', 'a stream that nobody listens to\n'],
   ]) {
-    test(`the application throws ${what}: 'uncaughtException' reports it`, async (t) => {
+    test(`an application error thrown ${what} reaches 'uncaughtException'`, async (t) => {
       const child = new Child(SCRIPT, { args: [scenario, cluster.urls.join(), uniqueKey()] })
       t.after(() => child.stop())
       const end = await withTimeout(20_000, child.ended, 'the process')
@@ -40,7 +40,7 @@ describe('exceptions', () => {
     })
   }
 
-  test('a listener throws, and another one rejects: warnings report it, and other listeners and calls go on', async (t) => {
+  test('a listener that throws or rejects causes a warning, and does not affect other listeners or later calls', async (t) => {
     const redlock = await connectRedlock(t, 'memory')
     const seen = seenBy(t, 'unhandledRejection', 'uncaughtException', 'warning')
     const heard = []
@@ -59,7 +59,7 @@ describe('exceptions', () => {
     }
   })
 
-  test('nodes fail during every kind of call: there is no unhandled rejection, exception or warning', async (t) => {
+  test('node failures during any kind of call cause no unhandled rejection, uncaught exception or warning', async (t) => {
     const seen = seenBy(t, 'unhandledRejection', 'uncaughtException', 'warning')
     const nodes = await startProxies(t, cluster)
     const redlock = await connectRedlock(t, getUrls(nodes))

@@ -48,10 +48,10 @@ describe('a process ends', { concurrency: true }, () => {
   ]) {
     for (const [scenario, state] of Object.entries({
       idle: 'it has released its lock',
-      unconnected: 'it has only made an instance',
+      unconnected: 'it has only created an instance',
       holding: 'it holds a renewed lock',
     })) {
-      test(`a process ends by itself over ${what} when ${state}`, async (t) => {
+      test(`a process that uses ${what} for its locks exits by itself when ${state}`, async (t) => {
         const { child, key } = start(t, scenario, nodes)
         await endsWith(child, 0)
         if (!nodes) await isReleased(key)
@@ -59,7 +59,7 @@ describe('a process ends', { concurrency: true }, () => {
     }
   }
 
-  test('a process ends by itself when it can reach no node, and says how to start one on this machine', async (t) => {
+  test('a process that cannot reach Redis on localhost exits by itself, and prints how to start a server', async (t) => {
     const port = await freePort()
     const nodes = `redis://localhost:${port}`
     const help = new RegExp(
@@ -84,7 +84,7 @@ describe('a process ends', { concurrency: true }, () => {
     })
   }
 
-  test('an exception ends the process: its lock is released', async (t) => {
+  test('a process that dies of an uncaught exception releases its lock', async (t) => {
     const { child, key } = start(t, 'uncaught')
     const { code, stderr } = await withTimeout(60_000, child.ended, 'the process')
     assert.equal(code, 1)
@@ -92,7 +92,7 @@ describe('a process ends', { concurrency: true }, () => {
     await isReleased(key)
   })
 
-  test('a handler of SIGTERM calls close(): the lock is released', needsSignals, async (t) => {
+  test('a process that calls close() in its SIGTERM handler releases its lock', needsSignals, async (t) => {
     const { child, key } = start(t, 'sigterm')
     await child.message()
     assert.ok((await keysLeft(key)) > 0)
@@ -106,7 +106,7 @@ describe('a process has to wait', () => {
   const cluster = useCluster(3)
   const start = startOn(cluster)
 
-  test('a process does not end while a call waits', async (t) => {
+  test('a process does not exit while a call is waiting for a lock', async (t) => {
     const key = uniqueKey()
     await cluster.all('SET', key, 'foreign', 'PX', 60_000)
     const { child } = start(t, 'waiting', undefined, key)
@@ -116,17 +116,21 @@ describe('a process has to wait', () => {
     assert.equal(await endsWith(child, 0), 'got it after waiting\n')
   })
 
-  test('the nodes do not answer: process.exit() waits for 100 ms and no longer', needsSignals, async (t) => {
-    const { child, key } = start(t, 'exitWhenTold')
-    await child.message()
-    for (const server of cluster.servers) server.pause()
-    child.send('exit')
-    const stdout = await endsWith(child, 7).finally(() => {
-      for (const server of cluster.servers) server.resume()
-    })
-    const ms = Date.now() - Number(stdout)
-    assert.ok(ms < 1000, `it ended ${ms} ms after process.exit()`)
-    // The servers run what the process had written.
-    await waitFor(async () => (await cluster.countHolding(`${key}:0`)) === 0)
-  })
+  test(
+    'process.exit() ends the process within a second even if the nodes do not answer its releases',
+    needsSignals,
+    async (t) => {
+      const { child, key } = start(t, 'exitWhenTold')
+      await child.message()
+      for (const server of cluster.servers) server.pause()
+      child.send('exit')
+      const stdout = await endsWith(child, 7).finally(() => {
+        for (const server of cluster.servers) server.resume()
+      })
+      const ms = Date.now() - Number(stdout)
+      assert.ok(ms < 1000, `it ended ${ms} ms after process.exit()`)
+      // The servers run what the process had written.
+      await waitFor(async () => (await cluster.countHolding(`${key}:0`)) === 0)
+    },
+  )
 })

@@ -24,7 +24,7 @@ describe('instances', () => {
     return list.split('\n').filter((line) => line !== '' && !/ cmd=client(\|list)? /.test(line)).length
   }
 
-  test('a program uses and closes 120 instances: no descriptor, thread, timer, listener or key stays', async (t) => {
+  test('using and closing 120 instances leaks no file descriptors, threads, timers, listeners or keys', async (t) => {
     const nobody = `redis://127.0.0.1:${await freePort()}`
     const once = async ([nodes, use]) => {
       const redlock = new Redlock({ nodes })
@@ -52,14 +52,14 @@ describe('instances', () => {
     await waitFor(async () => (await connections()) === 0, { what: 'no connection is left' })
     for (const [what, count] of Object.entries(counts)) {
       const skip = before[what] === null && procSkipReason
-      await t.test(what, { skip }, () =>
+      await t.test(`closed instances leave no ${what} behind`, { skip }, () =>
         waitFor(() => count() <= before[what], { what: `again ${before[what]} ${what}` }),
       )
     }
     await waitFor(() => hasNoLeftoverKeys(cluster.servers), { what: 'no key is left' })
   })
 
-  test('each further instance with its own keyPrefix costs the servers the same', async (t) => {
+  test('the number of Redis commands per new instance does not grow with the number of key prefixes in use', async (t) => {
     const [server] = cluster.servers
     const commands = async () => Number(/total_commands_processed:(\d+)/.exec(await server.command('INFO', 'stats'))[1])
     const costOf = async (count) => {
@@ -77,7 +77,7 @@ describe('instances', () => {
     assert.ok(third < 2 * first, `the first 60 instances cost ${first} commands, and the third 60 cost ${third}`)
   })
 
-  test('100 instances differ only in keyPrefix: they share one connection to each node', async (t) => {
+  test('100 instances that differ only in keyPrefix share one connection to each node', async (t) => {
     const password = () => 'secret' // the servers want none, and accept any
     const nodes = cluster.urls.map((url) => ({ url, password }))
     const tenants = Array.from({ length: 100 }, (_, i) => connectRedlock(t, nodes, { keyPrefix: `tenant-${i}:` }))
@@ -87,7 +87,7 @@ describe('instances', () => {
     assert.equal(await connections(), 1)
   })
 
-  test('an instance connects to nodes that never answer: close() ends the connections', async (t) => {
+  test('close() ends connections to nodes that have never answered', async (t) => {
     const nodes = await startProxies(t, cluster)
     for (const node of nodes) node.halfOpen()
     const redlock = new Redlock({ nodes: getUrls(nodes) })
@@ -110,12 +110,12 @@ describe('locks that a program never releases', () => {
     return child.message()
   }
 
-  test('a program forgets locks: they last for their ttl, and renewed ones until maxHold', async (t) => {
+  test('a lock that is never released lasts until its TTL, or until maxHold if it is renewed, despite garbage collection', async (t) => {
     assert.deepEqual(await run(t, 'forgotten'), { plain: 'expired', renewed: 'maxHold' })
     assert.equal(await hasNoLeftoverKeys(cluster.servers), true)
   })
 
-  test('a program forgets 20,000 locks: they leave nothing in memory', async (t) => {
+  test('20,000 locks that expire without being released leak no memory', async (t) => {
     const { rounds, lost } = await run(t, 'forgottenMany')
     t.diagnostic(rounds.map(({ heap, rss }) => `${heap.toFixed(1)} MB heap, ${rss.toFixed(0)} MB resident`).join('; '))
     assert.equal(lost, 20_000)

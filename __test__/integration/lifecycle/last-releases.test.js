@@ -27,22 +27,26 @@ for (const scheme of ['redis', 'rediss']) {
 
   describe(`a process dies right after it has closed its client, over ${scheme}://`, { skip }, () => {
     for (const way of ['close({ timeout: 0 })', 'Client::close() in Rust', 'dropping a Client in Rust']) {
-      test(`${way} has released all locks`, needsSignals, async (t) => {
-        const { server, url } = await startServer(t, scheme)
-        const closeOnce = async () => {
-          const key = uniqueKey()
-          const child = new Child(SCRIPT, { args: [way, url, key] })
-          t.after(() => child.stop())
-          const { signal, stderr } = await withTimeout(60_000, child.ended, 'the process')
-          assert.equal(signal, 'SIGKILL', stderr)
+      test(
+        `${way} releases all locks over ${scheme}://, even if the process is killed right afterwards`,
+        needsSignals,
+        async (t) => {
+          const { server, url } = await startServer(t, scheme)
+          const closeOnce = async () => {
+            const key = uniqueKey()
+            const child = new Child(SCRIPT, { args: [way, url, key] })
+            t.after(() => child.stop())
+            const { signal, stderr } = await withTimeout(60_000, child.ended, 'the process')
+            assert.equal(signal, 'SIGKILL', stderr)
 
-          const isReleased = async () => (await server.command('KEYS', `${key}:*`)).length === 0
-          await waitFor(isReleased, { deadline: 5000, what: 'its keys are released' })
-        }
+            const isReleased = async () => (await server.command('KEYS', `${key}:*`)).length === 0
+            await waitFor(isReleased, { deadline: 5000, what: 'its keys are released' })
+          }
 
-        // The I/O thread has 100 ms to write. A busy machine may need longer, but not each time.
-        await closeOnce().catch(closeOnce)
-      })
+          // The I/O thread has 100 ms to write. A busy machine may need longer, but not each time.
+          await closeOnce().catch(closeOnce)
+        },
+      )
     }
   })
 }

@@ -17,21 +17,32 @@ describe('two locks are lost', { concurrency: 2 }, () => {
     return JSON.parse(stdout)
   }
 
-  test('nobody listens: one process warning says how to hear of it', async () => {
+  test('lost locks that nobody listens for cause one process warning, which explains how to detect a loss', async () => {
     const [warning, ...more] = await run('nobody')
     assert.match(warning, /^QUORLOCK_LOST lost the lock "report": .* use lock\.signal, .*"lost", or throwIfLost: true$/)
     assert.deepEqual(more, [])
   })
 
-  for (const how of ['end of the function', 'deferred release', 'disposal', 'reusable lock']) {
-    test(`${how}: no result shows the loss, so there is one warning`, async () => {
+  for (const [how, when] of Object.entries({
+    'end of the function': 'just before a withLock() callback returns',
+    'deferred release': 'while their release is deferred',
+    disposal: 'before `await using` disposes of them',
+    'reusable lock': 'after they were acquired through createLock()',
+  })) {
+    test(`locks that are lost unnoticed ${when} cause one process warning`, async () => {
       const codes = (await run(how)).map((warning) => warning.split(' ')[0])
       assert.deepEqual(codes, ['QUORLOCK_LOST'])
     })
   }
 
-  for (const who of ['signal', 'event', 'channel', 'caller', 'release'])
-    test(`the ${who} tells: no warning`, async () => assert.deepEqual(await run(who), []))
+  for (const [who, when] of Object.entries({
+    signal: 'the callback listens to lock.signal',
+    event: "the 'lost' event has a listener",
+    channel: 'the quorlock:lost channel has a subscriber',
+    caller: 'throwIfLost reports the loss to the caller',
+    release: 'it was left to expire and is never released',
+  }))
+    test(`a lost lock causes no process warning if ${when}`, async () => assert.deepEqual(await run(who), []))
 })
 
 for (const method of ['withLock', 'tryWithLock', 'FallbackLock on its nodes', 'FallbackLock on its fallback']) {
@@ -40,7 +51,7 @@ for (const method of ['withLock', 'tryWithLock', 'FallbackLock on its nodes', 'F
 
 for (const method of ['withLock', 'FallbackLock on its nodes', 'FallbackLock on its fallback']) {
   for (const scenario of ['goes on', 'deferred, goes on']) {
-    test(`${method} with throwIfLost warns while a callback outlives its lock (callback: ${scenario})`, async () => {
+    test(`${method} with throwIfLost warns while a callback keeps running after its lock is lost${scenario === 'goes on' ? '' : ', also with deferRelease'}`, async () => {
       const { outcome, warnings } = await runScenario(method, scenario)
       assert.deepEqual([outcome, warnings.length], ['ERR_LOCK_LOST', 1])
     })

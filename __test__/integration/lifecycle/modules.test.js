@@ -26,7 +26,7 @@ async function install(t) {
   return path.join(copy, 'index.js')
 }
 
-test('one thread loads two installations: they share locks, and recognise the errors of each other', async (t) => {
+test("two copies of the package in one thread share in-memory locks and recognise each other's errors", async (t) => {
   const packages = [cjs, require(await install(t))]
   assert.notEqual(packages[0].Redlock, packages[1].Redlock)
   const [one, other] = packages.map(({ Redlock }) => new Redlock({ nodes: 'memory' }))
@@ -42,7 +42,7 @@ test('one thread loads two installations: they share locks, and recognise the er
   await Promise.all([one.close(), other.close({ timeout: 0 })])
 })
 
-test('two installations also share locks if /proc cannot be read', async (t) => {
+test('two copies of the package share in-memory locks even if /proc cannot be read', async (t) => {
   const script = `
     const fs = require('node:fs')
     const { readFileSync } = fs
@@ -63,7 +63,7 @@ describe('one installation, loaded many times', { skip: getRedisSkipReason() }, 
     ['main', '20\n'],
     ['worker', '20\nexit 0\n'],
   ]) {
-    test(`a ${thread} thread loads the package twenty times: all copies work, nothing warns, and the thread ends`, async (t) => {
+    test(`a ${thread} thread that reloads the package twenty times can use every copy, gets no warning, and exits`, async (t) => {
       const script = path.join(__dirname, 'fixtures', 'reloaded.js')
       const child = new Child(script, { args: [thread, cluster.urls[0], uniqueKey()] })
       t.after(() => child.stop())

@@ -16,7 +16,7 @@ async function warningsOf(kind, ttl) {
 }
 
 for (const kind of ['withLock', 'tryWithLock', 'acquire', 'extend', 'createLock', 'batch', 'runAsLeader']) {
-  test(`${kind} with a ttl of 999 gives one warning`, async () => {
+  test(`${kind}() with a TTL of 999 warns once that TTLs are in milliseconds`, async () => {
     const [warning, ...others] = await warningsOf(kind, 999)
     assert.match(
       warning,
@@ -26,4 +26,5 @@ for (const kind of ['withLock', 'tryWithLock', 'acquire', 'extend', 'createLock'
   })
 }
 
-test('a ttl of a second gives none', async () => assert.deepEqual(await warningsOf('withLock', 1000), []))
+test('a TTL of 1000 ms causes no warning about a short TTL', async () =>
+  assert.deepEqual(await warningsOf('withLock', 1000), []))

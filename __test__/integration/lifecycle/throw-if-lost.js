@@ -20,6 +20,17 @@ const WARNED = {
   'deferred, has returned a stream': 'result',
 }
 
+/** How a title describes each scenario. */
+const SITUATIONS = {
+  returns: 'the callback returns',
+  throws: 'the callback throws its own error',
+  'returns a stream': 'the callback returns a stream',
+  'deferred, returns': 'a callback with deferRelease returns',
+  'deferred, throws': 'a callback with deferRelease throws its own error',
+  'deferred, has returned': 'a callback with deferRelease has already returned',
+  'deferred, has returned a stream': 'a callback with deferRelease has already returned a stream',
+}
+
 async function runScenario(method, scenario, postgresUrl = '') {
   const args = ['--no-warnings', SCRIPT, method, scenario, postgresUrl]
   return JSON.parse((await promisify(execFile)(process.execPath, args)).stdout)
@@ -31,13 +42,13 @@ function describeThrowIfLost(method, postgres) {
 
   describe(`${method} with throwIfLost`, { concurrency: 2 }, () => {
     for (const scenario of ['returns', 'deferred, returns']) {
-      test(`the loss is thrown, without a warning (callback: ${scenario})`, async () => {
+      test(`${method} with throwIfLost rejects, without a warning, if the lock is lost before ${SITUATIONS[scenario]}`, async () => {
         assert.deepEqual(await run(scenario), { outcome: 'ERR_LOCK_LOST', warnings: [] })
       })
     }
 
     for (const [scenario, expected] of Object.entries(WARNED)) {
-      test(`a loss that cannot be thrown is a warning (callback: ${scenario})`, async () => {
+      test(`${method} with throwIfLost reports a lost lock as a warning if ${SITUATIONS[scenario]}`, async () => {
         const { outcome, warnings } = await run(scenario)
         assert.deepEqual([outcome, warnings.length], [expected, 1])
         assert.match(warnings[0], /^lost the lock "report:\d+": .* throwIfLost could not report this/)

@@ -34,7 +34,7 @@ describe('worker threads', () => {
   const message = async (worker) => (await once(worker, 'message'))[0]
 
   for (const [kind, nodesOf] of Object.entries({ memory: () => 'memory', Redis: () => cluster.urls })) {
-    test(`four workers increment a counter 100 times each, over ${kind}`, async (t) => {
+    test(`four worker threads that increment a counter under a lock in ${kind} lose no update`, async (t) => {
       const counter = new Int32Array(new SharedArrayBuffer(4))
       const data = { nodes: nodesOf(), task: 'increment', key: uniqueKey(), counter, times: 100 }
       const workers = Array.from({ length: 4 }, () => work(t, data))
@@ -43,7 +43,7 @@ describe('worker threads', () => {
       assert.equal(counter[0], 400)
     })
 
-    test(`three workers come and go, and the main thread never loads the package, over ${kind}`, async (t) => {
+    test(`successive worker threads can lock in ${kind} when the main thread never loads the package`, async (t) => {
       const child = new Child(SCRIPT, { args: [nodesOf(), uniqueKey()] })
       t.after(() => child.stop())
       const end = await withTimeout(20_000, child.ended, 'the process')
@@ -51,7 +51,7 @@ describe('worker threads', () => {
     })
 
     for (const when of ['before', 'while', 'after']) {
-      test(`a worker waits and is terminated ${when} it gets the lock: the next call gets it, over ${kind}`, async (t) => {
+      test(`the next waiter gets a lock in ${kind} if a worker thread is terminated ${when} it acquires that lock`, async (t) => {
         const nodes = nodesOf()
         const redlock = await connectRedlock(t, nodes)
         for (let i = 0; i < 3; i++) {
@@ -75,7 +75,7 @@ describe('worker threads', () => {
     }
   }
 
-  test('workers are terminated at any moment, also while they start: nothing of them stays', async (t) => {
+  test('worker threads that are terminated at random moments, even during startup, leave no keys or threads behind', async (t) => {
     const random = randomFrom(Number(process.env.QUORLOCK_TEST_SEED ?? 7))
     const redlock = await connectRedlock(t, cluster.urls)
     const lock = await redlock.acquire(uniqueKey(), 5000, { renew: true })
@@ -93,7 +93,7 @@ describe('worker threads', () => {
       await withTimeout(30_000, Promise.all(ends), 'the ends of four workers')
     }
     await waitFor(async () => (await cluster.all('KEYS', `${key}:*`)).flat().length === 0, { deadline: 90_000 })
-    await t.test('threads', { skip: procSkipReason }, () =>
+    await t.test('terminated workers leave no threads behind', { skip: procSkipReason }, () =>
       waitFor(() => countThreads() <= before, { what: `again ${before} threads` }),
     )
     assert.equal(lock.isHeld, true)

@@ -68,7 +68,7 @@ async function startShardingProxy(t, servers, { respectsTags }) {
 }
 
 describe('advice that leads to a lock', { concurrency: 3 }, () => {
-  test('three servers of one cluster are listed as three nodes', async (t) => {
+  test('the client and doctor advise listing only one server when three servers of one Redis Cluster are listed as nodes', async (t) => {
     const { servers } = await startSharded(t)
     const urls = [0, 1, 5].map((i) => servers[i].url)
     await bothAdvise(t, urls, '', /hash tag.*'\{locks\}:'/)
@@ -77,7 +77,7 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     await bothGrant(t, [`${urls[0]}?addr=127.0.0.1:${servers[1].port}`], TAGGED)
   })
 
-  test('a proxy closes the connection on commands that it does not know, as twemproxy does', async (t) => {
+  test('the client and doctor advise bypassing a proxy that disconnects on unknown commands, as twemproxy does', async (t) => {
     const server = await startServer(t)
     const port = await behind(t, server, { fatal: ['SCRIPT', 'HELLO', 'CLIENT', 'INFO', 'TIME', 'CLUSTER'] })
     for (const keyPrefix of ['', TAGGED]) {
@@ -91,12 +91,12 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     await bothGrant(t, [server.url])
   })
 
-  test('a proxy closes the connection only on a command of doctor: locks are granted', async (t) => {
+  test('doctor reports that locks are granted behind a proxy that disconnects only on SLOWLOG, which locks do not need', async (t) => {
     const port = await behind(t, await startServer(t), { fatal: ['SLOWLOG'] })
     await bothGrant(t, [`redis://127.0.0.1:${port}`])
   })
 
-  test('a proxy spreads the keys over two servers, as Envoy does', async (t) => {
+  test('the client and doctor advise a hash tag behind a proxy that shards keys over two servers, as Envoy does', async (t) => {
     const servers = [await startServer(t), await startServer(t)]
     const [plain, tagging] = await Promise.all(
       [false, true].map((respectsTags) => startShardingProxy(t, servers, { respectsTags })),
@@ -106,7 +106,7 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     await bothGrant(t, [tagging], TAGGED)
   })
 
-  test('a command that only releases need is missing', async (t) => {
+  test('doctor advises granting permissions when an ACL forbids DEL, which only releases need', async (t) => {
     const server = await startServer(t)
     await server.command('ACL', 'SETUSER', 'default', '-del')
     const { code, stdout } = await quorlock([server.url], 'doctor')
@@ -116,7 +116,7 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     await bothGrant(t, [server.url])
   })
 
-  test('the user may access no keys under the prefix: doctor does not claim that locks are granted', async (t) => {
+  test('doctor suggests --prefix, instead of reporting success, when its Redis user may only access keys under a prefix', async (t) => {
     const server = await startServer(t)
     await server.command('ACL', 'SETUSER', 'app', 'on', '>secret', '~app:*', 'resetchannels', '&app:*', '+@all')
     const url = server.url.replace('//', '//app:secret@')
@@ -128,7 +128,7 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     assert.doesNotMatch(await bothGrant(t, [url], 'app:'), /Warnings/)
   })
 
-  test('the server is frozen: it is silent, not down', async (t) => {
+  test('the client and doctor report a frozen server as not answering, rather than as down', async (t) => {
     const server = await startServer(t)
     server.pause()
     assert.match(await bothAdvise(t, [server.url], '', /accepted, but no answer/), / SILENT /)
@@ -140,7 +140,7 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     await bothGrant(t, [server.url])
   })
 
-  test('servers have started one after the other, and one is down before any process has come: both say to wait', async (t) => {
+  test('the client and doctor both report a quarantine when two new servers started seconds apart and the third is down', async (t) => {
     const first = await startServer(t)
     await sleep(4200)
     const urls = [first.url, (await startServer(t)).url, 'redis://127.0.0.1:1']
@@ -153,14 +153,14 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     assert.ok(nodes[0].votesIn > 0 && nodes[1].votesIn > 0)
   })
 
-  test('the URL has TLS, and the Sentinels have not', async (t) => {
+  test('the client and doctor advise redis+sentinel:// when the URL asks for TLS but the Sentinels do not use it', async (t) => {
     const { sentinels } = await startSentinels(t)
     const address = `sentinel://localhost:${sentinels[0].port}/${GROUP}`
     await bothAdvise(t, [`rediss+${address}`], '', /does not use TLS: write redis\+sentinel:\/\//)
     await bothGrant(t, [`redis+${address}`])
   })
 
-  test('a cluster announces an address that cannot be reached from here', async (t) => {
+  test('doctor advises nat_map when a Redis Cluster announces an unreachable address, and locks work with it', async (t) => {
     const { servers } = await startSharded(t)
     await Promise.all(servers.map((server) => server.command('CONFIG', 'SET', 'cluster-announce-ip', '127.0.0.9')))
     const screen = async () =>
@@ -171,7 +171,7 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     await bothGrant(t, [`${servers[0].url}?${map.join('&')}`], TAGGED)
   })
 
-  test('Sentinels use TLS and ignore plain text, and their servers do not use it', async (t) => {
+  test('the client and doctor advise the right URL when the Sentinels use TLS but their servers do not', async (t) => {
     const files = makeCertificates()
     t.after(() => files.remove())
     const { sentinels } = await startSentinels(t)

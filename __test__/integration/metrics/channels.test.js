@@ -14,7 +14,7 @@ const outcomes = (got) => got.map(({ outcome }) => outcome)
 describe('quorlock:acquire', () => {
   const cluster = useCluster(3)
 
-  test('acquired: with key, ttl, attempts and the time that the call waited', async (t) => {
+  test('the quorlock:acquire message of a granted lock has its key, TTL, attempts and waiting time', async (t) => {
     const redlock = await connectRedlock(t, cluster.urls)
     const got = messages(t, 'quorlock:acquire', redlock)
     const keys = [uniqueKey(), uniqueKey()]
@@ -36,7 +36,7 @@ describe('quorlock:acquire', () => {
     assert.equal(got.length, 2)
   })
 
-  test('contended, or skipped if the caller goes on without the lock', async (t) => {
+  test("the quorlock:acquire outcome for a taken key is 'contended' if the call throws, and 'skipped' for the try methods", async (t) => {
     const redlock = await connectRedlock(t, cluster.urls)
     const key = uniqueKey()
     const holder = await redlock.acquire(key, 20_000)
@@ -59,7 +59,7 @@ describe('quorlock:acquire', () => {
     assert.equal(got[0].holder, holder.id)
   })
 
-  test('a message says whether the call shares its key', async (t) => {
+  test('the quorlock:acquire message says whether the lock is shared', async (t) => {
     const redlock = await connectRedlock(t, cluster.urls, { fencing: false })
     const got = messages(t, 'quorlock:acquire', redlock)
     const key = uniqueKey()
@@ -76,7 +76,7 @@ describe('quorlock:acquire', () => {
     )
   })
 
-  test("the message comes in the caller's async context", async (t) => {
+  test("subscribers of quorlock:acquire and quorlock:release run in the caller's async context", async (t) => {
     const redlock = await connectRedlock(t, cluster.urls)
     const request = new AsyncLocalStorage()
     const contexts = []
@@ -93,7 +93,7 @@ describe('quorlock:acquire', () => {
 describe('quorlock:release, quorlock:lost', () => {
   const cluster = useCluster(3)
 
-  test('released: one message for each handle, with its id and the time that it was held', async (t) => {
+  test('quorlock:release is published once per lock, with its id and the time for which it was held', async (t) => {
     const redlock = await connectRedlock(t, cluster.urls)
     const before = await redlock.acquire(uniqueKey(), 5000)
     const got = messages(t, 'quorlock:release', redlock)
@@ -111,7 +111,7 @@ describe('quorlock:release, quorlock:lost', () => {
     assert.equal(got[1].held, undefined, 'nobody listened when it was granted')
   })
 
-  test('lost has the same reasons as the event: gone, expired and closed', async (t) => {
+  test("the quorlock:lost channel reports the same losses and reasons as the 'lost' event", async (t) => {
     const redlock = await connectAllNodes(t, cluster.urls)
     const got = messages(t, 'quorlock:lost', redlock)
     const events = []
@@ -143,7 +143,7 @@ describe('quorlock:release, quorlock:lost', () => {
 describe('quorlock:node', () => {
   const cluster = useCluster(3)
 
-  test('down with the reason, quarantined after a restart, and up', async (t) => {
+  test('the quorlock:node channel reports a restarting node as down, then quarantined, then up', async (t) => {
     // A restarted node does not vote for maxTtl and a second. On a slow machine, the test sees that, too.
     const redlock = await connectAllNodes(t, cluster.urls, { maxTtl: 5000, restartGuard: 'observed' })
     const got = messages(t, 'quorlock:node', redlock)

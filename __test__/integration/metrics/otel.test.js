@@ -44,7 +44,7 @@ function observe(t, options) {
   return observation
 }
 
-test('records calls and held locks by outcome, in seconds', async (t) => {
+test('the OpenTelemetry metrics record acquire and hold times in seconds, by outcome', async (t) => {
   const redlock = createRedlock(t, 'memory')
   const { meter, metric, points } = makeMeter(t)
   observe(t, { redlock, meter })
@@ -67,7 +67,7 @@ test('records calls and held locks by outcome, in seconds', async (t) => {
   assert.ok(dataPoints[0].value.sum > 0)
 })
 
-test('makes a span for each call that waited, with the id of the holder', async (t) => {
+test('a call that waits for a lock creates an OpenTelemetry span with the id of the holder', async (t) => {
   const redlock = await connectRedlock(t, 'memory')
   const { meter } = makeMeter(t)
   const spans = new InMemorySpanExporter()
@@ -88,7 +88,7 @@ test('makes a span for each call that waited, with the id of the holder', async 
   assert.ok(seconds(span) >= 0.02, String(span.duration))
 })
 
-test('reads the metrics from stats() at each collection', async (t) => {
+test('the OpenTelemetry gauges and counters reflect the current stats() at each collection', async (t) => {
   const redlock = await connectRedlock(t, 'memory')
   const { meter, metric, points } = makeMeter(t)
   observe(t, { redlock, name: 'stock', meter })
@@ -109,7 +109,7 @@ test('reads the metrics from stats() at each collection', async (t) => {
   assert.deepEqual(await points('quorlock_locks_held'), [[at, 0]])
 })
 
-test('Prometheus gets the same metrics and labels as from prom-client, so the dashboard and the alerts fit both', async (t) => {
+test('OpenTelemetry and prom-client export the same metric names and labels to Prometheus', async (t) => {
   const redlock = await connectRedlock(t, 'memory')
   const { meter, collect } = makeMeter(t)
   observe(t, { redlock, meter })
@@ -123,7 +123,7 @@ test('Prometheus gets the same metrics and labels as from prom-client, so the da
   assert.deepEqual(seriesOf(exported), seriesOf(await register.metrics()))
 })
 
-test('an instrument that throws harms no call, and causes one warning', async (t) => {
+test('an OpenTelemetry instrument that throws causes one warning, and does not fail the lock call', async (t) => {
   const told = captureWarnings(t, 'METRICS')
   const redlock = createRedlock(t, 'memory')
   const { meter } = makeMeter(t)
@@ -139,7 +139,7 @@ test('an instrument that throws harms no call, and causes one warning', async (t
   assert.deepEqual(told, ['a metric could not be recorded: out of order. This is shown once'])
 })
 
-test('stop() ends the observation, and the meter can be used again', async (t) => {
+test('stop() ends the recording of OpenTelemetry metrics, and the same meter can be used again', async (t) => {
   const redlock = createRedlock(t, 'memory')
   const { meter, points } = makeMeter(t)
   const observation = observe(t, { redlock, meter })
@@ -155,7 +155,7 @@ test('stop() ends the observation, and the meter can be used again', async (t) =
   assert.equal((await points('quorlock_locks_held')).length, 1)
 })
 
-test('what is no meter is refused', (t) => {
+test('observeWithOpenTelemetry() throws if `meter` is not an OpenTelemetry Meter', (t) => {
   const refused = { code: 'ERR_INVALID_ARG_TYPE', message: /meter must be a Meter of OpenTelemetry/ }
   for (const meter of [undefined, {}]) {
     assert.throws(() => observeWithOpenTelemetry({ redlock: createRedlock(t, 'memory'), meter }), refused)

@@ -18,7 +18,7 @@ const { observe, series } = require('./helpers')
 describe('observeWithProm', () => {
   const cluster = useCluster(3)
 
-  test('counts each outcome of acquire', async (t) => {
+  test('the Prometheus metrics count acquire calls by outcome, starting at zero', async (t) => {
     const redlock = await connectRedlock(t, cluster.urls)
     const { readMetric } = observe(t, { redlock })
     const count = (outcome) => readMetric('acquire_seconds_count', { outcome, redlock: 'default' })
@@ -37,7 +37,7 @@ describe('observeWithProm', () => {
     assert.ok((await readMetric('acquire_seconds_sum', { outcome: 'acquired' })) > 0)
   })
 
-  test('an OpenMetrics registry can be shared after a scrape, and the last stop() empties it', async (t) => {
+  test('a second instance can join an OpenMetrics registry after a scrape, and the last stop() empties the registry', async (t) => {
     const register = new client.Registry()
     register.setContentType(client.Registry.OPENMETRICS_CONTENT_TYPE)
     const first = observeWithProm({ redlock: createRedlock(t, 'memory'), register })
@@ -49,7 +49,7 @@ describe('observeWithProm', () => {
     assert.deepEqual(register.getMetricsAsArray(), [])
   })
 
-  test('counts calls that found no quorum, and calls that the fallback served', async (t) => {
+  test('the Prometheus metrics count calls that found no quorum and calls that the fallback served', async (t) => {
     const strict = createRedlock(t, await nowhere())
     const redlock = new FallbackLock(strict, 'local')
     const { readMetric } = observe(t, { redlock })
@@ -61,7 +61,7 @@ describe('observeWithProm', () => {
     assert.equal(await readMetric('degraded'), 1)
   })
 
-  test('names a node by its address, without the password', async (t) => {
+  test('the Prometheus metrics label a node with its address, without the password', async (t) => {
     const [{ port }] = cluster.servers
     const redlock = createRedlock(t, `redis://app:s3cret@127.0.0.1:${port}`)
     const { register } = observe(t, { redlock })
@@ -71,7 +71,7 @@ describe('observeWithProm', () => {
     assert.doesNotMatch(text, /s3cret/)
   })
 
-  test('shows the current numbers of held locks and waiting calls', async (t) => {
+  test('the Prometheus gauges show the current numbers of held locks and waiting calls', async (t) => {
     const redlock = await connectRedlock(t, cluster.urls)
     const { readMetric } = observe(t, { redlock })
     const gauges = async () => [await readMetric('locks_held'), await readMetric('calls_waiting')]
@@ -88,7 +88,7 @@ describe('observeWithProm', () => {
     assert.ok((await readMetric('hold_seconds_sum', { outcome: 'released' })) > 0)
   })
 
-  test('counts extensions, and lost locks by their reason', async (t) => {
+  test('the Prometheus metrics count extensions, and count lost locks by reason', async (t) => {
     const redlock = await connectRedlock(t, cluster.urls)
     const { readMetric } = observe(t, { redlock, keyClass: () => 'order' })
     const lost = (reason) => readMetric('locks_lost_total', { reason })
@@ -102,7 +102,7 @@ describe('observeWithProm', () => {
     assert.equal(await readMetric('extensions_total'), 1)
   })
 
-  test('counts a late renewal', async (t) => {
+  test('the Prometheus metrics count a renewal that succeeds late, and do not count its lock as lost', async (t) => {
     const redlock = await connectAllNodes(t, cluster.urls)
     const { readMetric } = observe(t, { redlock })
     const late = () => readMetric('renewals_late_total')
@@ -118,7 +118,7 @@ describe('observeWithProm', () => {
     assert.equal(await readMetric('locks_lost_total', { reason: 'expired' }), 0)
   })
 
-  test('shows for each node whether it is up, and its round trips', async (t) => {
+  test('the Prometheus metrics show whether each node is up, and its round-trip times', async (t) => {
     const redlock = await connectAllNodes(t, cluster.urls, { restartGuard: false })
     const { readMetric } = observe(t, { redlock })
     const names = redlock.stats().nodes.map(({ name }) => name)
@@ -136,7 +136,7 @@ describe('observeWithProm', () => {
     await waitFor(async () => (await up()).join() === '1,1,1')
   })
 
-  test('counts by the key classes of the user', async (t) => {
+  test('the Prometheus metrics are labelled with the class that keyClass returns for each key', async (t) => {
     const redlock = await connectRedlock(t, cluster.urls)
     const seen = []
     const keyClass = (key) => {
@@ -154,7 +154,7 @@ describe('observeWithProm', () => {
   })
 })
 
-test('what alerts ask for is there before the first event, also with key classes', async (t) => {
+test('the Prometheus series that alerts rely on exist before the first failure, even with keyClass', async (t) => {
   const redlock = createRedlock(t, await nowhere())
   const { readMetric } = observe(t, { redlock, keyClass: () => 'order' })
   const failed = (outcome) => readMetric('acquire_seconds_count', { outcome })
@@ -164,7 +164,7 @@ test('what alerts ask for is there before the first event, also with key classes
 })
 
 describe('several observations with prom-client', () => {
-  test('they share a registry until the last one stops', async (t) => {
+  test('several instances can share a Prometheus registry, which is emptied when the last one stops reporting', async (t) => {
     const register = new client.Registry()
     const [orders, stock] = [createRedlock(t, 'memory:orders'), createRedlock(t, 'memory:stock')]
     const one = observe(t, { register, redlock: orders, name: 'orders' })
@@ -189,7 +189,7 @@ describe('several observations with prom-client', () => {
     assert.equal(await again.readMetric('locks_held', { redlock: 'orders' }), 0)
   })
 
-  test('they are refused if they would count twice', (t) => {
+  test('observeWithProm() throws if the same instance or name is already observed in the registry', (t) => {
     const register = new client.Registry()
     const [redlock, other] = [createRedlock(t, 'memory:a'), createRedlock(t, 'memory:b')]
     observe(t, { register, redlock })
@@ -202,7 +202,7 @@ describe('several observations with prom-client', () => {
     observe(t, { redlock })
   })
 
-  test('they work in a registry that was cleared', async (t) => {
+  test('observeWithProm() works on a cleared registry, and stopping an earlier observer leaves the new metrics in place', async (t) => {
     const register = new client.Registry()
     const [one, two] = [createRedlock(t, 'memory:a'), createRedlock(t, 'memory:b')]
     const first = observe(t, { register, redlock: one })
@@ -213,7 +213,7 @@ describe('several observations with prom-client', () => {
   })
 })
 
-test('the workers of a cluster have one page of metrics: it has the oldest lock, and a node that is down for one of them', async (t) => {
+test('metrics aggregated over cluster workers sum the held locks, keep the oldest age, and show a node down for any worker', async (t) => {
   const ages = [5000, 3000]
   const workers = ages.map(async (oldest, i) => {
     const stats = {
@@ -231,7 +231,7 @@ test('the workers of a cluster have one page of metrics: it has the oldest lock,
   assert.deepEqual(await Promise.all(samples), [2, 5, 0])
 })
 
-test('wrong options are refused, and leave no metric', (t) => {
+test('observeWithProm() throws on invalid options without registering any metric', (t) => {
   const redlock = createRedlock(t, 'memory')
   const register = new client.Registry()
   const TYPE = 'ERR_INVALID_ARG_TYPE'
@@ -248,7 +248,7 @@ test('wrong options are refused, and leave no metric', (t) => {
   assert.deepEqual(register.getMetricsAsArray(), [])
 })
 
-test('keyClass may give 100 classes: others count as "other", and one warning does not show the key', async (t) => {
+test('key classes beyond the first 100 are counted as "other", with one warning that does not reveal the key', async (t) => {
   const told = captureWarnings(t, 'KEY_CLASS')
   const redlock = createRedlock(t, 'memory')
   const { readMetric } = observe(t, { redlock, keyClass: (key) => (key === 'secret' ? undefined : key) })
@@ -293,7 +293,7 @@ test('the dashboard and the alerts only query metrics and labels that exist', ()
   }
 })
 
-test('each alert is about one service, so that a large one does not hide the trouble of a small one', () => {
+test('each alert rule groups by service, so that a large service does not hide the failures of a small one', () => {
   const groups = [...read('lib', 'metrics', 'alerts.yml').matchAll(/ by \((.+?)\)/g)].map(([, labels]) => labels)
   assert.ok(groups.length > 3)
   for (const labels of groups) assert.match(labels, /^job, redlock\b/)

@@ -17,7 +17,7 @@ function makeClient(url) {
   return new PrismaClient({ adapter: new PrismaPg({ connectionString: url }) })
 }
 
-test('fifty buyers take one item each, and no update is lost', async (t) => {
+test('fifty concurrent Prisma transactions under a Postgres lock lose no update', async (t) => {
   const { provider, pool } = openProvider(t, server.url)
   await pool.query('CREATE TABLE "Stock" (id int PRIMARY KEY, "left" int NOT NULL)')
   const prisma = makeClient(server.url)

@@ -101,7 +101,7 @@ describe('the Prisma recipe', () => {
     $transaction: ({ books }) => books.buy('novel'),
     '@Transactional()': ({ checkout }) => checkout.checkOut('novel'),
   })) {
-    test(`with ${name} inside the lock, twenty buyers get exactly the five books`, async (t) => {
+    test(`the Prisma recipe sells exactly five books to twenty buyers with ${name} inside the lock`, async (t) => {
       const shop = await startShop(t)
 
       const results = await Promise.allSettled(Array.from({ length: 20 }, () => buy(shop)))
@@ -125,7 +125,7 @@ describe('the Prisma recipe', () => {
     await waitFor(() => codes.includes('QUORLOCK_TRANSACTION'))
   })
 
-  test('a wait for the lock inside $transaction counts towards its timeout', async (t) => {
+  test("waiting for a lock inside Prisma's $transaction counts towards the timeout of the transaction", async (t) => {
     const { prisma, redlock } = await startShop(t)
     const holder = await redlock.acquire(KEY, 60_000)
 
@@ -138,7 +138,7 @@ describe('the Prisma recipe', () => {
     await refused
   })
 
-  test('a book can be turned into JSON only because its fence is omitted', async (t) => {
+  test('the Prisma recipe omits the BigInt fence column, so that a book can be serialised as JSON', async (t) => {
     const { books, prisma } = await startShop(t)
     assert.equal(JSON.stringify(await books.buy('novel')), '{"id":"novel","stock":4}')
 
@@ -146,7 +146,7 @@ describe('the Prisma recipe', () => {
     assert.throws(() => JSON.stringify(withFence), /BigInt/)
   })
 
-  test('the write of a holder that was overtaken is refused', async (t) => {
+  test('the Prisma recipe refuses a write after a later lock holder has raised the fencing token of the row', async (t) => {
     const { db, stock, readStock } = await startShop(t)
     const sellOne = () => stock.change('novel', async (left) => left - 1)
     assert.deepEqual(await Promise.all([sellOne(), sellOne()]), [4, 3])
@@ -160,7 +160,7 @@ describe('the Prisma recipe', () => {
     assert.equal(await readStock(), 3)
   })
 
-  test('the read of a holder that was overtaken is refused', async (t) => {
+  test('the Prisma recipe refuses a read when the row already has a newer fencing token', async (t) => {
     const { db, stock } = await startShop(t)
     await db.query('UPDATE "Book" SET fence = $1', [Number.MAX_SAFE_INTEGER])
 
@@ -168,7 +168,7 @@ describe('the Prisma recipe', () => {
     await assert.rejects(stock.change(undefined, assert.fail), /no id/)
   })
 
-  test('without a token the service refuses to write, whereas Prisma would drop the condition', async (t) => {
+  test('the Prisma recipe refuses to write without a fencing token, because Prisma would ignore the undefined condition', async (t) => {
     const { prisma, stock } = await startShop(t, { fencing: false })
     await assert.rejects(stock.change('novel', assert.fail), /The lock has no token/)
 

@@ -26,7 +26,7 @@ async function collectBatches(redlock, nodes) {
   return batches
 }
 
-test('one batch serves all, while the nodes vote and while a fallback grants the locks', async (t) => {
+test('batch() serves all waiting callers in one batch, whether the nodes or a fallback grant the lock', async (t) => {
   const provider = new TestRedlock()
   t.after(() => provider.close())
   for (const fallback of ['local', provider]) {

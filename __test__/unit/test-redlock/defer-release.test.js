@@ -9,7 +9,7 @@ const { open, outcome } = require('./helpers')
 
 const never = () => {}
 
-test('if `release` is never called, the lock is lost after `maxHold`, and nothing waits for it', async (t) => {
+test('if `deferRelease` never releases, the lock is lost after `maxHold`, and close() does not wait for it', async (t) => {
   const redlock = open(t)
   const lock = await redlock.withLock('key', 1000, (held) => held, { deferRelease: never, maxHold: 3000 })
   await redlock.advance(2500)
@@ -21,7 +21,7 @@ test('if `release` is never called, the lock is lost after `maxHold`, and nothin
   assert.equal(closed.state, 'resolved')
 })
 
-test('if the promise of `deferRelease` rejects, the lock ends with the function, and a warning says why', async (t) => {
+test('if the promise of `deferRelease` rejects, the lock is released after the callback, and a warning says why', async (t) => {
   const redlock = open(t)
   const warned = once(process, 'warning')
   const wrong = async (_release, result) => (await result).getStream()
@@ -44,14 +44,14 @@ test('if the promise of `deferRelease` rejects, the lock ends with the function,
   assert.equal(redlock.stats().held, 0)
 })
 
-test('a result with a method named `subscribe` is not taken for an Observable', async (t) => {
+test('withLock() does not mistake a result with a `subscribe` method for an Observable', async (t) => {
   const user = { subscribe: () => assert.fail('the user was subscribed') }
   // The caller would wait for this promise if the result were an Observable.
   const deferRelease = () => new Promise(never)
   assert.equal(await open(t).withLock('key', 1000, () => user, { deferRelease }), user)
 })
 
-test('deferRelease must be a function', async (t) => {
+test('withLock() rejects a deferRelease option that is not a function', async (t) => {
   const message = /^deferRelease must be a function, like \(release\) => runOnTransactionComplete\(release\); got true$/
   await assert.rejects(open(t).withLock('key', 1000, assert.fail, { deferRelease: true }), {
     name: 'TypeError',

@@ -7,7 +7,7 @@ const { test } = require('node:test')
 const { RedlockClosedError } = require('../../..')
 const { openWithFallback, outcome } = require('./helpers')
 
-test('the second after which calls fall back, and the one after which a call asks the nodes again, have the time of the test', async (t) => {
+test('a FallbackLock over a TestRedlock switches to its fallback on the virtual clock, and back when the nodes recover', async (t) => {
   const { nodes, redlock } = openWithFallback(t, 'local')
   await nodes.failNodes(3)
   const first = outcome(redlock.acquire('a', 5000, { wait: 60_000 }))
@@ -23,7 +23,7 @@ test('the second after which calls fall back, and the one after which a call ask
   assert.equal(redlock.stats().degraded, false)
 })
 
-test("'local' excludes instances that share their nodes, and no others", async (t) => {
+test("the 'local' fallback excludes TestRedlock instances from each other only if they share their nodes", async (t) => {
   const { nodes, redlock: one } = openWithFallback(t, 'local')
   const { redlock: other } = openWithFallback(t, 'local', { with: nodes })
   const { nodes: distant, redlock: elsewhere } = openWithFallback(t, 'local')
@@ -35,7 +35,7 @@ test("'local' excludes instances that share their nodes, and no others", async (
   assert.equal((await other.tryAcquire('key', 5000)).degraded, true)
 })
 
-test("reset() ends the locks of 'local', and the next call asks the nodes", async (t) => {
+test("TestRedlock.reset() ends the locks of the 'local' fallback, and the next call uses the nodes again", async (t) => {
   const { nodes, redlock } = openWithFallback(t, 'local')
   await nodes.failNodes(3)
   const lock = await redlock.acquire('a', 60_000, { wait: 0 })
@@ -56,13 +56,13 @@ async function restartTwoNodes(nodes) {
   await nodes.advance(10_000)
 }
 
-test('calls stay on the nodes once quarantined nodes vote, although no event says so', async (t) => {
+test('a FallbackLock does not fall back once restarted nodes can grant the requested TTL', async (t) => {
   const { nodes, redlock } = openWithFallback(t, 'local')
   await restartTwoNodes(nodes)
   assert.equal(await redlock.withLock('a', 1000, (lock) => lock.degraded), false)
 })
 
-test('a call whose TTL is too long for quarantined nodes falls back, and takes no other call with it', async (t) => {
+test('only calls whose TTL is too long for recently restarted nodes use the fallback', async (t) => {
   const { nodes, redlock } = openWithFallback(t, 'local')
   await restartTwoNodes(nodes)
   const isDegraded = (ttl) => redlock.withLock('a', ttl, (lock) => lock.degraded, { wait: 0 })

@@ -9,7 +9,7 @@ const { open, outcome } = require('./helpers')
 const HOUR = 3_600_000
 
 for (const where of ['call', 'instance']) {
-  test(`with Infinity for the ${where}, a lock is renewed and a waiter waits beyond all default limits`, async (t) => {
+  test(`with wait and maxHold set to Infinity on the ${where}, a holder and a waiter outlast the default limits`, async (t) => {
     const unlimited = { wait: Infinity, maxHold: Infinity }
     const [ofInstance, ofCall] = where === 'call' ? [{}, unlimited] : [unlimited, {}]
     const first = open(t, ofInstance)
@@ -26,7 +26,7 @@ for (const where of ['call', 'instance']) {
   })
 }
 
-test('tryWithLock gives up in an outage, although its instance waits for ever', async (t) => {
+test('tryWithLock() gives up during an outage even if its instance has wait: Infinity', async (t) => {
   const redlock = open(t, { wait: Infinity })
   await redlock.failNodes(2)
   const call = outcome(redlock.tryWithLock('key', 5000, assert.fail))

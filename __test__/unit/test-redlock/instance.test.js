@@ -12,7 +12,7 @@ const { procSkipReason } = require('../../helpers/proc')
 const { withTimeout } = require('../../../testbed/wait')
 const { open, outcome } = require('./helpers')
 
-test('wrong options throw', () => {
+test('the TestRedlock constructor throws on invalid options', () => {
   for (const [options, code] of [
     [{ nodes: 0 }, 'ERR_OUT_OF_RANGE'],
     [{ nodes: 16 }, 'ERR_OUT_OF_RANGE'],
@@ -28,7 +28,7 @@ test('wrong options throw', () => {
   }
 })
 
-test('methods reject wrong arguments and never throw', async (t) => {
+test('TestRedlock methods return a rejected promise for invalid arguments instead of throwing', async (t) => {
   const redlock = open(t)
   for (const [name, argument, code] of [
     ['advance', -1, 'ERR_OUT_OF_RANGE'],
@@ -48,7 +48,7 @@ test('methods reject wrong arguments and never throw', async (t) => {
   }
 })
 
-test('the methods of the test work after close()', async (t) => {
+test('advance(), failNodes() and reset() can still be called on a closed TestRedlock', async (t) => {
   const redlock = open(t)
   await redlock.close()
   await redlock.advance(1000)
@@ -57,7 +57,7 @@ test('the methods of the test work after close()', async (t) => {
   assert.ok(redlock.stats().nodes.every(({ state }) => state === 'closed'))
 })
 
-test('reset() ends all locks and waiting calls, also of instances that share the nodes', async (t) => {
+test('TestRedlock.reset() ends all locks and waiting calls, including those of instances that share its nodes', async (t) => {
   const one = open(t)
   const other = open(t, { with: one })
   const lost = []
@@ -76,7 +76,7 @@ test('reset() ends all locks and waiting calls, also of instances that share the
   }
 })
 
-test('loseLock() of one takes any key of a lock of the other, without the prefix', async (t) => {
+test('TestRedlock.loseLock() ends a multi-key lock of another instance, given any one of its keys without the prefix', async (t) => {
   const keyPrefix = 'app:'
   const one = open(t, { keyPrefix })
   const other = open(t, { keyPrefix, with: one })
@@ -87,7 +87,7 @@ test('loseLock() of one takes any key of a lock of the other, without the prefix
   assert.equal(waiting.state, 'resolved')
 })
 
-test('instances with their own nodes do not exclude each other', async (t) => {
+test('separate TestRedlock instances share neither locks, node failures nor time', async (t) => {
   const [one, other] = [open(t), open(t)]
   const locks = [await one.acquire('key', 1000), await other.acquire('key', 1000)]
   await one.failNodes(3)
@@ -96,14 +96,14 @@ test('instances with their own nodes do not exclude each other', async (t) => {
   assert.equal(locks[1].isHeld, true)
 })
 
-test('loseLock() rejects when nobody holds the lock', async (t) => {
+test('TestRedlock.loseLock() rejects, and lists the held keys, when nobody holds the given key', async (t) => {
   const redlock = open(t)
   await assert.rejects(redlock.loseLock('order'), /^Error: loseLock: nobody holds "order"; nothing is held$/)
   await redlock.acquire('ordr', 1000)
   await assert.rejects(redlock.loseLock('order'), /nobody holds "order"; held are "ordr"$/)
 })
 
-test('a test may handle a rejection after the call that caused it', async (t) => {
+test('a call that loseLock(), advance() or reset() rejects causes no unhandled rejection if the test awaits it afterwards', async (t) => {
   const redlock = open(t)
   const unhandled = []
   const hear = (reason) => unhandled.push(reason)
@@ -125,7 +125,7 @@ test('a test may handle a rejection after the call that caused it', async (t) =>
   assert.deepEqual(unhandled, [])
 })
 
-test('a process can exit although a test has closed nothing', async (t) => {
+test('a process exits even if a TestRedlock with held locks and waiting calls was never closed', async (t) => {
   const child = new Child(path.join(__dirname, 'fixtures', 'left-open.js'))
   t.after(() => child.stop())
   const { code, stdout, stderr } = await withTimeout(20_000, child.ended, 'the process')
@@ -134,17 +134,21 @@ test('a process can exit although a test has closed nothing', async (t) => {
   assert.equal(code, 0)
 })
 
-test('hundreds of tests leave no memory, threads or descriptors behind', async (t) => {
+test('hundreds of TestRedlock instances leak no memory, threads or file descriptors', async (t) => {
   const child = new Child(path.join(__dirname, 'fixtures', 'many.js'), { execArgv: ['--expose-gc'] })
   t.after(() => child.stop())
   const { code, stdout, stderr } = await withTimeout(60_000, child.ended, 'the process')
   assert.equal(stderr, '')
   assert.equal(code, 0)
   const { first, last, alive } = JSON.parse(stdout)
-  await t.test('descriptors and threads', { skip: procSkipReason }, () => {
-    assert.equal(last.descriptors, first.descriptors)
-    assert.equal(last.threads, first.threads)
-  })
+  await t.test(
+    'the numbers of file descriptors and threads do not grow with the TestRedlock instances',
+    { skip: procSkipReason },
+    () => {
+      assert.equal(last.descriptors, first.descriptors)
+      assert.equal(last.threads, first.threads)
+    },
+  )
   assert.deepEqual(last.resources, first.resources)
   assert.ok(last.heapUsed - first.heapUsed < 2 ** 20, `the heap grew by ${last.heapUsed - first.heapUsed} bytes`)
   assert.ok(alive <= 2, `${alive} instances are still in memory`)

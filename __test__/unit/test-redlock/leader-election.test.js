@@ -20,7 +20,7 @@ function candidate(redlock, options, lead = ({ signal }) => once(signal, 'abort'
   return { terms, end: outcome(redlock.runAsLeader('leader', TTL, record, options)) }
 }
 
-test('one process leads for longer than maxHold, and the other takes over when it returns', async (t) => {
+test("runAsLeader() keeps a leader beyond maxHold, and another process takes over when the leader's function returns", async (t) => {
   const redlock = open(t, { maxHold: 60_000 })
   const work = createDeferred()
   const first = candidate(redlock, {}, () => work.promise)
@@ -35,7 +35,7 @@ test('one process leads for longer than maxHold, and the other takes over when i
 })
 
 for (const how of ['signal', 'close']) {
-  test(`${how} aborts the leader's signal, and the lock stays until the function has settled`, async (t) => {
+  test(`${how === 'signal' ? 'aborting runAsLeader()' : 'close()'} aborts the leader's signal, but keeps the lock until the leader's function has settled`, async (t) => {
     const redlock = open(t)
     const stop = new AbortController()
     const cleanUp = createDeferred()
@@ -58,14 +58,15 @@ for (const how of ['signal', 'close']) {
 
 const REACTIONS = {
   returns: () => {},
-  'throws the reason': ({ signal }) => signal.throwIfAborted(),
+  'throws the abort reason': ({ signal }) => signal.throwIfAborted(),
   'rejects with an AbortError': ({ signal }) => sleep(1, undefined, { signal }),
-  'fails to extend': (lock) => lock.extend(),
-  'wraps the reason': ({ signal }) => Promise.reject(new Error('query failed', { cause: signal.reason })),
+  'fails to extend the lock': (lock) => lock.extend(),
+  'throws an error caused by the abort reason': ({ signal }) =>
+    Promise.reject(new Error('query failed', { cause: signal.reason })),
 }
 
 for (const [name, react] of Object.entries(REACTIONS)) {
-  test(`the lock is lost, and the function ${name}: the process campaigns again, but only afterwards`, async (t) => {
+  test(`after a lost lock, runAsLeader() waits until the leader's function ${name}, and then campaigns again`, async (t) => {
     const redlock = open(t)
     const cleanUp = createDeferred()
     const { terms, end } = candidate(redlock, {}, async (lock) => {
@@ -84,7 +85,7 @@ for (const [name, react] of Object.entries(REACTIONS)) {
   })
 }
 
-test('the leader releases its lock: its signal aborts before another process leads, and it has resigned', async (t) => {
+test('a leader that releases its lock resigns, and its signal aborts before another process takes over', async (t) => {
   const redlock = open(t)
   const first = candidate(redlock)
   await redlock.settled()
@@ -96,7 +97,7 @@ test('the leader releases its lock: its signal aborts before another process lea
   assert.deepEqual([first.end.state, first.terms.length, second.terms.length], ['resolved', 1, 1])
 })
 
-test('an error of the function ends the campaign, even after a loss', async (t) => {
+test("runAsLeader() rejects and stops campaigning if the leader's function throws its own error, even after a lost lock", async (t) => {
   const redlock = open(t)
   const error = new Error('a bug')
   const { end } = candidate(redlock, {}, ({ signal }) => once(signal, 'abort').then(() => Promise.reject(error)))
@@ -107,7 +108,7 @@ test('an error of the function ends the campaign, even after a loss', async (t) 
   assert.equal(await redlock.isLocked('leader'), false)
 })
 
-test('the function fails: its signal aborts before another process leads', async (t) => {
+test("when a leader's function throws, its signal aborts before another process takes over", async (t) => {
   const redlock = open(t)
   const work = createDeferred()
   const error = new Error('a bug')
@@ -124,7 +125,7 @@ test('the function fails: its signal aborts before another process leads', async
   assert.deepEqual([first.end, termsAtAbort, second.terms.length], [{ state: 'rejected', error }, 0, 1])
 })
 
-test('during an outage there is no leader, even with a fallback, and afterwards there is one', async (t) => {
+test('runAsLeader() elects no leader during an outage, even with a fallback, and elects one when the nodes recover', async (t) => {
   const { nodes, redlock } = openWithFallback(t, 'local')
   await nodes.failNodes(2)
   const { terms, end } = candidate(redlock)
@@ -136,7 +137,7 @@ test('during an outage there is no leader, even with a fallback, and afterwards 
   assert.deepEqual([terms.length, terms[0].degraded], [1, false])
 })
 
-test('bad input is refused, and so is a call after close()', async (t) => {
+test('runAsLeader() rejects invalid arguments, and calls after close()', async (t) => {
   const redlock = open(t)
   await assert.rejects(redlock.runAsLeader(['a'], TTL, assert.fail), { message: /^key must be/ })
   await assert.rejects(redlock.runAsLeader('a', 1, assert.fail), { message: /^ttl must be/ })

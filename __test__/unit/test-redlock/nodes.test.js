@@ -9,7 +9,7 @@ const { open, outcome } = require('./helpers')
 
 const states = (redlock) => redlock.stats().nodes.map(({ name, state }) => `${name} ${state}`)
 
-test('of five nodes, two may be down', async (t) => {
+test('a TestRedlock with five nodes grants locks with two nodes down, but not with three', async (t) => {
   const redlock = open(t, { nodes: 5, wait: 0 })
   await redlock.failNodes(2)
   const lock = await redlock.acquire('key', 1000)
@@ -18,7 +18,7 @@ test('of five nodes, two may be down', async (t) => {
   await assert.rejects(redlock.acquire('key', 1000), QuorumUnavailableError)
 })
 
-test('each change of a node causes one event', async (t) => {
+test('a TestRedlock emits one nodeDown or nodeUp event each time a node changes state', async (t) => {
   const redlock = open(t)
   await redlock.settled()
   const told = []
@@ -32,7 +32,7 @@ test('each change of a node causes one event', async (t) => {
   assert.deepEqual(told, ['node-0 down CONNECT', 'node-1 down CONNECT', 'node-1 up', 'node-0 up'])
 })
 
-test('a waiting call gets the lock when the nodes come back, or fails when its wait is over', async (t) => {
+test('a call waiting on a TestRedlock in an outage gets the lock when the nodes recover, unless its wait ends first', async (t) => {
   const redlock = open(t)
   await redlock.failNodes(2)
   const waiting = outcome(redlock.acquire('key', 1000, { wait: 5000 }))
@@ -46,7 +46,7 @@ test('a waiting call gets the lock when the nodes come back, or fails when its w
   assert.equal(waiting.state, 'resolved')
 })
 
-test('a restarted node gets the keys of held locks back, and does not vote for a while', async (t) => {
+test('a restarted TestRedlock node gets the keys of held locks back, and is quarantined for a while', async (t) => {
   const redlock = open(t, { maxTtl: 10_000 })
   const lock = await redlock.acquire('key', 1000, { renew: true })
   await redlock.restartNode(1)

@@ -11,7 +11,7 @@ const { open } = require('./helpers')
 // The ttl less the clock drift, which is 1 % and 2 ms.
 const VALIDITY = 1000 - 12
 
-test('time stands still until advance()', async (t) => {
+test('the clock of a TestRedlock stands still until advance() is called', async (t) => {
   const redlock = open(t)
   const lock = await redlock.acquire('key', 1000)
   await sleep(5)
@@ -22,7 +22,7 @@ test('time stands still until advance()', async (t) => {
   assert.equal(Math.round(lock.remaining * 1e6), (VALIDITY - 100) * 1e6)
 })
 
-test('a lock expires when its validity ends, and not a millisecond before', async (t) => {
+test('a lock of a TestRedlock expires when its validity ends, and not a millisecond before', async (t) => {
   const redlock = open(t)
   const lock = await redlock.acquire('key', 1000)
   const reasons = []
@@ -38,7 +38,7 @@ test('a lock expires when its validity ends, and not a millisecond before', asyn
   assert.deepEqual(reasons, ['expired'])
 })
 
-test('during one advance, code runs at each moment at which something happens', async (t) => {
+test('a single TestRedlock.advance() lets waiting code run after each lock expiry along the way', async (t) => {
   const redlock = open(t)
   const told = []
   const worker = async (name, ttl) => {
@@ -55,7 +55,7 @@ test('during one advance, code runs at each moment at which something happens', 
   assert.deepEqual(told, ['a 0', 'b 0', 'a 1', 'b 1', 'a 2', 'b 2'])
 })
 
-test('a locked function may call advance()', async (t) => {
+test('a withLock() callback can call TestRedlock.advance(), and its lock is renewed meanwhile', async (t) => {
   const redlock = open(t)
   const seen = await redlock.withLock('key', 1000, async (lock) => {
     await redlock.advance(10_000)
@@ -64,7 +64,7 @@ test('a locked function may call advance()', async (t) => {
   assert.equal(seen, true)
 })
 
-test('advances run one after the other, also if nobody awaits them', async (t) => {
+test('calls of TestRedlock.advance() run one after the other, even if they are not awaited', async (t) => {
   const redlock = open(t)
   const lock = await redlock.acquire('key', 1000)
   redlock.advance(300)
@@ -73,7 +73,7 @@ test('advances run one after the other, also if nobody awaits them', async (t) =
   assert.equal(Math.round(lock.remaining), VALIDITY - 600)
 })
 
-test('close() without a timeout does not wait for a lock that the test forgot', async (t) => {
+test('TestRedlock.close() without a timeout does not wait for a lock that is still held', async (t) => {
   const redlock = open(t)
   const lock = await redlock.acquire('key', 60_000)
   await redlock.close()
@@ -81,7 +81,7 @@ test('close() without a timeout does not wait for a lock that the test forgot', 
   await assert.rejects(redlock.acquire('key', 1000), { code: 'ERR_REDLOCK_CLOSED' })
 })
 
-test('the same test gives the same result each time', async (t) => {
+test('a TestRedlock is deterministic, so the same calls take the same number of attempts in every run', async (t) => {
   const history = async () => {
     const redlock = open(t)
     const other = open(t, { with: redlock })
@@ -94,7 +94,7 @@ test('the same test gives the same result each time', async (t) => {
   for (let i = 0; i < 5; i += 1) assert.deepEqual(await history(), first)
 })
 
-test('advance() rejects when the code under test never stops making calls', async (t) => {
+test('TestRedlock.advance() rejects when the code under test never stops making calls', async (t) => {
   const redlock = open(t)
   let over = false
   const loop = (async () => {
@@ -120,7 +120,7 @@ test('mocked timers of node:test stop neither locks nor close(), with a TestRedl
   }
 })
 
-test('the error of a call says how long it has waited, and if this process has the lock', async (t) => {
+test('the error of a timed-out call says how long it waited, and that this process holds the lock', async (t) => {
   const redlock = open(t)
   const lock = await redlock.acquire('key', 60_000)
   const refused = redlock.acquire('key', 1000, { wait: 2000 }).catch(({ message }) => message)
@@ -129,7 +129,7 @@ test('the error of a call says how long it has waited, and if this process has t
   await lock.release()
 })
 
-test('a lock that is not renewed expires: the error says so, and does not blame the nodes', async (t) => {
+test('the error for a lock that expired without renewal suggests renew: true, and does not blame the nodes', async (t) => {
   const redlock = open(t)
   const { signal } = await redlock.acquire('e', 2000)
   await redlock.advance(2000)
@@ -137,7 +137,7 @@ test('a lock that is not renewed expires: the error says so, and does not blame 
   assert.deepEqual([signal.reason.reason, signal.reason.message], ['expired', text])
 })
 
-test('a late extend() and throwIfLost explain an expiry as the signal does', async (t) => {
+test('extend() and throwIfLost explain an expired lock in the same words as lock.signal', async (t) => {
   const redlock = open(t)
   const explanation = 'it expired after its ttl of 2000 ms. To have it renewed, pass renew: true'
 
@@ -151,7 +151,7 @@ test('a late extend() and throwIfLost explain an expiry as the signal does', asy
   })
 })
 
-test('extend() gives the same explanation if a blocked event loop has delayed the report of the expiry', async (t) => {
+test('extend() says that the lock expired after its TTL, even if a blocked event loop has delayed the report', async (t) => {
   const redlock = new Redlock({ nodes: 'memory:late extension' })
   t.after(() => redlock.close({ timeout: 0 }))
 
@@ -162,7 +162,7 @@ test('extend() gives the same explanation if a blocked event loop has delayed th
   })
 })
 
-test('the advice for a ttl above maxTtl also fits calls that have no option renew', async (t) => {
+test('extend() and runAsLeader() reject a TTL above maxTtl with advice that does not rely on a renew option', async (t) => {
   const redlock = open(t)
   const lock = await redlock.acquire('key', 5000)
   const message = /got 600000\. The ttl need not .* renewed or extended in time\. .* raise maxTtl in all processes$/

@@ -28,7 +28,7 @@ module.exports = (backend) => {
     return { redlock, key, call, batches, waiting, go: () => holder.release() }
   }
 
-  test('one batch serves all who wait for a key, and each gets its own result or error', async (t) => {
+  test('one batch serves all callers that wait for a key, and each caller gets its own result or error', async (t) => {
     const foreign = vm.runInNewContext('new Error("of another realm")')
     const results = ['first', new RangeError('sold out'), undefined, foreign]
     const work = () => [...results, Promise.reject(new Error('late')), Promise.resolve('sixth')]
@@ -41,7 +41,7 @@ module.exports = (backend) => {
     assert.deepEqual(batches, [[1, 2, 3, 4, 5, 6]])
   })
 
-  test('the lock is held until the promises among the results are settled', async (t) => {
+  test('batch() holds the lock until all promises among the results have settled', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     let lock
     let finish
@@ -57,7 +57,7 @@ module.exports = (backend) => {
     assert.ok(!lock.isHeld)
   })
 
-  test('one batch serves at most `max` callers, in their order', async (t) => {
+  test('one batch serves at most `max` callers, in the order in which they called', async (t) => {
     const { call, batches, waiting, go } = await held(t, undefined, { max: 2 })
     const answers = Promise.all([1, 2, 3, 4, 5].map((item) => call(item)))
     await waiting(5)
@@ -66,7 +66,7 @@ module.exports = (backend) => {
     assert.deepEqual(batches, [[1, 2], [3, 4], [5]])
   })
 
-  test('callers for other keys, or of another batch, are served apart', async (t) => {
+  test('batch() does not group calls for different keys, or calls of different batch functions', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const key = uniqueKey()
     const keyOf = (item) => key + item
@@ -76,7 +76,7 @@ module.exports = (backend) => {
     assert.deepEqual(answers, ['a,a', 'b', 'a,a', 'a'])
   })
 
-  test('a caller whose signal aborts is not served, even if it came first, and the others are', async (t) => {
+  test('a batch leaves out a caller whose signal aborts, even the first one, and still serves the others', async (t) => {
     const { call, batches, waiting, go } = await held(t)
     const controller = new AbortController()
     const gone = new Error('gone')
@@ -92,7 +92,7 @@ module.exports = (backend) => {
     assert.deepEqual(batches, [[2, 3]])
   })
 
-  test('a signal has no effect once its caller is served', async (t) => {
+  test('a caller of batch() still gets its result if its signal aborts after the batch has started', async (t) => {
     const controller = new AbortController()
     const work = (items) => {
       controller.abort()
@@ -105,7 +105,7 @@ module.exports = (backend) => {
     assert.deepEqual(await answers, [1, 2])
   })
 
-  test('each caller has its own wait', async (t) => {
+  test('a caller of batch() whose wait runs out is rejected, while a caller with a longer wait is still served', async (t) => {
     const { call, batches, waiting, go } = await held(t)
     const longWaiter = call(1, { wait: undefined })
     await assert.rejects(call(2, { wait: 0 }), { code: 'ERR_LOCK_CONTENDED' })
@@ -115,7 +115,7 @@ module.exports = (backend) => {
     assert.deepEqual(batches, [[1]])
   })
 
-  test('if the function fails, or returns too few results, all its callers hear of it', async (t) => {
+  test('all callers in a batch are rejected if the batch function throws or does not return one result per item', async (t) => {
     const broken = () => Promise.reject(new Error('nobody handles this'))
     for (const [work, expected] of [
       [() => assert.fail('broken'), /broken/],
@@ -134,7 +134,7 @@ module.exports = (backend) => {
     }
   })
 
-  test('the function hears that the lock is lost, and its callers get what it then returns', async (t) => {
+  test('a batch function sees its signal abort when the lock is lost, and its callers still get what it returns', async (t) => {
     const untilLost = async (items, { signal }) => {
       await waitFor(() => signal.aborted)
       return items.map((item) => (item === 1 ? 'done before' : signal.reason))
@@ -150,7 +150,7 @@ module.exports = (backend) => {
     assert.ok(second.reason instanceof LockLostError)
   })
 
-  test('the function runs in the async context in which batch() was called', async (t) => {
+  test('a batch function runs in the async context in which batch() was called, not in that of a caller', async (t) => {
     const storage = new AsyncLocalStorage()
     const redlock = createRedlock(t, backend.nodes)
     const seen = (items) => items.map(() => storage.getStore())
@@ -159,7 +159,7 @@ module.exports = (backend) => {
     assert.deepEqual(after, ['of the service', 'of the caller'])
   })
 
-  test('there is a message for each caller, with the lock that served it', async (t) => {
+  test('batch() publishes one quorlock:acquire message per caller, with the id of the lock that served the caller', async (t) => {
     const { redlock, call, waiting, go } = await held(t, (items, { id }) => items.map(() => id))
     const messages = []
     const note = (message) => message.redlock === redlock && messages.push(message)
@@ -192,7 +192,7 @@ module.exports = (backend) => {
     await assert.rejects(call(3), { code: 'ERR_REDLOCK_CLOSED' })
   })
 
-  test('batch() checks its arguments at once, and each call checks its own', async (t) => {
+  test('batch() throws on invalid arguments, and the function that it returns rejects invalid items and options', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const bad = { code: /^ERR_(INVALID_ARG|OUT_OF_RANGE)/ }
     const fn = (items) => items

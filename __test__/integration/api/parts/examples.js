@@ -26,7 +26,7 @@ const WAIT = { wait: 60_000 }
 const SHARED = { ...WAIT, shared: true }
 
 module.exports = (backend) => {
-  test('the stack of an error names the caller', async (t) => {
+  test('the stack trace of an error from acquire() includes the calling function', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const key = uniqueKey()
     await redlock.acquire(key, 5000)
@@ -36,7 +36,7 @@ module.exports = (backend) => {
     await assert.rejects(placeOrder(), (error) => error.stack.includes('placeOrder'))
   })
 
-  test('a key that is given twice counts once', async (t) => {
+  test('acquire() treats a key that is listed several times as one key', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const key = uniqueKey()
     const lock = await redlock.acquire([key, key, key], 5000)
@@ -45,7 +45,7 @@ module.exports = (backend) => {
     assert.equal(await lock.release(), 'released')
   })
 
-  test('the function and its caller keep their AsyncLocalStorage', async (t) => {
+  test('a withLock() callback and its caller keep their AsyncLocalStorage context', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const storage = new AsyncLocalStorage()
     const key = uniqueKey()
@@ -70,7 +70,7 @@ module.exports = (backend) => {
     for (const [i, stores] of seen.entries()) assert.deepEqual(stores, Array(4).fill({ request: i + 1 }))
   })
 
-  test('the function can release the lock itself, and then lock the key again', async (t) => {
+  test('a withLock() callback can release its lock early and then acquire the same key again', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const key = uniqueKey()
     const value = await redlock.withLock(key, 5000, async (lock) => {
@@ -83,7 +83,7 @@ module.exports = (backend) => {
   })
 
   for (const throwIfLost of [false, true]) {
-    test(`the function releases the lock after it has expired, with throwIfLost: ${throwIfLost}`, async (t) => {
+    test(`withLock() ${throwIfLost ? 'with throwIfLost rejects' : 'returns the result'} if the callback releases a lock that has already expired`, async (t) => {
       const redlock = createRedlock(t, backend.nodes)
       const callback = async (lock) => {
         blockEventLoop(600) // the package learns of the loss only after the release
@@ -96,7 +96,7 @@ module.exports = (backend) => {
     })
   }
 
-  test('a call inside the function for its own key fails after its wait, and says who holds it', async (t) => {
+  test('a nested withLock() for the same key times out with an error that says locks are not reentrant', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const [a, b] = [uniqueKey(), uniqueKey()]
     await redlock.withLock([a, b], 5000, async (lock) => {
@@ -111,7 +111,7 @@ module.exports = (backend) => {
     })
   })
 
-  test('tryAcquire() asks once, or waits as long as its own options say', async (t) => {
+  test('tryAcquire() ignores the default wait of the instance, and waits only if the call sets wait or retryCount', async (t) => {
     const redlock = createRedlock(t, backend.nodes, WAIT)
     const key = uniqueKey()
     const lock = await redlock.acquire(key, 20_000)
@@ -129,14 +129,14 @@ module.exports = (backend) => {
     assert.equal((await waiting).isHeld, true)
   })
 
-  test('a lock with a maxHold of its own is renewed', async (t) => {
+  test('a lock acquired with renew and its own maxHold is renewed automatically', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const lock = await redlock.acquire(uniqueKey(), 2000, { renew: true, maxHold: 60_000 })
     await waitFor(() => redlock.stats().extended > 0)
     assert.equal(await lock.release(), 'released')
   })
 
-  test('isLocked() says whether any call holds the key', async (t) => {
+  test('isLocked() reports whether another instance holds a key, for exclusive locks, semaphores and shared locks', async (t) => {
     const [redlock, other] = await Promise.all([
       createRedlock(t, backend.nodes, { fencing: false }),
       connectAllNodes(t, backend.nodes, AS_OTHER_PROCESS),
@@ -154,7 +154,7 @@ module.exports = (backend) => {
     }
   })
 
-  test('once() of node:events resolves with a loss', async (t) => {
+  test("events.once() from node:events resolves with the 'lost' event of a Redlock", async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const lost = events.once(redlock, 'lost')
     const { key } = await redlock.acquire(uniqueKey(), 1000)
@@ -162,7 +162,7 @@ module.exports = (backend) => {
     assert.equal((await lost)[0].key, key)
   })
 
-  test('once() hears of one loss, and on() of all until off()', async (t) => {
+  test("a once() listener receives only the first 'lost' event, and an on() listener receives all until off()", async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const heard = []
     const listener = ({ key }) => heard.push(key)
@@ -178,7 +178,7 @@ module.exports = (backend) => {
     assert.deepEqual(heard, ['first', 'once', 'second'])
   })
 
-  test('retryCount ends the wait after the sum of the delays', async (t) => {
+  test('acquire() with retryCount gives up only after the sum of its retry delays has passed', async (t) => {
     const key = uniqueKey()
     const other = await connectRedlock(t, backend.nodes)
     await createRedlock(t, backend.nodes, AS_OTHER_PROCESS).acquire(key, 60_000)
@@ -191,7 +191,7 @@ module.exports = (backend) => {
     }
   })
 
-  test('of 72 locks that are released at once, each gets its own result', async (t) => {
+  test("when 72 locks are released at once, only the one that had expired reports 'expired'", async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     await redlock.connect()
     const base = uniqueKey('mixed')
@@ -210,7 +210,7 @@ module.exports = (backend) => {
     assert.equal(await other.release(), 'released')
   })
 
-  test('stats() shows each node', async (t) => {
+  test('stats() lists every node with a unique name, its state and its round-trip times', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     await redlock.connect()
     const lock = await redlock.acquire(uniqueKey(), 5000)
@@ -225,7 +225,7 @@ module.exports = (backend) => {
     }
   })
 
-  test('inspectLock() shows a held key, and leaves it held', async (t) => {
+  test('inspectLock() reports the id and remaining time of a held lock on each node, without releasing the lock', async (t) => {
     const redlock = await connectAllNodes(t, backend.nodes)
     const other = await connectAllNodes(t, backend.nodes)
     const key = uniqueKey()
@@ -241,7 +241,7 @@ module.exports = (backend) => {
     assert.equal(await lock.release(), 'released')
   })
 
-  test('an exclusive callback never overlaps another callback, and 12 readers starve no writer', async (t) => {
+  test('a writer never overlaps with readers, and is not starved by 12 readers that keep taking shared locks', async (t) => {
     const instances = await Promise.all(
       [{}, AS_OTHER_PROCESS].map((more) => connectAllNodes(t, backend.nodes, { fencing: false, ...more })),
     )
@@ -269,7 +269,7 @@ module.exports = (backend) => {
     await withTimeout(60_000, Promise.all(readers), 'the last reader')
   })
 
-  test('fromEnv() uses the nodes of the environment variables', async (t) => {
+  test('Redlock.fromEnv() connects to the nodes that the environment variables name', async (t) => {
     const urls = [backend.nodes].flat()
     const environments = [{ QUORLOCK_NODES: urls.join(',') }]
     if (backend.hasServers) {
@@ -288,7 +288,7 @@ module.exports = (backend) => {
     }
   })
 
-  test('if `deferRelease` throws, the function is not called, and the caller gets the error', async (t) => {
+  test('if `deferRelease` throws, tryWithLock() rejects with that error and does not run the callback', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const failure = new LockContendedError('no transaction') // no reason to skip
     const deferRelease = () => {
@@ -299,7 +299,7 @@ module.exports = (backend) => {
     assert.equal(redlock.stats().held, 0)
   })
 
-  test('options that contradict each other are refused before anything is sent', async (t) => {
+  test('withLock() and acquire() reject invalid combinations of limit, shared, holdForTtl and fencing', async (t) => {
     const redlock = createRedlock(t, backend.nodes, { fencing: false })
     const fenced = createRedlock(t, backend.nodes, { fencing: true })
     for (const [instance, options, message, key = 'k'] of [
@@ -315,7 +315,7 @@ module.exports = (backend) => {
     }
   })
 
-  test('if a waiting call is aborted during the release, the next call gets the lock, 200 times', async (t) => {
+  test('the next waiter gets the lock if the first waiter is aborted just as the lock is released', async (t) => {
     const redlock = await connectRedlock(t, backend.nodes)
     const key = uniqueKey()
     let holder = await redlock.acquire(key, 20_000)
@@ -338,7 +338,7 @@ module.exports = (backend) => {
     assert.equal(redlock.stats().waiting, 0)
   })
 
-  test('stats() counts calls and locks', async (t) => {
+  test('stats() counts acquired, contended, timed-out, aborted, extended and released locks', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const key = uniqueKey()
     const lock = await redlock.acquire(key, 20_000)
@@ -360,7 +360,7 @@ module.exports = (backend) => {
     assert.equal(quorum, Math.floor(backend.count / 2) + 1)
   })
 
-  test('once it is drained, an instance refuses all calls, and keeps its locks until close()', async (t) => {
+  test('an instance that is shutting down rejects new and waiting calls, but renews held locks until their work ends', async (t) => {
     const [redlock, other] = [createRedlock(t, backend.nodes), createRedlock(t, backend.nodes)]
     const [held, taken] = [uniqueKey(), uniqueKey()]
     await other.acquire(taken, 20_000)
@@ -395,7 +395,7 @@ module.exports = (backend) => {
     assert.deepEqual(redlock.heldLocks(), [])
   })
 
-  test('close() does not wait for a function that has released its lock', async (t) => {
+  test('close() does not wait for a withLock() callback that has already released its lock', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     let finish
     const running = redlock.withLock(uniqueKey(), 60_000, async (lock) => {
@@ -408,7 +408,7 @@ module.exports = (backend) => {
     await running
   })
 
-  test('a lock that a hanging function loses is soon free, even after a holder with a ttl of 60 s', async (t) => {
+  test('the lock of a hanging callback expires after its own short TTL, not the 60 s TTL of the previous holder', async (t) => {
     overrideTiming(t, { handoverLimit: 600_000 })
     const redlock = await connectAllNodes(t, backend.nodes)
     const key = uniqueKey()

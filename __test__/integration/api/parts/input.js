@@ -53,7 +53,7 @@ module.exports = (backend) => {
     on: [['lose', fn], ['lost'], ['lost', 'not a function']],
   }
 
-  test('wrong input is refused before anything is sent', async (t) => {
+  test('every method rejects invalid arguments before it sends anything to the nodes', async (t) => {
     const proxy = backend.hasServers && (await TcpProxy.start(backend.servers[0].port))
     if (proxy) t.after(() => proxy.stop())
     const redlock = await connectAllNodes(t, proxy ? proxy.url : backend.nodes)
@@ -78,7 +78,7 @@ module.exports = (backend) => {
     assert.equal(redlock.stats().contended, 0)
   })
 
-  test('similar input that is correct is accepted', async (t) => {
+  test('unusual but valid arguments, such as a 512-byte key or a key with an emoji, are accepted', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     for (const key of ['ü'.repeat(256), 'a😀b', 'quorlock']) {
       const lock = await redlock.acquire([key, uniqueKey()], 60_000)
@@ -87,7 +87,7 @@ module.exports = (backend) => {
     assert.equal(await redlock.withLock(uniqueKey(), 10_000, () => 1, { renew: false, wait: 5000 }), 1)
   })
 
-  test('a ttl for the whole work: the error says that a few seconds are enough', async (t) => {
+  test('the error for a TTL above maxTtl explains that a short TTL with renewal is enough', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const lock = await redlock.acquire(uniqueKey(), 5000)
     const tooLong = 600_000
@@ -103,7 +103,7 @@ module.exports = (backend) => {
     assert.throws(() => createRedlock(t, backend.nodes, { defaultTtl: tooLong }), { message })
   })
 
-  test('the constructor refuses wrong options', () => {
+  test('the Redlock constructor and fromEnv() throw on missing, unknown or out-of-range options', () => {
     assert.throws(() => Redlock.fromEnv({ QUORLOCK_NODES: 'memory' }, { unknown: 1 }), isInputError)
     for (const options of [undefined, {}, { nodes: [] }]) {
       assert.throws(() => new Redlock(options), isInputError)

@@ -16,12 +16,12 @@ module.exports = (backend) => {
 
   const asList = "redis.call('DEL', KEYS[1]) redis.call('LPUSH', KEYS[1], 'x')"
   const changes = {
-    deleted: { change: (key) => backend.all('DEL', key), left: 'none' },
-    'the lock of another client': { change: (key) => backend.all('SET', key, 'f'.repeat(32)), left: 'string' },
-    'a list': { change: (key) => backend.all('EVAL', asList, 1, key), left: 'list' },
+    deletes: { change: (key) => backend.all('DEL', key), left: 'none' },
+    'writes its own lock to': { change: (key) => backend.all('SET', key, 'f'.repeat(32)), left: 'string' },
+    'stores a list under': { change: (key) => backend.all('EVAL', asList, 1, key), left: 'list' },
   }
   for (const [what, { change, left }] of Object.entries(changes)) {
-    test(`if the key is now ${what}, the holder is told once, and the nodes are left unchanged`, async (t) => {
+    test(`if another client ${what} the key of a held lock, the loss is reported once and that change is not undone`, async (t) => {
       const redlock = createRedlock(t, backend.nodes)
       const lost = []
       redlock.on('lost', ({ id }) => lost.push(id))
@@ -39,7 +39,7 @@ module.exports = (backend) => {
     })
   }
 
-  test('a key that holds a list is refused and stays unchanged', async (t) => {
+  test('locking a key that holds a Redis list fails and leaves the list in place', async (t) => {
     const redlock = await connectAllNodes(t, backend.nodes, FENCED)
     const key = uniqueKey()
     await backend.all('LPUSH', key, 'x')
@@ -48,7 +48,7 @@ module.exports = (backend) => {
     await backend.all('DEL', key)
   })
 
-  test('extend() rejects if the keys are gone', async (t) => {
+  test('extend() rejects with ERR_LOCK_LOST if the key of the lock was deleted from the nodes', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const key = uniqueKey()
     const lock = await redlock.acquire(key, 20_000)
@@ -57,7 +57,7 @@ module.exports = (backend) => {
     assert.equal(lock.isHeld, false)
   })
 
-  test('each node stores the last token of the block, for one hour', async (t) => {
+  test('a fenced lock reserves a block of 64 tokens by storing the last one on each node for an hour', async (t) => {
     const redlock = await connectAllNodes(t, backend.nodes, FENCED)
     const key = uniqueKey()
     const lock = await redlock.acquire(key, 5000)
@@ -70,7 +70,7 @@ module.exports = (backend) => {
     await waitFor(async () => (await backend.all('EXISTS', key)).every((exists) => exists === 0))
   })
 
-  test('a new token is larger than one that another client has stored', async (t) => {
+  test('a new fencing token is larger than a token that another client has stored on the nodes', async (t) => {
     const redlock = await connectAllNodes(t, backend.nodes, FENCED)
     const key = uniqueKey()
     const ahead = (Date.now() + 60_000) * 1000

@@ -8,7 +8,7 @@ const { createRedlock, uniqueKey } = require('../quorlock')
 const { measureCall, waitFor } = require('../../../../testbed/wait')
 
 module.exports = (backend) => {
-  test('a lock can be acquired and released many times', async (t) => {
+  test('a lock from createLock() can be acquired and released repeatedly', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const key = uniqueKey()
     for (const resource of [key, [uniqueKey(), key]]) {
@@ -29,7 +29,7 @@ module.exports = (backend) => {
     assert.ok(await redlock.tryAcquire(key, 20_000))
   })
 
-  test('tryAcquire() resolves with false when another holds the key, at once or after its timeout', async (t) => {
+  test('createLock().tryAcquire() resolves with false if another caller holds the key until the timeout', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const resource = uniqueKey()
     const [one, other] = [redlock.createLock(resource), redlock.createLock(resource)]
@@ -46,7 +46,7 @@ module.exports = (backend) => {
     assert.equal(one.isHeld, false)
   })
 
-  test('a signal ends the wait', async (t) => {
+  test('a waiting createLock().tryAcquire() rejects with the abort reason when its signal aborts', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const resource = uniqueKey()
     await redlock.acquire(resource, 20_000)
@@ -58,7 +58,7 @@ module.exports = (backend) => {
     assert.equal((await waiting).error, reason)
   })
 
-  test('a lock that has expired can be acquired again', async (t) => {
+  test('a lock from createLock() can be acquired again after it has expired', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const lock = redlock.createLock(uniqueKey(), { ttl: 500 })
     assert.equal(await lock.tryAcquire(20_000), true)
@@ -68,7 +68,7 @@ module.exports = (backend) => {
     assert.equal(await lock.tryAcquire(20_000), true)
   })
 
-  test('release() during tryAcquire() releases the new lock', async (t) => {
+  test('a lock from createLock() ends up released if release() is called while tryAcquire() is pending', async (t) => {
     const lock = createRedlock(t, backend.nodes).createLock(uniqueKey())
     const asked = lock.tryAcquire()
     await lock.release()
@@ -76,7 +76,7 @@ module.exports = (backend) => {
     assert.equal(lock.isHeld, false)
   })
 
-  test('extend() resolves with false when the lock is not held', async (t) => {
+  test('createLock().extend() resolves with true while the lock is held, and with false otherwise', async (t) => {
     const redlock = createRedlock(t, backend.nodes, { defaultTtl: 1000 })
     const lock = redlock.createLock(uniqueKey())
     assert.equal(await lock.extend(), false)

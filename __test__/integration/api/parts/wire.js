@@ -20,7 +20,7 @@ module.exports = (backend) => {
   const everyNodeHolds = (id, key) =>
     waitFor(async () => (await backend.getLockIds(key)).every((found) => found === id))
 
-  test('a node stores the key with the id of the lock, its holder and its ttl', async (t) => {
+  test('each node stores a lock as a string key with a TTL, whose value is the lock id and the name of the holder', async (t) => {
     const redlock = await connectAllNodes(t, backend.nodes, { clientName: 'orders' })
     const key = uniqueKey()
     const before = Date.now()
@@ -36,7 +36,7 @@ module.exports = (backend) => {
     for (const ttl of await backend.all('PTTL', key)) assert.ok(ttl > 40_000 && ttl <= 60_050, String(ttl))
   })
 
-  test('the key prefix stands before each key, and only on the nodes', async (t) => {
+  test('keyPrefix is added to the keys in Redis, but not to the keys that the API reports', async (t) => {
     const key = uniqueKey()
     const prefixed = await connectAllNodes(t, backend.nodes, { keyPrefix: 'app:' })
     const plain = createRedlock(t, backend.nodes)
@@ -56,7 +56,7 @@ module.exports = (backend) => {
     assert.ok((await prefixed.inspectLock(key)).every((node) => node.id === lock.id))
   })
 
-  test('a lock in one database does not exclude one in another database', async (t) => {
+  test('locks on the same key in different Redis databases do not exclude each other', async (t) => {
     const key = uniqueKey()
     const nodes = (db) => backend.servers.map((server) => `${server.url}/${db}`)
     const inDb = (db) => connectAllNodes(t, nodes(db))
@@ -81,7 +81,7 @@ module.exports = (backend) => {
     assert.equal(await lock.release(), 'released')
   })
 
-  test('an error names the holder, also one of another process', async (t) => {
+  test('the error for a contended lock names the holder when that is another process', async (t) => {
     const redlock = await connectAllNodes(t, backend.nodes)
     const key = uniqueKey()
     const id = '0197a3c5d2e07f4e8a92d3c4b5a69788'
@@ -103,7 +103,7 @@ module.exports = (backend) => {
     )
   })
 
-  test('an error names the holder, also one of this process', async (t) => {
+  test('the error for a contended lock says so when this process is the holder', async (t) => {
     const redlock = await connectAllNodes(t, backend.nodes)
     const key = uniqueKey()
     await redlock.acquire(key, 20_000)
@@ -130,7 +130,7 @@ module.exports = (backend) => {
     await writer
   })
 
-  test('an error for several keys names the one that is taken', async (t) => {
+  test('the error for a contended multi-key lock names the key that is taken', async (t) => {
     const redlock = await connectAllNodes(t, backend.nodes)
     const keys = ['\u{ff5e}', '\u{1f600}', 'a'].map((first) => first + uniqueKey()) // JavaScript sorts the first two otherwise
     const refusal = (wait = 0) => redlock.acquire(keys, 20_000, { wait }).catch((reason) => reason)
@@ -154,7 +154,7 @@ module.exports = (backend) => {
     }
   })
 
-  test('a container has restarted with the name of its old process: an error does not take that for this process', async (t) => {
+  test('an error does not call the holder “this process” just because an earlier process had the same name', async (t) => {
     const redlock = await connectAllNodes(t, backend.nodes)
     const key = uniqueKey()
     const lock = await redlock.acquire(key, 20_000)
@@ -166,7 +166,7 @@ module.exports = (backend) => {
     assert.doesNotMatch(error.message, /this process/)
   })
 
-  test('the names of the connections say which process they belong to', async (t) => {
+  test('the name of each Redis connection includes the client name, the process id and the package version', async (t) => {
     const redlock = await connectAllNodes(t, backend.nodes, { clientName: 'orders 7' })
     const key = uniqueKey()
     await redlock.acquire(key, 20_000)
