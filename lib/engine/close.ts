@@ -6,6 +6,7 @@
 import type * as binding from '../../src/binding/binding'
 import { closedError } from '../errors/messages'
 import { IS_RELEASED, internals, REVOKE } from '../lock/lock'
+import { TIMING } from '../options/options'
 import { now, sleep } from '../runtime/clock'
 import { warnInternal } from '../runtime/warnings'
 import type { Client } from './client'
@@ -127,9 +128,6 @@ async function waitForReplies(nativeClient: binding.NativeClient, timeoutMs: num
  */
 const EXIT_HOOKS = Symbol.for('quorlock.atExit')
 
-/** How long the exit of the process waits for replies to releases. Writing them can take as long again per engine. */
-const EXIT_BUDGET_MS = 100
-
 let isExitWatched = false
 
 /** Arranges for all locks to be released when the process or the worker thread exits. */
@@ -153,7 +151,7 @@ function getExitHooks(): (() => void)[] {
 }
 
 function releaseAll(): void {
-  const deadline = now() + EXIT_BUDGET_MS
+  const deadline = now() + TIMING.exitBudget
 
   for (const client of openCompletionQueue().completionQueue.clients()) {
     try {

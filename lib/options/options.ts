@@ -136,6 +136,9 @@ export const TIMING = {
    */
   handoverLimit: 50,
 
+  /** How long the exit of the process waits for replies to releases. Writing them can take another 100 ms per engine. */
+  exitBudget: 100,
+
   /** How long the warning about a lost lock waits for the callback to end, so that `throwIfLost` can report it instead. */
   lossWarningDelay: 10_000,
 }

@@ -74,13 +74,9 @@ describe('a process ends', { concurrency: true }, () => {
     exitWhileAsking: '50 calls are under way',
   })) {
     test(`process.exit() releases the locks when ${state}`, async (t) => {
-      const endOnce = async () => {
-        const { child, key } = start(t, scenario)
-        await endsWith(child, 7)
-        await isReleased(key)
-      }
-      // The nodes have 100 ms to answer. A busy machine may need longer, but not each time.
-      await endOnce().catch(endOnce)
+      const { child, key } = start(t, scenario)
+      await endsWith(child, 7)
+      await isReleased(key)
     })
   }
 

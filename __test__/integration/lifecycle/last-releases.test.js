@@ -32,19 +32,14 @@ for (const scheme of ['redis', 'rediss']) {
         needsSignals,
         async (t) => {
           const { server, url } = await startServer(t, scheme)
-          const closeOnce = async () => {
-            const key = uniqueKey()
-            const child = new Child(SCRIPT, { args: [way, url, key] })
-            t.after(() => child.stop())
-            const { signal, stderr } = await withTimeout(60_000, child.ended, 'the process')
-            assert.equal(signal, 'SIGKILL', stderr)
+          const key = uniqueKey()
+          const child = new Child(SCRIPT, { args: [way, url, key, server.socket] })
+          t.after(() => child.stop())
+          const { signal, stderr } = await withTimeout(60_000, child.ended, 'the process')
+          assert.equal(signal, 'SIGKILL', stderr)
 
-            const isReleased = async () => (await server.command('KEYS', `${key}:*`)).length === 0
-            await waitFor(isReleased, { deadline: 5000, what: 'its keys are released' })
-          }
-
-          // The I/O thread has 100 ms to write. A busy machine may need longer, but not each time.
-          await closeOnce().catch(closeOnce)
+          const isReleased = async () => (await server.command('KEYS', `${key}:*`)).length === 0
+          await waitFor(isReleased, { deadline: 5000, what: 'its keys are released' })
         },
       )
     }
