@@ -126,14 +126,14 @@ const script = `
   if (isWatched) subscribe('quorlock:acquire', () => {})
   const first = new Redlock({ nodes: 'memory' })
   const redlock = fallback ? new FallbackLock(first, fallback) : first
-  const turn = () => new Promise((resolve) => setTimeout(resolve, 20))
+  const { sleep, waitFor } = require('./testbed/wait')
   ;(async () => {
     redlock.withLock('a', 1000, async () => { throw new Error('section') })
-    await turn()
+    await waitFor(() => seen.length > 0)
     const lock = await redlock.acquire('b', 1000)
     await lock.release()
     lock.extend()
-    await turn()
+    await sleep(20) // leaves time for a second report, which must not come
     await redlock.close()
     console.log(seen.length, seen[0])
   })()

@@ -32,7 +32,7 @@ describe('servers refuse commands', { concurrency: true }, () => {
       const areServed = await enqueueWaiters(redlocks, key)
       const since = performance.now()
       const before = await commandsOf(cluster)
-      await sleep(2000)
+      await sleep(2000) // the period in which commands are counted
       const total = (await commandsOf(cluster)) - before
       // On a busy machine, the two readings are more than two seconds apart.
       const count = Math.round((total * 2000) / (performance.now() - since))

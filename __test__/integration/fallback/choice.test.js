@@ -21,7 +21,7 @@ const {
   Redlock,
   RedlockClosedError,
 } = require('../../helpers/quorlock')
-const { withTimeout } = require('../../../testbed/wait')
+const { sleep, withTimeout } = require('../../../testbed/wait')
 
 /** A provider that no call may ask. */
 const forbidden = { acquire: () => assert.fail('it was asked'), withLock: () => assert.fail('it was asked') }
@@ -58,7 +58,7 @@ describe('with unreachable nodes', () => {
     const callback = async () => {
       running += 1
       most = Math.max(most, running)
-      await new Promise((resolve) => setTimeout(resolve, 20))
+      await sleep(20)
       running -= 1
     }
     const options = { limit: 2, wait: 30_000 }

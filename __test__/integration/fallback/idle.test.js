@@ -9,7 +9,7 @@ const assert = require('node:assert/strict')
 const { test } = require('node:test')
 const { openPool, openProvider, usePostgres } = require('./postgres')
 const { uniqueKey } = require('../../helpers/quorlock')
-const { waitFor, withTimeout } = require('../../../testbed/wait')
+const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 const pg = usePostgres()
 
@@ -17,7 +17,7 @@ test('a Postgres lock stays held beyond the idle timeouts and connection lifetim
   const limits = { idle_in_transaction_session_timeout: 100, idleTimeoutMillis: 100, maxLifetimeSeconds: 1 }
   const { provider } = openProvider(t, pg.url, {}, limits)
   const lock = await provider.acquire(uniqueKey(), 60_000)
-  await new Promise((resolve) => setTimeout(resolve, 1500))
+  await sleep(1500) // longer than all of these limits
   assert.equal(lock.isHeld, true)
   assert.equal(await lock.release(), 'released')
 })

@@ -8,6 +8,7 @@ const fs = require('node:fs')
 const { after, before, describe, test } = require('node:test')
 const { advisoryLocks, openPool, openProvider, usePostgres } = require('./postgres')
 const { uniqueKey, QuorumUnavailableError } = require('../../helpers/quorlock')
+const { sleep } = require('../../../testbed/wait')
 
 const pg = usePostgres()
 
@@ -91,7 +92,7 @@ describe('transaction pooling with one connection', () => {
     const work = pool.query('SELECT 1').then(() => {
       isDone = true
     })
-    await new Promise((resolve) => setTimeout(resolve, 500))
+    await sleep(500) // the query would finish in this time if it had a connection
     assert.equal(isDone, false)
     await lock.release()
     await work

@@ -23,7 +23,7 @@ const {
   RedlockClosedError,
 } = require('../../helpers/quorlock')
 const { TcpProxy } = require('../../../testbed/proxy')
-const { waitFor, withTimeout } = require('../../../testbed/wait')
+const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 const { describeThrowIfLost } = require('../lifecycle/throw-if-lost')
 
 const pg = usePostgres()
@@ -244,11 +244,11 @@ test('a renewed Postgres lock outlives its TTL and ends after maxHold, which doe
   const key = uniqueKey()
   const held = await other.acquire(key, 60_000)
   const waiting = provider.acquire(key, 3000, { renew: true, wait: 60_000 })
-  await new Promise((resolve) => setTimeout(resolve, 4600))
+  await sleep(4600) // longer than maxHold
   await held.release()
   const lock = await waiting
   const { signal } = lock
-  await new Promise((resolve) => setTimeout(resolve, 3500))
+  await sleep(3500) // longer than the TTL
   assert.equal(lock.isHeld, true)
   await waitFor(() => signal.aborted)
   assert.equal(signal.reason.reason, 'maxHold')
@@ -321,7 +321,7 @@ test('a writer gets a Postgres lock exclusively, and is not starved by a steady 
     const share = async () => {
       sharing += 1
       most = Math.max(most, sharing)
-      await new Promise((resolve) => setTimeout(resolve, 20))
+      await sleep(20)
       sharing -= 1
     }
     while (!isOver) await reader.withLock(key, 20_000, share, SHARED)

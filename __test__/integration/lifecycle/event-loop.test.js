@@ -95,7 +95,7 @@ describe('locks while the event loop is blocked', () => {
       assert.equal(await redlock.tryAcquire(`${key}:0`, 20_000), null)
       child.kill('SIGSTOP')
       const lock = await redlock.acquire(`${key}:0`, 20_000, { wait: 20_000 })
-      await sleep(1500)
+      await sleep(1500) // the child recognises a pause by a gap of more than a second
       child.kill('SIGCONT')
       const { isHeld, remaining, aborted, lost, release } = await child.message((message) => message.lost)
       assert.deepEqual({ isHeld, remaining, aborted }, { isHeld: false, remaining: 0, aborted: true })

@@ -75,9 +75,9 @@ describe('exceptions', () => {
       redlock.inspectLock(key),
       redlock.acquire(uniqueKey(), 300).then((lock) => sleep(100).then(() => lock.extend(300))),
     ])
-    await sleep(50)
+    await waitFor(() => redlock.stats().acquired >= 3, { what: 'the calls have their locks' })
     for (const node of nodes) await node.refuse()
-    await sleep(600)
+    await sleep(600) // the outage lasts for twice the TTL
     for (const node of nodes) await node.accept()
     await work
     for (const node of nodes) node.halfOpen()
@@ -86,7 +86,7 @@ describe('exceptions', () => {
       redlock.close({ timeout: 100 }),
       other.close({ timeout: 0 }),
     ])
-    await sleep(100)
+    await sleep(100) // leaves time for a late rejection or warning, which must not come
     assert.deepEqual(seen, [])
   })
 })

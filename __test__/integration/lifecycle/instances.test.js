@@ -13,7 +13,7 @@ const { countDescriptors, countResources, countThreads } = require('../../helper
 const { freePort } = require('../../../testbed/ports')
 const { procSkipReason } = require('../../helpers/proc')
 const { connectRedlock, hasNoLeftoverKeys, uniqueKey, Redlock } = require('../../helpers/quorlock')
-const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
+const { waitFor, withTimeout } = require('../../../testbed/wait')
 
 describe('instances', () => {
   const cluster = useCluster(3)
@@ -91,7 +91,7 @@ describe('instances', () => {
     const nodes = await startProxies(t, cluster)
     for (const node of nodes) node.halfOpen()
     const redlock = new Redlock({ nodes: getUrls(nodes) })
-    await sleep(50)
+    await waitFor(() => nodes.every((node) => node.connections > 0), { what: 'the connections are open' })
     await withTimeout(5000, redlock.close(), 'close')
     await waitFor(() => nodes.every((node) => node.connections === 0), { what: 'the connections are closed' })
   })

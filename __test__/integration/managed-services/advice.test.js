@@ -142,7 +142,7 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
 
   test('the client and doctor both report a quarantine when two new servers started seconds apart and the third is down', async (t) => {
     const first = await startServer(t)
-    await sleep(4200)
+    await sleep(4200) // so that the servers do not look as if they had started together
     const urls = [first.url, (await startServer(t)).url, 'redis://127.0.0.1:1']
     const redlock = createRedlock(t, urls, { restartGuard: 'observed' })
     await waitFor(() => redlock.stats().nodes.every(({ state }) => state !== 'connecting'))

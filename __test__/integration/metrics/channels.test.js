@@ -23,7 +23,7 @@ describe('quorlock:acquire', () => {
     const since = performance.now()
     const second = redlock.acquire(keys[0], 4000, { wait: 20_000 })
     await waitFor(() => redlock.stats().waiting === 1)
-    await sleep(60)
+    await sleep(60) // the waiting time that the message must report
     await first.release()
     await (await second).release()
     const whole = performance.now() - since
@@ -100,7 +100,7 @@ describe('quorlock:release, quorlock:lost', () => {
     const key = uniqueKey()
     const since = performance.now()
     const lock = await redlock.acquire(key, 5000)
-    await sleep(40)
+    await sleep(40) // the holding time that the message must report
     const answers = [lock.release(), lock.release()]
     const whole = performance.now() - since
     await Promise.all(answers)

@@ -132,7 +132,7 @@ describe('the Prisma recipe', () => {
     const sellInLock = (tx) => redlock.withLock(KEY, 5000, () => recipe.sell(tx, 'novel'))
     const refused = assert.rejects(prisma.$transaction(sellInLock, { timeout: 100 }), { code: 'P2028' })
     await waitFor(() => redlock.stats().waiting === 1)
-    await sleep(200)
+    await sleep(200) // longer than the timeout of the transaction
     await holder.release()
 
     await refused
@@ -188,7 +188,7 @@ describe('the Prisma recipe', () => {
     let closed
     await stock.change('novel', async (left) => {
       closed = app.close()
-      await sleep(200)
+      await sleep(200) // leaves time for Prisma to disconnect too early
       return left - 1
     })
     await closed

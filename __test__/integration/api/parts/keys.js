@@ -32,7 +32,7 @@ module.exports = (backend) => {
       assert.ok(lock.signal.reason instanceof LockLostError)
       await assert.rejects(lock.extend(5000), LockLostError)
       assert.equal(await lock.release(), 'expired')
-      await sleep(100)
+      await sleep(100) // leaves time for a second report, which must not come
       assert.deepEqual(lost, [lock.id])
       assert.deepEqual(await backend.all('TYPE', key), Array(backend.count).fill(left))
       await backend.all('DEL', key)
