@@ -1,6 +1,6 @@
 'use strict'
 
-// A program that makes calls without a break lets the event loop turn, and one that forgets its instance gets an answer.
+// A tight loop of calls does not starve the event loop, and a call completes even if its instance is unreferenced.
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')

@@ -1,6 +1,6 @@
 'use strict'
 
-// The checker of recorded locks finds each fault, and nothing else. It reads what the recorder writes.
+// The history checker finds each kind of fault in what the recorder writes, and reports no false ones.
 
 const fs = require('node:fs')
 const { test } = require('node:test')

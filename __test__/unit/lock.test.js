@@ -1,6 +1,6 @@
 'use strict'
 
-// The signal of a lock does what other signals do, and knows of a loss before the event loop can tell it.
+// A lock's signal works like any other AbortSignal, and shows a loss even before the event loop has delivered it.
 
 const assert = require('node:assert/strict')
 const { EventEmitter, once } = require('node:events')

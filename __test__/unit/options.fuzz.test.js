@@ -32,7 +32,7 @@ const OPTIONS = [
   ...['restartGuard', 'clientName'],
 ]
 
-/** Makes input that nobody would write. The same seed makes the same input. */
+/** Generates random, mostly invalid input. The same seed gives the same input. */
 class Wild {
   #random
 

@@ -27,10 +27,10 @@ async function quorlock(urls, ...words) {
   return { code, ...output, ms: performance.now() - since }
 }
 
-/** As quorlock(), with `--json`. Resolves with the parsed output. */
+/** Like quorlock(), but passes `--json` and resolves with the parsed output. */
 const asked = async (urls, ...words) => JSON.parse((await quorlock(urls, ...words, '--json')).stdout)
 
-/** Starts another process of a service, which believes to be on this host. It does what it is sent, and answers. */
+/** Starts a service process that reports `host` as its host name. `do` runs an action there and resolves with its result. */
 function startProcess(t, service, options, host, env = {}) {
   const child = new Child(path.join(__dirname, 'fixtures', 'service.js'), {
     args: [JSON.stringify({ nodeTimeout: 5000, ...options })],

@@ -1,6 +1,6 @@
 'use strict'
 
-// `quorlock doctor` finds what keeps locks from being granted, and processes that do not exclude the others.
+// `quorlock doctor` explains why locks are not granted, and finds processes whose settings break mutual exclusion.
 // __test__/e2e/docs/operations.test.js compares whole screens.
 // Cases from other projects: redis/redis#6258, redis/go-redis#3027, OptimalBits/bull#540,
 // redis/docker-library-redis#319, multica-ai/multica#4627, monitoring-plugins/monitoring-plugins#2258
@@ -541,7 +541,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
 describe('the documented permissions are enough', () => {
   const cluster = useCluster(1)
 
-  /** Gives them to a user, and returns the URL with that user's credentials. */
+  /** Creates a user with the permissions that `page` documents, and returns a URL with that user's credentials. */
   async function userWith(page, user) {
     const text = readFileSync(join(__dirname, '../../..', page), 'utf8')
     const [, permissions] = text.match(new RegExp(`^ACL SETUSER ${user} on >\\S+ (.+)$`, 'm'))

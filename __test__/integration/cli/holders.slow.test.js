@@ -354,7 +354,7 @@ describe('quorlock list, inspect, unlock', () => {
     const key = uniqueKey('lock')
     const lock = await redlock.acquire(key, 30_000)
     await servers[2].stop()
-    // It gives the command a terminal.
+    // `script` runs the command in a terminal, so that it asks for confirmation.
     const words = ['--quiet', '--return', '--command', `"${process.execPath}" "${main}" unlock ${key}`, '/dev/null']
     const terminal = spawn('script', words, { env: { ...process.env, QUORLOCK_NODES: urls.join() } })
     let shown = ''

@@ -10,7 +10,7 @@ const { startSharded } = require('../../helpers/topologies')
 const { waitFor } = require('../../../testbed/wait')
 const { asked, quorlock, startProcess } = require('./command')
 
-/** The ids of locks are in the order of their ms. */
+/** Waits for the next millisecond, because lock ids are ordered only by their timestamp. */
 const nextMs = (since = Date.now()) => waitFor(() => Date.now() > since)
 
 describe('listLocks()', () => {

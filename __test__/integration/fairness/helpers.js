@@ -13,12 +13,12 @@ const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 const SCRIPT = path.join(__dirname, 'fixtures', 'waiter.js')
 const TTL = 60_000
-/** A waiting call has a free lock within a fraction of a second. On a busy machine, and if others have died, it may take longer. */
+/** A waiter normally gets a free lock within a fraction of a second. This allows for a busy machine and for dead waiters. */
 const SOON = 20_000
-/** Nothing but the record of nodes may stay on a server for longer, in milliseconds. */
+/** The longest TTL, in milliseconds, that a leftover key may have. */
 const LONGEST = 120_000
 
-/** Each of these has settings of its own, and so its own connections, as if it were in another process. */
+/** Connects `count` instances. Their settings differ, so each has its own connections, as if it were in another process. */
 const services = (t, nodes, count, options = {}) =>
   Promise.all(
     Array.from({ length: count }, (_, i) =>
@@ -51,7 +51,7 @@ async function enqueueWaiters(redlocks, key) {
   return () => withTimeout(SOON, all, 'all calls')
 }
 
-/** Makes each call again and again until `isEnough(done)`, where `done` has the number of times of each. */
+/** Repeats each call in a loop until `isEnough(done)` is true, where `done` counts the completions of each call. */
 async function repeat(t, calls, isEnough) {
   const done = calls.map(() => 0)
   let isOver = false
@@ -73,7 +73,7 @@ async function repeat(t, calls, isEnough) {
   return done
 }
 
-/** As in the records of processes. */
+/** The current time in microseconds, on the same clock as the recorded histories. */
 const micros = () => Number(process.hrtime.bigint() / 1000n)
 
 const sum = (numbers) => numbers.reduce((all, one) => all + one, 0)
@@ -113,7 +113,7 @@ class WaiterQueue {
     }
   }
 
-  /** Releases the lock of `holder`. Each of these processes has it then, one after the other. */
+  /** Releases the lock of `holder`, and checks that each of these processes then gets it, one at a time. */
   async areServed(waiters, holder) {
     const begin = micros()
     await holder?.release()
@@ -131,7 +131,7 @@ class WaiterQueue {
   }
 }
 
-/** Everybody has gone. What they have left on the servers expires soon. */
+/** Checks that every key that is left on the servers will expire soon. */
 async function nothingStays({ servers }) {
   for (const server of servers) {
     for (const key of await getLeftoverKeys(server)) {

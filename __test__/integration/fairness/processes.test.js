@@ -1,6 +1,6 @@
 'use strict'
 
-// Processes wait for a lock, and some of them die, freeze or shut down. The others have the lock soon, one after the other.
+// Some of the processes that wait for a lock die, freeze or shut down. The others must still get the lock, one at a time.
 // Cases from other projects: redisson/redisson#1104, redisson/redisson#2099, redisson/redisson#3170, redisson/redisson#4595,
 // redisson/redisson#6150, redisson/redisson#3004
 

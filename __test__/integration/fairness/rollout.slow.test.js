@@ -1,7 +1,7 @@
 'use strict'
 
-// Processes always want the same keys, while one after the other is killed and replaced, or frozen for a while. All others go on,
-// and no call fails. QUORLOCK_ROLLOUT_SECONDS sets the length.
+// Processes keep competing for the same keys, while each in turn is killed and replaced, or frozen for a while. The others
+// must make progress, and no call may fail. QUORLOCK_ROLLOUT_SECONDS sets the duration.
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
@@ -12,7 +12,7 @@ const { nothingStays } = require('./helpers')
 const seconds = Number(process.env.QUORLOCK_ROLLOUT_SECONDS ?? 10)
 const COUNT = 6
 
-/** What each process wants all the time: one key, or all of these. */
+/** The calls that each process repeats, as `[key, options]`. */
 const wishes = {
   'one key': [['a']],
   'exclusive, shared, semaphore and multi-key locks': [

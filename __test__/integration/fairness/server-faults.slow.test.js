@@ -1,6 +1,6 @@
 'use strict'
 
-// Processes wait for a lock, while servers refuse commands, forget everything, restart or stop. All processes have the lock.
+// Processes wait for a lock while servers refuse commands, lose their data, restart or stop. All must still get the lock.
 // Cases from other projects: redisson/redisson#4822, blehnen/DotNetWorkQueue#331, miintto/redis-lock-py#3
 
 const { describe, test } = require('node:test')
@@ -11,7 +11,7 @@ const { startSharded } = require('../../helpers/topologies')
 const { sleep } = require('../../../testbed/wait')
 const { SOON, TTL, commandsOf, enqueueWaiters, nothingStays, services } = require('./helpers')
 
-/** Commands in two seconds while eight processes wait. Without the permission to enqueue, they may poll. */
+/** The most commands that eight waiting processes may send in two seconds. They may poll if they are not allowed to queue. */
 const FEW = 300
 const NOT_MANY = 1000
 

@@ -134,10 +134,10 @@ test('the other waiters get the lock if the first in the queue is aborted just a
   await nothingStays(cluster)
 })
 
-/** Each makes a function that tries once to take the key, and resolves with a function that releases it, or with undefined. */
+/** Other lock clients. Each creates a function that tries once to lock a key, and resolves with a release function or undefined. */
 const others = {
   'redlock 5 beta': async (t) => {
-    // If it retried by itself, its own keys of failed rounds could refuse it, and everybody else, for ever.
+    // With its own retries, the keys left by its failed attempts could block every client, including itself, forever.
     const redlock = new peers.redlock5.Redlock(await connectIoredis(t, cluster.urls), { retryCount: 0 })
     return async (key) => {
       const lock = await redlock.acquire([key], TTL).catch(() => undefined)
@@ -218,7 +218,7 @@ for (const [what, how] of [
     const callback = what === 'exclusive lock' ? alone(5) : () => sleep(5)
     const calls = redlocks.map((redlock) => () => redlock.withLock(key, TTL, callback, { ...LONG_WAIT, ...how }))
     const costs = []
-    // If a called process gets no CPU, others are called, too, which costs commands. So the best of three rounds counts.
+    // If a notified process gets no CPU, others are notified too, which costs commands. So the best of three rounds counts.
     while (costs.length < 3 && !(costs.at(-1) <= MOST)) {
       const before = await commandsOf(cluster)
       const done = await repeat(t, calls, (counts) => sum(counts) >= ACQUISITIONS * COUNT)

@@ -1,6 +1,6 @@
 'use strict'
 
-// When a call goes to the fallback and when it must not; and which instances the fallback excludes from each other.
+// When a call uses the fallback, when it must not, and which instances exclude each other through the fallback.
 
 const path = require('node:path')
 const assert = require('node:assert/strict')
@@ -23,7 +23,7 @@ const {
 } = require('../../helpers/quorlock')
 const { sleep, withTimeout } = require('../../../testbed/wait')
 
-/** A provider that no call may ask. */
+/** A provider that fails the test if it is used. */
 const forbidden = { acquire: () => assert.fail('it was asked'), withLock: () => assert.fail('it was asked') }
 const local = { fallback: 'local' }
 

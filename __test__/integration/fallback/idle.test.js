@@ -31,7 +31,7 @@ test('a held Postgres lock does not hold back VACUUM, even if the default isolat
   })
 })
 
-/** A statement that waits has a snapshot, for which the index waits. So such a statement ends after 10 s. */
+/** A waiting statement holds a snapshot, which blocks the index build. The provider therefore ends such a statement after 10 s. */
 const WAITING = "SELECT count(*)::int AS n FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
 
 for (const options of [{}, { shared: true }]) {

@@ -14,7 +14,7 @@ async function startPostgres() {
   return start()
 }
 
-/** `{ url }`, once the tests run. */
+/** Runs a Postgres server for the tests of this file. Its `url` is set once the tests start. */
 function usePostgres() {
   const server = { url: undefined }
   let started
@@ -26,7 +26,7 @@ function usePostgres() {
   return server
 }
 
-/** A pool that is ended after test `t`. What its idle connections say is nothing to a test. */
+/** Opens a pool that is ended after test `t`. Errors of its idle connections are ignored. */
 function openPool(t, url, options = {}) {
   const pool = makePool(url, options)
   t.after(() => pool.end())
@@ -39,7 +39,7 @@ function makePool(url, options) {
   return pool
 }
 
-/** A provider over a pool of its own, closed before that ends; `pool` beside it. */
+/** Opens a provider with its own pool. After test `t`, the provider is closed first, and then the pool. */
 function openProvider(t, url, options = {}, poolOptions = {}) {
   const pool = makePool(url, poolOptions)
   const provider = new PostgresLockProvider({ pool, ...options })
@@ -50,7 +50,7 @@ function openProvider(t, url, options = {}, poolOptions = {}) {
   return { provider, pool }
 }
 
-/** Advisory locks that anybody has in this database. */
+/** Counts the advisory locks that are currently granted. */
 async function advisoryLocks(pool) {
   const { rows } = await pool.query("SELECT count(*)::int AS n FROM pg_locks WHERE locktype = 'advisory' AND granted")
   return rows[0].n

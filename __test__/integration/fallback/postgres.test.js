@@ -28,10 +28,10 @@ const { describeThrowIfLost } = require('../lifecycle/throw-if-lost')
 
 const pg = usePostgres()
 
-/** Opens two connections before the times of a test begin. On a busy machine, that takes long. */
+/** Opens two connections in advance, because connecting on a busy machine could use up a test's timeouts. */
 const warmUp = (pool) => Promise.all([pool.query('SELECT 1'), pool.query('SELECT 1')])
 
-/** Postgres answers no question about locks until the function that this gives is called. */
+/** Blocks all lock queries in Postgres. Resolves with a function that unblocks them. */
 async function silence(t) {
   const client = await openPool(t, pg.url).connect()
   await client.query('BEGIN; LOCK TABLE pg_catalog.pg_proc IN ACCESS EXCLUSIVE MODE')
@@ -424,7 +424,7 @@ for (const index of [0, 1]) {
   })
 }
 
-/** The address of Postgres behind a proxy. */
+/** Starts a proxy in front of Postgres, and resolves with the proxy and its URL. */
 async function proxied(t) {
   const { username, pathname, searchParams } = new URL(pg.url.replace('@/', '@localhost/'))
   const proxy = await TcpProxy.start(`${searchParams.get('host')}/.s.PGSQL.5432`)

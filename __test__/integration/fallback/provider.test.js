@@ -22,7 +22,7 @@ const provider = (grant) => ({
   withLock: async (key, ttl, fn, options) => fn(await grant(key, ttl, options)),
 })
 
-/** Each call of a Redlock whose provider does this. */
+/** Runs `check` for each lock method of a FallbackLock whose provider calls `grant`. */
 async function everyCall(t, grant, check) {
   const redlock = await cutOff(t, { fallback: provider(grant) })
   await check(() => redlock.acquire(uniqueKey(), 1000), 'acquire')

@@ -14,7 +14,7 @@ const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 const cluster = useCluster(3)
 const falling = { nodeTimeout: 1000, fallback: 'local' }
 
-/** Pauses all servers until the function that it gives is called, or the test ends. */
+/** Pauses all servers until the returned function is called, or the test ends. */
 function stop(t) {
   const resume = () => {
     for (const server of cluster.servers) server.resume()
@@ -24,7 +24,7 @@ function stop(t) {
   return resume
 }
 
-/** The servers stay up, and refuse every vote until the function that it gives is called, or the test ends. */
+/** Makes the servers refuse every lock for lack of memory, until the returned function is called or the test ends. */
 async function refuseVotes(t) {
   const vote = () => cluster.all('CONFIG', 'SET', 'maxmemory', '0')
   t.after(vote)

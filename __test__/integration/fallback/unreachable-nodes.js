@@ -26,14 +26,14 @@ async function cutOff(t, options = {}) {
 /** Whether the fallback, and not the nodes, gives a lock to a call with these options. */
 const fallsBack = (redlock, options) => redlock.withLock(uniqueKey(), 20_000, (lock) => lock.degraded, options)
 
-/** Only what the interface FallbackProvider asks for, over the given provider, and close(). */
+/** Wraps a provider so that it exposes only close() and the methods that FallbackProvider requires. */
 const onlyInterface = (provider) => ({
   close: (...args) => provider.close(...args),
   acquire: (...args) => provider.acquire(...args),
   withLock: (...args) => provider.withLock(...args),
 })
 
-/** The events `degraded` of a Redlock, as they come. */
+/** Returns an array that collects the `degraded` events of `redlock`. */
 function changesOf(redlock) {
   const changes = []
   redlock.on('degraded', (event) => changes.push(event))

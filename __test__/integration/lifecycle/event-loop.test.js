@@ -1,7 +1,7 @@
 'use strict'
 
 // The event loop is blocked, or its process is stopped. The I/O thread renews locks and reads answers meanwhile, for
-// up to a minute. The first line after the pause knows whether a lock is still held.
+// up to a minute. The first statement after the pause can already tell whether a lock is still held.
 // Cases from other projects: taskforcesh/bullmq#3056
 
 const path = require('node:path')
@@ -13,7 +13,7 @@ const { needsSignals } = require('../../helpers/platform')
 const { connectAllNodes, connectRedlock, createRedlock, overrideTiming, uniqueKey } = require('../../helpers/quorlock')
 const { blockEventLoop, sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
-/** Calls are sent in a microtask. This is long enough for it. */
+/** Waits for the microtask in which pending calls are sent. */
 const sent = () => new Promise((resolve) => queueMicrotask(() => queueMicrotask(resolve)))
 
 describe('locks while the event loop is blocked', () => {

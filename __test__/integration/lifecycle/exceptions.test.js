@@ -13,7 +13,7 @@ const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 const SCRIPT = path.join(__dirname, 'fixtures', 'process.js')
 
-/** The messages of all these process events until test `t` ends. */
+/** Returns an array that collects these process events, as text, until test `t` ends. */
 function seenBy(t, ...events) {
   const seen = []
   for (const event of events) {

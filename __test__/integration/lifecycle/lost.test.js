@@ -1,6 +1,6 @@
 'use strict'
 
-// A lock is lost while its function is running. If nobody would hear of it, the process is warned once.
+// A lock is lost while its callback runs. If nothing else would report the loss, the process gets one warning.
 
 const assert = require('node:assert/strict')
 const { execFile } = require('node:child_process')

@@ -1,4 +1,4 @@
-// What these tests look at: messages on a channel, and the metrics of a registry or a meter.
+// Helpers that read diagnostics channel messages and Prometheus metrics.
 
 const { subscribe, unsubscribe } = require('node:diagnostics_channel')
 const client = require('prom-client')
@@ -25,7 +25,7 @@ async function series(register, name, labels) {
   return undefined
 }
 
-/** An observation in a registry of its own, ended after test `t`; `readMetric(name, labels)` reads it. */
+/** Records metrics until test `t` ends, by default in a new registry. `readMetric(name, labels)` reads one value. */
 function observe(t, options) {
   const register = options.register ?? new client.Registry()
   const observation = observeWithProm({ client, register, ...options })

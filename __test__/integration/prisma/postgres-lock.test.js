@@ -1,6 +1,6 @@
 'use strict'
 
-// The work of a lock in Postgres is done by Prisma, in transactions that would lose updates without the lock.
+// Prisma transactions run under a Postgres lock. Without the lock, they would lose updates.
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')

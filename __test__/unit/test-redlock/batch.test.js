@@ -9,7 +9,7 @@ const { openWithFallback } = require('./helpers')
 
 const KEY = 'lock:novel'
 
-/** Three callers wait while another has the key. Returns the batches in which they are served. */
+/** Makes three callers wait while the key is held, and returns the batches in which they are served. */
 async function collectBatches(redlock, nodes) {
   const batches = []
   const serve = (items, { degraded }) => {

@@ -1,6 +1,6 @@
 'use strict'
 
-// The option `deferRelease` of withLock(): a `release` that is never called, and what `deferRelease` does wrong.
+// The `deferRelease` option of withLock(), when it never calls `release` or when it fails.
 
 const assert = require('node:assert/strict')
 const { once } = require('node:events')

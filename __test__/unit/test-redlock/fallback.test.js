@@ -1,6 +1,6 @@
 'use strict'
 
-// A TestRedlock with the fallback 'local', which has the time of the test.
+// A TestRedlock with the 'local' fallback, which runs on the same virtual clock.
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')

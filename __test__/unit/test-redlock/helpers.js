@@ -3,7 +3,7 @@
 const { FallbackLock } = require('../../..')
 const { TestRedlock } = require('../../../dist/testing')
 
-/** Closed after the test. */
+/** Creates a TestRedlock that is closed after test `t`. */
 function open(t, options) {
   const redlock = new TestRedlock(options)
   t.after(() => redlock.close())
@@ -18,7 +18,7 @@ function openWithFallback(t, fallback, options) {
   return { nodes, redlock }
 }
 
-/** What has become of a promise so far, without waiting for it. */
+/** Returns an object that shows the current state of a promise, so that a test can check it without waiting. */
 function outcome(promise) {
   const seen = { state: 'pending' }
   promise.then(

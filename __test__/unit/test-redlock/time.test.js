@@ -1,6 +1,6 @@
 'use strict'
 
-// A TestRedlock has a time of its own, which passes only when the test says so.
+// A TestRedlock has a virtual clock, which moves only when the test advances it.
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')

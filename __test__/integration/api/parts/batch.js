@@ -12,7 +12,7 @@ const { createRedlock, uniqueKey, LockLostError } = require('../quorlock')
 const { waitFor } = require('../../../../testbed/wait')
 
 module.exports = (backend) => {
-  /** A batch whose callers wait until `go` is called. `batches` records the items of each run. */
+  /** Creates a batch function whose callers wait until `releaseHolder` is called. `batches` records the items of each run. */
   async function held(t, work = (items) => items, options = {}) {
     const redlock = createRedlock(t, backend.nodes)
     const key = uniqueKey()

@@ -1,6 +1,6 @@
 'use strict'
 
-// Every method refuses wrong input before it sends anything. The unit tests have all options and the texts of the errors.
+// Every method rejects invalid input before it sends anything. The unit tests cover each option and the error messages.
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
@@ -23,7 +23,7 @@ module.exports = (backend) => {
   const wrongTimeouts = [-1, '5', Number.NaN]
   const fn = () => assert.fail('called')
 
-  /** Arguments of each method that are wrong in one place. */
+  /** For each method, lists of arguments in which exactly one is invalid. */
   const wrongCalls = {
     acquire: [
       ...[...wrongKeys, ...wrongLists].map((wrong) => [wrong, 5000]),
@@ -47,7 +47,7 @@ module.exports = (backend) => {
   wrongCalls.tryWithLock = wrongCalls.withLock
   wrongCalls.tryAcquire = wrongCalls.acquire
   wrongCalls.isLocked = [...wrongKeys.map((wrong) => [wrong]), [key, { limit: 0 }], [key, { shared: true }]]
-  /** These methods throw. The others reject. */
+  /** These methods throw synchronously, whereas the others return a rejected promise. */
   const wrongAtOnce = {
     createLock: [...wrongKeys.map((wrong) => [wrong]), [key, null], [key, { wait: 5 }], [key, { ttl: 5 }]],
     on: [['lose', fn], ['lost'], ['lost', 'not a function']],

@@ -1,6 +1,6 @@
 'use strict'
 
-// Keys that another program changes on the servers, and tokens there.
+// What happens when another program changes the keys on the servers, and how fencing tokens are stored there.
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')

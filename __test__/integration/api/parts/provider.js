@@ -1,6 +1,6 @@
 'use strict'
 
-// The locks that createLock() makes.
+// The reusable locks that createLock() returns.
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')

@@ -1,6 +1,6 @@
 'use strict'
 
-// What other clients see on the nodes: the key after the prefix, the id and the holder as its value, and the ttl with 50 ms more.
+// What other clients see in Redis: the prefixed key, the lock id and holder as its value, and the TTL plus 50 ms.
 // Cases from other projects: mike-marcacci/node-redlock#293, pulp/pulpcore#7919
 
 const { test } = require('node:test')
