@@ -13,7 +13,7 @@ const event = (at, what, hold, until = at, more = {}) => ({
   ...{ at, what, holder: `process ${hold}`, hold, key: 'key', id: `id ${hold}`, until, ...more },
 })
 
-const kinds = (events) => checkHistory(events).faults.map(({ kind }) => kind)
+const findFaultKinds = (events) => checkHistory(events).faults.map(({ kind }) => kind)
 
 const first = event(10, 'granted', 1, 100)
 /** Three locks with these tokens, one after the other. */
@@ -77,7 +77,7 @@ for (const [what, events, ...expected] of [
   ['two locks have the same fencing token', sequentialGrants(1, 2, 2), 'double'],
 ]) {
   test(`the history checker reports ${FINDINGS[expected[0]] ?? 'no fault'} when ${what}`, () =>
-    assert.deepEqual(kinds(events), expected))
+    assert.deepEqual(findFaultKinds(events), expected))
 }
 
 test('the history checker merges the files of all recorders in time order, and ignores a half-written line', (t) => {
@@ -100,8 +100,8 @@ test('the history checker merges the files of all recorders in time order, and i
       ['lost', 'one', 'gone'],
     ],
   )
-  assert.deepEqual(kinds(events), [], 'each permit of a key has one holder')
+  assert.deepEqual(findFaultKinds(events), [], 'each permit of a key has one holder')
   other.granted(lock(1))
-  assert.deepEqual(kinds(readHistory(folder)), ['overlap'])
+  assert.deepEqual(findFaultKinds(readHistory(folder)), ['overlap'])
   for (const recorder of [one, other]) recorder.close()
 })

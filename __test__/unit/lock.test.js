@@ -24,18 +24,18 @@ for (const [what, read] of Object.entries({
 })) {
   test(`${what} shows that a lock has expired immediately after the event loop was blocked`, async (t) => {
     const redlock = createRedlock(t, 'memory')
-    const told = []
-    redlock.on('lost', ({ reason }) => told.push(reason))
+    const reports = []
+    redlock.on('lost', ({ reason }) => reports.push(reason))
     const lock = await redlock.acquire(uniqueKey(), 300)
     const { signal } = lock
     const both = AbortSignal.any([signal, new AbortController().signal])
-    signal.addEventListener('abort', () => told.push('signal'))
+    signal.addEventListener('abort', () => reports.push('signal'))
     signal.throwIfAborted()
     blockEventLoop(400)
     AbortSignal.any([both]) // which fails if a signal aborts while it reads it
     assert.equal(read(lock, signal), true)
-    await waitFor(() => told.length > 1)
-    assert.deepEqual(told, ['signal', 'expired'])
+    await waitFor(() => reports.length > 1)
+    assert.deepEqual(reports, ['signal', 'expired'])
     assert.deepEqual([both.aborted, both.reason], [true, signal.reason])
   })
 }
@@ -46,13 +46,13 @@ test('lock.signal aborts fetch(), timers, events.once() and stream pipelines lik
   await once(server, 'listening')
   const { signal } = await createRedlock(t, 'memory').acquire(uniqueKey(), 300)
   const url = `http://127.0.0.1:${server.address().port}`
-  const works = [
+  const operations = [
     fetch(url, { signal }),
     sleep(60_000, null, { signal }),
     once(new EventEmitter(), 'never', { signal }),
     pipeline(new Readable({ read() {} }), new Writable(), { signal }),
   ]
-  for (const { reason } of await Promise.allSettled(works)) {
+  for (const { reason } of await Promise.allSettled(operations)) {
     assert.ok(reason === signal.reason || reason.cause === signal.reason, reason)
   }
   await assert.rejects(fetch(url, { signal }), (error) => error === signal.reason)

@@ -33,7 +33,7 @@ const OPTIONS = [
 ]
 
 /** Generates random, mostly invalid input. The same seed gives the same input. */
-class Wild {
+class InputGenerator {
   #random
 
   constructor(seed) {
@@ -91,7 +91,7 @@ class Wild {
   }
 }
 
-function isGoodError(error) {
+function assertSafeError(error) {
   assert.ok(error instanceof TypeError || error instanceof RangeError, error.stack)
   assert.match(String(error.code), /^ERR_/, error.stack)
   assert.ok(error.message.length <= LONGEST_MESSAGE, `a message of ${error.message.length} characters`)
@@ -109,8 +109,8 @@ function checkNative({ host, port, path, db }) {
 }
 
 for (const [what, parse] of Object.entries({
-  options: (wild) => parseOptions(wild.options()).native.nodes,
-  'environment variables': (wild) => parseNodes(nodesFromEnv(wild.environment())).nodeConfigs,
+  options: (generator) => parseOptions(generator.options()).native.nodes,
+  'environment variables': (generator) => parseNodes(nodesFromEnv(generator.environment())).nodeConfigs,
 })) {
   test(`random ${what} are either parsed into valid nodes or rejected with a short error that has no password`, () => {
     let correct = 0
@@ -118,10 +118,10 @@ for (const [what, parse] of Object.entries({
       try {
         let nodeConfigs = []
         try {
-          nodeConfigs = parse(new Wild(seed))
+          nodeConfigs = parse(new InputGenerator(seed))
           correct += 1
         } catch (error) {
-          isGoodError(error)
+          assertSafeError(error)
         }
         nodeConfigs.forEach(checkNative)
       } catch (error) {

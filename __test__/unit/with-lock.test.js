@@ -31,11 +31,11 @@ test('withLock() does not run the callback if the signal aborts just after the l
 
 test('withLock() rejects a callback that returns an open stream or a generator, whose work would outlive the lock', async (t) => {
   const redlock = createRedlock(t, 'memory')
-  const give = (result) => redlock.withLock(uniqueKey(), 5000, () => result)
+  const returnFromLock = (result) => redlock.withLock(uniqueKey(), 5000, () => result)
   const message =
     /^the result of fn must not be a stream, whose work would go on without the lock; got .* add the option deferRelease: /
   const source = Readable.from(['a row'])
-  const going = [
+  const lazyResults = [
     source,
     Readable.from(['a row']).pipe(new PassThrough()),
     new PassThrough(),
@@ -46,7 +46,8 @@ test('withLock() rejects a callback that returns an open stream or a generator, 
     (function* () {})(),
     { next() {}, return() {}, throw() {}, [Symbol.asyncIterator]() {} }, // an async generator, compiled for ES2017
   ]
-  for (const result of going) await assert.rejects(give(result), { code: 'ERR_INVALID_ARG_VALUE', message })
+  for (const result of lazyResults)
+    await assert.rejects(returnFromLock(result), { code: 'ERR_INVALID_ARG_VALUE', message })
   assert.ok(source.destroyed)
   assert.equal(redlock.stats().held, 0)
 })

@@ -24,8 +24,8 @@ const fs = require('node:fs')
 const path = require('node:path')
 const { before, after, describe, test } = require('node:test')
 const ts = require('typescript')
-const { nowhere } = require('../../integration/fallback/unreachable-nodes')
 const { compile } = require('../../../testbed/compilers')
+const { getUnreachableUrls } = require('../../integration/fallback/unreachable-nodes')
 const { Child } = require('../../../testbed/child')
 const { useCluster } = require('../../../testbed/cluster')
 const { withTimeout } = require('../../../testbed/wait')
@@ -117,7 +117,7 @@ describe('the code samples of the documentation', () => {
     }
 
     const toHosts = (urls) => urls.map((url) => new URL(url).host)
-    const unreachable = toHosts(await nowhere())
+    const unreachable = toHosts(await getUnreachableUrls())
     for (const sample of programs) {
       const isDown = sample.directive === 'redis-down'
       const code = isDown ? sample.code : withLongNodeTimeout(sample.code)

@@ -28,7 +28,7 @@ async function quorlock(urls, ...words) {
 }
 
 /** Like quorlock(), but passes `--json` and resolves with the parsed output. */
-const asked = async (urls, ...words) => JSON.parse((await quorlock(urls, ...words, '--json')).stdout)
+const runForJson = async (urls, ...words) => JSON.parse((await quorlock(urls, ...words, '--json')).stdout)
 
 /** Starts a service process that reports `host` as its host name. `do` runs an action there and resolves with its result. */
 function startProcess(t, service, options, host, env = {}) {
@@ -46,4 +46,4 @@ function startProcess(t, service, options, host, env = {}) {
   }
 }
 
-module.exports = { main, quorlock, asked, startProcess }
+module.exports = { main, quorlock, runForJson, startProcess }

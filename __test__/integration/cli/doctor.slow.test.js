@@ -20,7 +20,7 @@ const { RedisServer, hasTls, isBeforeRedis7 } = require('../../../testbed/redis-
 const { RespClient } = require('../../../testbed/resp')
 const { GROUP, startSentinels, startSharded } = require('../../helpers/topologies')
 const { waitFor } = require('../../../testbed/wait')
-const { asked, quorlock, startProcess } = require('./command')
+const { runForJson, quorlock, startProcess } = require('./command')
 
 enableRestartGuard()
 
@@ -46,7 +46,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.equal(code, 2, stdout)
     assert.match(stdout, /^NO LOCKS: 0 of 3[\s\S]*refuses locks: OOM[\s\S]*\nDo +raise maxmemory, [\s\S]*REFUSING/)
     for (const server of servers) await server.command('CONFIG', 'SET', 'maxmemory', '100mb')
-    assert.equal((await asked(urls, 'doctor')).code, 0)
+    assert.equal((await runForJson(urls, 'doctor')).code, 0)
   })
 
   test('doctor advises a fix rather than a restart when servers refuse connections over maxclients or a wrong password', async (t) => {
@@ -96,26 +96,26 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
   test('the command that doctor advises restores locking on a server that cannot save its data or is a replica', async (t) => {
     const { urls, servers, ports } = await startCluster(t, 2)
     const [server] = servers
-    const follow = async (advice, ...command) => {
+    const followAdvice = async (advice, ...command) => {
       const { code, stdout } = await quorlock(urls, 'doctor')
       assert.equal(code, 2, stdout)
       assert.match(stdout, advice)
       assert.ok(stdout.replaceAll(/\s+/g, ' ').includes(command.join(' ')), stdout)
       await server.command(...command)
-      const after = await asked(urls, 'doctor')
+      const after = await runForJson(urls, 'doctor')
       assert.ok(after.nodes.every(({ state }) => state === 'up'))
       return textsOf(after.warnings)
     }
     await server.failSnapshot()
-    const left = await follow(/ MISCONF /, 'CONFIG', 'SET', 'stop-writes-on-bgsave-error', 'no')
+    const left = await followAdvice(/ MISCONF /, 'CONFIG', 'SET', 'stop-writes-on-bgsave-error', 'no')
     assert.match(left, /^cannot save its data, and would lose it in a restart/, 'locks hide this from now on')
     await server.healSnapshot()
     await server.command('CONFIG', 'SET', 'appendonly', 'yes')
     await waitFor(async () => /aof_rewrite_in_progress:0/.test(await server.command('INFO', 'persistence')))
     await server.failSnapshot()
-    assert.equal(textsOf((await asked(urls, 'doctor')).warnings), '', 'it saves each command')
+    assert.equal(textsOf((await runForJson(urls, 'doctor')).warnings), '', 'it saves each command')
     await server.command('REPLICAOF', '127.0.0.1', ports[1])
-    await follow(/ is a replica of 127\.0\.0\.1:\d+, /, 'REPLICAOF', 'NO', 'ONE')
+    await followAdvice(/ is a replica of 127\.0\.0\.1:\d+, /, 'REPLICAOF', 'NO', 'ONE')
   })
 
   const hasFull = existsSync('/dev/full') && !isBeforeRedis7()
@@ -181,7 +181,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(stdout, /If\s+it\s+is\s+a\s+cache,\s+give\s+locks\s+another\s+server/)
     await server.command('CONFIG', 'SET', 'maxmemory', '100mb')
     await server.command('CONFIG', 'SET', 'maxmemory-policy', 'noeviction')
-    assert.equal((await asked(urls, 'doctor')).code, 0)
+    assert.equal((await runForJson(urls, 'doctor')).code, 0)
   })
 
   test('doctor reports an eviction policy as a note while memory is ample, and as a warning when it is nearly full', async (t) => {
@@ -189,14 +189,14 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     const [server] = servers
     await server.command('CONFIG', 'SET', 'maxmemory-policy', 'volatile-lru')
     await server.command('CONFIG', 'SET', 'maxmemory', '1gb')
-    const ample = await asked(urls, 'doctor')
+    const ample = await runForJson(urls, 'doctor')
     assert.deepEqual([ample.code, ample.warnings], [0, []])
     assert.match(textsOf(ample.notes), /may evict locks if it fills up \(volatile-lru, 0 % of maxmemory in use, 0 keys/)
 
     await server.command('SETRANGE', 'cache:large', 50_000_000, 'x')
     const [, used] = /used_memory:(\d+)/.exec(await server.command('INFO', 'memory'))
     await server.command('CONFIG', 'SET', 'maxmemory', Math.round(used / 0.9))
-    const short = await asked(urls, 'doctor')
+    const short = await runForJson(urls, 'doctor')
     assert.deepEqual([short.code, short.notes], [1, []])
     assert.match(textsOf(short.warnings), /may evict locks \(volatile-lru, [89]\d % of maxmemory in use, 0 keys/)
   })
@@ -208,7 +208,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     t.after(() => server.stop())
     const nodes = [...urls, server.url]
     await connectAllNodes(t, nodes)
-    const { warnings, nodes: found } = await asked(nodes, 'doctor')
+    const { warnings, nodes: found } = await runForJson(nodes, 'doctor')
     assert.doesNotMatch(textsOf(warnings), /processes/)
     assert.deepEqual(
       found.map(({ processes }) => processes?.length),
@@ -266,7 +266,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     t.after(() => proxy.stop())
     const older = (chunk) => chunk.toString('latin1').replace(/(redis_version:)\d/, '$15')
     proxy.toClient.corrupt((chunk) => Buffer.from(older(chunk), 'latin1'))
-    const { code, warnings } = await asked([proxy.url], 'doctor')
+    const { code, warnings } = await runForJson([proxy.url], 'doctor')
     assert.equal(code, 1)
     assert.match(textsOf(warnings), /^is Redis 5\.\S+\. Locks need 6\.2 or later/m)
   })
@@ -293,9 +293,10 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
         .nodes.slice(1)
         .every(({ state }) => state === 'quarantined'),
     )
-    const { nodes } = await asked(urls, 'doctor')
+    const { nodes } = await runForJson(urls, 'doctor')
     for (const { state, votesIn } of nodes.slice(1)) assert.equal(state, 'quarantined', String(votesIn))
-    const timeLeft = async () => Math.min(...(await asked(urls, 'doctor')).nodes.slice(1).map(({ votesIn }) => votesIn))
+    const timeLeft = async () =>
+      Math.min(...(await runForJson(urls, 'doctor')).nodes.slice(1).map(({ votesIn }) => votesIn))
     const before = await timeLeft()
     const { retryAfter } = await redlock.acquire('lock:a', 60_000, { wait: 0 }).catch((error) => error)
     const after = await timeLeft()
@@ -313,7 +314,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     for (const server of servers.slice(0, 2)) await server.restart()
     clocks[0].step(100_000)
     await connectRedlock(t, urls)
-    const { nodes } = await asked(urls, 'doctor')
+    const { nodes } = await runForJson(urls, 'doctor')
     assert.deepEqual(
       nodes.map(({ state }) => state),
       ['up', 'quarantined', 'up'],
@@ -325,7 +326,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     await connectAllNodes(t, urls, { maxTtl: 86_400_000, restartGuard: 'reclaim' })
     await servers[0].restart()
     const hasRestarted = async () => {
-      const { code, nodes } = await asked(urls, 'doctor')
+      const { code, nodes } = await runForJson(urls, 'doctor')
       return code === 0 && nodes[0].state === 'up'
     }
     await waitFor(hasRestarted, { what: 'its vote counts' })
@@ -335,7 +336,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     const { urls } = await startCluster(t)
     await connectAllNodes(t, urls, { maxTtl: 86_400_000, restartGuard: 'reclaim' })
     await connectAllNodes(t, urls)
-    const { warnings } = await asked(urls, 'doctor')
+    const { warnings } = await runForJson(urls, 'doctor')
     assert.doesNotMatch(textsOf(warnings), /different/)
   })
 
@@ -355,12 +356,12 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     for (const each of [...clocks, clock]) each.step(600_000)
     const nodes = [urls[0], urls[1], proxy.url]
     const redlock = await connectAllNodes(t, nodes)
-    assert.equal((await asked(nodes, 'doctor')).nodes[2].state, 'up')
+    assert.equal((await runForJson(nodes, 'doctor')).nodes[2].state, 'up')
     proxy.target = other.port
     proxy.reset()
     await waitFor(() => redlock.stats().nodes[2].state === 'quarantined')
     const { code, nodes: found } = await waitFor(async () => {
-      const report = await asked(nodes, 'doctor')
+      const report = await runForJson(nodes, 'doctor')
       return report.nodes[2].state !== 'up' && report
     })
     assert.deepEqual([code, found[2].state], [1, 'quarantined'])
@@ -381,7 +382,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     await connectRedlock(t, urls)
     await startProcess(t, 'billing', { nodes: urls[0] }).do('connect')
     const found = await waitFor(async () => {
-      const { code, warnings } = await asked(urls, 'doctor')
+      const { code, warnings } = await runForJson(urls, 'doctor')
       return code === 1 && /processes/.test(textsOf(warnings)) && textsOf(warnings)
     })
     assert.match(
@@ -397,18 +398,19 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     // The other server ages, too, or a process would take it for restarted, and leave it out of its list.
     const { cluster, clocks } = await startServersWithClocks(t, 4)
     const [ours, nodes] = [cluster.urls.slice(0, 3), cluster.urls.slice(1)]
-    const isTold = async () => /a server that is not in this list/.test(textsOf((await asked(ours, 'doctor')).warnings))
+    const hasWarning = async () =>
+      /a server that is not in this list/.test(textsOf((await runForJson(ours, 'doctor')).warnings))
     await startProcess(t, 'early', { nodes }).do('connect')
-    assert.equal(await isTold(), false)
+    assert.equal(await hasWarning(), false)
     for (const clock of clocks) clock.step(70_000)
     await startProcess(t, 'late', { nodes }).do('connect')
-    await waitFor(isTold)
+    await waitFor(hasWarning)
   })
 
   test('doctor counts two containers separately even if they have the same host name and process id', async (t) => {
     const { urls } = await startCluster(t, 1)
     for (let i = 0; i < 2; i++) await startProcess(t, 'billing', { nodes: urls }, 'pod').do('connect')
-    assert.deepEqual((await asked(urls, 'doctor')).nodes[0].processes, ['billing@pod:1', 'billing@pod:1'])
+    assert.deepEqual((await runForJson(urls, 'doctor')).nodes[0].processes, ['billing@pod:1', 'billing@pod:1'])
   })
 
   test('doctor lists services that use another database or keyPrefix as notes, and still exits with 0', async (t) => {
@@ -417,7 +419,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     await startProcess(t, 'stock', { nodes: urls.map((url) => `${url}/3`) }).do('connect')
     await startProcess(t, 'mail', { nodes: urls, keyPrefix: 'mail:' }).do('connect')
     const { notes } = await waitFor(async () => {
-      const found = await asked(urls, 'doctor')
+      const found = await runForJson(urls, 'doctor')
       return found.notes.length === 2 && found.code === 0 && found // on a busy machine, a server may seem far away at first
     })
     assert.match(notes[0].text, /^is used by stock@\S+\. Locks there and here do not exclude each other\.$/)
@@ -429,13 +431,13 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     const { servers } = await startCluster(t, 2)
     const balancer = await TcpProxy.start(servers[0].port)
     t.after(() => balancer.stop())
-    const alone = await asked([balancer.url], 'doctor')
+    const alone = await runForJson([balancer.url], 'doctor')
     assert.deepEqual([alone.code, alone.warnings], [0, []])
     balancer.toServer.corrupt((chunk) => {
       balancer.target = servers[1].port
       return chunk
     })
-    const { code, warnings, nodes } = await asked([balancer.url], 'doctor')
+    const { code, warnings, nodes } = await runForJson([balancer.url], 'doctor')
     assert.equal(code, 1, nodes[0].problem)
     assert.match(textsOf(warnings), /^leads to several servers/m)
   })
@@ -443,15 +445,15 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
   test('doctor warns about a server whose clock is ahead or has stopped', { skip: getClockSkipReason() }, async (t) => {
     const { cluster, clocks } = await startServersWithClocks(t)
     clocks[2].step(60_000)
-    const { code, warnings } = await asked(cluster.urls, 'doctor')
+    const { code, warnings } = await runForJson(cluster.urls, 'doctor')
     assert.equal(code, 1)
     assert.match(textsOf(warnings), /its clock is 60 s ahead/)
     clocks[1].run(0)
-    assert.match(textsOf((await asked(cluster.urls, 'doctor')).warnings), /has a stopped clock/)
+    assert.match(textsOf((await runForJson(cluster.urls, 'doctor')).warnings), /has a stopped clock/)
     await (await connectAllNodes(t, cluster.urls)).withLock(uniqueKey(), 5000, () => {})
     // With a clock that stands still, a restarted server never outlasts its quarantine.
     await cluster.servers[1].restart()
-    const { nodes } = await asked(cluster.urls, 'doctor')
+    const { nodes } = await runForJson(cluster.urls, 'doctor')
     assert.deepEqual(
       [nodes[1].state, nodes[1].problem],
       ['quarantined', 'has a stopped clock, so its keys never expire.'],
@@ -494,14 +496,15 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     const { hosts, primary, replica, sentinels } = await startSentinels(t)
     const url = `redis+sentinel://${hosts.map(({ host, port }) => `${host}:${port}`)}/${GROUP}`
     const redlock = await connectRedlock(t, url)
-    const { code, nodes } = await asked([url], 'doctor')
+    const { code, nodes } = await runForJson([url], 'doctor')
     assert.deepEqual([code, nodes[0].name, nodes[0].state], [0, GROUP, 'up'])
     const key = uniqueKey()
     await redlock.acquire(key, 60_000)
     assert.match((await quorlock([url], 'inspect', key)).stdout, /^HELD by quorlock@/)
     await replica.kill()
-    const isTold = async () => /no replica that could take over/.test(textsOf((await asked([url], 'doctor')).warnings))
-    await waitFor(isTold, { what: 'it says that the replica is gone' })
+    const hasWarning = async () =>
+      /no replica that could take over/.test(textsOf((await runForJson([url], 'doctor')).warnings))
+    await waitFor(hasWarning, { what: 'it says that the replica is gone' })
     await primary.kill()
     assert.match((await quorlock([url], 'doctor')).stdout, /\nDo +bring the primary of mymaster back if /)
     for (const sentinel of sentinels) await sentinel.kill()
@@ -517,10 +520,10 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     const { code, stdout } = await quorlock(urls, 'doctor')
     assert.equal(code, 2, stdout)
     assert.match(stdout, /is part of a Redis Cluster: pass [\s\S]* --prefix '\{locks\}:'/)
-    assert.equal((await asked(urls, 'doctor', '--prefix', prefix)).code, 0)
+    assert.equal((await runForJson(urls, 'doctor', '--prefix', prefix)).code, 0)
     assert.match((await quorlock(urls, 'inspect', key, '--prefix', prefix)).stdout, /^HELD by quorlock@/)
     assert.match((await quorlock(urls, 'list')).stdout, /part of a Redis Cluster.* pass .* --prefix '\{locks\}:'/)
-    const all = await asked(urls, 'list', '--prefix', prefix)
+    const all = await runForJson(urls, 'list', '--prefix', prefix)
     assert.deepEqual([all.locks.length, all.isLimited], [1, false])
   })
 
@@ -542,7 +545,7 @@ describe('the documented permissions are enough', () => {
   const cluster = useCluster(1)
 
   /** Creates a user with the permissions that `page` documents, and returns a URL with that user's credentials. */
-  async function userWith(page, user) {
+  async function createDocumentedUser(page, user) {
     const text = readFileSync(join(__dirname, '../../..', page), 'utf8')
     const [, permissions] = text.match(new RegExp(`^ACL SETUSER ${user} on >\\S+ (.+)$`, 'm'))
     const [server] = cluster.servers
@@ -556,14 +559,14 @@ describe('the documented permissions are enough', () => {
   }
 
   test('the ACL permissions that SECURITY.md gives a service are enough to run doctor without warnings', async () => {
-    const { code, stdout } = await quorlock([await userWith('SECURITY.md', 'quorlock')], 'doctor')
+    const { code, stdout } = await quorlock([await createDocumentedUser('SECURITY.md', 'quorlock')], 'doctor')
     assert.equal(code, 0, stdout)
     assert.doesNotMatch(stdout, /Warnings/)
   })
 
   test('the ACL permissions that the docs give an operator are enough for doctor, list, inspect and unlock', async (t) => {
     const [server] = cluster.servers
-    const url = await userWith('docs/reference/cli.md', 'operator')
+    const url = await createDocumentedUser('docs/reference/cli.md', 'operator')
     await server.command('ACL', 'LOG', 'RESET')
     const key = `lock:${uniqueKey()}`
     const redlock = await connectRedlock(t, cluster.urls)
@@ -579,9 +582,10 @@ describe('the documented permissions are enough', () => {
   })
 
   test('the ACL permissions of a service are enough for doctor to find clients with different maxTtl values', async (t) => {
-    const url = await userWith('SECURITY.md', 'quorlock')
+    const url = await createDocumentedUser('SECURITY.md', 'quorlock')
     for (const maxTtl of [5000, 6000]) await connectRedlock(t, cluster.urls, { maxTtl })
-    const isTold = async () => /different values: .*5000, 6000/.test(textsOf((await asked([url], 'doctor')).warnings))
-    await waitFor(isTold, { what: 'it names the settings of both' })
+    const hasWarning = async () =>
+      /different values: .*5000, 6000/.test(textsOf((await runForJson([url], 'doctor')).warnings))
+    await waitFor(hasWarning, { what: 'it names the settings of both' })
   })
 })

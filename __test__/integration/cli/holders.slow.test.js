@@ -12,7 +12,7 @@ const { Clock, getClockSkipReason } = require('../../helpers/clock-shim')
 const { connectRedlock, AS_OTHER_PROCESS, uniqueKey } = require('../api/quorlock')
 const { Cluster, useCluster } = require('../../../testbed/cluster')
 const { sleep, waitFor } = require('../../../testbed/wait')
-const { asked, main, quorlock, startProcess } = require('./command')
+const { runForJson, main, quorlock, startProcess } = require('./command')
 
 describe('quorlock list, inspect, unlock', () => {
   const cluster = useCluster(3)
@@ -27,7 +27,7 @@ describe('quorlock list, inspect, unlock', () => {
     const { stdout, code } = await quorlock(cluster.urls, 'inspect', key)
     assert.equal(code, 0)
     assert.match(stdout, new RegExp(`^HELD by ${heldBy.source} for .* m?s, since \\d\\d:\\d\\d:\\d\\d; .* s left`))
-    const { locks, isLimited } = await asked(cluster.urls, 'list', `${key}*`)
+    const { locks, isLimited } = await runForJson(cluster.urls, 'list', `${key}*`)
     assert.deepEqual([locks.length, isLimited], [1, false])
     const [lock] = locks
     assert.match(lock.heldBy, heldBy)
@@ -46,13 +46,13 @@ describe('quorlock list, inspect, unlock', () => {
       const worker = startProcess(t, 'worker', { nodes: cluster.urls }, undefined, clock.env)
       assert.equal(await worker.do('forget', key, 60_000), 'holds')
       const redlock = await connectRedlock(t, cluster.urls)
-      const isRight = (ms) => assert.ok(ms >= 0 && ms < 300_000, `${ms} ms`)
+      const assertPlausibleAge = (ms) => assert.ok(ms >= 0 && ms < 300_000, `${ms} ms`)
       await waitFor(async () => (await redlock.listLocks(key))[0].heldFor !== undefined) // clocks may differ by a second
-      isRight((await redlock.listLocks(key))[0].heldFor)
+      assertPlausibleAge((await redlock.listLocks(key))[0].heldFor)
       const error = await redlock.acquire(key, 20_000, { wait: 0 }).catch((error) => error)
-      isRight(/ held by worker@\S+ for ([\d.]+) s /.exec(error.message)?.[1] * 1000)
-      isRight((await asked(cluster.urls, 'list', key)).locks[0].for)
-      isRight((await asked(cluster.urls, 'inspect', key)).permits[0].for)
+      assertPlausibleAge(/ held by worker@\S+ for ([\d.]+) s /.exec(error.message)?.[1] * 1000)
+      assertPlausibleAge((await runForJson(cluster.urls, 'list', key)).locks[0].for)
+      assertPlausibleAge((await runForJson(cluster.urls, 'inspect', key)).permits[0].for)
     })
   }
 
@@ -73,7 +73,7 @@ describe('quorlock list, inspect, unlock', () => {
     await server.command('RPUSH', `${prefix}lock:list`, 'order')
     await redlock.acquire('other', 30_000)
     const found = await waitFor(async () => {
-      const { locks } = await asked(cluster.urls, 'list', 'lock:*', '--prefix', prefix)
+      const { locks } = await runForJson(cluster.urls, 'list', 'lock:*', '--prefix', prefix)
       // A lock is on two nodes first, and soon on the third.
       return locks.filter(({ on }) => on === 3).length === 3 && locks
     })
@@ -90,7 +90,7 @@ describe('quorlock list, inspect, unlock', () => {
     t.after(() => Promise.all(servers.map((server) => server.stop())))
     const redlock = await connectRedlock(t, urls)
     await redlock.acquire('lock:a', 30_000)
-    await waitFor(async () => (await asked(urls, 'list')).locks[0]?.on === 3)
+    await waitFor(async () => (await runForJson(urls, 'list')).locks[0]?.on === 3)
     const commands = ['list', 'inspect lock:a'].map((line) => line.split(' '))
     await servers[0].stop()
     for (const words of commands) {
@@ -126,13 +126,13 @@ describe('quorlock list, inspect, unlock', () => {
     const { stdout } = await quorlock(cluster.urls, 'list', `${key}*`)
     assert.ok(stdout.includes(`${key}\\u001b[31m\\u000a\\u009b2J\\u202e  `), stdout)
     const hasCodes = (text) => ['\x1b', '\x9b', '\u202e'].some((code) => text.includes(code))
-    const { locks } = await asked(cluster.urls, 'list', `${key}*`)
+    const { locks } = await runForJson(cluster.urls, 'list', `${key}*`)
     assert.equal(locks[0].key, strange, 'scripts get the key as it is')
     const refused = await redlock.acquire(strange, 20_000, { wait: 0 }).catch((error) => error)
     const shown = [stdout, refused.message]
     for (const command of ['inspect', 'unlock']) {
-      const said = await quorlock(cluster.urls, command, strange)
-      shown.push(said.stdout, said.stderr)
+      const output = await quorlock(cluster.urls, command, strange)
+      shown.push(output.stdout, output.stderr)
     }
     assert.deepEqual(shown.filter(hasCodes), [])
     await lock.release()
@@ -142,16 +142,16 @@ describe('quorlock list, inspect, unlock', () => {
     const key = uniqueKey()
     await (await connectRedlock(t, cluster.urls, { keyPrefix: 'app:' })).acquire(key, 60_000)
     const advice = new RegExp(`is not\\. .* pass the key as ${key}`)
-    const ask = async (...words) => {
+    const runWithPrefix = async (...words) => {
       const { code, stdout } = await quorlock(cluster.urls, ...words, '--prefix', 'app:')
       return { code, screen: stdout.replaceAll(/\s+/g, ' ') }
     }
 
-    assert.match((await ask('inspect', `app:${key}`)).screen, advice)
-    const refused = await ask('unlock', `app:${key}`, '--yes')
+    assert.match((await runWithPrefix('inspect', `app:${key}`)).screen, advice)
+    const refused = await runWithPrefix('unlock', `app:${key}`, '--yes')
     assert.match(refused.screen, advice)
     assert.equal(refused.code, 1)
-    assert.match((await ask('unlock', key, '--yes')).screen, /Force-released on [23] of 3 nodes/)
+    assert.match((await runWithPrefix('unlock', key, '--yes')).screen, /Force-released on [23] of 3 nodes/)
   })
 
   test('quorlock unlock and inspect explain that they take no patterns, unless a lock has exactly that key', async (t) => {
@@ -309,7 +309,7 @@ describe('quorlock list, inspect, unlock', () => {
     await waitFor(async () => (await cluster.all('EXISTS', `${key}:quorlock:intent`)).includes(1))
 
     const found = await waitFor(async () => {
-      const { locks } = await asked(cluster.urls, 'list', `${key}*`)
+      const { locks } = await runForJson(cluster.urls, 'list', `${key}*`)
       return locks[0].sharedBy.every(({ on }) => on === 3) && locks
     })
     assert.deepEqual([found.length, found[0].on, found[0].sharedBy.length], [1, 3, 3])

@@ -8,10 +8,10 @@ const { Cluster, useCluster } = require('../../../testbed/cluster')
 const { connectRedlock, createRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { startSharded } = require('../../helpers/topologies')
 const { waitFor } = require('../../../testbed/wait')
-const { asked, quorlock, startProcess } = require('./command')
+const { runForJson, quorlock, startProcess } = require('./command')
 
 /** Waits for the next millisecond, because lock ids are ordered only by their timestamp. */
-const nextMs = (since = Date.now()) => waitFor(() => Date.now() > since)
+const waitForNextMs = (since = Date.now()) => waitFor(() => Date.now() > since)
 
 describe('listLocks()', () => {
   const cluster = useCluster(3)
@@ -21,11 +21,11 @@ describe('listLocks()', () => {
     const stock = startProcess(t, 'stock', { nodes: cluster.urls, keyPrefix })
     const redlock = await connectRedlock(t, cluster.urls, { keyPrefix, fencing: false })
     const { permit } = await redlock.acquire('job', 30_000, { limit: 2 })
-    await nextMs()
+    await waitForNextMs()
     assert.equal(await stock.do('forget', 'lock:seat:1', 30_000, { shared: true }), 'holds')
-    await nextMs()
+    await waitForNextMs()
     await redlock.acquire('lock:seat:1', 30_000, { shared: true })
-    await nextMs()
+    await waitForNextMs()
     assert.equal(await stock.do('forget', 'lock:order:7', 30_000), 'holds')
     const locks = await waitFor(async () => {
       const found = await redlock.listLocks()
@@ -42,7 +42,7 @@ describe('listLocks()', () => {
       ],
     )
     for (const { heldFor, remaining } of locks) assert.ok(heldFor >= 0 && remaining > 0 && remaining <= 34_000)
-    const listed = await asked(cluster.urls, 'list', '--prefix', keyPrefix)
+    const listed = await runForJson(cluster.urls, 'list', '--prefix', keyPrefix)
     assert.deepEqual(
       listed.locks.map(({ id }) => id),
       [0, 1, 3].map((i) => locks[i].id),
@@ -136,7 +136,7 @@ describe('listLocks()', () => {
         stdout,
         /^More than 1000 matching keys never expire, so they were not read\. .* narrower pattern\.$/m,
       )
-      assert.equal((await asked(urls, 'list')).nodes[0].skipsPersistentKeys, true)
+      assert.equal((await runForJson(urls, 'list')).nodes[0].skipsPersistentKeys, true)
       assert.deepEqual(keysOf(await redlock.listLocks('lock:*')), ['lock:a', 'lock:stuck'])
     })
 

@@ -13,7 +13,8 @@ enableRestartGuard()
 useLongNodeTimeout()
 
 const countNodes = (redlock, wanted) => redlock.stats().nodes.filter(({ state }) => state === wanted).length
-const failureOf = (redlock, key, ttl) => redlock.acquire(key, ttl, { wait: 0 }).then(assert.fail, (error) => error)
+const getAcquireError = (redlock, key, ttl) =>
+  redlock.acquire(key, ttl, { wait: 0 }).then(assert.fail, (error) => error)
 
 async function restartTwoServers(t, options) {
   const cluster = await Cluster.start(3)
@@ -28,7 +29,7 @@ async function restartTwoServers(t, options) {
 }
 
 /** Like restartTwoServers(), but also waits until the restarted servers vote on locks with a TTL of a second. */
-async function startWideRounds(t) {
+async function restartAndWaitForShortLocks(t) {
   const setup = await restartTwoServers(t, { maxTtl: 600_000 })
   await setup.redlock.withLock('first', 1000, () => {}, { wait: 60_000 })
   return setup
@@ -36,41 +37,47 @@ async function startWideRounds(t) {
 
 describe('after two of three servers have restarted', { concurrency: true }, () => {
   test('after two of three servers restart, the error of acquire() says when to retry and which setting shortens the wait', async (t) => {
-    const { redlock, servers } = await startWideRounds(t)
-    const tooLong = await failureOf(redlock, 'a', 300_000)
+    const { redlock, servers } = await restartAndWaitForShortLocks(t)
+    const tooLong = await getAcquireError(redlock, 'a', 300_000)
     assert.match(tooLong.message, /a lock with a shorter ttl is granted sooner\. Try again in \d+ ms \(/)
     assert.ok(tooLong.retryAfter > 200_000 && tooLong.retryAfter < 310_000, tooLong.message)
 
     await servers[2].kill()
     await waitFor(() => countNodes(redlock, 'down') === 1)
-    const noSpare = await failureOf(redlock, 'a', 1000)
+    const noSpare = await getAcquireError(redlock, 'a', 1000)
     assert.match(noSpare.message, /A smaller maxTtl shortens the quarantine\. Try again in \d+ ms \(.* has restarted /)
 
     await servers[1].kill()
     await waitFor(() => countNodes(redlock, 'down') === 2)
-    assert.doesNotMatch((await failureOf(redlock, 'a', 1000)).message, /ttl|Try again/i)
+    assert.doesNotMatch((await getAcquireError(redlock, 'a', 1000)).message, /ttl|Try again/i)
   })
 
   test('after two of three servers restart, the error of acquire() explains that a lock needs more than a quorum', async (t) => {
-    const { redlock, servers } = await startWideRounds(t)
+    const { redlock, servers } = await restartAndWaitForShortLocks(t)
     await servers[0].command('SET', 'a', 'left behind', 'PX', 60_000)
-    assert.match((await failureOf(redlock, 'a', 1000)).message, /on 1 of 3 nodes .* a lock needs more than a quorum/)
+    assert.match(
+      (await getAcquireError(redlock, 'a', 1000)).message,
+      /on 1 of 3 nodes .* a lock needs more than a quorum/,
+    )
 
     await servers[0].command('CONFIG', 'SET', 'maxmemory', 1)
-    assert.match((await failureOf(redlock, 'b', 1000)).message, /2 of 3 can vote, .* a lock needs more than a quorum/)
+    assert.match(
+      (await getAcquireError(redlock, 'b', 1000)).message,
+      /2 of 3 can vote, .* a lock needs more than a quorum/,
+    )
   })
 
   test('after two of three servers restart, stats().hasQuorum is true only while all three nodes grant locks', async (t) => {
-    const { redlock, servers } = await startWideRounds(t)
+    const { redlock, servers } = await restartAndWaitForShortLocks(t)
     assert.deepEqual([redlock.stats().hasQuorum, countNodes(redlock, 'up')], [true, 1])
 
     await servers[1].command('CONFIG', 'SET', 'maxmemory', 1)
-    await failureOf(redlock, 'a', 1000)
+    await getAcquireError(redlock, 'a', 1000)
     assert.equal(redlock.stats().hasQuorum, false)
   })
 
   test('after two of three servers restart, doctor says which TTLs are granted and leaves the membership record unchanged', async (t) => {
-    const { redlock, urls, servers } = await startWideRounds(t)
+    const { redlock, urls, servers } = await restartAndWaitForShortLocks(t)
     await redlock.close()
     const readRecords = () => Promise.all(servers.map((server) => server.command('HGETALL', ':quorlock:nodes')))
     const records = await readRecords()

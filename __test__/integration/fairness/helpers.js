@@ -16,10 +16,10 @@ const TTL = 60_000
 /** A waiter normally gets a free lock within a fraction of a second. This allows for a busy machine and for dead waiters. */
 const SOON = 20_000
 /** The longest TTL, in milliseconds, that a leftover key may have. */
-const LONGEST = 120_000
+const MAX_LEFTOVER_TTL = 120_000
 
 /** Connects `count` instances. Their settings differ, so each has its own connections, as if it were in another process. */
-const services = (t, nodes, count, options = {}) =>
+const connectInstances = (t, nodes, count, options = {}) =>
   Promise.all(
     Array.from({ length: count }, (_, i) =>
       connectRedlock(t, nodes, { nodeTimeout: 5000, ...options, maxHold: 600_000 + i }),
@@ -27,12 +27,12 @@ const services = (t, nodes, count, options = {}) =>
   )
 
 /** Makes enough round trips to be sure that this instance's earlier calls have been queued on the servers. */
-async function settled(redlock) {
+async function waitUntilQueued(redlock) {
   for (let i = 0; i < 10; i++) await redlock.withLock(uniqueKey('free'), TTL, () => {})
 }
 
 /** Creates a callback that fails if two of its invocations overlap. */
-function alone(ms = 1) {
+function createExclusiveCallback(ms = 1) {
   let inside = 0
   return async () => {
     inside += 1
@@ -44,15 +44,15 @@ function alone(ms = 1) {
 
 /** Lets each instance wait for `key`. Resolves with a function that resolves when all have had the lock. */
 async function enqueueWaiters(redlocks, key) {
-  const callback = alone()
+  const callback = createExclusiveCallback()
   const all = Promise.all(redlocks.map((redlock) => redlock.withLock(key, TTL, callback, { wait: 3 * SOON })))
   all.catch(() => {}) // it may fail before the test looks
-  await Promise.all(redlocks.map(settled))
+  await Promise.all(redlocks.map(waitUntilQueued))
   return () => withTimeout(SOON, all, 'all calls')
 }
 
 /** Repeats each call in a loop until `isEnough(done)` is true, where `done` counts the completions of each call. */
-async function repeat(t, calls, isEnough) {
+async function repeatCallsUntil(t, calls, isEnough) {
   const done = calls.map(() => 0)
   let isOver = false
   const loops = Promise.all(
@@ -74,12 +74,12 @@ async function repeat(t, calls, isEnough) {
 }
 
 /** The current time in microseconds, on the same clock as the recorded histories. */
-const micros = () => Number(process.hrtime.bigint() / 1000n)
+const nowInMicroseconds = () => Number(process.hrtime.bigint() / 1000n)
 
 const sum = (numbers) => numbers.reduce((all, one) => all + one, 0)
 
 /** How many commands the servers have executed since their start. */
-async function commandsOf({ servers }) {
+async function countCommands({ servers }) {
   const counts = servers.map(async (server) => {
     const [, count] = (await server.command('INFO', 'stats')).match(/^total_commands_processed:(\d+)/m)
     return Number(count)
@@ -114,8 +114,8 @@ class WaiterQueue {
   }
 
   /** Releases the lock of `holder`, and checks that each of these processes then gets it, one at a time. */
-  async areServed(waiters, holder) {
-    const begin = micros()
+  async assertAllServed(waiters, holder) {
+    const begin = nowInMicroseconds()
     await holder?.release()
     const ends = waiters.map((waiter) => waiter.message((word) => typeof word === 'object', SOON))
     for (const end of await Promise.all(ends)) assert.deepEqual(end, { done: 1 })
@@ -132,11 +132,11 @@ class WaiterQueue {
 }
 
 /** Checks that every key that is left on the servers will expire soon. */
-async function nothingStays({ servers }) {
+async function assertLeftoversExpire({ servers }) {
   for (const server of servers) {
     for (const key of await getLeftoverKeys(server)) {
       const left = await server.command('PTTL', key)
-      assert.ok(left !== -1 && left <= LONGEST, `${key} stays for ${left} ms`)
+      assert.ok(left !== -1 && left <= MAX_LEFTOVER_TTL, `${key} stays for ${left} ms`)
     }
   }
 }
@@ -145,12 +145,12 @@ module.exports = {
   WaiterQueue,
   SOON,
   TTL,
-  alone,
-  commandsOf,
+  createExclusiveCallback,
+  countCommands,
   enqueueWaiters,
-  nothingStays,
-  repeat,
-  services,
-  settled,
+  assertLeftoversExpire,
+  repeatCallsUntil,
+  connectInstances,
+  waitUntilQueued,
   sum,
 }

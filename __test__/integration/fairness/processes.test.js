@@ -8,7 +8,7 @@ const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { useCluster } = require('../../../testbed/cluster')
 const { connectRedlock, uniqueKey } = require('../../helpers/quorlock')
-const { WaiterQueue, TTL, nothingStays } = require('./helpers')
+const { WaiterQueue, TTL, assertLeftoversExpire } = require('./helpers')
 
 describe('processes wait in the queue', () => {
   const cluster = useCluster(3)
@@ -28,11 +28,11 @@ describe('processes wait in the queue', () => {
       const { holder, queue } = await setUp(t)
       const waiters = await queue.start(count)
       await Promise.all(dead.map((i) => waiters[i].stop()))
-      await queue.areServed(
+      await queue.assertAllServed(
         waiters.filter((_, i) => !dead.includes(i)),
         holder,
       )
-      await nothingStays(cluster)
+      await assertLeftoversExpire(cluster)
     })
   }
 
@@ -41,8 +41,8 @@ describe('processes wait in the queue', () => {
     const old = await queue.start(4)
     await Promise.all(old.map((waiter) => waiter.stop()))
     const waiters = await queue.start(4)
-    await queue.areServed(waiters, holder)
-    await nothingStays(cluster)
+    await queue.assertAllServed(waiters, holder)
+    await assertLeftoversExpire(cluster)
   })
 
   for (const [what, count, frozenCount] of [
@@ -54,10 +54,10 @@ describe('processes wait in the queue', () => {
       const waiters = await queue.start(count)
       const frozen = waiters.splice(0, frozenCount)
       for (const waiter of frozen) waiter.kill('SIGSTOP')
-      await queue.areServed(waiters, holder)
+      await queue.assertAllServed(waiters, holder)
       for (const waiter of frozen) waiter.kill('SIGCONT')
-      await queue.areServed(frozen)
-      await nothingStays(cluster)
+      await queue.assertAllServed(frozen)
+      await assertLeftoversExpire(cluster)
     })
   }
 
@@ -70,9 +70,9 @@ describe('processes wait in the queue', () => {
       const old = await queue.start(2, { instances: 100 })
       const waiters = await queue.start(1)
       for (const waiter of old) waiter.kill(signal)
-      await queue.areServed(waiters, holder)
+      await queue.assertAllServed(waiters, holder)
       for (const { ended } of old) assert.equal((await ended).code, code)
-      await nothingStays(cluster)
+      await assertLeftoversExpire(cluster)
     })
   }
 })

@@ -9,14 +9,14 @@ const { freePort } = require('../../../testbed/ports')
 const { TcpProxy } = require('../../../testbed/proxy')
 const { uniqueKey } = require('../../helpers/quorlock')
 const { sleep } = require('../../../testbed/wait')
-const { SOON, TTL, alone, repeat, services } = require('./helpers')
+const { SOON, TTL, createExclusiveCallback, repeatCallsUntil, connectInstances } = require('./helpers')
 
 /** Lets both processes ask for one key, until the one with single calls has had it five times. */
 async function expectTurns(t, busyNodes, singleNodes, otherKeys = []) {
-  const [busy] = await services(t, busyNodes, 1)
-  const [, single] = await services(t, singleNodes, 2)
+  const [busy] = await connectInstances(t, busyNodes, 1)
+  const [, single] = await connectInstances(t, singleNodes, 2)
   const key = uniqueKey()
-  const callback = alone(20)
+  const callback = createExclusiveCallback(20)
 
   const busyCall = () => busy.withLock([key, ...otherKeys], TTL, callback, { wait: 3 * SOON })
   const singleCall = async () => {
@@ -24,7 +24,7 @@ async function expectTurns(t, busyNodes, singleNodes, otherKeys = []) {
     await sleep(130)
     await single.withLock(key, TTL, callback, { wait: SOON })
   }
-  await repeat(t, [singleCall, ...Array(4).fill(busyCall)], ([singleCount]) => singleCount >= 5)
+  await repeatCallsUntil(t, [singleCall, ...Array(4).fill(busyCall)], ([singleCount]) => singleCount >= 5)
 }
 
 const rotate = ([first, ...rest]) => [...rest, first]

@@ -7,13 +7,13 @@ const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { Cluster } = require('../../../testbed/cluster')
 const { Contenders } = require('../../helpers/contenders')
-const { nothingStays } = require('./helpers')
+const { assertLeftoversExpire } = require('./helpers')
 
 const seconds = Number(process.env.QUORLOCK_ROLLOUT_SECONDS ?? 10)
 const COUNT = 6
 
 /** The calls that each process repeats, as `[key, options]`. */
-const wishes = {
+const workloads = {
   'one key': [['a']],
   'exclusive, shared, semaphore and multi-key locks': [
     ['a'],
@@ -23,7 +23,7 @@ const wishes = {
   ],
 }
 
-for (const [what, calls] of Object.entries(wishes)) {
+for (const [what, calls] of Object.entries(workloads)) {
   test(`no process starves while processes that compete for ${what} are replaced or frozen in turn for ${seconds} s`, async (t) => {
     const cluster = await Cluster.start()
     t.after(() => cluster.stop())
@@ -52,6 +52,6 @@ for (const [what, calls] of Object.entries(wishes)) {
     const shown = faults.slice(0, 5).map(({ text }) => text)
     assert.deepEqual(shown, [])
     for (const { errors } of outcomes) assert.deepEqual(errors, {})
-    await nothingStays(cluster)
+    await assertLeftoversExpire(cluster)
   })
 }

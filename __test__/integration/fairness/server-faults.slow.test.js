@@ -9,44 +9,44 @@ const { lockByHand, startCluster } = require('../../faults/fault')
 const { uniqueKey } = require('../../helpers/quorlock')
 const { startSharded } = require('../../helpers/topologies')
 const { sleep } = require('../../../testbed/wait')
-const { SOON, TTL, commandsOf, enqueueWaiters, nothingStays, services } = require('./helpers')
+const { SOON, TTL, countCommands, enqueueWaiters, assertLeftoversExpire, connectInstances } = require('./helpers')
 
 /** The most commands that eight waiting processes may send in two seconds. They may poll if they are not allowed to queue. */
-const FEW = 300
-const NOT_MANY = 1000
+const MAX_WHEN_QUEUED = 300
+const MAX_WHEN_POLLING = 1000
 
 describe('servers refuse commands', { concurrency: true }, () => {
   for (const [what, permissions, most] of [
-    ['they have all Redis permissions', '+@all', FEW],
-    ['an ACL forbids the list commands', '+@all -@list', NOT_MANY],
-    ['an ACL forbids PUBLISH', '+@all -publish', NOT_MANY],
-    ['an ACL forbids SCRIPT', '+@all -script', NOT_MANY],
+    ['they have all Redis permissions', '+@all', MAX_WHEN_QUEUED],
+    ['an ACL forbids the list commands', '+@all -@list', MAX_WHEN_POLLING],
+    ['an ACL forbids PUBLISH', '+@all -publish', MAX_WHEN_POLLING],
+    ['an ACL forbids SCRIPT', '+@all -script', MAX_WHEN_POLLING],
   ]) {
     test(`eight waiting processes send few commands and all get the lock when ${what}`, async (t) => {
       const cluster = await startCluster(t)
       await cluster.all('ACL', 'SETUSER', 'app', 'on', '>secret', '~*', '&*', ...permissions.split(' '))
       const nodes = cluster.urls.map((url) => ({ url, username: 'app', password: 'secret' }))
-      const redlocks = await services(t, nodes, 8)
+      const redlocks = await connectInstances(t, nodes, 8)
       const key = uniqueKey()
       await lockByHand(cluster.servers, key)
-      const areServed = await enqueueWaiters(redlocks, key)
+      const waitUntilServed = await enqueueWaiters(redlocks, key)
       const since = performance.now()
-      const before = await commandsOf(cluster)
+      const before = await countCommands(cluster)
       await sleep(2000) // the period in which commands are counted
-      const total = (await commandsOf(cluster)) - before
+      const total = (await countCommands(cluster)) - before
       // On a busy machine, the two readings are more than two seconds apart.
       const count = Math.round((total * 2000) / (performance.now() - since))
       t.diagnostic(`${count} commands in two seconds`)
       assert.ok(count <= most, `${count} commands in two seconds`)
       await cluster.all('DEL', key)
-      await areServed()
-      await nothingStays(cluster)
+      await waitUntilServed()
+      await assertLeftoversExpire(cluster)
     })
   }
 })
 
 describe('servers lose their data, restart or stop', { concurrency: true }, () => {
-  for (const [what, happens, after] of [
+  for (const [what, injectFault, after] of [
     ['loses all its data', (server) => server.command('FLUSHALL')],
     ['loses its cached scripts', (server) => server.command('SCRIPT', 'FLUSH')],
     ['closes its client connections', (server) => server.command('CLIENT', 'KILL', 'TYPE', 'pubsub')],
@@ -55,39 +55,39 @@ describe('servers lose their data, restart or stop', { concurrency: true }, () =
   ]) {
     test(`five waiting processes all get the lock when each server in turn ${what}`, async (t) => {
       const cluster = await startCluster(t)
-      const [holding, ...redlocks] = await services(t, cluster.urls, 6)
+      const [holding, ...redlocks] = await connectInstances(t, cluster.urls, 6)
       const key = uniqueKey()
       for (const server of cluster.servers) {
         const holder = await holding.acquire(key, TTL, { wait: SOON })
-        const areServed = await enqueueWaiters(redlocks, key)
-        await happens(server)
+        const waitUntilServed = await enqueueWaiters(redlocks, key)
+        await injectFault(server)
         await holder.release()
-        await areServed()
+        await waitUntilServed()
         await after?.(server)
       }
-      await nothingStays(cluster)
+      await assertLeftoversExpire(cluster)
     })
   }
 
   test('five waiting processes all get the lock after every server has lost its data', async (t) => {
     const cluster = await startCluster(t)
-    const redlocks = await services(t, cluster.urls, 5)
+    const redlocks = await connectInstances(t, cluster.urls, 5)
     const key = uniqueKey()
     await lockByHand(cluster.servers, key)
-    const areServed = await enqueueWaiters(redlocks, key)
+    const waitUntilServed = await enqueueWaiters(redlocks, key)
     await cluster.all('FLUSHALL')
-    await areServed()
-    await nothingStays(cluster)
+    await waitUntilServed()
+    await assertLeftoversExpire(cluster)
   })
 
   test('five waiting processes all get their locks when the only node is a Redis Cluster', async (t) => {
     const { servers } = await startSharded(t)
-    const [holding, ...redlocks] = await services(t, servers[0].url, 6, { keyPrefix: '{locks}:' })
+    const [holding, ...redlocks] = await connectInstances(t, servers[0].url, 6, { keyPrefix: '{locks}:' })
     const keys = Array.from({ length: 3 }, () => uniqueKey())
     const holders = await Promise.all(keys.map((key) => holding.acquire(key, TTL)))
     const queues = await Promise.all(keys.map((key) => enqueueWaiters(redlocks, key)))
     for (const holder of holders) await holder.release()
-    for (const areServed of queues) await areServed()
-    await nothingStays({ servers: servers.slice(0, 3) })
+    for (const waitUntilServed of queues) await waitUntilServed()
+    await assertLeftoversExpire({ servers: servers.slice(0, 3) })
   })
 })

@@ -18,13 +18,13 @@ const { sleep, withTimeout } = require('../../../testbed/wait')
 const {
   SOON,
   TTL,
-  alone,
-  commandsOf,
+  createExclusiveCallback,
+  countCommands,
   enqueueWaiters,
-  nothingStays,
-  repeat,
-  services,
-  settled,
+  assertLeftoversExpire,
+  repeatCallsUntil,
+  connectInstances,
+  waitUntilQueued,
   sum,
 } = require('./helpers')
 
@@ -32,14 +32,14 @@ const LONG_WAIT = Object.freeze({ wait: 3 * SOON })
 const cluster = useCluster(3)
 
 test('sixteen waiting processes get the lock in roughly the order in which they asked for it', async (t) => {
-  const [holding, ...redlocks] = await services(t, cluster.urls, 17)
+  const [holding, ...redlocks] = await connectInstances(t, cluster.urls, 17)
   const key = uniqueKey()
   const holder = await holding.acquire(key, TTL)
   const served = []
   const calls = []
   for (const [i, redlock] of redlocks.entries()) {
     calls.push(redlock.withLock(key, TTL, () => served.push(i), LONG_WAIT))
-    await settled(redlock)
+    await waitUntilQueued(redlock)
   }
   await holder.release()
   await withTimeout(SOON, Promise.all(calls), 'all calls')
@@ -51,16 +51,16 @@ test('sixteen waiting processes get the lock in roughly the order in which they 
 })
 
 test('a process with many waiters serves them in order, and lets another process have the lock before it is done', async (t) => {
-  const [holding, busy, quiet] = await services(t, cluster.urls, 3)
+  const [holding, busy, quiet] = await connectInstances(t, cluster.urls, 3)
   const key = uniqueKey()
   const holder = await holding.acquire(key, TTL)
   const served = []
   const call = (redlock, name) => redlock.withLock(key, TTL, () => served.push(name) && sleep(60), LONG_WAIT)
 
   const calls = Array.from({ length: 9 }, (_, i) => call(busy, i))
-  await settled(busy)
+  await waitUntilQueued(busy)
   calls.push(call(quiet, 'late'))
-  await settled(quiet)
+  await waitUntilQueued(quiet)
   await holder.release()
   await withTimeout(SOON, Promise.all(calls), 'all calls')
 
@@ -72,30 +72,30 @@ test('a process with many waiters serves them in order, and lets another process
 })
 
 test('eight waiting processes all get the lock after the lock of a crashed holder has expired', async (t) => {
-  const redlocks = await services(t, cluster.urls, 8)
+  const redlocks = await connectInstances(t, cluster.urls, 8)
   const key = uniqueKey()
   await lockByHand(cluster.servers, key, 1000)
-  const areServed = await enqueueWaiters(redlocks, key)
-  await areServed()
-  await nothingStays(cluster)
+  const waitUntilServed = await enqueueWaiters(redlocks, key)
+  await waitUntilServed()
+  await assertLeftoversExpire(cluster)
 })
 
 test('listLocks() returns only the held lock, and not the eight processes that wait for it', async (t) => {
-  const [holding, ...redlocks] = await services(t, cluster.urls, 9)
+  const [holding, ...redlocks] = await connectInstances(t, cluster.urls, 9)
   const key = uniqueKey()
   const holder = await holding.acquire(key, TTL)
-  const areServed = await enqueueWaiters(redlocks, key)
+  const waitUntilServed = await enqueueWaiters(redlocks, key)
   const locks = await holding.listLocks(`${key}*`)
   assert.deepEqual(
     locks.map(({ id }) => id),
     [holder.id],
   )
   await holder.release()
-  await areServed()
+  await waitUntilServed()
 })
 
 test('the remaining waiters get the lock after waiters in the middle of the queue are aborted or time out', async (t) => {
-  const [holding, ...redlocks] = await services(t, cluster.urls, 10)
+  const [holding, ...redlocks] = await connectInstances(t, cluster.urls, 10)
   const key = uniqueKey()
   const holder = await holding.acquire(key, TTL)
   const cancelled = new AbortController()
@@ -103,19 +103,19 @@ test('the remaining waiters get the lock after waiters in the middle of the queu
   for (const [i, redlock] of redlocks.entries()) {
     const how = [{ signal: cancelled.signal }, { wait: 1000 }, {}][i % 3]
     calls.push(redlock.withLock(key, TTL, () => 'done', { ...LONG_WAIT, ...how }).catch((error) => error.code ?? error))
-    await settled(redlock)
+    await waitUntilQueued(redlock)
   }
   cancelled.abort('cancelled')
-  const of = (kind) => withTimeout(SOON, Promise.all(calls.filter((_, i) => i % 3 === kind)), 'the calls')
-  assert.deepEqual(await of(0), Array(3).fill('cancelled'))
-  assert.deepEqual(await of(1), Array(3).fill('ERR_LOCK_CONTENDED'))
+  const getOutcomes = (kind) => withTimeout(SOON, Promise.all(calls.filter((_, i) => i % 3 === kind)), 'the calls')
+  assert.deepEqual(await getOutcomes(0), Array(3).fill('cancelled'))
+  assert.deepEqual(await getOutcomes(1), Array(3).fill('ERR_LOCK_CONTENDED'))
   await holder.release()
-  assert.deepEqual(await of(2), Array(3).fill('done'))
-  await nothingStays(cluster)
+  assert.deepEqual(await getOutcomes(2), Array(3).fill('done'))
+  await assertLeftoversExpire(cluster)
 })
 
 test('the other waiters get the lock if the first in the queue is aborted just as the lock is released', async (t) => {
-  const [holding, ...redlocks] = await services(t, cluster.urls, 4)
+  const [holding, ...redlocks] = await connectInstances(t, cluster.urls, 4)
   for (let round = 0; round < 40; round++) {
     const key = uniqueKey()
     const holder = await holding.acquire(key, TTL)
@@ -124,18 +124,18 @@ test('the other waiters get the lock if the first in the queue is aborted just a
       const call = redlock.withLock(key, TTL, () => {}, { ...NO_POLL, signal: i === 0 ? cancelled.signal : undefined })
       return call.catch((error) => assert.equal(error, 'cancelled'))
     })
-    await Promise.all(redlocks.map(settled))
+    await Promise.all(redlocks.map(waitUntilQueued))
     const released = holder.release()
     for (let turns = round; turns > 0; turns--) await new Promise(setImmediate)
     cancelled.abort('cancelled')
     await released
     await withTimeout(SOON, Promise.all(calls), `the calls of round ${round}`)
   }
-  await nothingStays(cluster)
+  await assertLeftoversExpire(cluster)
 })
 
 /** Other lock clients. Each creates a function that tries once to lock a key, and resolves with a release function or undefined. */
-const others = {
+const otherClients = {
   'redlock 5 beta': async (t) => {
     // With its own retries, the keys left by its failed attempts could block every client, including itself, forever.
     const redlock = new peers.redlock5.Redlock(await connectIoredis(t, cluster.urls), { retryCount: 0 })
@@ -169,15 +169,15 @@ async function poll(take, key, callback) {
   throw new Error(`it did not have ${key} once in ${TRIES} tries`)
 }
 
-for (const [name, open] of Object.entries(others)) {
+for (const [name, open] of Object.entries(otherClients)) {
   test(`nobody starves when four quorlock processes and ${name} keep competing for one key`, async (t) => {
-    const redlocks = await services(t, cluster.urls, 4)
+    const redlocks = await connectInstances(t, cluster.urls, 4)
     const take = await open(t)
     const key = uniqueKey()
-    const callback = alone(5)
+    const callback = createExclusiveCallback(5)
     const calls = redlocks.map((redlock) => () => redlock.withLock(key, TTL, callback, LONG_WAIT))
-    await repeat(t, [...calls, () => poll(take, key, callback)], (done) => done.every((count) => count >= 5))
-    await nothingStays(cluster)
+    await repeatCallsUntil(t, [...calls, () => poll(take, key, callback)], (done) => done.every((count) => count >= 5))
+    await assertLeftoversExpire(cluster)
   })
 }
 
@@ -185,7 +185,7 @@ test('no call starves when four processes mix exclusive, shared, semaphore and m
   const folder = createHistoryDir(t)
   const [a, b, c] = ['a', 'b', 'c'].map(uniqueKey)
   const kinds = [[a], [b], [[a, b]], [[b, c]], [a, { shared: true }], [b, { shared: true }], [c, { limit: 2 }]]
-  const calls = (await services(t, cluster.urls, 4)).flatMap((redlock, i) => {
+  const calls = (await connectInstances(t, cluster.urls, 4)).flatMap((redlock, i) => {
     const recorder = new Recorder(folder, `process ${i}`)
     const callback = (how) => (lock) => recorder.section(lock, () => sleep(2), how)
     return kinds.map(
@@ -194,16 +194,16 @@ test('no call starves when four processes mix exclusive, shared, semaphore and m
           redlock.withLock(key, TTL, callback(how), { ...LONG_WAIT, ...how }),
     )
   })
-  await repeat(t, calls, (done) => done.every((count) => count >= 5))
+  await repeatCallsUntil(t, calls, (done) => done.every((count) => count >= 5))
   assert.deepEqual(checkHistory(readHistory(folder)).faults, [])
-  await nothingStays(cluster)
+  await assertLeftoversExpire(cluster)
 })
 
 /**
  * Commands per acquisition. 20 to 35 are enough. If each release wakes all these processes, an acquisition costs over
  * 90.
  */
-const MOST = 60
+const MAX_COMMANDS = 60
 const COUNT = 32
 const ACQUISITIONS = 10
 
@@ -213,20 +213,20 @@ for (const [what, how] of [
   ['shared lock', { shared: true }],
 ]) {
   test(`${COUNT} processes that compete for one ${what} each get a fair share, at few Redis commands per acquisition`, async (t) => {
-    const redlocks = await services(t, cluster.urls, COUNT)
+    const redlocks = await connectInstances(t, cluster.urls, COUNT)
     const key = uniqueKey()
-    const callback = what === 'exclusive lock' ? alone(5) : () => sleep(5)
+    const callback = what === 'exclusive lock' ? createExclusiveCallback(5) : () => sleep(5)
     const calls = redlocks.map((redlock) => () => redlock.withLock(key, TTL, callback, { ...LONG_WAIT, ...how }))
     const costs = []
     // If a notified process gets no CPU, others are notified too, which costs commands. So the best of three rounds counts.
-    while (costs.length < 3 && !(costs.at(-1) <= MOST)) {
-      const before = await commandsOf(cluster)
-      const done = await repeat(t, calls, (counts) => sum(counts) >= ACQUISITIONS * COUNT)
-      costs.push(((await commandsOf(cluster)) - before) / sum(done))
+    while (costs.length < 3 && !(costs.at(-1) <= MAX_COMMANDS)) {
+      const before = await countCommands(cluster)
+      const done = await repeatCallsUntil(t, calls, (counts) => sum(counts) >= ACQUISITIONS * COUNT)
+      costs.push(((await countCommands(cluster)) - before) / sum(done))
       t.diagnostic(`${costs.at(-1).toFixed(1)} commands per acquisition`)
       assert.ok(Math.min(...done) >= ACQUISITIONS / 2, `acquisitions per process: ${done}`)
     }
-    assert.ok(costs.at(-1) <= MOST, `${costs} commands per acquisition`)
-    await nothingStays(cluster)
+    assert.ok(costs.at(-1) <= MAX_COMMANDS, `${costs} commands per acquisition`)
+    await assertLeftoversExpire(cluster)
   })
 }

@@ -7,7 +7,7 @@ const assert = require('node:assert/strict')
 const { useCluster } = require('../../../testbed/cluster')
 const { connectAllNodes, createRedlock, uniqueKey, useLongNodeTimeout } = require('../../helpers/quorlock')
 const { waitFor } = require('../../../testbed/wait')
-const { TTL, services } = require('./helpers')
+const { TTL, connectInstances } = require('./helpers')
 
 useLongNodeTimeout({ fencing: false })
 const cluster = useCluster(3)
@@ -40,7 +40,7 @@ test('tryWithLock() skips its callback while a shared lock is held, but not beca
 for (const nodeCount of [1, 3]) {
   test(`ten concurrent tryAcquire() calls all get a permit of a semaphore with limit 10, on ${nodeCount === 1 ? 'one node' : 'three nodes'}`, async (t) => {
     const keyPrefix = uniqueKey()
-    const redlocks = await services(t, cluster.urls.slice(0, nodeCount), 10, { keyPrefix })
+    const redlocks = await connectInstances(t, cluster.urls.slice(0, nodeCount), 10, { keyPrefix })
 
     for (let round = 0; round < 30; round++) {
       const key = uniqueKey()

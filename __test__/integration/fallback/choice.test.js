@@ -7,7 +7,7 @@ const assert = require('node:assert/strict')
 const { once } = require('node:events')
 const { describe, test } = require('node:test')
 const { Worker } = require('node:worker_threads')
-const { cutOff, fallsBack, nowhere } = require('./unreachable-nodes')
+const { openWithNodesDown, fallsBack, getUnreachableUrls } = require('./unreachable-nodes')
 const { openPool, usePostgres, PostgresLockProvider } = require('./postgres')
 const { startCluster } = require('../../faults/fault')
 const { startProxies, getUrls, useCluster } = require('../../../testbed/cluster')
@@ -39,7 +39,7 @@ test('a FallbackLock does not use its fallback while it is still connecting to t
 
 describe('with unreachable nodes', () => {
   test('when the nodes are unreachable, a FallbackLock grants degraded locks while the Redlock that it wraps rejects', async (t) => {
-    const redlock = createRedlock(t, await nowhere())
+    const redlock = createRedlock(t, await getUnreachableUrls())
     const falling = new FallbackLock(redlock, 'local')
     const key = uniqueKey()
     await assert.rejects(redlock.acquire(key, 1000, { wait: 0 }), QuorumUnavailableError)
@@ -52,7 +52,7 @@ describe('with unreachable nodes', () => {
   })
 
   test("the 'local' fallback enforces a semaphore limit within the process, and a custom fallback is not used for semaphores", async (t) => {
-    const redlock = createRedlock(t, await nowhere(), local)
+    const redlock = createRedlock(t, await getUnreachableUrls(), local)
     const key = uniqueKey()
     let [running, most] = [0, 0]
     const callback = async () => {
@@ -64,12 +64,12 @@ describe('with unreachable nodes', () => {
     const options = { limit: 2, wait: 30_000 }
     await Promise.all(Array.from({ length: 6 }, () => redlock.withLock(key, 5000, callback, options)))
     assert.equal(most, 2)
-    const other = createRedlock(t, await nowhere(), { fallback: forbidden })
+    const other = createRedlock(t, await getUnreachableUrls(), { fallback: forbidden })
     await assert.rejects(other.acquire(key, 5000, { limit: 2, wait: 0 }), QuorumUnavailableError)
   })
 
   test('a FallbackLock rejects without using its fallback if it is closed, the signal is aborted or an argument is invalid', async (t) => {
-    const redlock = await cutOff(t, { fallback: forbidden })
+    const redlock = await openWithNodesDown(t, { fallback: forbidden })
     const key = uniqueKey()
     const reason = new Error('enough')
     await assert.rejects(redlock.acquire(key, 1000, { signal: AbortSignal.abort(reason) }), (error) => error === reason)
@@ -92,7 +92,7 @@ describe('with unreachable nodes', () => {
   })
 
   test('a lock granted by the fallback has the fencing token -1', async (t) => {
-    const redlock = await cutOff(t, { fencing: true })
+    const redlock = await openWithNodesDown(t, { fencing: true })
     assert.equal(await redlock.withLock(uniqueKey(), 1000, (lock) => lock.fencingToken), -1)
   })
 })
@@ -139,7 +139,7 @@ describe('with nodes that accept connections and never answer', () => {
 })
 
 test("a lock of the 'local' fallback excludes all instances and threads in the process that have the same nodes and prefix", async (t) => {
-  const nodes = await nowhere()
+  const nodes = await getUnreachableUrls()
   const key = uniqueKey()
   const file = path.join(__dirname, 'fixtures', 'thread.js')
   const threads = [1, 2].map(() => new Worker(file, { workerData: { nodes, key } }))
@@ -168,7 +168,7 @@ describe('a fallback gets the keys without the prefix', () => {
 
   test('instances with different key prefixes that share a Postgres fallback exclude each other and direct users of it', async (t) => {
     const fallback = new PostgresLockProvider({ pool: openPool(t, pg.url) })
-    const [a, b] = await Promise.all(['a:', 'b:'].map((keyPrefix) => cutOff(t, { fallback, keyPrefix })))
+    const [a, b] = await Promise.all(['a:', 'b:'].map((keyPrefix) => openWithNodesDown(t, { fallback, keyPrefix })))
     const key = uniqueKey()
     const lock = await a.acquire(key, 20_000)
     assert.equal(await b.tryAcquire(key, 20_000), null)

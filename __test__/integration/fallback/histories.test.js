@@ -8,7 +8,7 @@ const { Model } = require('../../property/model/model')
 const { inRealTime } = require('../../property/model/backends')
 const { FallbackLock, Redlock } = require('../../helpers/quorlock')
 const { waitFor } = require('../../../testbed/wait')
-const { nowhere, onlyInterface } = require('./unreachable-nodes')
+const { getUnreachableUrls, toMinimalProvider } = require('./unreachable-nodes')
 const { Pool, PostgresLockProvider, usePostgres } = require('./postgres')
 
 const COUNT = process.env.CI ? 10 : 5
@@ -22,11 +22,11 @@ const fallbacks = {
 }
 
 async function open(provide, name, isWrapped) {
-  const nodes = await nowhere()
+  const nodes = await getUnreachableUrls()
   const pools = [0, 1].map(() => new Pool({ connectionString: server.url, max: 40 }))
   const clients = pools.map((pool) => {
     const provider = provide(name, pool)
-    return new FallbackLock(new Redlock({ nodes }), isWrapped ? onlyInterface(provider) : provider)
+    return new FallbackLock(new Redlock({ nodes }), isWrapped ? toMinimalProvider(provider) : provider)
   })
   for (const client of clients) await waitFor(() => client.stats().nodes.every(({ state }) => state === 'down'))
   const closed = () => Promise.all(pools.map((pool) => pool.end()))

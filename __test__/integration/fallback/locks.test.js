@@ -5,14 +5,14 @@
 const assert = require('node:assert/strict')
 const { once } = require('node:events')
 const { describe, test } = require('node:test')
-const { cutOff } = require('./unreachable-nodes')
+const { openWithNodesDown } = require('./unreachable-nodes')
 const { uniqueKey, LockLostError } = require('../../helpers/quorlock')
 const { waitFor, withTimeout } = require('../../../testbed/wait')
 const { createDeferred } = require('../../unit/test-redlock/helpers')
 
 describe("locks of the 'local' fallback", () => {
   test("stats() counts the held locks and waiting calls of the 'local' fallback", async (t) => {
-    const redlock = await cutOff(t)
+    const redlock = await openWithNodesDown(t)
     const counts = () => [redlock.stats().held, redlock.stats().waiting]
     assert.deepEqual(counts(), [0, 0])
     const key = uniqueKey()
@@ -28,7 +28,7 @@ describe("locks of the 'local' fallback", () => {
   })
 
   test("close() revokes locks of the 'local' fallback after its timeout, so a call with throwIfLost rejects", async (t) => {
-    const redlock = await cutOff(t)
+    const redlock = await openWithNodesDown(t)
     const lock = await redlock.acquire(uniqueKey(), 20_000)
     const entered = createDeferred()
     const late = async ({ signal }) => {

@@ -6,7 +6,7 @@
 const assert = require('node:assert/strict')
 const fs = require('node:fs')
 const { after, before, describe, test } = require('node:test')
-const { advisoryLocks, openPool, openProvider, usePostgres } = require('./postgres')
+const { countAdvisoryLocks, openPool, openProvider, usePostgres } = require('./postgres')
 const { uniqueKey, QuorumUnavailableError } = require('../../helpers/quorlock')
 const { sleep } = require('../../../testbed/wait')
 
@@ -55,7 +55,7 @@ function usePgbouncer(poolMode, connections) {
 }
 
 /** Runs many callbacks on two providers, like two processes, and counts how many finished and how many overlapped. */
-async function crowd(t, url) {
+async function runContendingCalls(t, url) {
   const key = uniqueKey()
   const providers = [1, 2].map(() => openProvider(t, url).provider)
   let [inside, most, done] = [0, 0, 0]
@@ -68,7 +68,7 @@ async function crowd(t, url) {
   }
   const calls = Array.from({ length: 40 }, (_, i) => providers[i % 2].withLock(key, 60_000, callback, { wait: 60_000 }))
   await Promise.all(calls)
-  return { done, most, left: await advisoryLocks(openPool(t, pg.url)) }
+  return { done, most, left: await countAdvisoryLocks(openPool(t, pg.url)) }
 }
 
 for (const mode of ['session', 'transaction']) {
@@ -76,7 +76,7 @@ for (const mode of ['session', 'transaction']) {
     const bouncer = usePgbouncer(mode, 8)
 
     test(`Postgres locks exclude each other and are all released behind PgBouncer in ${mode} pooling mode`, async (t) => {
-      assert.deepEqual(await crowd(t, bouncer.url), { done: 40, most: 1, left: 0 })
+      assert.deepEqual(await runContendingCalls(t, bouncer.url), { done: 40, most: 1, left: 0 })
     })
   })
 }

@@ -51,7 +51,7 @@ function openProvider(t, url, options = {}, poolOptions = {}) {
 }
 
 /** Counts the advisory locks that are currently granted. */
-async function advisoryLocks(pool) {
+async function countAdvisoryLocks(pool) {
   const { rows } = await pool.query("SELECT count(*)::int AS n FROM pg_locks WHERE locktype = 'advisory' AND granted")
   return rows[0].n
 }
@@ -61,7 +61,7 @@ module.exports = {
   usePostgres,
   openPool,
   openProvider,
-  advisoryLocks,
+  countAdvisoryLocks,
   Pool,
   Client,
   PostgresLockProvider,

@@ -7,7 +7,7 @@ const assert = require('node:assert/strict')
 const { spawnSync } = require('node:child_process')
 const { describe, test } = require('node:test')
 const {
-  advisoryLocks,
+  countAdvisoryLocks,
   openPool,
   openProvider,
   startPostgres,
@@ -32,7 +32,7 @@ const pg = usePostgres()
 const warmUp = (pool) => Promise.all([pool.query('SELECT 1'), pool.query('SELECT 1')])
 
 /** Blocks all lock queries in Postgres. Resolves with a function that unblocks them. */
-async function silence(t) {
+async function blockLockQueries(t) {
   const client = await openPool(t, pg.url).connect()
   await client.query('BEGIN; LOCK TABLE pg_catalog.pg_proc IN ACCESS EXCLUSIVE MODE')
   return async () => {
@@ -79,7 +79,7 @@ test('multi-key Postgres locks take all keys or none, and do not deadlock when c
   const [a, b, c] = [uniqueKey(), uniqueKey(), uniqueKey()]
   const held = await one.provider.acquire(b, 20_000)
   assert.equal(await other.provider.tryAcquire([a, b, c], 1000), null)
-  assert.equal(await advisoryLocks(one.pool), 1)
+  assert.equal(await countAdvisoryLocks(one.pool), 1)
   await held.release()
   let inside = 0
   const work = ({ provider }, keys) =>
@@ -100,7 +100,7 @@ test('multi-key Postgres locks take all keys or none, and do not deadlock when c
     [b, c, a],
   ]
   await Promise.all(orders.flatMap((keys) => [one, other, one].map((where) => work(where, keys))))
-  assert.equal(await advisoryLocks(one.pool), 0)
+  assert.equal(await countAdvisoryLocks(one.pool), 0)
 })
 
 test('100 calls that wait for one Postgres lock are served in order through a pool of two connections', async (t) => {
@@ -122,14 +122,14 @@ test('aborting a Postgres acquire() in mid-query leaves no lock and no open tran
   const { provider, pool } = openProvider(t, pg.url)
   for (let i = 0; i < 20; i++) {
     const controller = new AbortController()
-    const asked = provider.acquire(uniqueKey(), 20_000, { signal: controller.signal })
+    const acquiring = provider.acquire(uniqueKey(), 20_000, { signal: controller.signal })
     setTimeout(() => controller.abort(new Error('enough')), i / 4)
-    await asked.then(
+    await acquiring.then(
       (lock) => lock.release(),
       (error) => assert.equal(error.message, 'enough'),
     )
   }
-  await waitFor(async () => (await advisoryLocks(pool)) === 0)
+  await waitFor(async () => (await countAdvisoryLocks(pool)) === 0)
   await waitFor(() => pool.idleCount === pool.totalCount)
   const open = "SELECT count(*)::int AS n FROM pg_stat_activity WHERE state LIKE 'idle in transaction%'"
   assert.equal((await pool.query(open)).rows[0].n, 0)
@@ -162,15 +162,15 @@ test('a Postgres lock call times out when the pool is exhausted, and returns a c
 test('a call that Postgres does not answer in time is refused, and leaves no lock behind', async (t) => {
   const { provider, pool } = openProvider(t, pg.url, { answerTimeout: 200 })
   await warmUp(pool)
-  const answer = await silence(t)
+  const unblock = await blockLockQueries(t)
   const silent = withTimeout(60_000, provider.acquire(uniqueKey(), 1000, { wait: 0 }))
   await assert.rejects(silent, (error) => {
     assert.match(error.message, /Postgres gave no lock after 1 attempt.*no answer within 200 ms/)
     return isTimeout(error)
   })
-  await answer()
+  await unblock()
   const admin = openPool(t, pg.url)
-  await waitFor(async () => (await advisoryLocks(admin)) === 0)
+  await waitFor(async () => (await countAdvisoryLocks(admin)) === 0)
 })
 
 test('PostgresLockProvider.close() rejects waiting calls and ends held locks, but leaves the pool open', async (t) => {
@@ -183,7 +183,7 @@ test('PostgresLockProvider.close() rejects waiting calls and ends held locks, bu
   await withTimeout(20_000, closing)
   assert.equal(lock.signal.reason.reason, 'closed')
   await assert.rejects(provider.tryAcquire(key, 1000), RedlockClosedError)
-  await waitFor(async () => (await advisoryLocks(pool)) === 0)
+  await waitFor(async () => (await countAdvisoryLocks(pool)) === 0)
   assert.equal((await pool.query('SELECT 1 AS one')).rows[0].one, 1)
 })
 
@@ -199,11 +199,14 @@ test('when Postgres is killed, locks are lost and waiting calls are refused', as
     await new Promise((resolve) => signal.addEventListener('abort', resolve))
     throw signal.reason
   })
-  const sees = assert.rejects(lockedCall, (error) => error instanceof LockLostError && error.reason === 'gone')
+  const holderRejected = assert.rejects(
+    lockedCall,
+    (error) => error instanceof LockLostError && error.reason === 'gone',
+  )
   await waitFor(() => isInside)
-  const waits = assert.rejects(provider.acquire(lock.key, 1000, { wait: 2000 }), QuorumUnavailableError)
+  const waiterRejected = assert.rejects(provider.acquire(lock.key, 1000, { wait: 2000 }), QuorumUnavailableError)
   await server.stop()
-  await withTimeout(60_000, Promise.all([sees, waits]))
+  await withTimeout(60_000, Promise.all([holderRejected, waiterRejected]))
   assert.equal(lock.isHeld, false)
   assert.equal(await lock.release(), 'expired')
   await assert.rejects(provider.tryAcquire(uniqueKey(), 1000), QuorumUnavailableError)
@@ -341,8 +344,8 @@ test('a writer gets a Postgres lock exclusively, and is not starved by a steady 
 
 for (const how of ['times out', 'is aborted']) {
   test(`new readers can share a Postgres lock again after the waiting writer ${how}`, async (t) => {
-    const [{ provider, pool: its }, { provider: other, pool }] = [openProvider(t, pg.url), openProvider(t, pg.url)]
-    await Promise.all([its, pool].map(warmUp))
+    const [{ provider, pool: ownPool }, { provider: other, pool }] = [openProvider(t, pg.url), openProvider(t, pg.url)]
+    await Promise.all([ownPool, pool].map(warmUp))
     const key = uniqueKey()
     const lock = await provider.acquire(key, 60_000, SHARED)
     const controller = new AbortController()
@@ -364,14 +367,14 @@ for (const how of ['times out', 'is aborted']) {
 // The provider sorts the keys before it asks Postgres. The test covers both orders.
 for (const index of [0, 1]) {
   describe(`calls of one process for two keys, of which the ${index === 0 ? 'first' : 'second'} is held`, () => {
-    const scene = (t) => {
+    const setUp = (t) => {
       const { provider, pool } = openProvider(t, pg.url)
       const keys = [uniqueKey(), uniqueKey()]
       return { provider, pool, keys, one: keys[index], other: keys[1 - index] }
     }
 
     test('a call that waits for two Postgres keys ends on its timeout, its signal or close(), without locking the free key', async (t) => {
-      const { provider, pool, keys, one } = scene(t)
+      const { provider, pool, keys, one } = setUp(t)
       const held = provider.acquire(one, 60_000, { renew: true })
       const short = assert.rejects(withTimeout(30_000, provider.acquire(keys, 5000, { wait: 100 })), LockContendedError)
       const tried = provider.tryAcquire(keys, 5000)
@@ -391,7 +394,7 @@ for (const index of [0, 1]) {
       controller.abort(reason)
       await given
       await held
-      assert.equal(await advisoryLocks(pool), 1)
+      assert.equal(await countAdvisoryLocks(pool), 1)
       const closing = provider.close({ timeout: 600_000 })
       await closed
       await (await held).release()
@@ -399,7 +402,7 @@ for (const index of [0, 1]) {
     })
 
     test('a free Postgres key can be locked while another call waits for it together with a held key', async (t) => {
-      const { provider, keys, one, other } = scene(t)
+      const { provider, keys, one, other } = setUp(t)
       const lock = await provider.acquire(one, 60_000)
       const both = provider.acquire(keys, 60_000, { wait: 600_000 })
       for (const ask of [
@@ -425,7 +428,7 @@ for (const index of [0, 1]) {
 }
 
 /** Starts a proxy in front of Postgres, and resolves with the proxy and its URL. */
-async function proxied(t) {
+async function startPostgresProxy(t) {
   const { username, pathname, searchParams } = new URL(pg.url.replace('@/', '@localhost/'))
   const proxy = await TcpProxy.start(`${searchParams.get('host')}/.s.PGSQL.5432`)
   t.after(() => proxy.stop())
@@ -433,7 +436,7 @@ async function proxied(t) {
 }
 
 test('the signal of a Postgres lock aborts when the network drops all packets', async (t) => {
-  const { proxy, url } = await proxied(t)
+  const { proxy, url } = await startPostgresProxy(t)
   const { provider } = openProvider(t, url, { answerTimeout: 500 })
   const { signal } = await provider.acquire(uniqueKey(), 60_000)
   proxy.halfOpen()
@@ -442,7 +445,7 @@ test('the signal of a Postgres lock aborts when the network drops all packets', 
 })
 
 test('acquire() rejects, and the process does not crash, if Postgres closes a connection just as the pool hands it out', async (t) => {
-  const { proxy, url } = await proxied(t)
+  const { proxy, url } = await startPostgresProxy(t)
   const { provider } = openProvider(t, url)
 
   const ready = Buffer.from([0x5a, 0, 0, 0, 5, 0x49])

@@ -5,7 +5,7 @@
 const assert = require('node:assert/strict')
 const net = require('node:net')
 const { describe, test } = require('node:test')
-const { cutOff } = require('./unreachable-nodes')
+const { openWithNodesDown } = require('./unreachable-nodes')
 const { freePort } = require('../../../testbed/ports')
 const {
   uniqueKey,
@@ -17,31 +17,31 @@ const {
 const { waitFor, withTimeout } = require('../../../testbed/wait')
 
 /** A provider whose locks come from `grant`. */
-const provider = (grant) => ({
+const createProvider = (grant) => ({
   acquire: async (...args) => grant(...args),
   withLock: async (key, ttl, fn, options) => fn(await grant(key, ttl, options)),
 })
 
 /** Runs `check` for each lock method of a FallbackLock whose provider calls `grant`. */
-async function everyCall(t, grant, check) {
-  const redlock = await cutOff(t, { fallback: provider(grant) })
+async function checkEachMethod(t, grant, check) {
+  const redlock = await openWithNodesDown(t, { fallback: createProvider(grant) })
   await check(() => redlock.acquire(uniqueKey(), 1000), 'acquire')
   await check(() => redlock.tryAcquire(uniqueKey(), 1000), 'tryAcquire')
   await check(() => redlock.withLock(uniqueKey(), 1000, assert.fail), 'withLock')
 }
 
 test('a custom fallback is passed the remaining wait, and its lock reaches the caller marked as degraded', async (t) => {
-  const asked = []
+  const requests = []
   const lock = { release: async () => 'released' }
   const grant = (key, ttl, { wait, renew, throwIfLost, ...more }) => {
-    asked.push([key, ttl, wait <= 400, renew, throwIfLost, 'shared' in more]) // a provider may refuse an option that it does not know
+    requests.push([key, ttl, wait <= 400, renew, throwIfLost, 'shared' in more]) // a provider may refuse an option that it does not know
     return lock
   }
-  const redlock = await cutOff(t, { fallback: provider(grant), fencing: true, wait: 400 })
+  const redlock = await openWithNodesDown(t, { fallback: createProvider(grant), fencing: true, wait: 400 })
   assert.equal(await redlock.acquire('a', 1000), lock)
   assert.equal(await redlock.withLock('b', 2000, (held) => held, { throwIfLost: true }), lock)
   assert.deepEqual([lock.degraded, lock.fencingToken], [true, -1])
-  assert.deepEqual(asked, [
+  assert.deepEqual(requests, [
     ['a', 1000, true, false, undefined, false],
     ['b', 2000, true, true, true, false],
   ])
@@ -72,7 +72,7 @@ describe('a custom fallback that fails', () => {
       const fail = () => {
         throw value
       }
-      await everyCall(t, fail, async (call, name) => {
+      await checkEachMethod(t, fail, async (call, name) => {
         await assert.rejects(call, (error) => {
           assert.ok(error instanceof QuorumUnavailableError, `${name}: ${error}`)
           assert.match(error.message, message)
@@ -90,7 +90,7 @@ describe('a custom fallback that fails', () => {
       new Promise((_, reject) => {
         net.connect({ port, host: 'localhost' }).on('error', reject)
       })
-    await everyCall(t, connect, async (call) => {
+    await checkEachMethod(t, connect, async (call) => {
       await assert.rejects(call, (error) => {
         assert.match(error.message, /has failed: .*ECONNREFUSED/)
         return error instanceof QuorumUnavailableError && error.cause.code === 'ECONNREFUSED'
@@ -109,13 +109,13 @@ describe('errors that pass through a FallbackLock', () => {
       const fail = () => {
         throw mine
       }
-      await everyCall(t, fail, (call) => assert.rejects(call, (error) => error === mine))
+      await checkEachMethod(t, fail, (call) => assert.rejects(call, (error) => error === mine))
     })
   }
 
   test('a LockContendedError from a custom fallback reaches the caller unchanged, and makes tryAcquire() return null', async (t) => {
     const mine = new LockContendedError('held')
-    const redlock = await cutOff(t, { fallback: provider(() => Promise.reject(mine)) })
+    const redlock = await openWithNodesDown(t, { fallback: createProvider(() => Promise.reject(mine)) })
     await assert.rejects(redlock.acquire(uniqueKey(), 1000), (error) => error === mine)
     await assert.rejects(redlock.withLock(uniqueKey(), 1000, assert.fail), (error) => error === mine)
     assert.equal(await redlock.tryAcquire(uniqueKey(), 1000), null)
@@ -124,8 +124,8 @@ describe('errors that pass through a FallbackLock', () => {
   test('an error from a callback that runs under a fallback lock reaches the caller unchanged, without a retry', async (t) => {
     const refused = Object.assign(new Error('connect ECONNREFUSED'), { code: 'ECONNREFUSED' })
     for (const mine of [refused, new QuorumUnavailableError('of another Redlock')]) {
-      for (const fallback of ['local', provider(() => ({}))]) {
-        const redlock = await cutOff(t, { fallback })
+      for (const fallback of ['local', createProvider(() => ({}))]) {
+        const redlock = await openWithNodesDown(t, { fallback })
         const fail = t.mock.fn(() => Promise.reject(mine))
         await assert.rejects(redlock.withLock(uniqueKey(), 1000, fail), (error) => error === mine)
         assert.equal(fail.mock.callCount(), 1)
@@ -143,12 +143,12 @@ test('an abort rejects the call even if a custom fallback ignores the signal, an
   }
   const wait = () => new Promise((resolve) => (seen.grant = () => resolve(lock)))
   let work
-  const deaf = provider(wait)
+  const ignoringSignal = createProvider(wait)
   const withLock = (...args) => {
-    work = deaf.withLock(...args)
+    work = ignoringSignal.withLock(...args)
     return work
   }
-  const redlock = await cutOff(t, { fallback: { ...deaf, withLock } })
+  const redlock = await openWithNodesDown(t, { fallback: { ...ignoringSignal, withLock } })
   const mine = new Error('enough')
   const isMine = (error) => error === mine
   for (const call of [

@@ -27,7 +27,7 @@ describe('two processes, one of which does not reach the nodes', () => {
     await client.end()
   })
 
-  async function shop(t, stock) {
+  async function stockShop(t, stock) {
     const pool = openPool(t, pg.url)
     await pool.query('UPDATE products SET stock = $1', [stock])
     await pool.query('TRUNCATE sales')
@@ -42,7 +42,7 @@ describe('two processes, one of which does not reach the nodes', () => {
     }
   }
 
-  async function seller(t, nodes, fallback, rowLock) {
+  async function startSeller(t, nodes, fallback, rowLock) {
     const sees = nodes.join() === cluster.urls.join()
     const child = new Child(SELLER, { args: [JSON.stringify({ nodes, url: pg.url, fallback, rowLock, sees })] })
     t.after(() => child.stop())
@@ -51,48 +51,48 @@ describe('two processes, one of which does not reach the nodes', () => {
   }
 
   /** The same nodes, behind a network that refuses every connection. */
-  async function cutOff(t) {
+  async function startRefusingProxies(t) {
     const network = await startProxies(t, cluster)
     await Promise.all(network.map((proxy) => proxy.refuse()))
     return getUrls(network)
   }
 
-  const inside = (child) => child.message((message) => message.inside, 60_000)
-  const read = (child) => child.message((message) => message.read !== undefined, 60_000)
-  const done = async (child) => (await child.message((message) => message.done, 120_000)).done
+  const waitForLock = (child) => child.message((message) => message.inside, 60_000)
+  const waitForRead = (child) => child.message((message) => message.read !== undefined, 60_000)
+  const waitForSale = async (child) => (await child.message((message) => message.done, 120_000)).done
 
   for (const fallback of ['local', 'postgres']) {
     describe(`fallback: ${fallback}`, () => {
       test(`a row lock prevents overselling when one process holds the Redis lock and another the ${fallback} fallback lock`, async (t) => {
-        const { count, waiting } = await shop(t, 1)
-        const sees = await seller(t, cluster.urls, fallback, true)
-        const blind = await seller(t, await cutOff(t), fallback, true)
+        const { count, waiting } = await stockShop(t, 1)
+        const sees = await startSeller(t, cluster.urls, fallback, true)
+        const blind = await startSeller(t, await startRefusingProxies(t), fallback, true)
         sees.send('sell')
-        assert.equal((await inside(sees)).degraded, false)
-        await read(sees)
+        assert.equal((await waitForLock(sees)).degraded, false)
+        await waitForRead(sees)
         blind.send('sell')
-        assert.equal((await inside(blind)).degraded, true)
+        assert.equal((await waitForLock(blind)).degraded, true)
         await waitFor(waiting, { what: 'the second process waits for the row' })
         sees.send('go')
-        assert.deepEqual(await done(sees), { isSold: true, degraded: false })
-        assert.equal((await read(blind)).read, 0)
+        assert.deepEqual(await waitForSale(sees), { isSold: true, degraded: false })
+        assert.equal((await waitForRead(blind)).read, 0)
         blind.send('go')
-        assert.deepEqual(await done(blind), { isSold: false, degraded: true })
+        assert.deepEqual(await waitForSale(blind), { isSold: false, degraded: true })
         assert.deepEqual(await count(), { stock: 0, sold: 1 })
       })
 
       test(`without a row lock, an item is sold twice when one process holds the Redis lock and another the ${fallback} fallback lock`, async (t) => {
-        const { count } = await shop(t, 1)
-        const sees = await seller(t, cluster.urls, fallback, false)
-        const blind = await seller(t, await cutOff(t), fallback, false)
+        const { count } = await stockShop(t, 1)
+        const sees = await startSeller(t, cluster.urls, fallback, false)
+        const blind = await startSeller(t, await startRefusingProxies(t), fallback, false)
         for (const child of [sees, blind]) {
           child.send('sell')
-          await inside(child)
-          assert.equal((await read(child)).read, 1)
+          await waitForLock(child)
+          assert.equal((await waitForRead(child)).read, 1)
         }
         for (const child of [sees, blind]) {
           child.send('go')
-          assert.equal((await done(child)).isSold, true)
+          assert.equal((await waitForSale(child)).isSold, true)
         }
         assert.deepEqual(await count(), { stock: 0, sold: 2 })
       })

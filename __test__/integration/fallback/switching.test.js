@@ -6,16 +6,16 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { changesOf, fallsBack } = require('./unreachable-nodes')
+const { recordDegradedEvents, fallsBack } = require('./unreachable-nodes')
 const { useCluster } = require('../../../testbed/cluster')
 const { connectAllNodes, uniqueKey, FallbackLock, QuorumUnavailableError } = require('../../helpers/quorlock')
 const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 const cluster = useCluster(3)
-const falling = { nodeTimeout: 1000, fallback: 'local' }
+const WITH_FALLBACK = { nodeTimeout: 1000, fallback: 'local' }
 
 /** Pauses all servers until the returned function is called, or the test ends. */
-function stop(t) {
+function pauseServers(t) {
   const resume = () => {
     for (const server of cluster.servers) server.resume()
   }
@@ -32,23 +32,23 @@ async function refuseVotes(t) {
   return vote
 }
 
-const voteAgain = (redlock) =>
+const waitForLockFromNodes = (redlock) =>
   waitFor(async () => (await fallsBack(redlock)) === false, { what: 'the nodes give a lock' })
 
 test('during an outage, calls go straight to the fallback without asking the nodes, and return once the nodes recover', async (t) => {
-  const redlock = await connectAllNodes(t, cluster.urls, falling)
-  const changes = changesOf(redlock)
+  const redlock = await connectAllNodes(t, cluster.urls, WITH_FALLBACK)
+  const changes = recordDegradedEvents(redlock)
   await cluster.all('CONFIG', 'RESETSTAT')
-  const resume = stop(t)
+  const resume = pauseServers(t)
   for (let i = 0; i < 500; i++) assert.equal(await fallsBack(redlock), true)
   assert.equal(redlock.stats().degraded, true)
 
   resume()
   await cluster.all('PING') // the servers have carried out by now what they were asked before
-  const asked = await Promise.all(cluster.servers.map((server) => server.countCalls('set')))
-  for (const count of asked) assert.ok(count <= 5, `500 calls asked the nodes for ${asked} locks`)
+  const setCounts = await Promise.all(cluster.servers.map((server) => server.countCalls('set')))
+  for (const count of setCounts) assert.ok(count <= 5, `500 calls asked the nodes for ${setCounts} locks`)
 
-  await voteAgain(redlock)
+  await waitForLockFromNodes(redlock)
   for (let i = 0; i < 5; i++) assert.equal(await fallsBack(redlock), false)
   assert.deepEqual(
     changes.map(({ degraded, cause }) => [degraded, cause?.code]),
@@ -60,8 +60,8 @@ test('during an outage, calls go straight to the fallback without asking the nod
 })
 
 test('calls return from the fallback to the recovered nodes even if their key is never free', async (t) => {
-  const redlock = await connectAllNodes(t, cluster.urls, falling)
-  const resume = stop(t)
+  const redlock = await connectAllNodes(t, cluster.urls, WITH_FALLBACK)
+  const resume = pauseServers(t)
   const key = uniqueKey()
   let isBack = false
   const work = async ({ degraded }) => {
@@ -80,7 +80,7 @@ test('calls return from the fallback to the recovered nodes even if their key is
 test('calls on a FallbackLock fall back when the nodes are down, while calls on its Redlock keep waiting for the nodes', async (t) => {
   const strict = await connectAllNodes(t, cluster.urls, { nodeTimeout: 1000, wait: 600_000 })
   const redlock = new FallbackLock(strict, 'local')
-  const resume = stop(t)
+  const resume = pauseServers(t)
   const longWaiter = fallsBack(strict)
   const calls = Array.from({ length: 50 }, () => fallsBack(redlock))
   assert.deepEqual(new Set(await withTimeout(20_000, Promise.all(calls))), new Set([true]))
@@ -90,8 +90,8 @@ test('calls on a FallbackLock fall back when the nodes are down, while calls on 
 })
 
 test('when the nodes are out of memory, the first call falls back after its wait, and later calls fall back at once', async (t) => {
-  const redlock = await connectAllNodes(t, cluster.urls, falling)
-  const changes = changesOf(redlock)
+  const redlock = await connectAllNodes(t, cluster.urls, WITH_FALLBACK)
+  const changes = recordDegradedEvents(redlock)
   const vote = await refuseVotes(t)
   await waitFor(() => fallsBack(redlock, { wait: 100 })) // a busy server may answer too late for one call
   const calls = Array.from({ length: 20 }, () => fallsBack(redlock, { wait: 600_000 }))
@@ -99,16 +99,16 @@ test('when the nodes are out of memory, the first call falls back after its wait
   await waitFor(() => redlock.stats().nodes.every(({ state }) => state === 'refusing'))
   assert.deepEqual(new Set(changes[0].cause.votes.map(({ code }) => code)), new Set(['OOM']))
 
-  const refused = async () => {
+  const countRefusedSets = async () => {
     const stats = await cluster.servers[0].command('INFO', 'commandstats')
     return Number(/cmdstat_set:.*rejected_calls=(\d+)/.exec(stats)?.[1] ?? 0)
   }
-  const before = await refused()
+  const before = await countRefusedSets()
   await waitFor(async () => {
     assert.equal(await fallsBack(redlock), true)
-    return (await refused()) > before
+    return (await countRefusedSets()) > before
   })
   await vote()
-  await voteAgain(redlock)
+  await waitForLockFromNodes(redlock)
   assert.equal(changes.length, 2)
 })

@@ -11,14 +11,14 @@ const { waitFor } = require('../../../testbed/wait')
 TIMING.fallbackAfter = 0
 
 /** Three addresses where nobody listens. */
-async function nowhere() {
+async function getUnreachableUrls() {
   const ports = await Promise.all([freePort(), freePort(), freePort()])
   return ports.map((port) => `redis://127.0.0.1:${port}`)
 }
 
 /** A Redlock that cannot reach its nodes, and knows it. */
-async function cutOff(t, options = {}) {
-  const redlock = createRedlock(t, await nowhere(), { fallback: 'local', ...options })
+async function openWithNodesDown(t, options = {}) {
+  const redlock = createRedlock(t, await getUnreachableUrls(), { fallback: 'local', ...options })
   await waitFor(() => redlock.stats().nodes.every(({ state }) => state === 'down'), { what: 'every node is down' })
   return redlock
 }
@@ -27,17 +27,17 @@ async function cutOff(t, options = {}) {
 const fallsBack = (redlock, options) => redlock.withLock(uniqueKey(), 20_000, (lock) => lock.degraded, options)
 
 /** Wraps a provider so that it exposes only close() and the methods that FallbackProvider requires. */
-const onlyInterface = (provider) => ({
+const toMinimalProvider = (provider) => ({
   close: (...args) => provider.close(...args),
   acquire: (...args) => provider.acquire(...args),
   withLock: (...args) => provider.withLock(...args),
 })
 
 /** Returns an array that collects the `degraded` events of `redlock`. */
-function changesOf(redlock) {
+function recordDegradedEvents(redlock) {
   const changes = []
   redlock.on('degraded', (event) => changes.push(event))
   return changes
 }
 
-module.exports = { nowhere, cutOff, fallsBack, onlyInterface, changesOf }
+module.exports = { getUnreachableUrls, openWithNodesDown, fallsBack, toMinimalProvider, recordDegradedEvents }

@@ -4,12 +4,12 @@
 
 const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
-const { cutOff } = require('./unreachable-nodes')
+const { openWithNodesDown } = require('./unreachable-nodes')
 const { uniqueKey, RedlockClosedError } = require('../../helpers/quorlock')
 
 describe('at the moment at which the fallback grants a lock', () => {
   test('a call that is aborted just as the fallback grants its lock either gets the lock or leaves it free', async (t) => {
-    const redlock = await cutOff(t)
+    const redlock = await openWithNodesDown(t)
     for (let turns = 0; turns < 40; turns += 1) {
       const key = uniqueKey()
       const controller = new AbortController()
@@ -27,7 +27,7 @@ describe('at the moment at which the fallback grants a lock', () => {
   })
 
   test("acquire() rejects with RedlockClosedError if a listener of the 'degraded' event calls close()", async (t) => {
-    const redlock = await cutOff(t)
+    const redlock = await openWithNodesDown(t)
     const closed = new Promise((resolve) => {
       redlock.once('degraded', () => resolve(redlock.close({ timeout: 0 })))
     })

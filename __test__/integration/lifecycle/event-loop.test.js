@@ -14,16 +14,16 @@ const { connectAllNodes, connectRedlock, createRedlock, overrideTiming, uniqueKe
 const { blockEventLoop, sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 /** Waits for the microtask in which pending calls are sent. */
-const sent = () => new Promise((resolve) => queueMicrotask(() => queueMicrotask(resolve)))
+const waitUntilSent = () => new Promise((resolve) => queueMicrotask(() => queueMicrotask(resolve)))
 
 describe('locks while the event loop is blocked', () => {
   const cluster = useCluster(3)
 
   /** One instance over memory, and one over Redis. */
-  const both = (t) => Promise.all(['memory', cluster.urls].map((nodes) => connectRedlock(t, nodes)))
+  const connectBothBackends = (t) => Promise.all(['memory', cluster.urls].map((nodes) => connectRedlock(t, nodes)))
 
   test('renewed locks stay held, and other locks expire, while the event loop is blocked for twice the TTL', async (t) => {
-    const redlocks = await both(t)
+    const redlocks = await connectBothBackends(t)
     const take = (options) => Promise.all(redlocks.map((redlock) => redlock.acquire(uniqueKey(), 1500, options)))
     const [renewed, plain] = [await take({ renew: true }), await take()]
     blockEventLoop(3000)
@@ -37,7 +37,7 @@ describe('locks while the event loop is blocked', () => {
 
   test('renewed locks are lost when the event loop is blocked for longer than the stall limit', async (t) => {
     overrideTiming(t, { stallLimit: 500 })
-    const redlocks = await both(t)
+    const redlocks = await connectBothBackends(t)
     const reasons = []
     for (const redlock of redlocks) redlock.on('lost', ({ reason }) => reasons.push(reason))
     const locks = await Promise.all(redlocks.map((redlock) => redlock.acquire(uniqueKey(), 1500, { renew: true })))
@@ -53,7 +53,7 @@ describe('locks while the event loop is blocked', () => {
 
   test('renewed locks stay held when the event loop is blocked often, but never as long as the stall limit', async (t) => {
     overrideTiming(t, { stallLimit: 1000 })
-    const redlocks = await both(t)
+    const redlocks = await connectBothBackends(t)
     const locks = await Promise.all(redlocks.map((redlock) => redlock.acquire(uniqueKey(), 1500, { renew: true })))
     const end = performance.now() + 3000
     while (performance.now() < end) {
@@ -71,11 +71,11 @@ describe('locks while the event loop is blocked', () => {
       const redlock = await connectRedlock(t, cluster.urls)
       // Stopped until the block begins: a quick answer would arrive before it.
       for (const server of cluster.servers) server.pause()
-      const asking = redlock.acquire(uniqueKey(), 1000, { wait: 20_000 })
+      const acquiring = redlock.acquire(uniqueKey(), 1000, { wait: 20_000 })
       await Promise.resolve()
       for (const server of cluster.servers) server.resume()
       blockEventLoop(2500)
-      const lock = await asking
+      const lock = await acquiring
       assert.ok(lock.attempts > 1, 'the first round came too late')
       assert.equal(lock.isHeld, true)
       assert.ok(lock.remaining > 0)
@@ -114,12 +114,12 @@ describe('answers while the event loop is blocked', () => {
   test('acquire() and release() do not time out when the event loop is blocked for longer than nodeTimeout', async (t) => {
     const redlock = await connectAllNodes(t, cluster.urls, { nodeTimeout: 1000 })
     for (let i = 0; i < 2; i += 1) {
-      const asked = redlock.acquire(uniqueKey(), 30_000, { wait: 0 })
-      await sent()
+      const acquiring = redlock.acquire(uniqueKey(), 30_000, { wait: 0 })
+      await waitUntilSent()
       blockEventLoop(1200)
-      const lock = await asked
+      const lock = await acquiring
       const released = lock.release()
-      await sent()
+      await waitUntilSent()
       blockEventLoop(1200)
       assert.equal(await released, 'released')
     }
@@ -136,13 +136,14 @@ describe('answers while the event loop is blocked', () => {
       t.after(() => server.resume())
       // 20 MB in all.
       const name = 'x'.repeat(480)
-      const asked = []
+      const acquiring = []
       for (let i = 0; i < 40; i += 1) {
-        for (let j = 0; j < 1000; j += 1) asked.push(redlock.acquire(`${name}:${i}:${j}`, 600_000, { wait: 60_000 }))
+        for (let j = 0; j < 1000; j += 1)
+          acquiring.push(redlock.acquire(`${name}:${i}:${j}`, 600_000, { wait: 60_000 }))
         await new Promise((resolve) => setImmediate(resolve))
       }
       server.resume()
-      const locks = await Promise.all(asked)
+      const locks = await Promise.all(acquiring)
       const results = await Promise.all(locks.map((lock) => lock.release()))
       assert.ok(results.every((result) => result === 'released'))
       await waitFor(async () => (await server.command('KEYS', `${name}*`)).length === 0)

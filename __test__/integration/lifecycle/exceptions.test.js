@@ -14,7 +14,7 @@ const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 const SCRIPT = path.join(__dirname, 'fixtures', 'process.js')
 
 /** Returns an array that collects these process events, as text, until test `t` ends. */
-function seenBy(t, ...events) {
+function recordProcessEvents(t, ...events) {
   const seen = []
   for (const event of events) {
     // Some locks are short on purpose.
@@ -42,7 +42,7 @@ describe('exceptions', () => {
 
   test('a listener that throws or rejects causes a warning, and does not affect other listeners or later calls', async (t) => {
     const redlock = await connectRedlock(t, 'memory')
-    const seen = seenBy(t, 'unhandledRejection', 'uncaughtException', 'warning')
+    const seen = recordProcessEvents(t, 'unhandledRejection', 'uncaughtException', 'warning')
     const heard = []
     redlock.on('lost', () => {
       throw new Error('a defect')
@@ -60,7 +60,7 @@ describe('exceptions', () => {
   })
 
   test('node failures during any kind of call cause no unhandled rejection, uncaught exception or warning', async (t) => {
-    const seen = seenBy(t, 'unhandledRejection', 'uncaughtException', 'warning')
+    const seen = recordProcessEvents(t, 'unhandledRejection', 'uncaughtException', 'warning')
     const nodes = await startProxies(t, cluster)
     const redlock = await connectRedlock(t, getUrls(nodes))
     const other = await connectRedlock(t, getUrls(nodes))

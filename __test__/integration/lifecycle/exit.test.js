@@ -36,11 +36,11 @@ describe('a process ends', { concurrency: true }, () => {
   const cluster = useCluster(3)
   const start = startOn(cluster)
 
-  const keysLeft = async (key) => {
+  const countKeys = async (key) => {
     const replies = await Promise.all([cluster.all('KEYS', key), cluster.all('KEYS', `${key}:*`)])
     return replies.flat(2).length
   }
-  const isReleased = (key) => waitFor(async () => (await keysLeft(key)) === 0, { what: 'its keys are released' })
+  const waitForRelease = (key) => waitFor(async () => (await countKeys(key)) === 0, { what: 'its keys are released' })
 
   for (const [what, nodes] of [
     ['memory', 'memory'],
@@ -54,7 +54,7 @@ describe('a process ends', { concurrency: true }, () => {
       test(`a process that uses ${what} for its locks exits by itself when ${state}`, async (t) => {
         const { child, key } = start(t, scenario, nodes)
         await endsWith(child, 0)
-        if (!nodes) await isReleased(key)
+        if (!nodes) await waitForRelease(key)
       })
     }
   }
@@ -76,7 +76,7 @@ describe('a process ends', { concurrency: true }, () => {
     test(`process.exit() releases the locks when ${state}`, async (t) => {
       const { child, key } = start(t, scenario)
       await endsWith(child, 7)
-      await isReleased(key)
+      await waitForRelease(key)
     })
   }
 
@@ -85,16 +85,16 @@ describe('a process ends', { concurrency: true }, () => {
     const { code, stderr } = await withTimeout(60_000, child.ended, 'the process')
     assert.equal(code, 1)
     assert.match(stderr, /a defect of the application/)
-    await isReleased(key)
+    await waitForRelease(key)
   })
 
   test('a process that calls close() in its SIGTERM handler releases its lock', needsSignals, async (t) => {
     const { child, key } = start(t, 'sigterm')
     await child.message()
-    assert.ok((await keysLeft(key)) > 0)
+    assert.ok((await countKeys(key)) > 0)
     child.kill('SIGTERM')
     await endsWith(child, 0)
-    await isReleased(key)
+    await waitForRelease(key)
   })
 })
 

@@ -19,14 +19,14 @@ describe('instances', () => {
   const cluster = useCluster(3)
 
   /** The connections that the first server has, without that of this test. */
-  async function connections() {
+  async function countConnections() {
     const list = await cluster.servers[0].command('CLIENT', 'LIST', 'TYPE', 'pubsub')
     return list.split('\n').filter((line) => line !== '' && !/ cmd=client(\|list)? /.test(line)).length
   }
 
   test('using and closing 120 instances leaks no file descriptors, threads, timers, listeners or keys', async (t) => {
-    const nobody = `redis://127.0.0.1:${await freePort()}`
-    const once = async ([nodes, use]) => {
+    const unreachableUrl = `redis://127.0.0.1:${await freePort()}`
+    const useAndClose = async ([nodes, use]) => {
       const redlock = new Redlock({ nodes })
       await use(redlock)
       await redlock.close({ timeout: 100 })
@@ -37,7 +37,7 @@ describe('instances', () => {
       [cluster.urls, async (redlock) => (await redlock.acquire(uniqueKey(), 5000)).release()],
       [cluster.urls, (redlock) => redlock.acquire(uniqueKey(), 5000)],
       [cluster.urls, (redlock) => redlock.withLock(uniqueKey(), 5000, () => {})],
-      [nobody, (redlock) => redlock.acquire(uniqueKey(), 1000, { wait: 50 }).catch(() => {})],
+      [unreachableUrl, (redlock) => redlock.acquire(uniqueKey(), 1000, { wait: 50 }).catch(() => {})],
     ]
     const counts = {
       descriptors: countDescriptors,
@@ -45,11 +45,11 @@ describe('instances', () => {
       timers: () => countResources().Timeout ?? 0,
       listeners: () => process.eventNames().reduce((sum, name) => sum + process.listenerCount(name), 0),
     }
-    for (const use of uses) await once(use)
-    await waitFor(async () => (await connections()) === 0)
+    for (const use of uses) await useAndClose(use)
+    await waitFor(async () => (await countConnections()) === 0)
     const before = Object.fromEntries(Object.entries(counts).map(([what, count]) => [what, count()]))
-    for (let i = 0; i < 20; i++) await Promise.all(uses.map(once))
-    await waitFor(async () => (await connections()) === 0, { what: 'no connection is left' })
+    for (let i = 0; i < 20; i++) await Promise.all(uses.map(useAndClose))
+    await waitFor(async () => (await countConnections()) === 0, { what: 'no connection is left' })
     for (const [what, count] of Object.entries(counts)) {
       const skip = before[what] === null && procSkipReason
       await t.test(`closed instances leave no ${what} behind`, { skip }, () =>
@@ -84,7 +84,7 @@ describe('instances', () => {
     const key = uniqueKey()
     const locks = await Promise.all(tenants.map(async (tenant) => (await tenant).acquire(key, 20_000)))
     assert.equal(new Set(locks.map(({ id }) => id)).size, 100)
-    assert.equal(await connections(), 1)
+    assert.equal(await countConnections(), 1)
   })
 
   test('close() ends connections to nodes that have never answered', async (t) => {

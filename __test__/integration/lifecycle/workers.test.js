@@ -26,18 +26,18 @@ const SCRIPT = path.join(__dirname, 'fixtures', 'worker.js')
 describe('worker threads', () => {
   const cluster = useCluster(3)
 
-  function work(t, workerData) {
+  function startWorker(t, workerData) {
     const worker = new Worker(SCRIPT, { workerData })
     t.after(() => worker.terminate())
     return worker
   }
-  const message = async (worker) => (await once(worker, 'message'))[0]
+  const nextMessage = async (worker) => (await once(worker, 'message'))[0]
 
   for (const [kind, nodesOf] of Object.entries({ memory: () => 'memory', Redis: () => cluster.urls })) {
     test(`four worker threads that increment a counter under a lock in ${kind} lose no update`, async (t) => {
       const counter = new Int32Array(new SharedArrayBuffer(4))
       const data = { nodes: nodesOf(), task: 'increment', key: uniqueKey(), counter, times: 100 }
-      const workers = Array.from({ length: 4 }, () => work(t, data))
+      const workers = Array.from({ length: 4 }, () => startWorker(t, data))
       const codes = await withTimeout(60_000, Promise.all(workers.map((worker) => once(worker, 'exit'))), 'the workers')
       assert.deepEqual(codes.flat(), [0, 0, 0, 0])
       assert.equal(counter[0], 400)
@@ -57,19 +57,19 @@ describe('worker threads', () => {
         for (let i = 0; i < 3; i++) {
           const key = uniqueKey()
           const holder = await redlock.acquire(key, 60_000)
-          const worker = work(t, { nodes, task: 'queue', key, times: 20 })
-          const told = []
-          worker.on('message', (word) => told.push(word))
-          await waitFor(() => told.includes('asked'))
+          const worker = startWorker(t, { nodes, task: 'queue', key, times: 20 })
+          const messages = []
+          worker.on('message', (word) => messages.push(word))
+          await waitFor(() => messages.includes('asked'))
           const waiting = redlock.acquire(key, 10_000, NO_POLL)
           if (when === 'before') await worker.terminate()
           const releasing = holder.release()
-          if (when === 'after') await waitFor(() => told.includes('held'))
+          if (when === 'after') await waitFor(() => messages.includes('held'))
           await worker.terminate()
           assert.equal(await releasing, 'released')
           const lock = await withTimeout(20_000, waiting, 'the next call')
           assert.equal(await lock.release(), 'released')
-          assert.ok(told.filter((word) => word === 'held').length <= 1)
+          assert.ok(messages.filter((word) => word === 'held').length <= 1)
         }
       })
     }
@@ -83,10 +83,12 @@ describe('worker threads', () => {
     const key = uniqueKey()
     for (let begun = 0; begun < TERMINATIONS; begun += 4) {
       const nodes = random() < 0.3 ? 'memory' : cluster.urls
-      const workers = Array.from({ length: 4 }, () => work(t, { nodes, task: 'busy', key: `${key}:${random()}` }))
+      const workers = Array.from({ length: 4 }, () =>
+        startWorker(t, { nodes, task: 'busy', key: `${key}:${random()}` }),
+      )
       const ends = workers.map(async (worker) => {
         // Half of the workers are busy by then. The others may still be starting.
-        if (random() < 0.5) assert.equal(await message(worker), 'busy')
+        if (random() < 0.5) assert.equal(await nextMessage(worker), 'busy')
         await sleep(random() * 100)
         await worker.terminate()
       })

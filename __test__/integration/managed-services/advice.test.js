@@ -7,7 +7,7 @@ const { once } = require('node:events')
 const net = require('node:net')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { asked, quorlock } = require('../cli/command')
+const { runForJson, quorlock } = require('../cli/command')
 const { startServer } = require('../../faults/fault')
 const { makeCertificates, readPem } = require('../../helpers/pem')
 const { useLongNodeTimeout, createRedlock } = require('../../helpers/quorlock')
@@ -15,13 +15,13 @@ const { RespClient, parse } = require('../../../testbed/resp')
 const { GROUP, startSentinels, startSharded } = require('../../helpers/topologies')
 const { sleep, waitFor } = require('../../../testbed/wait')
 const { startEndpoint } = require('./endpoint')
-const { bothAdvise, bothGrant } = require('./diagnosis')
+const { assertBothAdvise, assertBothGrant } = require('./diagnosis')
 
 useLongNodeTimeout()
 
 const TAGGED = '{locks}:'
 
-async function behind(t, server, rules) {
+async function startEndpointFor(t, server, rules) {
   const endpoint = await startEndpoint(server.port, rules)
   t.after(() => endpoint.stop())
   return endpoint.port
@@ -71,29 +71,29 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
   test('the client and doctor advise listing only one server when three servers of one Redis Cluster are listed as nodes', async (t) => {
     const { servers } = await startSharded(t)
     const urls = [0, 1, 5].map((i) => servers[i].url)
-    await bothAdvise(t, urls, '', /hash tag.*'\{locks\}:'/)
-    await bothAdvise(t, urls, TAGGED, /same Redis Cluster .* list only one /)
-    await bothGrant(t, urls.slice(0, 1), TAGGED)
-    await bothGrant(t, [`${urls[0]}?addr=127.0.0.1:${servers[1].port}`], TAGGED)
+    await assertBothAdvise(t, urls, '', /hash tag.*'\{locks\}:'/)
+    await assertBothAdvise(t, urls, TAGGED, /same Redis Cluster .* list only one /)
+    await assertBothGrant(t, urls.slice(0, 1), TAGGED)
+    await assertBothGrant(t, [`${urls[0]}?addr=127.0.0.1:${servers[1].port}`], TAGGED)
   })
 
   test('the client and doctor advise bypassing a proxy that disconnects on unknown commands, as twemproxy does', async (t) => {
     const server = await startServer(t)
-    const port = await behind(t, server, { fatal: ['SCRIPT', 'HELLO', 'CLIENT', 'INFO', 'TIME', 'CLUSTER'] })
+    const port = await startEndpointFor(t, server, { fatal: ['SCRIPT', 'HELLO', 'CLIENT', 'INFO', 'TIME', 'CLUSTER'] })
     for (const keyPrefix of ['', TAGGED]) {
-      await bothAdvise(
+      await assertBothAdvise(
         t,
         [`redis://127.0.0.1:${port}`],
         keyPrefix,
         /closes the connection on SCRIPT.* name a server behind it/,
       )
     }
-    await bothGrant(t, [server.url])
+    await assertBothGrant(t, [server.url])
   })
 
   test('doctor reports that locks are granted behind a proxy that disconnects only on SLOWLOG, which locks do not need', async (t) => {
-    const port = await behind(t, await startServer(t), { fatal: ['SLOWLOG'] })
-    await bothGrant(t, [`redis://127.0.0.1:${port}`])
+    const port = await startEndpointFor(t, await startServer(t), { fatal: ['SLOWLOG'] })
+    await assertBothGrant(t, [`redis://127.0.0.1:${port}`])
   })
 
   test('the client and doctor advise a hash tag behind a proxy that shards keys over two servers, as Envoy does', async (t) => {
@@ -101,9 +101,9 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     const [plain, tagging] = await Promise.all(
       [false, true].map((respectsTags) => startShardingProxy(t, servers, { respectsTags })),
     )
-    await bothAdvise(t, [plain], '', /spreads the keys over several servers.* give keyPrefix a hash tag/)
-    await bothAdvise(t, [plain], TAGGED, /have the proxy respect hash tags/)
-    await bothGrant(t, [tagging], TAGGED)
+    await assertBothAdvise(t, [plain], '', /spreads the keys over several servers.* give keyPrefix a hash tag/)
+    await assertBothAdvise(t, [plain], TAGGED, /have the proxy respect hash tags/)
+    await assertBothGrant(t, [tagging], TAGGED)
   })
 
   test('doctor advises granting permissions when an ACL forbids DEL, which only releases need', async (t) => {
@@ -113,7 +113,7 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     assert.equal(code, 2, stdout)
     assert.match(stdout, /\nDo +grant the permissions in quorlock\/SECURITY\.md/)
     await server.command('ACL', 'SETUSER', 'default', '+del')
-    await bothGrant(t, [server.url])
+    await assertBothGrant(t, [server.url])
   })
 
   test('doctor suggests --prefix, instead of reporting success, when its Redis user may only access keys under a prefix', async (t) => {
@@ -125,19 +125,19 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
       /^The nodes can vote, but this user could not acquire a test lock.* --prefix /,
     )
     assert.match((await quorlock([url], 'unlock', 'order', '--yes')).stdout, /nothing was changed\.\n.* NOPERM /)
-    assert.doesNotMatch(await bothGrant(t, [url], 'app:'), /Warnings/)
+    assert.doesNotMatch(await assertBothGrant(t, [url], 'app:'), /Warnings/)
   })
 
   test('the client and doctor report a frozen server as not answering, rather than as down', async (t) => {
     const server = await startServer(t)
     server.pause()
-    assert.match(await bothAdvise(t, [server.url], '', /accepted, but no answer/), / SILENT /)
+    assert.match(await assertBothAdvise(t, [server.url], '', /accepted, but no answer/), / SILENT /)
     server.resume()
 
     // A new instance shares the connection of the one above, which is still open and has to reconnect first.
     const redlock = createRedlock(t, [server.url], { keyPrefix: '' })
     await waitFor(() => redlock.stats().nodes[0].state === 'up', { deadline: 60_000, what: 'the reconnection' })
-    await bothGrant(t, [server.url])
+    await assertBothGrant(t, [server.url])
   })
 
   test('the client and doctor both report a quarantine when two new servers started seconds apart and the third is down', async (t) => {
@@ -147,7 +147,7 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     const redlock = createRedlock(t, urls, { restartGuard: 'observed' })
     await waitFor(() => redlock.stats().nodes.every(({ state }) => state !== 'connecting'))
 
-    const { code, nodes } = await asked(urls, 'doctor')
+    const { code, nodes } = await runForJson(urls, 'doctor')
     await assert.rejects(redlock.acquire('any', 5000, { wait: 0 }), /QUARANTINED/)
     assert.equal(code, 2)
     assert.ok(nodes[0].votesIn > 0 && nodes[1].votesIn > 0)
@@ -156,8 +156,8 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
   test('the client and doctor advise redis+sentinel:// when the URL asks for TLS but the Sentinels do not use it', async (t) => {
     const { sentinels } = await startSentinels(t)
     const address = `sentinel://localhost:${sentinels[0].port}/${GROUP}`
-    await bothAdvise(t, [`rediss+${address}`], '', /does not use TLS: write redis\+sentinel:\/\//)
-    await bothGrant(t, [`redis+${address}`])
+    await assertBothAdvise(t, [`rediss+${address}`], '', /does not use TLS: write redis\+sentinel:\/\//)
+    await assertBothGrant(t, [`redis+${address}`])
   })
 
   test('doctor advises nat_map when a Redis Cluster announces an unreachable address, and locks work with it', async (t) => {
@@ -168,7 +168,7 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     await waitFor(async () => /bring the server that .* \?nat_map=/.test(await screen()), { deadline: 60_000 })
 
     const map = servers.map(({ port }) => `nat_map=127.0.0.9:${port}=127.0.0.1:${port}`)
-    await bothGrant(t, [`${servers[0].url}?${map.join('&')}`], TAGGED)
+    await assertBothGrant(t, [`${servers[0].url}?${map.join('&')}`], TAGGED)
   })
 
   test('the client and doctor advise the right URL when the Sentinels use TLS but their servers do not', async (t) => {
@@ -176,13 +176,13 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     t.after(() => files.remove())
     const { sentinels } = await startSentinels(t)
     const tls = { cert: readPem(files.server.cert), key: readPem(files.server.key) }
-    const port = await behind(t, sentinels[0], { tls })
+    const port = await startEndpointFor(t, sentinels[0], { tls })
     const urlOf = (scheme, query = '') => [`${scheme}+sentinel://localhost:${port}/${GROUP}${query}`]
 
-    await bothAdvise(t, urlOf('redis'), '', /uses TLS: write rediss\+sentinel:\/\//)
-    await bothAdvise(t, urlOf('rediss'), '', /\?ssl_ca_certs=FILE/)
+    await assertBothAdvise(t, urlOf('redis'), '', /uses TLS: write rediss\+sentinel:\/\//)
+    await assertBothAdvise(t, urlOf('rediss'), '', /\?ssl_ca_certs=FILE/)
     const trusted = `?ssl_ca_certs=${files.ca}`
-    await bothAdvise(t, urlOf('rediss', trusted), '', /write redis\+sentinel:\/\/ with \?sentinel_ssl=true/)
-    await bothGrant(t, urlOf('redis', `${trusted}&sentinel_ssl=true`))
+    await assertBothAdvise(t, urlOf('rediss', trusted), '', /write redis\+sentinel:\/\/ with \?sentinel_ssl=true/)
+    await assertBothGrant(t, urlOf('redis', `${trusted}&sentinel_ssl=true`))
   })
 })

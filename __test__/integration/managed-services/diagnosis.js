@@ -8,32 +8,32 @@ const { createRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { waitFor } = require('../../../testbed/wait')
 
 /** Resolves with undefined if a call gets a lock, and otherwise with its error, once it says more than that the call was too early. */
-async function failureOf(t, nodes, options) {
+async function getLockError(t, nodes, options) {
   const redlock = createRedlock(t, nodes, options)
   const isSettled = () => redlock.stats().nodes.every(({ state }) => state !== 'connecting')
   await waitFor(isSettled, { deadline: 60_000, what: 'each node has been tried' })
   return redlock.withLock(uniqueKey(), 20_000, () => undefined, { wait: 0 }).catch((error) => error)
 }
 
-async function verdicts(t, urls, keyPrefix) {
+async function askClientAndDoctor(t, urls, keyPrefix) {
   const [error, doctor] = await Promise.all([
-    failureOf(t, urls, { keyPrefix }),
+    getLockError(t, urls, { keyPrefix }),
     quorlock(urls, 'doctor', '--prefix', keyPrefix),
   ])
   return { error, code: doctor.code, screen: doctor.stdout.replaceAll(/\s+/g, ' ') }
 }
 
 /** Fails unless the client gets a lock, and doctor says so. Resolves with doctor's screen, without its line breaks. */
-async function bothGrant(t, urls, keyPrefix = '') {
-  const { error, code, screen } = await verdicts(t, urls, keyPrefix)
+async function assertBothGrant(t, urls, keyPrefix = '') {
+  const { error, code, screen } = await askClientAndDoctor(t, urls, keyPrefix)
   assert.equal(error, undefined)
   assert.ok(code < 2 && screen.startsWith('Locks are granted'), screen)
   return screen
 }
 
 /** Fails unless the client gets no lock, doctor says so, and both give this advice. Resolves with doctor's screen. */
-async function bothAdvise(t, urls, keyPrefix, advice) {
-  const { error, code, screen } = await verdicts(t, urls, keyPrefix)
+async function assertBothAdvise(t, urls, keyPrefix, advice) {
+  const { error, code, screen } = await askClientAndDoctor(t, urls, keyPrefix)
   assert.match(String(error?.message), advice)
   assert.ok(code === 2 && screen.startsWith('NO LOCKS'), screen)
   assert.match(screen, advice)
@@ -41,4 +41,4 @@ async function bothAdvise(t, urls, keyPrefix, advice) {
   return screen
 }
 
-module.exports = { bothGrant, bothAdvise }
+module.exports = { assertBothGrant, assertBothAdvise }

@@ -17,7 +17,7 @@ const {
 } = require('../../helpers/quorlock')
 const { sleep } = require('../../../testbed/wait')
 const { SERVICES, startService } = require('./services')
-const { bothAdvise, bothGrant } = require('./diagnosis')
+const { assertBothAdvise, assertBothGrant } = require('./diagnosis')
 
 useLongNodeTimeout()
 
@@ -31,10 +31,10 @@ describe('managed services', { concurrency: 2 }, () => {
 
       if (service.certificate) {
         const withoutTls = url.replace('rediss:', 'redis:').split('?')[0]
-        await bothAdvise(t, [withoutTls], keyPrefix, /uses TLS: write rediss:\/\//)
+        await assertBothAdvise(t, [withoutTls], keyPrefix, /uses TLS: write rediss:\/\//)
       }
-      if (service.sharded) await bothAdvise(t, [url], '', /hash tag.*'\{locks\}:'/)
-      const screen = await bothGrant(t, [url], keyPrefix)
+      if (service.sharded) await assertBothAdvise(t, [url], '', /hash tag.*'\{locks\}:'/)
+      const screen = await assertBothGrant(t, [url], keyPrefix)
 
       const polls = Boolean(service.unknown?.includes('HELLO 3'))
       assert.equal(/so they poll/.test(screen), polls, screen)
@@ -56,7 +56,7 @@ describe('managed services', { concurrency: 2 }, () => {
   test('plain locks work, and waiters poll, on an imitation of ElastiCache Serverless that forbids TIME in scripts', async (t) => {
     const service = { ...SERVICES['ElastiCache Serverless'], notInScripts: ['INFO', 'TIME'] }
     const { url, keyPrefix } = await startService(t, service)
-    const screen = await bothGrant(t, [url], keyPrefix)
+    const screen = await assertBothGrant(t, [url], keyPrefix)
     assert.match(screen, /so they poll: .*not allowed from script/)
     assert.match(screen, /refuses fenced locks .* shared locks need TIME too: .*not allowed from script/)
 

@@ -7,19 +7,19 @@ const { describe, test } = require('node:test')
 const { useCluster } = require('../../../testbed/cluster')
 const { connectRedlock, connectAllNodes, uniqueKey, FallbackLock } = require('../api/quorlock')
 const { waitFor, sleep } = require('../../../testbed/wait')
-const { messages } = require('./helpers')
+const { recordMessages } = require('./helpers')
 
-const outcomes = (got) => got.map(({ outcome }) => outcome)
+const outcomes = (messages) => messages.map(({ outcome }) => outcome)
 
 describe('quorlock:acquire', () => {
   const cluster = useCluster(3)
 
   test('the quorlock:acquire message of a granted lock has its key, TTL, attempts and waiting time', async (t) => {
     const redlock = await connectRedlock(t, cluster.urls)
-    const got = messages(t, 'quorlock:acquire', redlock)
+    const messages = recordMessages(t, 'quorlock:acquire', redlock)
     const keys = [uniqueKey(), uniqueKey()]
     const first = await redlock.acquire(keys, 5000)
-    assert.equal(got.length, 1, 'the message comes before the caller goes on')
+    assert.equal(messages.length, 1, 'the message comes before the caller goes on')
     const since = performance.now()
     const second = redlock.acquire(keys[0], 4000, { wait: 20_000 })
     await waitFor(() => redlock.stats().waiting === 1)
@@ -28,46 +28,49 @@ describe('quorlock:acquire', () => {
     await (await second).release()
     const whole = performance.now() - since
 
-    assert.deepEqual(got[0].key, keys)
-    assert.ok(Object.isFrozen(got[0].key))
-    assert.deepEqual([got[0].ttl, got[0].outcome, got[0].attempts, got[0].degraded], [5000, 'acquired', 1, false])
-    assert.equal(got[1].key, keys[0])
-    assert.ok(got[1].waited >= 55 && got[1].waited <= whole, `${got[1].waited} of ${whole}`)
-    assert.equal(got.length, 2)
+    assert.deepEqual(messages[0].key, keys)
+    assert.ok(Object.isFrozen(messages[0].key))
+    assert.deepEqual(
+      [messages[0].ttl, messages[0].outcome, messages[0].attempts, messages[0].degraded],
+      [5000, 'acquired', 1, false],
+    )
+    assert.equal(messages[1].key, keys[0])
+    assert.ok(messages[1].waited >= 55 && messages[1].waited <= whole, `${messages[1].waited} of ${whole}`)
+    assert.equal(messages.length, 2)
   })
 
   test("the quorlock:acquire outcome for a taken key is 'contended' if the call throws, and 'skipped' for the try methods", async (t) => {
     const redlock = await connectRedlock(t, cluster.urls)
     const key = uniqueKey()
     const holder = await redlock.acquire(key, 20_000)
-    const got = messages(t, 'quorlock:acquire', redlock)
+    const messages = recordMessages(t, 'quorlock:acquire', redlock)
     const error = await redlock.acquire(key, 1000, { retryCount: 1, retryDelay: 1 }).catch((reason) => reason)
-    assert.equal(got[0].attempts, error.attempts)
-    assert.ok(got[0].attempts >= 1)
-    assert.equal(got[0].holder, holder.id)
+    assert.equal(messages[0].attempts, error.attempts)
+    assert.ok(messages[0].attempts >= 1)
+    assert.equal(messages[0].holder, holder.id)
     assert.equal(await redlock.tryAcquire(key, 1000), null)
     await assert.rejects(
       redlock.withLock(key, 1000, () => {}, { wait: 0 }),
       { code: 'ERR_LOCK_CONTENDED' },
     )
     assert.equal(await redlock.createLock(key).tryAcquire(), false)
-    assert.deepEqual(outcomes(got.splice(0)), ['contended', 'skipped', 'contended', 'skipped'])
+    assert.deepEqual(outcomes(messages.splice(0)), ['contended', 'skipped', 'contended', 'skipped'])
 
     assert.equal(await redlock.tryWithLock(key, 1000, assert.fail, { wait: 0 }), undefined)
     assert.equal(await new FallbackLock(redlock, 'local').tryWithLock(key, 1000, assert.fail, { wait: 0 }), undefined)
-    assert.deepEqual(outcomes(got), ['skipped', 'skipped'])
-    assert.equal(got[0].holder, holder.id)
+    assert.deepEqual(outcomes(messages), ['skipped', 'skipped'])
+    assert.equal(messages[0].holder, holder.id)
   })
 
   test('the quorlock:acquire message says whether the lock is shared', async (t) => {
     const redlock = await connectRedlock(t, cluster.urls, { fencing: false })
-    const got = messages(t, 'quorlock:acquire', redlock)
+    const messages = recordMessages(t, 'quorlock:acquire', redlock)
     const key = uniqueKey()
     await (await redlock.acquire(key, 1000, { shared: true })).release()
     await redlock.withLock(key, 1000, () => {}, { shared: true })
     await redlock.withLock(key, 1000, () => {})
     assert.deepEqual(
-      got.map(({ limit, shared }) => [limit, shared]),
+      messages.map(({ limit, shared }) => [limit, shared]),
       [
         [1, true],
         [1, true],
@@ -96,7 +99,7 @@ describe('quorlock:release, quorlock:lost', () => {
   test('quorlock:release is published once per lock, with its id and the time for which it was held', async (t) => {
     const redlock = await connectRedlock(t, cluster.urls)
     const before = await redlock.acquire(uniqueKey(), 5000)
-    const got = messages(t, 'quorlock:release', redlock)
+    const messages = recordMessages(t, 'quorlock:release', redlock)
     const key = uniqueKey()
     const since = performance.now()
     const lock = await redlock.acquire(key, 5000)
@@ -104,38 +107,38 @@ describe('quorlock:release, quorlock:lost', () => {
     const answers = [lock.release(), lock.release()]
     const whole = performance.now() - since
     await Promise.all(answers)
-    assert.equal(got.length, 1, 'once for each handle')
-    assert.deepEqual([got[0].key, got[0].id, got[0].outcome], [key, lock.id, 'released'])
-    assert.ok(got[0].held >= 35 && got[0].held <= whole, `${got[0].held} of ${whole}`)
+    assert.equal(messages.length, 1, 'once for each handle')
+    assert.deepEqual([messages[0].key, messages[0].id, messages[0].outcome], [key, lock.id, 'released'])
+    assert.ok(messages[0].held >= 35 && messages[0].held <= whole, `${messages[0].held} of ${whole}`)
     await before.release()
-    assert.equal(got[1].held, undefined, 'nobody listened when it was granted')
+    assert.equal(messages[1].held, undefined, 'nobody listened when it was granted')
   })
 
   test("the quorlock:lost channel reports the same losses and reasons as the 'lost' event", async (t) => {
     const redlock = await connectAllNodes(t, cluster.urls)
-    const got = messages(t, 'quorlock:lost', redlock)
+    const messages = recordMessages(t, 'quorlock:lost', redlock)
     const events = []
     redlock.on('lost', (event) => events.push(event))
     const [gone, expired, closed] = [uniqueKey('gone'), uniqueKey('expired'), uniqueKey('closed')]
     const held = await redlock.acquire(closed, 60_000)
     await redlock.acquire(expired, 200)
-    await waitFor(() => got.length === 1)
+    await waitFor(() => messages.length === 1)
     await redlock.acquire(gone, 3000, { renew: true })
     await cluster.all('DEL', gone)
-    await waitFor(() => got.length === 2)
+    await waitFor(() => messages.length === 2)
     await redlock.close({ timeout: 0 })
     assert.deepEqual(
-      got.map(({ key, reason }) => [key, reason]),
+      messages.map(({ key, reason }) => [key, reason]),
       [
         [expired, 'expired'],
         [gone, 'gone'],
         [closed, 'closed'],
       ],
     )
-    assert.equal(got[2].id, held.id)
+    assert.equal(messages[2].id, held.id)
     assert.deepEqual(
       events,
-      got.map(({ key, id, reason }) => ({ key, id, reason })),
+      messages.map(({ key, id, reason }) => ({ key, id, reason })),
     )
   })
 })
@@ -146,20 +149,20 @@ describe('quorlock:node', () => {
   test('the quorlock:node channel reports a restarting node as down, then quarantined, then up', async (t) => {
     // A restarted node does not vote for maxTtl and a second. On a slow machine, the test sees that, too.
     const redlock = await connectAllNodes(t, cluster.urls, { maxTtl: 5000, restartGuard: 'observed' })
-    const got = messages(t, 'quorlock:node', redlock)
+    const messages = recordMessages(t, 'quorlock:node', redlock)
     const [server] = cluster.servers
     const { name } = redlock.stats().nodes[0]
     await server.kill()
-    await waitFor(() => got.length >= 1)
-    assert.deepEqual([got[0].node, got[0].state], [name, 'down'])
-    assert.equal(got[0].error.code, 'CONNECT')
+    await waitFor(() => messages.length >= 1)
+    assert.deepEqual([messages[0].node, messages[0].state], [name, 'down'])
+    assert.equal(messages[0].error.code, 'CONNECT')
     await server.launch()
-    await waitFor(() => got.at(-1).state === 'up', { deadline: 60_000 })
+    await waitFor(() => messages.at(-1).state === 'up', { deadline: 60_000 })
     assert.deepEqual(
-      got.map(({ state }) => state),
+      messages.map(({ state }) => state),
       ['down', 'quarantined', 'up'],
     )
-    assert.equal(got[1].error.code, 'QUARANTINED')
-    assert.equal(got[2].error, undefined)
+    assert.equal(messages[1].error.code, 'QUARANTINED')
+    assert.equal(messages[2].error, undefined)
   })
 })

@@ -5,7 +5,7 @@ const client = require('prom-client')
 const { observeWithProm } = require('../../../dist/metrics')
 
 /** The messages on `channel` about `redlock`, while test `t` runs. */
-function messages(t, channel, redlock) {
+function recordMessages(t, channel, redlock) {
   const got = []
   const subscriber = (message, name) => {
     if (message.redlock === redlock) got.push({ ...message, name })
@@ -16,7 +16,7 @@ function messages(t, channel, redlock) {
 }
 
 /** The value of one series of a prom-client registry; undefined when there is none. */
-async function series(register, name, labels) {
+async function readSeries(register, name, labels) {
   for (const metric of await register.getMetricsAsJSON()) {
     for (const { metricName = metric.name, labels: has, value } of metric.values) {
       if (metricName === name && Object.entries(labels).every(([label, wanted]) => has[label] === wanted)) return value
@@ -33,8 +33,8 @@ function observe(t, options) {
   return {
     register,
     stop: observation.stop,
-    readMetric: (name, labels = {}) => series(register, `quorlock_${name}`, labels),
+    readMetric: (name, labels = {}) => readSeries(register, `quorlock_${name}`, labels),
   }
 }
 
-module.exports = { messages, series, observe }
+module.exports = { recordMessages, readSeries, observe }

@@ -124,7 +124,7 @@ test('OpenTelemetry and prom-client export the same metric names and labels to P
 })
 
 test('an OpenTelemetry instrument that throws causes one warning, and does not fail the lock call', async (t) => {
-  const told = captureWarnings(t, 'METRICS')
+  const warnings = captureWarnings(t, 'METRICS')
   const redlock = createRedlock(t, 'memory')
   const { meter } = makeMeter(t)
   const createHistogram = () => ({
@@ -135,8 +135,8 @@ test('an OpenTelemetry instrument that throws causes one warning, and does not f
   const broken = Object.assign(Object.create(meter), { createHistogram })
   observe(t, { redlock, meter: broken })
   assert.equal(await redlock.withLock('a', 1000, () => 7), 7)
-  await waitFor(() => told.length > 0)
-  assert.deepEqual(told, ['a metric could not be recorded: out of order. This is shown once'])
+  await waitFor(() => warnings.length > 0)
+  assert.deepEqual(warnings, ['a metric could not be recorded: out of order. This is shown once'])
 })
 
 test('stop() ends the recording of OpenTelemetry metrics, and the same meter can be used again', async (t) => {

@@ -8,12 +8,12 @@ const { describe, test } = require('node:test')
 const client = require('prom-client')
 const { observeWithProm } = require('../../../dist/metrics')
 const { RECORDED_METRICS, SAMPLED_METRICS } = require('../../../dist/metrics/definitions')
-const { nowhere } = require('../fallback/unreachable-nodes')
+const { getUnreachableUrls } = require('../fallback/unreachable-nodes')
 const { useCluster } = require('../../../testbed/cluster')
 const { createRedlock, connectRedlock, connectAllNodes, uniqueKey, FallbackLock } = require('../api/quorlock')
 const { waitFor } = require('../../../testbed/wait')
 const { captureWarnings } = require('../../helpers/warnings')
-const { observe, series } = require('./helpers')
+const { observe, readSeries } = require('./helpers')
 
 describe('observeWithProm', () => {
   const cluster = useCluster(3)
@@ -50,7 +50,7 @@ describe('observeWithProm', () => {
   })
 
   test('the Prometheus metrics count calls that found no quorum and calls that the fallback served', async (t) => {
-    const strict = createRedlock(t, await nowhere())
+    const strict = createRedlock(t, await getUnreachableUrls())
     const redlock = new FallbackLock(strict, 'local')
     const { readMetric } = observe(t, { redlock })
     const count = (outcome) => readMetric('acquire_seconds_count', { outcome })
@@ -155,7 +155,7 @@ describe('observeWithProm', () => {
 })
 
 test('the Prometheus series that alerts rely on exist before the first failure, even with keyClass', async (t) => {
-  const redlock = createRedlock(t, await nowhere())
+  const redlock = createRedlock(t, await getUnreachableUrls())
   const { readMetric } = observe(t, { redlock, keyClass: () => 'order' })
   const failed = (outcome) => readMetric('acquire_seconds_count', { outcome })
   assert.deepEqual([await failed('unavailable'), await failed('foreign')], [0, 0])
@@ -193,11 +193,11 @@ describe('several observations with prom-client', () => {
     const register = new client.Registry()
     const [redlock, other] = [createRedlock(t, 'memory:a'), createRedlock(t, 'memory:b')]
     observe(t, { register, redlock })
-    const refused = (options, message) =>
+    const assertRefused = (options, message) =>
       assert.throws(() => observeWithProm({ client, register, ...options }), { code: 'ERR_QUORLOCK_OBSERVED', message })
-    refused({ redlock }, /"default" is observed in this registry; stop\(\) that first/)
-    refused({ redlock, name: 'again' }, /"default" is observed/)
-    refused({ redlock: other }, /another instance called "default".*name/)
+    assertRefused({ redlock }, /"default" is observed in this registry; stop\(\) that first/)
+    assertRefused({ redlock, name: 'again' }, /"default" is observed/)
+    assertRefused({ redlock: other }, /another instance called "default".*name/)
     observe(t, { register, redlock: other, name: 'other' })
     observe(t, { redlock })
   })
@@ -226,7 +226,7 @@ test('metrics aggregated over cluster workers sum the held locks, keep the oldes
   })
   const register = client.AggregatorRegistry.aggregate(await Promise.all(workers))
   const samples = ['locks_held', 'oldest_lock_seconds', 'node_up'].map((name) =>
-    series(register, `quorlock_${name}`, {}),
+    readSeries(register, `quorlock_${name}`, {}),
   )
   assert.deepEqual(await Promise.all(samples), [2, 5, 0])
 })
@@ -249,15 +249,15 @@ test('observeWithProm() throws on invalid options without registering any metric
 })
 
 test('key classes beyond the first 100 are counted as "other", with one warning that does not reveal the key', async (t) => {
-  const told = captureWarnings(t, 'KEY_CLASS')
+  const warnings = captureWarnings(t, 'KEY_CLASS')
   const redlock = createRedlock(t, 'memory')
   const { readMetric } = observe(t, { redlock, keyClass: (key) => (key === 'secret' ? undefined : key) })
   await redlock.withLock('secret', 1000, () => {})
   for (let i = 0; i < 103; i += 1) await redlock.withLock(`key:${i}`, 1000, () => {})
   const acquired = (name) => readMetric('acquire_seconds_count', { outcome: 'acquired', key_class: name })
   assert.deepEqual([await acquired('key:99'), await acquired('key:100'), await acquired('other')], [1, undefined, 4])
-  await waitFor(() => told.length === 1)
-  assert.doesNotMatch(told[0], /secret/)
+  await waitFor(() => warnings.length === 1)
+  assert.doesNotMatch(warnings[0], /secret/)
 })
 
 const ALL_METRICS = [...Object.values(RECORDED_METRICS), ...SAMPLED_METRICS]
@@ -285,10 +285,10 @@ test('the dashboard and the alerts only query metrics and labels that exist', ()
   const alerts = read('lib', 'metrics', 'alerts.yml').split('- alert:').slice(1)
   assert.ok(panels.length > 10 && alerts.length > 3)
   for (const expr of [...panels.map(({ expr }) => expr), ...alerts]) {
-    const asked = expr.match(/quorlock_\w+/g) ?? []
+    const queried = expr.match(/quorlock_\w+/g) ?? []
     const labels = [...expr.matchAll(/by \(([^)]+)\)/g)].flatMap(([, list]) => list.split(/, */))
-    for (const name of asked) assert.ok(names.has(name), `${name} in ${expr}`)
-    const known = [...asked.flatMap((name) => names.get(name)), 'job', 'instance']
+    for (const name of queried) assert.ok(names.has(name), `${name} in ${expr}`)
+    const known = [...queried.flatMap((name) => names.get(name)), 'job', 'instance']
     for (const label of labels) assert.ok(known.includes(label), `${label} in ${expr}`)
   }
 })

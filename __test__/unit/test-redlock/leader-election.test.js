@@ -11,7 +11,7 @@ const { createDeferred, open, openWithFallback, outcome } = require('./helpers')
 const TTL = 30_000
 
 /** Campaigns, and records the lock of each term. By default, a term lasts until its signal aborts. */
-function candidate(redlock, options, lead = ({ signal }) => once(signal, 'abort')) {
+function startCandidate(redlock, options, lead = ({ signal }) => once(signal, 'abort')) {
   const terms = []
   const record = (lock) => {
     terms.push(lock)
@@ -23,9 +23,9 @@ function candidate(redlock, options, lead = ({ signal }) => once(signal, 'abort'
 test("runAsLeader() keeps a leader beyond maxHold, and another process takes over when the leader's function returns", async (t) => {
   const redlock = open(t, { maxHold: 60_000 })
   const work = createDeferred()
-  const first = candidate(redlock, {}, () => work.promise)
+  const first = startCandidate(redlock, {}, () => work.promise)
   await redlock.settled()
-  const second = candidate(open(t, { with: redlock }))
+  const second = startCandidate(open(t, { with: redlock }))
   await redlock.advance(300_000)
   assert.deepEqual([first.terms.length, first.terms[0].isHeld, second.terms.length], [1, true, 0])
 
@@ -39,9 +39,9 @@ for (const how of ['signal', 'close']) {
     const redlock = open(t)
     const stop = new AbortController()
     const cleanUp = createDeferred()
-    const leader = candidate(redlock, { signal: stop.signal }, () => cleanUp.promise)
+    const leader = startCandidate(redlock, { signal: stop.signal }, () => cleanUp.promise)
     await redlock.settled()
-    const follower = candidate(redlock, { signal: stop.signal })
+    const follower = startCandidate(redlock, { signal: stop.signal })
 
     if (how === 'signal') stop.abort()
     else redlock.close({ timeout: 10 * TTL })
@@ -69,7 +69,7 @@ for (const [name, react] of Object.entries(REACTIONS)) {
   test(`after a lost lock, runAsLeader() waits until the leader's function ${name}, and then campaigns again`, async (t) => {
     const redlock = open(t)
     const cleanUp = createDeferred()
-    const { terms, end } = candidate(redlock, {}, async (lock) => {
+    const { terms, end } = startCandidate(redlock, {}, async (lock) => {
       await once(lock.signal, 'abort')
       await cleanUp.promise
       await react(lock)
@@ -87,9 +87,9 @@ for (const [name, react] of Object.entries(REACTIONS)) {
 
 test('a leader that releases its lock resigns, and its signal aborts before another process takes over', async (t) => {
   const redlock = open(t)
-  const first = candidate(redlock)
+  const first = startCandidate(redlock)
   await redlock.settled()
-  const second = candidate(open(t, { with: redlock }))
+  const second = startCandidate(open(t, { with: redlock }))
 
   first.terms[0].release()
   assert.equal(first.terms[0].signal.reason.reason, 'released')
@@ -100,7 +100,7 @@ test('a leader that releases its lock resigns, and its signal aborts before anot
 test("runAsLeader() rejects and stops campaigning if the leader's function throws its own error, even after a lost lock", async (t) => {
   const redlock = open(t)
   const error = new Error('a bug')
-  const { end } = candidate(redlock, {}, ({ signal }) => once(signal, 'abort').then(() => Promise.reject(error)))
+  const { end } = startCandidate(redlock, {}, ({ signal }) => once(signal, 'abort').then(() => Promise.reject(error)))
   await redlock.settled()
   await redlock.loseLock('leader')
   await redlock.advance(TTL)
@@ -112,9 +112,9 @@ test("when a leader's function throws, its signal aborts before another process 
   const redlock = open(t)
   const work = createDeferred()
   const error = new Error('a bug')
-  const first = candidate(redlock, {}, () => work.promise.then(() => Promise.reject(error)))
+  const first = startCandidate(redlock, {}, () => work.promise.then(() => Promise.reject(error)))
   await redlock.settled()
-  const second = candidate(open(t, { with: redlock }))
+  const second = startCandidate(open(t, { with: redlock }))
 
   let termsAtAbort
   first.terms[0].signal.addEventListener('abort', () => {
@@ -128,7 +128,7 @@ test("when a leader's function throws, its signal aborts before another process 
 test('runAsLeader() elects no leader during an outage, even with a fallback, and elects one when the nodes recover', async (t) => {
   const { nodes, redlock } = openWithFallback(t, 'local')
   await nodes.failNodes(2)
-  const { terms, end } = candidate(redlock)
+  const { terms, end } = startCandidate(redlock)
   await nodes.advance(120_000)
   assert.deepEqual([terms, end.state], [[], 'pending'])
 

@@ -21,15 +21,15 @@ test('a TestRedlock with five nodes grants locks with two nodes down, but not wi
 test('a TestRedlock emits one nodeDown or nodeUp event each time a node changes state', async (t) => {
   const redlock = open(t)
   await redlock.settled()
-  const told = []
-  redlock.on('nodeDown', ({ node, error }) => told.push(`${node} down ${error.code}`))
-  redlock.on('nodeUp', ({ node }) => told.push(`${node} up`))
+  const events = []
+  redlock.on('nodeDown', ({ node, error }) => events.push(`${node} down ${error.code}`))
+  redlock.on('nodeUp', ({ node }) => events.push(`${node} up`))
   await redlock.failNodes(2)
   await redlock.failNodes(2)
   assert.deepEqual(states(redlock), ['node-0 down', 'node-1 down', 'node-2 up'])
   await redlock.failNodes(1)
   await redlock.failNodes(0)
-  assert.deepEqual(told, ['node-0 down CONNECT', 'node-1 down CONNECT', 'node-1 up', 'node-0 up'])
+  assert.deepEqual(events, ['node-0 down CONNECT', 'node-1 down CONNECT', 'node-1 up', 'node-0 up'])
 })
 
 test('a call waiting on a TestRedlock in an outage gets the lock when the nodes recover, unless its wait ends first', async (t) => {

@@ -40,11 +40,11 @@ test('a lock of a TestRedlock expires when its validity ends, and not a millisec
 
 test('a single TestRedlock.advance() lets waiting code run after each lock expiry along the way', async (t) => {
   const redlock = open(t)
-  const told = []
+  const acquisitions = []
   const worker = async (name, ttl) => {
     for (let i = 0; i < 3; i += 1) {
       const lock = await redlock.acquire('key', ttl)
-      told.push(`${name} ${i}`)
+      acquisitions.push(`${name} ${i}`)
       await new Promise((resolve) => lock.signal.addEventListener('abort', resolve))
       await lock.release()
     }
@@ -52,7 +52,7 @@ test('a single TestRedlock.advance() lets waiting code run after each lock expir
   const workers = Promise.all([worker('a', 100), worker('b', 200)])
   await redlock.advance(2000)
   await workers
-  assert.deepEqual(told, ['a 0', 'b 0', 'a 1', 'b 1', 'a 2', 'b 2'])
+  assert.deepEqual(acquisitions, ['a 0', 'b 0', 'a 1', 'b 1', 'a 2', 'b 2'])
 })
 
 test('a withLock() callback can call TestRedlock.advance(), and its lock is renewed meanwhile', async (t) => {

@@ -13,7 +13,7 @@ const { waitFor } = require('../../../../testbed/wait')
 
 module.exports = (backend) => {
   /** Creates a batch function whose callers wait until `releaseHolder` is called. `batches` records the items of each run. */
-  async function held(t, work = (items) => items, options = {}) {
+  async function createBlockedBatch(t, work = (items) => items, options = {}) {
     const redlock = createRedlock(t, backend.nodes)
     const key = uniqueKey()
     const batches = []
@@ -24,18 +24,18 @@ module.exports = (backend) => {
     }
     const call = redlock.batch(key, 20_000, serve, { wait: 60_000, ...options })
     const holder = await redlock.acquire(key, 20_000)
-    const waiting = (count) => waitFor(() => redlock.stats().waiting === count)
-    return { redlock, key, call, batches, waiting, go: () => holder.release() }
+    const waitForCallers = (count) => waitFor(() => redlock.stats().waiting === count)
+    return { redlock, key, call, batches, waitForCallers, releaseHolder: () => holder.release() }
   }
 
   test('one batch serves all callers that wait for a key, and each caller gets its own result or error', async (t) => {
     const foreign = vm.runInNewContext('new Error("of another realm")')
     const results = ['first', new RangeError('sold out'), undefined, foreign]
     const work = () => [...results, Promise.reject(new Error('late')), Promise.resolve('sixth')]
-    const { call, batches, waiting, go } = await held(t, work)
+    const { call, batches, waitForCallers, releaseHolder } = await createBlockedBatch(t, work)
     const answers = Promise.allSettled([1, 2, 3, 4, 5, 6].map((item) => call(item)))
-    await waiting(6)
-    go()
+    await waitForCallers(6)
+    releaseHolder()
     const seen = (await answers).map(({ status, value, reason }) => (status === 'fulfilled' ? value : reason.message))
     assert.deepEqual(seen, ['first', 'sold out', undefined, 'of another realm', 'late', 'sixth'])
     assert.deepEqual(batches, [[1, 2, 3, 4, 5, 6]])
@@ -45,8 +45,8 @@ module.exports = (backend) => {
     const redlock = createRedlock(t, backend.nodes)
     let lock
     let finish
-    const work = (items, its) => {
-      lock = its
+    const work = (items, granted) => {
+      lock = granted
       return items.map(() => new Promise((resolve) => (finish = resolve)))
     }
     const answer = redlock.batch(uniqueKey(), 20_000, work)(1)
@@ -58,10 +58,10 @@ module.exports = (backend) => {
   })
 
   test('one batch serves at most `max` callers, in the order in which they called', async (t) => {
-    const { call, batches, waiting, go } = await held(t, undefined, { max: 2 })
+    const { call, batches, waitForCallers, releaseHolder } = await createBlockedBatch(t, undefined, { max: 2 })
     const answers = Promise.all([1, 2, 3, 4, 5].map((item) => call(item)))
-    await waiting(5)
-    go()
+    await waitForCallers(5)
+    releaseHolder()
     assert.deepEqual(await answers, [1, 2, 3, 4, 5])
     assert.deepEqual(batches, [[1, 2], [3, 4], [5]])
   })
@@ -77,17 +77,17 @@ module.exports = (backend) => {
   })
 
   test('a batch leaves out a caller whose signal aborts, even the first one, and still serves the others', async (t) => {
-    const { call, batches, waiting, go } = await held(t)
+    const { call, batches, waitForCallers, releaseHolder } = await createBlockedBatch(t)
     const controller = new AbortController()
     const gone = new Error('gone')
     const isGone = (error) => error === gone
     const left = assert.rejects(call(1, { signal: controller.signal }), isGone)
     const rest = Promise.all([call(2), call(3)])
-    await waiting(3)
+    await waitForCallers(3)
     controller.abort(gone)
     await left
     await assert.rejects(call(4, { signal: controller.signal }), isGone)
-    go()
+    releaseHolder()
     await rest
     assert.deepEqual(batches, [[2, 3]])
   })
@@ -98,19 +98,19 @@ module.exports = (backend) => {
       controller.abort()
       return items
     }
-    const { call, waiting, go } = await held(t, work)
+    const { call, waitForCallers, releaseHolder } = await createBlockedBatch(t, work)
     const answers = Promise.all([1, 2].map((item) => call(item, { signal: controller.signal })))
-    await waiting(2)
-    go()
+    await waitForCallers(2)
+    releaseHolder()
     assert.deepEqual(await answers, [1, 2])
   })
 
   test('a caller of batch() whose wait runs out is rejected, while a caller with a longer wait is still served', async (t) => {
-    const { call, batches, waiting, go } = await held(t)
+    const { call, batches, waitForCallers, releaseHolder } = await createBlockedBatch(t)
     const longWaiter = call(1, { wait: undefined })
     await assert.rejects(call(2, { wait: 0 }), { code: 'ERR_LOCK_CONTENDED' })
-    await waiting(1)
-    go()
+    await waitForCallers(1)
+    releaseHolder()
     assert.equal(await longWaiter, 1)
     assert.deepEqual(batches, [[1]])
   })
@@ -125,10 +125,10 @@ module.exports = (backend) => {
       [() => 'sold', { code: 'ERR_INVALID_ARG_VALUE' }],
       [() => undefined, { code: 'ERR_INVALID_ARG_VALUE' }],
     ]) {
-      const { redlock, call, waiting, go } = await held(t, work)
+      const { redlock, call, waitForCallers, releaseHolder } = await createBlockedBatch(t, work)
       const answers = [call(1), call(2)].map((answer) => assert.rejects(answer, expected))
-      await waiting(2)
-      go()
+      await waitForCallers(2)
+      releaseHolder()
       await Promise.all(answers)
       await waitFor(() => redlock.stats().held === 0)
     }
@@ -139,10 +139,10 @@ module.exports = (backend) => {
       await waitFor(() => signal.aborted)
       return items.map((item) => (item === 1 ? 'done before' : signal.reason))
     }
-    const { redlock, call, batches, waiting, go } = await held(t, untilLost)
+    const { redlock, call, batches, waitForCallers, releaseHolder } = await createBlockedBatch(t, untilLost)
     const answers = Promise.allSettled([call(1), call(2)])
-    await waiting(2)
-    go()
+    await waitForCallers(2)
+    releaseHolder()
     await waitFor(() => batches.length === 1)
     await redlock.close({ timeout: 0 })
     const [first, second] = await answers
@@ -160,14 +160,16 @@ module.exports = (backend) => {
   })
 
   test('batch() publishes one quorlock:acquire message per caller, with the id of the lock that served the caller', async (t) => {
-    const { redlock, call, waiting, go } = await held(t, (items, { id }) => items.map(() => id))
+    const { redlock, call, waitForCallers, releaseHolder } = await createBlockedBatch(t, (items, { id }) =>
+      items.map(() => id),
+    )
     const messages = []
     const note = (message) => message.redlock === redlock && messages.push(message)
     subscribe('quorlock:acquire', note)
     t.after(() => unsubscribe('quorlock:acquire', note))
     const answers = Promise.all([call(1), call(2), call(3)])
-    await waiting(3)
-    go()
+    await waitForCallers(3)
+    releaseHolder()
     const ids = await answers
     await waitFor(() => messages.length === 3)
     assert.deepEqual(

@@ -115,14 +115,15 @@ module.exports = (backend) => {
     const redlock = createRedlock(t, backend.nodes, WAIT)
     const key = uniqueKey()
     const lock = await redlock.acquire(key, 20_000)
-    const refused = async (options) => {
+    const timeRefusal = async (options) => {
       const { value, error, ms } = await measureCall(() => redlock.tryAcquire(key, 20_000, options))
       assert.equal(value, null, String(error))
       return ms
     }
-    for (const options of [undefined, {}, { retryDelay: 20 }, { wait: 0 }]) assert.ok((await refused(options)) < 15_000)
-    assert.ok((await refused({ wait: 300 })) >= 295)
-    assert.ok((await refused({ retryCount: 1, retryDelay: 300 })) >= 295)
+    for (const options of [undefined, {}, { retryDelay: 20 }, { wait: 0 }])
+      assert.ok((await timeRefusal(options)) < 15_000)
+    assert.ok((await timeRefusal({ wait: 300 })) >= 295)
+    assert.ok((await timeRefusal({ retryCount: 1, retryDelay: 300 })) >= 295)
     const waiting = redlock.tryAcquire(key, 20_000, WAIT)
     await waitFor(() => redlock.stats().waiting === 1)
     await lock.release()
@@ -167,14 +168,14 @@ module.exports = (backend) => {
     const heard = []
     const listener = ({ key }) => heard.push(key)
     redlock.on('lost', listener).once('lost', () => heard.push('once'))
-    const expires = async (key) => {
+    const acquireAndLetExpire = async (key) => {
       const lock = await redlock.acquire(key, 100)
       await waitFor(() => lock.signal.aborted)
     }
-    await expires('first')
-    await expires('second')
+    await acquireAndLetExpire('first')
+    await acquireAndLetExpire('second')
     redlock.off('lost', listener)
-    await expires('third')
+    await acquireAndLetExpire('third')
     assert.deepEqual(heard, ['first', 'once', 'second'])
   })
 
@@ -230,10 +231,10 @@ module.exports = (backend) => {
     const other = await connectAllNodes(t, backend.nodes)
     const key = uniqueKey()
     const lock = await redlock.acquire(key, 60_000)
-    for (const asked of [redlock, other]) {
+    for (const instance of [redlock, other]) {
       // A quorum of the nodes is enough for the grant. The others store the key later.
-      await waitFor(async () => (await asked.inspectLock(key)).every((node) => node.held))
-      for (const node of await asked.inspectLock(key)) {
+      await waitFor(async () => (await instance.inspectLock(key)).every((node) => node.held))
+      for (const node of await instance.inspectLock(key)) {
         assert.equal(node.id, lock.id)
         assert.ok(node.remaining > 40_000 && node.remaining <= 60_050, String(node.remaining))
       }
@@ -368,7 +369,7 @@ module.exports = (backend) => {
     const running = redlock.withLock(held, 2000, () => new Promise((resolve) => (finish = resolve)))
     const waiting = measureCall(() => redlock.acquire(taken, 5000, WAIT))
     await waitFor(() => finish && redlock.stats().waiting === 1)
-    const refusesCalls = async () => {
+    const assertRejectsCalls = async () => {
       for (const call of [
         () => redlock.acquire(taken, 5000),
         () => redlock.tryAcquire(taken, 5000),
@@ -382,7 +383,7 @@ module.exports = (backend) => {
     }
     redlock[Symbol.for('quorlock.drain')]()
     assert.ok((await waiting).error instanceof RedlockClosedError)
-    await refusesCalls()
+    await assertRejectsCalls()
     const { extended } = redlock.stats()
     const closing = redlock.close({ timeout: 60_000 })
     await waitFor(() => redlock.stats().extended > extended + 1, { what: 'renewals during close()' })
@@ -390,7 +391,7 @@ module.exports = (backend) => {
     finish('done')
     assert.equal(await running, 'done')
     await closing
-    await refusesCalls()
+    await assertRejectsCalls()
     assert.ok(redlock.stats().nodes.every((node) => node.state === 'closed'))
     assert.deepEqual(redlock.heldLocks(), [])
   })

@@ -70,9 +70,9 @@ module.exports = (backend) => {
 
   test('a lock from createLock() ends up released if release() is called while tryAcquire() is pending', async (t) => {
     const lock = createRedlock(t, backend.nodes).createLock(uniqueKey())
-    const asked = lock.tryAcquire()
+    const acquiring = lock.tryAcquire()
     await lock.release()
-    assert.equal(await asked, true)
+    assert.equal(await acquiring, true)
     assert.equal(lock.isHeld, false)
   })
 

@@ -85,11 +85,11 @@ module.exports = (backend) => {
     const redlock = await connectAllNodes(t, backend.nodes)
     const key = uniqueKey()
     const id = '0197a3c5d2e07f4e8a92d3c4b5a69788'
-    const refusal = async (value) => {
+    const getRefusal = async (value) => {
       await backend.all('SET', key, value, 'PX', '20000')
       return redlock.acquire(key, 20_000, { wait: 0 }).catch((reason) => reason)
     }
-    const { message, votes } = await refusal(`${id} orders@pod-7f9c:17`)
+    const { message, votes } = await getRefusal(`${id} orders@pod-7f9c:17`)
     assert.deepEqual(
       [...new Set(votes.map(({ holder, heldBy }) => `${holder} ${heldBy}`))],
       [`${id} orders@pod-7f9c:17`],
@@ -97,7 +97,7 @@ module.exports = (backend) => {
     const next = redlock.stats().nodes.length === 1 ? 'after' : 'on' // with a single node, the message does not count nodes
     assert.match(message, new RegExp(`: held by orders@pod-7f9c:17 for \\d+\\.\\d s ${next} `))
     assert.match(
-      (await refusal(id)).message,
+      (await getRefusal(id)).message,
       new RegExp(`: held by another caller ${next} .*refused, held by b5a69788 for another \\d+ ms`),
       'another library',
     )
@@ -133,22 +133,22 @@ module.exports = (backend) => {
   test('the error for a contended multi-key lock names the key that is taken', async (t) => {
     const redlock = await connectAllNodes(t, backend.nodes)
     const keys = ['\u{ff5e}', '\u{1f600}', 'a'].map((first) => first + uniqueKey()) // JavaScript sorts the first two otherwise
-    const refusal = (wait = 0) => redlock.acquire(keys, 20_000, { wait }).catch((reason) => reason)
+    const getRefusal = (wait = 0) => redlock.acquire(keys, 20_000, { wait }).catch((reason) => reason)
     for (const taken of keys) {
       const expected = (words) => `: ${JSON.stringify(taken)} is held by ${words}`
       await backend.all('SET', taken, '0197a3c5d2e07f4e8a92d3c4b5a69788 orders@pod-7f9c:17', 'PX', '20000')
-      const error = await refusal()
+      const error = await getRefusal()
       assert.ok(error.message.includes(expected('orders@pod-7f9c:17')), error.message)
       assert.deepEqual([...new Set(error.votes.flatMap(({ key }) => key ?? []))], [taken])
       await backend.all('DEL', taken)
 
       const own = await redlock.acquire(taken, 20_000)
-      const { message } = await refusal(50)
+      const { message } = await getRefusal(50)
       assert.ok(message.includes(expected('')) && message.includes(`:${process.pid} (this process) for `), message)
       await own.release()
 
       await backend.all('SET', taken, 'a note')
-      const foreign = await refusal()
+      const foreign = await getRefusal()
       assert.ok(foreign.message.includes(`: ${JSON.stringify(taken)} already holds other data`), foreign.message)
       await backend.all('DEL', taken)
     }
