@@ -12,7 +12,19 @@
 const { describe } = require('node:test')
 const { useCluster } = require('../../../testbed/cluster')
 
-const parts = ['examples', 'batch', 'provider', 'input', 'keys', 'wire']
+const parts = [
+  'acquiring',
+  'callbacks',
+  'listeners',
+  'status',
+  'configuration',
+  'shutdown',
+  'batch',
+  'provider',
+  'input',
+  'keys',
+  'wire',
+]
 
 function contract(name, makeBackend) {
   describe(`the API on ${name}`, () => {

@@ -1,0 +1,60 @@
+'use strict'
+
+// What happens to calls and held locks while an instance shuts down.
+
+const { test } = require('node:test')
+const assert = require('node:assert/strict')
+const { createRedlock, uniqueKey, RedlockClosedError } = require('../quorlock')
+const { measureCall, waitFor, withTimeout } = require('../../../../testbed/wait')
+
+const WAIT = { wait: 60_000 }
+
+module.exports = (backend) => {
+  test('an instance that is shutting down rejects new and waiting calls, but renews held locks until their work ends', async (t) => {
+    const [redlock, other] = [createRedlock(t, backend.nodes), createRedlock(t, backend.nodes)]
+    const [held, taken] = [uniqueKey(), uniqueKey()]
+    await other.acquire(taken, 20_000)
+    let finish
+    const running = redlock.withLock(held, 2000, () => new Promise((resolve) => (finish = resolve)))
+    const waiting = measureCall(() => redlock.acquire(taken, 5000, WAIT))
+    await waitFor(() => finish && redlock.stats().waiting === 1)
+    const assertRejectsCalls = async () => {
+      for (const call of [
+        () => redlock.acquire(taken, 5000),
+        () => redlock.tryAcquire(taken, 5000),
+        () => redlock.withLock(taken, 5000, assert.fail),
+        () => redlock.createLock(taken).tryAcquire(),
+        () => redlock.connect(),
+        () => redlock.inspectLock(taken),
+      ]) {
+        await assert.rejects(call, { name: 'RedlockClosedError', code: 'ERR_REDLOCK_CLOSED' })
+      }
+    }
+    redlock[Symbol.for('quorlock.drain')]()
+    assert.ok((await waiting).error instanceof RedlockClosedError)
+    await assertRejectsCalls()
+    const { extended } = redlock.stats()
+    const closing = redlock.close({ timeout: 60_000 })
+    await waitFor(() => redlock.stats().extended > extended + 1, { what: 'renewals during close()' })
+    assert.equal(await other.tryAcquire(held, 20_000), null)
+    finish('done')
+    assert.equal(await running, 'done')
+    await closing
+    await assertRejectsCalls()
+    assert.ok(redlock.stats().nodes.every((node) => node.state === 'closed'))
+    assert.deepEqual(redlock.heldLocks(), [])
+  })
+
+  test('close() does not wait for a withLock() callback that has already released its lock', async (t) => {
+    const redlock = createRedlock(t, backend.nodes)
+    let finish
+    const running = redlock.withLock(uniqueKey(), 60_000, async (lock) => {
+      await lock.release()
+      await new Promise((resolve) => (finish = resolve))
+    })
+    await waitFor(() => finish)
+    await withTimeout(20_000, redlock.close({ timeout: 60_000 }), 'close()')
+    finish()
+    await running
+  })
+}
