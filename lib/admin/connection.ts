@@ -1,7 +1,7 @@
 // Admin connections to the nodes, for commands that are not part of the locking protocol. The command line and
 // `listLocks()` use them to read what the nodes store, without disturbing the connections that carry locks.
 
-import type { Checkup, NativeAdmin, NodeConfig } from '../../src/binding/binding'
+import type { Checkup, NativeAdmin, NodeConfig, NodeFailure } from '../../src/binding/binding'
 import { loadNative } from '../runtime/load-native'
 
 /** The name under which these connections appear in CLIENT LIST. */
@@ -16,6 +16,8 @@ export interface AdminConnection {
   admin?: NativeAdmin | undefined
   /** Why there is no `admin`. */
   error?: string | undefined
+  /** The same for programs, if the error came from the addon. */
+  failure?: NodeFailure | undefined
 }
 
 /** A node, with the admin connection to it. */
@@ -24,6 +26,7 @@ export interface AdminNode extends AdminConnection {
   readonly db: number | undefined
   readonly hasHashTag: boolean
   readonly hasSentinels: boolean
+  readonly hasNatMap: boolean
   /** Opens another connection to the node. */
   connect(): Promise<NativeAdmin>
   /** Tries out a lock under the key prefix, as a client would. */
@@ -62,6 +65,7 @@ export function connectAdmins(
       db: config.db,
       hasHashTag: config.hashTag !== undefined,
       hasSentinels: config.sentinels !== undefined,
+      hasNatMap: Object.keys(config.natMap ?? {}).length > 0,
       connect: async () => connectAdmin(await addCredentials(config, index), ADMIN_CLIENT_NAME, timeoutMs),
       check: async (prefix) => checkNode(await addCredentials(config, index), ADMIN_CLIENT_NAME, prefix, timeoutMs),
     }
@@ -69,7 +73,7 @@ export function connectAdmins(
     try {
       return { ...node, admin: await node.connect() }
     } catch (error) {
-      return { ...node, error: getFailureMessage(error) }
+      return { ...node, error: getFailureMessage(error), failure: getFailure(error) }
     }
   })
 
@@ -81,13 +85,15 @@ export function connectAdmins(
  * `ErrorReply`, so the promise rejects only if the connection has failed.
  */
 export async function send(node: AdminConnection, ...commands: Command[]): Promise<Reply[]> {
+  if (node.admin === undefined) throw Object.assign(new Error(node.error), { failure: node.failure })
+
   try {
-    if (node.admin === undefined) throw new Error(node.error)
     return JSON.parse(await node.admin.send(commands.map((args) => args.map(String))))
   } catch (error) {
     // The connection has ended or the node hangs, so it gets no further commands.
     node.admin = undefined
     node.error = getFailureMessage(error)
+    node.failure = getFailure(error)
     throw error
   }
 }
@@ -95,6 +101,11 @@ export async function send(node: AdminConnection, ...commands: Command[]): Promi
 /** The message of an error from the addon or from our own code, which only ever throw `Error`s. */
 export function getFailureMessage(error: unknown): string {
   return (error as Error).message // `instanceof Error` would fail for the addon's errors in a vm context
+}
+
+/** The details that the addon attaches to the error of a node. Other errors have none. */
+export function getFailure(error: unknown): NodeFailure | undefined {
+  return (error as { failure?: NodeFailure }).failure
 }
 
 export function isErrorReply(reply: Reply | undefined): reply is ErrorReply {

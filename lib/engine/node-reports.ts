@@ -27,8 +27,7 @@ interface StateReport {
   type: NodeMessage['state']
   node: number
   /** Absent if the node is up. */
-  code?: VoteCode
-  message?: string
+  failure?: binding.NodeFailure
 }
 
 type NodeError = Error & { code: VoteCode }
@@ -72,20 +71,17 @@ function createReportHandler(client: Client): (report: Report) => void {
           name,
         )
         break
-      default: {
-        const error = createNodeError(report)
-        warnIfNoServer(name, error)
-        emitNodeState(client, name, report.type, error)
-      }
+      default:
+        warnIfNoServer(name, report.failure)
+        emitNodeState(client, name, report.type, report.failure && createNodeError(report.failure))
     }
   }
 }
 
 // -- Node states
 
-function createNodeError({ code, message }: StateReport): NodeError | undefined {
-  if (code == null) return undefined
-  return Object.assign(new Error(message ?? code), { code })
+function createNodeError({ code, message }: binding.NodeFailure): NodeError {
+  return Object.assign(new Error(message), { code: code as VoteCode })
 }
 
 function emitNodeState(client: Client, node: string, state: StateReport['type'], error: NodeError | undefined): void {
@@ -96,39 +92,21 @@ function emitNodeState(client: Client, node: string, state: StateReport['type'],
   else client.emitter.emit('nodeDown', { node, state: state as Exclude<typeof state, 'up'>, error })
 }
 
-/** Matches a failure to connect to this machine, and captures the port and the reason. */
-const FAILED_ON_LOOPBACK = /^connect to (?:127\.0\.0\.1|\[::1\]):(\d+): (.*)$/s
-
-// Neither of the next two patterns matches if a Sentinel or a cluster supplied the address, because the message then
-// goes on.
-
-/**
- * Windows translates the text of an error, so this matches the codes of ECONNREFUSED on Linux, macOS and Windows. The
- * text without a code is the addon's own, for a socket that has connected to itself.
- */
-const REFUSED = /\(os error (?:111|61|10061)\)$|^connection refused$/
-
-/**
- * Windows takes just over two seconds to refuse a connection, so the default `connectTimeout` expires first. This does
- * not match if a server has accepted the connection and then stayed silent.
- */
-const NOT_ACCEPTED = /^no answer within \d+ ms \(connectTimeout\)$/
-
 /**
  * If the very first connection to a node on this machine is refused or never accepted, a new user probably has no
  * server running yet. The returned function, which must see every state change, then warns once and explains how to
  * start one.
  */
-function createNoServerWarning(emitter: Emitter): (node: string, error: Error | undefined) => void {
+function createNoServerWarning(emitter: Emitter): (node: string, failure: binding.NodeFailure | undefined) => void {
   const seenNodes = new Set<string>()
   let hasWarned = false
 
-  return (node, error) => {
+  return (node, failure) => {
     const isFirstReport = !seenNodes.has(node)
     seenNodes.add(node)
-    if (hasWarned || !isFirstReport || error === undefined) return
+    if (hasWarned || !isFirstReport || failure === undefined) return
 
-    const warning = formatNoServerWarning(node, error.message)
+    const warning = formatNoServerWarning(node, failure)
     if (warning === undefined) return
 
     hasWarned = true
@@ -136,17 +114,18 @@ function createNoServerWarning(emitter: Emitter): (node: string, error: Error | 
   }
 }
 
-/** Returns undefined unless the message of the node's error suggests that no server is running on this machine. */
-export function formatNoServerWarning(node: string, message: string): string | undefined {
-  const [, port, reason] = FAILED_ON_LOOPBACK.exec(message) ?? []
-  if (port === undefined || reason === undefined) return undefined
+/** Returns undefined unless the failure suggests that no server is running on this machine. */
+export function formatNoServerWarning(node: string, failure: binding.NodeFailure): string | undefined {
+  const { symptom, origin, loopbackPort: port } = failure
+  if (port === undefined || origin !== 'server') return undefined
 
-  if (REFUSED.test(reason)) return `${node} refused the connection. ${formatStartHint(port)}`
-  if (NOT_ACCEPTED.test(reason)) return `${node} did not accept the connection in time. ${formatStartHint(port)}`
+  if (symptom === 'refused') return `${node} refused the connection. ${formatStartHint(port)}`
+  // Windows takes just over two seconds to refuse a connection, so the default `connectTimeout` expires first.
+  if (symptom === 'notAccepted') return `${node} did not accept the connection in time. ${formatStartHint(port)}`
   return undefined
 }
 
-function formatStartHint(port: string): string {
+function formatStartHint(port: number): string {
   return (
     `To start a server there, run \`docker run -d -p 127.0.0.1:${port}:6379 redis\`, ` +
     `or without Docker \`redis-server --port ${port}\`, ` +

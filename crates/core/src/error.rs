@@ -88,17 +88,78 @@ impl NodeErrorKind {
     }
 }
 
+/// What exactly was observed, where that decides the advice for an operator. The engine goes by the [`NodeErrorKind`]
+/// alone, so a new symptom never changes how locks behave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Symptom {
+    /// The host name did not resolve to a usable address.
+    Unresolved,
+    /// Nothing listens at the address.
+    Refused,
+    /// The connection was neither accepted nor refused in time.
+    NotAccepted,
+    /// The operating system does not allow this process to connect, for example to a Unix socket.
+    NotAllowed,
+    /// The connection was accepted, but no reply arrived in time.
+    Silent,
+    /// The other side closed the connection.
+    Closed,
+    /// The server speaks TLS, but the client does not.
+    ExpectsTls,
+    /// The client speaks TLS, but the server replies to plaintext.
+    ExpectsPlaintext,
+    /// The server's certificate would have to be in `tls.ca`.
+    UntrustedCertificate,
+    ExpiredCertificate,
+    /// The server has no password, and therefore refuses remote clients.
+    ProtectedMode,
+    /// The server has reached `maxclients`.
+    TooManyClients,
+    /// The ACL denies the key, and not the command.
+    KeyDenied,
+    /// The server is loading its data.
+    Loading,
+    /// The server is blocked by a script.
+    Busy,
+    /// The server refuses writes because its disk is full.
+    DiskFull,
+    /// The server refuses writes because its last snapshot has failed.
+    SnapshotFailed,
+    /// The server spreads keys over shards, and the key prefix has no hash tag.
+    Sharded,
+}
+
+/// Which of a node's servers an error concerns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ErrorOrigin {
+    /// The server that stores the locks.
+    Server,
+    /// A Sentinel that was asked for that server's address.
+    Sentinel,
+    /// An address that the Sentinels or the cluster have announced, and that could not be reached.
+    AnnouncedAddress,
+}
+
 /// A failure of one node, with a kind for programs and a message for people. It is cheap to clone, because one error
 /// often ends up in many votes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct NodeError {
     pub kind: NodeErrorKind,
+    pub symptom: Option<Symptom>,
+    pub origin: ErrorOrigin,
+    /// The port, if this is a failure to connect to an address on this machine.
+    pub loopback_port: Option<u16>,
     pub message: Arc<str>,
 }
 
 impl NodeError {
     pub fn new(kind: NodeErrorKind, message: impl Into<Arc<str>>) -> Self {
-        Self { kind, message: message.into() }
+        Self { kind, symptom: None, origin: ErrorOrigin::Server, loopback_port: None, message: message.into() }
+    }
+
+    #[must_use]
+    pub fn with_symptom(self, symptom: impl Into<Option<Symptom>>) -> Self {
+        Self { symptom: symptom.into(), ..self }
     }
 
     /// A request was sent, but its reply has not arrived in time.

@@ -6,8 +6,9 @@
 
 use std::fmt::Display;
 use std::io;
+use std::net::SocketAddr;
 
-use quorlock_core::{NodeError, NodeErrorKind};
+use quorlock_core::{ErrorOrigin, NodeError, NodeErrorKind, Symptom};
 use redis::{ErrorKind, RedisError, ServerError, Value};
 
 use crate::options::Options;
@@ -50,7 +51,7 @@ pub(super) fn from_server(error: &ServerError) -> NodeError {
         "ASK" | "TRYAGAIN" => "the cluster is moving the slot of the locks to another server".to_owned(),
         code => format!("{code} {details}{}", hint(code, details)),
     };
-    NodeError::new(classify_reply(code, details), message.trim_end())
+    NodeError::new(classify_reply(code, details), message.trim_end()).with_symptom(find_symptom(code, details))
 }
 
 /// Converts the server's refusal of `HELLO` or `AUTH`.
@@ -65,7 +66,7 @@ pub(super) fn from_login(error: &RedisError, password: Option<&str>) -> NodeErro
     let (code, details) = (error.code().unwrap_or_default(), sanitize(error.detail().unwrap_or_default()));
     let reply = format!("{code} {details}");
     let shown = if password.is_some() { describe_login_refusal(&reply) } else { reply.trim_end().to_owned() };
-    NodeError::new(classify(code, details), shown + hint(code, details))
+    NodeError::new(classify(code, details), shown + hint(code, details)).with_symptom(find_symptom(code, details))
 }
 
 /// Returns the known phrase with which the reply begins, and says so if that leaves something out.
@@ -91,19 +92,30 @@ pub(super) fn from_connection(error: &RedisError) -> NodeError {
     };
 
     if error.is_connection_dropped() {
-        return NodeError::new(kind, "the connection was closed");
+        return NodeError::new(kind, "the connection was closed").with_symptom(Symptom::Closed);
     }
     if error.kind() == ErrorKind::Parse {
         // The parser's own message quotes bytes of the reply, so it is not shown.
         return NodeError::new(kind, "the server's answer is not valid RESP");
     }
-    NodeError::new(kind, sanitize(&error.to_string()))
+    let symptom = error.code().and_then(|code| find_symptom(code, error.detail().unwrap_or_default()));
+    NodeError::new(kind, sanitize(&error.to_string())).with_symptom(symptom)
 }
 
 /// Converts an error of the operating system. `operation` says what has failed, as in `connect to 10.0.0.1:6379`.
 pub(super) fn from_io(error: &io::Error, operation: &str) -> NodeError {
     let kind = if error.kind() == io::ErrorKind::TimedOut { NodeErrorKind::Timeout } else { NodeErrorKind::Connect };
-    NodeError::new(kind, format!("{operation}: {error}"))
+    let symptom = match error.kind() {
+        io::ErrorKind::ConnectionRefused => Some(Symptom::Refused),
+        io::ErrorKind::PermissionDenied => Some(Symptom::NotAllowed),
+        _ => None,
+    };
+    NodeError::new(kind, format!("{operation}: {error}")).with_symptom(symptom)
+}
+
+/// The value of [`NodeError::loopback_port`] for a failure to connect to `address`.
+pub(super) fn loopback_port(address: SocketAddr) -> Option<u16> {
+    address.ip().is_loopback().then_some(address.port())
 }
 
 /// Returns an error if this reply says that the hash slot of the locks is on another server, or that the cluster is
@@ -144,19 +156,25 @@ pub(super) fn is_channel_refusal(error: &ServerError) -> bool {
 }
 
 /// Prefixes the message with where or in which step the attempt to connect has failed.
-pub(super) fn with_context(context: impl Display, NodeError { kind: code, message }: NodeError) -> NodeError {
+pub(super) fn with_context(context: impl Display, error: NodeError) -> NodeError {
     // These two kinds stand for the reply to a single command, whereas the result describes the whole attempt.
-    let is_reply = matches!(code, NodeErrorKind::CommandFailed | NodeErrorKind::Demoted);
-    let kind = if is_reply { code.general_kind() } else { code };
-    NodeError::new(kind, format!("{context}: {message}"))
+    let is_reply = matches!(error.kind, NodeErrorKind::CommandFailed | NodeErrorKind::Demoted);
+    let kind = if is_reply { error.kind.general_kind() } else { error.kind };
+    NodeError { kind, message: format!("{context}: {}", error.message).into(), ..error }
+}
+
+/// Adds that the error concerns the Sentinels at these addresses, and not the server that stores the locks.
+pub(super) fn add_sentinel_context(addresses: &str, error: NodeError) -> NodeError {
+    NodeError { origin: ErrorOrigin::Sentinel, ..with_context(format!("Sentinel {addresses}"), error) }
 }
 
 /// Adds that the failing address came from the Sentinels or the cluster. Such an address may be reachable only within
 /// their network, in which case the user needs `natMap`.
-pub(super) fn add_discovery_context(options: &Options, NodeError { kind: code, message }: NodeError) -> NodeError {
+pub(super) fn add_discovery_context(options: &Options, error: NodeError) -> NodeError {
     let source = if options.has_sentinels() { "The Sentinels name" } else { "The cluster names" };
     let nat_note = if options.nat_map.is_empty() { "" } else { ", or one that natMap translates to it" };
-    NodeError::new(code, format!("{message}. {source} this address{nat_note}"))
+    let message = format!("{}. {source} this address{nat_note}", error.message).into();
+    NodeError { origin: ErrorOrigin::AnnouncedAddress, message, ..error }
 }
 
 /// Refines [`classify`] with the cases that apply only to the reply to a command.
@@ -193,6 +211,22 @@ fn classify(code: &str, details: &str) -> NodeErrorKind {
         // MASTERDOWN comes from a replica that has lost its primary.
         "MOVED" | "MASTERDOWN" => NodeErrorKind::NotMaster,
         _ => NodeErrorKind::Protocol,
+    }
+}
+
+/// Recognizes the error replies for which there is more specific advice than for their kind.
+fn find_symptom(code: &str, details: &str) -> Option<Symptom> {
+    match code {
+        "DENIED" => Some(Symptom::ProtectedMode),
+        "LOADING" => Some(Symptom::Loading),
+        "BUSY" => Some(Symptom::Busy),
+        _ if details.contains("No space left on device") => Some(Symptom::DiskFull),
+        _ if details.contains("stop-writes-on-bgsave-error") => Some(Symptom::SnapshotFailed),
+        _ => match classify_reply(code, details) {
+            NodeErrorKind::TooManyClients => Some(Symptom::TooManyClients),
+            NodeErrorKind::KeyDenied => Some(Symptom::KeyDenied),
+            _ => None,
+        },
     }
 }
 
@@ -296,7 +330,8 @@ mod tests {
             ("MASTERDOWN Link with MASTER is down", NodeErrorKind::NotMaster, ""),
         ] {
             let server_text = line.split(" If you want").next().unwrap();
-            assert_eq!(convert(line), NodeError::new(code, format!("{server_text}{advice}")));
+            let error = convert(line);
+            assert_eq!((error.kind, &*error.message), (code, format!("{server_text}{advice}").as_str()));
         }
     }
 
@@ -304,7 +339,7 @@ mod tests {
     fn a_hash_slot_migration_is_a_transient_error() {
         for line in ["-ASK 1236 10.0.0.1:6379\r\n", "-TRYAGAIN Multiple keys request during rehashing of slot\r\n"] {
             let Ok(Value::ServerError(error)) = redis::parse_redis_value(line.as_bytes()) else { panic!("{line}") };
-            let NodeError { kind: code, message } = from_server(&error);
+            let NodeError { kind: code, message, .. } = from_server(&error);
             assert!(code == NodeErrorKind::Loading && message.contains("moving the slot"), "{message}");
         }
     }
@@ -346,6 +381,24 @@ mod tests {
 
         assert_eq!(&*convert("ERR quota exceeded", None), "ERR quota exceeded");
         assert_eq!(&*convert("ERR invalid password", Some("s3cr3t")), "ERR invalid password");
+    }
+
+    #[test]
+    fn the_symptom_of_a_reply_survives_added_context() {
+        for (line, symptom) in [
+            ("DENIED Running in protected mode", Some(Symptom::ProtectedMode)),
+            ("BUSY Redis is busy running a script", Some(Symptom::Busy)),
+            ("MISCONF Errors writing to the AOF file: No space left on device", Some(Symptom::DiskFull)),
+            ("ERR max number of clients reached", Some(Symptom::TooManyClients)),
+            ("NOPERM No permissions to access a key", Some(Symptom::KeyDenied)),
+            ("NOPERM User u has no permissions to run the 'time' command", None),
+        ] {
+            let reply = redis::parse_redis_value(format!("-{line}\r\n").as_bytes());
+            let Ok(Value::ServerError(error)) = reply else { panic!("{line}") };
+
+            let error = add_sentinel_context("a:26379", from_server(&error));
+            assert_eq!((error.symptom, error.origin), (symptom, ErrorOrigin::Sentinel), "{line}");
+        }
     }
 
     #[test]

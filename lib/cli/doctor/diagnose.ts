@@ -1,14 +1,14 @@
 // The second step of `quorlock doctor`: decides from the collected facts whether each node can vote, and if not, why.
 // What the restart guard makes of the servers is left to the engine, which runs in virtual time for that.
 
-import type { ClientConfig, ForecastDetail, ServerFacts } from '../../../src/binding/binding'
+import type { ClientConfig, ForecastDetail, NodeFailure, ServerFacts } from '../../../src/binding/binding'
 import { isInCluster } from '../../admin/connection'
 import { MAX_TTL_MS, parseOptions } from '../../options/options'
 import { loadNative } from '../../runtime/load-native'
 import { type Membership, toServerId } from '../membership'
 import { HASH_TAG_HINT } from '../nodes'
 import { formatDuration, formatTimeOfDay } from '../print'
-import { classifyError, type ErrorState, type ExaminedNode, STOPPED_CLOCK_MESSAGE } from './examine'
+import { classifyFailure, type ErrorState, type ExaminedNode, formatFailure, STOPPED_CLOCK_MESSAGE } from './examine'
 
 /** The settings by which the services grant locks. Durations are in milliseconds. `--json` prints these names. */
 export interface Rules {
@@ -22,6 +22,7 @@ export interface Rules {
 interface Healthy {
   state: 'up'
   problem?: never
+  cause?: never
   votesInMs?: never
 }
 
@@ -29,6 +30,8 @@ interface Unhealthy {
   state: ErrorState | 'duplicate' | 'cluster' | 'replica' | 'quarantined'
   /** What is wrong. The report prints this after the node's name. */
   problem: string
+  /** The error behind the problem, if there is one. The advice depends on this, and not on the text of `problem`. */
+  cause?: NodeFailure | undefined
   /** If waiting solves the problem, the longest time until the node's vote counts in full. */
   votesInMs?: number
 }
@@ -73,9 +76,9 @@ export function usesQuarantine({ maxTtl }: Membership): boolean {
 }
 
 /** Whether the error is about the key that doctor tried, so that the user may still be allowed to lock other keys. */
-export function isKeyPermissionError(error: string): boolean {
+export function isKeyPermissionError({ symptom }: NodeFailure): boolean {
   // Servers check the permission for the command first, so this error means that the command itself is allowed.
-  return /^NOPERM .* access /.test(error)
+  return symptom === 'keyDenied'
 }
 
 export function isUnreachable({ state }: DiagnosedNode): boolean {
@@ -99,8 +102,8 @@ export function diagnoseNodes(examined: ExaminedNode[], rules: Rules, membership
 
 /** Looks for a problem with the connection, the topology or the server's settings. */
 function findFault(node: ExaminedNode, nodes: ExaminedNode[]): Unhealthy | undefined {
-  const { error, info = {}, lockError } = node
-  if (error !== undefined) return { state: classifyError(error), problem: error }
+  const { error, failure, info = {}, lockError } = node
+  if (error !== undefined) return { state: classifyFailure(failure), problem: error, cause: failure }
 
   const original = nodes.find((other) => info.run_id !== undefined && other.info?.run_id === info.run_id)
   if (original !== undefined && original !== node) {
@@ -109,7 +112,7 @@ function findFault(node: ExaminedNode, nodes: ExaminedNode[]): Unhealthy | undef
   }
 
   // With a hash tag, any server of a cluster leads to the right primary.
-  const isSharded = isInCluster(info) || lockError?.includes('one of a cluster')
+  const isSharded = isInCluster(info) || lockError?.symptom === 'sharded'
   if (isSharded && !node.hasHashTag)
     return { state: 'cluster', problem: `is part of a Redis Cluster: ${HASH_TAG_HINT}` }
 
@@ -119,11 +122,12 @@ function findFault(node: ExaminedNode, nodes: ExaminedNode[]): Unhealthy | undef
   }
 
   if (lockError !== undefined && !isKeyPermissionError(lockError)) {
-    return { state: 'refusing', problem: `refuses locks: ${lockError}` }
+    return { state: 'refusing', problem: `refuses locks: ${formatFailure(lockError)}`, cause: lockError }
   }
 
   if (node.hasVersionBarrier) {
-    return { state: 'refusing', problem: 'is used by a newer version of quorlock, which is incompatible with this one' }
+    const message = 'is used by a newer version of quorlock, which is incompatible with this one'
+    return { state: 'refusing', problem: message, cause: { code: 'OUTDATED', message, origin: 'server' } }
   }
 
   return undefined

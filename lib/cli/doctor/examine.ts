@@ -1,6 +1,7 @@
 // The first step of `quorlock doctor`: collects facts about a node, by querying the server and by trying a lock on it.
 
-import { getFailureMessage, type InfoFields, parseInfoFields, send } from '../../admin/connection'
+import type { NodeFailure } from '../../../src/binding/binding'
+import { getFailure, getFailureMessage, type InfoFields, parseInfoFields, send } from '../../admin/connection'
 import type { MembershipNode } from '../membership'
 import { type ConnectedProcesses, parseConnectedProcesses } from '../processes'
 
@@ -35,11 +36,11 @@ export interface ExaminedNode extends MembershipNode {
   /** The warnings that came up during the examination. */
   warnings?: string[]
   /** Why a lock could not be acquired, extended or released. */
-  lockError?: string | undefined
+  lockError?: NodeFailure | undefined
   /** Why waiters would get no notifications, and would have to poll. */
-  notifyError?: string | undefined
+  notifyError?: NodeFailure | undefined
   /** Why a lock with a fencing token could not be acquired. */
-  fencingError?: string | undefined
+  fencingError?: NodeFailure | undefined
 }
 
 /** An entry of the slow log. The server was blocked for as long as the command ran. */
@@ -63,40 +64,56 @@ export async function examineNode(node: ExaminedNode, prefix: string): Promise<v
 
   try {
     const { refusal, polling, fencing } = await node.check(prefix)
-    node.lockError = refusal && stripClientCode(refusal)
-    node.notifyError = polling && stripClientCode(polling)
-    node.fencingError = fencing && stripClientCode(fencing)
+    node.lockError = refusal
+    node.notifyError = polling
+    node.fencingError = fencing
 
     // The queries failed although a client can use the node. A proxy may have closed the connection because of a
     // command that only doctor sends.
     if (node.error !== undefined) {
       node.warnings = [`grants locks, but some diagnostic commands failed, so checks were skipped: ${node.error}`]
       node.error = undefined
+      node.failure = undefined
       node.isInfoMissing = node.info === undefined
       node.info ??= {}
     }
   } catch (error) {
-    const message = getFailureMessage(error)
-    const isRefusal = node.info !== undefined && classifyError(message) === 'refusing' && !message.startsWith('CONNECT')
-    if (isRefusal) node.lockError = stripClientCode(message)
-    else node.error = message
+    const failure = getFailure(error)
+    if (node.info !== undefined && failure !== undefined && !isConnectionFailure(failure)) {
+      node.lockError = failure
+    } else {
+      node.error = getFailureMessage(error)
+      node.failure = failure
+    }
   }
 }
 
-/** Derives a node's state from its error. Only a node that accepts no connection at all counts as down. */
-export function classifyError(error: string): ErrorState {
-  // If the host name does not resolve, we know nothing about the server. Services that are connected keep using it.
-  if (/\blook up /.test(error)) return 'unknown'
-  if (/^(?!TIMEOUT|CONNECT)|: ERR |^CONNECT ERR |Permission denied|\bconnection was closed/.test(error)) {
-    return 'refusing'
-  }
-  if (/^TIMEOUT (no answer|.*: accepted, but)/.test(error)) return 'silent'
-  return 'down'
+export function isConnectionFailure({ code }: NodeFailure): boolean {
+  return code === 'CONNECT' || code === 'TIMEOUT'
 }
 
-/** Drops the client's error code if a more specific one from the server follows, as in `READONLY MISCONF …`. */
-function stripClientCode(error: string): string {
-  return error.replace(/^[A-Z_]+ (?!ERR )(?=[A-Z]{3,} )/, '')
+/** Derives a node's state from its failure. Only a node that accepts no connection at all counts as down. */
+export function classifyFailure(failure: NodeFailure | undefined): ErrorState {
+  if (failure === undefined || !isConnectionFailure(failure)) return 'refusing'
+
+  switch (failure.symptom) {
+    // If the host name does not resolve, we know nothing about the server. Services that are connected keep using it.
+    case 'unresolved':
+      return 'unknown'
+    case 'closed':
+    case 'notAllowed':
+    case 'tooManyClients':
+      return 'refusing'
+    case 'silent':
+      return 'silent'
+    default:
+      return 'down'
+  }
+}
+
+/** Puts our error code before the message, unless that begins with a specific one of the server, such as `MISCONF`. */
+export function formatFailure({ code, message }: NodeFailure): string {
+  return /^(?!ERR )[A-Z]{3,} /.test(message) ? message : `${code} ${message}`
 }
 
 /** Adds what the server says about itself to `node`. */
@@ -134,6 +151,7 @@ async function queryServer(node: ExaminedNode): Promise<void> {
     if (probes.includes(true)) warnings.push(SEVERAL_SERVERS_MESSAGE)
   } catch (error) {
     node.error = getFailureMessage(error)
+    node.failure = getFailure(error)
     node.admin = undefined
   }
 }

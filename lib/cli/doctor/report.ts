@@ -4,7 +4,7 @@ import type { InfoFields } from '../../admin/connection'
 import { formatDefinitions, formatDuration, formatTable, pluralize, type TableRow } from '../print'
 import { getProcessLabel } from '../processes'
 import { type DiagnosedNode, type Diagnosis, isUnreachable, type Rules, type UnhealthyNode } from './diagnose'
-import { formatAdvice } from './hints'
+import { formatAdvice, hasWrongCredentials, lacksPermission } from './hints'
 import type { Finding } from './warnings'
 
 export interface Report extends Diagnosis {
@@ -98,9 +98,7 @@ function getWaitMs({ nodes, forecast }: Report): number | undefined {
 
 /** Qualifies the verdict "NO LOCKS" if the problem may affect only this command, and not the services. */
 function formatCaveat(nodes: DiagnosedNode[], unhealthy: UnhealthyNode[]): string {
-  const hasCredentialsProblem = unhealthy.some(({ problem }) =>
-    /^(AUTH (?!.*\bDENIED )|refuses locks: NOPERM)/.test(problem),
-  )
+  const hasCredentialsProblem = unhealthy.some((node) => hasWrongCredentials(node) || lacksPermission(node))
   if (hasCredentialsProblem) return ' with these credentials'
 
   // If no node can be reached, it may be this machine that is cut off.
@@ -108,7 +106,12 @@ function formatCaveat(nodes: DiagnosedNode[], unhealthy: UnhealthyNode[]): strin
 
   // The services may have different credentials, certificates or versions, or may have connected before the problem began.
   const mayBeLocal = unhealthy.some(
-    ({ state, problem }) => state !== 'down' && /^(TLS|CONNECT)|\bDENIED |newer version/.test(problem),
+    ({ state, cause }) =>
+      state !== 'down' &&
+      (cause?.code === 'TLS' ||
+        cause?.code === 'CONNECT' ||
+        cause?.code === 'OUTDATED' ||
+        cause?.symptom === 'protectedMode'),
   )
   return mayBeLocal ? ' from here' : ''
 }

@@ -6,6 +6,7 @@ import type { Membership } from '../membership'
 import { formatDuration, formatNames, pluralize } from '../print'
 import { getProcessLabel } from '../processes'
 import { type DiagnosedNode, isKeyPermissionError, type Rules, usesQuarantine } from './diagnose'
+import { formatFailure } from './examine'
 
 /** We warn about a server whose clock differs from ours by more than this. */
 const MAX_CLOCK_OFFSET_MS = 5000
@@ -140,7 +141,7 @@ function checkPermissions(node: DiagnosedNode): string[] {
   const messages: string[] = []
 
   // A server that is busy with a script rejects INFO too, whatever the user's permissions are.
-  const isBusy = lockError?.startsWith('BUSY')
+  const isBusy = lockError?.symptom === 'busy'
   if (info !== undefined && info.run_id === undefined && !isBusy && !isInfoMissing) {
     messages.push(
       'hides its run_id (INFO) from this user. If it also hides it from your services, they cannot detect its ' +
@@ -149,17 +150,17 @@ function checkPermissions(node: DiagnosedNode): string[] {
   }
 
   if (lockError !== undefined && isKeyPermissionError(lockError)) {
-    messages.push(`may refuse locks. This user could not acquire a test lock: ${lockError}`)
+    messages.push(`may refuse locks. This user could not acquire a test lock: ${formatFailure(lockError)}`)
   }
 
   if (state === 'up' && notifyError !== undefined && lockError === undefined) {
-    messages.push(`does not notify waiters with these credentials, so they poll: ${notifyError}`)
+    messages.push(`does not notify waiters with these credentials, so they poll: ${formatFailure(notifyError)}`)
   }
 
   if (state === 'up' && fencingError !== undefined) {
     messages.push(
       'refuses fenced locks with these credentials. Their scripts call MGET and TIME, and shared locks need TIME too: ' +
-        fencingError,
+        formatFailure(fencingError),
     )
   }
 

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorlock_core::{EngineInput, NodeError, NodeErrorKind, ServerIdentity};
+use quorlock_core::{EngineInput, NodeError, NodeErrorKind, ServerIdentity, Symptom};
 use quorlock_redis::{
     ConnectProgress, Endpoint, Options, ReadyConnection, SentinelEvent, SentinelPool, address_changed, connect,
     connect_timeout_error, resolve_with, watch_failovers,
@@ -99,7 +99,10 @@ impl Connector {
             match timeout(self.connect_timeout, &mut resolving).await {
                 Ok(resolved) => resolved,
                 Err(_) => {
-                    on_overdue(NodeError::new(NodeErrorKind::Timeout, "look up its name: no answer yet"));
+                    on_overdue(
+                        NodeError::new(NodeErrorKind::Timeout, "look up its name: no answer yet")
+                            .with_symptom(Symptom::Unresolved),
+                    );
                     resolving.await
                 }
             }

@@ -279,7 +279,7 @@ fn unexpected_value_error(command: &Command) -> NodeError {
     };
 
     let message: Arc<str> = format!("the server gave an answer that does not fit the request ({command})").into();
-    NodeError { kind: NodeErrorKind::Protocol, message }
+    NodeError::new(NodeErrorKind::Protocol, message)
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorlock_core::{NodeError, NodeErrorKind};
+use quorlock_core::{NodeError, NodeErrorKind, Symptom};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -51,7 +51,7 @@ pub(crate) async fn resolve_host((host, port): &Host, options: &Options) -> Resu
     if addresses.is_empty() {
         let version = if options.family == IpFamily::V4 { 4 } else { 6 };
         let message = format!("look up {host}: it has no IPv{version} address, which family: {version} asks for");
-        return Err(NodeError::new(NodeErrorKind::Connect, message));
+        return Err(NodeError::new(NodeErrorKind::Connect, message).with_symptom(Symptom::Unresolved));
     }
 
     let host: Arc<str> = host.as_str().into();
@@ -166,7 +166,8 @@ async fn lookup_with_retries(host: String) {
 
     // Even a temporary failure is reported, rather than masked with stale addresses. Docker reports one for a stopped
     // container, whose address may already belong to another container.
-    let result = result.map_err(|error| error::from_io(&error, &format!("look up {host}")));
+    let result =
+        result.map_err(|error| error::from_io(&error, &format!("look up {host}")).with_symptom(Symptom::Unresolved));
 
     let mut cache = lock_cache();
     let lookup = cache.pending.remove(&host);

@@ -6,7 +6,7 @@
 use std::io;
 
 use futures::future::BoxFuture;
-use quorlock_core::{NodeError, NodeErrorKind};
+use quorlock_core::{NodeError, NodeErrorKind, Symptom};
 use redis::aio::MultiplexedConnection;
 use redis::{
     AsyncConnectionConfig, ErrorKind, Pipeline, ProtocolVersion, PushInfo, RedisConnectionInfo, RedisError,
@@ -152,7 +152,7 @@ fn check_access(select_reply: Option<&Value>, other_replies: &[Value]) -> Result
 
 /// Adds to a server's refusal which credentials and database were tried, without revealing the password.
 pub(crate) fn add_auth_context(options: &Options, password: Option<&str>, refusal: NodeError) -> NodeError {
-    let NodeError { kind: code, message } = refusal.redact(password);
+    let refusal = refusal.redact(password);
     let user = options.username.as_deref().unwrap_or("default");
     let mut tried = match password {
         None => "without a password".to_owned(),
@@ -171,7 +171,7 @@ pub(crate) fn add_auth_context(options: &Options, password: Option<&str>, refusa
         tried += &format!(", for db {}", options.db);
     }
 
-    NodeError::new(code, format!("{}; tried {tried}", message.trim_end_matches('.')))
+    NodeError { message: format!("{}; tried {tried}", refusal.message.trim_end_matches('.')).into(), ..refusal }
 }
 
 /// Sends a pipeline during the handshake, and polls the driver until all replies have arrived.
@@ -191,6 +191,7 @@ pub(crate) async fn send_pipeline(
 
 fn closed_error() -> NodeError {
     NodeError::new(NodeErrorKind::ClosedInHandshake, "the connection was closed in the handshake")
+        .with_symptom(Symptom::Closed)
 }
 
 /// Converts an error that concerns the whole connection, during the handshake.

@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use quorlock_core::{NodeError, NodeErrorKind};
+use quorlock_core::{NodeError, NodeErrorKind, Symptom};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{CryptoProvider, ring};
@@ -65,6 +65,15 @@ const ERROR_HINTS: [(&str, &str); 10] = [
     ("InvalidContentType", NO_TLS_MESSAGE),
 ];
 
+/// Pairs of a phrase in an error of rustls, and what it says about the server's certificate.
+const CERTIFICATE_SYMPTOMS: [(&str, Symptom); 5] = [
+    ("UnknownIssuer", Symptom::UntrustedCertificate),
+    ("UnsupportedSignatureAlgorithm", Symptom::UntrustedCertificate),
+    ("CaUsedAsEndEntity", Symptom::UntrustedCertificate),
+    ("Expired", Symptom::ExpiredCertificate),
+    ("certificate expired", Symptom::ExpiredCertificate),
+];
+
 /// Performs the TLS handshake. The certificate must be valid for the options' `servername` if there is one, and
 /// otherwise for `host` or one of `fallback_names`. Unusable settings are reported like any other error of the node.
 pub(crate) async fn wrap(
@@ -90,7 +99,8 @@ pub(crate) async fn wrap(
 pub(crate) fn handshake_error(error: &io::Error) -> NodeError {
     if error.kind() != io::ErrorKind::InvalidData {
         // This may be transient: a proxy closes connections while the server behind it restarts.
-        return NodeError::new(NodeErrorKind::Connect, "the connection was closed in the TLS handshake");
+        return NodeError::new(NodeErrorKind::Connect, "the connection was closed in the TLS handshake")
+            .with_symptom(Symptom::Closed);
     }
 
     let text = error.to_string();
@@ -100,7 +110,8 @@ pub(crate) fn handshake_error(error: &io::Error) -> NodeError {
         None => text.split(" { ").next().unwrap_or_default(),
     };
     let kind = if reason == NO_TLS_MESSAGE { NodeErrorKind::ServerWithoutTls } else { NodeErrorKind::Tls };
-    NodeError::new(kind, format!("handshake: {reason}"))
+    let symptom = CERTIFICATE_SYMPTOMS.iter().find(|(phrase, _)| text.contains(phrase)).map(|&(_, symptom)| symptom);
+    NodeError::new(kind, format!("handshake: {reason}")).with_symptom(symptom)
 }
 
 fn tls_error(message: impl Into<Arc<str>>) -> NodeError {
