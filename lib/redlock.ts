@@ -558,8 +558,8 @@ export class Redlock<out Fencing extends boolean = boolean> implements LockProvi
    *
    * @example
    * ```ts
-   * for (const { node, held, heldBy } of await redlock.inspectLock('lock:report')) {
-   *   console.log(node, held, heldBy)
+   * for (const { node, isHeld, heldBy } of await redlock.inspectLock('lock:report')) {
+   *   console.log(node, isHeld, heldBy)
    * }
    * ```
    *
@@ -583,7 +583,7 @@ export class Redlock<out Fencing extends boolean = boolean> implements LockProvi
    *
    * @example
    * ```ts
-   * const heldForAMinute = redlock.heldLocks().filter(({ since }) => Date.now() - since > 60_000)
+   * const heldForAMinute = redlock.heldLocks().filter(({ heldFor }) => heldFor > 60_000)
    * ```
    */
   heldLocks(): HeldLock[] {

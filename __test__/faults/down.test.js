@@ -221,7 +221,7 @@ describe('a service starts before its nodes', { concurrency: true }, () => {
     await waitFor(() => redlock.stats().nodes[2].state === 'down')
     assert.ok(redlock.stats().nodes[2].error)
     const inspected = await redlock.inspectLock(uniqueKey())
-    assert.equal(inspected[2].held, false)
+    assert.equal(inspected[2].isHeld, false)
     assert.ok(inspected[2].error, 'inspect does not report the key as free there')
   })
 })

@@ -36,6 +36,6 @@ function isFault({ error }: Inspection): boolean {
   return error !== undefined && !error.startsWith('NOT_A_LOCK')
 }
 
-function isFree({ held, error }: Inspection): boolean {
-  return !held && error === undefined
+function isFree({ isHeld, error }: Inspection): boolean {
+  return !isHeld && error === undefined
 }

@@ -57,7 +57,7 @@ const PTTL_NO_KEY = -2
 export interface StoredLock {
   value: string
   /** The time until the key expires, in milliseconds. Infinity if it never does. */
-  left: number
+  remaining: number
   /** For a shared lock, the values of all its holders. */
   sharedBy?: string[]
 }
@@ -68,15 +68,16 @@ export interface Holder {
   id: string
   heldBy: string | undefined
   /** How long it has held the lock, in milliseconds, if that is known. */
-  for: number | undefined
+  heldFor: number | undefined
   /** The number of nodes that have it. */
-  on: number
+  nodeCount: number
 }
 
 /** What most nodes store under a key. See `mostCommon`. */
 export type MergedLock<Stored extends StoredLock = StoredLock> = Omit<Stored, 'sharedBy'> & {
   /** The number of nodes that have it. */
-  on: number
+  nodeCount: number
+  shared: boolean
   /** For a shared lock, its holders, oldest first. */
   sharedBy?: Holder[]
 }
@@ -103,7 +104,7 @@ export interface NodeScan {
 }
 
 /** A Redis key that may hold a lock. */
-interface Candidate extends Pick<StoredLock, 'left'> {
+interface Candidate extends Pick<StoredLock, 'remaining'> {
   key: string
 }
 
@@ -177,10 +178,11 @@ function toFoundLock(lock: ScannedLock, holder: Holder, keyPrefix: string): Foun
     key: lock.key.slice(keyPrefix.length),
     permit: lock.permit,
     ...parseHolderValue(holder.value),
-    remaining: lock.left,
-    nodes: holder.on,
+    shared: lock.shared,
+    remaining: lock.remaining,
+    nodeCount: holder.nodeCount,
   }
-  if (holder.for !== undefined) found.heldFor = holder.for
+  if (holder.heldFor !== undefined) found.heldFor = holder.heldFor
   return found
 }
 
@@ -228,9 +230,9 @@ async function scanNode(node: AdminNode, pattern: string, maxLocks: number): Pro
 
     for await (const { keys, isLast } of scanPages(node, pattern)) {
       const candidates = await readCandidates(node, keys)
-      await addLocks(candidates.filter(({ left }) => left !== Infinity))
+      await addLocks(candidates.filter(({ remaining }) => remaining !== Infinity))
 
-      if (!scan.skipsPersistentKeys) persistent.push(...candidates.filter(({ left }) => left === Infinity))
+      if (!scan.skipsPersistentKeys) persistent.push(...candidates.filter(({ remaining }) => remaining === Infinity))
       scan.skipsPersistentKeys = persistent.length > MAX_PERSISTENT_KEYS
 
       scan.isLimited = !isLast && (scan.locks.size >= maxLocks || now() >= deadline)
@@ -270,16 +272,16 @@ async function readCandidates(node: AdminConnection, keys: readonly string[]): P
 
   return possible.flatMap((key, i) => {
     const ttl = ttls[i]
-    return typeof ttl === 'number' && ttl !== PTTL_NO_KEY ? [{ key, left: toRemainingMs(ttl) }] : []
+    return typeof ttl === 'number' && ttl !== PTTL_NO_KEY ? [{ key, remaining: toRemainingMs(ttl) }] : []
   })
 }
 
 /** Reads the values of the candidates, and returns those that are locks. */
 async function readLocks(node: AdminConnection, candidates: readonly Candidate[]): Promise<(Candidate & StoredLock)[]> {
   const values = await sendForEach(node, candidates, ({ key }) => ['GETRANGE', key, 0, MAX_VALUE_BYTES - 1])
-  const locks = candidates.flatMap(({ key, left }, i) => {
+  const locks = candidates.flatMap(({ key, remaining }, i) => {
     const value = values[i]
-    return typeof value === 'string' && parseLockValue(value) !== null ? [{ key, value, left }] : []
+    return typeof value === 'string' && parseLockValue(value) !== null ? [{ key, value, remaining }] : []
   })
 
   return addSharedHolders(node, locks, ({ key }) => key)
@@ -343,11 +345,11 @@ function mergeScans(scans: readonly NodeScan[], idTime: number | undefined): Sca
     if (lock === null) return []
 
     const { id, heldBy } = parseHolderValue(lock.value)
-    return [{ ...parsePermitKey(redisKey), ...lock, id, heldBy, for: computeHeldFor(id, heldBy, idTime) }]
+    return [{ ...parsePermitKey(redisKey), ...lock, id, heldBy, heldFor: computeHeldFor(id, heldBy, idTime) }]
   })
 
   // An id begins with its timestamp, so the order of ids is the order of age.
-  const toSortKey = (lock: ScannedLock) => `${lock.for === undefined ? 1 : 0} ${lock.id} ${lock.key}`
+  const toSortKey = (lock: ScannedLock) => `${lock.heldFor === undefined ? 1 : 0} ${lock.id} ${lock.key}`
   return merged.sort((a, b) => (toSortKey(a) < toSortKey(b) ? -1 : 1))
 }
 
@@ -375,12 +377,13 @@ export function mostCommon<Stored extends StoredLock>(
   idTime: number | undefined,
 ): MergedLock<Stored> | null {
   const findEqual = (lock: Stored) => copies.filter((other) => isSameLock(lock, other))
-  const [winner] = copies.toSorted((a, b) => findEqual(b).length - findEqual(a).length || b.left - a.left)
+  const [winner] = copies.toSorted((a, b) => findEqual(b).length - findEqual(a).length || b.remaining - a.remaining)
   if (winner === undefined) return null
 
   const equal = findEqual(winner)
   const fields: Omit<Stored, 'sharedBy'> = winner
-  const merged = { ...fields, on: equal.length, left: Math.max(...equal.map(({ left }) => left)) }
+  const remaining = Math.max(...equal.map((copy) => copy.remaining))
+  const merged = { ...fields, nodeCount: equal.length, remaining, shared: winner.sharedBy !== undefined }
   if (winner.sharedBy === undefined) return merged
 
   const holderLists = equal.map((copy) => copy.sharedBy ?? [copy.value])
@@ -399,10 +402,10 @@ function isSameLock(a: StoredLock, b: StoredLock): boolean {
 function mergeSharedHolders(holderLists: readonly string[][], idTime: number | undefined): Holder[] {
   const holders = [...new Set(holderLists.flat())].sort().map((value): Holder => {
     const { id, heldBy } = parseHolderValue(value)
-    const on = holderLists.filter((list) => list.includes(value)).length
-    return { value, id, heldBy, for: computeHeldFor(id, heldBy, idTime), on }
+    const nodeCount = holderLists.filter((list) => list.includes(value)).length
+    return { value, id, heldBy, heldFor: computeHeldFor(id, heldBy, idTime), nodeCount }
   })
 
-  const confirmed = holders.filter(({ on }) => on * 2 >= holderLists.length)
+  const confirmed = holders.filter(({ nodeCount }) => nodeCount * 2 >= holderLists.length)
   return confirmed.length > 0 ? confirmed : holders
 }

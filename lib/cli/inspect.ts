@@ -30,7 +30,7 @@ type InspectedPermit = MergedPermit & {
   id: string | undefined
   heldBy: string | undefined
   /** For how long the lock has been held, in milliseconds. */
-  for: number | undefined
+  heldFor: number | undefined
 }
 
 export const command: Command<JsonOption> = {
@@ -87,22 +87,23 @@ function inspectPermits(states: KeyState[], serverTime: number | undefined): Ins
     .flatMap((permit) => mergePermit(states, permit, serverTime) ?? [])
     .map((merged) => {
       const { id, heldBy } = parseLockValue(merged.value) ?? {}
-      return { ...merged, id, heldBy, for: id === undefined ? undefined : computeHeldFor(id, heldBy, serverTime) }
+      return { ...merged, id, heldBy, heldFor: id === undefined ? undefined : computeHeldFor(id, heldBy, serverTime) }
     })
 }
 
-function formatLock({ value, id, heldBy, for: heldForMs, left, sharedBy }: InspectedPermit): string {
-  const remaining = formatDuration(left)
-  if (value === REVOKED_ID) return `FORCE-RELEASED by an operator; free at ${formatTimeOfDay(left)} (in ${remaining})`
-  if (id === undefined) return `HELD by another program, value ${JSON.stringify(value)}, ${remaining} left`
+function formatLock({ value, id, heldBy, heldFor, remaining, sharedBy }: InspectedPermit): string {
+  const timeLeft = formatDuration(remaining)
+  if (value === REVOKED_ID)
+    return `FORCE-RELEASED by an operator; free at ${formatTimeOfDay(remaining)} (in ${timeLeft})`
+  if (id === undefined) return `HELD by another program, value ${JSON.stringify(value)}, ${timeLeft} left`
 
   const status = sharedBy === undefined ? 'HELD' : 'SHARED'
-  const since = heldForMs === undefined ? '' : ` for ${formatDuration(heldForMs)}, since ${formatTimeOfDay(-heldForMs)}`
-  return `${status} by ${formatHolder({ id, heldBy, sharedBy })}${since}; ${remaining} left`
+  const since = heldFor === undefined ? '' : ` for ${formatDuration(heldFor)}, since ${formatTimeOfDay(-heldFor)}`
+  return `${status} by ${formatHolder({ id, heldBy, sharedBy })}${since}; ${timeLeft} left`
 }
 
 function formatSharedHolders(holders: Holder[]): string {
-  const rows = holders.map((holder) => [holder.heldBy ?? holder.id, formatDuration(holder.for), holder.on])
+  const rows = holders.map((holder) => [holder.heldBy ?? holder.id, formatDuration(holder.heldFor), holder.nodeCount])
   return formatTable(['SHARED BY', 'FOR', 'NODES'], rows)
 }
 
@@ -110,9 +111,9 @@ function toTableRows({ node, error, permits }: KeyState): TableRow[] {
   if (error !== undefined) return [[node, error, '-']]
   if (permits.length === 0) return [[node, '-', '-']]
 
-  return permits.map(({ value, left, sharedBy }) => [
+  return permits.map(({ value, remaining, sharedBy }) => [
     node,
     sharedBy === undefined ? value.slice(0, 32) : `shared by ${sharedBy.length}`,
-    formatDuration(left),
+    formatDuration(remaining),
   ])
 }

@@ -31,7 +31,7 @@ export function formatHolder({ id, heldBy, sharedBy = [] }: HeldLock): string {
  * its holder may still be working.
  */
 export function formatForeignValue(foreign: MergedPermit, key: string, states: KeyState[]): string {
-  const { permit, type, value, left } = foreign
+  const { permit, type, value, remaining } = foreign
   const isLock = type === 'string' && parseLockValue(value) !== null
   const copies = states.flatMap(({ node, permits }) =>
     permits
@@ -42,7 +42,7 @@ export function formatForeignValue(foreign: MergedPermit, key: string, states: K
   let kind = `a ${type}`
   if (type === 'string') {
     kind = isLock ? 'a lock' : 'a string'
-    if (left === Infinity) kind += ' without expiry'
+    if (remaining === Infinity) kind += ' without expiry'
   }
 
   const status = isLock ? 'BLOCKED' : 'NOT A LOCK'

@@ -57,8 +57,8 @@ export function looksLikePattern(name: string): boolean {
 }
 
 /** Whether the nodes do not regard this value as a lock, because it is not a string or never expires. */
-export function isForeign({ type, left }: Pick<StoredPermit, 'type' | 'left'>): boolean {
-  return type !== 'string' || left === Infinity
+export function isForeign({ type, remaining }: Pick<StoredPermit, 'type' | 'remaining'>): boolean {
+  return type !== 'string' || remaining === Infinity
 }
 
 /** The numbers of the permits that are taken on at least one node. */
@@ -113,11 +113,11 @@ async function readPermit(node: AdminNode, key: string, permit: number, ttl: num
   const [value, type] = await send(node, ['GETRANGE', permitKey, 0, MAX_VALUE_BYTES - 1], ['TYPE', permitKey])
   if (isErrorReply(value) && !value.error.startsWith('WRONGTYPE')) throw new Error(value.error)
 
-  const left = toRemainingMs(ttl)
-  if (typeof value === 'string' && value !== '') return { permit, left, type: 'string', value }
+  const remaining = toRemainingMs(ttl)
+  if (typeof value === 'string' && value !== '') return { permit, remaining, type: 'string', value }
 
   // The key has expired in the meantime, or does not hold a string. The ACL user of a service often may not run TYPE, and then
   // we have to guess.
   const likelyType = value === '' ? 'none' : 'value of another type'
-  return { permit, left, type: typeof type === 'string' ? type : likelyType, value: '' }
+  return { permit, remaining, type: typeof type === 'string' ? type : likelyType, value: '' }
 }

@@ -46,7 +46,7 @@ async function run(options: CommonOptions & JsonOption, pattern = '*'): Promise<
     lines.push(pattern === '*' ? 'There are no locks.' : `No locks match ${JSON.stringify(pattern)}.`)
   }
 
-  if (locks.some(({ left }) => left === Infinity)) {
+  if (locks.some(({ remaining }) => remaining === Infinity)) {
     lines.push('A lock that never expires can block its key. For advice, run npx quorlock inspect KEY')
   }
   if (scans.some(({ skipsPersistentKeys }) => skipsPersistentKeys)) {
@@ -67,9 +67,9 @@ function formatLocks(locks: ScannedLock[], nodeCount: number): string {
   const rows = locks.map((lock) => [
     lock.permit === 0 ? lock.key : `${lock.key} (permit ${lock.permit})`,
     formatHeldBy(lock),
-    formatDuration(lock.for),
-    formatDuration(lock.left),
-    `${lock.on} of ${nodeCount}`,
+    formatDuration(lock.heldFor),
+    formatDuration(lock.remaining),
+    `${lock.nodeCount} of ${nodeCount}`,
   ])
   return formatTable(['KEY', 'HELD BY', 'FOR', 'TIME LEFT', 'NODES'], rows)
 }

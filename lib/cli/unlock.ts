@@ -114,11 +114,11 @@ async function unlock(nodes: AdminNode[], target: Target, options: CommonOptions
   if (held === null) return explainFreePermit(nodes, states, target, options)
   if (isForeign(held)) return { code: 1, text: formatForeignValue(held, key, states) }
   if (held.value === REVOKED_ID)
-    return { code: 0, text: `The lock has already been force-released; ${formatFreeAt(held.left)}.` }
+    return { code: 0, text: `The lock has already been force-released; ${formatFreeAt(held.remaining)}.` }
 
   const lockValue = parseLockValue(held.value)
   if (lockValue === null) {
-    const remaining = formatDuration(held.left)
+    const remaining = formatDuration(held.remaining)
     const text = `${key} does not hold a quorlock lock, so nothing was changed. It expires in ${remaining}.`
     return { code: 1, text }
   }
@@ -161,7 +161,7 @@ function formatConsequences(held: MergedPermit, lockValue: LockValue, serverTime
   return [
     `${shared ? 'Shared' : 'Held'} by ${holder}${heldFor}. Force-releasing it:`,
     `  1  ${abort} at the next renewal, or when the lock expires`,
-    `  2  nobody else can acquire it until it expires, in ${formatDuration(held.left)} or a little later`,
+    `  2  nobody else can acquire it until it expires, in ${formatDuration(held.remaining)} or a little later`,
     'Code that ignores lock.signal keeps running.',
   ].join('\n')
 }

@@ -107,7 +107,7 @@ const REPEATED_CODE = /^(\S+) (?=\1 )/
 
 export function decodeInspections(details: binding.InspectionDetail[], names: readonly string[]): Inspection[] {
   return details.map(({ node, held, value, remaining, error }) => {
-    const inspection: Inspection = { node: names[node] as string, held }
+    const inspection: Inspection = { node: names[node] as string, isHeld: held, shared: false }
     if (value != null) Object.assign(inspection, parseLockValue(value) ?? { id: value })
     if (remaining != null) inspection.remaining = remaining
     if (error != null) inspection.error = error.replace(REPEATED_CODE, '')
@@ -133,7 +133,7 @@ export function decodeStats(detail: binding.StatsDetail, { names, native }: Sett
     nodes: detail.nodes.map((node, index) => decodeNodeStats(node, names[index] as string)),
     otherNodes: detail.otherNodes,
   }
-  if (detail.oldest != null) stats.oldest = detail.oldest
+  if (detail.oldest != null) stats.oldestHeldFor = detail.oldest
   return stats
 }
 

@@ -88,7 +88,7 @@ function decodeHolder(detail: Pick<VoteDetail, 'holder' | 'key'>, keys: readonly
   if (key !== undefined) holder.key = key
   if (value !== null) holder.holder = value.id
   if (value?.heldBy !== undefined) holder.heldBy = value.heldBy
-  if (value?.shared) holder.shared = true
+  if (value !== null) holder.shared = value.shared ?? false
   return holder
 }
 

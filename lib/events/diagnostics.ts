@@ -223,10 +223,10 @@ export function traceRelease(
   release: Promise<ReleaseMessage['outcome']>,
 ): void {
   const grantedAt = grantTimes.get(lock)
-  const held = grantedAt === undefined ? undefined : now() - grantedAt
+  const heldFor = grantedAt === undefined ? undefined : now() - grantedAt
 
   release.then((outcome) => {
-    publish<ReleaseMessage>(channels.release, { redlock, key: lock.key, id: lock.id, held, outcome })
+    publish<ReleaseMessage>(channels.release, { redlock, key: lock.key, id: lock.id, heldFor, outcome })
   })
 }
 

@@ -93,7 +93,7 @@ export const SAMPLED_METRICS: readonly SampledMetric[] = [
     kind: 'Gauge',
     unit: 's',
     help: 'Age of the oldest lock held now; 0 without one',
-    sample: ({ oldest = 0 }) => [[{}, oldest / MS_PER_SECOND]],
+    sample: ({ oldestHeldFor = 0 }) => [[{}, oldestHeldFor / MS_PER_SECOND]],
   },
   {
     name: 'quorlock_calls_waiting',

@@ -122,9 +122,9 @@ export class ChannelObserver {
     this.#recorder.recordAcquire({ ...labels, outcome }, message.waited / MS_PER_SECOND, message)
   }
 
-  #recordRelease({ outcome, held }: ReleaseMessage, labels: Labels): void {
+  #recordRelease({ outcome, heldFor }: ReleaseMessage, labels: Labels): void {
     // The duration is unknown if the channel had no subscriber when the lock was granted.
-    if (held !== undefined) this.#recorder.recordRelease({ ...labels, outcome }, held / MS_PER_SECOND)
+    if (heldFor !== undefined) this.#recorder.recordRelease({ ...labels, outcome }, heldFor / MS_PER_SECOND)
   }
 
   #recordLoss({ reason }: LostMessage): void {

@@ -120,7 +120,7 @@ export interface ReleaseMessage {
    * The time from the grant to the call of `release()`, in milliseconds. It is undefined if the channel had no
    * subscriber when the lock was granted.
    */
-  held: number | undefined
+  heldFor: number | undefined
 
   /** The result of {@link Lock.release}, or `'kept'` if the lock stays taken because of `holdForTtl: true`. */
   outcome: 'released' | 'expired' | 'unknown' | 'kept'

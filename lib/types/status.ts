@@ -1,5 +1,6 @@
 // The data that describes nodes and locks to users: the votes in an error, and the results of `stats()`,
-// `inspectLock()`, `heldLocks()` and `listLocks()`.
+// `inspectLock()`, `heldLocks()` and `listLocks()`. A quantity has the same name and type in all of them, and in the
+// JSON of the command line.
 
 /**
  * Why a node did not grant a lock. docs/reference/errors.md says what to do about it.
@@ -70,8 +71,8 @@ export interface Vote {
   /** The holder's service, host and process id, as in `orders@pod-7f9c:17`. It is absent with `'memory'`. */
   readonly heldBy?: string
 
-  /** Present if the key is held as a shared lock. `holder` is then one of its holders. */
-  readonly shared?: true
+  /** Whether the key is held as a shared lock, of which `holder` is one of the holders. It is absent if `holder` is. */
+  readonly shared?: boolean
 
   /** How much longer the holder's lock lasts on this node, in milliseconds. */
   readonly remaining?: number
@@ -83,7 +84,7 @@ export interface Inspection {
   node: string
 
   /** Whether the key is held on this node. If the node did not reply, this is meaningless, and `error` says why. */
-  held: boolean
+  isHeld: boolean
 
   /** The holder's {@link Lock.id}, or the value that another program has stored under the key. */
   id?: string
@@ -91,8 +92,8 @@ export interface Inspection {
   /** The holder's service, host and process id, as in {@link Vote.heldBy}. */
   heldBy?: string
 
-  /** Present if the key is held as a shared lock. To list all of its holders, run `npx quorlock inspect`. */
-  shared?: true
+  /** Whether the key is held as a shared lock. To list all of its holders, run `npx quorlock inspect`. */
+  shared: boolean
 
   /** How much longer the lock lasts on this node, in milliseconds. */
   remaining?: number
@@ -158,7 +159,7 @@ export interface Stats {
   otherNodes: boolean
 
   /** How long the oldest of the held locks has been held, in milliseconds. It is absent if no lock is held. */
-  oldest?: number
+  oldestHeldFor?: number
 }
 
 /** The state of one node, as this instance sees it. */
@@ -198,8 +199,8 @@ export interface HeldLock {
   /** The {@link Lock.id}. */
   id: string
 
-  /** When the lock was granted, in milliseconds since the Unix epoch. */
-  since: number
+  /** How long the lock has been held, in milliseconds. */
+  heldFor: number
 
   /** How much longer the lock is certain to be held, in milliseconds, as in {@link Lock.remaining}. */
   remaining: number
@@ -216,8 +217,8 @@ export interface FoundLock {
   /** The {@link Lock.permit}. */
   permit: number
 
-  /** Present if this is a shared lock. Each call that shares a key has an entry of its own. */
-  shared?: true
+  /** Whether this is a shared lock. Each call that shares a key has an entry of its own. */
+  shared: boolean
 
   /** The holder's {@link Lock.id}. */
   id: string
@@ -241,5 +242,5 @@ export interface FoundLock {
   remaining: number
 
   /** How many nodes have the lock. This can be less than the quorum while it is being acquired, released or lost. */
-  nodes: number
+  nodeCount: number
 }

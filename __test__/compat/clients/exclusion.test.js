@@ -38,8 +38,8 @@ describe('quorlock and another library', { concurrency: true }, () => {
       // Some libraries need only a quorum, so other nodes store the key later.
       await onEveryNode(key, theirs.valueOf(lock))
       assert.equal(await ours.take(key, TTL), null)
-      for (const { held, id } of await redlock.inspectLock(key))
-        assert.deepEqual([held, id], [true, theirs.valueOf(lock)])
+      for (const { isHeld, id } of await redlock.inspectLock(key))
+        assert.deepEqual([isHeld, id], [true, theirs.valueOf(lock)])
       const waiting = redlock.acquire(key, TTL, { wait: 30_000 })
       await waitFor(() => redlock.stats().waiting === 1)
       assert.equal(await theirs.release(lock), true)

@@ -35,7 +35,7 @@ test('the output shown on the troubleshooting page matches what the commands rea
   const key = 'lock:product:7'
   const worker = startProcess(t, 'worker', { nodes: urls }, 'pod-7f9c')
   await worker.do('forget', key, 6000)
-  await waitFor(async () => (await runForJson(urls, 'list', '*')).locks[0]?.on === 3)
+  await waitFor(async () => (await runForJson(urls, 'list', '*')).locks[0]?.nodeCount === 3)
   await show('unlock', urls, 'unlock', key, '--yes')
 
   await sleep(3000) // Servers that start within two seconds of each other count as a cold start.

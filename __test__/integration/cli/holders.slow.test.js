@@ -31,8 +31,8 @@ describe('quorlock list, inspect, unlock', () => {
     assert.deepEqual([locks.length, isLimited], [1, false])
     const [lock] = locks
     assert.match(lock.heldBy, heldBy)
-    assert.deepEqual([lock.key, lock.permit, lock.on], [key, 0, 3])
-    assert.ok(lock.for >= 0 && lock.left > 0 && lock.left <= 31_000, JSON.stringify(lock))
+    assert.deepEqual([lock.key, lock.permit, lock.nodeCount], [key, 0, 3])
+    assert.ok(lock.heldFor >= 0 && lock.remaining > 0 && lock.remaining <= 31_000, JSON.stringify(lock))
   })
 
   for (const minutes of [-15, 15]) {
@@ -51,8 +51,8 @@ describe('quorlock list, inspect, unlock', () => {
       assertPlausibleAge((await redlock.listLocks(key))[0].heldFor)
       const error = await redlock.acquire(key, 20_000, { wait: 0 }).catch((error) => error)
       assertPlausibleAge(/ held by worker@\S+ for ([\d.]+) s /.exec(error.message)?.[1] * 1000)
-      assertPlausibleAge((await runForJson(cluster.urls, 'list', key)).locks[0].for)
-      assertPlausibleAge((await runForJson(cluster.urls, 'inspect', key)).permits[0].for)
+      assertPlausibleAge((await runForJson(cluster.urls, 'list', key)).locks[0].heldFor)
+      assertPlausibleAge((await runForJson(cluster.urls, 'inspect', key)).permits[0].heldFor)
     })
   }
 
@@ -75,10 +75,10 @@ describe('quorlock list, inspect, unlock', () => {
     const found = await waitFor(async () => {
       const { locks } = await runForJson(cluster.urls, 'list', 'lock:*', '--prefix', prefix)
       // A lock is on two nodes first, and soon on the third.
-      return locks.filter(({ on }) => on === 3).length === 3 && locks
+      return locks.filter(({ nodeCount }) => nodeCount === 3).length === 3 && locks
     })
     assert.deepEqual(
-      found.map(({ key, permit, on }) => [key.slice(prefix.length), permit, on]),
+      found.map(({ key, permit, nodeCount }) => [key.slice(prefix.length), permit, nodeCount]),
       [...held, ['lock:theirs', 0, 1], ['lock:endless', 0, 1]],
     )
     const { stdout, code } = await quorlock(cluster.urls, 'list', 'nothing:*')
@@ -90,7 +90,7 @@ describe('quorlock list, inspect, unlock', () => {
     t.after(() => Promise.all(servers.map((server) => server.stop())))
     const redlock = await connectRedlock(t, urls)
     await redlock.acquire('lock:a', 30_000)
-    await waitFor(async () => (await runForJson(urls, 'list')).locks[0]?.on === 3)
+    await waitFor(async () => (await runForJson(urls, 'list')).locks[0]?.nodeCount === 3)
     const commands = ['list', 'inspect lock:a'].map((line) => line.split(' '))
     await servers[0].stop()
     for (const words of commands) {
@@ -310,9 +310,9 @@ describe('quorlock list, inspect, unlock', () => {
 
     const found = await waitFor(async () => {
       const { locks } = await runForJson(cluster.urls, 'list', `${key}*`)
-      return locks[0].sharedBy.every(({ on }) => on === 3) && locks
+      return locks[0].sharedBy.every(({ nodeCount }) => nodeCount === 3) && locks
     })
-    assert.deepEqual([found.length, found[0].on, found[0].sharedBy.length], [1, 3, 3])
+    assert.deepEqual([found.length, found[0].nodeCount, found[0].sharedBy.length], [1, 3, 3])
     assert.equal(found[0].sharedBy[2].id, lock.id)
     const { stdout: listed } = await quorlock(cluster.urls, 'list', `${key}*`)
     assert.match(listed, new RegExp(`^${key} +shared by ${heldBy} and 2 others .* 3 of 3$`, 'm'))

@@ -29,16 +29,16 @@ describe('listLocks()', () => {
     assert.equal(await stock.do('forget', 'lock:order:7', 30_000), 'holds')
     const locks = await waitFor(async () => {
       const found = await redlock.listLocks()
-      return found.length === 4 && found.every(({ nodes }) => nodes === 3) && found
+      return found.length === 4 && found.every(({ nodeCount }) => nodeCount === 3) && found
     })
     const service = ({ heldBy }) => (heldBy.endsWith(`:${stock.child.pid}`) ? 'stock' : 'own')
     assert.deepEqual(
       locks.map((lock) => [lock.key, service(lock), lock.shared, lock.permit]),
       [
-        ['job', 'own', undefined, permit],
+        ['job', 'own', false, permit],
         ['lock:seat:1', 'stock', true, 0],
         ['lock:seat:1', 'own', true, 0],
-        ['lock:order:7', 'stock', undefined, 0],
+        ['lock:order:7', 'stock', false, 0],
       ],
     )
     for (const { heldFor, remaining } of locks) assert.ok(heldFor >= 0 && remaining > 0 && remaining <= 34_000)
@@ -66,9 +66,9 @@ describe('listLocks()', () => {
     t.after(() => Promise.all(servers.map((server) => server.stop())))
     const redlock = await connectRedlock(t, urls)
     await redlock.acquire('lock:a', 30_000)
-    await waitFor(async () => (await redlock.listLocks())[0]?.nodes === 3)
+    await waitFor(async () => (await redlock.listLocks())[0]?.nodeCount === 3)
     await servers[0].stop()
-    assert.equal((await redlock.listLocks())[0].nodes, 2)
+    assert.equal((await redlock.listLocks())[0].nodeCount, 2)
     await servers[1].stop()
     await assert.rejects(redlock.listLocks(), (error) => {
       assert.equal(error.code, 'ERR_QUORUM_UNAVAILABLE')

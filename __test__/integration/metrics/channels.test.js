@@ -109,9 +109,9 @@ describe('quorlock:release, quorlock:lost', () => {
     await Promise.all(answers)
     assert.equal(messages.length, 1, 'once for each handle')
     assert.deepEqual([messages[0].key, messages[0].id, messages[0].outcome], [key, lock.id, 'released'])
-    assert.ok(messages[0].held >= 35 && messages[0].held <= whole, `${messages[0].held} of ${whole}`)
+    assert.ok(messages[0].heldFor >= 35 && messages[0].heldFor <= whole, `${messages[0].heldFor} of ${whole}`)
     await before.release()
-    assert.equal(messages[1].held, undefined, 'nobody listened when it was granted')
+    assert.equal(messages[1].heldFor, undefined, 'nobody listened when it was granted')
   })
 
   test("the quorlock:lost channel reports the same losses and reasons as the 'lost' event", async (t) => {

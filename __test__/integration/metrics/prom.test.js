@@ -215,11 +215,11 @@ describe('several observations with prom-client', () => {
 
 test('metrics aggregated over cluster workers sum the held locks, keep the oldest age, and show a node down for any worker', async (t) => {
   const ages = [5000, 3000]
-  const workers = ages.map(async (oldest, i) => {
+  const workers = ages.map(async (oldestHeldFor, i) => {
     const stats = {
       ...createRedlock(t, 'memory').stats(),
       held: 1,
-      oldest,
+      oldestHeldFor,
       nodes: [{ name: 'a', state: i ? 'up' : 'down', rtt: {} }],
     }
     return observe(t, { redlock: { stats: () => stats } }).register.getMetricsAsJSON()

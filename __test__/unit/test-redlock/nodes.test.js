@@ -51,7 +51,7 @@ test('a restarted TestRedlock node gets the keys of held locks back, and is quar
   const lock = await redlock.acquire('key', 1000, { renew: true })
   await redlock.restartNode(1)
   assert.deepEqual(states(redlock), ['node-0 up', 'node-1 quarantined', 'node-2 up'])
-  assert.equal((await redlock.inspectLock('key'))[1].held, true)
+  assert.equal((await redlock.inspectLock('key'))[1].isHeld, true)
   await redlock.advance(13_000)
   assert.deepEqual(states(redlock), ['node-0 up', 'node-1 up', 'node-2 up'])
   await redlock.restartNode(0)

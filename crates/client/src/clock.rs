@@ -40,14 +40,6 @@ impl Clock {
             Self::Manual(clock) => clock.now(),
         }
     }
-
-    /// Converts a past instant to Unix time, for display only.
-    pub(super) fn unix_time(&self, instant: Instant) -> Duration {
-        match self {
-            Self::System => unix_epoch_now().saturating_sub(now().saturating_duration_since(instant)),
-            Self::Manual(clock) => clock.epoch + instant.saturating_duration_since(Instant::ZERO),
-        }
-    }
 }
 
 fn unix_epoch_now() -> Duration {
@@ -162,7 +154,7 @@ mod tests {
     fn the_manual_clock_moves_only_on_request_and_only_forward() {
         let manual = ManualClock::new();
         let clock = Clock::Manual(manual.clone());
-        let start_time = clock.unix_time(clock.now());
+        let start_us = manual.unix_micros();
 
         std::thread::sleep(Duration::from_millis(2));
         assert_eq!(clock.now(), Instant::ZERO);
@@ -170,6 +162,6 @@ mod tests {
         manual.move_to(Instant::from_nanos(5_000_000));
         manual.move_to(Instant::from_nanos(4_000_000));
         assert_eq!(clock.now(), Instant::from_nanos(5_000_000));
-        assert_eq!(clock.unix_time(clock.now()), start_time + Duration::from_millis(5));
+        assert_eq!(manual.unix_micros(), start_us + 5000);
     }
 }

@@ -183,7 +183,7 @@ export class Sale {
     try {
       const found = await this.#redlock.listLocks(`lock:*:${product}*`)
       return SIZES.map((size) => `lock:item:${product}:${size}`).map((key) => {
-        const held = found.filter((lock) => lock.key === key && lock.heldBy && lock.nodes > 1)
+        const held = found.filter((lock) => lock.key === key && lock.heldBy && lock.nodeCount > 1)
         return { key, holders: held.map(processOf) }
       })
     } catch (error) {

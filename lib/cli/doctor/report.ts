@@ -167,7 +167,7 @@ function toNodeJson({ name, state, problem, votesInMs, rttMs, clockOffsetMs, inf
     state,
     problem,
     votesIn: votesInMs,
-    rtt: rttMs,
+    ping: rttMs,
     clock: clockOffsetMs,
     uptime: info && getUptimeMs(info),
     version: info && getVersion(info),

@@ -98,7 +98,7 @@ assert.equal(answer, 'yes')
   const second: Lock | null = await redlock.tryAcquire('a', 5000)
   assert.equal(second, null)
   const [inspection] = await redlock.inspectLock('a')
-  assert.ok(inspection?.held)
+  assert.ok(inspection?.isHeld)
 
   const refusal: unknown = await redlock.acquire('a', 5000, { wait: 0 }).catch((error: unknown) => error)
   assert.ok(refusal instanceof LockContendedError && refusal instanceof LockError && isLockError(refusal))
@@ -114,7 +114,7 @@ assert.equal(answer, 'yes')
   const shared: boolean[] = redlock.heldLocks().map((lock) => lock.shared)
   assert.deepEqual([second, shared], [true, [true, true]])
   const [inspection] = await redlock.inspectLock('shared')
-  const isShared: true | undefined = inspection?.shared
+  const isShared: boolean | undefined = inspection?.shared
   assert.equal(isShared, true)
   await first.release()
   // @ts-expect-error not a number

@@ -50,7 +50,7 @@ module.exports = (backend) => {
     const lock = await redlock.acquire(key, 60_000)
     for (const instance of [redlock, other]) {
       // A quorum of the nodes is enough for the grant. The others store the key later.
-      await waitFor(async () => (await instance.inspectLock(key)).every((node) => node.held))
+      await waitFor(async () => (await instance.inspectLock(key)).every((node) => node.isHeld))
       for (const node of await instance.inspectLock(key)) {
         assert.equal(node.id, lock.id)
         assert.ok(node.remaining > 40_000 && node.remaining <= 60_050, String(node.remaining))

@@ -9,7 +9,7 @@ export default {
 
     await app.get(require('quorlock/nestjs').RedlockService).withLock('lock:report', 60_000, async () => {
       const found = await withoutPrefix.inspectLock('{locks}:lock:report')
-      assert.ok(found.some(({ held }) => held))
+      assert.ok(found.some(({ isHeld }) => isHeld))
     })
   },
 }
