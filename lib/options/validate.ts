@@ -39,16 +39,13 @@ export function validateKnownOptions(name: string, object: object, known: readon
   }
 }
 
-/** Maps the option names of other libraries and of earlier builds of this one, in lower case, to ours. */
+/** Maps the option names of other libraries, in lower case, to ours. */
 const SYNONYMS: ReadonlyMap<string, string> = new Map([
   ['timeout', 'wait'],
   ['acquiretimeout', 'wait'],
   ['retries', 'retryCount'],
   ['duration', 'ttl'],
   ['prefix', 'keyPrefix'],
-  ['whenlost', 'throwIfLost'],
-  ['whendone', 'holdForTtl'],
-  ['until', 'deferRelease'],
 ])
 
 /** Suggests a known option if `key` is its synonym, or differs from it only in case or by one extra last character. */
