@@ -227,7 +227,7 @@ const OPTIONS: OptionTable = {
     validate: millisecondsOrInfinity(0),
     default: DEFAULT_RETRY.wait,
   },
-  retryCount: { methods: { ...INSTANCE, ...CALLS }, postgres: true, validate: count(0, 1_000_000), default: 0 },
+  retryCount: { methods: { ...INSTANCE, ...CALLS }, postgres: true, validate: count(0, 1_000_000) },
   retryDelay: {
     methods: { ...INSTANCE, ...CALLS, createLock: true },
     postgres: true,
@@ -326,9 +326,9 @@ function validateDeferRelease(name: string, value: unknown): OptionValue<'deferR
 
 // -- The options of an instance
 
-/** The options of the constructor, with their defaults applied. Only `clientName` has no default in the table. */
-type InstanceValues = OptionContext & { clientName: string | undefined } & {
-  [Name in Exclude<OptionName<'Redlock'>, 'nodes' | 'clientName'>]: OptionValue<Name>
+/** The options of the constructor, with their defaults applied. `clientName` and `retryCount` have none. */
+type InstanceValues = OptionContext & { clientName: string | undefined; retryCount: number | undefined } & {
+  [Name in Exclude<OptionName<'Redlock'>, 'nodes' | 'clientName' | 'retryCount'>]: OptionValue<Name>
 }
 
 /** Validates the options of the constructor, and applies their defaults. */
