@@ -110,17 +110,26 @@ export function getOwnDeclarations(prototype: Decorated): Declaration[] {
 
 /**
  * Finds the Redlock for a locked method of this object: in the application that created the object, or else in the only
- * one that is running. If there is none, it returns a message that says why.
+ * one that is running.
+ *
+ * @param subject names the decorator and its method, with which the message of an error begins
+ * @throws {Error} if there is no such Redlock
  */
-export function resolveRedlock(object: object | undefined, name: string): ProvidedRedlock | string {
+export function resolveRedlock(object: object | undefined, name: string, subject: string): ProvidedRedlock {
   const injected = getContainer(object)
   const [container, anotherContainer] = injected ? [injected] : getRunningContainers()
 
-  if (anotherContainer) return AMBIGUOUS_APP_MESSAGE
+  if (anotherContainer) throw new Error(`${subject}: ${AMBIGUOUS_APP_MESSAGE}`)
   if (container === undefined) {
-    return `${missingInstanceMessage(name)}. If a factory created this object, call the method only after the application has started`
+    const hint = 'If a factory created this object, call the method only after the application has started'
+    throw new Error(`${subject}: ${missingInstanceMessage(name)}. ${hint}`)
   }
-  return findRedlock(container, name) ?? missingInstanceMessage(name)
+
+  const redlock = findRedlock(container, name)
+  if (redlock !== undefined) return redlock
+
+  const isProvided = hasProvider(container, name)
+  throw new Error(`${subject}: ${isProvided ? NO_SHARED_INSTANCE_MESSAGE : missingInstanceMessage(name)}`)
 }
 
 /** Returns the ttl of a decorator, or else the `defaultTtl` of its instance, which a test's mock may lack. */
@@ -136,22 +145,24 @@ function getRunningContainers(): ModulesContainer[] {
   return [...containers].filter((container) => container !== undefined)
 }
 
-/**
- * Returns the instance with this name, a message if its provider has no instance to share, or undefined if there is no
- * such provider. A test may override the default instance by its token or by its class, and the token takes precedence.
- */
-function findRedlock(container: ModulesContainer, name: string): ProvidedRedlock | string | undefined {
-  const tokens = name === DEFAULT_NAME ? [getRedlockToken(name), RedlockService] : [getRedlockToken(name)]
-  let message: string | undefined
-
-  for (const token of tokens) {
+/** Returns undefined if the instance has no provider, has not been created yet, or is created for each request. */
+function findRedlock(container: ModulesContainer, name: string): ProvidedRedlock | undefined {
+  for (const token of getTokens(name)) {
     for (const { providers } of container.values()) {
-      const provider = providers.get(token)
-      if (provider?.instance) return provider.instance as ProvidedRedlock
-      if (provider !== undefined) message = NO_SHARED_INSTANCE_MESSAGE
+      const instance = providers.get(token)?.instance
+      if (instance) return instance as ProvidedRedlock
     }
   }
-  return message
+  return undefined
+}
+
+function hasProvider(container: ModulesContainer, name: string): boolean {
+  return getTokens(name).some((token) => [...container.values()].some(({ providers }) => providers.has(token)))
+}
+
+/** A test may override the default instance by its token or by its class, and the token takes precedence. */
+function getTokens(name: string) {
+  return name === DEFAULT_NAME ? [getRedlockToken(name), RedlockService] : [getRedlockToken(name)]
 }
 
 const AMBIGUOUS_APP_MESSAGE =
@@ -274,7 +285,7 @@ class StartupValidator implements OnModuleInit {
 
   onModuleInit(): void {
     for (const { decorator, name, where, isEnabled } of listDeclarations(this.#container)) {
-      if (isEnabled() && findRedlock(this.#container, name) === undefined) {
+      if (isEnabled() && !hasProvider(this.#container, name)) {
         throw new Error(`${decorator} on ${where}: ${missingInstanceMessage(name)}`)
       }
     }

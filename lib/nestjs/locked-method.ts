@@ -182,8 +182,7 @@ function createWrapper(
   return async function (...args) {
     if (!isEnabled()) return method.apply(this, args)
 
-    const redlock = resolveRedlock(this, name)
-    if (typeof redlock === 'string') throw new Error(`${decorator} on ${where}: ${redlock}`)
+    const redlock = resolveRedlock(this, name, `${decorator} on ${where}`)
 
     const ttl = resolveTtl(decoratorArguments, redlock)
     const skip = (subject: string, reason: string): void => {
