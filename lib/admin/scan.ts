@@ -38,7 +38,7 @@ const SCAN_COUNT = 5000
 
 /** Ends a scan that would otherwise go on for ever. It is long enough for tens of millions of keys. */
 export const SCAN_TIMEOUT_MS = 600_000
-const SCAN_TIMEOUT_MESSAGE = `TIMEOUT the search has not ended within ${SCAN_TIMEOUT_MS} ms`
+const SCAN_TIMEOUT_MESSAGE = `TIMEOUT the scan did not finish within ${SCAN_TIMEOUT_MS} ms`
 
 /**
  * Every lock has an expiry unless somebody has removed it, so the keys without one are nearly always other data. Their

@@ -175,7 +175,7 @@ export function parseCommonOptions<Options extends ObserveOptions>(
 
   const { redlock, name = 'default', keyClass }: ObserveOptions = options
   if (typeof redlock?.stats !== 'function') throw invalidArgType('redlock', 'be a Redlock', redlock)
-  if (typeof name !== 'string' || name === '') throw invalidArgType('name', 'be a string, and not empty', name)
+  if (typeof name !== 'string' || name === '') throw invalidArgType('name', 'be a non-empty string', name)
   if (keyClass !== undefined) validateFunction('keyClass', keyClass)
 
   return { redlock, name, keyClass }
@@ -191,13 +191,15 @@ export function assertNotObserved(
   target: 'registry' | 'meter',
 ): void {
   if (instances.has(redlock)) {
-    throw alreadyObservedError(`"${instances.get(redlock)}" is observed in this ${target}; stop() that first`)
+    throw alreadyObservedError(
+      `"${instances.get(redlock)}" is already observed in this ${target}. Call stop() on that observation first`,
+    )
   }
   if ([...instances.values()].includes(name)) {
-    throw alreadyObservedError(`this ${target} has another instance called "${name}"; give this one another name`)
+    throw alreadyObservedError(`this ${target} has another instance called "${name}". Give this one a different name`)
   }
 }
 
 export function alreadyObservedError(reason: string): Error {
-  return Object.assign(new Error(`observed already: ${reason}`), { code: 'ERR_QUORLOCK_OBSERVED' })
+  return Object.assign(new Error(reason), { code: 'ERR_QUORLOCK_OBSERVED' })
 }

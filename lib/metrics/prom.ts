@@ -123,7 +123,7 @@ function getOrCreateMetrics(client: Client, registry: Registry): RegistryMetrics
   const names = [...Object.values(RECORDED_METRICS), ...SAMPLED_METRICS].map(({ name }) => name)
   const takenName = names.find((name) => registry.getSingleMetric(name) !== undefined)
   if (takenName !== undefined) {
-    throw alreadyObservedError(`this registry has another metric called ${takenName}; give another registry`)
+    throw alreadyObservedError(`this registry has another metric called ${takenName}. Pass a different registry`)
   }
 
   const metrics = new RegistryMetrics(client, registry)

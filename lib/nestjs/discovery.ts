@@ -166,8 +166,8 @@ function getTokens(name: string) {
 }
 
 const AMBIGUOUS_APP_MESSAGE =
-  'several applications run in this process, and Nest did not make this object, so its application is unknown. ' +
-  'Let Nest make it, or inject RedlockService and call withLock()'
+  'several applications run in this process, and Nest did not create this object, so its application is unknown. ' +
+  'Let Nest create it, or inject RedlockService and call withLock()'
 
 const NO_SHARED_INSTANCE_MESSAGE =
   'its Redlock does not exist yet, or each request has its own. Inject RedlockService and call withLock()'

@@ -129,13 +129,18 @@ export function createLockDecorator(args: DecoratorArguments, behavior: Decorato
 
   return (target: unknown, property: string | symbol, descriptor: PropertyDescriptor): PropertyDescriptor => {
     // A standard decorator, as opposed to an experimental one, receives a context object as its second argument.
-    if (typeof property === 'object') throw new TypeError(`${decorator} needs experimentalDecorators, as Nest does`)
+    if (typeof property === 'object')
+      throw new TypeError(
+        `${decorator} requires "experimentalDecorators": true in tsconfig.json, like the decorators of Nest`,
+      )
 
     const method: Method | undefined = descriptor?.value
     const where = `${typeof target === 'function' ? target.name : target?.constructor?.name}.${String(property)}`
-    if (typeof method !== 'function') throw new TypeError(`${decorator} on ${where}: it must stand on a method`)
+    if (typeof method !== 'function') throw new TypeError(`${decorator} on ${where}: only methods can be decorated`)
     if (typeof target === 'function') {
-      throw new TypeError(`${decorator} on ${where}: a static method belongs to no application`)
+      throw new TypeError(
+        `${decorator} on ${where}: a static method cannot be locked, because Nest injects nothing into it. Use an instance method`,
+      )
     }
 
     const prototype = target as object
@@ -231,7 +236,7 @@ function createWrapper(
       )
 
       if (isOnlyRun && !hasStarted) {
-        return skip(trigger.kind === 'manual' ? 'a call by hand' : 'a tick', 'its lock is held')
+        return skip(trigger.kind === 'manual' ? 'a direct call' : 'a tick', 'another run still holds its lock')
       }
       return result
     } catch (error) {

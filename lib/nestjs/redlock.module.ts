@@ -351,8 +351,10 @@ function assertSingleRegistration(name: string, container: ModulesContainer): vo
   const registrations = [...container.values()].filter(({ providers }) => providers.has(getLifecycleToken(name)))
   if (registrations.length === 1) return
 
-  const problem = `RedlockModule is there more than once for the name ${JSON.stringify(name)}`
-  throw new Error(`${problem}: call forRoot() once. Other modules may import the class RedlockModule. Or give names`)
+  const problem = `RedlockModule is registered more than once for the name ${JSON.stringify(name)}`
+  const hint =
+    'Call forRoot() only once, and import the plain RedlockModule elsewhere, or give each instance its own name'
+  throw new Error(`${problem}. ${hint}`)
 }
 
 /** Validates the RegistrationOptions, and separates them from the rest. */

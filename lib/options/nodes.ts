@@ -238,12 +238,13 @@ function parseUrlOption(label: string, input: NodeInput): NodeFields {
 
   const { url } = input
   if (typeof url !== 'string') throw invalidArgType(`${label}.url`, 'be a URL like redis://host:6379', url)
-  if (isMemoryNode(url)) throw invalidArgValue(`${label}.url`, "be a URL ('memory' stands alone, as a string)", url)
+  if (isMemoryNode(url))
+    throw invalidArgValue(`${label}.url`, "be a URL (for locks in memory, write nodes: 'memory')", url)
 
   const fields: NodeFields = parseUrl(`${label}.url`, url)
   for (const name of URL_OR_OBJECT_OPTIONS) {
     if (input[name] !== undefined && fields[name] !== undefined) {
-      throw invalidArgValue(label, `have its ${name} once, in the url or beside it`, input)
+      throw invalidArgValue(label, `specify ${name} either in the url or as an option, not both`, input)
     }
   }
   return fields
@@ -473,7 +474,7 @@ function validateNodeName(label: string, value: unknown): string {
 function assertNoMemoryNode(nodes: ParsedNode[], getLabel: (index: number) => string): void {
   nodes.forEach(({ config, name }, i) => {
     if (config.memory !== undefined) {
-      throw invalidArgValue(getLabel(i), "be a URL or an object: 'memory' stands alone", name)
+      throw invalidArgValue(getLabel(i), "be a URL or an object: 'memory' cannot be combined with other nodes", name)
     }
   })
 }

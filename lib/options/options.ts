@@ -315,7 +315,7 @@ function validateDefaultTtl(name: string, value: unknown, { maxTtl }: OptionCont
 }
 
 function validateClientName(name: string, value: unknown): string {
-  if (typeof value !== 'string' || value === '') throw invalidArgType(name, 'be a string, and not empty', value)
+  if (typeof value !== 'string' || value === '') throw invalidArgType(name, 'be a non-empty string', value)
   return value
 }
 
@@ -486,11 +486,15 @@ function validateShared({ limit, holdForTtl }: UnknownObject, fencing: boolean |
     throw invalidArgValue('limit', 'be absent with shared: true, since any number of calls may share the key', limit)
   }
   if (holdForTtl) {
-    const expected = 'be false with shared: true, since others may share the key at once'
+    const expected = 'be false with shared: true, because other readers can acquire the key in the meantime'
     throw invalidArgValue('holdForTtl', expected, holdForTtl)
   }
   if (fencing) {
-    throw invalidArgValue('shared', 'be false with fencing: calls that share have no order for their tokens', true)
+    throw invalidArgValue(
+      'shared',
+      'be false with fencing: shared holders have no order, so they cannot have fencing tokens',
+      true,
+    )
   }
 }
 

@@ -67,8 +67,12 @@ export function assertNoClientPrefix(nodes: unknown): void {
     .find(Boolean)
   if (prefix === undefined) return
 
-  const hint = `${quote(String(prefix))} shares locks with programs that lock through that client, '' does not`
-  throw invalidArgValue('keyPrefix', `be given, since a client in nodes has one (${hint})`, undefined)
+  const hint = `pass ${quote(String(prefix))} to share locks with programs that lock through that client, or '' to use no prefix`
+  throw invalidArgValue(
+    'keyPrefix',
+    `be given, because a client in nodes has a keyPrefix of its own (${hint})`,
+    undefined,
+  )
 }
 
 // -- ioredis
@@ -179,7 +183,7 @@ export function fromIoredisOptions(label: string, source: UnknownObject): Transl
   const { tls, ...fields } = parseIoredisUrl(`${label}.url`, url)
   if (options.sentinels) throw invalidArgRedacted(label, 'have either a url or sentinels, not both')
   if (tls && options.tls !== undefined && !options.tls) {
-    throw invalidArgRedacted(`${label}.tls`, 'not switch TLS off beside a rediss:// URL')
+    throw invalidArgRedacted(`${label}.tls`, 'not disable TLS for a rediss:// URL')
   }
   return fromIoredis(label, { ...options, ...fields, tls: options.tls ?? tls })
 }

@@ -56,7 +56,7 @@ export function parseTls(name: string, value: unknown): TlsConfig {
 function parseTlsOptions(name: string, value: unknown): Partial<TlsConfig> {
   if (!isObject(value)) {
     // The error shows only the type, because a string may be a private key.
-    const expected = 'be true, an object or a function that gives one (leave it out for a connection without TLS)'
+    const expected = 'be true, an object or a function that returns one (leave it out for a connection without TLS)'
     throw argError(TypeError, 'ERR_INVALID_ARG_TYPE', name, expected, describeType(value))
   }
 

@@ -344,7 +344,8 @@ export class PostgresLockProvider implements api.LockProvider {
     try {
       return await this.#memory.acquire(ids, MAX_TTL_MS, { wait: waitMs, signal, shared })
     } catch (error) {
-      if (isContention(error)) throw contendedError(key, 1, 'earlier calls of this process have it or want it')
+      if (isContention(error))
+        throw contendedError(key, 1, 'earlier calls of this process hold it or are waiting for it')
       throw error
     }
   }
@@ -436,7 +437,7 @@ function parseProviderOptions(options: PostgresLockOptions): ProviderSettings {
 
 function validatePool(pool: PostgresPool): Pool {
   if (typeof pool?.connect !== 'function' || typeof pool.totalCount !== 'number') {
-    const expected = 'be a pool of the package pg, which is yours to install and to end (npm install pg; new Pool())'
+    const expected = 'be a Pool of the package pg, which you install, create and end yourself (npm install pg)'
     throw invalidArgType('pool', expected, pool)
   }
   return pool as Pool
@@ -456,7 +457,7 @@ function closedError(key: api.LockKey): RedlockClosedError {
 function contendedError(
   key: api.LockKey,
   attempts: number,
-  reason = 'held by another in Postgres',
+  reason = 'held by another session in Postgres',
 ): LockContendedError {
   const message = `could not lock ${formatKeys(key)}: ${reason}${formatAttempts(attempts)}`
   return new LockContendedError(message, { key, attempts })
@@ -471,7 +472,7 @@ function unavailableError(key: api.LockKey, attempts: number, cause: CodedError)
   })
   const votes = [vote]
 
-  const problem = `Postgres gave no lock${formatAttempts(attempts)} (${formatVotes(votes)})`
+  const problem = `Postgres is unavailable${formatAttempts(attempts)} (${formatVotes(votes)})`
   return new QuorumUnavailableError(`could not lock ${formatKeys(key)}: ${problem}`, { key, attempts, votes, cause })
 }
 

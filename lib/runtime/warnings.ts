@@ -47,6 +47,6 @@ export function getErrorMessage(error: unknown): string {
   try {
     return String(error instanceof Error ? error.message : error)
   } catch {
-    return 'a value that no text can be made of'
+    return 'a value that cannot be converted to a string'
   }
 }

@@ -172,7 +172,7 @@ export class FakeCluster implements Clock {
       if (this.#completionQueue.batches === batchesBefore) return
     }
 
-    throw new Error('the code under test goes on making calls, without end, and waits for no time to pass')
+    throw new Error('the code under test makes lock calls in an endless loop without waiting, so time cannot advance')
   }
 
   /** Moves from one timer to the next, native or JavaScript, so that each effect happens at its own time. */

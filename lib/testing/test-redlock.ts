@@ -82,7 +82,8 @@ export class TestRedlock<out Fencing extends boolean = boolean> extends Redlock<
     if (other === null || typeof other !== 'object' || !(#cluster in other)) {
       throw invalidArgType('with', 'be a TestRedlock, whose nodes and clock are shared', other)
     }
-    if (nodes !== undefined) throw invalidArgRedacted('nodes', 'be absent beside `with`, which brings its own')
+    if (nodes !== undefined)
+      throw invalidArgRedacted('nodes', 'be omitted if `with` is given, because both instances then use the same nodes')
     return other.#cluster
   }
 

@@ -181,7 +181,7 @@ const BULLMQ_CONNECTIONS = [
   ...[false, null, ''].map((tls) => [
     `both a rediss:// URL and tls: ${inspect(tls)}`,
     () => ({ url: secureUrlOf(at.secure, ':s3cret@'), tls }),
-    /tls must not switch TLS off/,
+    /tls must not disable TLS/,
   ]),
   ['both a URL and Sentinels', () => ({ ...sentinelOptions(), url: secureUrlOf(1, ':s3cret@') }), /a url or sentinels/],
   ['no address', () => ({ url: undefined }), /host must be a host name/],

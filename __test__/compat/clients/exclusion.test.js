@@ -147,7 +147,10 @@ describe('quorlock and another library', { concurrency: true }, () => {
   test('the keyPrefix options of ioredis and quorlock produce the same lock keys', async (t) => {
     const [client] = await connectIoredis(t, [cluster.urls[0]], { keyPrefix: 'app:' })
     const theirs = new peers.redlock5.Redlock([client], { retryCount: 0 })
-    assert.throws(() => new Redlock({ nodes: [client] }), /^TypeError: keyPrefix must be given, .*"app:" shares locks/)
+    assert.throws(
+      () => new Redlock({ nodes: [client] }),
+      /^TypeError: keyPrefix must be given, .*"app:" to share locks/,
+    )
     const ours = createRedlock(t, [client], { keyPrefix: 'app:' })
     const key = uniqueKey()
     const lock = await theirs.acquire([key], TTL)

@@ -54,7 +54,7 @@ test('the error for a contended Postgres lock says that another caller holds it,
   }
   const error = await waitFor(refused)
   assert.ok(error instanceof LockContendedError, String(error))
-  assert.match(error.message, /held by another in Postgres after \d+ attempts$/)
+  assert.match(error.message, /held by another session in Postgres after \d+ attempts$/)
   assert.equal(pool.idleCount, pool.totalCount)
 })
 
@@ -144,7 +144,7 @@ test('a Postgres lock call times out when the pool is exhausted, and returns a c
     () => provider.withLock(uniqueKey(), 1000, assert.fail, { wait: 50 }),
   ]) {
     await assert.rejects(call(), (error) => {
-      assert.match(error.message, /Postgres gave no lock.*the pool had no connection within \d+ ms/)
+      assert.match(error.message, /Postgres is unavailable.*the pool had no connection within \d+ ms/)
       assert.deepEqual(
         error.votes.map(({ node, vote, code }) => [node, vote, code]),
         [['postgres', 'faulted', 'TIMEOUT']],
@@ -165,7 +165,7 @@ test('a call that Postgres does not answer in time is refused, and leaves no loc
   const unblock = await blockLockQueries(t)
   const silent = withTimeout(60_000, provider.acquire(uniqueKey(), 1000, { wait: 0 }))
   await assert.rejects(silent, (error) => {
-    assert.match(error.message, /Postgres gave no lock after 1 attempt.*no answer within 200 ms/)
+    assert.match(error.message, /Postgres is unavailable after 1 attempt.*no answer within 200 ms/)
     return isTimeout(error)
   })
   await unblock()
@@ -466,7 +466,7 @@ test('acquire() rejects, and the process does not crash, if Postgres closes a co
 test('the PostgresLockProvider constructor throws on invalid options', () => {
   const pool = { connect() {}, totalCount: 0 }
   const make = (options) => () => new PostgresLockProvider({ pool, ...options })
-  assert.throws(make({ pool: undefined }), /pool must be a pool of the package pg, .*npm install pg/)
+  assert.throws(make({ pool: undefined }), /pool must be a Pool of the package pg, .*npm install pg/)
   assert.throws(make({ pool: new Client() }), TypeError)
   assert.throws(make({ namespace: 'x'.repeat(513) }), TypeError)
   assert.throws(make({ namespace: 1 }), TypeError)

@@ -54,7 +54,7 @@ describe('a custom fallback that fails', () => {
     undefined: [undefined, /has failed: undefined$/],
     'a value that cannot be converted to a string': [
       Object.create(null),
-      /has failed: a value that no text can be made of$/,
+      /has failed: a value that cannot be converted to a string$/,
     ],
     'an AggregateError without a message': [
       Object.assign(new AggregateError([]), { code: 'ECONNREFUSED' }),

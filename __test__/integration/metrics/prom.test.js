@@ -195,8 +195,11 @@ describe('several observations with prom-client', () => {
     observe(t, { register, redlock })
     const assertRefused = (options, message) =>
       assert.throws(() => observeWithProm({ client, register, ...options }), { code: 'ERR_QUORLOCK_OBSERVED', message })
-    assertRefused({ redlock }, /"default" is observed in this registry; stop\(\) that first/)
-    assertRefused({ redlock, name: 'again' }, /"default" is observed/)
+    assertRefused(
+      { redlock },
+      /"default" is already observed in this registry\. Call stop\(\) on that observation first/,
+    )
+    assertRefused({ redlock, name: 'again' }, /"default" is already observed/)
     assertRefused({ redlock: other }, /another instance called "default".*name/)
     observe(t, { register, redlock: other, name: 'other' })
     observe(t, { redlock })

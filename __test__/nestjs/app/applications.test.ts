@@ -73,8 +73,8 @@ test('@WithLock on an object created with new uses the only running application,
   const other = await start(t, { imports: [redlockModule()] })
   await assert.rejects(new Shop().fixed(), {
     message:
-      '@WithLock() on Shop.fixed: several applications run in this process, and Nest did not make this object, so its ' +
-      'application is unknown. Let Nest make it, or inject RedlockService and call withLock()',
+      '@WithLock() on Shop.fixed: several applications run in this process, and Nest did not create this object, so its ' +
+      'application is unknown. Let Nest create it, or inject RedlockService and call withLock()',
   })
   const created = await other.get(ModuleRef).create(Shop)
   assert.equal(await created.fixed(), 'lock:fixed')

@@ -225,7 +225,7 @@ test('a cron tick or a manual call is skipped and logged while the same job is s
   work.resolve()
   await running
   assert.equal(state.runs, 1)
-  assert.match(second.skipped().join('\n'), /a tick of Report\.send .*\n.*a call by hand of Report\.send /)
+  assert.match(second.skipped().join('\n'), /a tick of Report\.send .*\n.*a direct call of Report\.send /)
 })
 
 test('a @OncePerTick job runs at most once per tick even if another cron job with the same schedule also calls it', async (t) => {

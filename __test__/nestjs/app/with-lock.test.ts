@@ -214,7 +214,7 @@ test('@WithLock throws for invalid options as soon as the class is declared', ()
     async two() {}
   }
   assert.throws(() => decorate(Wrong, 'one', Object.getOwnPropertyDescriptor(Wrong, 'one')), /static method/)
-  assert.throws(() => decorate(Wrong.prototype, 'field', undefined), /Wrong\.field: it must stand on a method/)
+  assert.throws(() => decorate(Wrong.prototype, 'field', undefined), /Wrong\.field: only methods can be decorated/)
   assert.throws(() => decorate(Wrong.one, { kind: 'method', name: 'one' }), /experimentalDecorators/)
 })
 

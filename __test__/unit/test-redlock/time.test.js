@@ -100,7 +100,7 @@ test('TestRedlock.advance() rejects when the code under test never stops making 
   const loop = (async () => {
     while (!over) await redlock.withLock('key', 1000, () => {})
   })()
-  await assert.rejects(redlock.advance(1), /^Error: the code under test goes on making calls, without end/)
+  await assert.rejects(redlock.advance(1), /^Error: the code under test makes lock calls in an endless loop/)
   over = true
   await loop
   await redlock.advance(1)

@@ -34,8 +34,12 @@ module.exports = (backend) => {
       [redlock, { limit: 129 }, /^limit must be/],
       [redlock, { shared: 'yes' }, /^shared must be true or false; got a string$/],
       [redlock, { shared: true, limit: 2 }, /^limit must be absent with shared: true, since any number/],
-      [redlock, { shared: true, holdForTtl: true }, /^holdForTtl must be false with shared: true, since others/],
-      [fenced, { shared: true }, /^shared must be false with fencing: calls that share have no order/],
+      [
+        redlock,
+        { shared: true, holdForTtl: true },
+        /^holdForTtl must be false with shared: true, because other readers/,
+      ],
+      [fenced, { shared: true }, /^shared must be false with fencing: shared holders have no order/],
     ]) {
       await assert.rejects(instance.withLock(key, 5000, assert.fail, options), { message })
       if (!options.holdForTtl) await assert.rejects(instance.acquire(key, 5000, options), { message })
