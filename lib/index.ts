@@ -28,19 +28,33 @@ export {
 export type {
   AcquireOptions,
   BatchOptions,
+  ClientOptions,
   CloseOptions,
   ConnectOptions,
   CreateLockOptions,
+  HostOptions,
   LockKey,
   NodeOptions,
+  NodeSource,
+  RedisClient,
   RedlockOptions,
   TlsOptions,
+  WithFencing,
   WithLockOptions,
 } from './types'
 
 // Locks
 
-export type { DistributedLock, FencedDistributedLock, FencedLock, Lock, LockProvider, LostReason } from './types'
+export type {
+  DistributedLock,
+  FencedDistributedLock,
+  FencedLock,
+  Lock,
+  LockOf,
+  LockProvider,
+  LostReason,
+  ReleaseResult,
+} from './types'
 
 // Fallbacks
 

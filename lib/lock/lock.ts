@@ -14,7 +14,14 @@ import { TIMING } from '../options/options'
 import { validateTtl } from '../options/validate'
 import { setTimeout } from '../runtime/clock'
 import { isFirstWarning, warn } from '../runtime/warnings'
-import type { LockKey, LostReason, FencedLock as PublicFencedLock, Lock as PublicLock, Vote } from '../types'
+import type {
+  LockKey,
+  LostReason,
+  FencedLock as PublicFencedLock,
+  Lock as PublicLock,
+  ReleaseResult,
+  Vote,
+} from '../types'
 import { checkBeforeThrowing } from './signal'
 
 /**
@@ -29,8 +36,7 @@ export const IS_RELEASED = Symbol('released')
  */
 export const REVOKE = Symbol.for('quorlock.revoke')
 
-/** What `lock.release()` resolves with. */
-export type ReleaseResult = 'released' | 'expired' | 'unknown'
+export type { ReleaseResult }
 
 /** How a lock ended. `'kept'` means that it stays taken for the rest of its TTL, because of `holdForTtl`. */
 export type ReleaseOutcome = ReleaseResult | 'kept'

@@ -19,3 +19,15 @@ export { LeaderElection, type LeaderElectionOptions, type LeadershipHooks } from
 export { RequestSignal } from './request-signal.decorator'
 export { RedlockExceptionFilter } from './redlock-exception.filter'
 export type { LockKey } from '../types'
+
+// The parts of which the types above are made
+
+export type { ModuleOptions, NoNodes, RegistrationOptions } from './module-options'
+export type {
+  AddUndefined,
+  AnyArgs,
+  AsyncMethod,
+  LockedMethodDescriptor,
+  SkippableTarget,
+  UnspecifiedMethod,
+} from './with-lock.decorator'

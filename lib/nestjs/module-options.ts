@@ -19,6 +19,7 @@ export type RedlockSettings = ModuleOptions & Omit<RedlockOptions, 'nodes'> & (P
  */
 export interface NoNodes {
   // A unique symbol would not do as the key, because the declaration files of users could not name it (TS4023).
+  /** Leave this out, so that the nodes are read from the environment. */
   nodes?: { 'omit nodes to read them from the environment': never }
 }
 

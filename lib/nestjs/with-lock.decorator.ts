@@ -48,7 +48,8 @@ export type WithLockDecorator<Args extends AnyArgs, IsTry extends boolean> = <
 ) => PropertyDescriptor
 
 /** Like `TypedPropertyDescriptor`, which demands the exact type of the method, and so would reject a generic one. */
-interface LockedMethodDescriptor<Args extends AnyArgs, MethodArgs extends AnyArgs, Result> {
+export interface LockedMethodDescriptor<Args extends AnyArgs, MethodArgs extends AnyArgs, Result> {
+  /** The decorated method. */
   value?: (...args: MethodArgs) => Promise<Result>
 
   /** Rejects a method that has fewer parameters than the key function needs. */
@@ -56,15 +57,17 @@ interface LockedMethodDescriptor<Args extends AnyArgs, MethodArgs extends AnyArg
 }
 
 /** No class fits the string type, so the compiler prints it as part of its error. */
-type SkippableTarget<Result> = undefined extends Result ? object : AddUndefined
+export type SkippableTarget<Result> = undefined extends Result ? object : AddUndefined
 
-type AddUndefined =
+/** The compiler's error for a method that may be skipped, but whose return type does not allow `undefined`. */
+export type AddUndefined =
   'A skipped call resolves with undefined. Add it to the return type, as in Promise<number | undefined>'
 
-type AsyncMethod = (...args: AnyArgs) => PromiseLike<unknown>
+/** A method that can be locked. */
+export type AsyncMethod = (...args: AnyArgs) => PromiseLike<unknown>
 
 /** The default for a decorator that does not name its method as a type argument. */
-type UnspecifiedMethod = (...args: AnyArgs) => Promise<never>
+export type UnspecifiedMethod = (...args: AnyArgs) => Promise<never>
 
 /**
  * Runs the method while it holds a lock, like {@link Redlock.withLock}. Inside the method, `currentLock()` returns the

@@ -92,7 +92,7 @@ export interface Lock extends AsyncDisposable {
    * - `'expired'`: it had been lost already.
    * - `'unknown'`: too few nodes replied. The client keeps trying to release it until the TTL has passed.
    */
-  release(): Promise<'released' | 'expired' | 'unknown'>
+  release(): Promise<ReleaseResult>
 
   /**
    * Releases the lock at the end of the block that declares it. It never rejects.
@@ -105,6 +105,9 @@ export interface Lock extends AsyncDisposable {
    */
   [Symbol.asyncDispose](): Promise<void>
 }
+
+/** What became of a lock, as {@link Lock.release} reports it. */
+export type ReleaseResult = 'released' | 'expired' | 'unknown'
 
 /** A lock from an instance with `fencing: true`. See docs/guide/fencing-tokens.md for how to use its token. */
 export interface FencedLock extends Lock {

@@ -53,18 +53,15 @@ function importFromOtherEntries(declarationDir, folder) {
 }
 
 /**
- * Rollup puts each declaration before its first use and ends with a list of exports. A reader wants the opposite: the exports first,
- * in the order of the entry's source, each marked with `export`, and the helper types after them.
+ * Rollup puts each declaration before its first use and ends with a list of exports. A reader wants them in the order of the
+ * entry's source, each marked with `export`.
  *
  * @returns {string[]} the imports, followed by the declarations
  */
 function arrange(bundled, entrySource) {
   const { statements } = parse(bundled)
   const exportOrder = listExports(parse(entrySource).statements)
-  const rank = (statement) => {
-    const index = exportOrder.indexOf(getName(statement))
-    return index === -1 ? exportOrder.length : index
-  }
+  const rank = (statement) => exportOrder.indexOf(getName(statement))
 
   const renamed = statements.map(getName).find((name) => name?.includes('$'))
   if (renamed !== undefined) throw new Error(`Two public declarations have the name ${renamed.split('$')[0]}.`)
@@ -72,13 +69,18 @@ function arrange(bundled, entrySource) {
   const imports = statements.filter((statement) => ts.isImportDeclaration(statement) && statement.importClause)
   const declarations = statements.filter((statement) => getName(statement) !== undefined)
   const reexports = exportOrder.filter((name) => !declarations.some((statement) => getName(statement) === name))
+
+  // Users must be able to name every type that a public signature mentions.
+  const unexported = declarations.map(getName).filter((name) => !exportOrder.includes(name))
+  if (unexported.length > 0)
+    throw new Error(`Public signatures use ${unexported.join(', ')}, which the entry must export.`)
+
   declarations.sort((a, b) => rank(a) - rank(b))
 
   return [
     imports.map(printImport).join('\n'),
-    ...declarations.map((statement) => printDeclaration(statement, exportOrder.includes(getName(statement)))),
-    // Even an empty list is needed: a declaration file without one exports its helper types too.
-    `export type { ${reexports.join(', ')} }`,
+    ...declarations.map(printDeclaration),
+    ...(reexports.length > 0 ? [`export type { ${reexports.join(', ')} }`] : []),
   ]
 }
 
@@ -102,11 +104,11 @@ export function removePrivateMarker(declarations) {
   return declarations.replaceAll(/^ *#private;\r?\n/gm, '')
 }
 
-function printDeclaration(statement, isExported) {
+function printDeclaration(statement) {
   const docComment = statement.jsDoc === undefined ? '' : `${statement.jsDoc.at(-1).getText()}\n`
   const declaration = removePrivateMarker(statement.getText())
     // The compiler drops the blank lines between members.
     .replaceAll(/;\n(?= *\/\*\*)/g, ';\n\n')
 
-  return docComment + (isExported ? `export ${declaration.replace(/^declare /, '')}` : declaration)
+  return `${docComment}export ${declaration.replace(/^declare /, '')}`
 }
