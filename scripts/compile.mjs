@@ -19,6 +19,7 @@ const declarationDir = mkdtempSync(join(tmpdir(), 'quorlock-declarations-'))
 process.on('exit', () => rmSync(declarationDir, { recursive: true }))
 
 compile(join(root, 'lib'), dist, ['--declaration', '--declarationDir', declarationDir])
+for (const folder of ['.', ...listSecondaryEntries()]) makeExportsWritable(folder)
 for (const folder of listSecondaryEntries()) await writeSecondaryEntry(folder)
 await writeMainEntry()
 compileRedlockPackage()
@@ -50,6 +51,16 @@ function listSecondaryEntries() {
   const { exports } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
   const subpaths = Object.keys(exports).filter((subpath) => subpath !== '.' && subpath !== './package.json')
   return subpaths.map((subpath) => subpath.slice('./'.length))
+}
+
+/**
+ * The compiler re-exports through read-only getters. This turns those of an entry into ordinary properties, which
+ * `jest.spyOn()` and instrumentation can replace. Each stays on its line, so the source map remains valid.
+ */
+function makeExportsWritable(folder) {
+  const file = join(dist, folder, 'index.js')
+  const getter = /^Object\.defineProperty\(exports, "(\w+)", \{ enumerable: true, get: .* return ([\w.]+); \} \}\);/gm
+  writeFileSync(file, readFileSync(file, 'utf8').replace(getter, 'exports.$1 = $2;'))
 }
 
 async function writeSecondaryEntry(folder) {

@@ -10,6 +10,14 @@ import ts from 'typescript'
 /** Stands for the main entry in the imports of a secondary one. */
 const MAIN_ENTRY = 'quorlock'
 
+/** Without this, TypeScript takes a default import for the whole module, and complains only where it is used. */
+const ES_MODULE_MARKER = `/**
+ * Tells TypeScript that this entry has no default export. Import what you need by name.
+ *
+ * @hidden
+ */
+export const __esModule: true`
+
 /**
  * @param {string} declarationDir the compiler's output
  * @param {string} folder the entry's folder in lib/, or `.` for the main entry
@@ -32,7 +40,7 @@ export async function bundleDeclarations(declarationDir, folder) {
   const header = `/// <reference types="node" />
 
 // Generated from ${posix.join('lib', folder, 'index.ts')} by \`npm run compile\`. To change this file, edit the sources.`
-  return [header, ...arrange(output[0].code, readFileSync(input, 'utf8'))].join('\n\n')
+  return [header, ...arrange(output[0].code, readFileSync(input, 'utf8')), ES_MODULE_MARKER].join('\n\n')
 }
 
 /** A Rollup plugin that keeps other packages, and for a secondary entry the main entry's types, out of the bundle. */

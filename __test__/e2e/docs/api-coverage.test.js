@@ -45,6 +45,7 @@ test('every public method, option and decorator is used in a sample of the docum
   }
 
   const api = new Set(declarations.flatMap((file) => listApi(program.getSourceFile(file))))
+  api.delete('__esModule')
   assert.ok(api.size > 100)
   assert.deepEqual(
     [...api].filter((name) => !used.has(name)),

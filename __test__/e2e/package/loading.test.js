@@ -59,6 +59,31 @@ test('quorlock/nestjs loads Nest, but not @nestjs/terminus', () => {
   assert.ok(!packages.includes('@nestjs/terminus'))
 })
 
+for (const subpath of Object.keys(require('../../../package.json').exports).filter(
+  (name) => name !== './package.json',
+)) {
+  const entry = path.posix.join('quorlock', subpath)
+
+  test(`${entry} has the same exports for import and require, which a spy can replace, and no default export`, () => {
+    const { imported, required, isEsModule, readOnly } = run(
+      'cjs',
+      `const required = require('${entry}')
+      import('${entry}').then((imported) => console.log(JSON.stringify({
+        imported: Object.keys(imported).sort(),
+        required: Object.keys(required).sort(),
+        isEsModule: required.__esModule,
+        readOnly: Object.keys(required).filter((name) => !Object.getOwnPropertyDescriptor(required, name).writable),
+      })))`,
+    )
+
+    assert.deepEqual(imported, required)
+    assert.ok(!imported.includes('default'))
+    // Without this marker, compilers turn `import * as` into a read-only copy, and a default import into the module.
+    assert.equal(isEsModule, true)
+    assert.deepEqual(readOnly, [])
+  })
+}
+
 describe('the package in a browser build', () => {
   const browser = '--conditions=browser'
   const imported = (code) => node(folder, browser, '--input-type=module', '-e', code)
