@@ -207,8 +207,8 @@ export class Redlock<out Fencing extends boolean = boolean> implements LockProvi
 
   /**
    * Acquires the lock, runs `fn`, releases the lock, and resolves with the result of `fn`. While `fn` runs, the lock is
-   * renewed automatically for up to `maxHold`, even if the event loop is blocked. If the release fails, you still get
-   * the result, up to `nodeTimeout` later.
+   * renewed automatically for up to `maxHold`, even while the event loop is blocked for up to a minute. If the release
+   * fails, you still get the result, up to `nodeTimeout` later.
    *
    * A lock can be lost while `fn` is running, for example during an outage. `lock.signal` then aborts, but nothing can
    * interrupt `fn`, and the call still resolves with its result unless you set `throwIfLost`. If your code does not

@@ -152,7 +152,7 @@ export class PostgresLockProvider implements api.LockProvider {
   /**
    * Acquires a lock, which you must release yourself. It works like {@link Redlock.acquire}.
    *
-   * @param key One key, or 1 to 64 different keys to lock all or none.
+   * @param key One key, or 1 to 64 keys to lock all or none.
    * @param ttl How long the lock lasts without renewal, in milliseconds: 10 to `maxTtl`.
    * @throws {LockContendedError} if others held the lock until the wait ended
    * @throws {QuorumUnavailableError} if Postgres or the pool did not respond, or the server is a replica
@@ -178,7 +178,7 @@ export class PostgresLockProvider implements api.LockProvider {
    * Works like `acquire`, but resolves to `null` if someone else holds the lock. As with {@link Redlock.tryAcquire}, it
    * does not wait unless the call has its own `wait` or `retryCount`.
    *
-   * @param key One key, or 1 to 64 different keys to lock all or none.
+   * @param key One key, or 1 to 64 keys to lock all or none.
    * @param ttl How long the lock lasts without renewal, in milliseconds: 10 to `maxTtl`.
    * @throws the same errors as `acquire`, except for `LockContendedError`
    *
@@ -203,7 +203,7 @@ export class PostgresLockProvider implements api.LockProvider {
    * Holds and renews a lock while `fn` runs, and resolves with the result of `fn`. It works like
    * {@link Redlock.withLock}.
    *
-   * @param key One key, or 1 to 64 different keys to lock all or none.
+   * @param key One key, or 1 to 64 keys to lock all or none.
    * @param ttl How long the lock lasts without renewal, in milliseconds: 10 to `maxTtl`.
    * @throws the same errors as `acquire`, before `fn` is called, and any error of `fn` unchanged
    * @throws {LockLostError} with `throwIfLost: true`, if the lock was lost before its release

@@ -171,7 +171,8 @@ export interface RedlockOptions<Fencing extends boolean = boolean> {
 export type WithFencing<Fencing extends boolean> = [Fencing] extends [true] ? { fencing: true } : unknown
 
 /**
- * What to lock: one key, or an array of 1 to 64 different keys in any order, of which a call acquires all or none.
+ * What to lock: one key, or an array of 1 to 64 keys in any order, of which a call acquires all or none. A key that
+ * occurs twice is locked once.
  *
  * A key is a well-formed Unicode string of 1 to 512 UTF-8 bytes that does not contain `quorlock:`. The nodes store it
  * unchanged after the `keyPrefix`, so a lock also excludes other Redlock libraries that use the same Redis key.
