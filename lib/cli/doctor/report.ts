@@ -151,9 +151,8 @@ function formatFaultTolerance(nodeCount: number, spareCount: number): string {
     )
   }
   if (spareCount === 0) return 'Locks do not survive the loss of one more server.'
-
-  const servers = spareCount === 1 ? 'one server' : `${spareCount} servers`
-  return `Locks survive the loss of ${servers}, but not of one more.`
+  if (spareCount === 1) return 'Locks survive the loss of one server, but not of two.'
+  return `Locks survive the loss of ${spareCount} servers, but not of ${spareCount + 1}.`
 }
 
 /** The output of `--json`. Users' scripts depend on these property names. Durations are in milliseconds. */
