@@ -1,7 +1,7 @@
 'use strict'
 
 // Wherever ioredis can connect, quorlock can connect with the same options and environment. The tables list each
-// exception with quorlock's error message, and docs/operations/connecting.md documents them.
+// exception with quorlock's error message, and docs/operations/troubleshooting.md documents them.
 
 const { execFile, execFileSync } = require('node:child_process')
 const { once } = require('node:events')

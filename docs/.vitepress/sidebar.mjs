@@ -39,6 +39,7 @@ export const sidebar = [
     'cache-stampede': 'Cache stampede',
     'token-refresh': 'Token refresh',
     bullmq: 'BullMQ jobs per customer',
+    crontab: 'Crontab jobs',
     sessions: 'Sessions',
     prisma: 'Prisma',
   }),

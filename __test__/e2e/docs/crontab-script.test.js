@@ -1,6 +1,6 @@
 'use strict'
 
-// The crontab script of docs/guide/scheduled-jobs.md holds its lock until all that the program has started has ended,
+// The crontab script of docs/recipes/crontab.md holds its lock until all that the program has started has ended,
 // and leaves nothing running without the lock.
 // Cases from other projects: asklokesh/loki-mode#59
 
@@ -16,7 +16,7 @@ const { makeWorkspace, readSamples, withNodes } = require('./samples')
 
 const PROGRAM = "'df', ['-h']"
 const IGNORES_SIGTERM = "trap '' TERM; echo started; sleep 60 | cat"
-const script = readSamples(['docs/guide/scheduled-jobs.md']).find(({ code }) => code.includes(PROGRAM))
+const script = readSamples(['docs/recipes/crontab.md']).find(({ code }) => code.includes(PROGRAM))
 
 describe('the crontab script of the guide on scheduled jobs', { skip: process.platform === 'win32' }, () => {
   const cluster = useCluster(3)

@@ -19,7 +19,8 @@ import { InventoryModule } from './inventory/inventory.module.js'
       inject: [ConfigService],
       useFactory: (config: ConfigService) => ({
         nodes: config.getOrThrow<string>('REDIS_NODES').split(','),
-        // Without Redis, a lock only excludes calls in the same process. That is safe here because of the row lock.
+        // Without Redis, a lock only excludes calls in the same process.
+        // That is safe here because of the row lock.
         fallback: 'local',
       }),
     }),
