@@ -17,6 +17,16 @@ const pages = new Map(
   files.filter((name) => name.endsWith('.html')).map((name) => [name, readFileSync(path.join(dist, name), 'utf8')]),
 )
 
+const readJson = (file) => JSON.parse(readFileSync(path.join(import.meta.dirname, file), 'utf8'))
+
+const indexFile = files.find((name) => name.includes('@localSearchIndex'))
+const { default: json } = await import(pathToFileURL(path.join(dist, indexFile)).href)
+const index = MiniSearch.loadJSON(json, { fields: ['title', 'titles', 'text'], storeFields: ['title', 'titles'] })
+
+/** Returns the sections that the site's search finds, best first, each as `guide/locks#reentrant-locks`. */
+const search = (query) => index.search(query, searchOptions).map(({ id }) => id.slice(base.length).replace('.html', ''))
+const pageOf = (section) => section?.split('#')[0]
+
 const FIRST_RESULTS = {
   mutex: 'guide/locks',
   semaphore: 'guide/semaphores',
@@ -35,20 +45,24 @@ const FIRST_RESULTS = {
   ElastiCache: 'operations/managed-services',
 }
 
-test('the search finds the right page first', async () => {
-  const indexFile = files.find((name) => name.includes('@localSearchIndex'))
-  const { default: json } = await import(pathToFileURL(path.join(dist, indexFile)).href)
-  const index = MiniSearch.loadJSON(json, { fields: ['title', 'titles', 'text'], storeFields: ['title', 'titles'] })
-
-  const findPage = (query) =>
-    index
-      .search(query, searchOptions)[0]
-      ?.id.slice(base.length)
-      .replace(/\.html.*/, '')
+test('the search finds the right page first', () => {
+  const findPage = (query) => pageOf(search(query)[0])
   assert.deepEqual(
     Object.fromEntries(Object.keys(FIRST_RESULTS).map((query) => [query, findPage(query)])),
     FIRST_RESULTS,
   )
+})
+
+// questions.json lists what users ask, under the section that has the answer, or under a page if all of it is the answer.
+test('the search finds the answer to each question among its first five results', () => {
+  const missed = []
+  for (const [home, questions] of Object.entries(readJson('questions.json'))) {
+    for (const question of questions) {
+      const found = search(question).slice(0, 5)
+      if (!found.some((section) => section === home || pageOf(section) === home)) missed.push({ question, home, found })
+    }
+  }
+  assert.deepEqual(missed, [])
 })
 
 // If the README loses the comments around its first sample, VitePress includes all of it without a warning.
@@ -65,7 +79,6 @@ test('the sidebar lists every page', () => {
 })
 
 test('the sidebar of the API has one group for each entry of the package, under the name that users import', () => {
-  const readJson = (file) => JSON.parse(readFileSync(path.join(import.meta.dirname, file), 'utf8'))
   const entries = Object.keys(readJson('../../package.json').exports).filter((entry) => !entry.endsWith('.json'))
   const groups = readJson('../api/typedoc-sidebar.json').map(({ text }) => text)
   assert.deepEqual(groups.sort(), entries.map((entry) => path.posix.join('quorlock', entry)).sort())
