@@ -8,7 +8,7 @@
 import type { Redlock } from '../redlock'
 import type { LockKey } from '../types'
 
-/** The options that {@link PromOptions} and {@link OpenTelemetryOptions} have in common. */
+/** The options that `PromOptions` and `OpenTelemetryOptions` have in common. */
 export interface ObserveOptions {
   /** The instance to observe. */
   redlock: Redlock<boolean>
