@@ -8,6 +8,11 @@ loadNative()
 
 export { Redlock } from './redlock'
 
+// The classes from which it inherits its methods
+
+export type { BaseLockProvider } from './calls/base-lock-provider'
+export type { BaseRedlock } from './redlock'
+
 // Locking with a fallback
 
 export { FallbackLock } from './fallback/fallback-lock'
@@ -74,4 +79,4 @@ export type {
   NodeMessage,
   RedlockEvents,
   ReleaseMessage,
-} from './types'
+} from './events/types'

@@ -13,7 +13,7 @@ const { captureWarnings } = require('../helpers/warnings')
 /** Calls withLock(). Other work runs after the grant, but before the function. */
 function runWithLockAfter(t, work, options) {
   const redlock = createRedlock(t, 'memory')
-  redlock.acquire(uniqueKey(), 5000).then(work) // memory answers both calls at once, this one first
+  redlock.withLock(uniqueKey(), 5000, work) // memory answers both calls at once, this one first
   return redlock.withLock(uniqueKey(), 200, ({ isHeld }) => isHeld, { renew: false, ...options })
 }
 

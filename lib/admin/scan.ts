@@ -7,9 +7,9 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import type { NodeConfig } from '../../src/binding/binding'
-import { requestCredentials } from '../engine/node-reports'
 import { invalidArgValue } from '../errors/arguments'
 import { noMajorityError } from '../errors/messages'
+import { requestCredentials } from '../options/credentials'
 import type { Settings } from '../options/options'
 import { now, withTimeout } from '../runtime/clock'
 import { INTENT_SUFFIX, KEY_PERMISSION_ERROR, PERMIT_INFIX, SHARED_SUFFIX, TICK_INFIX } from '../storage/key-layout'

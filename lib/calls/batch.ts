@@ -7,14 +7,12 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { isNativeError } from 'node:util/types'
 import { invalidArgValue } from '../errors/arguments'
-import { ServedByBatch } from '../events/diagnostics'
 import { validateKey } from '../options/keys'
-import { allowedOptions, parseRequest, type Settings } from '../options/options'
+import { parseRequest, type Settings } from '../options/options'
 import { validateAbortSignal, validateCallback, validateKnownOptions, validateObject } from '../options/validate'
 import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
 import type { AcquireOptions, BatchOptions, Lock, WithLockOptions } from '../types'
 
-const BATCH_OPTIONS = allowedOptions('batch')
 const CALLER_OPTIONS = ['wait', 'signal']
 
 type BatchCallback<L, Item, Result> = (
@@ -56,6 +54,16 @@ interface Caller<Item, Result> {
   served: Caller<Item, Result>[]
 }
 
+/** The abort reason that ends the wait of a caller, once it has been served under another caller's lock. */
+export class ServedByBatch extends Error {
+  readonly lock: Lock
+
+  constructor(lock: Lock) {
+    super('another call of this batch has acquired the lock')
+    this.lock = lock
+  }
+}
+
 /**
  * Validates the arguments of `batch()`, and returns the function that callers use.
  *
@@ -70,14 +78,14 @@ export function createBatch<L extends Lock, Item, Result>(
   if (typeof key !== 'function') validateKey(key)
 
   // The key may depend on the item, so a placeholder stands in for it while the TTL and the options are validated.
-  const { callOptions } = parseRequest(settings, 'any', ttl, options, true, BATCH_OPTIONS)
+  const { rareOptions } = parseRequest(settings, 'withLock', 'any', ttl, options, settings.optionNames.batch)
   const { max: _max, ...lockOptions } = options ?? {}
 
   return createBatchFunction<L, Item, Result>(
     (itemKey, callback, callerOptions) => withLock(itemKey, ttl, callback, { ...lockOptions, ...callerOptions }),
     typeof key === 'function' ? key : () => key,
     fn,
-    callOptions.max,
+    rareOptions.max,
   )
 }
 

@@ -5,7 +5,7 @@
 
 import { LockLostError } from '../errors/classes'
 import { alreadyAcquiredError } from '../errors/messages'
-import { allowedOptions, parseRequest, type Settings } from '../options/options'
+import { parseRequest, type Settings } from '../options/options'
 import {
   MAX_MS,
   validateAbortSignal,
@@ -16,13 +16,11 @@ import {
 } from '../options/validate'
 import type { AcquireOptions, CreateLockOptions, FencedDistributedLock, Lock, LockKey } from '../types'
 
-const CREATE_LOCK_OPTIONS = allowedOptions('createLock')
-
 /** A lock that has a token if its provider uses fencing. */
 type MaybeFencedLock = Lock & { readonly fencingToken?: number }
 
 /** Where a `DistributedLock` gets its locks: a `Redlock`, a `FallbackLock` or a `PostgresLockProvider`. */
-interface LockSource {
+interface Provider {
   tryAcquire(key: LockKey, ttl: number, options: AcquireOptions): Promise<MaybeFencedLock | null>
 }
 
@@ -36,20 +34,20 @@ interface DistributedLockConfig {
 /** Validates the arguments of `createLock()`, and returns an object that acquires its locks from `provider`. */
 export function createLock(
   settings: Settings,
-  provider: LockSource,
+  provider: Provider,
   resource: LockKey,
   options: CreateLockOptions = {},
 ): DistributedLock {
   validateObject('options', options)
-  validateKnownOptions('options', options, CREATE_LOCK_OPTIONS)
+  validateKnownOptions('options', options, settings.optionNames.createLock)
 
   const { ttl = settings.defaultTtl, renew = false, ...rest } = options
-  const { key } = parseRequest(settings, resource, ttl, { ...rest, renew }, false)
+  const { key } = parseRequest(settings, 'acquire', resource, ttl, { ...rest, renew })
   return new DistributedLock(provider, key, { ttl, maxTtl: settings.maxTtl, options: { ...rest, renew } })
 }
 
-export class DistributedLock implements FencedDistributedLock {
-  readonly #provider: LockSource
+class DistributedLock implements FencedDistributedLock {
+  readonly #provider: Provider
   readonly #resource: LockKey
   readonly #ttl: number
   readonly #maxTtl: number
@@ -59,7 +57,7 @@ export class DistributedLock implements FencedDistributedLock {
   /** The acquisition that is in progress, if any. */
   #pendingAcquire: Promise<MaybeFencedLock | null> | null = null
 
-  constructor(provider: LockSource, resource: LockKey, { ttl, maxTtl, options }: DistributedLockConfig) {
+  constructor(provider: Provider, resource: LockKey, { ttl, maxTtl, options }: DistributedLockConfig) {
     this.#provider = provider
     this.#resource = resource
     this.#ttl = ttl

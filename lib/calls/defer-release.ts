@@ -1,63 +1,71 @@
 // The option `deferRelease` of `withLock()`, which keeps the lock after the callback has ended, for example until a
 // surrounding transaction commits or a returned stream ends.
 //
-// It works by wrapping the user's callback in one that lasts until `release` is called. To the provider this is an
+// It works by wrapping the user's callback in one that lasts until `release` is called. To the source this is an
 // ordinary `withLock()`, so renewals and `close()` need no special cases. The caller, however, gets the result as soon
-// as the user's callback has ended. A later rejection by the provider would reach nobody, so `throwIfLost` is applied
-// here, and the provider reports a later loss as it does for any call without that option.
+// as the user's callback has ended. A later rejection would reach nobody, so `throwIfLost` is applied
+// here, and a later loss is reported as it is for any call without that option.
 
 import { withResult } from '../errors/messages'
-import { internals } from '../lock/lock'
-import { getErrorMessage, warn } from '../runtime/warnings'
+import type { Emitter } from '../events/emitter'
+import { Lock as OwnLock } from '../lock/lock'
+import type { LockCallback } from '../lock/source'
+import { isObservable } from '../lock/streams'
+import { getErrorMessage } from '../runtime/warnings'
 import type { Lock, WithLockOptions } from '../types'
-import { isObservable } from './streams'
 
-/** The options of a call that has a `deferRelease` hook. */
-export interface DeferredReleaseOptions extends WithLockOptions {
+/** The options that this file applies. */
+interface DeferredReleaseOptions {
   deferRelease: NonNullable<WithLockOptions['deferRelease']>
+  throwIfLost: boolean
 }
 
 /**
  * Runs `fn` under a lock that is held until the `deferRelease` hook releases it.
  *
- * @param withLock the provider's `withLock`, bound to the key and the TTL. It receives all options but `deferRelease`
- * and `throwIfLost`
+ * @param hold acquires the lock, and holds it while its callback runs
  */
-export function withDeferredRelease<L extends Lock, T>(
-  withLock: (callback: (lock: L) => Promise<void>, options: WithLockOptions) => Promise<unknown>,
-  fn: (lock: L) => T | PromiseLike<T>,
-  { deferRelease, throwIfLost, ...options }: DeferredReleaseOptions,
+export function withDeferredRelease<T>(
+  hold: (callback: LockCallback<void>) => Promise<unknown>,
+  fn: LockCallback<T>,
+  { deferRelease, throwIfLost }: DeferredReleaseOptions,
+  emitter: Emitter,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
-    const holdUntilReleased = async (lock: L) => {
+    const holdUntilReleased = async (lock: Lock) => {
       const released = createDeferred<void>()
       // Users pass `release` directly to other hooks, which may call it with arguments.
       const release = () => released.resolve()
 
       // Nobody has to release a lost lock, and it may be lost already.
-      const signal = internals.signalOf(lock)
+      const signal = peekSignal(lock)
       signal.addEventListener('abort', release, { once: true })
       if (signal.aborted) release()
 
       // The hook runs first, so that `fn` is never called if the hook throws.
       const result = createDeferred<T>()
       const hookResult = deferRelease(release, result.promise)
-      if (throwIfLost) internals.suspendWarning(lock)
+      if (throwIfLost) OwnLock.getLease(lock)?.suspendWarning()
       result.resolve((async () => fn(lock))())
 
       const checkedResult = throwIfLost ? rejectIfLost(lock, result.promise) : result.promise
       const callerResult = resolveCallerResult(checkedResult, hookResult)
       callerResult.then(resolve, reject)
-      releaseIfHookRejects(hookResult, result.promise, release)
+      releaseIfHookRejects(hookResult, result.promise, release, emitter)
 
       await Promise.allSettled([callerResult, released.promise])
     }
 
     // This settles the call only if `fn` never ran. It then rejects, or resolves with the undefined of a skipped
     // `tryWithLock()`, which that method's signature adds to `T`.
-    const call = withLock(holdUntilReleased, options) as Promise<T>
+    const call = hold(holdUntilReleased) as Promise<T>
     call.then(resolve, reject)
   })
+}
+
+/** Returns the signal of a lock without counting that as the user watching for a loss. */
+function peekSignal(lock: Lock): AbortSignal {
+  return (OwnLock.getLease(lock) ?? lock).signal
 }
 
 /** Applies `throwIfLost` at the end of the callback, which is the last moment at which the call can be rejected. */
@@ -65,10 +73,10 @@ async function rejectIfLost<T>(lock: Lock, result: Promise<T>): Promise<T> {
   try {
     const value = await result
     // Reading `lock.signal` counts as observing the loss, which is true only if the caller gets this error.
-    if (internals.signalOf(lock).aborted) throw withResult(lock.signal.reason, value)
+    if (peekSignal(lock).aborted) throw withResult(lock.signal.reason, value)
     return value
   } finally {
-    internals.resumeWarning(lock)
+    OwnLock.getLease(lock)?.resumeWarning()
   }
 }
 
@@ -84,7 +92,12 @@ async function resolveCallerResult<T>(result: Promise<T>, hookResult: unknown): 
 }
 
 /** A hook that has failed will never call `release`, so the lock then ends with the callback. */
-async function releaseIfHookRejects(hookResult: unknown, result: Promise<unknown>, release: () => void): Promise<void> {
+async function releaseIfHookRejects(
+  hookResult: unknown,
+  result: Promise<unknown>,
+  release: () => void,
+  emitter: Emitter,
+): Promise<void> {
   try {
     await hookResult
   } catch (error) {
@@ -94,7 +107,7 @@ async function releaseIfHookRejects(hookResult: unknown, result: Promise<unknown
     if (error === (await result.catch((callbackError: unknown) => callbackError))) return
 
     const message = `the function \`deferRelease\` of a lock failed, so the lock ends with its function: ${getErrorMessage(error)}`
-    warn('DEFER_RELEASE', message, error)
+    emitter.warn('DEFER_RELEASE', message, error)
   }
 }
 

@@ -3,37 +3,98 @@
 // the lock is never released while the callback may still be acting as the leader.
 
 import { isContention, isOutage, LockLostError, QuorumUnavailableError } from '../errors/classes'
-import { lostError } from '../errors/messages'
+import { closedError, lostError } from '../errors/messages'
 import { NO_VOTES } from '../errors/votes'
-import { internals, type Lock } from '../lock/lock'
-import { MAX_MS } from '../options/validate'
-import { getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
+import type { Lease } from '../lock/lease'
+import { Lock as OwnLock } from '../lock/lock'
+import type { LockCallback } from '../lock/source'
+import { validateKey } from '../options/keys'
+import { parseRequest } from '../options/options'
+import {
+  MAX_MS,
+  validateAbortSignal,
+  validateCallback,
+  validateFunction,
+  validateKnownOptions,
+  validateObject,
+  validateTtl,
+} from '../options/validate'
+import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
 import type { Clock } from '../runtime/clock'
-import type { WithLockOptions } from '../types'
+import type { Lock } from '../types'
+import type { CallContext } from './context'
+import { runWithLock } from './with-lock'
 
 /** The delay before the next campaign, after a call has failed in spite of its infinite wait. */
 const RETRY_DELAY_MS = 1000
 
+/** The options of a term. Every source honours `maxHold`, even one that does not offer it to users. */
+const TERM_OPTIONS = ['wait', 'maxHold', 'signal'] as const
+
 /** How far a chain of `cause`s is followed, since it may be cyclic. */
 const MAX_CAUSE_DEPTH = 10
 
-/** A locking method that is bound to the election's key and TTL. It resolves with undefined if it skips the term. */
-type RunTerm = (term: (lock: Lock) => Promise<boolean>, options: WithLockOptions) => Promise<boolean | undefined>
-
-/** What a campaign needs from its Redlock. */
-export interface CampaignContext {
-  withLock: RunTerm
-  tryWithLock: RunTerm
-  clock: Clock
-  warn: (message: string) => void
+/** A running call of `runAsLeader()`. */
+interface Candidate {
+  readonly key: string
+  readonly ttl: number
+  /** Ends the campaign, on behalf of the caller's signal or of `close()`. */
+  readonly stop: AbortController
+  /** The caller's signal while we listen to it. `listenForAbort()` maintains this field. */
+  signal: AbortSignalLike | null
 }
 
-/** Campaigns for the leadership, term after term, until `stop` aborts or `fn` ends a term of its own accord. */
-export async function campaign(
-  { withLock, tryWithLock, clock, warn }: CampaignContext,
-  fn: (lock: Lock) => unknown,
-  stop: AbortSignal,
-): Promise<void> {
+/** The running calls of `runAsLeader()` of one instance. */
+export class Campaigns {
+  readonly #context: CallContext
+  readonly #candidates = new Set<Candidate>()
+
+  constructor(context: CallContext) {
+    this.#context = context
+  }
+
+  async run(
+    key: string,
+    ttl: number,
+    fn: LockCallback<unknown>,
+    options: { signal?: AbortSignal | undefined },
+  ): Promise<void> {
+    validateKey(key)
+    validateTtl(ttl, this.#context.settings.maxTtl)
+    validateFunction('fn', fn, 'be a function, as in runAsLeader(key, ttl, fn, options)')
+    validateCallback(fn)
+    validateKnownOptions('options', validateObject('options', options), ['signal'])
+
+    const { signal } = options
+    if (signal !== undefined && validateAbortSignal('signal', signal).aborted) return
+    if (this.#context.source.isDraining) throw closedError('lock', key)
+
+    const stop = new AbortController()
+    const candidate: Candidate = { key, ttl, stop, signal: null }
+    if (signal !== undefined) listenForAbort(signal, candidate, () => stop.abort(getAbortReason(signal)))
+    this.#candidates.add(candidate)
+
+    try {
+      await campaign(this.#context, candidate, fn)
+    } finally {
+      stopListeningForAbort(candidate)
+      this.#candidates.delete(candidate)
+    }
+  }
+
+  /** Ends all campaigns, and asks the leaders to stop. */
+  stopAll(): void {
+    for (const { key, stop } of this.#candidates) stop.abort(closedError('keep the leadership of', key))
+  }
+}
+
+/** Campaigns for the leadership, term after term, until it is stopped or `fn` ends a term of its own accord. */
+async function campaign(context: CallContext, candidate: Candidate, fn: LockCallback<unknown>): Promise<void> {
+  const { settings, emitter } = context
+  const { clock } = settings
+  const { key, ttl } = candidate
+  const stop = candidate.stop.signal
+
   for (let isFirstAttempt = true; !stop.aborted; isFirstAttempt = false) {
     let isElected = false
     const term = (lock: Lock) => {
@@ -44,10 +105,11 @@ export async function campaign(
     try {
       // A call without a deadline never reports why it is waiting. The first attempt therefore does not wait, which
       // brings wrong settings, or other data under the key, to light.
-      const runTerm = isFirstAttempt ? tryWithLock : withLock
-      const wait = isFirstAttempt ? 0 : Infinity
+      const method = isFirstAttempt ? 'tryWithLock' : 'withLock'
+      const options = { wait: isFirstAttempt ? 0 : Infinity, maxHold: Infinity, signal: stop }
+      const request = parseRequest(settings, method, key, ttl, options, TERM_OPTIONS)
 
-      const hasResigned = await runTerm(term, { wait, maxHold: Infinity, signal: stop })
+      const hasResigned = await runWithLock(context, request, term)
       if (hasResigned) return
     } catch (error) {
       if (isElected) throw error
@@ -55,25 +117,29 @@ export async function campaign(
       if (!(error instanceof QuorumUnavailableError || isContention(error))) throw error
 
       if (!isFirstAttempt) await sleepUnlessAborted(clock, stop)
-      else if (isOutage(error)) warn(`this process cannot become the leader yet, and keeps trying: ${error.message}`)
+      else if (isOutage(error))
+        emitter.warn('LEADER', `this process cannot become the leader yet, and keeps trying: ${error.message}`)
     }
   }
 }
 
 /** Runs `fn` as the leader. Resolves with true if `fn` has resigned, by returning or by releasing the lock. */
 async function serveTerm(lock: Lock, fn: (lock: Lock) => unknown, stop: AbortSignal, clock: Clock): Promise<boolean> {
+  // An election never uses a fallback, so the lock is one of ours.
+  const lease = OwnLock.getLease(lock) as Lease
+
   const subscription = { signal: null }
-  const interrupt = () => internals.interrupt(lock, getAbortReason(stop))
+  const interrupt = () => lease.interrupt(getAbortReason(stop))
   listenForAbort(stop, subscription, interrupt)
   if (stop.aborted) interrupt()
 
   // Whatever still runs under the signal must stop before another process can lead.
   let hasReleased = false
-  internals.beforeRelease(lock, () => {
+  lease.onBeforeRelease = () => {
     hasReleased = !lock.signal.aborted
     const { key, attempts } = lock
-    internals.interrupt(lock, lostError({ key, reason: 'released', attempts, votes: NO_VOTES }))
-  })
+    lease.interrupt(lostError({ key, reason: 'released', attempts, votes: NO_VOTES }))
+  }
 
   // A held lock does not keep the process alive, and `fn` may be waiting for nothing but its signal.
   const cancelKeepAlive = clock.after(MAX_MS, () => {})

@@ -1,104 +1,110 @@
-// The core of `withLock()`: acquires the lock, runs the user's callback, and releases the lock. `tryWithLock()`,
-// `batch()`, `runAsLeader()` and the option `deferRelease` are all built on top of it.
-//
-// The callback's result or error passes through unchanged, even if the release fails. The exception is
-// `throwIfLost: true`, which rejects the result of a callback that lost its lock. It never replaces an error, so the
-// loss of a callback that has failed becomes a warning, as it does without the option.
+// `withLock()` and `tryWithLock()`: they acquire a lock that is still held when the callback gets it, and run the
+// callback under it. `batch()` and `runAsLeader()` are built on top of them.
 //
 // This file is on the hot path, so the common case avoids closures and additional async functions.
 
-import type { Client } from '../engine/client'
+import { isConfirmedContention } from '../errors/classes'
 import { closedError, lostBeforeUseError } from '../errors/messages'
-import { channels, traceAcquire } from '../events/diagnostics'
-import { internals, type Lock } from '../lock/lock'
-import type { LockRequest } from '../options/options'
+import type { Grant, LockCallback } from '../lock/source'
+import { DEFAULT_RARE_OPTIONS, getRetryPeriodMs, type LockRequest, parseRequest, withWait } from '../options/options'
+import { validateCallback } from '../options/validate'
 import { getAbortReason } from '../runtime/abort-listeners'
-import { rejectLazyResult } from './lazy-result'
+import type { LockKey, WithLockOptions } from '../types'
+import { type CallContext, reportFailure, startTrace } from './context'
+import { withDeferredRelease } from './defer-release'
 
-/** Runs `fn` under the lock that `request` describes. The caller has already validated the arguments. */
-export async function runWithLock<T>(
-  client: Client,
-  request: LockRequest,
-  fn: (lock: Lock) => T | PromiseLike<T>,
-): Promise<T> {
-  const { holdForTtl, throwIfLost } = request.callOptions
-  const startedAt = client.clock.now()
-
-  let lock: Lock
-  if (channels.acquire.hasSubscribers) {
-    lock = await acquireTraced(client, request, startedAt)
-  } else {
-    // The first acquisition begins here, which saves the common case the microtasks of another async function.
-    lock = await client.request(request, false)
-    if (isStale(lock, request)) lock = await acquireUntilHeld(client, request, startedAt, lock)
-  }
-
-  // This also protects the call from garbage collection: if the callback waits only for `lock.signal`, nothing else
-  // refers to the lock or to this call.
-  client.running.add(lock)
-  if (throwIfLost) internals.suspendWarning(lock)
-
-  let result: T
+/** Only `tryWithLock` can resolve with undefined in place of the callback's result. */
+export function withLock<T>(
+  context: CallContext,
+  method: 'withLock' | 'tryWithLock',
+  key: LockKey,
+  ttl: number,
+  fn: LockCallback<T>,
+  options: WithLockOptions | undefined,
+): Promise<T | undefined> {
   try {
-    result = rejectLazyResult(await fn(lock))
+    validateCallback(fn)
+    const request = parseRequest(context.settings, method, key, ttl, options)
+
+    const { deferRelease, throwIfLost } = request.rareOptions
+    if (deferRelease === undefined) return runWithLock(context, request, fn)
+
+    // The caller has its result before the lock ends, so `withDeferredRelease` applies `throwIfLost` itself.
+    const holding = { ...request, rareOptions: { ...request.rareOptions, throwIfLost: false } }
+    const hold = (callback: LockCallback<void>) => runWithLock(context, holding, callback)
+    return withDeferredRelease(hold, fn, { deferRelease, throwIfLost }, context.emitter)
   } catch (error) {
-    if (throwIfLost) internals.resumeWarning(lock)
-    throw error
-  } finally {
-    client.running.delete(lock)
-
-    // Neither promise ever rejects, so an error of the callback cannot be replaced here.
-    const outcome = await (holdForTtl ? internals.keep(lock) : lock.release())
-    if (outcome === 'expired') internals.warnIfUnobserved(lock)
-
-    // `close()` may be waiting for this callback. A lost lock is already released, so no completion would wake it.
-    client.onProgress?.()
+    return Promise.reject(error)
   }
-
-  // This check comes last, because the nodes' replies to the release may be the first sign of a loss.
-  if (throwIfLost) await internals.mustNotBeLost(lock, result)
-  return result
-}
-
-/** Acquires the lock, and publishes a single diagnostics message however many requests that takes. */
-function acquireTraced(client: Client, request: LockRequest, startedAt: number): Promise<Lock> {
-  return traceAcquire(client.redlock, request, acquireUntilHeld(client, request, startedAt))
 }
 
 /**
- * Acquires a lock that is still held when the callback gets it.
- *
- * A lock is always held at the moment when its promise is resolved, but other microtasks may run before ours, and take
- * long enough for it to expire. Such a lock is released, and the call tries again for the rest of its wait.
- *
- * @param firstLock the result of the first acquisition, if the caller has already made it
+ * Takes the keys for the whole of `ttl`, and resolves with false if somebody else has them. The arguments are not
+ * validated, because the keys are this package's own and `maxTtl` does not apply to them.
  */
-async function acquireUntilHeld(
-  client: Client,
-  request: LockRequest,
-  startedAt: number,
-  firstLock?: Lock,
-): Promise<Lock> {
-  const retry = request.retry ?? client.settings.retry
-  let lock = firstLock ?? (await client.request(request, false))
-  let { attempts } = lock
+export async function claim(context: CallContext, keys: string[], ttl: number): Promise<boolean> {
+  const options = { hasOwnWait: false, retry: null, signal: null, renew: false }
+  const rareOptions = { ...DEFAULT_RARE_OPTIONS, holdForTtl: true }
+  const request: LockRequest = { method: 'tryWithLock', key: keys, keys, ttl, ...options, rareOptions }
 
-  while (isStale(lock, request)) {
-    await lock.release()
-    if (request.signal?.aborted === true) throw getAbortReason(request.signal)
-    if (client.isClosing) throw closedError('lock', request.key)
-
-    const remainingMs = Math.floor(retry.wait - (client.clock.now() - startedAt))
-    if (remainingMs <= 0) throw lostBeforeUseError(request.key, attempts)
-
-    lock = await client.request({ ...request, retry: { ...retry, wait: remainingMs } }, false)
-    attempts += lock.attempts
-  }
-
-  return lock
+  return (await runWithLock(context, request, () => true)) === true
 }
 
-/** Whether the lock has expired, or the call has been aborted, since the grant. */
-function isStale(lock: Lock, request: LockRequest): boolean {
-  return !lock.isHeld || request.signal?.aborted === true
+/**
+ * Runs `fn` under the lock that `request` describes.
+ *
+ * A lock is always held at the moment when its promise is resolved, but other microtasks may run before ours, and take
+ * long enough for it to expire. Such a lock is given back, and the call tries again for the rest of its wait. Nothing
+ * is awaited between that check and the callback.
+ */
+export async function runWithLock<T>(
+  context: CallContext,
+  request: LockRequest,
+  fn: LockCallback<T>,
+): Promise<T | undefined> {
+  const { settings, source } = context
+  const trace = startTrace(context, request)
+  const startedAt = settings.clock.now()
+
+  const isSkippable = request.method === 'tryWithLock'
+  const attempt = isSkippable && !request.hasOwnWait ? withWait(request, settings, 0) : request
+
+  let grant: Grant
+  try {
+    grant = await source.acquire(attempt)
+
+    let attempts = 0
+    while (grant.hasEnded || request.signal?.aborted === true) {
+      attempts += grant.lock.attempts
+      grant = await replaceStaleGrant(context, attempt, grant, { startedAt, attempts })
+    }
+  } catch (error) {
+    reportFailure(context, request, trace, error)
+    if (isSkippable && isConfirmedContention(error)) return undefined
+    throw error
+  }
+
+  trace?.granted(grant.lock)
+  return await grant.run(fn)
+}
+
+/** Gives back a lock that has ended, or whose call was aborted, since the grant. Acquires another if there is time. */
+async function replaceStaleGrant(
+  { settings, source }: CallContext,
+  request: LockRequest,
+  stale: Grant,
+  { startedAt, attempts }: { startedAt: number; attempts: number },
+): Promise<Grant> {
+  const { key, signal, method } = request
+  await stale.discard(signal?.aborted ? getAbortReason(signal) : lostBeforeUseError(key, attempts))
+
+  if (signal?.aborted) throw getAbortReason(signal)
+  if (source.isDraining) throw closedError('lock', key)
+
+  // Nobody else is known to do the work, so `tryWithLock` keeps trying beyond its wait, as it does after a split vote.
+  const overtimeMs = method === 'tryWithLock' ? getRetryPeriodMs(request, settings) : 0
+  const remainingMs = Math.floor((request.retry ?? settings.retry).wait - (settings.clock.now() - startedAt))
+  if (remainingMs + overtimeMs <= 0) throw lostBeforeUseError(key, attempts)
+
+  return source.acquire(withWait(request, settings, Math.max(0, remainingMs)))
 }

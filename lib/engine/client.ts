@@ -2,31 +2,17 @@
 // completions come back through completion-queue.ts.
 //
 // Acquiring and releasing are the hot path, which the benchmarks measure. Each of the two costs one native call, one
-// promise and one small object, so think twice before you add a closure or an allocation to them.
+// promise and a few small objects, so think twice before you add a closure or an allocation to them.
 
 import type * as binding from '../../src/binding/binding'
-import { LOST_REASONS, rejectWithAsyncStack } from '../errors/classes'
-import { panicError, startupError } from '../errors/messages'
+import { rejectWithAsyncStack } from '../errors/classes'
+import { LOST_REASONS } from '../errors/lost-reasons'
+import { closedError, panicError, startupError } from '../errors/messages'
 import { decodeVotes } from '../errors/votes'
-import { channels, publishLost, recordGrant } from '../events/diagnostics'
-import { type Emitter, emitAcquireFailed } from '../events/emitter'
-import {
-  FencedLock,
-  IS_RELEASED,
-  internals,
-  Lock,
-  type ReleaseOutcome,
-  type ReleaseResult,
-  type RevokingLockBackend,
-  toReleaseResult,
-} from '../lock/lock'
-import {
-  type CallOptions,
-  DEFAULT_CALL_OPTIONS,
-  type LockRequest,
-  type RetryPolicy,
-  type Settings,
-} from '../options/options'
+import type { Emitter } from '../events/emitter'
+import type { Lease, LeaseIssuer, ReleaseOutcome } from '../lock/lease'
+import type { Grant } from '../lock/source'
+import type { LockRequest, Settings } from '../options/options'
 import { SUSPICIOUS_TTL_MS } from '../options/validate'
 import {
   type AbortSignalLike,
@@ -37,11 +23,22 @@ import {
 } from '../runtime/abort-listeners'
 import type { Clock } from '../runtime/clock'
 import { isFirstWarning, warnInternal } from '../runtime/warnings'
-import type { Inspection, LockKey, LostReason } from '../types'
+import type { CloseOptions, HeldLock, Inspection, LockKey, LostReason, Stats } from '../types'
+import { closeClient, DEFAULT_CLOSE_TIMEOUT_MS, disconnect, watchExit } from './close'
 import { Completion, type FailureKind, type QueryResultKind } from './completion'
 import { type CompletionQueue, openCompletionQueue, type Route } from './completion-queue'
 import { startDebugLog } from './debug-log'
-import { decodeFailure, decodeInspections, markForeignData, NO_DETAIL, takeDetail } from './decode'
+import {
+  decodeFailure,
+  decodeInspections,
+  decodeStats,
+  markForeignData,
+  NO_DETAIL,
+  takeDetail,
+  toClosedStats,
+} from './decode'
+import type { Engine } from './engine'
+import { NativeLease } from './native-lease'
 import { createReportReader } from './node-reports'
 
 /** Contention rejects a call of the kind `acquire`, whereas it resolves one of the kind `try` with null. */
@@ -85,8 +82,8 @@ export class Call implements AbortSubscriber {
   declare readonly ttl: number
   declare readonly resolve: Settle
   declare readonly reject: Settle
-  declare readonly callOptions: CallOptions
-  declare readonly renew: boolean
+  /** Null for a query. */
+  declare readonly request: LockRequest | null
   /** Whether the call was already rejected by its signal or by `close()`, so that nobody awaits its completion. */
   declare abandoned: boolean
   /** When the call's burst began, by the client's clock. */
@@ -99,16 +96,14 @@ export class Call implements AbortSubscriber {
     ttl: number,
     resolve: Settle,
     reject: Settle,
-    callOptions: CallOptions,
-    renew: boolean,
+    request: LockRequest | null,
   ) {
     this.kind = kind
     this.key = key
     this.ttl = ttl
     this.resolve = resolve
     this.reject = reject
-    this.callOptions = callOptions
-    this.renew = renew
+    this.request = request
     this.abandoned = false
     this.startedAt = 0
     this.signal = null
@@ -116,10 +111,10 @@ export class Call implements AbortSubscriber {
 }
 
 /**
- * Connects one Redlock to its native client, and is the backend of its locks.
+ * Connects a Redlock to one native client, and issues its leases.
  *
  * The addon answers every call at once with a *slot*, a small integer by which it refers to the call from then on. The
- * waiting call is stored in `calls[slot]`, and once it is granted, its lock is stored in `locks[slot]`. The addon
+ * waiting call is stored in `calls[slot]`, and once it is granted, its lease is stored in `leases[slot]`. The addon
  * reuses a slot after the call's final completion, but not before the details of that completion have been taken.
  *
  * Calls are only queued at first. A single flush, in a microtask, then sends all calls of the same burst to the nodes.
@@ -127,12 +122,10 @@ export class Call implements AbortSubscriber {
  * The client counts the completions that it still expects in `route.pending`. That count keeps the event loop alive and
  * tells `close()` when it may disconnect, so every `#expectCompletion()` needs exactly one `#completionArrived()`.
  */
-export class Client implements RevokingLockBackend {
+export class Client implements Engine, LeaseIssuer {
   declare readonly settings: Settings
   declare readonly clock: Clock
   declare readonly emitter: Emitter
-  /** The instance that messages on the diagnostics channels name. */
-  declare readonly redlock: object
   /** Whether the client belongs to a TestRedlock, whose clock is manual. */
   declare readonly usesFakeCluster: boolean
 
@@ -144,14 +137,17 @@ export class Client implements RevokingLockBackend {
   declare readonly route: Route
 
   calls: (Call | undefined)[] = []
-  readonly locks: (Lock | undefined)[] = []
+  readonly leases: (NativeLease | undefined)[] = []
   /** The number of granted locks whose release has not completed, even if their caller has gone. */
   heldCount = 0
-  /** The locks whose `withLock` callback is running. */
-  readonly running = new Set<Lock>()
+  /**
+   * The leases whose `withLock` callback is running. This also protects the call from garbage collection: if the
+   * callback waits only for `lock.signal`, nothing else refers to the lock or to the call.
+   */
+  readonly running = new Set<Lease>()
 
   /** Whether the client has been drained, so that it grants no more locks. */
-  isClosing = false
+  isDraining = false
   /** Whether the client has disconnected. */
   isClosed = false
   /** Set while `close()` waits, and called whenever a completion arrives or a lock ends. */
@@ -165,16 +161,15 @@ export class Client implements RevokingLockBackend {
   #hasCompletions = false
   readonly #runScheduledFlush = () => this.#flushAndCollect()
   readonly #readReports: () => void
-  readonly #LockClass: typeof Lock
+  /** The statistics at the time of closing, after which the native client can no longer provide them. */
+  #finalStats: Stats | null = null
 
-  constructor(settings: Settings, emitter: Emitter, redlock: object) {
+  constructor(settings: Settings, emitter: Emitter) {
     const { native, completionQueue } = openCompletionQueue()
     this.completionQueue = completionQueue
-    this.redlock = redlock
     this.settings = settings
     this.clock = settings.clock
     this.usesFakeCluster = settings.fakeCluster !== null
-    this.#LockClass = settings.native.fencing ? FencedLock : Lock
     this.emitter = emitter
 
     startDebugLog(native, settings.names)
@@ -183,35 +178,17 @@ export class Client implements RevokingLockBackend {
     this.id = this.nativeClient.id
     this.route = completionQueue.addRoute(this.id, this, !this.usesFakeCluster)
     this.#readReports = createReportReader(this)
+    watchExit()
   }
 
-  // -- Calls
+  // -- The engine (see Engine)
 
-  /**
-   * Acquires a lock. The arguments are those of a {@link LockRequest}, passed one by one so that the simplest call
-   * needs no request object. With `isTry`, it does not wait, and resolves with null if others hold the lock.
-   */
-  acquire(
-    key: LockKey,
-    ttl: number,
-    isTry: boolean,
-    renew: boolean,
-    keys: LockRequest['keys'],
-    retry: RetryPolicy | null,
-    signal: AbortSignalLike | null,
-    callOptions: CallOptions = DEFAULT_CALL_OPTIONS,
-  ): Promise<Lock | null> {
-    if (ttl < SUSPICIOUS_TTL_MS) this.#warnAboutShortTtl(ttl)
-
-    const slot = sendAcquire(this, key, ttl, isTry, renew, keys, retry, callOptions)
-    return this.#track(isTry ? 'try' : 'acquire', key, ttl, slot, signal, callOptions, renew)
+  acquire(request: LockRequest): Promise<Grant> {
+    return this.#requestLock('acquire', request)
   }
 
-  /** Like {@link acquire}, for a parsed request. */
-  request(request: LockRequest, isTry: false): Promise<Lock>
-  request(request: LockRequest, isTry: boolean): Promise<Lock | null>
-  request({ key, keys, ttl, retry, signal, renew, callOptions }: LockRequest, isTry: boolean): Promise<Lock | null> {
-    return this.acquire(key, ttl, isTry, renew, keys, retry, signal, callOptions)
+  tryAcquire(request: LockRequest): Promise<Grant | null> {
+    return this.#requestLock('try', request)
   }
 
   connect(timeoutMs: number): Promise<void> {
@@ -222,24 +199,60 @@ export class Client implements RevokingLockBackend {
     return this.#track('inspect', key, 0, this.nativeClient.inspect(key), null)
   }
 
+  stats(): Stats {
+    return this.#finalStats ?? decodeStats(this.nativeClient.stats(), this.settings)
+  }
+
+  heldLocks(): HeldLock[] {
+    return this.#finalStats === null ? this.nativeClient.locks() : []
+  }
+
+  probeWrites(): void {
+    this.nativeClient.probeWrites()
+  }
+
+  drain(): void {
+    this.isDraining = true
+    this.rejectCalls(closedError)
+  }
+
+  async close({ timeout = DEFAULT_CLOSE_TIMEOUT_MS }: CloseOptions): Promise<void> {
+    try {
+      await closeClient(this, timeout)
+    } finally {
+      this.#finalStats = toClosedStats(this.stats())
+      disconnect(this)
+    }
+  }
+
+  // -- Calls
+
+  #requestLock<T>(kind: 'acquire' | 'try', request: LockRequest): Promise<T> {
+    const { key, ttl, signal } = request
+    if (this.isDraining) return Promise.reject(closedError('lock', key))
+    if (signal?.aborted) return Promise.reject(getAbortReason(signal))
+    if (ttl < SUSPICIOUS_TTL_MS) this.#warnAboutShortTtl(ttl)
+
+    return this.#track(kind, key, ttl, sendAcquire(this, kind, request), request)
+  }
+
   /** Stores a call that the addon has accepted under its slot, and returns the promise that its completion settles. */
   #track<T>(
     kind: CallKind,
     key: LockKey | undefined,
     ttl: number,
     slot: number,
-    signal: AbortSignalLike | null,
-    callOptions: CallOptions = DEFAULT_CALL_OPTIONS,
-    renew = false,
+    request: LockRequest | null,
   ): Promise<T> {
     if (slot === NO_SLOT) return Promise.reject(panicError(OPERATION_NAMES[kind], key))
 
     const promise = new Promise<T>(captureResolvers)
-    const call = new Call(kind, key, ttl, capturedResolve, capturedReject, callOptions, renew)
+    const call = new Call(kind, key, ttl, capturedResolve, capturedReject, request)
     clearResolvers()
 
     this.calls[slot] = call
-    if (signal !== null) listenForAbort(signal, call, () => this.#abandonCall(slot, call, getAbortReason(signal)))
+    const signal = request?.signal
+    if (signal) listenForAbort(signal, call, () => this.#abandonCall(slot, call, getAbortReason(signal)))
     this.#expectCompletion()
     call.startedAt = this.#burstStartedAt
     return promise
@@ -274,8 +287,8 @@ export class Client implements RevokingLockBackend {
     const slots = [key].flat().map((name) => this.nativeClient.holder(name, shared))
 
     return slots.find((slot): slot is number => {
-      const lock = slot === null ? undefined : this.locks[slot]
-      return lock?.isHeld === true && (id === undefined || lock.id === id)
+      const lease = slot === null ? undefined : this.leases[slot]
+      return lease?.isHeld === true && (id === undefined || lease.id === id)
     })
   }
 
@@ -287,7 +300,17 @@ export class Client implements RevokingLockBackend {
     this.emitter.warn('TTL', `ttl is in milliseconds, and a call passed a ttl of ${ttl} ms. ${risk}. ${hint}`)
   }
 
-  // -- The backend of locks (see LockBackend)
+  // -- Serving the leases (see NativeLease)
+
+  onRunStart(lease: Lease): void {
+    this.running.add(lease)
+  }
+
+  onRunEnd(lease: Lease): void {
+    this.running.delete(lease)
+    // `close()` may be waiting for this callback. A lost lock is already released, so no completion would wake it.
+    this.onProgress?.()
+  }
 
   remaining(slot: number): number {
     return this.native.remaining(this.id, slot)
@@ -305,25 +328,19 @@ export class Client implements RevokingLockBackend {
     this.#expectCompletion()
   }
 
-  /** If the lock was lost, the client may have sent its release already. */
-  release(lock: Lock, slot: number): Promise<ReleaseResult> {
-    // Only keep() leads to 'kept', and a lock never calls this method after that one.
-    return (internals.nativeRelease(lock) ?? this.#sendRelease(lock, slot)) as Promise<ReleaseResult>
+  release(lease: NativeLease): Promise<ReleaseOutcome> {
+    return this.#sendRelease(lease, this.native.release)
   }
 
   /** The engine keeps the lock only if its call had `holdForTtl: true`, and releases it otherwise. */
-  keep(lock: Lock, slot: number): Promise<ReleaseOutcome> {
-    return internals.nativeRelease(lock) ?? this.#sendRelease(lock, slot, this.native.finish)
+  keep(lease: NativeLease): Promise<ReleaseOutcome> {
+    return this.#sendRelease(lease, this.native.finish)
   }
 
-  /** A lock with `holdForTtl: true` stays taken for its TTL, even though its holder has to stop. */
-  revoke(lock: Lock, slot: number): Promise<ReleaseResult> {
-    return this.keep(lock, slot).then(toReleaseResult)
-  }
-
-  #sendRelease(lock: Lock, slot: number, send = this.native.release): Promise<ReleaseOutcome> {
+  #sendRelease(lease: NativeLease, send: (clientId: number, slot: number) => void): Promise<ReleaseOutcome> {
+    const { slot } = lease
     const promise = new Promise<ReleaseOutcome>(captureResolvers)
-    internals.releasing(lock, promise, capturedResolve)
+    lease.beginRelease(promise, capturedResolve)
     clearResolvers()
 
     this.#expectCompletion()
@@ -335,18 +352,6 @@ export class Client implements RevokingLockBackend {
       this.#handleReleased(slot, Completion.UNKNOWN)
     }
     return promise
-  }
-
-  /** This runs user code, namely the listeners of the lock's signal and of the `lost` event. */
-  reportLoss(lock: Lock, reason: LostReason): void {
-    if (channels.lost.hasSubscribers || this.emitter.hasListener('lost')) internals.markObserved(lock)
-
-    if (channels.lost.hasSubscribers) publishLost(this.redlock, lock, reason)
-    internals.abort(lock)
-    this.emitter.emit('lost', { key: lock.key, id: lock.id, reason })
-
-    // A withLock callback could miss the loss. After acquire(), release() reports it instead.
-    if (this.running.has(lock)) internals.warnIfUnobserved(lock)
   }
 
   // -- Completions
@@ -392,27 +397,26 @@ export class Client implements RevokingLockBackend {
 
   #handleGranted(slot: number, fields: Int32Array, offset: number): void {
     // Only a call for a lock is ever granted, and it stays in its slot until now.
-    const call = this.calls[slot] as Call & { key: LockKey }
+    const call = this.calls[slot] as Call & { request: LockRequest }
     this.calls[slot] = undefined
     this.heldCount += 1
     this.#completionArrived()
     if (call.signal !== null) stopListeningForAbort(call)
 
-    const lock = new this.#LockClass(this, slot, call.key, fields, offset, call.renew)
-    this.locks[slot] = lock
-    if (channels.release.hasSubscribers) recordGrant(lock)
-    call.resolve(lock)
+    const lease = new NativeLease(this, call.request, fields, offset)
+    this.leases[slot] = lease
+    call.resolve(lease)
   }
 
   #handleReleased(slot: number, code: number): void {
-    const lock = this.locks[slot]
-    this.locks[slot] = undefined
+    const lease = this.leases[slot]
+    this.leases[slot] = undefined
     this.heldCount -= 1
 
-    if (lock !== undefined) {
+    if (lease !== undefined) {
       // This is the slot's final completion, so an extension in flight will not get one of its own.
-      if (internals.hasExtension(lock)) this.#completionArrived()
-      internals.released(lock, code)
+      if (lease.isExtending) this.#completionArrived()
+      lease.finishRelease(code)
     }
     this.#completionArrived()
   }
@@ -441,41 +445,34 @@ export class Client implements RevokingLockBackend {
     } else if (kind === Completion.INSPECTED) {
       call.resolve(decodeInspections(detail.inspections ?? [], this.settings.names))
     } else {
-      call.resolve(rejectWithAsyncStack(() => this.#reportFailure(call, kind, detail)))
+      call.resolve(rejectWithAsyncStack(() => decodeFailure(this, call, kind, detail)))
     }
-  }
-
-  /** Creates the error of a failed call and, if the call was for a lock, passes it to the instance's log. */
-  #reportFailure(call: Call, kind: FailureKind, detail: binding.CallDetail): Error {
-    const error = decodeFailure(this, call, kind, detail)
-    if (!isQuery(call)) emitAcquireFailed(this.emitter, call.callOptions, error)
-    return error
   }
 
   /** `ttl` is null if the extension failed. */
   #finishExtension(slot: number, ttl: number | null): void {
-    const lock = this.locks[slot]
-    if (lock === undefined || !internals.hasExtension(lock)) return
+    const lease = this.leases[slot]
+    if (lease === undefined || !lease.isExtending) return
 
     this.#completionArrived()
-    if (ttl === null) internals.notExtended(lock)
-    else internals.extended(lock, ttl)
+    if (ttl === null) lease.failExtension()
+    else lease.finishExtension(ttl)
   }
 
   #handleLost(slot: number, reason: LostReason): void {
-    const lock = this.locks[slot]
-    if (lock === undefined) return
+    const lease = this.leases[slot]
+    if (lease === undefined) return
 
     // After a release, the engine may already have given the slot to another call, whose details we must not take.
-    const { votes } = lock[IS_RELEASED] ? NO_DETAIL : takeDetail(this.nativeClient, slot)
-    if (!internals.lose(lock, reason, decodeVotes(votes, this.settings.names))) return
+    const { votes } = lease.isReleased ? NO_DETAIL : takeDetail(this.nativeClient, slot)
+    if (!lease.markLost(reason, decodeVotes(votes, this.settings.names))) return
 
     this.completionQueue.afterBatch(() => {
-      this.reportLoss(lock, reason)
+      lease.reportLoss(reason)
 
       // Release the lock without waiting for its holder, which may hang, because the nodes may still keep the key for
       // the longer TTL of an earlier holder. The holder is informed first, since the release lets the next one in.
-      if (internals.nativeRelease(lock) === null) this.#sendRelease(lock, slot)
+      lease.releaseInStore()
     })
     if (this.onProgress !== null) this.onProgress()
   }
@@ -537,24 +534,16 @@ function isQuery({ kind }: Call): boolean {
  *
  * `retry` is null if the call uses the policy of the instance, which the engine already knows.
  */
-function sendAcquire(
-  client: Client,
-  key: LockKey,
-  ttl: number,
-  isTry: boolean,
-  renew: boolean,
-  keys: LockRequest['keys'],
-  retry: RetryPolicy | null,
-  callOptions: CallOptions,
-): number {
+function sendAcquire(client: Client, kind: CallKind, request: LockRequest): number {
+  const { key, keys, ttl, retry, renew, rareOptions } = request
   const { RENEW, NO_WAIT, KEEP, SHARED } = Completion
   const flags =
     (renew ? RENEW : 0) +
-    (isTry ? NO_WAIT : 0) +
-    (callOptions.holdForTtl ? KEEP : 0) +
-    (callOptions.shared ? SHARED : 0)
+    (kind === 'try' ? NO_WAIT : 0) +
+    (rareOptions.holdForTtl ? KEEP : 0) +
+    (rareOptions.shared ? SHARED : 0)
 
-  const { limit, maxHold } = callOptions
+  const { limit, maxHold } = rareOptions
   const hasRareRetry = retry !== null && (retry.outageWait !== undefined || retry.retryCount !== undefined)
   if (typeof key !== 'string' || limit > 1 || maxHold !== undefined || hasRareRetry) {
     // The addon treats an undefined `maxHold` as an absent one.
@@ -578,7 +567,7 @@ function openNativeClient(
   { native: config, names, fakeCluster }: Settings,
   completionQueue: CompletionQueue,
 ): binding.NativeClient {
-  if (fakeCluster !== null) return fakeCluster.startEngine(config, completionQueue)
+  if (fakeCluster !== null) return fakeCluster.startEngine(config, completionQueue.number)
 
   try {
     return new native.NativeClient(config, completionQueue.number)

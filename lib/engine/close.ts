@@ -1,11 +1,10 @@
-// Shuts a client down. `Redlock.close()` does that in three steps: `drainClient` rejects the waiting calls,
+// Shuts a client down. Once `Client.drain()` has rejected the waiting calls, that takes two steps:
 // `closeClient` gives the holders time to finish and then revokes the remaining locks, and `disconnect` ends the
 // connections. If the process exits without `close()`, an exit hook releases the locks, provided that the nodes reply
 // quickly.
 
 import type * as binding from '../../src/binding/binding'
 import { closedError } from '../errors/messages'
-import { IS_RELEASED, internals, REVOKE } from '../lock/lock'
 import { TIMING } from '../options/options'
 import { now, sleep } from '../runtime/clock'
 import { warnInternal } from '../runtime/warnings'
@@ -16,26 +15,11 @@ import { openCompletionQueue } from './completion-queue'
 /** How long `close()` waits for holders by default. It is below the 5 s after which Jest and Vitest abort a hook. */
 export const DEFAULT_CLOSE_TIMEOUT_MS = 4000
 
-/** The property that says whether an instance was drained or closed. All copies of this package share the symbol. */
-export const IS_DRAINING = Symbol.for('quorlock.isDraining')
-
-/**
- * The method that makes an instance reject new and waiting calls, while its locks stay held. The NestJS module calls
- * it, possibly from another copy of this package.
- */
-export const DRAIN = Symbol.for('quorlock.drain')
-
 /** The engine completes every release within `nodeTimeout`. `close()` waits this much longer before it gives up. */
 const RELEASE_GRACE_MS = 1000
 
 /** How often `close()` checks whether the slowest nodes have replied. */
 const REPLY_POLL_INTERVAL_MS = 2
-
-/** Rejects all waiting calls. Locks that are held stay held, and are still renewed. */
-export function drainClient(client: Client): void {
-  client.isClosing = true
-  client.rejectCalls(closedError)
-}
 
 /** Waits up to `timeoutMs` for the holders of a drained client, revokes their locks, and waits for the releases. */
 export async function closeClient(client: Client, timeoutMs: number): Promise<void> {
@@ -53,7 +37,7 @@ export async function closeClient(client: Client, timeoutMs: number): Promise<vo
 }
 
 export function revokeAll(client: Client): void {
-  for (const lock of client.locks) lock?.[REVOKE]()
+  for (const lease of client.leases) lease?.revoke()
 }
 
 /** Ends the connections. Releases that are still in flight resolve with `'unknown'`. */
@@ -66,9 +50,7 @@ export function disconnect(client: Client): void {
   }
   client.completionQueue.removeRoute(client.route)
 
-  for (const lock of client.locks.splice(0)) {
-    if (lock !== undefined) internals.released(lock, Completion.UNKNOWN)
-  }
+  for (const lease of client.leases.splice(0)) lease?.finishRelease(Completion.UNKNOWN)
   for (const call of client.calls.splice(0)) call?.reject(closedError('lock', call.key))
 }
 
@@ -80,8 +62,8 @@ function createHoldersDoneCheck(client: Client): () => boolean {
   let slot = 0
 
   return () => {
-    while (slot < client.locks.length && !client.locks[slot]?.isHeld) slot += 1
-    return slot >= client.locks.length && !hasRunningCallback(client)
+    while (slot < client.leases.length && !client.leases[slot]?.isHeld) slot += 1
+    return slot >= client.leases.length && !hasRunningCallback(client)
   }
 }
 
@@ -90,8 +72,8 @@ function createHoldersDoneCheck(client: Client): () => boolean {
  * itself does not.
  */
 function hasRunningCallback({ running }: Client): boolean {
-  for (const lock of running) {
-    if (!lock[IS_RELEASED]) return true
+  for (const lease of running) {
+    if (!lease.isReleased) return true
   }
   return false
 }

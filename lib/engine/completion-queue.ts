@@ -13,10 +13,10 @@ const BUFFER_CAPACITY = 1024
 
 /**
  * How many microtasks pass before a client without pending completions counts as idle. The next call usually follows a
- * completion within three microtasks, and waiting for it is cheaper than unreferencing the event loop and referencing
+ * completion within four microtasks, and waiting for it is cheaper than unreferencing the event loop and referencing
  * it again.
  */
-const IDLE_MICROTASKS = 3
+const IDLE_MICROTASKS = 4
 
 /**
  * In-memory nodes reply during the flush, and so do hand-overs within the process, so the microtask that flushes also

@@ -68,7 +68,7 @@ export function decodeFailure(client: Client, call: Call, kind: FailureKind, det
   if (behind === 'silent round' && countVotes(votes, 'refused') === 0) return noReplyError(key, failure, waited)
 
   const contention = { ...failure, behind, localHolder, isHeld, isOwn, idTime, waited }
-  return contendedError(key, contention, names.length, native.nodes[0]?.memory, call.callOptions)
+  return contendedError(key, contention, names.length, native.nodes[0]?.memory, call.request?.rareOptions)
 }
 
 /**

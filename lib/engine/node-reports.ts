@@ -3,18 +3,18 @@
 // has panicked.
 
 import type * as binding from '../../src/binding/binding'
-import { describeErrorType, describeType } from '../errors/describe'
 import { panicError } from '../errors/messages'
 import { NO_VOTES } from '../errors/votes'
 import { channels, publishNode } from '../events/diagnostics'
 import type { Emitter } from '../events/emitter'
-import { IS_RELEASED, internals, type Lock } from '../lock/lock'
+import type { NodeMessage } from '../events/types'
+import { requestCredentials } from '../options/credentials'
 import type { CredentialProviders } from '../options/nodes'
-import { parseTls } from '../options/tls'
 import { warnInternal } from '../runtime/warnings'
-import type { NodeMessage, VoteCode } from '../types'
+import type { VoteCode } from '../types'
 import type { Client } from './client'
 import { Completion } from './completion'
+import type { NativeLease } from './native-lease'
 
 /** The shapes that the addon's loosely typed `ReportDetail` can take. src/binding/detail.rs creates them. */
 type Report =
@@ -85,7 +85,7 @@ function createNodeError({ code, message }: binding.NodeFailure): NodeError {
 }
 
 function emitNodeState(client: Client, node: string, state: StateReport['type'], error: NodeError | undefined): void {
-  if (channels.node.hasSubscribers) publishNode(client.redlock, node, state, error)
+  if (channels.node.hasSubscribers) publishNode(client.emitter.subject, { node, state, error })
 
   // A node with an error is never up.
   if (error === undefined) client.emitter.emit('nodeUp', { node })
@@ -135,19 +135,6 @@ function formatStartHint(port: number): string {
 
 // -- Credentials
 
-/** The results of a node's credential providers. An entry is undefined if its provider is missing or has failed. */
-export type Credentials = [
-  password: string | undefined,
-  tls: binding.TlsConfig | undefined,
-  sentinelPassword: string | undefined,
-]
-
-export interface CredentialsFailure {
-  /** Whether the `tls` function failed, as opposed to a password function. */
-  isTls: boolean
-  reason: string
-}
-
 /**
  * If a provider throws or returns an invalid value, the engine marks the node as down, with that as the reason.
  *
@@ -170,59 +157,6 @@ async function supplyCredentials(
   }
 }
 
-/**
- * Calls the functions that the user has configured for the passwords and the TLS options of the node `name`. It never
- * rejects, and reports the first function that failed as `failure`.
- */
-export async function requestCredentials(
-  { password, tls, sentinelPassword }: CredentialProviders,
-  name: string,
-): Promise<{ credentials: Credentials; failure: CredentialsFailure | undefined }> {
-  let failure: CredentialsFailure | undefined
-
-  async function request<T>(
-    option: keyof CredentialProviders,
-    provider: (() => unknown) | undefined,
-    parse: (value: unknown) => T,
-  ): Promise<T | undefined> {
-    if (provider === undefined) return undefined
-
-    try {
-      return parse(await callProvider(provider))
-    } catch (error) {
-      const reason = `the ${option} function of ${name} failed: ${(error as Error).message}`
-      failure ??= { isTls: option === 'tls', reason }
-      return undefined
-    }
-  }
-
-  const credentials = await Promise.all([
-    request('password', password, validatePassword),
-    request('tls', tls, (value) => parseTls('tls', value)),
-    request('sentinelPassword', sentinelPassword, validatePassword),
-  ])
-  return { credentials, failure }
-}
-
-/**
- * Replaces a provider's error with one that names only its type. The original message might contain the secret, as the
- * errors of `JSON.parse` do.
- */
-async function callProvider(provider: () => unknown): Promise<unknown> {
-  try {
-    return await provider()
-  } catch (error) {
-    throw new Error(describeErrorType(error))
-  }
-}
-
-function validatePassword(value: unknown): string {
-  if (typeof value === 'string' && value !== '') return value
-
-  const actual = value === '' ? 'an empty string' : describeType(value)
-  throw new TypeError(`it must return a non-empty string; got ${actual}`)
-}
-
 // -- Panics
 
 /**
@@ -230,13 +164,13 @@ function validatePassword(value: unknown): string {
  * runs user code, namely the listeners of the locks' signals and of the `lost` event.
  */
 function handlePanic(client: Client, message: string): void {
-  const lostLocks: Lock[] = []
-  for (const lock of client.locks.splice(0)) {
-    if (lock === undefined) continue
+  const lostLeases: NativeLease[] = []
+  for (const lease of client.leases.splice(0)) {
+    if (lease === undefined) continue
 
-    if (!lock[IS_RELEASED] && internals.lose(lock, 'broken', NO_VOTES)) lostLocks.push(lock)
-    lock.release()
-    internals.released(lock, Completion.UNKNOWN)
+    if (!lease.isReleased && lease.markLost('broken', NO_VOTES)) lostLeases.push(lease)
+    lease.release()
+    lease.finishRelease(Completion.UNKNOWN)
   }
 
   client.rejectCalls(panicError)
@@ -247,5 +181,5 @@ function handlePanic(client: Client, message: string): void {
 
   const hint = 'Its locks are lost. Create a new Redlock, and report this with what stderr says of the panic'
   client.emitter.warn('INTERNAL', `native code has panicked, which ends this Redlock: ${message}. ${hint}`)
-  for (const lock of lostLocks) client.reportLoss(lock, 'broken')
+  for (const lease of lostLeases) lease.reportLoss('broken')
 }

@@ -197,17 +197,6 @@ export function isLockError(
   return hasMark(error, getBrand('LockError'))
 }
 
-/** The reasons for a lost lock, indexed by the code that the addon reports. */
-export const LOST_REASONS: readonly Exclude<LostReason, 'released'>[] = [
-  'expired',
-  'gone',
-  'maxHold',
-  'stalled',
-  'revoked',
-  'closed',
-  'broken',
-]
-
 /**
  * Rejects with an error whose stack names the user's async functions. To reject a call, resolve its promise with the
  * promise of this function.

@@ -1,90 +1,119 @@
-// The event emitter behind `on`, `once` and `off` of a Redlock and a FallbackLock. It wraps the one of Node.js in order
-// to reject misspelled event names, and to keep a failing listener from disturbing the locks.
+// Everything that an instance reports by itself: events, warnings, and the calls that got no lock.
 
 import { EventEmitter } from 'node:events'
 import { isPromise } from 'node:util/types'
 import { invalidArgValue } from '../errors/arguments'
-import { LockContendedError, QuorumUnavailableError } from '../errors/classes'
+import type { LockContendedError, QuorumUnavailableError } from '../errors/classes'
 import { validateFunction } from '../options/validate'
+import { unwrapProxy } from '../runtime/symbols'
 import { getErrorMessage, warn } from '../runtime/warnings'
-import type { RedlockEvents } from '../types'
+import { channels, publishLost } from './diagnostics'
+import type { RedlockEvents } from './types'
 
 const PUBLIC_EVENTS: readonly (keyof RedlockEvents)[] = ['lost', 'nodeDown', 'nodeUp', 'degraded']
 
-export const ACQUIRE_FAILED = 'refused'
-export const WARNED = 'warned'
-
-/** The public events, and two undocumented ones for the logger of `quorlock/nestjs`. */
-export interface EmitterEvents extends RedlockEvents {
-  /** A call failed to acquire its lock. */
-  [ACQUIRE_FAILED]: LockContendedError | QuorumUnavailableError
-  /** The message and the code of a warning. While this event has a listener, it replaces the process warning. */
-  [WARNED]: string
+/** What the modules of this package can observe: the public events, and two more for the log of `quorlock/nestjs`. */
+interface Observable extends RedlockEvents {
+  /** A call that did not expect it has failed to acquire its lock. */
+  failure: LockContendedError | QuorumUnavailableError
+  /** The message and the code of a warning. While somebody observes this, there is no process warning. */
+  warning: string
 }
 
-export type EventName = keyof EmitterEvents
-export type Listener<E extends EventName> = (payload: EmitterEvents[E]) => unknown
-
 /**
- * Calls each listener in isolation: if one throws or rejects, that becomes a process warning, and the others still run.
- * There is no `error` event, because it would crash a process that does not listen for it.
+ * Delivers the reports about one instance. It belongs to the instance and not to a source, so any number of sources can
+ * share it.
+ *
+ * Users add their listeners to the instance, which is an `EventEmitter`. The modules of this package use
+ * {@link observe} instead, where users can neither subscribe nor remove anything.
+ *
+ * Each listener is called in isolation: if one throws or rejects, that becomes a process warning, and the others still
+ * run. There is no `error` event, because it would crash a process that does not listen for it.
  */
 export class Emitter {
-  readonly #listeners = new EventEmitter()
+  readonly #isTraced: boolean
+  readonly #observers = new EventEmitter().setMaxListeners(0)
+  readonly #followers: Emitter[] = []
+  #instance: EventEmitter | undefined
 
-  on<E extends EventName>(name: E, listener: Listener<E>): void {
-    validateSubscription(name, listener)
-    this.#listeners.on(name, listener)
+  /** @param options.isTraced false for an instance that only serves another one, which publishes the messages for it */
+  constructor({ isTraced = true } = {}) {
+    this.#isTraced = isTraced
   }
 
-  once<E extends EventName>(name: E, listener: Listener<E>): void {
-    validateSubscription(name, listener)
-    this.#listeners.once(name, listener)
+  /** An instance needs its sources before it exists, and they need the emitter, so this is a step of its own. */
+  attach(instance: EventEmitter): void {
+    this.#instance = instance
   }
 
-  off<E extends EventName>(name: E, listener: Listener<E>): void {
-    validateSubscription(name, listener)
-    this.#listeners.off(name, listener)
+  /** The instance that messages on the diagnostics channels name, or undefined if none are to be published. */
+  get subject(): object | undefined {
+    return this.#isTraced ? this.#instance && unwrapProxy(this.#instance) : undefined
+  }
+
+  observe<E extends keyof Observable>(name: E, observer: (payload: Observable[E]) => unknown): void {
+    this.#observers.on(name, observer)
+  }
+
+  /** Passes all events and warnings on to another emitter, as those of a Redlock go to the `FallbackLock` around it. */
+  addFollower(follower: Emitter): void {
+    this.#followers.push(follower)
   }
 
   clear(): void {
-    this.#listeners.removeAllListeners()
+    this.#instance?.removeAllListeners()
+    this.#observers.removeAllListeners()
   }
 
-  emit<E extends EventName>(name: E, payload: EmitterEvents[E]): void {
+  emit<E extends keyof RedlockEvents>(name: E, payload: RedlockEvents[E]): void {
+    this.#notifyObservers(name, payload)
+
     // The raw listeners include the wrappers that remove a `once` listener.
-    for (const listener of this.#listeners.rawListeners(name)) {
-      callListener(name, () => listener.call(this.#listeners, payload))
+    for (const listener of this.#instance?.rawListeners(name) ?? []) {
+      callListener(name, () => listener.call(this.#instance, payload))
     }
+    for (const follower of this.#followers) follower.emit(name, payload)
   }
 
-  hasListener(name: EventName): boolean {
-    return this.#listeners.listenerCount(name) > 0
+  /** Whether the user hears of a lost lock, through the event or the diagnostics channel. */
+  get isLossWatched(): boolean {
+    if (channels.lost.hasSubscribers && this.subject !== undefined) return true
+    return Boolean(this.#instance?.listenerCount('lost')) || this.#followers.some((other) => other.isLossWatched)
   }
 
-  /** Passes a warning to the instance's logger if it has one, and otherwise emits a process warning. */
-  warn(code: string, message: string): void {
-    if (this.hasListener(WARNED)) this.emit(WARNED, `${message} [QUORLOCK_${code}]`)
-    else warn(code, message)
+  publishLoss(loss: RedlockEvents['lost']): void {
+    if (channels.lost.hasSubscribers) publishLost(this.subject, loss)
+  }
+
+  /** Followers do not get this report, because a failure belongs to the instance that was called. */
+  reportFailure(error: Observable['failure']): void {
+    this.#notifyObservers('failure', error)
+  }
+
+  /**
+   * Passes a warning to the instance's logger if it has one, and otherwise emits a process warning.
+   *
+   * @param error its stack becomes the `detail` of a process warning
+   */
+  warn(code: string, message: string, error?: unknown): void {
+    const logs = [this, ...this.#followers].filter((emitter) => emitter.#observers.listenerCount('warning') > 0)
+
+    if (logs.length === 0) warn(code, message, error)
+    for (const log of logs) log.#notifyObservers('warning', `${message} [QUORLOCK_${code}]`)
+  }
+
+  #notifyObservers(name: keyof Observable, payload: unknown): void {
+    for (const observer of this.#observers.listeners(name)) callListener(name, () => observer(payload))
   }
 }
 
-function validateSubscription(name: EventName | 'error', listener: unknown): void {
+/** Rejects a misspelled event name, whose listener would otherwise never be called. */
+export function validateSubscription(name: keyof RedlockEvents | 'error', listener: unknown): void {
   // 'error' is never emitted, but `once()` and `on()` of `node:events` subscribe to it.
-  const isKnown = name === ACQUIRE_FAILED || name === WARNED || name === 'error' || PUBLIC_EVENTS.includes(name)
+  const isKnown = name === 'error' || PUBLIC_EVENTS.includes(name)
   if (!isKnown) throw invalidArgValue('event', `be one of ${PUBLIC_EVENTS.join(', ')}`, name)
 
   validateFunction('listener', listener)
-}
-
-/**
- * Reports a failed call to the logger of `quorlock/nestjs`, and returns the error. Calls with `isTry` are not reported,
- * because their callers expect that the lock may be taken.
- */
-export function emitAcquireFailed<E>(emitter: Emitter, { isTry }: { isTry?: boolean | undefined }, error: E): E {
-  const isAcquireFailure = error instanceof LockContendedError || error instanceof QuorumUnavailableError
-  if (isAcquireFailure && !isTry) emitter.emit(ACQUIRE_FAILED, error)
-  return error
 }
 
 /** Calls a user's listener for the named event, and turns its error or rejection into a process warning. */

@@ -4,12 +4,13 @@
 
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { invalidArgType } from '../errors/arguments'
-import { LOST_REASONS } from '../errors/classes'
+import { LOST_REASONS } from '../errors/lost-reasons'
+import type { AcquireMessage, DiagnosticsMessages, LostMessage, ReleaseMessage } from '../events/types'
 import { validateFunction, validateKnownOptions, validateObject } from '../options/validate'
 import type { Redlock } from '../redlock'
 import { unwrapProxy } from '../runtime/symbols'
 import { getErrorMessage, warn } from '../runtime/warnings'
-import type { AcquireMessage, DiagnosticsMessages, LockKey, LostMessage, ReleaseMessage } from '../types'
+import type { LockKey } from '../types'
 import { type Labels, MS_PER_SECOND } from './definitions'
 import type { ObserveOptions } from './types'
 

@@ -3,7 +3,7 @@
 
 import type * as otel from '@opentelemetry/api'
 import { invalidArgType } from '../errors/arguments'
-import type { AcquireMessage } from '../types'
+import type { AcquireMessage } from '../events/types'
 import { BUCKETS_SECONDS, type Labels, RECORDED_METRICS, type RecordedMetric, SAMPLED_METRICS } from './definitions'
 import {
   assertNotObserved,

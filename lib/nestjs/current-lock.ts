@@ -2,7 +2,7 @@
 // innermost one, and self-deadlock.ts searches all of them for a lock that a call is about to wait for.
 
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { IS_RELEASED } from '../lock/lock'
+import { Lock as OwnLock } from '../lock/lock'
 import type { FencedLock, Lock, LockKey, WithLockOptions } from '../types'
 
 /** Describes the call that acquired a lock. */
@@ -47,9 +47,8 @@ export function currentLock<Fencing extends boolean = false>():
   | ([Fencing] extends [true] ? FencedLock : Lock)
   | undefined
 export function currentLock(): Lock | undefined {
-  // The locks of a user's own provider do not have the symbol.
-  const lock: (Lock & { readonly [IS_RELEASED]?: boolean }) | undefined = getEnclosingLocks()[0]?.lock
-  return lock?.[IS_RELEASED] ? undefined : lock
+  const lock = getEnclosingLocks()[0]?.lock
+  return OwnLock.getLease(lock)?.isReleased ? undefined : lock
 }
 
 /** Calls `fn` in an async context in which `currentLock()` returns `lock`. */

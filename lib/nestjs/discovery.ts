@@ -8,11 +8,10 @@
 import { Inject, type OnModuleInit, Optional } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
 import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
-import type { DRAIN } from '../engine/close'
 import { DEFAULT_TTL_MS } from '../options/options'
 import { SUSPICIOUS_TTL_MS, validateInteger, validateTtl } from '../options/validate'
-import { type CLAIM_TICK, DEFAULT_TTL, type Redlock } from '../redlock'
-import type { MANUAL_CLOCK } from '../runtime/clock'
+import type { Redlock } from '../redlock'
+import { type CLAIM, DEFAULT_TTL, type DRAIN, type MANUAL_CLOCK } from '../runtime/symbols'
 import { isFirstWarning } from '../runtime/warnings'
 import type { Election } from './leader-election.decorator'
 import type { LockedMethod } from './locked-method'
@@ -27,8 +26,9 @@ import { DEFAULT_NAME, getRedlockToken } from './tokens'
  */
 export interface ProvidedRedlock
   extends Pick<Redlock, 'withLock' | 'tryWithLock'>,
-    Partial<Pick<Redlock, 'maxTtl' | 'runAsLeader' | 'close' | typeof CLAIM_TICK | typeof DEFAULT_TTL | typeof DRAIN>> {
+    Partial<Pick<Redlock, 'maxTtl' | 'runAsLeader' | 'close' | typeof CLAIM | typeof DEFAULT_TTL | typeof DRAIN>> {
   readonly [MANUAL_CLOCK]?: boolean
+  readonly hasFallback?: boolean
 }
 
 /** What all decorators record about their use. */

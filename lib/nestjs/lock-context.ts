@@ -4,8 +4,8 @@
 // the process in older versions of Node.js.
 
 import { createBatch } from '../calls/batch'
-import { type Redlock, SETTINGS } from '../redlock'
-import { unwrapProxy } from '../runtime/symbols'
+import type { Redlock } from '../redlock'
+import { PARTS, unwrapProxy } from '../runtime/symbols'
 import type { Lock, LockKey, WithLockOptions } from '../types'
 import { type LockCall, runInLockContext } from './current-lock'
 import { watchForSelfDeadlock } from './self-deadlock'
@@ -50,8 +50,8 @@ function isValidCallback(callback: unknown): boolean {
 type MethodsWithCallback = Pick<Redlock, 'withLock' | 'tryWithLock' | 'runAsLeader' | 'batch'>
 
 /**
- * Overrides the methods that take a callback, in a subclass of Redlock or of FallbackLock. The two have no common base
- * class, and a mixin would show in the public type of RedlockService.
+ * Overrides the methods that take a callback, in a subclass of Redlock or of FallbackLock. Each override only adds the
+ * context, and leaves the call to the base class. A mixin would show in the public type of RedlockService.
  */
 export function addLockContext({ prototype }: { prototype: MethodsWithCallback }): void {
   const base: MethodsWithCallback = Object.getPrototypeOf(prototype)
@@ -84,7 +84,7 @@ export function addLockContext({ prototype }: { prototype: MethodsWithCallback }
         callWithLockContext(describe(key), serve, (run) => base.withLock.bind(this)(key, ttl, run, options))
       const run: typeof fn = (items, lock) => runInLockContext(lock, () => fn(items, lock), describe(lock.key))
 
-      return createBatch(unwrapProxy(this)[SETTINGS], withLock, {
+      return createBatch(unwrapProxy(this)[PARTS].settings, withLock, {
         key,
         ttl,
         fn: isValidCallback(fn) ? run : fn,

@@ -4,10 +4,8 @@
 // A decorator first validates its arguments with parseDecoratorArguments(), and then passes the result to
 // createLockDecorator().
 
-import { rejectLazyResult } from '../calls/lazy-result'
 import { invalidArgType } from '../errors/arguments'
-import { RedlockClosedError } from '../errors/classes'
-import { channels, traceClaim } from '../events/diagnostics'
+import { rejectLazyResult } from '../lock/lazy-result'
 import { validateLockKey } from '../options/keys'
 import { allowedOptions, MAX_TTL_MS, validateCallOptions } from '../options/options'
 import {
@@ -17,14 +15,11 @@ import {
   validateKnownOptions,
   validateObject,
 } from '../options/validate'
-import { CLAIM_TICK } from '../redlock'
-import { unwrapProxy } from '../runtime/symbols'
 import { warnThrough } from '../runtime/warnings'
 import type { LockKey, WithLockOptions } from '../types'
 import type { LockCall } from './current-lock'
 import {
   type BaseDeclaration,
-  closing,
   getContainer,
   getOwnDeclarations,
   injectContainer,
@@ -32,7 +27,8 @@ import {
   resolveTtl,
 } from './discovery'
 import { callWithLockContext } from './lock-context'
-import { getMethod, getSchedulerType, identifyTrigger, type Trigger } from './schedule'
+import { getMethod, getSchedulerType, identifyTrigger } from './schedule'
+import { isShutdown, runOncePerTick } from './ticks'
 import { DEFAULT_NAME, validateInstanceName } from './tokens'
 import type { WithLockDecoratorOptions } from './with-lock.decorator'
 
@@ -72,8 +68,7 @@ interface DecoratorArguments extends Pick<BaseDeclaration, 'decorator' | 'name' 
 
 /** How the three decorators differ. */
 interface DecoratorBehavior extends Pick<BaseDeclaration, 'isEnabled'> {
-  /** Whether a call is skipped while the lock is held. */
-  isTry: boolean
+  lockMethod: 'withLock' | 'tryWithLock'
   isOncePerTick: boolean
 }
 
@@ -84,8 +79,6 @@ interface DecoratorBehavior extends Pick<BaseDeclaration, 'isEnabled'> {
 const CALL_OPTIONS = allowedOptions('withLock').filter((name) => name !== 'signal')
 
 const DECORATOR_OPTIONS = ['ttl', 'name', 'signal', ...CALL_OPTIONS]
-
-const UNKNOWN_TRIGGER: Trigger = { kind: 'unknown' }
 
 export function parseDecoratorArguments(
   decorator: string,
@@ -168,19 +161,13 @@ export function createLockDecorator(args: DecoratorArguments, behavior: Decorato
   }
 }
 
-/**
- * Creates the function that replaces the method.
- *
- * For @WithLock and @TryWithLock, it only calls `withLock()` or `tryWithLock()`. For a tick of `@Cron`, @OncePerTick
- * takes two steps. It first claims the tick on the nodes, which only one process can do, however late the others are.
- * That process then takes the lock, which keeps the run from overlapping with an earlier tick or a manual call.
- */
+/** Creates the function that replaces the method. For @OncePerTick, ticks.ts decides whether it takes the lock. */
 function createWrapper(
   method: Method,
   where: string,
   property: string | symbol,
   decoratorArguments: DecoratorArguments,
-  { isTry, isOncePerTick, isEnabled }: DecoratorBehavior,
+  { lockMethod, isOncePerTick, isEnabled }: DecoratorBehavior,
 ): Method<Promise<unknown>> {
   const { decorator, name, getKey, getSignal, callOptions } = decoratorArguments
 
@@ -190,12 +177,7 @@ function createWrapper(
     const redlock = resolveRedlock(this, name, `${decorator} on ${where}`)
 
     const ttl = resolveTtl(decoratorArguments, redlock)
-    const skip = (subject: string, reason: string): void => {
-      warnThrough(redlock, 'SKIPPED', `${subject} of ${where} was skipped, because ${reason}`)
-    }
-
-    // It stays undefined if the call is not a tick, or if the Redlock is a mock that cannot claim ticks.
-    let isClaimed: boolean | undefined
+    const log = { warn: (code: string, message: string) => warnThrough(redlock, code, message) }
     let hasStarted = false
 
     try {
@@ -205,49 +187,28 @@ function createWrapper(
       const runMethod = async (): Promise<unknown> => {
         hasStarted = true
         const result = await method.apply(this, args)
-        return callOptions.deferRelease === undefined ? rejectLazyResult(result, `the result of ${where}`) : result
+        return callOptions.deferRelease === undefined ? rejectLazyResult(result, log, `the result of ${where}`) : result
       }
+      const runLocked = (overrides?: WithLockOptions) =>
+        callWithLockContext(call, runMethod, (callback) =>
+          redlock[lockMethod](key, ttl, callback, overrides ? { ...options, ...overrides } : options),
+        )
 
-      const trigger = isOncePerTick ? identifyTrigger(getContainer(this), this, property) : UNKNOWN_TRIGGER
-      if (trigger.kind === 'tick') {
-        const claim = Promise.resolve(redlock[CLAIM_TICK]?.(key, trigger.nextTickAt, ttl))
-        if (channels.acquire.hasSubscribers) traceClaim(unwrapProxy(redlock), { key, ttl }, claim)
-        isClaimed = await claim
+      if (!isOncePerTick) return await runLocked()
 
-        // Losing a tick to another process is normal. A late call is logged, though, because it looks just like a
-        // manual call after the scheduler has left out a tick.
-        if (isClaimed === false) {
-          return trigger.isLate ? skip('a late call', 'another process has run its tick') : undefined
-        }
-        // By now, the claim of another process would have expired.
-        if (isClaimed && Date.now() >= trigger.nextTickAt + ttl) {
-          return skip('a tick', 'it is too old to tell whether another process has run it')
-        }
-      }
-
-      // No other process repeats a claimed tick or a manual call, so its lock can end with the method. For any other
-      // tick, only a lock that lasts for its whole ttl keeps other processes from repeating it.
-      const isOnlyRun = isClaimed === true || trigger.kind === 'manual'
-      const lockOptions = isOnlyRun ? { ...options, holdForTtl: false } : options
-      const result = await callWithLockContext(call, runMethod, (callback) =>
-        isTry
-          ? redlock.tryWithLock(key, ttl, callback, lockOptions)
-          : redlock.withLock(key, ttl, callback, lockOptions),
+      const trigger = identifyTrigger(getContainer(this), this, property)
+      return await runOncePerTick(
+        { redlock, key, ttl, where, hasStarted: () => hasStarted, tryWithLock: runLocked },
+        trigger,
       )
-
-      if (isOnlyRun && !hasStarted) {
-        return skip(trigger.kind === 'manual' ? 'a direct call' : 'a tick', 'another run still holds its lock')
-      }
-      return result
     } catch (error) {
       // The method's own errors pass through, even a RedlockClosedError, which may concern another lock.
       if (hasStarted) throw error
 
       // Schedulers log every rejection as an error, but a tick that is cut off by the shutdown of its application is
       // not one.
-      const isShutdown = error instanceof RedlockClosedError && closing.has(unwrapProxy(redlock))
-      if (isShutdown && isClaimed) return skip('a tick', 'the application is shutting down')
-      if (isShutdown && (isOncePerTick || getSchedulerType(getMethod(this, property)))) return undefined
+      const isScheduled = isOncePerTick || getSchedulerType(getMethod(this, property))
+      if (isScheduled && isShutdown(error, redlock)) return undefined
       throw error
     }
   }

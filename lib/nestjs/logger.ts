@@ -6,9 +6,10 @@ import { type LockError, QuorumUnavailableError } from '../errors/classes'
 import { escapeControlChars } from '../errors/describe'
 import { formatKeys } from '../errors/messages'
 import { formatFault, formatVotes } from '../errors/votes'
-import { ACQUIRE_FAILED, callListener, type Emitter, WARNED } from '../events/emitter'
+import { callListener } from '../events/emitter'
 import type { Redlock } from '../redlock'
 import { setTimeout } from '../runtime/clock'
+import { PARTS } from '../runtime/symbols'
 import { DEFAULT_NAME } from './tokens'
 
 /**
@@ -54,19 +55,18 @@ export function attachLogger(redlock: Redlock, { log, warn }: InstanceLog): void
     return warn(`lost the lock ${formatKeys(key)}: ${explanation}`)
   })
 
-  // The public signature of `on` leaves out the two events that exist only for this log.
-  const emitter = redlock as Pick<Emitter, 'on'>
-  emitter.on(WARNED, warn)
+  const { emitter } = redlock[PARTS]
+  emitter.observe('warning', warn)
 
   const logFailure = createFailureLog(warn)
-  emitter.on(ACQUIRE_FAILED, (error) => logFailure(error, isOutage(redlock, error) ? OUTAGE : String(error.key)))
+  emitter.observe('failure', (error) => logFailure(error, concernsAllKeys(redlock, error) ? OUTAGE : String(error.key)))
 }
 
 /**
  * Whether the error concerns all keys rather than only the call's own. An ACL may deny access to just a few keys, so
  * `NOPERM` counts as an outage only if too few nodes vote.
  */
-function isOutage(redlock: Redlock, error: LockError): boolean {
+function concernsAllKeys(redlock: Redlock, error: LockError): boolean {
   if (!(error instanceof QuorumUnavailableError)) return false
   return !error.votes.some(({ code }) => code === 'NOPERM') || !redlock.stats().hasQuorum
 }
@@ -104,7 +104,7 @@ function createFailureLog(warn: WriteLog): (error: LockError, key: ThrottleKey) 
   function flush(key: ThrottleKey, { count, lastError }: SuppressedFailures): void {
     throttled.delete(key)
     // This runs in a timer, where an error of the user's logger would end the process.
-    if (lastError !== undefined) callListener(ACQUIRE_FAILED, () => writeLine(key, count, lastError))
+    if (lastError !== undefined) callListener('failure', () => writeLine(key, count, lastError))
   }
 
   return (error, key) => {

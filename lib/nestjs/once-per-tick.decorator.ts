@@ -84,5 +84,5 @@ export function OncePerTick<Args extends AnyArgs>(
   if (wait !== undefined) validateInteger('wait', wait, 0, (ttl ?? MAX_TTL_MS) - 1, { maxName: 'less than ttl' })
 
   const args = parseDecoratorArguments(DECORATOR, key, { ttl, name, wait, maxHold, holdForTtl: true })
-  return createLockDecorator(args, { isTry: true, isOncePerTick: true, isEnabled: isLockingEnabled })
+  return createLockDecorator(args, { lockMethod: 'tryWithLock', isOncePerTick: true, isEnabled: isLockingEnabled })
 }

@@ -16,7 +16,7 @@ import {
   type Provider,
 } from '@nestjs/common'
 import { ApplicationConfig, HttpAdapterHost, ModulesContainer } from '@nestjs/core'
-import { DEFAULT_CLOSE_TIMEOUT_MS, DRAIN } from '../engine/close'
+import { DEFAULT_CLOSE_TIMEOUT_MS } from '../engine/close'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
 import { allowedOptions } from '../options/options'
 import {
@@ -28,8 +28,8 @@ import {
   validateObject,
 } from '../options/validate'
 import { Redlock } from '../redlock'
-import { MANUAL_CLOCK, now } from '../runtime/clock'
-import { unwrapProxy } from '../runtime/symbols'
+import { now } from '../runtime/clock'
+import { DRAIN, MANUAL_CLOCK, unwrapProxy } from '../runtime/symbols'
 import type { RedlockOptions } from '../types'
 import { closing, type ProvidedRedlock, runningApplications, validateTtls, warnOfDuplicateJobs } from './discovery'
 import { Elections, RedlockElectionsModule, RedlockElectionsShutdownModule } from './elections.module'

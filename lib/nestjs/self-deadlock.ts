@@ -18,13 +18,13 @@ import { getCurrentTransaction } from './transactions'
 const WARN_AFTER_MS = 1000
 
 /** A lock that the caller of the running code may hold. */
-interface Holder extends EnclosingLock {
+interface CallerLock extends EnclosingLock {
   /** Whether the lock stays held until its transaction ends. */
   isDeferred?: boolean
 }
 
 /** For each transaction, the locks that stay held until it ends. */
-const deferredLocks = new WeakMap<object, Holder[]>()
+const deferredLocks = new WeakMap<object, CallerLock[]>()
 
 /**
  * Starts a call, and watches it if it may be waiting for itself.
@@ -38,7 +38,7 @@ export function watchForSelfDeadlock<Result>(
   start: (onGranted?: (lock: Lock) => void) => Promise<Result>,
 ): Promise<Result> {
   const transaction = getCurrentTransaction()
-  const holders: Holder[] = [...getEnclosingLocks(), ...getDeferredLocks(transaction)]
+  const holders: CallerLock[] = [...getEnclosingLocks(), ...getDeferredLocks(transaction)]
   const holder = holders.find((candidate) => blocks(candidate, call))
   const isDeferred = transaction !== undefined && call.options?.deferRelease !== undefined
   if (holder === undefined && !isDeferred) return start()
@@ -60,12 +60,12 @@ export function watchForSelfDeadlock<Result>(
     .finally(cancelWarning)
 }
 
-function getDeferredLocks(transaction: object | undefined): Holder[] {
+function getDeferredLocks(transaction: object | undefined): CallerLock[] {
   return (transaction && deferredLocks.get(transaction)) ?? []
 }
 
 /** Whether the call cannot be granted for as long as the holder keeps its lock. */
-function blocks({ lock, call: holderCall }: Holder, { redlock, key, options }: LockCall): boolean {
+function blocks({ lock, call: holderCall }: CallerLock, { redlock, key, options }: LockCall): boolean {
   if (!lock?.isHeld || holderCall.redlock === undefined) return false
   if (unwrapProxy(holderCall.redlock) !== unwrapProxy(redlock)) return false
 
@@ -80,7 +80,7 @@ function blocks({ lock, call: holderCall }: Holder, { redlock, key, options }: L
  * Warns once for each place in the code. All calls of `withLock()` have the same `where`, so the source text of the
  * callback stands for the place. The key would not do, because an application may have any number of them.
  */
-function warnOfWait(call: LockCall, callback: object, holder: Holder): void {
+function warnOfWait(call: LockCall, callback: object, holder: CallerLock): void {
   const source = Function.prototype.toString.call(callback)
   if (!holder.lock?.isHeld || !isFirstWarning(`REENTRANT ${call.where} ${holder.call.where} ${source}`)) return
 
@@ -88,7 +88,7 @@ function warnOfWait(call: LockCall, callback: object, holder: Holder): void {
   warnThrough(call.redlock, 'REENTRANT', message)
 }
 
-function explainDeadlock({ where }: LockCall, holder: Holder): string {
+function explainDeadlock({ where }: LockCall, holder: CallerLock): string {
   const situation = holder.isDeferred
     ? `${holder.call.where} holds it until the end of the transaction in which ${where} wants it`
     : `${where} was called from within ${holder.call.where}, which holds it`

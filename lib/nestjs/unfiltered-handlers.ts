@@ -8,9 +8,9 @@
 
 import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core'
 import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
-import { ACQUIRE_FAILED, type Emitter } from '../events/emitter'
 import type { Redlock } from '../redlock'
 import { setImmediate } from '../runtime/clock'
+import { PARTS } from '../runtime/symbols'
 import type { WriteLog } from './logger'
 import { findClassWithMethod } from './method-metadata'
 import { isUnanswered, RedlockExceptionFilter } from './redlock-exception.filter'
@@ -30,9 +30,7 @@ export function watchForUnfilteredHandlers(
 ): void {
   let hasChecked = false
 
-  // The public signature of `on` leaves out this event.
-  const emitter = redlock as Pick<Emitter, 'on'>
-  emitter.on(ACQUIRE_FAILED, async (error) => {
+  redlock[PARTS].emitter.observe('failure', async (error) => {
     if (hasChecked) return
 
     // The event comes before the call rejects, so the error has yet to reach the filter.

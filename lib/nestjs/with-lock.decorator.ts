@@ -104,7 +104,7 @@ export function WithLock<Method extends AsyncMethod = UnspecifiedMethod, Args ex
   options: WithLockDecoratorOptions = {},
 ): WithLockDecorator<Args, false> {
   const args = parseDecoratorArguments('@WithLock()', key, options)
-  return createLockDecorator(args, { isTry: false, isOncePerTick: false, isEnabled: isLockingEnabled })
+  return createLockDecorator(args, { lockMethod: 'withLock', isOncePerTick: false, isEnabled: isLockingEnabled })
 }
 
 export declare namespace WithLock {
@@ -144,5 +144,5 @@ export function TryWithLock<Method extends AsyncMethod = UnspecifiedMethod, Args
   options: WithLockDecoratorOptions = {},
 ): WithLockDecorator<Args, true> {
   const args = parseDecoratorArguments('@TryWithLock()', key, options)
-  return createLockDecorator(args, { isTry: true, isOncePerTick: false, isEnabled: isLockingEnabled })
+  return createLockDecorator(args, { lockMethod: 'tryWithLock', isOncePerTick: false, isEnabled: isLockingEnabled })
 }

@@ -4,12 +4,12 @@
 // The constructor calls `parseOptions` once, which yields the frozen `Settings` that all other files read. A call that
 // locks passes its arguments to `parseRequest`, which yields a `LockRequest`.
 
-import type { ClientConfig } from '../../src/binding/binding'
+import type { ClientConfig, NativeClient } from '../../src/binding/binding'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
 import type { AbortSignalLike } from '../runtime/abort-listeners'
-import { type Clock, FAKE_CLUSTER, systemClock } from '../runtime/clock'
+import { type Clock, systemClock } from '../runtime/clock'
+import { FAKE_CLUSTER } from '../runtime/symbols'
 import { createClientName } from '../storage/client-name'
-import type { FakeCluster } from '../testing/fake-cluster'
 import type {
   AcquireOptions,
   BatchOptions,
@@ -19,7 +19,7 @@ import type {
   WithLockOptions,
 } from '../types'
 import { validateKey, validateKeyPrefix, validateLockKey } from './keys'
-import { type CredentialProviders, parseNodes, tagNodes } from './nodes'
+import { type CredentialProviders, type ParsedNodes, parseNodes, tagNodes } from './nodes'
 import { assertNoClientPrefix, isRedisClient } from './redis-clients'
 import {
   MAX_MS,
@@ -51,13 +51,23 @@ export interface Settings {
   readonly names: readonly string[]
   readonly credentialProviders: readonly CredentialProviders[]
   /** The in-memory nodes of a `TestRedlock`, or null for any other instance. */
-  readonly fakeCluster: FakeCluster | null
+  readonly fakeCluster: TestCluster | null
   readonly clock: Clock
   /** Equal for instances with the same node addresses and key prefix, which therefore compete for the same locks. */
   readonly scope: string
   readonly retry: RetryPolicy
   readonly maxTtl: number
   readonly defaultTtl: number
+  /** The options that each call of the instance takes. */
+  readonly optionNames: OptionNames
+}
+
+/** What an instance needs from the `FakeCluster` of a `TestRedlock`, which is also its clock. */
+export interface TestCluster extends Clock {
+  /** Takes the place of the result of `parseNodes()`. */
+  readonly nodes: ParsedNodes
+  startEngine(config: ClientConfig, queueNumber: number): NativeClient
+  getFallbackCluster(scope: string): TestCluster
 }
 
 /** How long a call waits for a lock, and how often it polls. All durations are in milliseconds. */
@@ -72,30 +82,40 @@ export interface RetryPolicy {
   readonly retryDelayMax: number
 }
 
+/** The method of the public API that makes a request. The other calls are built on these. */
+export type LockMethod = 'acquire' | 'tryAcquire' | 'withLock' | 'tryWithLock'
+
 /**
  * The validated arguments of a call that locks.
  *
- * The options that many calls use are properties of the request itself. The rare ones are grouped in `callOptions`, so
- * that most requests can share the frozen `DEFAULT_CALL_OPTIONS` instead of allocating an object for them.
+ * The options that many calls use are properties of the request itself. The rare ones are grouped in `rareOptions`, so
+ * that most requests can share the frozen `DEFAULT_RARE_OPTIONS` instead of allocating an object for them.
  */
-export interface LockRequest extends ParsedCallOptions {
+export interface LockRequest extends CommonOptions {
+  method: LockMethod
   /** The key as the user gave it, for errors and events. An array is a frozen copy. */
   key: LockKey
   /** The distinct keys if `key` is an array, or null if it is a string. */
   keys: string[] | null
   ttl: number
+  /**
+   * Whether the call has its own `wait` or `retryCount`. `tryAcquire` and `tryWithLock` only wait for a holder in that
+   * case, because the instance's wait is not meant for calls that can do without the lock.
+   */
+  hasOwnWait: boolean
+  rareOptions: RareOptions
 }
 
-export interface ParsedCallOptions {
+/** The options that many calls use, with their defaults applied. */
+interface CommonOptions {
   /** Null if the call uses the policy of its instance. */
   retry: RetryPolicy | null
   signal: AbortSignalLike | null
   renew: boolean
-  callOptions: CallOptions
 }
 
 /** The options that few calls use, with their defaults applied. */
-export interface CallOptions {
+export interface RareOptions {
   /** Undefined if the call uses the `maxHold` of its instance. */
   readonly maxHold: number | undefined
   readonly limit: number
@@ -104,8 +124,6 @@ export interface CallOptions {
   readonly holdForTtl: boolean
   readonly deferRelease: OptionValue<'deferRelease'> | undefined
   readonly max: number
-  /** Not a user's option. It marks a call that expects contention, which is then not reported as a failure. */
-  readonly isTry?: boolean
 }
 
 /** The part of the settings that the options of a call depend on. */
@@ -141,7 +159,19 @@ export const TIMING = {
 
   /** How long the warning about a lost lock waits for the callback to end, so that `throwIfLost` can report it instead. */
   lossWarningDelay: 10_000,
+
+  /**
+   * How long a quorum must have been unavailable before calls that are already waiting go to the fallback. A second is
+   * enough to reconnect, and still short for a waiting customer.
+   */
+  fallbackAfter: 1000,
+
+  /** While a `FallbackLock` is degraded, one call in each such interval probes the nodes. */
+  probeInterval: 1000,
 }
+
+/** A `tryWithLock` whose outcome is inconclusive keeps retrying for at least this long. */
+const MIN_RETRY_PERIOD_MS = 1000
 
 export const DEFAULT_RETRY = Object.freeze({
   // Many HTTP routers give up after 30 s, so a call waits a little less than that for other holders.
@@ -259,7 +289,7 @@ const OPTIONS: OptionTable = {
   holdForTtl: { methods: { withLock: true, batch: true }, postgres: true, validate: validateBoolean, default: false },
   deferRelease: { methods: { withLock: true }, postgres: true, validate: validateDeferRelease },
   // If the process crashes during a batch, up to this many callers do not know whether they were served.
-  max: { methods: { batch: true }, validate: count(1, Number.MAX_SAFE_INTEGER), default: 1000 },
+  max: { methods: { batch: true }, postgres: true, validate: count(1, Number.MAX_SAFE_INTEGER), default: 1000 },
 }
 
 /** The names of the options that a method takes, on a `Redlock` or on a `PostgresLockProvider`. */
@@ -269,8 +299,19 @@ export function allowedOptions<M extends Method>(method: M, isPostgres = false):
     .map(([name]) => name as OptionName<M>)
 }
 
+type OptionNames = { readonly [M in Exclude<Method, 'Redlock'>]: readonly OptionName<M>[] }
+
+export function getOptionNames({ isPostgres }: { isPostgres: boolean }): OptionNames {
+  return {
+    acquire: allowedOptions('acquire', isPostgres),
+    withLock: allowedOptions('withLock', isPostgres),
+    batch: allowedOptions('batch', isPostgres),
+    createLock: allowedOptions('createLock', isPostgres),
+  }
+}
+
 const INSTANCE_OPTIONS = allowedOptions('Redlock')
-const ACQUIRE_OPTIONS = allowedOptions('acquire')
+const REDLOCK_OPTION_NAMES = getOptionNames({ isPostgres: false })
 
 function milliseconds(min: number, max = MAX_MS): Validator<number> {
   return (name, value) => validateInteger(name, value, min, max)
@@ -334,7 +375,7 @@ type InstanceValues = OptionContext & { clientName: string | undefined; retryCou
 /** Validates the options of the constructor, and applies their defaults. */
 export function parseOptions(input: unknown): Settings {
   const expected = "be an object with nodes, like { nodes: ['redis://localhost:6379'] }"
-  const options: UnknownObject & { [FAKE_CLUSTER]?: FakeCluster } = validateObject('options', input, expected)
+  const options: UnknownObject & { [FAKE_CLUSTER]?: TestCluster } = validateObject('options', input, expected)
   if (isRedisClient(input)) throw invalidArgType('options', expected, options)
   validateKnownOptions('options', options, INSTANCE_OPTIONS)
 
@@ -375,6 +416,7 @@ export function parseOptions(input: unknown): Settings {
     retry,
     maxTtl,
     defaultTtl,
+    optionNames: REDLOCK_OPTION_NAMES,
   })
 }
 
@@ -399,8 +441,8 @@ function applyDefaults(options: UnknownObject, nodeCount: number): InstanceValue
 
 // -- The options of a call
 
-/** The defaults of `CallOptions`. This stays unfrozen for copying, because V8 copies frozen objects slowly. */
-const EXTRA_DEFAULTS = {
+/** The defaults of `RareOptions`. This stays unfrozen for copying, because V8 copies frozen objects slowly. */
+const RARE_DEFAULTS = {
   maxHold: undefined,
   limit: OPTIONS.limit.default,
   shared: OPTIONS.shared.default,
@@ -408,24 +450,25 @@ const EXTRA_DEFAULTS = {
   holdForTtl: OPTIONS.holdForTtl.default,
   deferRelease: undefined,
   max: OPTIONS.max.default,
-} as CallOptions
+} as RareOptions
 
-/** The `callOptions` that all calls share which use none of the rare options. */
-export const DEFAULT_CALL_OPTIONS: CallOptions = Object.freeze({ ...EXTRA_DEFAULTS })
+/** The `rareOptions` that all calls share which use none of the rare options. */
+export const DEFAULT_RARE_OPTIONS: RareOptions = Object.freeze({ ...RARE_DEFAULTS })
 
 /**
- * Validates all arguments of a call before anything is sent. `names` lists the options that the method takes.
+ * Validates all arguments of a call before anything is sent. `names` lists the options that the call takes, if they
+ * are not those of `method`.
  *
- * This runs for every `withLock`, and for every `acquire` with options. It therefore builds the request with literals
- * of the same shape instead of spreading objects, which is several times slower.
+ * This runs for every call. It therefore builds the request with literals of the same shape instead of spreading
+ * objects, which is several times slower.
  */
 export function parseRequest(
-  settings: CallSettings & Pick<Settings, 'maxTtl'>,
+  settings: Settings,
+  method: LockMethod,
   key: LockKey,
   ttl: number,
   options: unknown,
-  renewDefault: boolean,
-  names?: readonly CallOptionName[],
+  names: readonly CallOptionName[] = hasCallback(method) ? settings.optionNames.withLock : settings.optionNames.acquire,
 ): LockRequest {
   let keys: string[] | null = null
   if (typeof key === 'string') validateKey(key)
@@ -434,41 +477,65 @@ export function parseRequest(
   validateTtl(ttl, settings.maxTtl, 'ttl', (options as WithLockOptions | null | undefined)?.holdForTtl === true)
 
   const ownKey = typeof key === 'string' ? key : Object.freeze([...key])
+  const renewDefault = hasCallback(method)
   if (options === undefined) {
-    return { key: ownKey, keys, ttl, retry: null, signal: null, renew: renewDefault, callOptions: DEFAULT_CALL_OPTIONS }
+    return {
+      method,
+      key: ownKey,
+      keys,
+      ttl,
+      hasOwnWait: false,
+      retry: null,
+      signal: null,
+      renew: renewDefault,
+      rareOptions: DEFAULT_RARE_OPTIONS,
+    }
   }
 
-  const { retry, signal, renew, callOptions } = parseCallOptions(options, settings, renewDefault, names)
-  if (keys !== null && callOptions.limit > 1) throw invalidArgType('key', 'be a string if there is a limit', key)
-  return { key: ownKey, keys, ttl, retry, signal, renew, callOptions }
+  const { retry, signal, renew, rareOptions } = parseCallOptions(options, settings, renewDefault, names)
+  if (keys !== null && rareOptions.limit > 1) throw invalidArgType('key', 'be a string if there is a limit', key)
+
+  const { wait, retryCount } = options as RetryOptions
+  const hasOwnWait = wait !== undefined || retryCount !== undefined
+  return { method, key: ownKey, keys, ttl, hasOwnWait, retry, signal, renew, rareOptions }
+}
+
+/** Whether the lock lasts as long as a callback runs, as opposed to being returned to the caller. */
+export function hasCallback(method: LockMethod): boolean {
+  return method === 'withLock' || method === 'tryWithLock'
+}
+
+/** Whether the caller is prepared to do without the lock, so that a refusal is not reported as a failure. */
+export function expectsContention(method: LockMethod): boolean {
+  return method === 'tryAcquire' || method === 'tryWithLock'
 }
 
 export function parseCallOptions(
   input: unknown,
   settings: CallSettings,
   renewDefault: boolean,
-  names: readonly CallOptionName[] = ACQUIRE_OPTIONS,
-): ParsedCallOptions {
+  names: readonly CallOptionName[] = REDLOCK_OPTION_NAMES.acquire,
+): CommonOptions & Pick<LockRequest, 'rareOptions'> {
   const options = validateObject('options', input)
   validateKnownOptions('options', options, names)
 
   // Reading every allowed name is slower than reading the own keys, but it also finds inherited options.
   const isPlain = Object.getPrototypeOf(options) === Object.prototype
-  let callOptions = DEFAULT_CALL_OPTIONS
+  let rareOptions = DEFAULT_RARE_OPTIONS
   for (const name of isPlain ? (Object.keys(options) as CallOptionName[]) : names) {
     const value = options[name]
     if (value === undefined) continue
     OPTIONS[name].validate(name, value)
 
-    if (!isRareOption(name) || value === DEFAULT_CALL_OPTIONS[name]) continue
-    if (callOptions === DEFAULT_CALL_OPTIONS) callOptions = { ...EXTRA_DEFAULTS }
-    const writable: Partial<Record<CallOptionName, unknown>> = callOptions
+    if (!isRareOption(name) || value === DEFAULT_RARE_OPTIONS[name]) continue
+    if (rareOptions === DEFAULT_RARE_OPTIONS) rareOptions = { ...RARE_DEFAULTS }
+    const writable: Partial<Record<CallOptionName, unknown>> = rareOptions
     writable[name] = value
   }
-  if (callOptions.shared) validateShared(options, settings.native?.fencing)
+  if (rareOptions.shared) validateShared(options, settings.native?.fencing)
 
   const { signal = null, renew = renewDefault } = options as AcquireOptions
-  return { retry: resolveRetry(options, settings.retry), signal, renew, callOptions }
+  return { retry: resolveRetry(options, settings.retry), signal, renew, rareOptions }
 }
 
 /** Validates options for later calls on an instance that is not known yet, as far as they do not depend on it. */
@@ -476,8 +543,8 @@ export function validateCallOptions(options: unknown, names: readonly CallOption
   parseCallOptions(options, { retry: DEFAULT_RETRY }, true, names)
 }
 
-function isRareOption(name: CallOptionName): name is CallOptionName & keyof CallOptions {
-  return name in DEFAULT_CALL_OPTIONS
+function isRareOption(name: CallOptionName): name is CallOptionName & keyof RareOptions {
+  return name in DEFAULT_RARE_OPTIONS
 }
 
 /** Rejects the options that cannot be combined with `shared: true`. */
@@ -538,10 +605,18 @@ export function sumOfDelays(
   return sum
 }
 
+/** Returns a copy of the request that waits for `wait` milliseconds. */
+export function withWait(request: LockRequest, settings: Settings, wait: number): LockRequest {
+  return { ...request, retry: { ...(request.retry ?? settings.retry), wait } }
+}
+
 /**
- * Whether a call sets its own wait. `tryAcquire` and `tryWithLock` only wait for a holder in that case, because the
- * instance's wait is not meant for calls that can do without the lock.
+ * How long `tryWithLock` keeps retrying, beyond its own wait, while nobody is known to hold the lock. Such a call would
+ * rather do without the lock, so the period is finite even if the instance's `wait` is not.
  */
-export function hasWait(options: RetryOptions | undefined): boolean {
-  return options?.wait !== undefined || options?.retryCount !== undefined
+export function getRetryPeriodMs({ hasOwnWait }: LockRequest, { retry: { outageWait, wait } }: Settings): number {
+  if (hasOwnWait) return MIN_RETRY_PERIOD_MS
+
+  const periodMs = outageWait ?? (wait === Infinity ? DEFAULT_RETRY.outageWait : wait)
+  return Math.max(periodMs, MIN_RETRY_PERIOD_MS)
 }

@@ -1,10 +1,11 @@
-// The backend of a `Lock` that is held in Postgres. provider.ts creates one for each grant.
+// The lease of a lock that is held in Postgres. source.ts creates one for each grant.
 
+import { randomBytes } from 'node:crypto'
 import type { LockLostError } from '../errors/classes'
 import type { LossMessages } from '../errors/messages'
 import { NO_VOTES } from '../errors/votes'
-import { createGrantCompletion, internals, Lock, type LockBackend } from '../lock/lock'
-import type { LockRequest, Settings } from '../options/options'
+import { Lease, type LeaseIssuer, type ReleaseOutcome } from '../lock/lease'
+import type { LockRequest } from '../options/options'
 import { now, setTimeout } from '../runtime/clock'
 import type * as api from '../types'
 import type { Transaction } from './transaction'
@@ -17,7 +18,7 @@ interface LeaseParts {
   readonly localLock: api.Lock
 }
 
-const LOSS_MESSAGES: LossMessages = {
+export const LOSS_MESSAGES: LossMessages = {
   expired: 'it expired because its ttl passed without a renewal',
   gone: 'the connection to Postgres that held it is gone',
   maxHold: 'it reached maxHold, the time limit for automatic renewal. If the work needs longer, raise maxHold',
@@ -36,13 +37,9 @@ const LOSS_MESSAGES: LossMessages = {
  * The lease also owns the call's *local lock*, behind which the other calls of this process are queued. It ends all
  * three together.
  */
-export class PostgresLease implements LockBackend {
-  readonly lossMessages = LOSS_MESSAGES
-  /** The provider, which identifies the source of messages on the diagnostics channels. */
-  readonly redlock: api.LockProvider
-  readonly settings: Settings
-  /** The lock that the user receives. */
-  readonly lock: Lock
+export class PostgresLease extends Lease {
+  readonly id = createId()
+  readonly permit = 0
 
   readonly #transaction: Transaction
   readonly #ttlLock: api.Lock
@@ -51,52 +48,47 @@ export class PostgresLease implements LockBackend {
   readonly #keepUntil: number
   #endPromise: Promise<'released' | 'unknown'> | null = null
   #isLost = false
+  /** Whether the holder is done, and the lock only stays taken because of `holdForTtl`. */
+  #isKept = false
 
-  constructor(
-    provider: api.LockProvider,
-    settings: Settings,
-    { key, ttl, renew }: LockRequest,
-    { transaction, attempts, ttlLock, localLock }: LeaseParts,
-  ) {
-    this.redlock = provider
-    this.settings = settings
+  constructor(issuer: LeaseIssuer, request: LockRequest, { transaction, attempts, ttlLock, localLock }: LeaseParts) {
+    super(issuer, request, request.ttl, attempts)
     this.#transaction = transaction
     this.#ttlLock = ttlLock
     this.#localLock = localLock
-    this.#keepUntil = now() + ttl
-    this.lock = new Lock(this, 0, key, createGrantCompletion(ttl, attempts), 0, renew)
+    this.#keepUntil = now() + request.ttl
 
     ttlLock.signal.addEventListener('abort', () => this.poll(), { once: true })
     transaction.onBroken = () => this.poll()
   }
 
-  remaining(): number {
+  protected getValidity(): number {
     return this.#transaction.hasEnded ? 0 : this.#ttlLock.remaining
   }
 
   /** Reports the lock as lost if the transaction or the TTL lock has ended. */
-  poll(): void {
+  protected poll(): void {
     const reason = this.#getLossReason()
     if (reason === undefined || this.#endPromise !== null) return
 
     this.#isLost = true
-    internals.lose(this.lock, reason, NO_VOTES)
+    const isNewLoss = !this.#isKept && this.markLost(reason, NO_VOTES)
     this.#end()
-    internals.abort(this.lock)
+    if (isNewLoss) this.reportLoss(reason)
   }
 
   /** Extends the TTL lock once Postgres has confirmed that the transaction is still open. */
-  async extend(_slot: number, ttl: number, lock: Lock): Promise<void> {
+  protected async extendInStore(ttl: number): Promise<void> {
     await this.#transaction
       .keepAlive()
       .then(() => this.#ttlLock.extend(ttl))
       .catch(() => this.poll())
 
-    if (lock.isHeld) internals.extended(lock, ttl)
-    else internals.notExtended(lock)
+    if (this.isHeld) this.finishExtension(ttl)
+    else this.failExtension()
   }
 
-  async release(): Promise<'released' | 'expired' | 'unknown'> {
+  protected async releaseInStore(): Promise<api.ReleaseResult> {
     this.poll()
 
     const outcome = await this.#end()
@@ -104,13 +96,14 @@ export class PostgresLease implements LockBackend {
   }
 
   /** Implements `holdForTtl` by postponing the release until one TTL after the grant. */
-  async keep(): Promise<api.ReleaseMessage['outcome']> {
+  protected async keepInStore(): Promise<ReleaseOutcome> {
     this.poll()
 
     const remainingMs = this.#keepUntil - now()
-    if (this.#isLost || remainingMs <= 0) return this.release()
+    if (this.#isLost || remainingMs <= 0) return this.releaseInStore()
 
-    setTimeout(() => this.release(), remainingMs).unref()
+    this.#isKept = true
+    setTimeout(() => this.releaseInStore(), remainingMs).unref()
     return 'kept'
   }
 
@@ -134,4 +127,13 @@ export class PostgresLease implements LockBackend {
       .finally(() => Promise.all([this.#ttlLock.release(), this.#localLock.release()]))
     return this.#endPromise
   }
+}
+
+/** Returns a version 7 UUID (RFC 9562) without dashes, like the ids of the engine: the time, and then random bits. */
+function createId(): string {
+  const bytes = randomBytes(16)
+  bytes.writeUIntBE(Date.now(), 0, 6)
+  bytes.writeUInt8(0x70 | (bytes.readUInt8(6) & 0x0f), 6) // the version
+  bytes.writeUInt8(0x80 | (bytes.readUInt8(8) & 0x3f), 8) // the variant
+  return bytes.toString('hex')
 }

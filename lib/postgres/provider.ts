@@ -1,76 +1,21 @@
-// `PostgresLockProvider`, which provides locks through Postgres advisory locks on the user's own pool.
-//
-// A call acquires its lock in three steps:
-//
-// 1. It takes a *local lock* on the same keys, from a Redlock on in-memory nodes. That makes the calls of this process
-//    go to Postgres one at a time and in order. Otherwise, a thousand buyers of one item would use up the pool, only to
-//    learn that the item is locked.
-// 2. It polls Postgres until a transaction holds the advisory locks (transaction.ts).
-// 3. It takes a second in-memory lock, the *TTL lock*, which keeps time because advisory locks never expire.
-//
-// A `PostgresLease` (lease.ts) then owns all three, and backs the `Lock` that the user receives.
+// `PostgresLockProvider`, which has the calls of every other instance, over a source that locks in Postgres (source.ts).
+// It overrides methods only to declare the options that they take here, and to document how they differ.
 
-import { createHash, randomUUID } from 'node:crypto'
+import { randomUUID } from 'node:crypto'
 import type * as pg from 'pg'
-import { DistributedLock } from '../calls/create-lock'
-import { type DeferredReleaseOptions, withDeferredRelease } from '../calls/defer-release'
-import { rejectLazyResult } from '../calls/lazy-result'
-import { PendingCalls } from '../calls/pending-calls'
-import { IS_DRAINING } from '../engine/close'
+import { BaseLockProvider } from '../calls/base-lock-provider'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
-import { isContention, LockContendedError, QuorumUnavailableError, RedlockClosedError } from '../errors/classes'
-import { redactErrorMessage } from '../errors/describe'
-import { formatAttempts, formatKeys } from '../errors/messages'
-import { formatVotes } from '../errors/votes'
-import { disableTracing } from '../events/diagnostics'
-import { internals, type Lock } from '../lock/lock'
-import {
-  allowedOptions,
-  type CallOptionName,
-  hasWait,
-  type LockRequest,
-  MAX_TTL_MS,
-  parseOptions,
-  parseRequest,
-  type RetryPolicy,
-  type Settings,
-  sumOfDelays,
-} from '../options/options'
-import { MAX_MS, validateCallback, validateInteger, validateKnownOptions, validateObject } from '../options/validate'
-import { Redlock } from '../redlock'
-import { now, setTimeout } from '../runtime/clock'
+import { Emitter } from '../events/emitter'
+import { getOptionNames, parseOptions } from '../options/options'
+import { MAX_MS, validateInteger, validateKnownOptions, validateObject } from '../options/validate'
 import type * as api from '../types'
-import { PostgresLease } from './lease'
-import { type AdvisoryLocks, type BlockingWait, Transaction } from './transaction'
+import { NODE_NAME, type PostgresSettings, PostgresSource } from './source'
 import type { PostgresAcquireOptions, PostgresLockOptions, PostgresPool, PostgresWithLockOptions } from './types'
 
 /** Evaluates to `Real`, and fails to compile unless `Real` satisfies the structural type in our public signatures. */
 type Satisfying<Real extends Structural, Structural> = Real
 
 type Pool = Satisfying<pg.Pool, PostgresPool>
-
-interface ProviderSettings extends Settings {
-  /** The address of the in-memory node for local locks and TTL locks, which is unique to this provider. */
-  readonly memoryNode: string
-  readonly pool: Pool
-  readonly namespace: string
-  readonly answerTimeoutMs: number
-}
-
-interface PostgresRequest extends LockRequest {
-  readonly advisoryLocks: AdvisoryLocks
-  readonly retry: RetryPolicy
-  /** This is `retry.wait`, except that `tryAcquire` does not wait by default. */
-  readonly waitMs: number
-}
-
-interface Grant {
-  readonly transaction: Transaction
-  readonly attempts: number
-}
-
-/** An error of this package, of Postgres or of the network. */
-type CodedError = Error & { code?: string }
 
 const PROVIDER_OPTIONS: readonly (keyof PostgresLockOptions)[] = [
   'pool',
@@ -80,21 +25,8 @@ const PROVIDER_OPTIONS: readonly (keyof PostgresLockOptions)[] = [
   'maxTtl',
   'maxHold',
 ]
-const ACQUIRE_OPTIONS = allowedOptions('acquire', true)
-const WITH_LOCK_OPTIONS = allowedOptions('withLock', true)
-const CREATE_LOCK_OPTIONS = allowedOptions('createLock', true)
 
 const MAX_NAMESPACE_BYTES = 512
-
-/** The name under which Postgres appears in the votes of an error. */
-const NODE_NAME = 'postgres'
-
-/**
- * A statement that waits for a lock ends after this time, and the next one follows at once. Without the limit there
- * could be a deadlock: CREATE INDEX CONCURRENTLY waits for the snapshot of every running statement, and the holder of
- * the lock may be waiting for that index.
- */
-const MAX_BLOCKING_WAIT_MS = 10_000
 
 /** Postgres does not notify us when a lock is released, so waiters poll more often than they do with Redis. */
 const RETRY_DELAYS = { retryDelay: 20, retryDelayMax: 250 }
@@ -110,6 +42,8 @@ const RETRY_DELAYS = { retryDelay: 20, retryDelayMax: 250 }
  * call that wants a key exclusively occupies a connection for as long as it waits for holders with `shared: true`. Keys
  * are hashed to 64 bits, so two keys with the same hash exclude each other.
  *
+ * No call takes `limit` or `maxHold`, and of the events, only `lost` is emitted.
+ *
  * A `QuorumUnavailableError` means here that Postgres or the pool did not respond, or that the server is a replica.
  *
  * @example
@@ -123,30 +57,16 @@ const RETRY_DELAYS = { retryDelay: 20, retryDelayMax: 250 }
  * await locks.withLock('job:report', 5000, sendReport)
  * ```
  */
-export class PostgresLockProvider implements api.LockProvider {
-  readonly #settings: ProviderSettings
-  /** Grants both the local locks and the TTL locks. */
-  readonly #memory: Redlock
-  readonly #pendingCalls = new PendingCalls()
-
+export class PostgresLockProvider extends BaseLockProvider<false> {
   /**
    * Creates a provider. It takes no connection from the pool until you request a lock.
    *
    * @throws {TypeError | RangeError} if an option is invalid
    */
   constructor(options: PostgresLockOptions) {
-    this.#settings = parseProviderOptions(options)
-
-    const { memoryNode, native } = this.#settings
-    this.#memory = new Redlock({ nodes: memoryNode, maxTtl: MAX_TTL_MS, maxHold: native.maxHold, driftFactor: 0 })
-
-    disableTracing(this)
-    disableTracing(this.#memory)
-  }
-
-  /** The longest TTL that this provider accepts, in milliseconds. */
-  get maxTtl(): number {
-    return this.#settings.maxTtl
+    const settings = parseProviderOptions(options)
+    const emitter = new Emitter()
+    super({ settings, emitter, source: new PostgresSource(settings, emitter) })
   }
 
   /**
@@ -170,8 +90,8 @@ export class PostgresLockProvider implements api.LockProvider {
    * }
    * ```
    */
-  async acquire(key: api.LockKey, ttl: number, options?: PostgresAcquireOptions): Promise<api.Lock> {
-    return this.#acquire(this.#parseRequest(key, ttl, options, false, ACQUIRE_OPTIONS))
+  override acquire(key: api.LockKey, ttl: number, options?: PostgresAcquireOptions): Promise<api.Lock> {
+    return super.acquire(key, ttl, options)
   }
 
   /**
@@ -188,15 +108,8 @@ export class PostgresLockProvider implements api.LockProvider {
    * if (lock !== null) return await sendReport()
    * ```
    */
-  async tryAcquire(key: api.LockKey, ttl: number, options?: PostgresAcquireOptions): Promise<api.Lock | null> {
-    const request = this.#parseRequest(key, ttl, options, false, ACQUIRE_OPTIONS)
-
-    try {
-      return await this.#acquire(hasWait(options) ? request : { ...request, waitMs: 0 })
-    } catch (error) {
-      if (isContention(error)) return null
-      throw error
-    }
+  override tryAcquire(key: api.LockKey, ttl: number, options?: PostgresAcquireOptions): Promise<api.Lock | null> {
+    return super.tryAcquire(key, ttl, options)
   }
 
   /**
@@ -213,40 +126,13 @@ export class PostgresLockProvider implements api.LockProvider {
    * const report = await locks.withLock('job:report', 5000, (lock) => buildReport(lock.signal))
    * ```
    */
-  async withLock<T>(
+  override withLock<T>(
     key: api.LockKey,
     ttl: number,
     fn: (lock: api.Lock) => T | PromiseLike<T>,
     options?: PostgresWithLockOptions,
   ): Promise<T> {
-    validateCallback(fn)
-    const request = this.#parseRequest(key, ttl, options, true, WITH_LOCK_OPTIONS)
-    const { deferRelease, holdForTtl, throwIfLost } = request.callOptions
-
-    if (deferRelease !== undefined) {
-      return withDeferredRelease(
-        (callback, otherOptions) => this.withLock(key, ttl, callback, otherOptions),
-        fn,
-        options as DeferredReleaseOptions,
-      )
-    }
-
-    const lock = await this.#acquire(request)
-    if (throwIfLost) internals.suspendWarning(lock)
-
-    let result: T
-    try {
-      result = rejectLazyResult(await fn(lock))
-    } catch (error) {
-      if (throwIfLost) internals.resumeWarning(lock)
-      throw error
-    } finally {
-      const outcome = await (holdForTtl ? internals.keep(lock) : lock.release())
-      if (outcome === 'expired') internals.warnIfUnobserved(lock)
-    }
-
-    if (throwIfLost) await internals.mustNotBeLost(lock, result)
-    return result
+    return super.withLock(key, ttl, fn, options)
   }
 
   /**
@@ -260,15 +146,8 @@ export class PostgresLockProvider implements api.LockProvider {
    * if (await lock.tryAcquire()) return await sendReport()
    * ```
    */
-  createLock(resource: api.LockKey, options: Omit<api.CreateLockOptions, 'limit'> = {}): api.DistributedLock {
-    validateObject('options', options)
-    validateKnownOptions('options', options, CREATE_LOCK_OPTIONS)
-
-    const { ttl = this.#settings.defaultTtl, renew = false, ...otherOptions } = options
-    const acquireOptions = { ...otherOptions, renew }
-    const { key } = this.#parseRequest(resource, ttl, acquireOptions, false, ACQUIRE_OPTIONS)
-
-    return new DistributedLock(this, key, { ttl, maxTtl: this.#settings.maxTtl, options: acquireOptions })
+  override createLock(resource: api.LockKey, options?: Omit<api.CreateLockOptions, 'limit'>): api.DistributedLock {
+    return super.createLock(resource, options)
   }
 
   /**
@@ -284,137 +163,12 @@ export class PostgresLockProvider implements api.LockProvider {
    * await pool.end()
    * ```
    */
-  async close(options?: api.CloseOptions): Promise<void> {
-    // Closing the in-memory instance revokes its locks, and each lease then ends its transaction.
-    const closing = this.#memory.close(options)
-
-    // The instance is not draining if it has rejected the options.
-    if (this.#memory[IS_DRAINING]) this.#pendingCalls.rejectAll((_operation, key) => closedError(key))
-    await closing
-  }
-
-  #parseRequest(
-    key: api.LockKey,
-    ttl: number,
-    options: PostgresWithLockOptions | undefined,
-    renewDefault: boolean,
-    optionNames: readonly CallOptionName[],
-  ): PostgresRequest {
-    const request = parseRequest(this.#settings, key, ttl, options, renewDefault, optionNames)
-    const retry = request.retry ?? this.#settings.retry
-    const keys = request.keys ?? [key as string]
-    const ids = keys.map((key) => hashKey(this.#settings.namespace, key))
-
-    return { ...request, advisoryLocks: { ids, shared: request.callOptions.shared }, retry, waitMs: retry.wait }
-  }
-
-  #acquire(request: PostgresRequest): Promise<Lock> {
-    if (this.#memory[IS_DRAINING]) throw closedError(request.key)
-    const deadline = now() + request.waitMs
-
-    return this.#pendingCalls.run(request, async (signal, markGranted) => {
-      const localLock = await this.#acquireLocalLock(request, signal)
-
-      let grant: Grant | null = null
-      try {
-        grant = await this.#pollPostgres(request, deadline, signal)
-        const ttlLock = await this.#memory.acquire(localLock.id, request.ttl, { renew: request.renew })
-        const { lock } = new PostgresLease(this, this.#settings, request, { ...grant, ttlLock, localLock })
-
-        // If the call was aborted just as the lock was granted, nobody will receive the lock.
-        if (signal.aborted) await lock.release()
-        markGranted()
-        return lock
-      } catch (error) {
-        // There is a grant here if close() was called just as Postgres granted the lock.
-        grant?.transaction.end().catch(() => {})
-        localLock.release()
-        throw error
-      }
-    })
-  }
-
-  /**
-   * A call keeps its local lock until its lock in Postgres ends. The local lock has the longest possible TTL instead of
-   * being renewed, so that `maxHold` does not apply to it: the call may have to wait for a long time.
-   */
-  async #acquireLocalLock({ key, advisoryLocks, waitMs }: PostgresRequest, signal: AbortSignal): Promise<api.Lock> {
-    const { ids, shared } = advisoryLocks
-
-    try {
-      return await this.#memory.acquire(ids, MAX_TTL_MS, { wait: waitMs, signal, shared })
-    } catch (error) {
-      if (isContention(error))
-        throw contendedError(key, 1, 'earlier calls of this process hold it or are waiting for it')
-      throw error
-    }
-  }
-
-  /**
-   * Retries with exponential backoff and jitter until Postgres grants the lock or the wait is over. Between attempts,
-   * the call holds no connection.
-   *
-   * Polling could starve an exclusive call, because a shared key may never be without holders. So once an attempt finds
-   * shared holders, the next one waits inside Postgres, which admits no new ones in the meantime.
-   */
-  async #pollPostgres(request: PostgresRequest, deadline: number, signal: AbortSignal): Promise<Grant> {
-    const { key, retry, advisoryLocks } = request
-    const { pool, answerTimeoutMs } = this.#settings
-
-    let backoffMs = retry.retryDelay
-    let retriesLeft = retry.retryCount ?? Infinity
-    let sharedByOthers: string | null = null
-
-    // With a `retryCount`, the last retry makes up for the time that jitter has taken off the earlier delays.
-    const lastRetryAt = now() + sumOfDelays(retry.retryCount ?? 0, retry)
-
-    for (let attempts = 1; ; attempts += 1) {
-      let failure: CodedError | null = null
-      try {
-        const timeoutMs = Math.min(MAX_BLOCKING_WAIT_MS, Math.max(1, Math.ceil(deadline - now())))
-        const wait: BlockingWait | null = sharedByOthers === null ? null : { ids: sharedByOthers, timeoutMs, signal }
-        const result = await Transaction.begin(pool, answerTimeoutMs, advisoryLocks, wait)
-        if (result.transaction !== null) return { transaction: result.transaction, attempts }
-        sharedByOthers = result.sharedByOthers
-      } catch (error) {
-        failure = error as CodedError
-      }
-
-      const remainingMs = deadline - now()
-      const waitsInPostgres = sharedByOthers !== null && failure === null
-      if (remainingMs <= 0 || signal.aborted || (retriesLeft === 0 && !waitsInPostgres)) {
-        throw failure === null ? contendedError(key, attempts) : unavailableError(key, attempts, failure)
-      }
-      if (waitsInPostgres) continue
-
-      retriesLeft -= 1
-      let delayMs = backoffMs * (0.5 + Math.random() / 2)
-      if (retriesLeft === 0) delayMs = Math.max(delayMs, lastRetryAt - now())
-
-      await sleepUnlessAborted(Math.min(remainingMs, delayMs), signal)
-      backoffMs = Math.min(backoffMs * 2, retry.retryDelayMax)
-    }
+  override close(options?: api.CloseOptions): Promise<void> {
+    return super.close(options)
   }
 }
 
-function sleepUnlessAborted(ms: number, signal: AbortSignal): Promise<unknown> {
-  return new Promise((resolve) => {
-    setTimeout(resolve, ms)
-    signal.onabort = resolve
-  })
-}
-
-/**
- * Returns the id of a key's advisory lock, as a decimal string for Postgres' signed `bigint`. It is the first 64 bits
- * of a SHA-256 hash, and a collision does no harm beyond making two keys wait for each other. The length prefix keeps
- * the namespace "a" with the key "bc" apart from "ab" with "c".
- */
-function hashKey(namespace: string, key: string): string {
-  const hash = createHash('sha256').update(`${Buffer.byteLength(namespace)}:${namespace}${key}`)
-  return String(hash.digest().readBigInt64BE(0))
-}
-
-function parseProviderOptions(options: PostgresLockOptions): ProviderSettings {
+function parseProviderOptions(options: PostgresLockOptions): PostgresSettings {
   const expected = 'be an object with a pool, like { pool: new Pool() } of the package pg'
   const isBarePool = typeof validateObject('options', options, expected).connect === 'function'
   if (isBarePool) throw invalidArgType('options', expected, options)
@@ -427,6 +181,7 @@ function parseProviderOptions(options: PostgresLockOptions): ProviderSettings {
   return Object.freeze({
     ...settings,
     retry: { ...settings.retry, ...RETRY_DELAYS },
+    optionNames: getOptionNames({ isPostgres: true }),
     memoryNode,
     names: [NODE_NAME],
     pool: validatePool(pool),
@@ -448,39 +203,4 @@ function validateNamespace(namespace: unknown): string {
   if (typeof namespace !== 'string') throw invalidArgType('namespace', expected, namespace)
   if (Buffer.byteLength(namespace) > MAX_NAMESPACE_BYTES) throw invalidArgValue('namespace', expected, namespace)
   return namespace
-}
-
-function closedError(key: api.LockKey): RedlockClosedError {
-  return new RedlockClosedError(`could not lock ${formatKeys(key)}: this PostgresLockProvider is closed`, { key })
-}
-
-function contendedError(
-  key: api.LockKey,
-  attempts: number,
-  reason = 'held by another session in Postgres',
-): LockContendedError {
-  const message = `could not lock ${formatKeys(key)}: ${reason}${formatAttempts(attempts)}`
-  return new LockContendedError(message, { key, attempts })
-}
-
-function unavailableError(key: api.LockKey, attempts: number, cause: CodedError): QuorumUnavailableError {
-  const vote: api.Vote = Object.freeze({
-    node: NODE_NAME,
-    vote: 'faulted',
-    code: getVoteCode(cause),
-    message: redactErrorMessage(cause, String(cause.message)),
-  })
-  const votes = [vote]
-
-  const problem = `Postgres is unavailable${formatAttempts(attempts)} (${formatVotes(votes)})`
-  return new QuorumUnavailableError(`could not lock ${formatKeys(key)}: ${problem}`, { key, attempts, votes, cause })
-}
-
-function getVoteCode(error: CodedError): api.VoteCode {
-  const code = String(error.code)
-
-  if (code === 'TIMEOUT' || code === 'NOT_MASTER') return code
-  if (code === '57014') return 'TIMEOUT' // the SQLSTATE `query_canceled`, as after a `statement_timeout`
-  if (code.startsWith('28')) return 'AUTH' // the SQLSTATE class "invalid authorization specification"
-  return 'CONNECT'
 }

@@ -20,15 +20,6 @@ export interface TimerOptions {
   unref?: boolean
 }
 
-/** The key of the private constructor option through which a `TestRedlock` passes its `FakeCluster`. */
-export const FAKE_CLUSTER: unique symbol = Symbol('fakeCluster')
-
-/**
- * The key of a flag on an instance which says that its clock is manual, so that a timeout on that clock may never fire.
- * All copies of this package share the symbol.
- */
-export const MANUAL_CLOCK: unique symbol = Symbol.for('quorlock.manualClock')
-
 type TimerName = 'setTimeout' | 'clearTimeout' | 'setImmediate'
 
 /**

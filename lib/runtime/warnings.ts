@@ -2,7 +2,7 @@
 // code that begins with `QUORLOCK_`, so that users can filter them. A warning about one instance goes through its
 // `Emitter` instead, which lets the logger of `quorlock/nestjs` take it over.
 
-import { unwrapProxy } from './symbols'
+import { unwrapProxy, WARN } from './symbols'
 
 const WARNING_TYPE = 'QuorlockWarning'
 
@@ -20,9 +20,6 @@ export function warn(code: string, message: string, error?: unknown): void {
 export function warnInternal(problem: string, error: unknown): void {
   warn('INTERNAL', `${problem}: ${getErrorMessage(error)}`, error)
 }
-
-/** The key of the method by which an instance logs a warning. All copies of this package share the symbol. */
-export const WARN: unique symbol = Symbol.for('quorlock.warn')
 
 /** Warns through the log of an instance. A test's mock has no such log, and gets a process warning instead. */
 export function warnThrough(redlock: object, code: string, message: string): void {

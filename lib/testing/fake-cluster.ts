@@ -7,7 +7,8 @@ import { revokeAll } from '../engine/close'
 import { type CompletionQueue, openCompletionQueue } from '../engine/completion-queue'
 import { resetError } from '../errors/messages'
 import type { ParsedNodes } from '../options/nodes'
-import { type Clock, setImmediate } from '../runtime/clock'
+import type { TestCluster } from '../options/options'
+import { setImmediate } from '../runtime/clock'
 
 /**
  * After this many microtasks without a completion, we assume that all code is waiting. Code seldom needs as many as ten
@@ -34,7 +35,7 @@ let clusterCount = 0
  * the system has settled, meaning that all completions have been delivered and the code under test has stopped making
  * new calls. That lets a test make its assertions right after the `await`, without polling.
  */
-export class FakeCluster implements Clock {
+export class FakeCluster implements TestCluster {
   /** Takes the place of the result of `parseNodes()`. */
   readonly nodes: ParsedNodes
 
@@ -71,8 +72,8 @@ export class FakeCluster implements Clock {
   }
 
   /** Starts a native client on the nodes and the clock of this cluster. */
-  startEngine(config: ClientConfig, completionQueue: CompletionQueue): NativeClient {
-    return this.#native.client(config, completionQueue.number)
+  startEngine(config: ClientConfig, queueNumber: number): NativeClient {
+    return this.#native.client(config, queueNumber)
   }
 
   /** The cluster for a `'local'` fallback. Its time advances with this one's, and its single node never fails. */

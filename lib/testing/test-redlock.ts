@@ -6,7 +6,7 @@ import { validateKey } from '../options/keys'
 import { MAX_NODES } from '../options/nodes'
 import { MAX_MS, validateInteger, validateObject } from '../options/validate'
 import { Redlock } from '../redlock'
-import { FAKE_CLUSTER, MANUAL_CLOCK } from '../runtime/clock'
+import { FAKE_CLUSTER } from '../runtime/symbols'
 import type { CloseOptions, RedlockOptions } from '../types'
 import { FakeCluster } from './fake-cluster'
 
@@ -206,11 +206,6 @@ export class TestRedlock<out Fencing extends boolean = boolean> extends Redlock<
     return this.#cluster.reset()
   }
 
-  /** @internal */
-  get [MANUAL_CLOCK](): boolean {
-    return true
-  }
-
   /**
    * Like {@link Redlock.close}, except that the `timeout` passes only through {@link TestRedlock.advance}. It therefore
    * defaults to 0, so that closing at the end of a test does not wait for holders.
@@ -220,7 +215,7 @@ export class TestRedlock<out Fencing extends boolean = boolean> extends Redlock<
    * after(() => redlock.close())
    * ```
    */
-  override async close(options: CloseOptions = { timeout: 0 }): Promise<void> {
+  override async close(options?: CloseOptions): Promise<void> {
     await super.close(options)
 
     // Other instances on the same nodes may be waiting for the locks that have just been released.

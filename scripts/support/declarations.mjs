@@ -68,7 +68,8 @@ function importFromOtherEntries(declarationDir, folder) {
  */
 function arrange(bundled, entrySource) {
   const { statements } = parse(bundled)
-  const exportOrder = listExports(parse(entrySource).statements)
+  const entryStatements = parse(entrySource).statements
+  const exportOrder = listExports(entryStatements)
   const rank = (statement) => exportOrder.indexOf(getName(statement))
 
   const renamed = statements.map(getName).find((name) => name?.includes('$'))
@@ -76,7 +77,11 @@ function arrange(bundled, entrySource) {
 
   const imports = statements.filter((statement) => ts.isImportDeclaration(statement) && statement.importClause)
   const declarations = statements.filter((statement) => getName(statement) !== undefined)
-  const reexports = exportOrder.filter((name) => !declarations.some((statement) => getName(statement) === name))
+
+  // A class that the entry exports only as a type does not exist at run time, so it goes into the closing list of types.
+  const types = listExports(entryStatements.filter(({ isTypeOnly }) => isTypeOnly))
+  const marked = declarations.filter((node) => !(ts.isClassDeclaration(node) && types.includes(getName(node))))
+  const reexports = exportOrder.filter((name) => !marked.some((statement) => getName(statement) === name))
 
   // Users must be able to name every type that a public signature mentions.
   const unexported = declarations.map(getName).filter((name) => !exportOrder.includes(name))
@@ -87,7 +92,7 @@ function arrange(bundled, entrySource) {
 
   return [
     imports.map(printImport).join('\n'),
-    ...declarations.map(printDeclaration),
+    ...declarations.map((statement) => printDeclaration(statement, marked.includes(statement))),
     ...(reexports.length > 0 ? [`export type { ${reexports.join(', ')} }`] : []),
   ]
 }
@@ -112,11 +117,11 @@ export function removePrivateMarker(declarations) {
   return declarations.replaceAll(/^ *#private;\r?\n/gm, '')
 }
 
-function printDeclaration(statement) {
+function printDeclaration(statement, isMarked) {
   const docComment = statement.jsDoc === undefined ? '' : `${statement.jsDoc.at(-1).getText()}\n`
   const declaration = removePrivateMarker(statement.getText())
     // The compiler drops the blank lines between members.
     .replaceAll(/;\n(?= *\/\*\*)/g, ';\n\n')
 
-  return `${docComment}export ${declaration.replace(/^declare /, '')}`
+  return docComment + (isMarked ? `export ${declaration.replace(/^declare /, '')}` : declaration)
 }

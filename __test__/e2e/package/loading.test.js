@@ -44,9 +44,9 @@ for (const [entry, folders] of Object.entries({
     ...inDist('admin calls engine errors events fallback lock options runtime storage'),
     'native',
   ],
-  'quorlock/metrics': inDist('errors metrics options runtime storage'),
-  'quorlock/nestjs/metrics': inDist('errors metrics nestjs nestjs/metrics options runtime storage'),
-  'quorlock/postgres': ['dist', ...inDist('admin calls engine errors events lock options postgres runtime storage')],
+  'quorlock/metrics': inDist('errors metrics options runtime'),
+  'quorlock/nestjs/metrics': inDist('errors metrics nestjs nestjs/metrics options runtime'),
+  'quorlock/postgres': inDist('calls engine errors events lock options postgres runtime storage'),
 })) {
   test(`requiring ${entry} loads no other package, and only the parts of quorlock that it needs`, () => {
     assert.deepEqual(loadedBy(`require('${entry}')`), { folders, packages: [] })

@@ -6,7 +6,8 @@ import { ModuleRef } from '@nestjs/core'
 // This import ends up in our CommonJS declarations, which need the attribute if the package is an ES module.
 import type { HealthIndicatorResult } from '@nestjs/terminus' with { 'resolution-mode': 'import' }
 import { HealthIndicatorService } from '@nestjs/terminus'
-import { PROBE_WRITES, type Redlock } from '../../redlock'
+import type { Redlock } from '../../redlock'
+import { PROBE_WRITES } from '../../runtime/symbols'
 import { KEY_PERMISSION_ERROR } from '../../storage/key-layout'
 import type { Inspection, NodeStats, Stats } from '../../types'
 import { getRedlockToken } from '../tokens'

@@ -1,11 +1,8 @@
-// What an instance reports by itself: the payloads of its events (../events/emitter.ts), and the messages that it publishes on
-// diagnostics channels (../events/diagnostics.ts).
+// The public types of what an instance reports by itself: the payloads of its events (emitter.ts), and the messages that
+// it publishes on diagnostics channels (diagnostics.ts).
 
 import type { QuorumUnavailableError } from '../errors/classes'
-import type { Redlock } from '../redlock'
-import type { LostReason } from './lock'
-import type { LockKey } from './options'
-import type { VoteCode } from './status'
+import type { LockKey, LockProvider, LostReason, VoteCode } from '../types'
 
 /** The events that you can listen to with {@link Redlock.on}, each with the payload that its listeners receive. */
 export interface RedlockEvents {
@@ -32,8 +29,11 @@ export interface RedlockEvents {
  * The channels of `node:diagnostics_channel` on which quorlock publishes, each with the type of its messages. Use them
  * for metrics, traces and logs. A subscriber receives the messages of all instances in its own thread.
  *
- * `acquire` and `release` messages are published in the caller's async context, before the caller continues. Locks that
- * a fallback grants only have `acquire` messages. If a subscriber throws, Node.js reports an uncaught exception.
+ * `acquire` and `release` messages are published in the caller's async context, before the caller continues. If a
+ * subscriber throws, Node.js reports an uncaught exception.
+ *
+ * The messages of a {@link FallbackLock} name its `Redlock`. A fallback that is a `Redlock` or a `PostgresLockProvider`
+ * also publishes messages of its own, and the locks of a provider that you wrote have no `release` messages.
  *
  * @example
  * ```ts
@@ -62,7 +62,7 @@ export interface DiagnosticsMessages {
  */
 export interface AcquireMessage {
   /** The instance that made the call. */
-  redlock: Redlock<boolean>
+  redlock: LockProvider
 
   /** The requested key or keys, without the prefix. */
   key: LockKey
@@ -108,7 +108,7 @@ export interface AcquireMessage {
 /** Published when the first `release()` of a lock has finished. */
 export interface ReleaseMessage {
   /** The instance that held the lock. */
-  redlock: Redlock<boolean>
+  redlock: LockProvider
 
   /** The {@link Lock.key}. */
   key: LockKey
@@ -129,7 +129,7 @@ export interface ReleaseMessage {
 /** Published when a lock has been lost. */
 export interface LostMessage {
   /** The instance that held the lock. */
-  redlock: Redlock<boolean>
+  redlock: LockProvider
 
   /** The {@link Lock.key}. */
   key: LockKey
@@ -144,7 +144,7 @@ export interface LostMessage {
 /** Published when the state of a node has changed. */
 export interface NodeMessage {
   /** The instance that uses the node. */
-  redlock: Redlock<boolean>
+  redlock: LockProvider
 
   /** The node's {@link NodeOptions.name}. */
   node: string

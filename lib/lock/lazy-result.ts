@@ -4,9 +4,12 @@
 
 import { argError } from '../errors/arguments'
 import { describeValue } from '../errors/describe'
+import type { Emitter } from '../events/emitter'
+import { isFirstWarning } from '../runtime/warnings'
 import { DEFER_RELEASE_BY_KIND, destroyStream, getStreamKind, isStreamingResponse } from './streams'
 
-let hasWarnedAboutResponse = false
+/** Where a warning goes. */
+type Log = Pick<Emitter, 'warn'>
 
 /**
  * Returns the result of a callback unchanged, unless its work would continue without the lock.
@@ -14,12 +17,12 @@ let hasWarnedAboutResponse = false
  * @param name what the error message calls the result
  * @throws {TypeError} for a lazy result. The message suggests the `deferRelease` option that suits it
  */
-export function rejectLazyResult<T>(result: T, name = 'the result of fn'): T {
+export function rejectLazyResult<T>(result: T, log: Log, name = 'the result of fn'): T {
   if (result === null || typeof result !== 'object') return result
 
   const kind = getStreamKind(result)
   if (kind === undefined) {
-    if (isStreamingResponse(result)) warnAboutResponse(name)
+    if (isStreamingResponse(result)) warnAboutResponse(log, name)
     return result
   }
 
@@ -31,12 +34,11 @@ export function rejectLazyResult<T>(result: T, name = 'the result of fn'): T {
 }
 
 /** Warns once per process. This is not an error, because the body of the response may well be complete. */
-function warnAboutResponse(name: string): void {
-  if (hasWarnedAboutResponse) return
-  hasWarnedAboutResponse = true
+function warnAboutResponse(log: Log, name: string): void {
+  if (!isFirstWarning('STREAM')) return
 
   const message =
     `${name} is a Response whose body may still be streaming, and the lock ends now. If the code that produces the body needs the ` +
     'lock, call withLock() in that code. See quorlock/docs/nestjs/locking-requests.md#streams'
-  process.emitWarning(message, { type: 'QuorlockWarning', code: 'QUORLOCK_STREAM' })
+  log.warn('STREAM', message)
 }

@@ -1,5 +1,5 @@
 // Recognises results that keep producing data after the callback has returned: streams, Observables and generators.
-// `lazy-result.ts` rejects them, and `defer-release.ts` lets its hook replace an Observable.
+// `lazy-result.ts` rejects them, and `calls/defer-release.ts` lets its hook replace an Observable.
 //
 // A result belongs to the user and can be anything, so it is identified by its class or by a well-known tag, and never
 // by the names of its methods alone. For example, a Sequelize row with an association called `writer` has `getWriter()`

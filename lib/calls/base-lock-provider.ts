@@ -1,0 +1,471 @@
+// The calls that lock, for every kind of instance. Each method delegates to the file beside this one that implements it,
+// and all of those get their locks from a `LockSource`. A subclass only chooses that source.
+//
+// A method that returns a promise never throws synchronously.
+//
+// Whether locks have a fencing token is decided at run time by the option `fencing`, which the compiler cannot connect
+// to the type parameter. Public signatures therefore speak of `LockOf<Fencing>` and the implementation of plain locks,
+// with an overload or a cast in between.
+
+import { EventEmitter } from 'node:events'
+import { validateSubscription } from '../events/emitter'
+import type { RedlockEvents } from '../events/types'
+import type { LockCallback } from '../lock/source'
+import { MAX_MS, validateInteger, validateKnownOptions, validateObject } from '../options/validate'
+import { CLAIM, DEFAULT_TTL, DRAIN, MANUAL_CLOCK, TARGET, WARN } from '../runtime/symbols'
+import type {
+  AcquireOptions,
+  BatchOptions,
+  CloseOptions,
+  CreateLockOptions,
+  DistributedLock,
+  FencedDistributedLock,
+  LockKey,
+  LockOf,
+  LockProvider,
+  WithLockOptions,
+} from '../types'
+import { acquire, tryAcquire } from './acquire'
+import { createBatch } from './batch'
+import type { CallContext } from './context'
+import { createLock } from './create-lock'
+import { Campaigns } from './leader-election'
+import { claim, withLock } from './with-lock'
+
+/**
+ * What a {@link Redlock}, a {@link FallbackLock} and a `PostgresLockProvider` have in common: the calls that lock, the
+ * events, and `close()`.
+ */
+export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
+  extends EventEmitter
+  implements LockProvider, AsyncDisposable
+{
+  readonly #context: CallContext
+  readonly #campaigns: Campaigns
+  #closePromise: Promise<void> | null = null
+
+  /** @internal */
+  constructor(context: CallContext) {
+    super()
+    this.#context = context
+    this.#campaigns = new Campaigns(context)
+    context.emitter.attach(this)
+  }
+
+  /** The longest TTL that this instance accepts, in milliseconds. See {@link RedlockOptions.maxTtl}. */
+  get maxTtl(): number {
+    return this.#context.settings.maxTtl
+  }
+
+  /**
+   * Acquires the lock, runs `fn`, releases the lock, and resolves with the result of `fn`. While `fn` runs, the lock is
+   * renewed automatically for up to `maxHold`, even while the event loop is blocked for up to a minute. If the release
+   * fails, you still get the result, up to `nodeTimeout` later.
+   *
+   * A lock can be lost while `fn` is running, for example during an outage. `lock.signal` then aborts, but nothing can
+   * interrupt `fn`, and the call still resolves with its result unless you set `throwIfLost`. If your code does not
+   * watch for lost locks, or if a loss is only discovered by the release, quorlock emits a process warning
+   * (`QUORLOCK_LOST`) the first time it happens.
+   *
+   * Inside `fn`, read from your primary database, because data from replicas, caches and DataLoaders may be older than
+   * the lock. Locks are not reentrant: if `fn` awaits another call for the same key, that call fails after its `wait`.
+   *
+   * @example
+   * ```ts
+   * const order = await redlock.withLock(`lock:product:${id}`, 5000, async (lock) => {
+   *   const stock = await readStock(id)
+   *   lock.signal.throwIfAborted()
+   *   return createOrder(id, stock)
+   * })
+   * ```
+   *
+   * @param key The key to lock, or several keys to lock together. See {@link LockKey}.
+   * @param ttl How long the nodes keep the lock without a renewal, in milliseconds, from 10 to `maxTtl`. It does not
+   * limit how long `fn` may run. The first TTL below 1000 causes a warning (`QUORLOCK_TTL`), because it may have been
+   * meant in seconds.
+   * @param fn The work to do under the lock. It runs in the caller's async context.
+   * @param options How to wait for the lock, and how to hold it.
+   * @throws {LockContendedError} If others held the lock until the wait ended. `fn` has not been called.
+   * @throws {QuorumUnavailableError} If too few nodes could vote. `fn` has not been called.
+   * @throws {LockLostError} With `throwIfLost: true`, if the lock was lost before its release.
+   * @throws {RedlockClosedError} If `close()` was called before the lock was acquired.
+   * @throws `options.signal.reason`, if the signal aborts the wait.
+   * @throws Whatever `fn` throws, unchanged.
+   */
+  withLock<T>(
+    key: LockKey,
+    ttl: number,
+    fn: (lock: LockOf<Fencing>) => T | PromiseLike<T>,
+    options?: WithLockOptions,
+  ): Promise<T> {
+    return withLock(this.#context, 'withLock', key, ttl, fn as LockCallback<T>, options) as Promise<T>
+  }
+
+  /**
+   * Like {@link Redlock.withLock}, but skips the work if another call holds the lock: it then resolves with `undefined`
+   * without calling `fn`. It does not wait for the holder, unless this call has a `wait` or `retryCount` of its own.
+   *
+   * The work is only skipped when a quorum of the nodes names the same holder, since otherwise nobody might be doing
+   * it. After a split vote or during an outage, the call keeps trying for the instance's `wait` (6,550 ms if that is
+   * unset or infinite), and for at least a second.
+   *
+   * A call that arrives after the release finds the lock free and repeats the work. To prevent that, add
+   * `holdForTtl: true`.
+   *
+   * @example
+   * ```ts
+   * const report = await redlock.tryWithLock('lock:report', 5000, () => buildReport())
+   * if (report === undefined) console.log('Another process is building the report.')
+   * ```
+   *
+   * @param key The key to lock, or several keys to lock together. See {@link LockKey}.
+   * @param ttl How long the nodes keep the lock without a renewal, in milliseconds, from 10 to `maxTtl`.
+   * @param fn The work to do under the lock.
+   * @param options The same options as for `withLock`.
+   * @throws {LockContendedError} If the votes stayed split, or if the key holds something other than a lock.
+   * @throws {QuorumUnavailableError} If too few nodes could vote.
+   * @throws The other errors of {@link Redlock.withLock}, including whatever `fn` throws.
+   */
+  tryWithLock<T>(
+    key: LockKey,
+    ttl: number,
+    fn: (lock: LockOf<Fencing>) => T | PromiseLike<T>,
+    options?: WithLockOptions,
+  ): Promise<T | undefined> {
+    return withLock(this.#context, 'tryWithLock', key, ttl, fn as LockCallback<T>, options)
+  }
+
+  /**
+   * Acquires a lock that you release yourself, in a `finally` block or as in the example. Unlike `withLock`, it does
+   * not renew the lock unless you pass `renew: true`, so the TTL must outlast your work.
+   *
+   * @example
+   * ```ts
+   * await using lock = await redlock.acquire('lock:report', 10_000) // needs TypeScript 5.2 or later
+   * return await sendReport() // without this `await`, the lock would be released before the work is done
+   * ```
+   *
+   * @param key The key to lock, or several keys to lock together. See {@link LockKey}.
+   * @param ttl How long the nodes keep the lock, in milliseconds, from 10 to `maxTtl`. The first TTL below 1000 causes
+   * a warning (`QUORLOCK_TTL`), because it may have been meant in seconds.
+   * @param options How to wait for the lock, and how to hold it.
+   * @throws {LockContendedError} If others held the lock until the wait ended.
+   * @throws {QuorumUnavailableError} If too few nodes could vote.
+   * @throws {RedlockClosedError} If `close()` was called before the lock was acquired.
+   * @throws `options.signal.reason`, as soon as the signal aborts the wait.
+   */
+  acquire(key: LockKey, ttl: number, options?: AcquireOptions): Promise<LockOf<Fencing>> {
+    return acquire(this.#context, key, ttl, options) as Promise<LockOf<Fencing>>
+  }
+
+  /**
+   * Like {@link Redlock.acquire}, but resolves with `null` if another call holds the lock or the votes were split. It
+   * gives up at once, unless this call has a `wait` or `retryCount` of its own.
+   *
+   * @example
+   * ```ts
+   * const lock = await redlock.tryAcquire('lock:report', 10_000)
+   * if (lock === null) return
+   *
+   * try {
+   *   await sendReport()
+   * } finally {
+   *   await lock.release()
+   * }
+   * ```
+   *
+   * @param key The key to lock, or several keys to lock together. See {@link LockKey}.
+   * @param ttl How long the nodes keep the lock, in milliseconds, from 10 to `maxTtl`.
+   * @param options The same options as for `acquire`.
+   * @throws {LockContendedError} Only if the key holds something other than a lock.
+   * @throws {QuorumUnavailableError} If too few nodes could vote.
+   * @throws {RedlockClosedError} If `close()` was called before the lock was acquired.
+   * @throws `options.signal.reason`, as soon as the signal aborts the wait.
+   */
+  tryAcquire(key: LockKey, ttl: number, options?: AcquireOptions): Promise<LockOf<Fencing> | null> {
+    return tryAcquire(this.#context, key, ttl, options) as Promise<LockOf<Fencing> | null>
+  }
+
+  /**
+   * Leader election: of all the processes that call this method with the same key, one at a time runs `fn`. The others
+   * wait without a deadline, even through outages, and the one that has waited longest takes over when the leader stops
+   * or dies.
+   *
+   * A process stays the leader for as long as `fn` runs. `fn` must stop when `lock.signal` aborts, which happens when
+   * the lock is lost, when `options.signal` aborts, and on `close()`. The lock is only released once `fn` has settled.
+   * After a loss, the process campaigns again, so `fn` may be called many times. To resign, return from `fn`, or
+   * release the lock, which also aborts its signal.
+   *
+   * If the first attempt finds no quorum, quorlock emits a warning (`QUORLOCK_LEADER`) and keeps trying. A
+   * {@link FallbackLock} never uses its fallback for an election, since every process could then become the leader.
+   *
+   * A leader whose process was paused may carry on for a moment after its successor has been elected. If that would do
+   * harm, use {@link RedlockOptions.fencing}.
+   *
+   * @example
+   * ```ts
+   * await redlock.runAsLeader('lock:outbox', 10_000, async ({ signal }) => {
+   *   while (!signal.aborted) {
+   *     await publishPendingEvents()
+   *     await setTimeout(1000, undefined, { signal }) // from node:timers/promises
+   *   }
+   * })
+   * ```
+   *
+   * @param key The key that all candidates compete for.
+   * @param ttl How long a leader that has crashed keeps the others waiting, in milliseconds, from 10 to `maxTtl`.
+   * @param fn The leader's work. It is called each time this process is elected.
+   * @param options A `signal` with which to stop.
+   * @returns A promise that resolves when `options.signal` or `close()` has stopped the call, or when `fn` has
+   * resigned.
+   * @throws Whatever `fn` throws, unless the aborted `lock.signal` caused the error. That is assumed for the signal's
+   * reason, an `AbortError` or `CanceledError`, a {@link LockLostError} for this key, and any error that has one of
+   * these as its `cause`.
+   * @throws {LockContendedError} If the first attempt finds that the key holds something other than a lock.
+   * @throws {RedlockClosedError} If it is called after `close()`.
+   */
+  runAsLeader(
+    key: string,
+    ttl: number,
+    fn: (lock: LockOf<Fencing>) => unknown,
+    options: {
+      /** Stops the campaign, and aborts `lock.signal` if this process is the leader. */
+      signal?: AbortSignal | undefined
+    } = {},
+  ): Promise<void> {
+    return this.#campaigns.run(key, ttl, fn as LockCallback<unknown>, options)
+  }
+
+  /**
+   * Creates a function that serves many callers under one lock. When many callers wait for the same key, it acquires
+   * the lock once and passes all their items to `fn`. Call `batch` once, for example in a constructor, and then call
+   * the returned function for each item.
+   *
+   * Each caller waits as it would in `withLock`. The first to acquire the lock also serves the other callers of this
+   * function that are waiting for the key, while those that arrive later form the next batch.
+   *
+   * Batching pays off when one request to a slow service can handle many items, or when all callers want the same
+   * thing, such as a new access token: `(callers) => callers.map(() => token)`. In the second case, first check whether
+   * another process has fetched the token already. If `fn` handles its items one by one, `withLock` is just as fast,
+   * and if the stock is in a database, a single `UPDATE` is simpler.
+   *
+   * @example
+   * ```ts
+   * const reserve = redlock.batch(
+   *   (order: Order) => `lock:book:${order.book}`,
+   *   5000,
+   *   (orders) => warehouse.reserve([...orders]),
+   * )
+   *
+   * const book = await reserve({ id, book: 'novel' })
+   * ```
+   *
+   * @param key The key to lock, or a function that derives it from an item.
+   * @param ttl How long the nodes keep the lock without a renewal, in milliseconds, from 10 to `maxTtl`.
+   * @param fn Handles a batch, in which the same item may occur twice. It must return a result or an `Error` for each
+   * item, in the same order. If it throws, every caller in the batch gets that error. It runs in the async context in
+   * which `batch` was called, and so outside the callers' transactions.
+   * @param options The maximum size of a batch, and the options for its lock.
+   * @returns A function that takes an item, and optionally a `wait` and a `signal` for this caller. It resolves with
+   * the item's result, and rejects with the item's `Error` or with an error of {@link Redlock.withLock}.
+   * @throws {TypeError | RangeError} If an argument is invalid.
+   */
+  batch<Result, Item = void>(
+    key: string | ((item: Item) => string),
+    ttl: number,
+    fn: (items: readonly Item[], lock: LockOf<Fencing>) => readonly Result[] | PromiseLike<readonly Result[]>,
+    options?: BatchOptions,
+  ): (item: Item, options?: Pick<AcquireOptions, 'wait' | 'signal'>) => Promise<Exclude<Awaited<Result>, Error>> {
+    return createBatch(this.#context.settings, baseWithLock.bind(this), { key, ttl, fn, options })
+  }
+
+  /**
+   * Creates a {@link DistributedLock}: an object for one resource that can be acquired and released many times. It
+   * suits code that is written against the {@link LockProvider} interface. Creating it does not acquire anything.
+   *
+   * @example
+   * ```ts
+   * const lock = redlock.createLock('lock:report', { ttl: 10_000 })
+   * if (!(await lock.tryAcquire(2000))) return
+   *
+   * try {
+   *   await sendReport()
+   * } finally {
+   *   await lock.release()
+   * }
+   * ```
+   *
+   * @param resource The key to lock, or several keys to lock together. See {@link LockKey}.
+   * @param options The TTL and other settings, which apply each time the lock is acquired.
+   * @throws {TypeError | RangeError} If the key or an option is invalid.
+   */
+  createLock(
+    resource: LockKey,
+    options?: CreateLockOptions,
+  ): [Fencing] extends [true] ? FencedDistributedLock : DistributedLock
+  createLock(resource: LockKey, options?: CreateLockOptions): DistributedLock {
+    return createLock(this.#context.settings, this, resource, options)
+  }
+
+  /**
+   * Adds a listener for one of the {@link RedlockEvents}. If a listener throws or rejects, its error becomes a process
+   * warning (`QUORLOCK_LISTENER`). Keep a reference to the instance, because events stop if it is garbage collected.
+   *
+   * @example
+   * ```ts
+   * redlock.on('lost', ({ key, reason }) => console.error('Lost a lock', key, reason))
+   * ```
+   *
+   * @param event The name of the event.
+   * @param listener Called with the event's payload.
+   * @throws {TypeError} If there is no such event.
+   */
+  override on<E extends keyof RedlockEvents>(event: E, listener: (payload: RedlockEvents[E]) => void): this {
+    validateSubscription(event, listener)
+    return super.on(event, listener)
+  }
+
+  /**
+   * Like {@link Redlock.on}, but removes the listener after its first call.
+   *
+   * To await an event, use `once()` from `node:events`, or wrap this method in a promise to get a typed payload.
+   *
+   * @example
+   * ```ts
+   * const { node } = await new Promise<RedlockEvents['nodeDown']>((resolve) => redlock.once('nodeDown', resolve))
+   * ```
+   *
+   * @param event The name of the event.
+   * @param listener Called with the event's payload.
+   * @throws {TypeError} If there is no such event.
+   */
+  override once<E extends keyof RedlockEvents>(event: E, listener: (payload: RedlockEvents[E]) => void): this {
+    validateSubscription(event, listener)
+    return super.once(event, listener)
+  }
+
+  /**
+   * Removes a listener that was added with `on` or `once`.
+   *
+   * @example
+   * ```ts
+   * redlock.on('nodeDown', alertOperators)
+   * redlock.off('nodeDown', alertOperators)
+   * ```
+   *
+   * @param event The name of the event.
+   * @param listener The function that was added.
+   * @throws {TypeError} If there is no such event.
+   */
+  override off<E extends keyof RedlockEvents>(event: E, listener: (payload: RedlockEvents[E]) => void): this {
+    validateSubscription(event, listener)
+    return super.off(event, listener)
+  }
+
+  /**
+   * An alias of {@link Redlock.off}, which the functions `once()` and `on()` of `node:events` rely on.
+   *
+   * @example
+   * ```ts
+   * redlock.removeListener('nodeDown', alertOperators)
+   * ```
+   *
+   * @param event The name of the event.
+   * @param listener The function that was added.
+   * @throws {TypeError} If there is no such event.
+   */
+  override removeListener<E extends keyof RedlockEvents>(
+    event: E,
+    listener: (payload: RedlockEvents[E]) => void,
+  ): this {
+    return this.off(event, listener)
+  }
+
+  /**
+   * Shuts the instance down gracefully. New and waiting calls are rejected at once with a {@link RedlockClosedError},
+   * while current holders, including running `withLock` callbacks, get up to `timeout` to finish. Locks that are still
+   * held after that are released, and their signals abort. Calling `close()` again returns the same promise.
+   *
+   * Do not await `close()` inside a `withLock` callback, because it waits for that callback, even if the lock has been
+   * lost.
+   *
+   * If you never call `close()`, the instance spends up to 100 ms trying to release its locks when the process or
+   * worker thread exits. It cannot do so if a signal kills the process.
+   *
+   * @example
+   * ```ts
+   * process.once('SIGTERM', async () => {
+   *   await redlock.close({ timeout: 10_000 })
+   *   process.exit() // with a listener, the signal no longer ends the process
+   * })
+   * ```
+   *
+   * @param options How long to wait for holders.
+   * @throws {TypeError | RangeError} If an option is invalid.
+   */
+  close(options?: CloseOptions): Promise<void>
+  // A manual clock does not move by itself, so by default there is no point in waiting for holders.
+  close(options: CloseOptions = this[MANUAL_CLOCK] ? { timeout: 0 } : {}): Promise<void> {
+    try {
+      validateKnownOptions('options', validateObject('options', options), ['timeout'])
+      if (options.timeout !== undefined) validateInteger('timeout', options.timeout, 0, MAX_MS)
+
+      const { source, emitter } = this.#context
+      this[DRAIN]()
+      this.#closePromise ??= source.close(options).finally(() => emitter.clear())
+      return this.#closePromise
+    } catch (error) {
+      return Promise.reject(error)
+    }
+  }
+
+  /**
+   * Calls {@link Redlock.close} at the end of the block that declares the instance.
+   *
+   * @example
+   * ```ts
+   * await using locks = new Redlock({ nodes: 'redis://localhost:6379' })
+   * await locks.withLock('lock:report', 5000, () => sendReport())
+   * ```
+   */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+
+  // The members with symbol keys are for the other modules of this package. runtime/symbols.ts explains them.
+
+  /** @internal */
+  get [TARGET](): object {
+    return this
+  }
+
+  /** @internal */
+  get [DEFAULT_TTL](): number {
+    return this.#context.settings.defaultTtl
+  }
+
+  /** @internal */
+  get [MANUAL_CLOCK](): boolean {
+    return this.#context.settings.fakeCluster !== null
+  }
+
+  /** @internal */
+  [DRAIN](): void {
+    // Stopping a leader runs its listeners, whose calls must be rejected already.
+    this.#context.source.drain()
+    this.#campaigns.stopAll()
+  }
+
+  /** @internal */
+  [WARN](code: string, message: string): void {
+    this.#context.emitter.warn(code, message)
+  }
+
+  /** @internal */
+  [CLAIM](keys: string[], ttl: number): Promise<boolean> {
+    return claim(this.#context, keys, ttl)
+  }
+}
+
+/** `batch()` bypasses an overridden `withLock()`, so that a subclass does not see our own calls as the user's. */
+const baseWithLock = BaseLockProvider.prototype.withLock

@@ -1,0 +1,39 @@
+// What all calls share: the parts of their instance, and the way in which they report their outcome.
+
+import { isConfirmedContention, LockContendedError, QuorumUnavailableError } from '../errors/classes'
+import { AcquireTrace, channels } from '../events/diagnostics'
+import type { Emitter } from '../events/emitter'
+import type { LockSource } from '../lock/source'
+import { expectsContention, type LockRequest, type Settings } from '../options/options'
+import { ServedByBatch } from './batch'
+
+/** What an instance is made of. A `Redlock`, a `FallbackLock` and a `PostgresLockProvider` differ in their source. */
+export interface CallContext {
+  readonly settings: Settings
+  readonly source: LockSource
+  readonly emitter: Emitter
+}
+
+/** Returns null unless somebody has subscribed. */
+export function startTrace({ emitter }: CallContext, { key, ttl, rareOptions }: LockRequest): AcquireTrace | null {
+  if (!channels.acquire.hasSubscribers) return null
+  return new AcquireTrace(emitter.subject, { key, ttl, limit: rareOptions.limit, shared: rareOptions.shared })
+}
+
+/** Reports a call that has ended without its lock, to the diagnostics channel and to the log of its instance. */
+export function reportFailure(
+  { emitter }: CallContext,
+  request: LockRequest,
+  trace: AcquireTrace | null,
+  error: unknown,
+): void {
+  const isExpected = expectsContention(request.method)
+  const abortReason = request.signal?.reason
+
+  if (abortReason instanceof ServedByBatch) trace?.granted(abortReason.lock)
+  else if (isExpected && isConfirmedContention(error)) trace?.skipped(error)
+  else trace?.failed(error, request.signal)
+
+  const isRefusal = error instanceof LockContendedError || error instanceof QuorumUnavailableError
+  if (isRefusal && !isExpected) emitter.reportFailure(error)
+}

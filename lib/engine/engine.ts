@@ -1,0 +1,25 @@
+// All that the rest of the package knows of the native engine.
+
+import type { Grant, LockSource } from '../lock/source'
+import type { LockRequest } from '../options/options'
+import type { HeldLock, Inspection, Stats } from '../types'
+
+/** A source whose locks are on Redis nodes, and which can report on these nodes. `Client` implements it. */
+export interface Engine extends LockSource {
+  tryAcquire(request: LockRequest): Promise<Grant | null>
+
+  /** Resolves once a quorum of the nodes is ready to grant locks. */
+  connect(timeoutMs: number): Promise<void>
+
+  /** Asks every node what it stores under the key. The entries are in the order of `Settings.names`. */
+  inspect(key: string): Promise<Inspection[]>
+
+  /** Still works after `close()`. */
+  stats(): Stats
+
+  /** Still works after `close()`. */
+  heldLocks(): HeldLock[]
+
+  /** Has the nodes tested for whether they accept writes. The result shows in later `stats()`. */
+  probeWrites(): void
+}

@@ -1,0 +1,104 @@
+// A lease on Redis nodes. The native engine renews it and watches its validity, and the `Client` passes on what the
+// engine reports about it.
+
+import { NO_VOTES } from '../errors/votes'
+import { Lease, type ReleaseOutcome, toReleaseResult } from '../lock/lease'
+import type { LockRequest } from '../options/options'
+import type { ReleaseResult } from '../types'
+import type { Client } from './client'
+import { Completion } from './completion'
+
+/** Indexed by the code of a RELEASED completion, so the order must match src/binding/completion.rs. */
+const RELEASE_OUTCOMES: readonly ReleaseOutcome[] = ['released', 'expired', 'unknown', 'kept']
+
+const UINT32_RANGE = 2 ** 32
+
+/** One of these is created for every acquisition, so the constructor only copies numbers. */
+export class NativeLease extends Lease {
+  /** The number by which the engine knows the call that acquired the lock. */
+  declare readonly slot: number
+  declare readonly permit: number
+
+  readonly #client: Client
+  readonly #id0: number
+  readonly #id1: number
+  readonly #id2: number
+  readonly #id3: number
+
+  /** The release that was sent to the engine. The client sends one for a lost lock before its holder asks for it. */
+  #sentRelease: Promise<ReleaseOutcome> | null = null
+  #resolveRelease: ((outcome: ReleaseOutcome) => void) | null = null
+
+  /** The GRANTED completion starts at `fields[offset]`. Its values are copied, because the buffer is reused. */
+  constructor(client: Client, request: LockRequest, fields: Int32Array, offset: number) {
+    const token = client.settings.native.fencing ? readToken(fields, offset) : undefined
+    super(client, request, fields[offset + Completion.TTL] as number, fields[offset + Completion.CODE] as number, token)
+
+    this.slot = fields[offset + Completion.SLOT] as number
+    this.permit = fields[offset + Completion.PERMIT] as number
+    this.#client = client
+    this.#id0 = fields[offset + Completion.ID] as number
+    this.#id1 = fields[offset + Completion.ID + 1] as number
+    this.#id2 = fields[offset + Completion.ID + 2] as number
+    this.#id3 = fields[offset + Completion.ID + 3] as number
+  }
+
+  get id(): string {
+    return toHex(this.#id0) + toHex(this.#id1) + toHex(this.#id2) + toHex(this.#id3)
+  }
+
+  /** Takes the lock away from its holder, who finds out through the signal. With `holdForTtl`, the key stays taken. */
+  revoke(): void {
+    // close() may get here before the report that the lock has expired, which is then the true reason.
+    const reason = this.isHeld ? 'closed' : 'expired'
+    const isNewLoss = !this.isReleased && this.markLost(reason, NO_VOTES)
+
+    if (!this.isReleased) this.recordRelease(this.keepInStore().then(toReleaseResult))
+    if (isNewLoss) this.reportLoss(reason)
+  }
+
+  /** Records that the client is sending a release, whose promise {@link finishRelease} resolves. */
+  beginRelease(promise: Promise<ReleaseOutcome>, resolve: (outcome: ReleaseOutcome) => void): void {
+    this.#sentRelease = promise
+    this.#resolveRelease = resolve
+  }
+
+  /** Resolves the release with the code of its completion, and rejects an extension that is still in flight. */
+  finishRelease(code: number): void {
+    // biome-ignore lint/style/noNonNullAssertion: `beginRelease` always comes first; fail loudly if it did not
+    this.#resolveRelease!(RELEASE_OUTCOMES[code] as ReleaseOutcome)
+    this.#resolveRelease = null
+    if (this.isExtending) this.failExtension()
+  }
+
+  releaseInStore(): Promise<ReleaseResult> {
+    // Only keepInStore() leads to 'kept', and a lease never calls this method after that one.
+    return (this.#sentRelease ?? this.#client.release(this)) as Promise<ReleaseResult>
+  }
+
+  protected keepInStore(): Promise<ReleaseOutcome> {
+    return this.#sentRelease ?? this.#client.keep(this)
+  }
+
+  protected extendInStore(ttl: number): void {
+    this.#client.extend(this.slot, ttl)
+  }
+
+  protected getValidity(): number {
+    return this.#client.remaining(this.slot)
+  }
+
+  protected poll(): void {
+    this.#client.poll()
+  }
+}
+
+function readToken(fields: Int32Array, offset: number): number {
+  const low = fields[offset + Completion.TOKEN] as number
+  const high = fields[offset + Completion.TOKEN + 1] as number
+  return high * UINT32_RANGE + (low >>> 0)
+}
+
+function toHex(field: number): string {
+  return (field >>> 0).toString(16).padStart(8, '0')
+}

@@ -1,0 +1,14 @@
+// The reasons for which a held lock can be lost, as a list. types/lock.ts explains them.
+
+import type { LostReason } from '../types'
+
+/** Indexed by the code that the addon reports. */
+export const LOST_REASONS: readonly Exclude<LostReason, 'released'>[] = [
+  'expired',
+  'gone',
+  'maxHold',
+  'stalled',
+  'revoked',
+  'closed',
+  'broken',
+]

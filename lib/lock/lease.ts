@@ -1,0 +1,402 @@
+// The life of one granted lock. A lease tracks whether the lock is held, lost or released, owns the abort signal, queues
+// extensions, reports a loss, and makes sure that the lock is released only once. Everything that depends on where the
+// lock is stored is left to a subclass: engine/native-lease.ts for Redis, and postgres/lease.ts for Postgres.
+
+import { type LockLostError, rejectWithAsyncStack } from '../errors/classes'
+import { extendFailedError, type Loss, type LossMessages, lostBeforeReleaseError, lostError } from '../errors/messages'
+import { NO_VOTES } from '../errors/votes'
+import { channels, traceRelease } from '../events/diagnostics'
+import type { Emitter } from '../events/emitter'
+import { type LockRequest, type RareOptions, TIMING } from '../options/options'
+import { validateTtl } from '../options/validate'
+import { now, setTimeout } from '../runtime/clock'
+import { isFirstWarning } from '../runtime/warnings'
+import type { LockKey, LostReason, ReleaseResult, Vote } from '../types'
+import { rejectLazyResult } from './lazy-result'
+import { FencedLock, Lock } from './lock'
+import { checkBeforeThrowing } from './signal'
+import type { Grant, LockCallback } from './source'
+
+/** How a lock ended. `'kept'` means that it stays taken for the rest of its TTL, because of `holdForTtl`. */
+export type ReleaseOutcome = ReleaseResult | 'kept'
+
+/** What a lease needs from the source that has granted it. */
+export interface LeaseIssuer {
+  readonly settings: { readonly maxTtl: number }
+  /** Receives the loss of the lock, and its warnings. */
+  readonly emitter: Emitter
+  /** Replaces the default explanations of why a lock was lost, which speak of Redis nodes. */
+  readonly lossMessages?: LossMessages
+
+  /** These two enclose the callback of `withLock` and its release, for an issuer whose `close()` waits for callbacks. */
+  onRunStart?(lease: Lease): void
+  onRunEnd?(lease: Lease): void
+}
+
+const LOSS_HINT = 'To hear of the next loss, use lock.signal, the event "lost", or throwIfLost: true'
+const LOSS_HINT_WITH_THROW_IF_LOST =
+  'throwIfLost could not report this, because the call is still running, has failed with another error, or had already ' +
+  'returned. To hear of the next loss, use lock.signal or the event "lost"'
+
+const HELD = 0
+const LOST = 1
+const RELEASED = 2
+type LeaseState = typeof HELD | typeof LOST | typeof RELEASED
+
+/**
+ * A granted lock, as the rest of this package sees it. Users only get its {@link lock}.
+ *
+ * It starts as HELD, and becomes RELEASED when its holder releases it or LOST when the store reports a loss. A loss is
+ * final: releasing a lost lock leaves it LOST, and a RELEASED lock still becomes LOST if it turns out that the loss
+ * came first. HELD only means that no loss has been reported yet, which is why `isHeld` asks the store every time.
+ *
+ * One of these is created for every acquisition, so the signal and all errors are created only when somebody needs
+ * them. For the same reason, the fields that the constructor sets use `declare`, so that each is written only once.
+ */
+export abstract class Lease implements Grant {
+  declare readonly lock: Lock
+  declare readonly key: LockKey
+  declare readonly attempts: number
+  /** The TTL with which the lock was granted or last extended. */
+  declare ttl: number
+  abstract readonly id: string
+  abstract readonly permit: number
+
+  /** Runs just before `release()` begins the release. The lock may already be lost. */
+  onBeforeRelease: (() => void) | null = null
+  /** The emitter of the `FallbackLock` that has passed this lock on to its own caller, and so reports on it too. */
+  borrower: Emitter | null = null
+
+  readonly #issuer: LeaseIssuer
+  readonly #options: RareOptions
+  /** Undefined if the `release` channel had no subscriber at that time. */
+  readonly #grantedAt = channels.release.hasSubscribers ? now() : undefined
+
+  #state: LeaseState = HELD
+  #lossError: LockLostError | null = null
+  #controller: AbortController | null = null
+  /** Whether the callback of `withLock` is running. */
+  #isRunning = false
+  /** Whether user code has read the signal, or has been informed of a loss in another way. */
+  #isObserved = false
+  /** Whether `throwIfLost` can still report a loss. Null for a call without that option. */
+  #canThrowLoss: boolean | null = null
+
+  /** Settles the extension in flight. */
+  #resolveExtension: ((result: Lock | Promise<never>) => void) | null = null
+  /** Whether the lock was meant to outlive its first TTL: it is renewed, or `extend()` was called in time. */
+  #expectsExtension: boolean
+  /** The tail of the queue of `extend()` calls, which run one at a time. */
+  #lastExtension: Promise<Lock> | null = null
+
+  /** What `release()` returns, once it has been called. */
+  #releasePromise: Promise<ReleaseResult> | null = null
+
+  constructor(issuer: LeaseIssuer, request: LockRequest, ttl: number, attempts: number, fencingToken?: number) {
+    this.#issuer = issuer
+    this.#options = request.rareOptions
+    this.#expectsExtension = request.renew
+    this.key = request.key
+    this.attempts = attempts
+    this.ttl = ttl
+    this.lock = fencingToken === undefined ? new Lock(this) : new FencedLock(this, fencingToken)
+  }
+
+  // -- The store
+
+  /** Returns for how many more milliseconds the lock is certain to be held. */
+  protected abstract getValidity(): number
+  /** Processes a loss right now that would otherwise be reported on a later turn of the event loop. */
+  protected abstract poll(): void
+  /** Starts an extension, which ends with {@link finishExtension} or {@link failExtension}. */
+  protected abstract extendInStore(ttl: number): void
+  /** Never rejects. */
+  protected abstract releaseInStore(): Promise<ReleaseResult>
+  /** Like `releaseInStore`, but nobody else gets the lock until its TTL has passed since the grant. */
+  protected abstract keepInStore(): Promise<ReleaseOutcome>
+
+  // -- The state
+
+  get remaining(): number {
+    return this.#state === HELD ? this.getValidity() : 0
+  }
+
+  get isHeld(): boolean {
+    return this.remaining > 0
+  }
+
+  get hasEnded(): boolean {
+    return !this.isHeld
+  }
+
+  /** Whether the release has begun, even if the lock was lost before. */
+  get isReleased(): boolean {
+    return this.#releasePromise !== null
+  }
+
+  // -- Running a callback
+
+  /**
+   * The callback's result or error passes through unchanged, even if the release fails. The exception is
+   * `throwIfLost: true`, which rejects the result of a callback that lost its lock. It never replaces an error, so the
+   * loss of a callback that has failed becomes a warning, as it does without the option.
+   */
+  async run<T>(fn: LockCallback<T>): Promise<T> {
+    const { holdForTtl, throwIfLost } = this.#options
+
+    this.#isRunning = true
+    this.#issuer.onRunStart?.(this)
+    if (throwIfLost) this.suspendWarning()
+
+    let result: T
+    try {
+      result = rejectLazyResult(await fn(this.lock), this.#log)
+    } catch (error) {
+      if (throwIfLost) this.resumeWarning()
+      throw error
+    } finally {
+      this.#isRunning = false
+
+      // Neither promise ever rejects, so an error of the callback cannot be replaced here.
+      const outcome = await (holdForTtl ? this.#keep() : this.release())
+      if (outcome === 'expired') this.warnIfUnobserved()
+      this.#issuer.onRunEnd?.(this)
+    }
+
+    // This check comes last, because the store's reply to the release may be the first sign of a loss.
+    if (throwIfLost) await this.#rejectIfLost(result)
+    return result
+  }
+
+  discard(): Promise<unknown> {
+    return this.release()
+  }
+
+  // -- The signal
+
+  /** Unlike `lock.signal`, reading this does not count as the user watching for a loss. */
+  get signal(): AbortSignal {
+    if (this.#controller === null) {
+      this.#controller = new AbortController()
+      checkBeforeThrowing(this.#controller.signal, () => this.#abortIfLost())
+    }
+
+    this.#abortIfLost()
+    return this.#controller.signal
+  }
+
+  /** Aborts the signal to ask the holder to stop. The lock stays held, and is renewed until it is released. */
+  interrupt(reason: unknown): void {
+    if (!this.lock.signal.aborted) this.#controller?.abort(reason)
+  }
+
+  /** Brings the signal up to date, since a blocked event loop delays the store's report of a loss. */
+  #abortIfLost(): void {
+    if (this.#state === HELD && !this.isHeld) {
+      this.poll()
+      this.#lossError ??= this.#createLossError('expired', NO_VOTES)
+    }
+
+    if (this.#lossError !== null) this.#controller?.abort(this.#lossError)
+  }
+
+  // -- Extending
+
+  extend(ttl: number): Promise<Lock> {
+    try {
+      validateTtl(ttl, this.#issuer.settings.maxTtl)
+    } catch (error) {
+      return Promise.reject(error)
+    }
+
+    const start = () => this.#startExtension(ttl)
+    const promise = this.#lastExtension === null ? start() : this.#lastExtension.then(start, start)
+    const dequeue = () => {
+      if (this.#lastExtension === promise) this.#lastExtension = null
+    }
+    this.#lastExtension = promise
+    promise.then(dequeue, dequeue)
+
+    // An unhandled rejection must not end the process, because the signal reports the loss as well.
+    promise.catch(() => {})
+    return promise
+  }
+
+  /** Whether an extension is in flight. */
+  get isExtending(): boolean {
+    return this.#resolveExtension !== null
+  }
+
+  finishExtension(ttl: number): void {
+    this.ttl = ttl
+    this.#settleExtension(this.lock)
+  }
+
+  failExtension(): void {
+    this.#settleExtension(rejectWithAsyncStack(() => this.#createExtendError()))
+  }
+
+  #startExtension(ttl: number): Promise<Lock> {
+    if (this.#state !== HELD) return rejectWithAsyncStack(() => this.#createExtendError())
+
+    return new Promise((resolve) => {
+      this.#resolveExtension = resolve
+      // After a blocked event loop, the lock may have expired although no loss has been reported yet.
+      this.#expectsExtension ||= this.isHeld
+      this.extendInStore(ttl)
+    })
+  }
+
+  #settleExtension(result: Lock | Promise<never>): void {
+    const resolve = this.#resolveExtension
+    this.#resolveExtension = null
+    resolve?.(result)
+  }
+
+  #createExtendError(): LockLostError {
+    const votes = this.#lossError?.votes ?? NO_VOTES
+    const reason = this.#getExtendFailureReason()
+    return extendFailedError(this.#describeLoss(reason, votes))
+  }
+
+  /** The report of the loss may arrive before or after the failed extension. If it is missing, infer the reason. */
+  #getExtendFailureReason(): LostReason {
+    if (this.#state === RELEASED) return 'released'
+    if (this.#lossError !== null) return this.#lossError.reason
+    return this.remaining > 0 ? 'gone' : 'expired'
+  }
+
+  // -- Releasing
+
+  release(): Promise<ReleaseResult> {
+    if (this.#releasePromise !== null) return this.#releasePromise
+
+    this.onBeforeRelease?.()
+    // The lock stops counting as held now, and not only when the store replies.
+    if (this.#state === HELD) this.#state = RELEASED
+    return this.recordRelease(this.releaseInStore())
+  }
+
+  /** Makes `promise` the result of every later `release()`. */
+  protected recordRelease(promise: Promise<ReleaseResult>): Promise<ReleaseResult> {
+    this.#releasePromise = promise
+    if (channels.release.hasSubscribers) this.#traceRelease(promise)
+    return promise
+  }
+
+  /** Ends the lock for `holdForTtl`: the holder is done, but the key stays taken for the rest of the TTL. */
+  #keep(): Promise<ReleaseOutcome> {
+    if (this.#state !== HELD) return this.release()
+    this.#state = RELEASED
+
+    const promise = this.keepInStore()
+    if (channels.release.hasSubscribers) this.#traceRelease(promise)
+    this.#releasePromise = promise.then(toReleaseResult)
+    return promise
+  }
+
+  #traceRelease(promise: Promise<ReleaseOutcome>): void {
+    for (const { subject } of this.#emitters) traceRelease(subject, this, this.#grantedAt, promise)
+  }
+
+  // -- Losing
+
+  /** Marks the lock as lost, without running user code. Returns false if it was marked before. */
+  markLost(reason: LostReason, votes: readonly Vote[]): boolean {
+    if (this.#state === LOST) return false
+
+    this.#state = LOST
+    this.#lossError ??= this.#createLossError(reason, votes)
+    return true
+  }
+
+  /** Follows {@link markLost}, and runs user code: the listeners of the lock's signal and of the `lost` event. */
+  reportLoss(reason: LostReason): void {
+    const loss = { key: this.key, id: this.id, reason }
+    const emitters = this.#emitters
+    if (emitters.some((emitter) => emitter.isLossWatched)) this.markObserved()
+
+    for (const emitter of emitters) emitter.publishLoss(loss)
+    this.#controller?.abort(this.#lossError)
+    for (const emitter of emitters) emitter.emit('lost', loss)
+
+    // A withLock callback could miss the loss. After acquire(), release() reports it instead.
+    if (this.#isRunning) this.warnIfUnobserved()
+  }
+
+  get #emitters(): Emitter[] {
+    return this.borrower === null ? [this.#issuer.emitter] : [this.#issuer.emitter, this.borrower]
+  }
+
+  #createLossError(reason: LostReason, votes: readonly Vote[]): LockLostError {
+    return lostError(this.#describeLoss(reason, votes))
+  }
+
+  #describeLoss(reason: LostReason, votes: readonly Vote[]): Loss {
+    return {
+      key: this.key,
+      reason,
+      attempts: this.attempts,
+      votes,
+      messages: this.#issuer.lossMessages,
+      unrenewedTtlMs: this.#expectsExtension ? undefined : this.ttl,
+    }
+  }
+
+  /** Rejects if the lock was lost before its release, which has begun by now. The error carries `result`. */
+  async #rejectIfLost(result: unknown): Promise<void> {
+    const outcome = await this.release()
+    if (outcome !== 'expired' && this.#state !== LOST) return
+
+    const reason = this.#lossError?.reason ?? 'expired'
+    const votes = this.#lossError?.votes ?? NO_VOTES
+    this.markObserved()
+    throw lostBeforeReleaseError(this.#describeLoss(reason, votes), result)
+  }
+
+  // -- Warning of a loss that nobody has noticed
+
+  /** Warnings go to the instance that the user has called. */
+  get #log(): Emitter {
+    return this.borrower ?? this.#issuer.emitter
+  }
+
+  /** Records that the user has a way to learn of a loss, so that no warning is needed. */
+  markObserved(): void {
+    this.#isObserved = true
+  }
+
+  /** Holds the warning back for a while, because `throwIfLost` is going to reject the call instead. */
+  suspendWarning(): void {
+    this.#canThrowLoss = true
+  }
+
+  /** Undoes {@link suspendWarning} once the call can no longer be rejected, and warns of a loss in the meantime. */
+  resumeWarning(): void {
+    this.#canThrowLoss = false
+    if (this.#state === LOST) this.warnIfUnobserved()
+  }
+
+  /**
+   * Reports a loss that no result and no error will show. One warning per process is enough, because it explains how to
+   * see all further losses.
+   */
+  warnIfUnobserved(): void {
+    if (this.#isObserved) return
+    if (this.#canThrowLoss) {
+      // The error has to wait for the end of the callback, which may never come.
+      setTimeout(() => this.resumeWarning(), TIMING.lossWarningDelay).unref()
+      return
+    }
+    if (!isFirstWarning('LOST')) return
+
+    const loss = this.#createLossError(this.#lossError?.reason ?? 'expired', NO_VOTES)
+    const hint = this.#canThrowLoss === null ? LOSS_HINT : LOSS_HINT_WITH_THROW_IF_LOST
+    this.#log.warn('LOST', `${loss.message}. Some of its work may have run without it. ${hint}`)
+  }
+}
+
+/** To its holder, a lock that is kept for the rest of its TTL counts as released. */
+export function toReleaseResult(outcome: ReleaseOutcome): ReleaseResult {
+  return outcome === 'kept' ? 'released' : outcome
+}

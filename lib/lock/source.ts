@@ -1,0 +1,47 @@
+// The seam between the calls of the public API (calls/) and the places that grant locks.
+
+import type { LockRequest } from '../options/options'
+import type { CloseOptions, Lock } from '../types'
+
+/**
+ * Something that grants locks: Redis nodes, Postgres, a user's provider, or another source that chooses among these.
+ *
+ * A source only decides whether a request gets its lock. Validation, retries after a stale grant, diagnostics and
+ * failure reports happen once, in calls/, so a source can pass a request on to another without repeating any of that.
+ */
+export interface LockSource {
+  /** Whether `drain()` has been called. */
+  readonly isDraining: boolean
+
+  /**
+   * Waits for the lock as long as the request allows. Rejects with a `LockError`, or with the reason of the request's
+   * signal, even if that had aborted before the call.
+   */
+  acquire(request: LockRequest): Promise<Grant>
+
+  /** A shortcut for a single attempt. It resolves with null if others hold the lock, which saves creating an error. */
+  tryAcquire?(request: LockRequest): Promise<Grant | null>
+
+  /** Rejects waiting and future requests. Locks that are held stay held, and are still renewed. */
+  drain(): void
+
+  /** Gives the holders time to finish, and then ends their locks. It is called once, after `drain()`. */
+  close(options: CloseOptions): Promise<void>
+}
+
+/** A lock that a source has granted, before the user has it. A call either returns `lock`, runs under it or discards it. */
+export interface Grant {
+  /** What the user receives. */
+  readonly lock: Lock
+
+  /** Whether the lock is known to have ended already. */
+  readonly hasEnded: boolean
+
+  /** Runs the callback of `withLock`, ends the lock as its request says, and then settles as the callback has. */
+  run<T>(fn: LockCallback<T>): Promise<T>
+
+  /** Gives back a lock that nobody is going to use, because of the error `reason`. It never rejects. */
+  discard(reason: unknown): Promise<unknown>
+}
+
+export type LockCallback<T> = (lock: Lock) => T | PromiseLike<T>

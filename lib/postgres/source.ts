@@ -1,0 +1,261 @@
+// The source of a `PostgresLockProvider`, which grants Postgres advisory locks on the user's own pool.
+//
+// A call acquires its lock in three steps:
+//
+// 1. It takes a *local lock* on the same keys, from an engine with an in-memory node. That makes the calls of this process
+//    go to Postgres one at a time and in order. Otherwise, a thousand buyers of one item would use up the pool, only to
+//    learn that the item is locked.
+// 2. It polls Postgres until a transaction holds the advisory locks (transaction.ts).
+// 3. It takes a second in-memory lock, the *TTL lock*, which keeps time because advisory locks never expire.
+//
+// A `PostgresLease` (lease.ts) then owns all three, and is the grant that the call receives.
+
+import { createHash } from 'node:crypto'
+import type * as pg from 'pg'
+import { Client } from '../engine/client'
+import { isContention, LockContendedError, QuorumUnavailableError, RedlockClosedError } from '../errors/classes'
+import { redactErrorMessage } from '../errors/describe'
+import { formatAttempts, formatKeys } from '../errors/messages'
+import { formatVotes } from '../errors/votes'
+import { Emitter } from '../events/emitter'
+import type { LeaseIssuer } from '../lock/lease'
+import { PendingCalls } from '../lock/pending-calls'
+import type { Grant, LockSource } from '../lock/source'
+import {
+  type LockRequest,
+  MAX_TTL_MS,
+  parseOptions,
+  parseRequest,
+  type RetryPolicy,
+  type Settings,
+  sumOfDelays,
+} from '../options/options'
+import { now, setTimeout } from '../runtime/clock'
+import type * as api from '../types'
+import { LOSS_MESSAGES, PostgresLease } from './lease'
+import { type AdvisoryLocks, type BlockingWait, Transaction } from './transaction'
+
+export interface PostgresSettings extends Settings {
+  /** The address of the in-memory node for local locks and TTL locks, which is unique to this provider. */
+  readonly memoryNode: string
+  readonly pool: pg.Pool
+  readonly namespace: string
+  readonly answerTimeoutMs: number
+}
+
+interface PostgresRequest extends LockRequest {
+  readonly advisoryLocks: AdvisoryLocks
+  readonly retry: RetryPolicy
+}
+
+/** The result of the second step. */
+interface Granted {
+  readonly transaction: Transaction
+  readonly attempts: number
+}
+
+/** An error of this package, of Postgres or of the network. */
+type CodedError = Error & { code?: string }
+
+/** The name under which Postgres appears in the votes of an error. */
+export const NODE_NAME = 'postgres'
+
+/**
+ * A statement that waits for a lock ends after this time, and the next one follows at once. Without the limit there
+ * could be a deadlock: CREATE INDEX CONCURRENTLY waits for the snapshot of every running statement, and the holder of
+ * the lock may be waiting for that index.
+ */
+const MAX_BLOCKING_WAIT_MS = 10_000
+
+export class PostgresSource implements LockSource, LeaseIssuer {
+  readonly settings: PostgresSettings
+  readonly emitter: Emitter
+  readonly lossMessages = LOSS_MESSAGES
+
+  /** Grants both the local locks and the TTL locks. */
+  readonly #memory: LockSource
+  readonly #memorySettings: Settings
+  readonly #pending = new PendingCalls()
+
+  constructor(settings: PostgresSettings, emitter: Emitter) {
+    this.settings = settings
+    this.emitter = emitter
+
+    const { memoryNode, native } = settings
+    this.#memorySettings = parseOptions({
+      nodes: memoryNode,
+      maxTtl: MAX_TTL_MS,
+      maxHold: native.maxHold,
+      driftFactor: 0,
+    })
+    this.#memory = new Client(this.#memorySettings, new Emitter({ isTraced: false }))
+  }
+
+  get isDraining(): boolean {
+    return this.#memory.isDraining
+  }
+
+  acquire(lockRequest: LockRequest): Promise<Grant> {
+    if (this.isDraining) return Promise.reject(closedError(lockRequest.key))
+
+    const request = this.#toPostgresRequest(lockRequest)
+    const { ttl, renew, retry, rareOptions } = request
+    const deadline = now() + retry.wait
+
+    return this.#pending.run(request, async (signal, markGranted) => {
+      const localLock = await this.#acquireLocalLock(request, signal)
+
+      let granted: Granted | null = null
+      try {
+        granted = await this.#pollPostgres(request, deadline, signal)
+        const ttlLock = await this.#lockInMemory(localLock.id, ttl, { renew, maxHold: rareOptions.maxHold })
+        const lease = new PostgresLease(this, request, { ...granted, ttlLock, localLock })
+
+        // If the call was aborted just as the lock was granted, nobody will receive the lock.
+        if (signal.aborted) await lease.release()
+        markGranted()
+        return lease
+      } catch (error) {
+        // There is a transaction here if close() was called just as Postgres granted the lock.
+        granted?.transaction.end().catch(() => {})
+        localLock.release()
+        throw error
+      }
+    })
+  }
+
+  drain(): void {
+    this.#memory.drain()
+    this.#pending.rejectAll((_operation, key) => closedError(key))
+  }
+
+  /** Closing the in-memory engine revokes its locks, and each lease then ends its transaction. */
+  close(options: api.CloseOptions): Promise<void> {
+    return this.#memory.close(options)
+  }
+
+  #toPostgresRequest(request: LockRequest): PostgresRequest {
+    const { namespace, retry } = this.settings
+    const ids = [request.keys ?? request.key].flat().map((key) => hashKey(namespace, key))
+
+    return { ...request, advisoryLocks: { ids, shared: request.rareOptions.shared }, retry: request.retry ?? retry }
+  }
+
+  async #lockInMemory(key: api.LockKey, ttl: number, options: api.AcquireOptions): Promise<api.Lock> {
+    const { lock } = await this.#memory.acquire(parseRequest(this.#memorySettings, 'acquire', key, ttl, options))
+    return lock
+  }
+
+  /**
+   * A call keeps its local lock until its lock in Postgres ends. The local lock has the longest possible TTL instead of
+   * being renewed, so that `maxHold` does not apply to it: the call may have to wait for a long time.
+   */
+  async #acquireLocalLock({ key, advisoryLocks, retry }: PostgresRequest, signal: AbortSignal): Promise<api.Lock> {
+    const { ids, shared } = advisoryLocks
+
+    try {
+      return await this.#lockInMemory(ids, MAX_TTL_MS, { wait: retry.wait, signal, shared })
+    } catch (error) {
+      if (!isContention(error)) throw error
+      throw contendedError(key, 1, 'earlier calls of this process hold it or are waiting for it')
+    }
+  }
+
+  /**
+   * Retries with exponential backoff and jitter until Postgres grants the lock or the wait is over. Between attempts,
+   * the call holds no connection.
+   *
+   * Polling could starve an exclusive call, because a shared key may never be without holders. So once an attempt finds
+   * shared holders, the next one waits inside Postgres, which admits no new ones in the meantime.
+   */
+  async #pollPostgres(request: PostgresRequest, deadline: number, signal: AbortSignal): Promise<Granted> {
+    const { key, retry, advisoryLocks } = request
+    const { pool, answerTimeoutMs } = this.settings
+
+    let backoffMs = retry.retryDelay
+    let retriesLeft = retry.retryCount ?? Infinity
+    let sharedByOthers: string | null = null
+
+    // With a `retryCount`, the last retry makes up for the time that jitter has taken off the earlier delays.
+    const lastRetryAt = now() + sumOfDelays(retry.retryCount ?? 0, retry)
+
+    for (let attempts = 1; ; attempts += 1) {
+      let failure: CodedError | null = null
+      try {
+        const timeoutMs = Math.min(MAX_BLOCKING_WAIT_MS, Math.max(1, Math.ceil(deadline - now())))
+        const wait: BlockingWait | null = sharedByOthers === null ? null : { ids: sharedByOthers, timeoutMs, signal }
+        const result = await Transaction.begin(pool, answerTimeoutMs, advisoryLocks, wait)
+        if (result.transaction !== null) return { transaction: result.transaction, attempts }
+        sharedByOthers = result.sharedByOthers
+      } catch (error) {
+        failure = error as CodedError
+      }
+
+      const remainingMs = deadline - now()
+      const waitsInPostgres = sharedByOthers !== null && failure === null
+      if (remainingMs <= 0 || signal.aborted || (retriesLeft === 0 && !waitsInPostgres)) {
+        throw failure === null ? contendedError(key, attempts) : unavailableError(key, attempts, failure)
+      }
+      if (waitsInPostgres) continue
+
+      retriesLeft -= 1
+      let delayMs = backoffMs * (0.5 + Math.random() / 2)
+      if (retriesLeft === 0) delayMs = Math.max(delayMs, lastRetryAt - now())
+
+      await sleepUnlessAborted(Math.min(remainingMs, delayMs), signal)
+      backoffMs = Math.min(backoffMs * 2, retry.retryDelayMax)
+    }
+  }
+}
+
+function sleepUnlessAborted(ms: number, signal: AbortSignal): Promise<unknown> {
+  return new Promise((resolve) => {
+    setTimeout(resolve, ms)
+    signal.onabort = resolve
+  })
+}
+
+/**
+ * Returns the id of a key's advisory lock, as a decimal string for Postgres' signed `bigint`. It is the first 64 bits
+ * of a SHA-256 hash, and a collision does no harm beyond making two keys wait for each other. The length prefix keeps
+ * the namespace "a" with the key "bc" apart from "ab" with "c".
+ */
+function hashKey(namespace: string, key: string): string {
+  const hash = createHash('sha256').update(`${Buffer.byteLength(namespace)}:${namespace}${key}`)
+  return String(hash.digest().readBigInt64BE(0))
+}
+
+function closedError(key: api.LockKey): RedlockClosedError {
+  return new RedlockClosedError(`could not lock ${formatKeys(key)}: this PostgresLockProvider is closed`, { key })
+}
+
+function contendedError(
+  key: api.LockKey,
+  attempts: number,
+  reason = 'held by another session in Postgres',
+): LockContendedError {
+  const message = `could not lock ${formatKeys(key)}: ${reason}${formatAttempts(attempts)}`
+  return new LockContendedError(message, { key, attempts })
+}
+
+function unavailableError(key: api.LockKey, attempts: number, cause: CodedError): QuorumUnavailableError {
+  const vote: api.Vote = Object.freeze({
+    node: NODE_NAME,
+    vote: 'faulted',
+    code: getVoteCode(cause),
+    message: redactErrorMessage(cause, String(cause.message)),
+  })
+  const votes = [vote]
+
+  const problem = `Postgres is unavailable${formatAttempts(attempts)} (${formatVotes(votes)})`
+  return new QuorumUnavailableError(`could not lock ${formatKeys(key)}: ${problem}`, { key, attempts, votes, cause })
+}
+
+function getVoteCode(error: CodedError): api.VoteCode {
+  const code = String(error.code)
+
+  if (code === 'TIMEOUT' || code === 'NOT_MASTER') return code
+  if (code === '57014') return 'TIMEOUT' // the SQLSTATE `query_canceled`, as after a `statement_timeout`
+  if (code.startsWith('28')) return 'AUTH' // the SQLSTATE class "invalid authorization specification"
+  return 'CONNECT'
+}
