@@ -1,6 +1,7 @@
 // Fallbacks as a user writes them. Compiled and then run, on memory nodes and a pool that is no pool of pg.
 
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { FallbackLock, type FallbackProvider, type Lock, QuorumUnavailableError, Redlock } from 'quorlock'
 import { PostgresLockProvider, type PostgresPool } from 'quorlock/postgres'
 
@@ -22,5 +23,10 @@ const isDegraded: boolean = redlock.stats().degraded
 assert.equal(isDegraded, false)
 // @ts-expect-error no such word
 assert.throws(() => new FallbackLock(new Redlock({ nodes: 'memory' }), 'memory'), TypeError)
+// @ts-expect-error a FallbackLock cannot have a fallback of its own
+assert.throws(() => new FallbackLock(redlock, 'local'), TypeError)
+export const injected: Redlock = redlock
+export const disposable: AsyncDisposable = injected
+export const nextLoss = () => once(injected, 'lost')
 await redlock.close()
 console.log('fallback: ok')

@@ -1,0 +1,9 @@
+'use strict'
+
+const { describeProviderContract } = require('./provider-contract')
+const { connectRedlock } = require('./quorlock')
+const { useCluster } = require('../../../testbed/cluster')
+
+const cluster = useCluster(3)
+
+describeProviderContract('a Redlock', { open: async (t) => ({ locks: await connectRedlock(t, cluster.urls) }) })

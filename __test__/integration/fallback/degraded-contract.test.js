@@ -1,0 +1,15 @@
+'use strict'
+
+const { describeProviderContract } = require('../api/provider-contract')
+const { FallbackLock, Redlock } = require('../api/quorlock')
+const { getUnreachableUrls } = require('./unreachable-nodes')
+
+describeProviderContract("a FallbackLock that has fallen back to 'local'", {
+  isDegraded: true,
+  async open(t) {
+    const subject = new Redlock({ nodes: await getUnreachableUrls() })
+    const locks = new FallbackLock(subject, 'local')
+    t.after(() => locks.close({ timeout: 0 }))
+    return { locks, subject }
+  },
+})

@@ -1,0 +1,16 @@
+'use strict'
+
+const { describeProviderContract } = require('../api/provider-contract')
+const { connectRedlock, FallbackLock } = require('../api/quorlock')
+const { useCluster } = require('../../../testbed/cluster')
+
+const cluster = useCluster(3)
+
+describeProviderContract('a FallbackLock whose nodes vote', {
+  async open(t) {
+    const subject = await connectRedlock(t, cluster.urls)
+    const locks = new FallbackLock(subject, 'local')
+    t.after(() => locks.close({ timeout: 0 }))
+    return { locks, subject }
+  },
+})

@@ -1,0 +1,10 @@
+'use strict'
+
+const { describeProviderContract } = require('../api/provider-contract')
+const { openProvider, usePostgres } = require('./postgres')
+
+const server = usePostgres()
+
+describeProviderContract('a PostgresLockProvider', {
+  open: async (t) => ({ locks: openProvider(t, server.url, { answerTimeout: 20_000 }).provider }),
+})
