@@ -8,10 +8,10 @@
 // with an overload or a cast in between.
 
 import { EventEmitter } from 'node:events'
+import { MAX_MS, validateInteger, validateKnownOptions, validateObject } from '../errors/validate'
 import { validateSubscription } from '../events/emitter'
 import type { RedlockEvents } from '../events/types'
 import type { LockCallback } from '../lock/source'
-import { MAX_MS, validateInteger, validateKnownOptions, validateObject } from '../options/validate'
 import { CLAIM, DEFAULT_TTL, DRAIN, MANUAL_CLOCK, TARGET, WARN } from '../runtime/symbols'
 import type {
   AcquireOptions,

@@ -7,9 +7,9 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { isNativeError } from 'node:util/types'
 import { invalidArgValue } from '../errors/arguments'
+import { validateAbortSignal, validateCallback, validateKnownOptions, validateObject } from '../errors/validate'
 import { validateKey } from '../options/keys'
 import { parseRequest, type Settings } from '../options/options'
-import { validateAbortSignal, validateCallback, validateKnownOptions, validateObject } from '../options/validate'
 import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
 import type { AcquireOptions, BatchOptions, Lock, WithLockOptions } from '../types'
 

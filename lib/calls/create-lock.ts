@@ -5,7 +5,6 @@
 
 import { LockLostError } from '../errors/classes'
 import { alreadyAcquiredError } from '../errors/messages'
-import { parseRequest, type Settings } from '../options/options'
 import {
   MAX_MS,
   validateAbortSignal,
@@ -13,7 +12,8 @@ import {
   validateKnownOptions,
   validateObject,
   validateTtl,
-} from '../options/validate'
+} from '../errors/validate'
+import { parseRequest, type Settings } from '../options/options'
 import type { AcquireOptions, CreateLockOptions, FencedDistributedLock, Lock, LockKey } from '../types'
 
 /** A lock that has a token if its provider uses fencing. */

@@ -4,12 +4,6 @@
 
 import { isContention, isOutage, LockLostError, QuorumUnavailableError } from '../errors/classes'
 import { closedError, lostError } from '../errors/messages'
-import { NO_VOTES } from '../errors/votes'
-import type { Lease } from '../lock/lease'
-import { Lock as OwnLock } from '../lock/lock'
-import type { LockCallback } from '../lock/source'
-import { validateKey } from '../options/keys'
-import { parseRequest } from '../options/options'
 import {
   MAX_MS,
   validateAbortSignal,
@@ -18,7 +12,13 @@ import {
   validateKnownOptions,
   validateObject,
   validateTtl,
-} from '../options/validate'
+} from '../errors/validate'
+import { NO_VOTES } from '../errors/votes'
+import type { Lease } from '../lock/lease'
+import { Lock as OwnLock } from '../lock/lock'
+import type { LockCallback } from '../lock/source'
+import { validateKey } from '../options/keys'
+import { parseRequest } from '../options/options'
 import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
 import type { Clock } from '../runtime/clock'
 import type { Lock } from '../types'

@@ -5,9 +5,9 @@
 
 import { isConfirmedContention } from '../errors/classes'
 import { closedError, lostBeforeUseError } from '../errors/messages'
+import { validateCallback } from '../errors/validate'
 import type { Grant, LockCallback } from '../lock/source'
 import { DEFAULT_RARE_OPTIONS, getRetryPeriodMs, type LockRequest, parseRequest, withWait } from '../options/options'
-import { validateCallback } from '../options/validate'
 import { getAbortReason } from '../runtime/abort-listeners'
 import type { LockKey, WithLockOptions } from '../types'
 import { type CallContext, reportFailure, startTrace } from './context'

@@ -6,8 +6,8 @@
 import { createInterface } from 'node:readline/promises'
 import { type AdminNode, isErrorReply, readServerTime, send } from '../admin/connection'
 import { escapeControlChars } from '../errors/describe'
+import { validateInteger } from '../errors/validate'
 import { MAX_LIMIT } from '../options/options'
-import { validateInteger } from '../options/validate'
 import { computeHeldFor, type LockValue, parseLockValue, REVOKED_ID } from '../storage/lock-value'
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
 import {

@@ -8,12 +8,12 @@ import type * as binding from '../../src/binding/binding'
 import { rejectWithAsyncStack } from '../errors/classes'
 import { LOST_REASONS } from '../errors/lost-reasons'
 import { closedError, panicError, startupError } from '../errors/messages'
+import { SUSPICIOUS_TTL_MS } from '../errors/validate'
 import { decodeVotes } from '../errors/votes'
 import type { Emitter } from '../events/emitter'
 import type { Lease, LeaseIssuer, ReleaseOutcome } from '../lock/lease'
 import type { Grant } from '../lock/source'
 import type { LockRequest, Settings } from '../options/options'
-import { SUSPICIOUS_TTL_MS } from '../options/validate'
 import {
   type AbortSignalLike,
   type AbortSubscriber,

@@ -4,11 +4,11 @@
 
 import { type LockLostError, rejectWithAsyncStack } from '../errors/classes'
 import { extendFailedError, type Loss, type LossMessages, lostBeforeReleaseError, lostError } from '../errors/messages'
+import { validateTtl } from '../errors/validate'
 import { NO_VOTES } from '../errors/votes'
 import { channels, traceRelease } from '../events/diagnostics'
 import type { Emitter } from '../events/emitter'
 import { type LockRequest, type RareOptions, TIMING } from '../options/options'
-import { validateTtl } from '../options/validate'
 import { now, setTimeout } from '../runtime/clock'
 import { isFirstWarning } from '../runtime/warnings'
 import type { LockKey, LostReason, ReleaseResult, Vote } from '../types'

@@ -4,9 +4,9 @@
 
 import type { ModulesContainer } from '@nestjs/core'
 import { invalidArgType } from '../errors/arguments'
+import { MIN_TTL_MS, validateInteger, validateKnownOptions, validateObject } from '../errors/validate'
 import { validateKey } from '../options/keys'
 import { MAX_TTL_MS } from '../options/options'
-import { MIN_TTL_MS, validateInteger, validateKnownOptions, validateObject } from '../options/validate'
 import type { Lock } from '../types'
 import { Candidate, type CandidateContext } from './candidate'
 import { type BaseDeclaration, getOwnDeclarations, injectContainer, type ProvidedRedlock } from './discovery'

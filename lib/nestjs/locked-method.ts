@@ -5,16 +5,10 @@
 // createLockDecorator().
 
 import { invalidArgType } from '../errors/arguments'
+import { MIN_TTL_MS, validateFunction, validateInteger, validateKnownOptions, validateObject } from '../errors/validate'
 import { rejectLazyResult } from '../lock/lazy-result'
 import { validateLockKey } from '../options/keys'
 import { allowedOptions, MAX_TTL_MS, validateCallOptions } from '../options/options'
-import {
-  MIN_TTL_MS,
-  validateFunction,
-  validateInteger,
-  validateKnownOptions,
-  validateObject,
-} from '../options/validate'
 import { warnThrough } from '../runtime/warnings'
 import type { LockKey, WithLockOptions } from '../types'
 import type { LockCall } from './current-lock'

@@ -1,8 +1,8 @@
 // The decorator @OncePerTick, which lets only one process run each tick of a scheduled job. locked-method.ts claims the
 // tick and takes the lock, and schedule.ts works out which tick has called the method.
 
+import { MIN_TTL_MS, validateInteger, validateKnownOptions, validateObject } from '../errors/validate'
 import { MAX_TTL_MS } from '../options/options'
-import { MIN_TTL_MS, validateInteger, validateKnownOptions, validateObject } from '../options/validate'
 import type { LockKey } from '../types'
 import { createLockDecorator, parseDecoratorArguments } from './locked-method'
 import { type AnyArgs, isLockingEnabled, type WithLockDecorator } from './with-lock.decorator'

@@ -18,7 +18,6 @@ import {
 import { ApplicationConfig, HttpAdapterHost, ModulesContainer } from '@nestjs/core'
 import { DEFAULT_CLOSE_TIMEOUT_MS } from '../engine/close'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
-import { allowedOptions } from '../options/options'
 import {
   MAX_MS,
   validateBoolean,
@@ -26,7 +25,8 @@ import {
   validateInteger,
   validateKnownOptions,
   validateObject,
-} from '../options/validate'
+} from '../errors/validate'
+import { allowedOptions } from '../options/options'
 import { Redlock } from '../redlock'
 import { now } from '../runtime/clock'
 import { DRAIN, MANUAL_CLOCK, unwrapProxy } from '../runtime/symbols'

@@ -2,10 +2,10 @@
 // already, so that an error can name the variable that is wrong.
 
 import { type ArgError, invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
+import type { UnknownObject } from '../errors/validate'
 import { DEFAULT_PORT, MAX_PORT } from './hosts'
 import { splitUrls } from './node-urls'
 import { MAX_NODES, parseNodes } from './nodes'
-import type { UnknownObject } from './validate'
 
 /** One URL, several URLs, or the nodes from the numbered variables. */
 export type EnvNodes = string | string[] | NumberedNode[]

@@ -4,7 +4,7 @@ import { isIPv6 } from 'node:net'
 import { domainToASCII } from 'node:url'
 import type { HostConfig } from '../../src/binding/binding'
 import { invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
-import { validateInteger, validateKnownOptions, validateNonEmptyString, validateObject } from './validate'
+import { validateInteger, validateKnownOptions, validateNonEmptyString, validateObject } from '../errors/validate'
 
 export const DEFAULT_PORT = 6379
 export const MAX_PORT = 65_535

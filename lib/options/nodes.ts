@@ -10,6 +10,14 @@ import { isIP } from 'node:net'
 import { resolve } from 'node:path/posix'
 import type { HostConfig, NodeConfig, SentinelConfig } from '../../src/binding/binding'
 import { invalidArgRedacted, invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
+import {
+  isObject,
+  type UnknownObject,
+  validateInteger,
+  validateKnownOptions,
+  validateNonEmptyString,
+  validateObject,
+} from '../errors/validate'
 import type { NodeOptions, TlsOptions } from '../types'
 import {
   DEFAULT_PORT,
@@ -23,14 +31,6 @@ import {
 import { parseUrl } from './node-urls'
 import { findIoredisOption, fromClient, fromIoredisOptions, isRedisClient } from './redis-clients'
 import { parseTls } from './tls'
-import {
-  isObject,
-  type UnknownObject,
-  validateInteger,
-  validateKnownOptions,
-  validateNonEmptyString,
-  validateObject,
-} from './validate'
 
 /** Each list has one entry for each node, in the order in which the user gave the nodes. */
 export interface ParsedNodes {

@@ -6,6 +6,19 @@
 
 import type { ClientConfig, NativeClient } from '../../src/binding/binding'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
+import {
+  MAX_MS,
+  MIN_TTL_MS,
+  type UnknownObject,
+  validateAbortSignal,
+  validateBoolean,
+  validateFunction,
+  validateInteger,
+  validateKnownOptions,
+  validateNumber,
+  validateObject,
+  validateTtl,
+} from '../errors/validate'
 import type { AbortSignalLike } from '../runtime/abort-listeners'
 import { type Clock, systemClock } from '../runtime/clock'
 import { FAKE_CLUSTER } from '../runtime/symbols'
@@ -21,19 +34,6 @@ import type {
 import { validateKey, validateKeyPrefix, validateLockKey } from './keys'
 import { type CredentialProviders, type ParsedNodes, parseNodes, tagNodes } from './nodes'
 import { assertNoClientPrefix, isRedisClient } from './redis-clients'
-import {
-  MAX_MS,
-  MIN_TTL_MS,
-  type UnknownObject,
-  validateAbortSignal,
-  validateBoolean,
-  validateFunction,
-  validateInteger,
-  validateKnownOptions,
-  validateNumber,
-  validateObject,
-  validateTtl,
-} from './validate'
 
 /**
  * The validated options of an instance, with all defaults applied.

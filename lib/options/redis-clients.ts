@@ -10,10 +10,10 @@ import dns from 'node:dns'
 import { isDeepStrictEqual } from 'node:util'
 import { invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
 import { quote } from '../errors/describe'
+import { isObject, type UnknownObject, validateBoolean, validateKnownOptions, validateObject } from '../errors/validate'
 import type { NodeOptions } from '../types'
 import { parseUrl, type UrlFields } from './node-urls'
 import { ACCEPTED_TLS_OPTIONS } from './tls'
-import { isObject, type UnknownObject, validateBoolean, validateKnownOptions, validateObject } from './validate'
 
 /** The properties that we read from a client. We depend on neither library, so we cannot use their types. */
 interface ForeignClient {

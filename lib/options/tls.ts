@@ -10,9 +10,15 @@ import { delimiter, join } from 'node:path'
 import type { TlsConfig } from '../../src/binding/binding'
 import { argError, invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
 import { describeType } from '../errors/describe'
+import {
+  isObject,
+  validateBoolean,
+  validateFunction,
+  validateKnownOptions,
+  validateNonEmptyString,
+} from '../errors/validate'
 import type { TlsOptions } from '../types'
 import { normalizeHostName } from './hosts'
-import { isObject, validateBoolean, validateFunction, validateKnownOptions, validateNonEmptyString } from './validate'
 
 /** The options of `tls.connect` that quorlock supports. */
 const TLS_OPTIONS: readonly (keyof TlsOptions)[] = [

@@ -2,9 +2,9 @@
 // validates the arguments and documents the API, while `FakeCluster` does the work.
 
 import { invalidArgRedacted, invalidArgType } from '../errors/arguments'
+import { MAX_MS, validateInteger, validateObject } from '../errors/validate'
 import { validateKey } from '../options/keys'
 import { MAX_NODES } from '../options/nodes'
-import { MAX_MS, validateInteger, validateObject } from '../options/validate'
 import { Redlock } from '../redlock'
 import { FAKE_CLUSTER } from '../runtime/symbols'
 import type { CloseOptions, RedlockOptions } from '../types'

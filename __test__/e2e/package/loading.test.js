@@ -44,8 +44,8 @@ for (const [entry, folders] of Object.entries({
     ...inDist('admin calls engine errors events fallback lock options runtime storage'),
     'native',
   ],
-  'quorlock/metrics': inDist('errors metrics options runtime'),
-  'quorlock/nestjs/metrics': inDist('errors metrics nestjs nestjs/metrics options runtime'),
+  'quorlock/metrics': inDist('errors metrics runtime'),
+  'quorlock/nestjs/metrics': inDist('errors metrics nestjs nestjs/metrics runtime'),
   'quorlock/postgres': inDist('calls engine errors events lock options postgres runtime storage'),
 })) {
   test(`requiring ${entry} loads no other package, and only the parts of quorlock that it needs`, () => {

@@ -3,6 +3,7 @@
 
 import type { FactoryProvider, OnApplicationShutdown, OnModuleInit } from '@nestjs/common'
 import { invalidArgType } from '../../errors/arguments'
+import { validateKnownOptions, validateObject } from '../../errors/validate'
 import { observeWithOpenTelemetry } from '../../metrics/otel'
 import { observeWithProm } from '../../metrics/prom'
 import type {
@@ -13,7 +14,6 @@ import type {
   PromRegistry,
   WaitTracer,
 } from '../../metrics/types'
-import { validateKnownOptions, validateObject } from '../../options/validate'
 import type { Redlock } from '../../redlock'
 import { DEFAULT_NAME, getRedlockToken } from '../tokens'
 

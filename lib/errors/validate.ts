@@ -1,12 +1,12 @@
-// Validators for single arguments. Each one throws an error from errors/arguments.ts if the value is invalid, and
+// Validators for single arguments. Each one throws an error from arguments.ts if the value is invalid, and
 // otherwise returns the value with a narrower type or asserts that type. Callers apply their defaults first, because
 // `undefined` is never valid here.
 //
 // No error may show an address, a password or a certificate. That is why an error about a wrong type never quotes a
 // string: the user may have passed a URL where an object was expected.
 
-import { type ArgError, argError, invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
-import { describeType, quote } from '../errors/describe'
+import { type ArgError, argError, invalidArgType, invalidArgValue, outOfRange } from './arguments'
+import { describeType, quote } from './describe'
 
 /** The addon takes durations and counts as 32-bit integers. 2^31 - 1 ms is 24.8 days. */
 export const MAX_MS = 2_147_483_647
