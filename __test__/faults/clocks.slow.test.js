@@ -138,7 +138,7 @@ describe('the clocks of several nodes are wrong', { concurrency: true, skip }, (
   for (const fencing of [false, true]) {
     const how = fencing ? 'with fencing tokens' : 'without fencing tokens'
 
-    test(`a dead holder's lock lasts longer when two nodes' clocks are a minute behind, and the error reports the remaining time, ${how}`, async (t) => {
+    test(`a call reports the longer remaining time of a dead holder's lock after two nodes' clocks jump back a minute, ${how}`, async (t) => {
       const { cluster, clocks, other, key } = await setUp(t, { fencing, maxTtl: 5000 })
       await lockByHand(cluster.servers, key, 2000)
       for (const clock of clocks.slice(1)) clock.step(-MINUTE)
@@ -181,7 +181,7 @@ describe('the clocks of several nodes are wrong', { concurrency: true, skip }, (
   })
 })
 
-test("the next fencing token is larger even if the last holder's clock was ahead and one node has lost the last token", async (t) => {
+test('fencing tokens keep growing when the previous token came from a clock that was ahead and one node has lost its data', async (t) => {
   const cluster = await startCluster(t)
   const redlock = await connectAllNodes(t, cluster.urls, { fencing: true })
   const [forgetful, other, busy] = cluster.servers

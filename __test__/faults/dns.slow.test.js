@@ -257,7 +257,7 @@ describe('nodes that are given by host name', { concurrency: true, skip }, () =>
       assert.ok(resolver.lost.size > 0, 'the process has asked meanwhile')
     })
 
-    test('the client rarely looks up a dead node that the quorum does not need, but finds its new address once it does', async (t) => {
+    test('the client rarely repeats the DNS lookup of a dead node, but finds its new address once the quorum depends on that node', async (t) => {
       const { resolver, servers, urls } = await startClusterWithDns(t)
       const client = new ProcessWithDns(t, urls, [], [RESOLVER])
       await client.ask('cycle')

@@ -118,7 +118,7 @@ describe('two of three nodes do not answer', { concurrency: true }, () => {
   })
 })
 
-test("a call fails at once if the only node has been down for longer than the call's wait, while a call with a longer wait succeeds later", async (t) => {
+test('a call fails at once if the only node has already been down for longer than its wait option, but otherwise waits for the node', async (t) => {
   const server = await startServer(t)
   const redlock = await connectAllNodes(t, server.url)
   await server.kill()

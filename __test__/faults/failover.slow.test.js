@@ -279,7 +279,7 @@ describe('locking behind Redis Sentinel', LIMITED_CONCURRENCY, () => {
     }
   })
 
-  test('a tls.servername that all certificates share, as the TLS error advises, keeps working after a Sentinel failover', {
+  test("locking survives a Sentinel failover when tls.servername is a name that every server's certificate contains", {
     skip: skipTls,
   }, async (t) => {
     const files = makeCertificates()
@@ -300,7 +300,7 @@ describe('locking behind Redis Sentinel', LIMITED_CONCURRENCY, () => {
     await failOver(redlock, servers, primary, async (lock, key) => (await replica.getLockId(key)) === lock.id)
   })
 
-  test('the client supports separate credentials for Sentinels and a natMap, and explains each wrong Sentinel setting', async (t) => {
+  test('the client connects through Sentinels with their own password and a natMap, and its errors explain wrong Sentinel settings', async (t) => {
     const aclfile = 'user default on >s3cret ~* &* +@all\nuser app on >app-s3cret ~* &* +@all\n'
     const options = { password: 's3cret', aclfile, args: ['--masterauth', 's3cret'] }
     const config = `requirepass watch\nsentinel auth-pass ${GROUP} s3cret\nsentinel sentinel-pass watch`

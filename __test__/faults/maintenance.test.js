@@ -81,7 +81,7 @@ describe('locking while servers are restarted for maintenance', { concurrency: t
       await waitForStates(redlock, ...states)
     }
 
-    test('running and new processes keep locking during a rolling restart, and the leader stays the leader', async (t) => {
+    test('a rolling restart neither stops running and new processes from locking nor interrupts runAsLeader()', async (t) => {
       const { cluster } = await startOldServers(t)
       const redlock = await connectAllNodes(t, cluster.urls, OPTIONS)
       const key = uniqueKey()
@@ -189,7 +189,7 @@ describe('locking while servers are restarted for maintenance', { concurrency: t
     })
 
     // The guarantees name this exception.
-    test('after both servers that stored a lock restart empty, only a process with a shorter TTL can become a second holder', async (t) => {
+    test('after both servers that stored a lock restart empty, another process is refused that lock with the same TTL but gets it with a shorter one', async (t) => {
       const { cluster } = await startOldServers(t)
       const lock = await holdOnBareQuorum(t, cluster, (holder) => holder.acquire(uniqueKey(), LONG_TTL, PATIENTLY))
       const { rival } = await restartUnder(t, cluster, [1, 2])
@@ -208,7 +208,7 @@ describe('locking while servers are restarted for maintenance', { concurrency: t
       ['seconds', 12_000],
       ['hours', HOUR],
     ]) {
-      test(`old and new processes can lock when the oldest of three servers that were started ${pace} apart is down`, async (t) => {
+      test(`running and new processes can still lock when three servers were started ${pace} apart and the first of them dies`, async (t) => {
         const { cluster } = await startServersWithUptimes(t, [2 * gap, gap, 0])
         const proxies = await startProxies(t, cluster)
         proxies[2].toClient.delay(30) // The youngest server is the last to connect.
@@ -233,7 +233,7 @@ describe('locking while servers are restarted for maintenance', { concurrency: t
       await waitForStates(script, 'quarantined', 'up', 'up')
     })
 
-    test('a new process does not mistake an earlier server restart for a change of the node list', async (t) => {
+    test('a server restart before a process starts does not make its stats().otherNodes report a different node list', async (t) => {
       const { cluster, clocks } = await startOldServers(t)
       const earlier = await connectAllNodes(t, cluster.urls, { maxTtl: 5000 })
       await lockFreeKey(earlier)
@@ -249,7 +249,7 @@ describe('locking while servers are restarted for maintenance', { concurrency: t
       await later.withLock(key, 5000, () => {}, PATIENTLY)
     })
 
-    test('a restarted server stays quarantined for one key prefix although a client with a new prefix has used it', async (t) => {
+    test('a restarted server stays barred from voting for an existing keyPrefix even after a client with a new keyPrefix has locked on it', async (t) => {
       const { cluster } = await startOldServers(t)
       const orders = { keyPrefix: 'orders:' }
       const lock = await holdOnBareQuorum(t, cluster, (holder) => holder.acquire('order', LONG_TTL, PATIENTLY), orders)

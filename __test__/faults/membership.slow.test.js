@@ -74,7 +74,7 @@ describe('a rolling deployment changes the nodes', { concurrency: true }, () => 
     })
   }
 
-  test('a key that holds a list is still reported as other data while processes use different node lists', async (t) => {
+  test('locking a key that holds a Redis list fails with error.foreign set, even while clients are configured with different nodes', async (t) => {
     const cluster = await startCluster(t, 3)
     await connectRedlock(t, cluster.urls.slice(0, 1))
     const redlock = await connectRedlock(t, cluster.urls, GENEROUS_TIMEOUT)
@@ -94,7 +94,7 @@ describe('a rolling deployment changes the nodes', { concurrency: true }, () => 
   })
 })
 
-test('a lock kept by holdForTtl is not granted again after two nodes restart while no process is running', {
+test('a lock that holdForTtl left in Redis is not granted to a new process after two nodes restart while no client is connected', {
   skip: getClockSkipReason(),
 }, async (t) => {
   const { cluster, clocks } = await startServersWithClocks(t)

@@ -35,7 +35,7 @@ describeNetworkFault('the connection is half open', ({ proxy }) => proxy.halfOpe
 describeNetworkFault('replies are held back', ({ proxy }) => proxy.toClient.hold())
 
 describe('the network is slow', { concurrency: true }, () => {
-  test("a network that delivers one byte at a time marks no node as down, and the delay is deducted from the lock's remaining time", async (t) => {
+  test('locking works on a network that delivers one byte at a time, and lock.remaining accounts for the delay', async (t) => {
     const { redlock, nodes, changes } = await setUp(t, { options: { nodeTimeout: 5000 } })
     for (const { proxy } of nodes) {
       proxy.toServer.slice(1)

@@ -76,7 +76,7 @@ describe('an ACL restricts the client to one key prefix', { concurrency: true },
 })
 
 describe('instances with different key prefixes share a connection', () => {
-  test('each key prefix stays subscribed to its channel, across reconnects, until its last instance closes', async (t) => {
+  test("the client stays subscribed to a key prefix's pub/sub channel, across reconnects, until the last instance with that prefix closes", async (t) => {
     const server = await startServer(t)
     const prefixes = async () => (await channelsOf(server)).map((channel) => channel.split(':quorlock:')[0]).sort()
     const waitForSubscriptions = (...wanted) => waitFor(async () => String(await prefixes()) === String(wanted))

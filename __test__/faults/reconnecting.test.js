@@ -76,7 +76,7 @@ describe('attempts to connect hang', { concurrency: true }, () => {
     await waitUntilRestored(server, lock)
   })
 
-  test('a lock holder starts at most four connection attempts a second while they hang, and closes the surplus ones', async (t) => {
+  test('a lock holder whose connection attempts hang starts at most four a second and keeps at most five open', async (t) => {
     const context = await setUp(t)
     const { proxy, redlock } = context
     await redlock.acquire(uniqueKey(), TTL)

@@ -14,7 +14,7 @@ const waitForState = (redlock, node, state) =>
   waitFor(() => stateOf(redlock, node) === state, { what: `node ${node} is ${state}` })
 
 for (const fencing of [false, true]) {
-  test(`a node that was out of memory is marked as up again without any lock call, and keeps no probe keys, ${fencing ? 'with' : 'without'} fencing tokens`, async (t) => {
+  test(`the client notices by itself that a node is no longer out of memory, and its probe keys expire, ${fencing ? 'with' : 'without'} fencing tokens`, async (t) => {
     const cluster = await startCluster(t, 1)
     const [server] = cluster.servers
     const redlock = await connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, fencing })
@@ -49,7 +49,7 @@ test('a node that is out of memory is not flooded with retries, and receives all
   for (const key of keys) await waitUntilOnAllNodes(cluster, key)
 })
 
-test('the client repeats recent releases on a server that restarts from a snapshot, but not on one that restarts empty', async (t) => {
+test('the client resends its recent releases to a restarted server only if that server has loaded a snapshot', async (t) => {
   const cluster = await startCluster(t, 1)
   const [server] = cluster.servers
   const redlock = await connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, fencing: false })

@@ -66,7 +66,7 @@ describe('a renewed lock stays held', { concurrency: true }, () => {
   })
 })
 
-test('a release is not reported as a lost lock when it is resent because another release in its pipeline failed', async (t) => {
+test("release() returns 'released' even if it has to be resent because another release in the same pipeline failed", async (t) => {
   const aclfile = 'user default on nopass ~* &* +@all\nuser app on >secret ~a* ~b ~:quorlock:* &* +@all\n'
   const { urls } = await startCluster(t, 1, { aclfile })
   const redlock = await connectRedlock(t, [{ url: urls[0], username: 'app', password: 'secret' }], {

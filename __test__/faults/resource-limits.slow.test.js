@@ -20,7 +20,7 @@ const SCRIPT = path.join(__dirname, 'fixtures/resource-limits.js')
 describe('a process makes thousands of calls at once', () => {
   const cluster = useCluster(3)
 
-  test('1,000 calls that wait for one key send no more requests than a single waiter may, and then run one at a time', async (t) => {
+  test('1,000 calls that wait for one key poll Redis no more often than a single call is allowed to, and then run one at a time', async (t) => {
     const holding = await connectRedlock(t, cluster.urls)
     const redlock = await connectRedlock(t, cluster.urls, AS_OTHER_PROCESS)
     const key = uniqueKey()
@@ -53,7 +53,7 @@ describe('a process makes thousands of calls at once', () => {
     await waitUntilFree(cluster, key)
   })
 
-  test('50,000 concurrent calls all get a shared lock on one key, and the process does not lose its other lock', async (t) => {
+  test('a process can serve 50,000 concurrent calls for one shared lock without losing an unrelated lock that it holds', async (t) => {
     const MANY = 50_000
     const redlock = await connectRedlock(t, cluster.urls, { ...GENEROUS_TIMEOUT, wait: 300_000 })
     const other = await redlock.acquire(uniqueKey(), 10_000, { renew: true })
@@ -68,7 +68,7 @@ describe('a process makes thousands of calls at once', () => {
     await waitUntilFree(cluster, key)
   })
 
-  test('50,000 concurrent calls for different keys all get their locks, and a call with a shorter wait need not queue behind them', async (t) => {
+  test('a call with a shorter wait overtakes a backlog of 50,000 calls for different keys, and all of them get their locks', async (t) => {
     const MANY = 50_000
     const redlock = await connectRedlock(t, cluster.urls, { nodeTimeout: 1000, wait: 60_000 })
     const downs = []

@@ -89,7 +89,7 @@ describe('three processes take one lock in turn', { concurrency: 2 }, () => {
   }
 })
 
-test('two of three votes are still enough for a lock after each step of a rolling restart', async (t) => {
+test('after each step of a rolling restart, every process can acquire a key that is free on only two of three servers', async (t) => {
   const { servers, urls } = await startCluster(t)
   const options = { nodes: urls, maxTtl: MAX_TTL, defaultTtl: MAX_TTL }
   const processes = ['one', 'two', 'three'].map((name) => startProcess(t, name, options))

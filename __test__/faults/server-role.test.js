@@ -34,7 +34,7 @@ describe('servers that may not vote', { concurrency: true }, () => {
     ['three addresses', ({ url, port, socket }) => [url, `redis://localhost:${port}`, `unix://${socket}`]],
     ['two databases', ({ url }) => [`${url}/0`, `${url}/1`]],
   ]) {
-    test(`${what} of the same server count as one vote, and the others are reported as DUPLICATE`, async (t) => {
+    test(`${what} of the same server get only one vote between them, and each extra entry is reported as DUPLICATE`, async (t) => {
       const urls = urlsOf(await startServer(t))
       const { error } = await measureCall(() => createRedlock(t, urls).acquire(uniqueKey(), 5000, { wait: 0 }))
       assert.equal(error?.code, 'ERR_QUORUM_UNAVAILABLE')

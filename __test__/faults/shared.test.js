@@ -58,7 +58,7 @@ test('a reader that is queued behind a writer gets the shared lock when the writ
   assert.equal(first.isHeld, true)
 })
 
-test('a nested shared lock that is blocked by a waiting writer fails with an error saying that this process is a holder', async (t) => {
+test('when a waiting writer blocks a nested shared lock, the error says that this process already holds the lock', async (t) => {
   const [redlock, other] = await connectTwoInstances(t)
   const key = uniqueKey()
   let between

@@ -19,7 +19,7 @@ test('calls for a free key report an unavailable quorum, not contention, when th
   assert.deepEqual(await codesOf(redlock, uniqueKey()), Array(3).fill('ERR_QUORUM_UNAVAILABLE'))
 })
 
-test('calls for a key that this process holds report contention, and do not use the fallback, when the server hangs', async (t) => {
+test('while the server hangs, calls for a key that this process holds fail with ERR_LOCK_CONTENDED instead of getting a local fallback lock', async (t) => {
   const server = await startServer(t)
   const redlock = await connectRedlock(t, server.url, { nodeTimeout: 5000, fallback: 'local' })
   const { key } = await redlock.acquire(uniqueKey(), 60_000)

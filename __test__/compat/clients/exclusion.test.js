@@ -86,7 +86,7 @@ describe('quorlock and another library', { concurrency: true }, () => {
     Go: 'q83vEjRWeJCrze8SNFZ4kA==',
     Python: '8f14e45fceea11efa0d40242ac120002',
   })) {
-    test(`quorlock and a lock taken with SET NX PX, in the format of a client for ${language}, exclude each other`, async (t) => {
+    test(`quorlock and a client for ${language} respect each other's locks when that client is simulated with SET NX PX`, async (t) => {
       const redlock = await connectAllNodes(t, cluster.urls)
       const key = uniqueKey()
       const take = () => cluster.all('SET', key, value, 'NX', 'PX', TTL)

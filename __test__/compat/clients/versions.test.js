@@ -45,7 +45,7 @@ describe('a process of another version', { concurrency: true }, () => {
     assert.equal((await redlock.acquire(key, 5000, { limit: 2, wait: 60_000 })).permit, 1)
   })
 
-  test('quorlock refuses to lock while a newer, incompatible version has marked the Redis servers as in use', async (t) => {
+  test('quorlock refuses to lock on Redis servers that a newer, incompatible quorlock version is using', async (t) => {
     const keyPrefix = `${uniqueKey()}:`
     // A later version may also add to the record.
     const record = ['later/2', 7, '3/2/60000/0123abcd/0123abcd/more', 7, '3/2/60000/0123abcd/0123abcd/trusted/more', 7]

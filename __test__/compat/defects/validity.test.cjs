@@ -50,7 +50,7 @@ describe('slow nodes', { concurrency: true }, () => {
     await waitFor(async () => (await cluster.countHolding(key)) === 0)
   })
 
-  test('redlock 5 subtracts the time spent waiting from the ttl, so a new lock can already be expired', async (t) => {
+  test('redlock 5 returns an already expired lock when the wait for it was longer than the ttl', async (t) => {
     const key = uniqueKey()
     const { Redlock } = peers.redlock5
     const redlock = new Redlock(await connectIoredis(t, cluster.urls), { retryCount: 30, retryDelay: 50 })
@@ -70,7 +70,7 @@ describe('slow nodes', { concurrency: true }, () => {
     assert.equal(lock.isHeld, true)
   })
 
-  test('redis-semaphore reports success even though the lock has already expired on two of three servers', async (t) => {
+  test('redis-semaphore returns a lock that has already expired on two of three servers when one server is slow', async (t) => {
     const { urls, slowDown } = await startSlowableNodes(t, 1500, 1)
     const key = uniqueKey()
     const { RedlockMutex } = peers.semaphore.api

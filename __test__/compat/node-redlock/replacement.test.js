@@ -94,7 +94,7 @@ test('Redlock objects that are created with the same client share one quorlock i
   assert.equal(used.size, 1)
 })
 
-test('quorlock-redlock requires a hash tag in keyPrefix on a Redis Cluster, and then excludes redlock 5', async (t) => {
+test("on a Redis Cluster, quorlock-redlock and redlock 5 respect each other's locks once keyPrefix has the required hash tag", async (t) => {
   const server = await RedisServer.start({ args: ['--cluster-enabled', 'yes', '--cluster-announce-ip', '127.0.0.1'] })
   t.after(() => server.stop())
   await server.command('CLUSTER', 'ADDSLOTS', ...Array(16_384).keys())
@@ -134,7 +134,7 @@ test('acquire() with an invalid duration rejects and also emits the error as a p
   assert.equal(await warned, error)
 })
 
-test('constructing a Lock from the value of an existing lock throws an error', async (t) => {
+test('new Redlock.Lock() throws when it is called to rebuild a lock from its random value', async (t) => {
   const redlock = new Redlock(await connectIoredis(t, cluster.urls))
   assert.throws(() => new Redlock.Lock(redlock, ['key'], 'f'.repeat(32), [], Date.now() + TTL), /by its value/)
 })

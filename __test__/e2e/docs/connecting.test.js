@@ -37,7 +37,7 @@ before(async () => {
 })
 after(() => certificates?.remove())
 
-test('every sample of the connection guide that is marked tested-by has a test in this file', () => {
+test('this file has a test for every sample that the connection guide marks with a "tested-by" comment', () => {
   const source = fs.readFileSync(__filename, 'utf8')
   assert.deepEqual(
     samples.map(({ name }) => name).filter((name) => !source.includes(`'${name}'`)),
@@ -106,8 +106,9 @@ test('the documented Redis Cluster samples lock on the server that owns the hash
   const others = primaries.filter((server) => server !== owner)
   const locksOnOwner = ({ redlock }) => assertLocksOn(owner, redlock, '{locks}:')
 
-  await t.test("the Redis Cluster sample finds the slot's owner when only other servers are configured", () =>
-    runSample('cluster.ts', { 'cluster-1:6379': others[0], 'cluster-2:6379': others[1] }, locksOnOwner),
+  await t.test(
+    'the Redis Cluster sample locks on the server that owns the hash slot, even if that server is not in its configuration',
+    () => runSample('cluster.ts', { 'cluster-1:6379': others[0], 'cluster-2:6379': others[1] }, locksOnOwner),
   )
 
   await t.test('the natMap sample reaches a Redis Cluster through a gateway', async (t) => {

@@ -51,7 +51,7 @@ describe('the crontab script of the guide on scheduled jobs', { skip: process.pl
     assert.deepEqual({ code, stdout }, { code: 4, stdout: 'clean\n' })
   })
 
-  test('the program that the documented crontab script runs ends if the script is killed', async (t) => {
+  test('killing the documented crontab script with SIGKILL also ends the program that it started', async (t) => {
     const child = start(t, IGNORES_SIGTERM)
     await waitFor(() => child.stdout.includes('started'))
 

@@ -133,7 +133,7 @@ let first
 const repeated = (count, text) => Array(count).fill(text)
 
 for (const [name, options] of Object.entries(answers)) {
-  test(`the README's quick start sells three books to three of five buyers in a project from "nest new" with ${name}`, async (t) => {
+  test(`the README's quick start accepts only three of five orders for three books in a "nest new" project with ${name}`, async (t) => {
     const made = await makeApplication(options)
     first ??= made
     await addSample(made, replaced(code, NODES, JSON.stringify(cluster.urls[0])))
@@ -142,7 +142,7 @@ for (const [name, options] of Object.entries(answers)) {
   })
 }
 
-test("the README's quick start sells five of its three books when @WithLock is removed", async (t) => {
+test("without @WithLock, the README's quick start oversells by accepting five orders for three books", async (t) => {
   const made = await (first ?? makeApplication([]))
   const unlocked = replaced(code, code.match(/^ *@WithLock.*\n/m)[0], '')
   // On a busy machine, the orders can arrive far apart. So the warehouse, instead of sleeping, waits for all five.

@@ -22,7 +22,7 @@ function commandOf(pattern) {
   return found[1].replaceAll("'", '').split(' ')
 }
 
-test('a server that enables appendonly as the production guide describes keeps its data through the next restart', async (t) => {
+test('a server keeps its data through a restart after appendonly is enabled as the production guide describes', async (t) => {
   assert.match(
     readPage('production.md'),
     /set `maxmemory-policy noeviction` and `appendonly yes` with `CONFIG SET`, then in its configuration/,

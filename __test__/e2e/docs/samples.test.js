@@ -75,7 +75,7 @@ test('every code excerpt in the documentation matches the file that it quotes', 
   )
 })
 
-test('every test that a "tested-by" comment names really reads that documentation page', () => {
+test('when a documentation page names a test file in a "tested-by" comment, that file refers to the page', () => {
   const isRead = ({ page, argument }) => argument.endsWith('.test.js') && readWithoutComments(argument).includes(page)
   assert.deepEqual(
     withDirective('tested-by')

@@ -55,13 +55,13 @@ describe('the flash sale demo', { concurrency: true }, () => {
     assert.match(stderr, /A process of the demo ended with 7/)
   })
 
-  test('the flash sale demo does not claim that the sale without the lock oversold when it did not', async () => {
+  test('the flash sale demo says that nothing was oversold when its run without the lock happens not to oversell', async () => {
     const { code, stdout } = await runDemo('none', '--memory --buyers 1')
     assert.equal(code, 0)
     assert.match(stdout, /Without it 1 were: nothing was oversold this time\./)
   })
 
-  test('the flash sale demo kills its Redis node before the last item is sold, however long the kill takes', async () => {
+  test('the flash sale demo still has items left when its Redis node dies, even if killing the node is slow', async () => {
     const { code, stdout, stderr } = await runDemo('slow kill', '--buyers 200 --items 10 --processes 2')
     assert.equal(code, 0, stderr)
     assert.match(stdout, /Redis node 2 of 3 killed, with [1-9]\d* items left/)

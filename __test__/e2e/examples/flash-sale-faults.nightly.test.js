@@ -29,7 +29,7 @@ async function breakForAWhile(machine) {
 
 describe('under random kills and freezes, paid orders and stock add up for every size', { concurrency: true }, () => {
   for (const BATCH_ORDERS of ['true', 'false']) {
-    test(`the flash sale's paid orders and stock add up under random kills and freezes, with BATCH_ORDERS=${BATCH_ORDERS}`, async (t) => {
+    test(`the flash sale's paid orders plus remaining stock equal the delivered stock despite random kills and freezes, with BATCH_ORDERS=${BATCH_ORDERS}`, async (t) => {
       const { startShop } = await load('flash-sale/warehouse/start.mjs')
       const { Journal } = await load('shared/journal.mjs')
       const options = { processes: 3, workMs: 300, env: { NODE_ENV: 'production', BATCH_ORDERS } }

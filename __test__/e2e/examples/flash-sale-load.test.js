@@ -82,7 +82,7 @@ for (const [fault, plant, ...failing] of [
   })
 }
 
-test("the flash sale's load test fails every check and exits with code 1 against a shop with every bug planted", async (t) => {
+test("the flash sale's load test reports every check as failed and exits with code 1 when the shop is deliberately broken", async (t) => {
   const { runLoad } = await load('flash-sale/run/load.mjs')
   const log = t.mock.method(console, 'log', () => {})
   t.mock.method(console, 'error', () => {})

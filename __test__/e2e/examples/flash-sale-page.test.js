@@ -54,7 +54,7 @@ test("the flash sale's web page reports the true state of a running sale", async
   const EXACT = /^Exactly 100 shirts sold, to 100 people\. The other 400 paid nothing\./
 
   await t.test(
-    "the flash sale's page says that the sale is waiting for a frozen warehouse, and later that exactly the stock was sold",
+    "the flash sale's page reports a frozen warehouse, and shows a correct sell-out once the warehouse resumes",
     async () => {
       await press('change', { name: 'Warehouse', state: 'frozen' })
       await press('buy', { buyers: 500 })

@@ -171,7 +171,7 @@ for (const { orderPath, env, items } of [
     }
   })
 
-  test(`the flash sale gives a buyer no wrong answer when another lock holder deletes or recreates the order (using ${orderPath})`, async (t) => {
+  test(`the flash sale answers STALE_TOKEN if another lock holder deletes a new order, and SOLD_OUT if it recreates a sold-out one (using ${orderPath})`, async (t) => {
     const { client, sql } = await openShop(t, { items: 1, env })
     const interfere = (when, statement) =>
       sql(`
@@ -186,7 +186,7 @@ for (const { orderPath, env, items } of [
     assert.equal(await buyInsistently(client, 'ben', 'L'), 'SOLD_OUT')
   })
 
-  test(`the flash sale reserves nothing for a repeated order, and its test-decrement endpoint places real orders (using ${orderPath})`, async (t) => {
+  test(`the flash sale takes stock once per order, whether the order is sent twice or placed by the test-decrement endpoint (using ${orderPath})`, async (t) => {
     const { client, sql } = await openShop(t, { items: 6, env })
     const buy = (changes) =>
       client.post(
@@ -227,7 +227,7 @@ for (const { orderPath, env, items } of [
   })
 }
 
-test('the flash sale logs a failed charge and retries it, even for an order that was created an hour before its reservation', async (t) => {
+test('the flash sale logs a failed charge and retries it, even if the order is already an hour old', async (t) => {
   const { applications, client, sql } = await openShop(t, { items: 1 })
   await sql(`
     ALTER TABLE orders ALTER created_at SET DEFAULT now() - interval '1 hour';

@@ -58,13 +58,13 @@ test("the game's load test detects a planted violation of each of its rules", as
   }
   const found = await play(game)
 
-  await t.test("the game's load test keeps playing turns while a node is down, even if the kill comes late", () => {
+  await t.test("the game's load test plays turns while a Redis node is down, even if killing the node is slow", () => {
     assert.ok(turns.atLaunch > turns.atKill)
   })
 
   for (const patience of [1, 20]) {
     await t.test(
-      `every check of the game's load test fails against a broken game, with --patience ${patience}`,
+      `the game's load test reports every check as failed for a broken game when its time limits are multiplied by ${patience}`,
       (t) => {
         const log = t.mock.method(console, 'log', () => {})
         assert.equal(report(found, { patience }), 1)

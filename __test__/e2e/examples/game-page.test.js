@@ -88,7 +88,7 @@ describe("the game's page", () => {
     await waitForRed('battle', /players are in a battle for ten|share a place/)
   })
 
-  test("the game's page reports a failed withdrawal request as an error, and not as a refusal", async () => {
+  test("the game's page reports a database failure during a withdrawal as an HTTP 500, not as a refused withdrawal", async () => {
     await sql('ALTER TABLE withdrawals RENAME officer_id TO planted')
     const response = await press('withdraw')
     await sql('ALTER TABLE withdrawals RENAME planted TO officer_id')

@@ -9,7 +9,7 @@ const PAYING = `
   SELECT application_name AS name FROM pg_stat_activity
   WHERE cardinality(pg_blocking_pids(pid)) > 0 AND query LIKE '%INSERT INTO rewards%'`
 
-test('the game seats ten of thirty players and rewards each once, even if a process dies while it pays them', async (t) => {
+test('the game admits ten of thirty players to a battle and rewards each once, even if a process dies during the payout', async (t) => {
   const { startService } = await load('shared/service.mjs')
   const game = await open(t, 'game', (main) => startService({ main, processes: 2 }))
   const { applications, blocker, client, sql } = game

@@ -36,7 +36,7 @@ async function openWarehouse(t, WORK_MS) {
   }
 }
 
-test('the example warehouse forgets a cancelled booking, and takes stock again if the booking is repeated', async (t) => {
+test('the example warehouse treats a booking that is repeated after its cancellation as a new booking', async (t) => {
   const { book, readStock } = await openWarehouse(t, 1)
   assert.deepEqual((await book({ anna: 1 }, 2)).body, { anna: 0 })
   assert.deepEqual((await book({ anna: 0 }, 3)).body, {})

@@ -64,7 +64,7 @@ for (const subpath of Object.keys(require('../../../package.json').exports).filt
 )) {
   const entry = path.posix.join('quorlock', subpath)
 
-  test(`${entry} has the same exports for import and require, which a spy can replace, and no default export`, () => {
+  test(`${entry} gives import and require the same named exports, and they are writable so that tests can mock them`, () => {
     const { imported, required, isEsModule, readOnly } = run(
       'cjs',
       `const required = require('${entry}')

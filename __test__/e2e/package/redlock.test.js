@@ -9,7 +9,7 @@ const path = require('node:path')
 const { test } = require('node:test')
 const { node, pack, root, temporaryFolder } = require('./packed')
 
-test("the migration guide's package.json lines replace redlock with quorlock, and restoring the old line undoes that", () => {
+test("the migration guide's package.json lines install quorlock-redlock in place of redlock, and the swap can be reverted", () => {
   const folder = temporaryFolder('migrated')
   const page = fs.readFileSync(path.join(root, 'docs', 'reference', 'migration.md'), 'utf8')
   const [lines] = page.match(/^"quorlock": "file:.+\n"redlock": "file:.+$/m)

@@ -108,7 +108,7 @@ describe('the package that the Dockerfile builds', () => {
     return clone
   }
 
-  test('the package that the Dockerfile builds has all files, keeps the binaries of other platforms, and acquires a lock', async (t) => {
+  test("the Dockerfile's packing step produces a complete, working package that includes the addons of other platforms", async (t) => {
     const { addonPath, isAddonFresh } = await import('../../../scripts/support/addon.mjs')
     if (!isAddonFresh()) return t.skip('there is no optimised addon that is newer than its sources')
     const clone = copyContext()
@@ -202,7 +202,7 @@ describe('the package in a minified application bundle', () => {
       })
     }
 
-    test(`errors and locks keep their class names, and another copy of quorlock recognizes the errors, after minifying with ${bundler}`, async (t) => {
+    test(`lock and error classes keep their names and work with instanceof across copies of quorlock after minifying with ${bundler}`, async (t) => {
       const unbundled = JSON.stringify(path.join(folder, 'node_modules/quorlock'))
       fs.writeFileSync(path.join(folder, 'names.cjs'), printNames.replace('UNBUNDLED', unbundled))
       assert.deepEqual(JSON.parse(await runBundled(t, bundle, 'names.cjs')), {

@@ -179,7 +179,7 @@ describe('the recipes in examples/recipes', () => {
     for (const { result } of await Promise.all(answers)) assert.equal(result.status, 200)
   })
 
-  test('the OAuth refresh recipe completes a refresh whose response was lost, and answers 401 for a revoked tenant', async () => {
+  test('the OAuth refresh recipe recovers from a lost refresh response, and answers 401 only for the tenant whose access was revoked', async () => {
     const ask = (name, ...args) => call(replicas[0], 'whole', name, args)
     assert.equal((await ask('accessToken', 'bob')).status, 500)
     await tick('finishRefreshes', "SELECT refresh = 'bob 1' FROM connections WHERE tenant = 'bob'")

@@ -130,7 +130,7 @@ for (const [name, start] of Object.entries(stores)) {
       assert.equal(await store.read(2, 10), 100)
     })
 
-    test(`the documented fencing check for ${name} refuses the token of a fallback lock`, async () => {
+    test(`the documented fencing check for ${name} refuses reads and writes with token -1, which a local fallback lock carries`, async () => {
       await store.create(3, 100)
       assert.equal(await store.read(3, -1), null)
       assert.equal(await store.write(3, -1, 1), false)

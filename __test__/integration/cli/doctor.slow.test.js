@@ -49,7 +49,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.equal((await runForJson(urls, 'doctor')).code, 0)
   })
 
-  test('doctor advises a fix rather than a restart when servers refuse connections over maxclients or a wrong password', async (t) => {
+  test('doctor advises fixing maxclients or the password, not restarting, when servers refuse connections for those reasons', async (t) => {
     const { urls, servers } = await startCluster(t)
     await Promise.all(servers.map((server) => server.command('CONFIG', 'SET', 'maxclients', 1)))
     const full = await quorlock(urls, 'doctor')
@@ -93,7 +93,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     )
   })
 
-  test('the command that doctor advises restores locking on a server that cannot save its data or is a replica', async (t) => {
+  test('running the Redis command that doctor suggests restores locking on a server that cannot save its data or is a replica', async (t) => {
     const { urls, servers, ports } = await startCluster(t, 2)
     const [server] = servers
     const followAdvice = async (advice, ...command) => {
@@ -201,7 +201,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(textsOf(short.warnings), /may evict locks \(volatile-lru, [89]\d % of maxmemory in use, 0 keys/)
   })
 
-  test('doctor neither counts nor warns about client processes on servers that forbid CLIENT or CLIENT SETNAME', async (t) => {
+  test('doctor omits the count of client processes, without a warning, for servers that forbid CLIENT or CLIENT SETNAME', async (t) => {
     const { urls, servers } = await startCluster(t, 2)
     await servers[1].command('ACL', 'SETUSER', 'default', isBeforeRedis7() ? '-client' : '-client|setname')
     const server = await RedisServer.start({ args: ['--rename-command', 'CLIENT', ''] })
@@ -217,7 +217,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match((await quorlock(nodes, 'doctor')).stdout, / -\n/)
   })
 
-  test('doctor says that no service is connected only if the server has no unnamed connections', async (t) => {
+  test('doctor does not print "No service is connected" while the server has an unnamed connection', async (t) => {
     const { urls, servers } = await startCluster(t, 1)
     const firstLine = async () => (await quorlock(urls, 'doctor')).stdout.split('\n')[0]
     await servers[0].command('CLIENT', 'SETNAME', '')
@@ -392,7 +392,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(found, / Not connected to all of these: billing@\S+:\d+\. /)
   })
 
-  test('doctor warns about a process that uses an unlisted server, but only once a recent restart cannot explain it', {
+  test("doctor warns that a process uses a server missing from doctor's node list, unless the servers have only just started", {
     skip: getClockSkipReason(),
   }, async (t) => {
     // The other server ages, too, or a process would take it for restarted, and leave it out of its list.
@@ -492,7 +492,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(stdout, /\nDo +write redis:\/\/ for 127\.0\.0\.1:\d+, without TLS settings such as --ca\.\n/)
   })
 
-  test('doctor examines the primary behind Sentinel, and reports a missing replica, primary or Sentinels', async (t) => {
+  test('doctor finds the primary through Sentinel, and reports when the replica, the primary or the Sentinels are down', async (t) => {
     const { hosts, primary, replica, sentinels } = await startSentinels(t)
     const url = `redis+sentinel://${hosts.map(({ host, port }) => `${host}:${port}`)}/${GROUP}`
     const redlock = await connectRedlock(t, url)

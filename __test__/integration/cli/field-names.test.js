@@ -33,7 +33,7 @@ describe('the fields of status objects', () => {
   const cluster = useCluster(3)
 
   for (const shared of [false, true]) {
-    test(`all reports of ${shared ? 'a shared' : 'an exclusive'} lock use the same names and types`, async (t) => {
+    test(`heldLocks(), listLocks(), inspectLock(), errors and the command line describe ${shared ? 'a shared' : 'an exclusive'} lock with consistent field names and types`, async (t) => {
       const key = uniqueKey()
       const redlock = await connectRedlock(t, cluster.urls, { fencing: false })
       const other = await connectRedlock(t, cluster.urls, { fencing: false, keyPrefix: key.slice(0, 1) })

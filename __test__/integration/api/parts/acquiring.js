@@ -57,7 +57,7 @@ module.exports = (backend) => {
     assert.equal((await waiting).isHeld, true)
   })
 
-  test('a lock acquired with renew and its own maxHold is renewed automatically', async (t) => {
+  test('acquire() renews a lock automatically when the call sets both renew and maxHold', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const lock = await redlock.acquire(uniqueKey(), 2000, { renew: true, maxHold: 60_000 })
     await waitFor(() => redlock.stats().extended > 0)

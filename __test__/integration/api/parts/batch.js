@@ -134,7 +134,7 @@ module.exports = (backend) => {
     }
   })
 
-  test('a batch function sees its signal abort when the lock is lost, and its callers still get what it returns', async (t) => {
+  test('losing the lock aborts the signal of a batch function, but its callers still receive the results that it returns', async (t) => {
     const untilLost = async (items, { signal }) => {
       await waitFor(() => signal.aborted)
       return items.map((item) => (item === 1 ? 'done before' : signal.reason))

@@ -95,7 +95,7 @@ module.exports = (backend) => {
     assert.equal(redlock.stats().held, 0)
   })
 
-  test('the lock of a hanging callback expires after its own short TTL, not the 60 s TTL of the previous holder', async (t) => {
+  test("a lock that is handed over within a process expires after the new holder's short TTL, not the previous holder's 60 s", async (t) => {
     overrideTiming(t, { handoverLimit: 600_000 })
     const redlock = await connectAllNodes(t, backend.nodes)
     const key = uniqueKey()

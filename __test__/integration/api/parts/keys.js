@@ -21,7 +21,7 @@ module.exports = (backend) => {
     'stores a list under': { change: (key) => backend.all('EVAL', asList, 1, key), left: 'list' },
   }
   for (const [what, { change, left }] of Object.entries(changes)) {
-    test(`if another client ${what} the key of a held lock, the loss is reported once and that change is not undone`, async (t) => {
+    test(`if another client ${what} the key of a held lock, the holder emits 'lost' once and does not restore its key`, async (t) => {
       const redlock = createRedlock(t, backend.nodes)
       const lost = []
       redlock.on('lost', ({ id }) => lost.push(id))
@@ -57,7 +57,7 @@ module.exports = (backend) => {
     assert.equal(lock.isHeld, false)
   })
 
-  test('a fenced lock reserves a block of 64 tokens by storing the last one on each node for an hour', async (t) => {
+  test('acquiring a lock with fencing reserves 64 fencing tokens and stores the highest on each node for an hour', async (t) => {
     const redlock = await connectAllNodes(t, backend.nodes, FENCED)
     const key = uniqueKey()
     const lock = await redlock.acquire(key, 5000)

@@ -113,7 +113,7 @@ module.exports = (backend) => {
     assert.deepEqual(error.votes, [], 'no node was asked')
   })
 
-  test('a reader that is refused because a writer of this process waits gets an error that says so', async (t) => {
+  test('the error for a refused shared lock says so when the cause is a writer waiting in the same process', async (t) => {
     const redlock = await connectAllNodes(t, backend.nodes, { fencing: false })
     const key = uniqueKey()
     const reader = await redlock.acquire(key, 20_000, { shared: true })
