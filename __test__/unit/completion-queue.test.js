@@ -29,7 +29,7 @@ test('a tight loop of 1,000 in-memory acquisitions and releases does not starve 
   assert.ok(turns > 30, `${turns} turns`)
 })
 
-test('an unreferenced Redlock survives until its waiting call gets the lock, and is then garbage-collected', async (t) => {
+test('a Redlock that nothing references is not garbage-collected while a call is waiting, but is once that call has finished', async (t) => {
   const key = uniqueKey()
   const holder = await createRedlock(t, 'memory').acquire(key, 60_000)
   const forget = async () => {

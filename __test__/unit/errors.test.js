@@ -23,14 +23,14 @@ test("instanceof distinguishes a user's subclass of LockLostError from LockLostE
   assert.equal(mine.code, 'ERR_LOCK_LOST')
 })
 
-test('the result on a LockLostError is not enumerable, so that loggers do not print it', () => {
+test('the `result` property of a LockLostError is not enumerable, so that loggers do not print it', () => {
   const error = new LockLostError('text', { key: 'a', result: { card: 4111n } })
   assert.equal(error.result.card, 4111n)
   assert.equal(JSON.parse(JSON.stringify(error)).key, 'a')
   assert.ok(!Object.keys(error).includes('result'))
 })
 
-test('the votes in an error leave out a Redis value that was not written by a lock client', () => {
+test('error.votes does not reveal the value of a Redis key unless a lock client wrote that value', () => {
   const texts = ['a customer record', `${'e'.repeat(32)} `, `${'e'.repeat(32)} Jane Doe`, `x${'e'.repeat(32)}`]
   for (const holder of texts) {
     assert.deepEqual(decodeVotes([{ node: 0, vote: 1, holder }], ['n0']), [{ node: 'n0', vote: 'refused' }])
@@ -57,7 +57,7 @@ test('a lock counts as held by another caller only if a quorum of nodes reports 
   }
 })
 
-test('only errors that prove another caller holds the lock count as contention that tryWithLock() may skip', () => {
+test('isConfirmedContention() is true only for errors that prove that another caller holds the lock', () => {
   const held = { attempts: 1, votes: [refused, refused], isHeld: true }
   for (const [error, expected] of [
     [errors.contendedError('k', held, 3), true],
@@ -83,7 +83,7 @@ const sharing = decodeVotes(
   ['n0', 'n1', 'n2'],
 )
 
-test('a decoded vote of a node says whether the holder has a shared lock', () => {
+test('decodeVotes() marks a refusal with shared: true if the lock on that node is a shared lock', () => {
   assert.deepEqual(sharing[1], {
     node: 'n1',
     vote: 'refused',
@@ -177,7 +177,7 @@ for (const [title, error, text] of [
   test(title, () => assert.equal(error.message, text))
 }
 
-test('the error for a lost lock lists the votes of the nodes only if some node did not grant it', () => {
+test('the message of a lost-lock error lists the answer of each node only if some node did not grant the lock', () => {
   const lost = (votes) => errors.lostError({ key: 'k', reason: 'expired', attempts: 1, votes })
   const text = 'lost the lock "k": it expired because it was not renewed in time'
 

@@ -11,7 +11,7 @@ const { test } = require('node:test')
 const { parseLockValue } = require('../../dist/storage/lock-value')
 const { createClientName } = require('../../dist/storage/client-name')
 
-test('the longest possible lock value fits the 128 bytes that a refused caller reads from Redis', (t) => {
+test('the longest possible lock value is 128 bytes, which is as much as a client reads from Redis to identify the holder', (t) => {
   t.mock.method(os, 'hostname', () => 'h'.repeat(200))
   const heldBy = createClientName('x'.repeat(200)).replace(/\d+$/, '4294967295') // the longest id of a process
   const [id, value] = ['f'.repeat(32), `${'f'.repeat(32)} ${heldBy} shared`]

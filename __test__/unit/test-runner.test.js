@@ -38,7 +38,7 @@ describe('npm test', { skip: process.platform === 'win32' && 'on Windows, contri
     assert.match(command, / --test-concurrency=12 /)
   })
 
-  test('npm test continues without a redis-server that it cannot install, except in CI or if a server is specified', () => {
+  test('npm test carries on if it cannot install redis-server, unless CI or QUORLOCK_TEST_REDIS_SERVER is set', () => {
     const source = `
       import { mustDoWithoutRedis } from './install-prerequisites.mjs'
       console.log(String(await mustDoWithoutRedis()))`

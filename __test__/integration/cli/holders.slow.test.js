@@ -216,7 +216,7 @@ describe('quorlock list, inspect, unlock', () => {
     assert.deepEqual(await cluster.all('GET', key), Array(3).fill('locked-by-import'))
   })
 
-  test('if only one node has other data under a key, the lock is still granted and inspect advises DEL on that node', async (t) => {
+  test('a key that holds non-lock data on only one node can still be locked, and inspect advises DEL on that node', async (t) => {
     const key = uniqueKey('lock')
     await cluster.servers[1].command('SET', key, 'locked-by-import')
     const { stdout } = await quorlock(cluster.urls, 'inspect', key)
@@ -227,7 +227,7 @@ describe('quorlock list, inspect, unlock', () => {
     assert.equal(await lock.release(), 'released')
   })
 
-  test('quorlock list flags a lock without an expiry, and the PEXPIRE that unlock advises leaves it with its holder', async (t) => {
+  test('a lock without an expiry is flagged by quorlock list, and stays held after the PEXPIRE that quorlock unlock advises', async (t) => {
     const key = uniqueKey('lock')
     const redlock = await connectRedlock(t, cluster.urls)
     const lock = await redlock.acquire(key, 30_000)

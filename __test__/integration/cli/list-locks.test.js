@@ -124,7 +124,7 @@ describe('listLocks()', () => {
       assert.ok((await countCalls(server, 'scan')) <= 25)
     })
 
-    test('listLocks() skips keys without an expiry when thousands match, but reads them for a narrower pattern', async (t) => {
+    test('listLocks() skips keys without an expiry if thousands of them match the pattern, but reads them if only a few match', async (t) => {
       const { urls, server, redlock } = await startCache(t, 6000)
       await server.command('SET', 'lock:stuck', LOCK_VALUE)
       assert.deepEqual(keysOf(await redlock.listLocks()), ['lock:a'])

@@ -52,7 +52,7 @@ describe('after two of three servers have restarted', { concurrency: true }, () 
     assert.doesNotMatch((await getAcquireError(redlock, 'a', 1000)).message, /ttl|Try again/i)
   })
 
-  test('after two of three servers restart, the error of acquire() explains that a lock needs more than a quorum', async (t) => {
+  test('after two of three servers restart, the error of acquire() explains that a majority of nodes is not enough for now', async (t) => {
     const { redlock, servers } = await restartAndWaitForShortLocks(t)
     await servers[0].command('SET', 'a', 'left behind', 'PX', 60_000)
     assert.match(
@@ -76,7 +76,7 @@ describe('after two of three servers have restarted', { concurrency: true }, () 
     assert.equal(redlock.stats().hasQuorum, false)
   })
 
-  test('after two of three servers restart, doctor says which TTLs are granted and leaves the membership record unchanged', async (t) => {
+  test('after two of three servers restart, doctor reports the longest TTL that is granted, without changing the :quorlock:nodes hash', async (t) => {
     const { redlock, urls, servers } = await restartAndWaitForShortLocks(t)
     await redlock.close()
     const readRecords = () => Promise.all(servers.map((server) => server.command('HGETALL', ':quorlock:nodes')))

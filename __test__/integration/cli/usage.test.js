@@ -36,7 +36,7 @@ test('the command line exits with 64 and explains the mistake on wrong usage, an
   assert.match(stdout, /--nodes URLS .*\n/)
 })
 
-test('the command line uses REDIS_PASSWORD with --nodes or --user, but not with QUORLOCK_NODES alone, like a service', {
+test('the command line applies REDIS_PASSWORD when --nodes or --user is given, but not when only QUORLOCK_NODES is set', {
   skip: getRedisSkipReason(),
 }, async (t) => {
   const server = await RedisServer.start()

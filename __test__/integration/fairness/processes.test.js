@@ -49,7 +49,7 @@ describe('processes wait in the queue', () => {
     ['the first of four waiting processes is frozen', 4, 1],
     ['the first four of six waiting processes are frozen', 6, 4],
   ]) {
-    test(`when ${what}, the others get the lock first, and a frozen process gets it once it resumes`, async (t) => {
+    test(`when ${what}, the running waiters get the lock first, and each frozen waiter gets it after it resumes`, async (t) => {
       const { holder, queue } = await setUp(t)
       const waiters = await queue.start(count)
       const frozen = waiters.splice(0, frozenCount)

@@ -46,7 +46,7 @@ describe('a busy process does not starve another', { concurrency: true }, () => 
     await expectTurns(t, urls, rotate(urls))
   })
 
-  test('a busy process does not starve one that lists the nodes in a different order, even if servers hide their run ids', async (t) => {
+  test('a busy process does not starve one that lists the nodes in a different order, even if an ACL forbids INFO', async (t) => {
     const cluster = await startCluster(t)
     await cluster.all('ACL', 'SETUSER', 'app', 'on', '>secret', '~*', '&*', '+@all', '-info')
     const nodes = cluster.urls.map((url) => ({ url, username: 'app', password: 'secret' }))

@@ -50,7 +50,7 @@ test('sixteen waiting processes get the lock in roughly the order in which they 
   assert.ok(overtaken <= pairs.length / 4, `the order was ${served}`)
 })
 
-test('a process with many waiters serves them in order, and lets another process have the lock before it is done', async (t) => {
+test('nine waiting calls of one process get the lock in order, and a later call of another process does not have to wait for all nine', async (t) => {
   const [holding, busy, quiet] = await connectInstances(t, cluster.urls, 3)
   const key = uniqueKey()
   const holder = await holding.acquire(key, TTL)

@@ -24,7 +24,7 @@ test('tryAcquire() for a shared lock returns null while a writer in the same pro
   assert.equal(await writer, 'written')
 })
 
-test('tryWithLock() skips its callback while a shared lock is held, but not because of concurrent isLocked() calls', async (t) => {
+test('concurrent isLocked() calls do not make tryWithLock() skip its callback, but a held shared lock does', async (t) => {
   const redlock = await connectAllNodes(t, cluster.urls)
   const key = uniqueKey()
   const tryToWork = () => redlock.tryWithLock(key, TTL, () => 'done')

@@ -38,7 +38,7 @@ test('a FallbackLock does not use its fallback while it is still connecting to t
 })
 
 describe('with unreachable nodes', () => {
-  test('when the nodes are unreachable, a FallbackLock grants degraded locks while the Redlock that it wraps rejects', async (t) => {
+  test('when the nodes are unreachable, calls on a FallbackLock get a fallback lock, but direct calls on its Redlock reject', async (t) => {
     const redlock = createRedlock(t, await getUnreachableUrls())
     const falling = new FallbackLock(redlock, 'local')
     const key = uniqueKey()
@@ -51,7 +51,7 @@ describe('with unreachable nodes', () => {
     await assert.rejects(redlock.acquire(uniqueKey(), 1000, { wait: 0 }), QuorumUnavailableError)
   })
 
-  test("the 'local' fallback enforces a semaphore limit within the process, and a custom fallback is not used for semaphores", async (t) => {
+  test("during an outage, a semaphore keeps its limit with the 'local' fallback, but is refused with a custom fallback", async (t) => {
     const redlock = createRedlock(t, await getUnreachableUrls(), local)
     const key = uniqueKey()
     let [running, most] = [0, 0]
@@ -166,7 +166,7 @@ test("a lock of the 'local' fallback excludes all instances and threads in the p
 describe('a fallback gets the keys without the prefix', () => {
   const pg = usePostgres()
 
-  test('instances with different key prefixes that share a Postgres fallback exclude each other and direct users of it', async (t) => {
+  test('a lock from a Postgres fallback also blocks instances with another keyPrefix and direct calls on the same provider', async (t) => {
     const fallback = new PostgresLockProvider({ pool: openPool(t, pg.url) })
     const [a, b] = await Promise.all(['a:', 'b:'].map((keyPrefix) => openWithNodesDown(t, { fallback, keyPrefix })))
     const key = uniqueKey()

@@ -40,7 +40,7 @@ for (const [what, provide] of Object.entries(fallbacks)) {
       for (let seed = 1; seed <= COUNT; seed += 1) {
         let runs = 0
         const start = () => open(provide, `${what} ${isWrapped} ${seed} ${++runs}`, isWrapped)
-        test(`random calls behave as the lock model predicts when the fallback is ${what}${how} (seed ${seed})`, () =>
+        test(`a random sequence of lock calls matches the reference model when the fallback is ${what}${how} (seed ${seed})`, () =>
           check(seed, start, STEPS))
       }
     })

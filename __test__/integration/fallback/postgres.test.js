@@ -135,7 +135,7 @@ test('aborting a Postgres acquire() in mid-query leaves no lock and no open tran
   assert.equal((await pool.query(open)).rows[0].n, 0)
 })
 
-test('a Postgres lock call times out when the pool is exhausted, and returns a connection that arrives too late', async (t) => {
+test('a Postgres lock call times out when the pool is exhausted, and a connection that arrives too late goes back to the pool', async (t) => {
   const { provider, pool } = openProvider(t, pg.url, { answerTimeout: 100 }, { max: 1 })
   const taken = await pool.connect()
   for (const call of [
@@ -265,7 +265,7 @@ const END_HOLDERS = `
   client.connect().then(() => client.query(text)).then(() => client.end())`
 
 const skip = process.platform === 'win32' && 'Node.js has no descriptors of sockets there'
-test('a lock is known to be lost at once if Postgres closed its connection while the event loop was blocked', {
+test('a Postgres lock reports its loss right after the event loop unblocks, if its connection was closed in the meantime', {
   skip,
 }, async (t) => {
   const { provider } = openProvider(t, pg.url)

@@ -30,7 +30,7 @@ async function checkEachMethod(t, grant, check) {
   await check(() => redlock.withLock(uniqueKey(), 1000, assert.fail), 'withLock')
 }
 
-test('a custom fallback is passed the remaining wait, and its lock reaches the caller marked as degraded', async (t) => {
+test('a custom fallback receives the time left to wait, and the caller gets its lock with degraded: true', async (t) => {
   const requests = []
   const lock = { release: async () => 'released' }
   const grant = (key, ttl, { wait, renew, throwIfLost, ...more }) => {

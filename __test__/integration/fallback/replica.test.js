@@ -27,7 +27,7 @@ before(async () => {
 
 after(() => replica?.stop())
 
-test('a Postgres replica grants no lock, and the connection to it is closed', async (t) => {
+test('PostgresLockProvider refuses to lock on a Postgres replica, and closes its connection to that replica', async (t) => {
   const { provider, pool } = openProvider(t, replica.url)
   await assert.rejects(provider.tryAcquire(uniqueKey(), 5000), (error) => {
     assert.ok(error instanceof QuorumUnavailableError, String(error))

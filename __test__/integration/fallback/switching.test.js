@@ -35,7 +35,7 @@ async function refuseVotes(t) {
 const waitForLockFromNodes = (redlock) =>
   waitFor(async () => (await fallsBack(redlock)) === false, { what: 'the nodes give a lock' })
 
-test('during an outage, calls go straight to the fallback without asking the nodes, and return once the nodes recover', async (t) => {
+test('calls go straight to the fallback during an outage, and use the nodes again once they recover', async (t) => {
   const redlock = await connectAllNodes(t, cluster.urls, WITH_FALLBACK)
   const changes = recordDegradedEvents(redlock)
   await cluster.all('CONFIG', 'RESETSTAT')
@@ -59,7 +59,7 @@ test('during an outage, calls go straight to the fallback without asking the nod
   )
 })
 
-test('calls return from the fallback to the recovered nodes even if their key is never free', async (t) => {
+test('calls switch from the fallback back to the recovered nodes even if their key is locked without a break', async (t) => {
   const redlock = await connectAllNodes(t, cluster.urls, WITH_FALLBACK)
   const resume = pauseServers(t)
   const key = uniqueKey()

@@ -22,7 +22,7 @@ describe('locks while the event loop is blocked', () => {
   /** One instance over memory, and one over Redis. */
   const connectBothBackends = (t) => Promise.all(['memory', cluster.urls].map((nodes) => connectRedlock(t, nodes)))
 
-  test('renewed locks stay held, and other locks expire, while the event loop is blocked for twice the TTL', async (t) => {
+  test('when the event loop is blocked for twice the TTL, locks with renew: true stay held and locks without it expire', async (t) => {
     const redlocks = await connectBothBackends(t)
     const take = (options) => Promise.all(redlocks.map((redlock) => redlock.acquire(uniqueKey(), 1500, options)))
     const [renewed, plain] = [await take({ renew: true }), await take()]
@@ -35,7 +35,7 @@ describe('locks while the event loop is blocked', () => {
     }
   })
 
-  test('renewed locks are lost when the event loop is blocked for longer than the stall limit', async (t) => {
+  test("auto-renewed locks are lost as 'stalled' when the event loop is blocked for longer than the internal stallLimit", async (t) => {
     overrideTiming(t, { stallLimit: 500 })
     const redlocks = await connectBothBackends(t)
     const reasons = []
@@ -51,7 +51,7 @@ describe('locks while the event loop is blocked', () => {
     for (const lock of locks) assert.equal(await lock.release(), 'expired')
   })
 
-  test('renewed locks stay held when the event loop is blocked often, but never as long as the stall limit', async (t) => {
+  test('auto-renewed locks survive many short blocks of the event loop, even if these add up to more than the internal stallLimit', async (t) => {
     overrideTiming(t, { stallLimit: 1000 })
     const redlocks = await connectBothBackends(t)
     const locks = await Promise.all(redlocks.map((redlock) => redlock.acquire(uniqueKey(), 1500, { renew: true })))

@@ -17,7 +17,7 @@ describe('two locks are lost', { concurrency: 2 }, () => {
     return JSON.parse(stdout)
   }
 
-  test('lost locks that nobody listens for cause one process warning, which explains how to detect a loss', async () => {
+  test('when locks are lost and no code watches for that, one process warning explains how to detect a loss', async () => {
     const [warning, ...more] = await run('nobody')
     assert.match(warning, /^QUORLOCK_LOST lost the lock "report": .* use lock\.signal, .*"lost", or throwIfLost: true$/)
     assert.deepEqual(more, [])

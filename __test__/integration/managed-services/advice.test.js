@@ -140,7 +140,7 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     await assertBothGrant(t, [server.url])
   })
 
-  test('the client and doctor both report a quarantine when two new servers started seconds apart and the third is down', async (t) => {
+  test('the client and doctor both report that two new servers may not grant locks yet if they started seconds apart and the third is down', async (t) => {
     const first = await startServer(t)
     await sleep(4200) // so that the servers do not look as if they had started together
     const urls = [first.url, (await startServer(t)).url, 'redis://127.0.0.1:1']

@@ -25,7 +25,7 @@ const page = readFileSync(path.join(__dirname, '../../../docs/operations/managed
 
 describe('managed services', { concurrency: 2 }, () => {
   for (const [name, service] of Object.entries(SERVICES)) {
-    test(`locks work on an imitation of ${name}, and doctor agrees with the client about its settings`, async (t) => {
+    test(`locks work on an imitation of ${name}, and doctor reports the settings and limitations of that service`, async (t) => {
       assert.ok(page.includes(`\n| ${name} |`), 'the documentation has its row')
       const { url, keyPrefix, server } = await startService(t, service)
 
@@ -53,7 +53,7 @@ describe('managed services', { concurrency: 2 }, () => {
     })
   }
 
-  test('plain locks work, and waiters poll, on an imitation of ElastiCache Serverless that forbids TIME in scripts', async (t) => {
+  test('on an imitation of ElastiCache Serverless that forbids TIME in scripts, exclusive locks work but fenced and shared locks are refused', async (t) => {
     const service = { ...SERVICES['ElastiCache Serverless'], notInScripts: ['INFO', 'TIME'] }
     const { url, keyPrefix } = await startService(t, service)
     const screen = await assertBothGrant(t, [url], keyPrefix)

@@ -37,7 +37,7 @@ describe('observeWithProm', () => {
     assert.ok((await readMetric('acquire_seconds_sum', { outcome: 'acquired' })) > 0)
   })
 
-  test('a second instance can join an OpenMetrics registry after a scrape, and the last stop() empties the registry', async (t) => {
+  test('observeWithProm() can add a second instance to an already scraped OpenMetrics registry, and stopping both empties it', async (t) => {
     const register = new client.Registry()
     register.setContentType(client.Registry.OPENMETRICS_CONTENT_TYPE)
     const first = observeWithProm({ redlock: createRedlock(t, 'memory'), register })
@@ -102,7 +102,7 @@ describe('observeWithProm', () => {
     assert.equal(await readMetric('extensions_total'), 1)
   })
 
-  test('the Prometheus metrics count a renewal that succeeds late, and do not count its lock as lost', async (t) => {
+  test('the Prometheus metrics count a renewal that succeeds shortly before expiry as a late renewal, and not as a lost lock', async (t) => {
     const redlock = await connectAllNodes(t, cluster.urls)
     const { readMetric } = observe(t, { redlock })
     const late = () => readMetric('renewals_late_total')
@@ -216,7 +216,7 @@ describe('several observations with prom-client', () => {
   })
 })
 
-test('metrics aggregated over cluster workers sum the held locks, keep the oldest age, and show a node down for any worker', async (t) => {
+test('metrics aggregated over cluster workers show the total of held locks, the age of the oldest, and a node as down if any worker sees it down', async (t) => {
   const ages = [5000, 3000]
   const workers = ages.map(async (oldestHeldFor, i) => {
     const stats = {
@@ -251,7 +251,7 @@ test('observeWithProm() throws on invalid options without registering any metric
   assert.deepEqual(register.getMetricsAsArray(), [])
 })
 
-test('key classes beyond the first 100 are counted as "other", with one warning that does not reveal the key', async (t) => {
+test('the metrics label all keyClass results beyond the first 100 as "other", and one warning is emitted that does not reveal the key', async (t) => {
   const warnings = captureWarnings(t, 'KEY_CLASS')
   const redlock = createRedlock(t, 'memory')
   const { readMetric } = observe(t, { redlock, keyClass: (key) => (key === 'secret' ? undefined : key) })

@@ -101,7 +101,7 @@ describe('the Prisma recipe', () => {
     $transaction: ({ books }) => books.buy('novel'),
     '@Transactional()': ({ checkout }) => checkout.checkOut('novel'),
   })) {
-    test(`the Prisma recipe sells exactly five books to twenty buyers with ${name} inside the lock`, async (t) => {
+    test(`the Prisma recipe sells only the five books in stock when twenty buyers each run ${name} inside the lock`, async (t) => {
       const shop = await startShop(t)
 
       const results = await Promise.allSettled(Array.from({ length: 20 }, () => buy(shop)))

@@ -117,7 +117,7 @@ test("when onLeadershipAcquired fails, the lock's signal aborts and another appl
   assert.doesNotMatch(logger.lines.join('\n'), /did not stop/)
 })
 
-test('a failed leader whose cleanup hangs releases its lock after shutdownTimeout, and can lead again only after the cleanup ends', async (t) => {
+test('if a failed leader hangs in onLeadershipLost, its lock is released after shutdownTimeout, and it cannot lead again until that hook ends', async (t) => {
   const cleanedUp = createDeferred()
   @Injectable()
   class Hanging extends Relay {

@@ -85,7 +85,7 @@ for (const [method, call] of Object.entries(calls)) {
     }
   })
 
-  test(`${method}() of a plain Redlock or a TestRedlock does not set currentLock()`, async (t) => {
+  test(`currentLock() returns undefined inside ${method}() of a TestRedlock, or of a Redlock created outside RedlockModule`, async (t) => {
     for (const redlock of [new Redlock({ nodes: memory() }), new TestRedlock()]) {
       t.after(() => redlock.close())
       await call(redlock, 'lock:order', () => assert.equal(currentLock(), undefined))

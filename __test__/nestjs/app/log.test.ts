@@ -38,7 +38,7 @@ test('RedlockModule logs one line whenever a Redis server goes down or comes up,
   await waitFor(() => logger.lines.some((line) => line === 'warn [Redlock] lost the lock "lock:lost": gone'))
 })
 
-test('with logging off, a @WithLock method with throwIfLost emits a process warning if its lock is lost before the deferred release', async (t) => {
+test('with logging off, a process warning reports a lock that is lost after its @WithLock method with throwIfLost and deferRelease has returned', async (t) => {
   // The warning appears only once for each copy of the package.
   const quorlock = anotherCopy<typeof import('quorlock/nestjs')>('quorlock/nestjs')
   class Orders {

@@ -33,7 +33,7 @@ const startThreeApps = (t: Parameters<typeof start>[0], nodes = memory()) =>
     ),
   )
 
-test('a @OncePerTick job that throws rejects in its own application, and is not repeated by another one in the same tick', async (t) => {
+test('when a @OncePerTick job throws, its caller gets the error, and no other application repeats the job in the same tick', async (t) => {
   runs = []
   const [one, other] = (await startThreeApps(t)).map((app) => app.get(Reports))
   await assert.rejects(one.make('one'), { message: 'of the job' })

@@ -34,7 +34,7 @@ describe('recipes', () => {
     return [await app(), await app(), await app()] as const
   }
 
-  test('the product recipe makes sales wait for a running restock, and loses none of them', async (t) => {
+  test('in the recipe for product stock, sales wait until a running restock has finished, and every sale reduces the stock', async (t) => {
     await db.query("INSERT INTO variants VALUES ('v3', 0, 'p3'), ('v4', 0, 'p3')")
     const nodes = memory()
     const providers = [{ provide: DataSource, useValue: db }, ProductService]

@@ -84,7 +84,7 @@ test('scheduled jobs log errors if the Redlock is closed while the application k
   await assert.rejects(jobs.ofAnotherScheduler(), { code: 'ERR_REDLOCK_CLOSED' })
 })
 
-test('a replica that fires a cron job late skips the run that another replica has done, even if it has an additional key for the job', async (t) => {
+test('an application whose cron job fires late skips a tick that another has run, even if only one of their keys for the job is the same', async (t) => {
   const nodes = (await servers(t)).map(({ url }) => url)
   const replicas = [0, 2000].map((busyFor) => ({ busyFor, child: startScript(t, 'busy-replica.js') }))
   const names = [['lock:digest'], ['lock:publisher:digest', 'lock:digest']]
@@ -195,7 +195,7 @@ test('a cron tick publishes exactly one diagnostics message when Redis is unreac
   assert.deepEqual(acquired, ['lock:report acquired'])
 })
 
-test('manual calls of a @OncePerTick job run before and after a cron tick, while a late duplicate of that tick is skipped', async (t) => {
+test('a @OncePerTick job can be called manually before and after a cron tick, but a second, late firing of that tick is skipped', async (t) => {
   const { state, first, second } = await replicas(t)
   await first.callManually()
   await first.callManually()

@@ -108,7 +108,7 @@ test('a function that is still running after shutdownTimeout loses its lock, and
   await lockedCall
 })
 
-test('two Redlock instances wait for one shutdownTimeout in total, and log the locks that were not released', async (t) => {
+test('at shutdown, two Redlock instances share one shutdownTimeout instead of each waiting for it, and log their unreleased locks', async (t) => {
   const logger = new Recorder()
   const settings = { shutdownTimeout: 500, logger }
   const imports = ['a', 'b'].map((name) => RedlockModule.forRoot({ nodes: memory(), name, ...settings }))
@@ -133,7 +133,7 @@ test('two Redlock instances wait for one shutdownTimeout in total, and log the l
   assert.deepEqual(lost, [line('a'), line('b')])
 })
 
-test('RedlockModule shuts down after a global module that is imported later, except on Nest 10, where the order is reversed', async () => {
+test('RedlockModule stays open during the shutdown of a global module that is imported after it (on Nest 10, before it)', async () => {
   for (const order of [redlockFirst, redlockLast]) {
     const { app } = await startApp({}, (redlock) => order(redlock, { module: workers(), global: true }))
     await app.close()

@@ -242,7 +242,7 @@ class Orders {
 }
 
 for (const Adapter of [ExpressAdapter, FastifyAdapter]) {
-  test(`a locking interceptor runs handlers one at a time even after a timeout, and fails the request if it does not await the handler (${Adapter.name})`, async (t) => {
+  test(`an interceptor that takes a lock never lets handlers overlap, even after a timeout, and causes a 500 if it does not await the handler (${Adapter.name})`, async (t) => {
     const { url, redlock } = await startApp(t, new Adapter())
     const requestFiveTimes = (path: string) =>
       Promise.all(

@@ -125,7 +125,7 @@ describe('within a transaction', () => {
       }
     }
 
-    test('concurrent buyers get the last book only once when the lock lasts until a typeorm-transactional commit', async (t) => {
+    test('the last book is sold only once to concurrent buyers when the lock is held until typeorm-transactional commits', async (t) => {
       const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })], providers: [Shop] })
       const shop = app.get(Shop)
       for (const way of ['above', 'below', 'around', 'call'] as const)
@@ -133,7 +133,7 @@ describe('within a transaction', () => {
       await waitFor(() => app.get(RedlockService).stats().held === 0)
     })
 
-    test('a lock that is tied to a transaction is released on rollback, and its method refuses to run outside a transaction', async (t) => {
+    test('a method that holds its lock until the transaction ends releases it on rollback, and rejects if there is no transaction', async (t) => {
       const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })], providers: [Shop] })
       const shop = app.get(Shop)
       await assert.rejects(
@@ -251,7 +251,7 @@ describe('within a transaction', () => {
         ],
       })
 
-    test('concurrent buyers get the last book only once when the lock lasts until a @nestjs-cls/transactional commit', async (t) => {
+    test('the last book is sold only once to concurrent buyers when the lock is held until @nestjs-cls/transactional commits', async (t) => {
       const imports = [database, cls(), RedlockModule.forRoot({ nodes: memory() })]
       const app = await start(t, { imports, providers: [Shop, TransactionEnd] })
       const shop = app.get(Shop)

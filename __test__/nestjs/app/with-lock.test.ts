@@ -93,7 +93,7 @@ test('@WithLock passes an error from the method or from its key function to the 
   }
 })
 
-test('when the lock is held, @WithLock throws and @TryWithLock returns undefined, without hiding errors about other locks', async (t) => {
+test('@WithLock throws and @TryWithLock returns undefined if their lock is taken, but @TryWithLock rethrows a lock error from the method itself', async (t) => {
   const app = await start(t, { imports: [redlockModule()], providers: [Shop] })
   const shop = app.get(Shop)
   const { promise: finished, resolve: end } = createDeferred()

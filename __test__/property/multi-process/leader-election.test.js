@@ -66,7 +66,7 @@ test('a new leader is elected after a crash, a freeze, an outage and a shutdown,
   assert.ok(new Set(tokens).size >= 5, 'each fault has ended a term')
 })
 
-test('runAsLeader() rejects if its key holds other data, and warns if the password is wrong', async (t) => {
+test('runAsLeader() rejects if its key holds non-lock data, but only warns if Redis refuses the password', async (t) => {
   const server = await startServer(t, { password: 'right' })
   const urlWith = (password) => `redis://:${password}@127.0.0.1:${server.port}`
   await server.command('HSET', 'leader', 'name', 'Ann')

@@ -26,7 +26,7 @@ async function collectBatches(redlock, nodes) {
   return batches
 }
 
-test('batch() serves all waiting callers in one batch, whether the nodes or a fallback grant the lock', async (t) => {
+test('batch() collects the items of all waiting callers into one batch, whether the nodes or a fallback grant the lock', async (t) => {
   const provider = new TestRedlock()
   t.after(() => provider.close())
   for (const fallback of ['local', provider]) {

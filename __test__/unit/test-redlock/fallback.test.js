@@ -7,7 +7,7 @@ const { test } = require('node:test')
 const { RedlockClosedError } = require('../../..')
 const { openWithFallback, outcome } = require('./helpers')
 
-test('a FallbackLock over a TestRedlock switches to its fallback on the virtual clock, and back when the nodes recover', async (t) => {
+test('a FallbackLock that wraps a TestRedlock falls back as advance() moves time through an outage, and uses the nodes again once they recover', async (t) => {
   const { nodes, redlock } = openWithFallback(t, 'local')
   await nodes.failNodes(3)
   const first = outcome(redlock.acquire('a', 5000, { wait: 60_000 }))
@@ -62,7 +62,7 @@ test('a FallbackLock does not fall back once restarted nodes can grant the reque
   assert.equal(await redlock.withLock('a', 1000, (lock) => lock.degraded), false)
 })
 
-test('only calls whose TTL is too long for recently restarted nodes use the fallback', async (t) => {
+test('after nodes restart, a call uses the fallback only if its TTL is longer than those nodes can grant yet', async (t) => {
   const { nodes, redlock } = openWithFallback(t, 'local')
   await restartTwoNodes(nodes)
   const isDegraded = (ttl) => redlock.withLock('a', ttl, (lock) => lock.degraded, { wait: 0 })

@@ -9,7 +9,7 @@ const { open, outcome } = require('./helpers')
 const HOUR = 3_600_000
 
 for (const where of ['call', 'instance']) {
-  test(`with wait and maxHold set to Infinity on the ${where}, a holder and a waiter outlast the default limits`, async (t) => {
+  test(`with wait and maxHold set to Infinity on the ${where}, a lock is still held and a call is still waiting after 15 minutes`, async (t) => {
     const unlimited = { wait: Infinity, maxHold: Infinity }
     const [ofInstance, ofCall] = where === 'call' ? [{}, unlimited] : [unlimited, {}]
     const first = open(t, ofInstance)

@@ -103,7 +103,7 @@ test('TestRedlock.loseLock() rejects, and lists the held keys, when nobody holds
   await assert.rejects(redlock.loseLock('order'), /nobody holds "order"; held are "ordr"$/)
 })
 
-test('a call that loseLock(), advance() or reset() rejects causes no unhandled rejection if the test awaits it afterwards', async (t) => {
+test('a lock call that fails during loseLock(), advance() or reset() causes no unhandled rejection if the test awaits it afterwards', async (t) => {
   const redlock = open(t)
   const unhandled = []
   const hear = (reason) => unhandled.push(reason)

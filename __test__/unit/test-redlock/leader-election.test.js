@@ -20,7 +20,7 @@ function startCandidate(redlock, options, lead = ({ signal }) => once(signal, 'a
   return { terms, end: outcome(redlock.runAsLeader('leader', TTL, record, options)) }
 }
 
-test("runAsLeader() keeps a leader beyond maxHold, and another process takes over when the leader's function returns", async (t) => {
+test('a leader elected by runAsLeader() keeps its lock beyond maxHold, and another process takes over when its function returns', async (t) => {
   const redlock = open(t, { maxHold: 60_000 })
   const work = createDeferred()
   const first = startCandidate(redlock, {}, () => work.promise)
@@ -137,7 +137,7 @@ test('runAsLeader() elects no leader during an outage, even with a fallback, and
   assert.deepEqual([terms.length, terms[0].degraded], [1, false])
 })
 
-test('runAsLeader() rejects invalid arguments, and calls after close()', async (t) => {
+test('runAsLeader() rejects if its arguments are invalid or the instance is closed', async (t) => {
   const redlock = open(t)
   await assert.rejects(redlock.runAsLeader(['a'], TTL, assert.fail), { message: /^key must be/ })
   await assert.rejects(redlock.runAsLeader('a', 1, assert.fail), { message: /^ttl must be/ })

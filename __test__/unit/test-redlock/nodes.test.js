@@ -46,7 +46,7 @@ test('a call waiting on a TestRedlock in an outage gets the lock when the nodes 
   assert.equal(waiting.state, 'resolved')
 })
 
-test('a restarted TestRedlock node gets the keys of held locks back, and is quarantined for a while', async (t) => {
+test("a restarted TestRedlock node has the keys of held locks restored, and reports the state 'quarantined' for a while", async (t) => {
   const redlock = open(t, { maxTtl: 10_000 })
   const lock = await redlock.acquire('key', 1000, { renew: true })
   await redlock.restartNode(1)

@@ -38,7 +38,7 @@ test('a lock of a TestRedlock expires when its validity ends, and not a millisec
   assert.deepEqual(reasons, ['expired'])
 })
 
-test('a single TestRedlock.advance() lets waiting code run after each lock expiry along the way', async (t) => {
+test('during one TestRedlock.advance(), several locks expire in turn, and the next waiter runs after each expiry', async (t) => {
   const redlock = open(t)
   const acquisitions = []
   const worker = async (name, ttl) => {
@@ -107,7 +107,7 @@ test('TestRedlock.advance() rejects when the code under test never stops making 
 })
 
 // Jest and Vitest are in __test__/nestjs/runners.test.js.
-test('mocked timers of node:test stop neither locks nor close(), with a TestRedlock and with a Redlock', async (t) => {
+test('locking and close() work on both a TestRedlock and a Redlock while node:test mocks the timers', async (t) => {
   t.mock.timers.enable()
   for (const redlock of [open(t), new Redlock({ nodes: `memory:mocked-${process.pid}` })]) {
     for (let i = 0; i < 100; i += 1) await redlock.withLock('section', 1000, () => {})
@@ -137,7 +137,7 @@ test('the error for a lock that expired without renewal suggests renew: true, an
   assert.deepEqual([signal.reason.reason, signal.reason.message], ['expired', text])
 })
 
-test('extend() and throwIfLost explain an expired lock in the same words as lock.signal', async (t) => {
+test('the errors from extend() and throwIfLost both say that an expired lock reached the end of its TTL, and suggest renew: true', async (t) => {
   const redlock = open(t)
   const explanation = 'it expired after its ttl of 2000 ms. To have it renewed, pass renew: true'
 
@@ -162,7 +162,7 @@ test('extend() says that the lock expired after its TTL, even if a blocked event
   })
 })
 
-test('extend() and runAsLeader() reject a TTL above maxTtl with advice that does not rely on a renew option', async (t) => {
+test('extend() and runAsLeader() reject a TTL above maxTtl without suggesting the renew option, which they do not have', async (t) => {
   const redlock = open(t)
   const lock = await redlock.acquire('key', 5000)
   const message = /got 600000\. The ttl need not .* renewed or extended in time\. .* raise maxTtl in all processes$/
