@@ -83,7 +83,8 @@ export class ProviderSource implements LockSource {
   async #ask(request: LockRequest, signal: AbortSignal): Promise<Grant> {
     const { key, ttl, method, rareOptions } = request
     const options = this.#createOptions(request, signal)
-    if (!hasCallback(method)) return grantFromAcquire(this.#adopt(await this.#provider.acquire(key, ttl, options)))
+    if (!hasCallback(method))
+      return this.#adoptOrDiscard(grantFromAcquire(await this.#provider.acquire(key, ttl, options)))
 
     const { throwIfLost, holdForTtl } = rareOptions
     return grantFromWithLock((callback) =>
@@ -102,6 +103,17 @@ export class ProviderSource implements LockSource {
       if (rareOptions.limit > 1) options.limit = rareOptions.limit
     }
     return options
+  }
+
+  /** A lock that cannot be marked, such as a frozen one, never reaches the caller who would have released it. */
+  async #adoptOrDiscard(grant: Grant): Promise<Grant> {
+    try {
+      this.#adopt(grant.lock)
+      return grant
+    } catch (error) {
+      await grant.discard(error)
+      throw error
+    }
   }
 
   /** Marks a lock of the provider as degraded, and has the `FallbackLock` report its loss. */
@@ -152,7 +164,7 @@ function grantFromAcquire(lock: Lock): Grant {
  */
 function grantFromWithLock(withLock: (callback: LockCallback<unknown>) => Promise<unknown>): Promise<Grant> {
   return new Promise((resolve, reject) => {
-    /** Known once the grant has been run. A provider that retries its callback gets to it directly. */
+    /** Known once the grant has been run or discarded. A provider that retries its callback gets to it directly. */
     let work: LockCallback<unknown> | undefined
 
     const offer = (lock: Lock) =>
@@ -170,6 +182,7 @@ function grantFromWithLock(withLock: (callback: LockCallback<unknown>) => Promis
             return call as Promise<T>
           },
           discard(reason) {
+            work = () => Promise.reject(reason)
             rejectCallback(reason)
             return call.catch(() => {})
           },

@@ -5,6 +5,7 @@
 const assert = require('node:assert/strict')
 const { AsyncLocalStorage } = require('node:async_hooks')
 const { test } = require('node:test')
+const { setImmediate } = require('node:timers/promises')
 const { openWithNodesDown } = require('./unreachable-nodes')
 const { LockLostError, QuorumUnavailableError } = require('../../helpers/quorlock')
 
@@ -39,4 +40,34 @@ test("a call rejects if the provider's withLock resolves without calling the cal
   await assert.rejects(redlock.withLock('report', 5000, assert.fail), (error) => {
     return error instanceof QuorumUnavailableError && /without calling fn$/.test(error.message)
   })
+})
+
+test("acquire releases a provider's lock that cannot be marked as degraded", async (t) => {
+  const release = t.mock.fn(async () => 'released')
+  const fallback = { acquire: async () => Object.freeze({ release }), withLock: assert.fail }
+  const redlock = await openWithNodesDown(t, { fallback })
+
+  await assert.rejects(redlock.acquire('report', 5000), /degraded/)
+
+  assert.equal(release.mock.callCount(), 1)
+})
+
+test("a provider's withLock that retries its callback ends if the call has been aborted", async (t) => {
+  const controller = new AbortController()
+  let hasEnded = false
+  const fallback = withOnly(async (_key, _ttl, fn) => {
+    controller.abort()
+    try {
+      return await fn({}).catch(() => fn({}))
+    } finally {
+      hasEnded = true
+    }
+  })
+  const redlock = await openWithNodesDown(t, { fallback })
+
+  const call = redlock.withLock('report', 5000, assert.fail, { signal: controller.signal })
+  await assert.rejects(call, { name: 'AbortError' })
+  await setImmediate()
+
+  assert.equal(hasEnded, true)
 })
