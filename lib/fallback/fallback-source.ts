@@ -79,7 +79,11 @@ export class FallbackSource implements LockSource {
   }
 
   async close(options: CloseOptions): Promise<void> {
-    await Promise.all([this.#redlock.close(options), this.#fallback.close(options)])
+    const closings = [this.#redlock.close(options), this.#fallback.close(options)]
+
+    // The listeners are removed when this settles, so a failure of one must not cut the other short.
+    await Promise.allSettled(closings)
+    await Promise.all(closings)
   }
 
   stats(): Stats {
