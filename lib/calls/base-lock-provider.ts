@@ -381,6 +381,25 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
     return this.off(event, listener)
   }
 
+  /** @internal */
+  override addListener<E extends keyof RedlockEvents>(event: E, listener: (payload: RedlockEvents[E]) => void): this {
+    validateSubscription(event, listener)
+    return super.addListener(event, listener)
+  }
+
+  /**
+   * `prependOnceListener()` goes through this method too.
+   *
+   * @internal
+   */
+  override prependListener<E extends keyof RedlockEvents>(
+    event: E,
+    listener: (payload: RedlockEvents[E]) => void,
+  ): this {
+    validateSubscription(event, listener)
+    return super.prependListener(event, listener)
+  }
+
   /**
    * Shuts the instance down gracefully. New and waiting calls are rejected at once with a {@link RedlockClosedError},
    * while current holders, including running `withLock` callbacks, get up to `timeout` to finish. Locks that are still

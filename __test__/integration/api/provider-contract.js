@@ -67,6 +67,14 @@ function describeProviderContract(name, { open, isDegraded = false }) {
       assert.equal(published[0].degraded, isDegraded)
     })
 
+    test('every method that adds a listener rejects an unknown event', async (t) => {
+      const { locks } = await open(t)
+
+      for (const method of ['on', 'once', 'addListener', 'prependListener', 'prependOnceListener']) {
+        assert.throws(() => locks[method]('lose', assert.fail), { code: 'ERR_INVALID_ARG_VALUE' }, method)
+      }
+    })
+
     test('a signal ends a waiting call with its reason', async (t) => {
       const { locks } = await open(t)
       const key = uniqueKey()
