@@ -53,7 +53,9 @@ for (const [entry, { require: files }] of Object.entries(entries).filter(([name]
     test(`the typings of ${path.posix.join('quorlock', entry)} import no optional package that the entry point does not need`, () => {
       const imported = ts.preProcessFile(read()).importedFiles.map(({ fileName }) => fileName)
       const isNeeded = (name) =>
-        name.endsWith('../index.js') || (entry.startsWith('./nestjs') && name.startsWith('@nestjs/'))
+        name.startsWith('node:') ||
+        name.endsWith('../index.js') ||
+        (entry.startsWith('./nestjs') && name.startsWith('@nestjs/'))
       assert.deepEqual(
         imported.filter((name) => !isNeeded(name)),
         [],
