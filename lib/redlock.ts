@@ -193,7 +193,7 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
   }
 
   /** @internal */
-  get [PARTS](): RedlockParts {
+  [PARTS](): RedlockParts {
     return this.#parts
   }
 

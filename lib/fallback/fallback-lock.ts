@@ -51,7 +51,7 @@ export class FallbackLock<out Fencing extends boolean = boolean> extends BaseRed
   constructor(redlock: Redlock<Fencing> & { hasFallback?: never }, fallback: Fallback) {
     if (!(redlock instanceof Redlock)) throw invalidArgType('the first argument', 'be a Redlock', redlock)
 
-    const { settings, engine, emitter: primaryEmitter } = redlock[PARTS]
+    const { settings, engine, emitter: primaryEmitter } = redlock[PARTS]()
     const provider = fallback === 'local' ? new LocalFallback(settings) : validateProvider(fallback, redlock.maxTtl)
 
     const emitter = new Emitter()

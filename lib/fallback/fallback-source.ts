@@ -41,7 +41,7 @@ export class FallbackSource implements LockSource {
 
   /** @param emitter that of the `FallbackLock`, which also receives the events of `redlock` */
   constructor(redlock: Redlock, fallback: ProviderSource, emitter: Emitter) {
-    const { source, engine, settings } = redlock[PARTS]
+    const { source, engine, settings } = redlock[PARTS]()
     this.#redlock = redlock
     this.#primary = source
     this.#fallback = fallback

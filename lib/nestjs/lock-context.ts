@@ -84,7 +84,7 @@ export function addLockContext({ prototype }: { prototype: MethodsWithCallback }
         callWithLockContext(describe(key), serve, (run) => base.withLock.bind(this)(key, ttl, run, options))
       const run: typeof fn = (items, lock) => runInLockContext(lock, () => fn(items, lock), describe(lock.key))
 
-      return createBatch(unwrapProxy(this)[PARTS].settings, withLock, {
+      return createBatch(unwrapProxy(this)[PARTS]().settings, withLock, {
         key,
         ttl,
         fn: isValidCallback(fn) ? run : fn,

@@ -55,7 +55,7 @@ export function attachLogger(redlock: Redlock, { log, warn }: InstanceLog): void
     return warn(`lost the lock ${formatKeys(key)}: ${explanation}`)
   })
 
-  const { emitter } = redlock[PARTS]
+  const { emitter } = redlock[PARTS]()
   emitter.observe('warning', warn)
 
   const logFailure = createFailureLog(warn)

@@ -30,7 +30,7 @@ export function watchForUnfilteredHandlers(
 ): void {
   let hasChecked = false
 
-  redlock[PARTS].emitter.observe('failure', async (error) => {
+  redlock[PARTS]().emitter.observe('failure', async (error) => {
     if (hasChecked) return
 
     // The event comes before the call rejects, so the error has yet to reach the filter.

@@ -24,7 +24,10 @@ export const PROBE_WRITES: unique symbol = Symbol.for('quorlock.probeWrites')
 /** The method that takes keys of this package's own for a given time, unless somebody has taken them already. */
 export const CLAIM: unique symbol = Symbol.for('quorlock.claim')
 
-/** A getter for what an instance is made of, from which a `FallbackLock` and the NestJS module build on it. */
+/**
+ * The method that returns what an instance is made of, on which a `FallbackLock` and the NestJS module build. A getter
+ * would let `util.inspect` print the passwords.
+ */
 export const PARTS: unique symbol = Symbol('parts')
 
 /** The private constructor option through which a `TestRedlock` passes its `FakeCluster`. */
