@@ -53,7 +53,7 @@ describe('attempts to connect hang', { concurrency: true }, () => {
     await assertRestoresKey(await setUp(t))
   })
 
-  test('a holder restores its key on a restarted server although an earlier TLS handshake still hangs', {
+  test('a holder reconnects to a restarted server and restores its key, even if its first attempt hangs in the TLS handshake', {
     skip: skipTls,
   }, async (t) => {
     const files = makeCertificates()

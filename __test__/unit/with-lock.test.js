@@ -68,7 +68,7 @@ test('withLock() rejects a callback that returns the iterator of a web stream', 
   await assert.rejects(call, /must not be a stream/)
 })
 
-test('withLock() returns an object untouched if its methods merely have the same names as those of a stream', async (t) => {
+test('withLock() does not mistake the result of its callback for a stream because of the names of its methods', async (t) => {
   const redlock = createRedlock(t, 'memory')
   const called = []
   for (const names of [['getWriter'], ['getReader'], ['getStream'], ['pipe'], ['pipe', 'subscribe']]) {

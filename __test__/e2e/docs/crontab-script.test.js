@@ -69,7 +69,7 @@ describe('the crontab script of the guide on scheduled jobs', { skip: process.pl
     assert.match(stderr, /LockLostError/)
   })
 
-  test('the documented crontab script waits for the background processes of its program', async (t) => {
+  test('the documented crontab script keeps the lock until the background processes of the job have ended', async (t) => {
     const child = start(t, '(sleep 1; touch done) & exit 3')
     const [code] = await once(child.process, 'exit')
     assert.ok(fs.existsSync(path.join(folder, 'done')))

@@ -93,7 +93,7 @@ test('the health check reports up, degraded or down as Redis servers stop respon
   assert.equal((await waitForVotingNodes(3)).status, 'up')
 })
 
-test('the health check reports degraded, not down, when two of three Redis servers have just restarted but short locks are granted', async (t) => {
+test('the health check reports degraded, not down, when two of three Redis servers have just restarted but can already grant locks with a short TTL', async (t) => {
   const nodes = await servers(t)
   const redlock = new Redlock({ nodes: nodes.map(({ url }) => url), nodeTimeout: 5000 })
   t.after(() => redlock.close())

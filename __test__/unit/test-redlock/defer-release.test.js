@@ -9,7 +9,7 @@ const { open, outcome } = require('./helpers')
 
 const never = () => {}
 
-test('if `deferRelease` never releases, the lock is lost after `maxHold`, and close() does not wait for it', async (t) => {
+test('if `deferRelease` never releases, the lock is lost after `maxHold`, and close() returns without waiting', async (t) => {
   const redlock = open(t)
   const lock = await redlock.withLock('key', 1000, (held) => held, { deferRelease: never, maxHold: 3000 })
   await redlock.advance(2500)

@@ -56,7 +56,7 @@ async function restartTwoNodes(nodes) {
   await nodes.advance(10_000)
 }
 
-test('a FallbackLock does not fall back once restarted nodes can grant the requested TTL', async (t) => {
+test('a FallbackLock uses Redis again as soon as the restarted servers are old enough to grant the call', async (t) => {
   const { nodes, redlock } = openWithFallback(t, 'local')
   await restartTwoNodes(nodes)
   assert.equal(await redlock.withLock('a', 1000, (lock) => lock.degraded), false)
