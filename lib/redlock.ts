@@ -9,6 +9,7 @@ import type { CallContext } from './calls/context'
 import { Client } from './engine/client'
 import type { Engine } from './engine/engine'
 import { QuorumSource } from './engine/quorum-source'
+import { Router } from './engine/router'
 import { closedError } from './errors/messages'
 import { MAX_MS, validateInteger, validateKnownOptions, validateObject } from './errors/validate'
 import { Emitter } from './events/emitter'
@@ -31,7 +32,7 @@ export interface RedlockParts extends CallContext {
  * @internal
  */
 export function createParts(settings: Settings, emitter: Emitter): RedlockParts {
-  const engine: Engine = new Client(settings, emitter)
+  const engine: Engine = settings.sharded ? new Router(settings, emitter) : new Client(settings, emitter)
   return { settings, emitter, engine, source: new QuorumSource(engine, settings) }
 }
 

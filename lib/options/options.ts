@@ -23,6 +23,7 @@ import type { AbortSignalLike } from '../runtime/abort-listeners'
 import { type Clock, systemClock } from '../runtime/clock'
 import { FAKE_CLUSTER } from '../runtime/symbols'
 import { createClientName } from '../storage/client-name'
+import { getPartitionPrefix, PARTITION_TAGS } from '../storage/partitions'
 import type {
   AcquireOptions,
   BatchOptions,
@@ -50,6 +51,8 @@ export interface Settings {
   /** The names of the nodes in votes, events and statistics. */
   readonly names: readonly string[]
   readonly credentialProviders: readonly CredentialProviders[]
+  /** Whether keys are spread over partitions, whose settings come from {@link getPartitionSettings}. */
+  readonly sharded: boolean
   /** The in-memory nodes of a `TestRedlock`, or null for any other instance. */
   readonly fakeCluster: TestCluster | null
   readonly clock: Clock
@@ -249,6 +252,7 @@ const CALLS = { acquire: true, withLock: true, batch: true } as const
 const OPTIONS: OptionTable = {
   nodes: { methods: INSTANCE },
   keyPrefix: { methods: INSTANCE, validate: (_name, value) => validateKeyPrefix(value), default: '' },
+  sharded: { methods: INSTANCE, validate: validateBoolean, default: false },
   quorum: { methods: INSTANCE, validate: validateQuorum, default: ({ nodeCount }) => getMajority(nodeCount) },
   driftFactor: { methods: INSTANCE, validate: (name, value) => validateNumber(name, value, 0, 0.5), default: 0.01 },
   wait: {
@@ -385,11 +389,11 @@ export function parseOptions(input: unknown): Settings {
   if (options.keyPrefix === undefined) assertNoClientPrefix(options.nodes)
 
   const values = applyDefaults(options, nodeConfigs.length)
-  const { keyPrefix, maxTtl, defaultTtl, clientName } = values
+  const { keyPrefix, sharded, maxTtl, defaultTtl, clientName } = values
   const retry = resolveRetry(options as RetryOptions, DEFAULT_RETRY) ?? DEFAULT_RETRY
 
   const native: ClientConfig = {
-    nodes: tagNodes(nodeConfigs, keyPrefix),
+    nodes: sharded ? nodeConfigs : tagNodes(nodeConfigs, keyPrefix),
     keyPrefix,
     quorum: values.quorum,
     driftFactor: values.driftFactor,
@@ -410,6 +414,7 @@ export function parseOptions(input: unknown): Settings {
     native,
     names,
     credentialProviders,
+    sharded,
     fakeCluster,
     clock: fakeCluster ?? systemClock,
     scope: JSON.stringify([[...addresses].sort(), keyPrefix]),
@@ -417,6 +422,15 @@ export function parseOptions(input: unknown): Settings {
     maxTtl,
     defaultTtl,
     optionNames: REDLOCK_OPTION_NAMES,
+  })
+}
+
+/** The settings of each partition of an instance with `sharded: true`. They differ only in their key prefix. */
+export function getPartitionSettings(settings: Settings): Settings[] {
+  return PARTITION_TAGS.map((tag) => {
+    const keyPrefix = getPartitionPrefix(settings.native.keyPrefix, tag)
+    const native = { ...settings.native, keyPrefix, nodes: tagNodes(settings.native.nodes, keyPrefix) }
+    return Object.freeze({ ...settings, native })
   })
 }
 

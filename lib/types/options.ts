@@ -51,6 +51,13 @@ export interface RedlockOptions<Fencing extends boolean = boolean> {
   keyPrefix?: string | undefined
 
   /**
+   * Spreads the locks over all shards of a Redis Cluster.
+   *
+   * @default false
+   */
+  sharded?: boolean | undefined
+
+  /**
    * How many nodes must grant a lock, from a majority to all of them.
    *
    * @default a majority of the nodes

@@ -1,0 +1,66 @@
+// How `sharded: true` spreads keys over a Redis Cluster.
+//
+// A lock needs its queue, its fence and the records of its node in one hash slot, so keys cannot simply go to their own
+// slots. Instead, there is a fixed number of *partitions*, each with a hash tag that stands between the key prefix and
+// the key, as in `shop:{3-4711}:lock:product:42`.
+//
+// Everything here is part of the key format: processes that chose different partitions would not exclude each other.
+
+/**
+ * The hash tags of the partitions. The 16,384 slots are divided into equal ranges, and the number after the hyphen is
+ * the first that puts a tag in the middle of its range. Shards with equal ranges of slots thus get equal shares.
+ */
+export const PARTITION_TAGS: readonly string[] = [
+  '0-3704',
+  '1-43691',
+  '2-48137',
+  '3-11205',
+  '4-2998',
+  '5-2623',
+  '6-5285',
+  '7-19755',
+  '8-3925',
+  '9-12906',
+  '10-1566',
+  '11-20469',
+  '12-26963',
+  '13-1589',
+  '14-23615',
+  '15-5333',
+]
+
+const SLOT_COUNT = 16_384
+const SLOTS_PER_PARTITION = SLOT_COUNT / PARTITION_TAGS.length
+
+/** Begins the suffix of every key that is derived from a user's key, such as a permit or a tick. */
+const DERIVED_KEY_INFIX = ':quorlock:'
+
+/** What precedes the keys of the partition with this hash tag. */
+export function getPartitionPrefix(keyPrefix: string, tag: string): string {
+  return `${keyPrefix}{${tag}}:`
+}
+
+/** The index of the partition whose range has the key's own hash slot. A derived key stays with the user's key. */
+export function getPartition(key: string): number {
+  return Math.floor((crc16(getGroup(key)) % SLOT_COUNT) / SLOTS_PER_PARTITION)
+}
+
+/**
+ * The part of a key that is hashed: what stands in its first braces, or else all of it. This is the rule of Redis, from
+ * https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/#hash-tags.
+ */
+export function getGroup(key: string): string {
+  const suffixStart = key.indexOf(DERIVED_KEY_INFIX)
+  const usersKey = suffixStart === -1 ? key : key.slice(0, suffixStart)
+  return /^[^{]*\{([^}]+)\}/.exec(usersKey)?.[1] ?? usersKey
+}
+
+/** CRC-16/XMODEM of the text's UTF-8 bytes, which is the hash function of Redis Cluster. */
+function crc16(text: string): number {
+  let crc = 0
+  for (const byte of Buffer.from(text)) {
+    crc ^= byte << 8
+    for (let bit = 0; bit < 8; bit += 1) crc = ((crc << 1) ^ (crc & 0x8000 ? 0x1021 : 0)) & 0xffff
+  }
+  return crc
+}
