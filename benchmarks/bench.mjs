@@ -1,81 +1,22 @@
-// `npm run bench` measures quorlock and other libraries on three real Redis servers. One run writes all the results in
-// RESULTS.md, and copies the locks per second into the table and the chart of the README.
+// `npm run bench` measures quorlock and other libraries on real Redis servers, and writes the results into RESULTS.md.
+//   npm run bench -- quorum    runs one section, and writes only its results
+//   npm run bench -- --quick   checks that the benchmarks work, and writes nothing
 
 import { parseArgs } from 'node:util'
-import { Cluster } from '../testbed/cluster.js'
-import { writeChart } from './chart.mjs'
-import { measureCrowd } from './crowd.mjs'
-import { measureDistinct } from './distinct.mjs'
-import { FENCED, libraries, titleOf } from './libraries.mjs'
-import { textTable, thousands } from './measurements.mjs'
-import { delayNetwork } from './network.mjs'
-import { COMMANDS, compare, shown } from './processes.mjs'
-import { describeMachine, writeReadme, writeResults } from './results.mjs'
+import { benchQuorum } from './quorum.mjs'
 
-const MANY = 512
-const BUYERS = 200
-const SHOPS = 4
-const HOLD_MS = 20
+const sections = { quorum: benchQuorum }
 
-const { values: options } = parseArgs({ options: { quick: { type: 'boolean', default: false } } })
-const settings = options.quick
-  ? { distinct: { rounds: 1, windowMs: 200 }, crowds: 1, competing: { counts: [2], seconds: 1 } }
-  : { distinct: { rounds: 7, windowMs: 1000 }, crowds: 3, competing: { counts: [4, 48], seconds: 6 } }
-
-const machine = describeMachine()
-const cluster = await Cluster.start()
-const single = await measureDistinct(libraries, cluster.urls, 1, settings.distinct)
-const many = await measureDistinct([...libraries, FENCED], cluster.urls, MANY, settings.distinct)
-const network = await delayNetwork(cluster)
-const delayedSingle = await measureDistinct(libraries, network.urls, 1, settings.distinct)
-const delayedMany = await measureDistinct(libraries, network.urls, MANY, settings.distinct)
-await network.stop()
-await cluster.stop()
-const crowd = await measureCrowd(libraries, settings.crowds, {
-  processes: SHOPS,
-  callers: BUYERS / SHOPS,
-  work: HOLD_MS,
+const { values, positionals } = parseArgs({
+  options: { quick: { type: 'boolean', default: false } },
+  allowPositionals: true,
 })
-const { counts, seconds } = settings.competing
-const competing = []
-for (const processes of counts) {
-  competing.push(await compare(libraries, { kind: 'plain', rounds: 1, callers: 1, work: HOLD_MS, seconds, processes }))
+const known = Object.keys(sections)
+const unknown = positionals.find((name) => !known.includes(name))
+if (unknown !== undefined) {
+  console.error(`There is no section "${unknown}". Choose from: ${known.join(', ')}.`)
+  process.exit(2)
 }
 
-const row = (title, cellOf) => [title, ...libraries.map(cellOf)]
-const sale = `${BUYERS} buyers, ${SHOPS} processes`
-const delay = `network delay of ${network.roundTripMs.toFixed(1)} ms`
-const throughput = [
-  row('', titleOf),
-  row('locks per second, one at a time', (id) => thousands(single.get(id))),
-  row(`locks per second, ${MANY} at once`, (id) => thousands(many.get(id))),
-  row(`locks per second, one at a time, ${delay}`, (id) => thousands(delayedSingle.get(id))),
-  row(`locks per second, ${MANY} at once, ${delay}`, (id) => thousands(delayedMany.get(id))),
-]
-// The other rows need the explanations in RESULTS.md, so the README leaves them out.
-const table = [
-  ...throughput,
-  row(`${sale}: refused`, (id) => thousands(crowd.get(id).refused)),
-  row(`${sale}: all served after`, (id) => `${crowd.get(id).seconds.toFixed(1)} s`),
-  row(`Redis commands per lock, ${counts.join(' and ')} processes`, (id) =>
-    competing.map((found) => shown(found.get(id)[COMMANDS])).join(', '),
-  ),
-]
-console.log(
-  `\n${textTable(table)}\nquorlock with fencing, ${MANY} at once: ${thousands(many.get(FENCED))} locks per second`,
-)
-if (!options.quick) {
-  writeResults({
-    table,
-    machine,
-    settings,
-    holdMs: HOLD_MS,
-    many: MANY,
-    fenced: many.get(FENCED),
-    roundTripMs: network.roundTripMs,
-  })
-  writeReadme(throughput)
-  writeChart({ many, machine, callers: MANY })
-  console.log('written: benchmarks/RESULTS.md, the comparison in README.md, docs/bench.svg')
-}
+for (const name of positionals.length > 0 ? positionals : known) await sections[name]({ isQuick: values.quick })
 process.exit()

@@ -24,7 +24,7 @@ const STYLE = `
     .ours { fill: #4493f8 }
   }`
 
-export function writeChart({ many, machine, callers }) {
+export function writeRateChart({ many, machine, callers }) {
   const rates = libraries.map((id) => ({ name: titleOf(id), rate: many.get(id) }))
   const most = Math.max(...rates.map(({ rate }) => rate))
   const rows = rates.flatMap(({ name, rate }, row) => {

@@ -1,5 +1,5 @@
 // Shows what happens to a busy key if more and more processes want it. `node benchmarks/processes.mjs --help` says how to
-// compare builds of quorlock. bench.mjs compares libraries.
+// compare builds of quorlock. quorum.mjs compares libraries.
 
 import { resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
