@@ -10,7 +10,8 @@ const { test } = require('node:test')
 const { useCluster } = require('../../../testbed/cluster')
 const { loadPeer } = require('../../../testbed/peers')
 const { connectIoredis } = require('../../helpers/peers')
-const { uniqueKey } = require('../../helpers/quorlock')
+const { connectRedlock, uniqueKey } = require('../../helpers/quorlock')
+const { startOneShard } = require('../../helpers/topologies')
 const { RedisServer } = require('../../../testbed/redis-server')
 const { waitFor } = require('../../../testbed/wait')
 const { makeProject, peers, requireRedlock } = require('./project')
@@ -113,6 +114,33 @@ test("on a Redis Cluster, quorlock-redlock and redlock 5 respect each other's lo
   await lock.release()
   await ours.acquire(keys, TTL)
   await assert.rejects(old.acquire(keys, TTL), /achieve a quorum/)
+})
+
+test('on a Redis Cluster, a hash tag or sharded lets a new process get a lock that redlock 5 holds, unless it takes both locks', async (t) => {
+  const server = await startOneShard(t, { args: ['--cluster-announce-ip', '127.0.0.1'] })
+  const open = (Class, options) => {
+    const client = new Cluster([server.url], options)
+    t.after(() => client.disconnect())
+    return new Class([client], { retryCount: 0 })
+  }
+  assert.throws(() => open(Redlock), /in a rolling deployment, an old and a new process can both get the same lock/)
+
+  const old = open(OldRedlock)
+  const tagged = await connectRedlock(t, [server.url], { keyPrefix: '{locks}:', wait: 0 })
+  const sharded = await connectRedlock(t, [server.url], { sharded: true, wait: 0 })
+  for (const renamed of [open(Redlock, { keyPrefix: '{locks}:' }), tagged, sharded]) {
+    const keys = [uniqueKey()]
+    const locks = [await old.acquire(keys, TTL), await renamed.acquire(keys, TTL)]
+
+    // Whoever has both locks keeps out the version before it and the version after it.
+    for (const other of [old, renamed])
+      await assert.rejects(other.acquire(keys, TTL), /achieve a quorum|could not lock/)
+    for (const lock of locks) await lock.release()
+  }
+
+  // A hash tag that the keys already have can become the prefix.
+  await old.acquire(['{locks}:report'], TTL)
+  assert.equal(await tagged.tryAcquire('report', TTL), null)
 })
 
 test('quorlock-redlock logs in with the username and password of a node-redis 3 client', async (t) => {

@@ -8,7 +8,9 @@ const ONE_DAY_MS = 86_400_000
 
 const NO_HASH_TAG =
   'quorlock needs all locks of a Redis Cluster on one server. Give Redlock a client of its own, with the option ' +
-  "keyPrefix: '{locks}:'. This renames the keys, so end all processes that lock without it first"
+  "keyPrefix: '{locks}:'. This renames the keys, so in a rolling deployment, an old and a new process can both get " +
+  'the same lock. Stop all processes that lock without the prefix first, or see ' +
+  'quorlock/docs/reference/migration.md#on-a-redis-cluster'
 
 export interface Backend {
   quorlock: Quorlock
