@@ -4,42 +4,25 @@
 // and no key stays blocked because the next primary has missed its release. QUORLOCK_FAILOVERS sets how many there are of each kind.
 // Cases from other projects: redis/redis#6062
 
-const path = require('node:path')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { checkHistory, readHistory } = require('../../helpers/history-checker')
-const { Child } = require('../../../testbed/child')
-const { createHistoryDir } = require('../../helpers/history-recorder')
 const { GROUP, findSlotOwner, startSentinels, startSharded } = require('../../helpers/topologies')
 const { sleep, waitFor } = require('../../../testbed/wait')
+const { getLongestGap, startLoad } = require('./continuous-load')
 
 const FAILOVERS = Number(process.env.QUORLOCK_FAILOVERS ?? 1)
-const PROCESSES = 3
 /** A key whose release was missed would be blocked for most of its ttl of 10 s. A failover itself blocks keys for about 2 s. */
 const STALE_MS = 6000
 const LONG_DEADLINE = { deadline: 120_000, every: 50 }
 
-/** The longest time in ms for which a key had no holder, although it always had waiters. */
-function longestGap(holds) {
-  const freeSince = new Map()
-  let longest = 0
-  for (const { key, from, to } of holds) {
-    longest = Math.max(longest, from - (freeSince.get(key) ?? from))
-    freeSince.set(key, to)
-  }
-  return longest / 1000
-}
-
 /** Lets processes lock with these options while `failOver` runs several times. */
 async function lockThroughFailovers(t, options, failOver) {
-  const folder = createHistoryDir(t)
-  const script = path.join(__dirname, 'fixtures', 'lock-continuously.js')
-  const children = Array.from(
-    { length: PROCESSES },
-    (_, name) => new Child(script, { args: [JSON.stringify({ name, folder, options })] }),
-  )
-  t.after(() => Promise.all(children.map((child) => child.stop())))
-  await Promise.all(children.map((child) => child.message(undefined, 120_000)))
+  const load = await startLoad(t, options, (name) => [
+    // All processes want these keys, so a stale one would belong to any of them.
+    ...[5, 50, 500].map((ms) => ({ key: `contended-${ms}`, maxMs: 2 * ms })),
+    // These are released and acquired again at any moment of a failover, and the longer ones are renewed during it.
+    ...[100, 1000, 6000].map((ms) => ({ key: `own-${name}-${ms}`, maxMs: ms })),
+  ])
 
   for (let i = 0; i < FAILOVERS; i++) {
     // The load runs for a while before and after the failover, so that locks are acquired, renewed and released across it.
@@ -48,16 +31,11 @@ async function lockThroughFailovers(t, options, failOver) {
     await sleep(2500)
   }
 
-  for (const child of children) child.send('stop')
-  const ends = await Promise.all(children.map((child) => child.message(undefined, 120_000)))
-  const { holds, faults } = checkHistory(readHistory(folder))
-  const gap = longestGap(holds)
+  const { holds, faults, losses } = await load.end()
+  const gap = getLongestGap(holds)
   t.diagnostic(`${FAILOVERS} failovers, ${holds.length} holds; a key had no holder for at most ${Math.round(gap)} ms`)
   assert.deepEqual(faults, [])
-  assert.deepEqual(
-    ends.flatMap(({ losses }) => losses),
-    [],
-  )
+  assert.deepEqual(losses, [])
   assert.ok(gap < STALE_MS, `a key was blocked for ${gap} ms`)
 }
 
