@@ -1,11 +1,12 @@
 // `npm run bench` measures quorlock and other libraries on real Redis servers, and writes the results into RESULTS.md.
-//   npm run bench -- quorum    runs one section, and writes only its results
+//   npm run bench -- shards    runs one section, and writes only its results
 //   npm run bench -- --quick   checks that the benchmarks work, and writes nothing
 
 import { parseArgs } from 'node:util'
 import { benchQuorum } from './quorum.mjs'
+import { benchShards } from './shards.mjs'
 
-const sections = { quorum: benchQuorum }
+const sections = { quorum: benchQuorum, shards: benchShards }
 
 const { values, positionals } = parseArgs({
   options: { quick: { type: 'boolean', default: false } },

@@ -1,13 +1,11 @@
-// Draws docs/bench.svg: one bar for each library. The chart has its own background, so it is readable on light and on dark
-// pages.
+// Draws the bar charts in docs/. Each has its own background, so it is readable on light and on dark pages.
 
 import { writeFileSync } from 'node:fs'
 import { libraries, titleOf } from './libraries.mjs'
 import { thousands } from './measurements.mjs'
 
-const FILE = new URL('../docs/bench.svg', import.meta.url)
-
-const [WIDTH, HEIGHT, LEFT, LONGEST, TOP, ROW] = [720, 216, 160, 460, 52, 32]
+const WIDTH = 720
+const MARGIN = 24
 
 const STYLE = `
   text { font: 14px system-ui, -apple-system, 'Segoe UI', Roboto, Helvetica, Arial, sans-serif; fill: #1f2328 }
@@ -16,40 +14,96 @@ const STYLE = `
   .small { font-size: 12px; fill: #59636e }
   .bar { fill: #9aa4af }
   .ours { fill: #0969da }
+  .pale { fill: #80ccff }
   @media (prefers-color-scheme: dark) {
     text { fill: #f0f6fc }
     .card { fill: #0d1117; stroke: #3d444d }
     .small { fill: #9198a1 }
     .bar { fill: #656c76 }
     .ours { fill: #4493f8 }
+    .pale { fill: #1b4b91 }
   }`
 
+/** Draws docs/bench.svg: one bar for each library. */
 export function writeRateChart({ many, machine, callers }) {
+  const [left, longest, top, rowHeight] = [160, 460, 52, 32]
   const rates = libraries.map((id) => ({ name: titleOf(id), rate: many.get(id) }))
   const most = Math.max(...rates.map(({ rate }) => rate))
   const rows = rates.flatMap(({ name, rate }, row) => {
-    const [y, length] = [TOP + row * ROW, Math.round((LONGEST * rate) / most)]
+    const [y, length] = [top + row * rowHeight, Math.round((longest * rate) / most)]
     const isOurs = row === 0
     return [
-      text(24, y + 16, name, isOurs ? 'bold' : ''),
-      `<rect class="bar${isOurs ? ' ours' : ''}" x="${LEFT}" y="${y}" width="${length}" height="22" rx="2"/>`,
-      text(LEFT + length + 8, y + 16, thousands(rate), isOurs ? 'bold' : ''),
+      text(MARGIN, y + 16, name, isOurs ? 'bold' : ''),
+      bar(left, y, length, 22, isOurs ? 'bar ours' : 'bar'),
+      text(left + length + 8, y + 16, thousands(rate), isOurs ? 'bold' : ''),
     ]
   })
-  const title = `Locks per second, ${callers} at once`
-  const foot = `Three Redis ${machine.redis} servers, ${machine.cores} cores. The other libraries use auto-pipelining, which makes them faster.`
+
+  writeChart('bench.svg', rows, {
+    height: 216,
+    title: `Locks per second, ${callers} at once`,
+    figures: rates.map(({ name, rate }) => `${name} ${thousands(rate)}`).join(', '),
+    foot: `Three Redis ${machine.redis} servers, ${machine.cores} cores. The other libraries use auto-pipelining, which makes them faster.`,
+  })
+}
+
+/**
+ * Draws docs/shards.svg: a panel for each of three loads, with a group of bars for each size of cluster. All panels have the
+ * same scale.
+ *
+ * @param {string[]} names of the three bars in a group
+ * @param {{ title: string, groups: { title: string, values: number[] }[] }[]} panels
+ */
+export function writeShardChart({ names, panels, machine }) {
+  const [left, panelWidth, longest, top, rowHeight, groupHeight] = [100, 203, 155, 104, 20, 74]
+  const styles = ['pale', 'ours', 'bar']
+  const most = Math.max(...panels.flatMap(({ groups }) => groups.flatMap(({ values }) => values)))
+
+  const legend = names.flatMap((name, i) => {
+    const x = MARGIN + i * 220
+    return [bar(x, 47, 14, 14, styles[i]), text(x + 20, 59, name, '')]
+  })
+  const labels = panels[0].groups.map(({ title }, group) => text(MARGIN, top + group * groupHeight + 33, title, ''))
+  const drawGroup = (x, groupTop, values) =>
+    values.flatMap((value, row) => {
+      const [y, length] = [groupTop + row * rowHeight, Math.round((longest * value) / most)]
+      return [bar(x, y, length, 16, styles[row]), text(x + length + 6, y + 13, value.toFixed(1), 'small')]
+    })
+  const bars = panels.flatMap(({ title, groups }, panel) => {
+    const x = left + panel * panelWidth
+    return [
+      text(x, top - 12, title, 'bold'),
+      ...groups.flatMap(({ values }, group) => drawGroup(x, top + group * groupHeight, values)),
+    ]
+  })
+
+  const describe = ({ title, groups }) =>
+    groups.map((group) => `${title}, ${group.title}: ${group.values.map((value) => value.toFixed(1)).join(', ')}`)
+  writeChart('shards.svg', [...legend, ...labels, ...bars], {
+    height: top + labels.length * groupHeight + 24,
+    title: 'CPU time of the busiest shard, in µs per lock (lower is better)',
+    figures: [names.join(' / '), ...panels.flatMap(describe)].join('; '),
+    foot: `Redis ${machine.redis} without replicas, on ${machine.cores} cores that the servers share with the clients.`,
+  })
+}
+
+/** Puts the shapes on a card. `figures` is what a screen reader says instead of them. */
+function writeChart(name, shapes, { height, title, figures, foot }) {
   const picture = [
-    `<svg xmlns="http://www.w3.org/2000/svg" width="${WIDTH}" height="${HEIGHT}" viewBox="0 0 ${WIDTH} ${HEIGHT}" role="img" aria-labelledby="t">`,
-    `<title id="t">${title}: ${rates.map(({ name, rate }) => `${name} ${thousands(rate)}`).join(', ')}</title>`,
+    `<svg xmlns="http://www.w3.org/2000/svg" width="${WIDTH}" height="${height}" viewBox="0 0 ${WIDTH} ${height}" role="img" aria-labelledby="t">`,
+    `<title id="t">${title}: ${figures}</title>`,
     `<style>${STYLE}\n</style>`,
-    `<rect class="card" x="0.5" y="0.5" width="${WIDTH - 1}" height="${HEIGHT - 1}" rx="8"/>`,
-    text(24, 32, title, 'bold'),
-    ...rows,
-    text(24, HEIGHT - 14, foot, 'small'),
+    `<rect class="card" x="0.5" y="0.5" width="${WIDTH - 1}" height="${height - 1}" rx="8"/>`,
+    text(MARGIN, 32, title, 'bold'),
+    ...shapes,
+    text(MARGIN, height - 14, foot, 'small'),
     '</svg>',
     '',
   ]
-  writeFileSync(FILE, picture.join('\n'))
+  writeFileSync(new URL(`../docs/${name}`, import.meta.url), picture.join('\n'))
 }
+
+const bar = (x, y, width, height, style) =>
+  `<rect class="${style}" x="${x}" y="${y}" width="${width}" height="${height}" rx="2"/>`
 
 const text = (x, y, content, style) => `<text x="${x}" y="${y}"${style && ` class="${style}"`}>${content}</text>`

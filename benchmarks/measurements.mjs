@@ -6,10 +6,15 @@ export function median(values) {
   return sorted.length % 2 ? sorted[middle] : (sorted[middle - 1] + sorted[middle]) / 2
 }
 
+export const sum = (values) => values.reduce((total, value) => total + value, 0)
+
+/** A figure in the reply to `INFO`. */
+export const figureOf = (info, name) => Number(info.match(new RegExp(`^${name}:(.+)`, 'm'))[1])
+
 /** The sum of a figure of `INFO` over all servers. */
 export async function infoOf(cluster, name) {
-  const texts = await cluster.all('INFO')
-  return texts.reduce((sum, text) => sum + Number(text.match(new RegExp(`^${name}:(.+)`, 'm'))[1]), 0)
+  const infos = await cluster.all('INFO')
+  return sum(infos.map((info) => figureOf(info, name)))
 }
 
 export const mapValues = (map, change) => new Map([...map].map(([key, value]) => [key, change(value)]))

@@ -47,6 +47,7 @@ export const sidebar = [
     connecting: 'Connecting to Redis',
     'managed-services': 'Managed services',
     production: 'Production checklist',
+    scaling: 'Scaling',
     fallbacks: 'When Redis is down',
     monitoring: 'Monitoring',
     troubleshooting: 'Troubleshooting',

@@ -1,6 +1,6 @@
 'use strict'
 
-// One run of the benchmark writes the figures of RESULTS.md, the README and its chart.
+// The benchmark writes the figures of RESULTS.md, the README and the charts.
 
 const assert = require('node:assert/strict')
 const fs = require('node:fs')
@@ -28,5 +28,17 @@ test('the benchmark chart shows the same figures as benchmarks/RESULTS.md', () =
   assert.deepEqual(
     bars.split(/, (?=[a-z])/).map((bar) => bar.split(' ').at(-1)),
     figures,
+  )
+})
+
+test('the chart of the scaling guide shows the same figures as benchmarks/RESULTS.md', () => {
+  const [, description] = read('docs/shards.svg').match(/<title id="t">.+?; (.+)<\/title>/)
+  const rows = description.split('; ').map((group) => {
+    const [title, figures] = group.split(': ')
+    return `| µs per lock, ${title} | ${figures.replaceAll(', ', ' | ')} |`
+  })
+  assert.deepEqual(
+    rows,
+    results.filter((line) => line.startsWith('| µs per lock')),
   )
 })

@@ -83,6 +83,12 @@ const NODES = /redis-([123]):6379|localhost:63(79|80|81)/g
 /** Replaces those addresses with three real ones, each given as `host:port`. */
 const withNodes = (code, nodes) => code.replaceAll(NODES, (_, number, port) => nodes[(number ?? port - 78) - 1])
 
+/** Adds no line, so that errors still name the line of the page. */
+function withLongNodeTimeout(code) {
+  if (/\bnodeTimeout:/.test(code)) return code
+  return code.replaceAll(/(new Redlock|RedlockModule\.forRoot)\(\{/g, '$& nodeTimeout: 5000,')
+}
+
 /** Where a sample is saved in the project. Each page has a folder, so that its samples can import each other. */
 function getSamplePath({ page, line, language, name, directive }) {
   const isAlone = directive === 'tested-by' || directive === 'excerpt'
@@ -97,4 +103,13 @@ function saveSample(folder, sample, code = sample.code) {
   return file
 }
 
-module.exports = { root, listPages, readSamples, makeWorkspace, withNodes, getSamplePath, saveSample }
+module.exports = {
+  root,
+  listPages,
+  readSamples,
+  makeWorkspace,
+  withNodes,
+  withLongNodeTimeout,
+  getSamplePath,
+  saveSample,
+}

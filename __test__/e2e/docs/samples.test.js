@@ -29,7 +29,16 @@ const { getUnreachableUrls } = require('../../integration/fallback/unreachable-n
 const { Child } = require('../../../testbed/child')
 const { useCluster } = require('../../../testbed/cluster')
 const { withTimeout } = require('../../../testbed/wait')
-const { root, listPages, readSamples, makeWorkspace, withNodes, getSamplePath, saveSample } = require('./samples')
+const {
+  root,
+  listPages,
+  readSamples,
+  makeWorkspace,
+  withNodes,
+  withLongNodeTimeout,
+  getSamplePath,
+  saveSample,
+} = require('./samples')
 
 /** Wider samples scroll sideways on the documentation site. */
 const MAX_COLUMNS = 76
@@ -40,12 +49,6 @@ const programs = withDirective(undefined, 'redis-down', 'stderr')
 
 const titleOf = ({ page, line, name }) => `${page}:${line} ${name ?? ''}`.trim()
 const read = (file) => fs.readFileSync(path.join(root, file), 'utf8')
-
-/** Adds no line, so that errors still name the line of the page. */
-function withLongNodeTimeout(code) {
-  if (/\bnodeTimeout:/.test(code)) return code
-  return code.replaceAll(/(new Redlock|RedlockModule\.forRoot)\(\{/g, '$& nodeTimeout: 5000,')
-}
 
 function readWithoutComments(file) {
   const source = ts.createSourceFile(file, read(file), ts.ScriptTarget.Latest)
