@@ -168,7 +168,8 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
    * @param pattern A Redis glob pattern for the keys, without the prefix. Put a backslash before a literal `*`, `?` or
    * `[`. The default is `'*'`.
    * @throws {QuorumUnavailableError} If no majority of the nodes completed the scan, for example because the ACL does
-   * not permit `SCAN`.
+   * not permit `SCAN`. With `sharded`, every shard must complete it. On a Redis Cluster, it also fails if a slot with
+   * locks moves meanwhile.
    * @throws {TypeError} If the instance uses `'memory'` instead of Redis. Use {@link Redlock.heldLocks} there.
    * @throws {RedlockClosedError} If `close()` has been called.
    */

@@ -27,6 +27,8 @@ export interface AdminNode extends AdminConnection {
   readonly hasHashTag: boolean
   readonly hasSentinels: boolean
   readonly hasNatMap: boolean
+  /** Whether it is one shard of the node that the user has named. Its `name` is then the address of its primary. */
+  readonly isShard: boolean
   /** Opens another connection to the node. */
   connect(): Promise<NativeAdmin>
   /** Tries out a lock under the key prefix, as a client would. */
@@ -46,38 +48,40 @@ export interface ErrorReply {
 export type InfoFields = Record<string, string>
 
 /**
- * Connects to each node. A node that cannot be reached is returned too, with an `error` instead of an `admin`.
+ * Connects to a node. A node that cannot be reached is returned too, with an `error` instead of an `admin`.
  *
  * @param timeoutMs for connecting, and for each reply
  * @param addCredentials called before each connection, to add what the user's credential providers return
  */
-export function connectAdmins(
-  nodeConfigs: readonly NodeConfig[],
-  names: readonly string[],
+export async function connectNode(
+  config: NodeConfig,
+  name: string,
   timeoutMs: number,
-  addCredentials: (config: NodeConfig, index: number) => NodeConfig | Promise<NodeConfig> = (config) => config,
-): Promise<AdminNode[]> {
+  addCredentials: () => NodeConfig | Promise<NodeConfig> = () => config,
+): Promise<AdminNode> {
   const { checkNode, connectAdmin } = loadNative()
 
-  const connections = nodeConfigs.map(async (config, index): Promise<AdminNode> => {
-    const node: AdminNode = {
-      name: names[index] as string, // each node has a name
-      db: config.db,
-      hasHashTag: config.hashTag !== undefined,
-      hasSentinels: config.sentinels !== undefined,
-      hasNatMap: Object.keys(config.natMap ?? {}).length > 0,
-      connect: async () => connectAdmin(await addCredentials(config, index), ADMIN_CLIENT_NAME, timeoutMs),
-      check: async (prefix) => checkNode(await addCredentials(config, index), ADMIN_CLIENT_NAME, prefix, timeoutMs),
-    }
+  const node: AdminNode = {
+    name,
+    db: config.db,
+    hasHashTag: config.hashTag !== undefined,
+    hasSentinels: config.sentinels !== undefined,
+    hasNatMap: Object.keys(config.natMap ?? {}).length > 0,
+    isShard: false,
+    connect: async () => connectAdmin(await addCredentials(), ADMIN_CLIENT_NAME, timeoutMs),
+    check: async (prefix) => checkNode(await addCredentials(), ADMIN_CLIENT_NAME, prefix, timeoutMs),
+  }
 
-    try {
-      return { ...node, admin: await node.connect() }
-    } catch (error) {
-      return { ...node, error: getFailureMessage(error), failure: getFailure(error) }
-    }
-  })
+  try {
+    return { ...node, admin: await node.connect() }
+  } catch (error) {
+    return { ...node, error: getFailureMessage(error), failure: getFailure(error) }
+  }
+}
 
-  return Promise.all(connections)
+/** Ends the connections in the background. */
+export function disconnect(nodes: readonly AdminConnection[]): void {
+  for (const node of nodes) send(node, ['QUIT']).catch(() => {})
 }
 
 /**

@@ -12,14 +12,23 @@ import { noMajorityError } from '../errors/messages'
 import { requestCredentials } from '../options/credentials'
 import type { Settings } from '../options/options'
 import { now, withTimeout } from '../runtime/clock'
-import { INTENT_SUFFIX, KEY_PERMISSION_ERROR, PERMIT_INFIX, SHARED_SUFFIX, TICK_INFIX } from '../storage/key-layout'
+import {
+  INTENT_SUFFIX,
+  KEY_PERMISSION_ERROR,
+  PERMIT_INFIX,
+  PROBE_INFIX,
+  SHARED_SUFFIX,
+  TICK_INFIX,
+} from '../storage/key-layout'
 import { computeHeldFor, type LockValue, parseLockValue } from '../storage/lock-value'
+import { getPartitionPrefix } from '../storage/partitions'
 import type { FoundLock } from '../types'
 import {
   type AdminConnection,
   type AdminNode,
   type Command,
-  connectAdmins,
+  connectNode,
+  disconnect,
   getFailureMessage,
   isErrorReply,
   isInCluster,
@@ -29,6 +38,8 @@ import {
   readServerTime,
   send,
 } from './connection'
+import { compileGlob, escapeGlob } from './glob'
+import { type Keyspace, openKeyspace, type Place } from './keyspace'
 
 /**
  * How many keys a server examines for one SCAN, before it serves other clients again. That takes a few milliseconds.
@@ -84,7 +95,7 @@ export type MergedLock<Stored extends StoredLock = StoredLock> = Omit<Stored, 's
 
 /** A lock that a scan has found. If it is shared, the fields of `Holder` describe its oldest holder. */
 export interface ScannedLock extends MergedLock, Holder {
-  /** With the key prefix. */
+  /** With the key prefix, but without the hash tag of a partition. */
   key: string
   permit: number
 }
@@ -92,7 +103,7 @@ export interface ScannedLock extends MergedLock, Holder {
 /** The result of scanning one node. */
 export interface NodeScan {
   node: string
-  /** By the name of the Redis key. */
+  /** By the name of the Redis key, without the hash tag of a partition. */
   locks: Map<string, StoredLock>
   /** Whether the scan ended early, because it had found enough locks or reached `SCAN_TIMEOUT_MS`. */
   isLimited: boolean
@@ -101,6 +112,15 @@ export interface NodeScan {
   /** Whether the node is only one server of a cluster, whose other servers may have more locks. */
   isPart: boolean
   error: string | undefined
+}
+
+/** Which keys to look for on the nodes of one place. */
+interface Search {
+  /** The pattern for `SCAN`. */
+  match: string
+  prefixes: readonly string[]
+  /** Returns the name under which a key is shown, or undefined if `SCAN` has matched it by accident. */
+  toShownKey(redisKey: string): string | undefined
 }
 
 /** A Redis key that may hold a lock. */
@@ -112,30 +132,30 @@ interface Candidate extends Pick<StoredLock, 'remaining'> {
 
 /** Implements `Redlock.listLocks()`, on connections that it opens for this one call. */
 export async function listLocks(settings: Settings, pattern: string): Promise<FoundLock[]> {
-  const { names } = settings
+  const { names, sharded } = settings
   const { nodes: nodeConfigs, keyPrefix, connectTimeout } = settings.native
   if (nodeConfigs[0]?.memory !== undefined) {
     const expected = 'be Redis servers if you call listLocks() (in memory, there is only heldLocks())'
     throw invalidArgValue('nodes', expected, names[0])
   }
 
-  const nodes = await connectAdmins(nodeConfigs, names, connectTimeout, (config, index) =>
-    addCredentials(settings, config, index),
+  const keyspace = await openKeyspace({ keyPrefix, sharded }, nodeConfigs, (config, index) =>
+    connectNode(config, names[index] as string, connectTimeout, () => addCredentials(settings, config, index)),
   )
 
   try {
-    assertMajority(nodes)
+    for (const { nodes } of keyspace.places) assertMajority(nodes)
 
-    const { locks, found } = await findLocks(nodes, keyPrefix, pattern)
-    assertMajority(
-      found.map(({ node, error, isLimited }) => ({ name: node, error: isLimited ? SCAN_TIMEOUT_MESSAGE : error })),
-    )
+    const { locks, found } = await findLocks(keyspace, pattern)
+    for (const scans of found) {
+      assertMajority(
+        scans.map(({ node, error, isLimited }) => ({ name: node, error: isLimited ? SCAN_TIMEOUT_MESSAGE : error })),
+      )
+    }
 
     return locks.flatMap((lock) => (lock.sharedBy ?? [lock]).map((holder) => toFoundLock(lock, holder, keyPrefix)))
   } finally {
-    for (const node of nodes) {
-      if (node.admin !== undefined) send(node, ['QUIT']).catch(() => {})
-    }
+    disconnect(keyspace.places.flatMap(({ nodes }) => nodes))
   }
 }
 
@@ -189,23 +209,43 @@ function toFoundLock(lock: ScannedLock, holder: Holder, keyPrefix: string): Foun
 // -- Scanning the nodes
 
 /**
- * Scans all nodes for locks whose keys consist of the prefix and a match of the glob pattern. Resolves with the merged
- * `locks`, and with what was `found` on each node.
+ * Scans all nodes for locks whose keys match the glob pattern. Resolves with the merged `locks`, oldest first, and with
+ * what was `found` on each node of each place.
  *
  * @param maxLocks the scan of a node ends once it has found this many
  */
 export async function findLocks(
-  nodes: readonly AdminNode[],
-  prefix: string,
+  keyspace: Keyspace,
   pattern: string,
   maxLocks = Infinity,
-): Promise<{ locks: ScannedLock[]; found: NodeScan[] }> {
-  const escapedPrefix = prefix.replace(/[\\*?[\]]/g, '\\$&')
-  const found = await Promise.all(nodes.map((node) => scanNode(node, escapedPrefix + pattern, maxLocks)))
-  return { locks: mergeScans(found, await readServerTime(nodes)), found }
+): Promise<{ locks: ScannedLock[]; found: NodeScan[][] }> {
+  const results = await Promise.all(
+    keyspace.places.map(async (place) => {
+      const search = createSearch(keyspace, place, pattern)
+      const scans = await Promise.all(place.nodes.map((node) => scanNode(node, search, maxLocks)))
+      return { scans, locks: mergeScans(scans, await readServerTime(place.nodes)) }
+    }),
+  )
+  return { locks: sortByAge(results.flatMap(({ locks }) => locks)), found: results.map(({ scans }) => scans) }
 }
 
-async function scanNode(node: AdminNode, pattern: string, maxLocks: number): Promise<NodeScan> {
+function createSearch({ keyPrefix, sharded }: Keyspace, { prefixes }: Place, pattern: string): Search {
+  if (!sharded) return { match: escapeGlob(keyPrefix) + pattern, prefixes, toShownKey: (redisKey) => redisKey }
+
+  // One scan finds the keys of all partitions, with a `*` for the hash tag. But that also matches other tags, and can
+  // reach into a key such as `{user:1}:cart`, so we match each key again.
+  const matches = compileGlob(pattern)
+  const toShownKey = (redisKey: string) => {
+    const prefix = prefixes.find((candidate) => redisKey.startsWith(candidate))
+    if (prefix === undefined) return undefined
+
+    const key = redisKey.slice(prefix.length)
+    return matches(key) || matches(parsePermitKey(key).key) ? keyPrefix + key : undefined
+  }
+  return { match: getPartitionPrefix(escapeGlob(keyPrefix), '*') + pattern, prefixes, toShownKey }
+}
+
+async function scanNode(node: AdminNode, { match, prefixes, toShownKey }: Search, maxLocks: number): Promise<NodeScan> {
   const scan: NodeScan = {
     node: node.name,
     locks: new Map(),
@@ -219,7 +259,7 @@ async function scanNode(node: AdminNode, pattern: string, maxLocks: number): Pro
   const deadline = now() + SCAN_TIMEOUT_MS
   const persistent: Candidate[] = []
   const addLocks = async (candidates: Candidate[]) => {
-    for (const { key, ...lock } of await readLocks(node, candidates)) scan.locks.set(key, lock)
+    for (const { key, ...lock } of await readLocks(node, candidates)) scan.locks.set(toShownKey(key) ?? key, lock)
   }
 
   try {
@@ -228,8 +268,9 @@ async function scanNode(node: AdminNode, pattern: string, maxLocks: number): Pro
     const [info] = await send(node, ['INFO', 'server'], ['CLIENT', 'NO-TOUCH', 'ON'])
     scan.isPart = !node.hasHashTag && isInCluster(parseInfoFields(info))
 
-    for await (const { keys, isLast } of scanPages(node, pattern)) {
-      const candidates = await readCandidates(node, keys)
+    for await (const { keys, isLast } of scanPages(node, match)) {
+      const wanted = keys.filter((key) => toShownKey(key) !== undefined)
+      const candidates = await readCandidates(node, wanted)
       await addLocks(candidates.filter(({ remaining }) => remaining !== Infinity))
 
       if (!scan.skipsPersistentKeys) persistent.push(...candidates.filter(({ remaining }) => remaining === Infinity))
@@ -240,6 +281,10 @@ async function scanNode(node: AdminNode, pattern: string, maxLocks: number): Pro
     }
 
     if (!scan.skipsPersistentKeys) await addLocks(persistent)
+
+    // SCAN silently misses the keys that have left for another shard. A command for a missing key fails in that case,
+    // with ASK while the slot is moving and with MOVED afterwards.
+    if (node.hasHashTag) await sendForEach(node, prefixes, (prefix) => ['PTTL', prefix + PROBE_INFIX])
   } catch (error) {
     return { ...scan, error: getFailureMessage(error) }
   }
@@ -335,11 +380,11 @@ export async function addSharedHolders<Stored extends StoredLock>(
 
 // -- Merging what the nodes have
 
-/** Returns one lock for each key, oldest first. Locks of unknown age come last. */
+/** Returns one lock for each key. */
 function mergeScans(scans: readonly NodeScan[], idTime: number | undefined): ScannedLock[] {
   const redisKeys = new Set(scans.flatMap(({ locks }) => [...locks.keys()]))
 
-  const merged = [...redisKeys].flatMap((redisKey): ScannedLock[] => {
+  return [...redisKeys].flatMap((redisKey): ScannedLock[] => {
     const copies = scans.flatMap(({ locks }) => locks.get(redisKey) ?? [])
     const lock = mostCommon(copies, idTime)
     if (lock === null) return []
@@ -347,10 +392,13 @@ function mergeScans(scans: readonly NodeScan[], idTime: number | undefined): Sca
     const { id, heldBy } = parseHolderValue(lock.value)
     return [{ ...parsePermitKey(redisKey), ...lock, id, heldBy, heldFor: computeHeldFor(id, heldBy, idTime) }]
   })
+}
 
+/** Locks of unknown age come last. */
+function sortByAge(locks: ScannedLock[]): ScannedLock[] {
   // An id begins with its timestamp, so the order of ids is the order of age.
   const toSortKey = (lock: ScannedLock) => `${lock.heldFor === undefined ? 1 : 0} ${lock.id} ${lock.key}`
-  return merged.sort((a, b) => (toSortKey(a) < toSortKey(b) ? -1 : 1))
+  return locks.sort((a, b) => (toSortKey(a) < toSortKey(b) ? -1 : 1))
 }
 
 function parsePermitKey(redisKey: string): { key: string; permit: number } {

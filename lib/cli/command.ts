@@ -30,6 +30,7 @@ export type OptionSpecs<Options> = {
 export interface CommonOptions {
   nodes?: string
   prefix?: string
+  sharded?: boolean
   user?: string
   ca?: string
   cert?: string

@@ -5,14 +5,26 @@
 // them, `warnings.ts` looks for risks that do not stop locking, and `report.ts` formats the result, with the advice of
 // `hints.ts`.
 
+import type { Place } from '../admin/keyspace'
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
-import { diagnoseNodes, inferRules } from './doctor/diagnose'
+import { type Diagnosis, diagnoseNodes, inferRules, type Rules } from './doctor/diagnose'
 import { type ExaminedNode, examineNode } from './doctor/examine'
 import { formatReport, type Report, toJson } from './doctor/report'
-import { findEvictionNotes, findMembershipWarnings, findNodeWarnings, findOtherUsers } from './doctor/warnings'
-import { readMemberships } from './membership'
+import {
+  findEvictionNotes,
+  findMembershipWarnings,
+  findNodeWarnings,
+  findOtherUsers,
+  findSlotWarnings,
+} from './doctor/warnings'
+import { type Membership, readMemberships } from './membership'
 import { connectNodes } from './nodes'
 import { print } from './print'
+
+interface PlaceDiagnosis extends Diagnosis {
+  rules: Rules
+  membershipsInUse: Membership[]
+}
 
 export const command: Command<JsonOption> = {
   positionals: [],
@@ -26,26 +38,45 @@ export const command: Command<JsonOption> = {
 }
 
 async function run(options: CommonOptions & JsonOption): Promise<ExitCode> {
-  const examined: ExaminedNode[] = await connectNodes(options)
-  await Promise.all(examined.map((node) => examineNode(node, options.prefix ?? '')))
+  const { places, sharded } = await connectNodes(options)
+  const readsAllPrefixes = options.prefix === undefined && !sharded
+  const diagnoses = await Promise.all(places.map((place) => diagnosePlace(place, readsAllPrefixes)))
 
-  const connected = examined.filter(({ admin }) => admin !== undefined)
-  const memberships = await readMemberships(connected, options.prefix)
-  const membershipsInUse = memberships.filter(({ isInUse }) => isInUse)
+  // Some locks are granted as long as one shard grants them.
+  const { rules, forecast } = diagnoses.reduce((a, b) => (b.forecast.longestTtl > a.forecast.longestTtl ? b : a))
+  const nodes = diagnoses.flatMap((diagnosis) => diagnosis.nodes)
+  const memberships = diagnoses.flatMap(({ membershipsInUse }) => membershipsInUse)
+  const membershipWarnings = diagnoses.flatMap((place) => findMembershipWarnings(place.membershipsInUse, place.nodes))
 
-  const rules = inferRules(examined.length, memberships)
-  const { nodes, forecast } = diagnoseNodes(examined, rules, memberships)
   const report: Report = {
+    sharded,
     rules,
     nodes,
     forecast,
-    warnings: [...findNodeWarnings(nodes, rules), ...findMembershipWarnings(membershipsInUse, nodes)],
-    notes: [...findEvictionNotes(nodes), ...findOtherUsers(membershipsInUse, nodes)],
+    warnings: [
+      ...findNodeWarnings(nodes, rules),
+      ...findSlotWarnings(nodes),
+      // All partitions have the same processes, and thus the same warnings about them.
+      ...new Map(membershipWarnings.map((warning) => [warning.text, warning])).values(),
+    ],
+    notes: [...findEvictionNotes(nodes), ...findOtherUsers(memberships, nodes)],
   }
 
   const code = getExitCode(report)
   print(options.json ? JSON.stringify({ code, ...toJson(report) }) : formatReport(report))
   return code
+}
+
+async function diagnosePlace({ nodes, prefixes }: Place, readsAllPrefixes: boolean): Promise<PlaceDiagnosis> {
+  const examined: ExaminedNode[] = nodes
+  await Promise.all(examined.map((node) => examineNode(node, prefixes)))
+
+  const connected = examined.filter(({ admin }) => admin !== undefined)
+  const memberships = await readMemberships(connected, readsAllPrefixes ? undefined : prefixes)
+  const membershipsInUse = memberships.filter(({ isInUse }) => isInUse)
+
+  const rules = inferRules(examined.length, memberships)
+  return { ...diagnoseNodes(examined, rules, memberships), rules, membershipsInUse }
 }
 
 function getExitCode({ nodes, forecast, warnings }: Report): ExitCode {

@@ -1,10 +1,13 @@
 // `quorlock inspect <key>`: shows which process holds a lock and since when, and what each node stores for it.
 
 import { readServerTime } from '../admin/connection'
+import { locateKey } from '../admin/keyspace'
 import type { Holder } from '../admin/scan'
+import { validateKey } from '../options/keys'
 import { computeHeldFor, parseLockValue, REVOKED_ID } from '../storage/lock-value'
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
 import {
+  findClusterHint,
   findDoubledPrefixHint,
   findOtherPrefixHint,
   formatForeignValue,
@@ -19,7 +22,6 @@ import {
   type MergedPermit,
   mergePermit,
   readKey,
-  resolveKey,
 } from './keys'
 import { connectNodes } from './nodes'
 import { formatDuration, formatTable, formatTimeOfDay, print, type TableRow, wrap } from './print'
@@ -41,18 +43,21 @@ export const command: Command<JsonOption> = {
 }
 
 async function run(options: CommonOptions & JsonOption, name: string): Promise<ExitCode> {
-  const key = resolveKey(name, options.prefix)
-  const nodes = await connectNodes(options)
-  const states = await readKey(nodes, key)
+  validateKey(name)
+  const keyspace = await connectNodes(options)
+  const key = keyspace.keyPrefix + name
+  const location = locateKey(keyspace, name)
+  const { nodes, redisKey } = location
+  const states = await readKey(nodes, redisKey)
   const permits = inspectPermits(states, await readServerTime(nodes))
 
   const replyCount = states.filter(({ error }) => error === undefined).length
   const hasMajority = replyCount > nodes.length / 2
   const isFree = permits.length === 0
   const wantedBy = states.find((state) => state.wantedBy)?.wantedBy
-  const doubledPrefixHint = isFree ? await findDoubledPrefixHint(nodes, name, options.prefix) : undefined
-  const otherPrefixHint =
-    isFree && wantedBy === undefined ? await findOtherPrefixHint(nodes, options.prefix) : undefined
+  const doubledPrefixHint = isFree ? await findDoubledPrefixHint(keyspace, name) : undefined
+  const otherPrefixHint = isFree && wantedBy === undefined ? await findOtherPrefixHint(location) : undefined
+  const clusterHint = isFree ? await findClusterHint(nodes) : undefined
 
   const lines: string[] = []
   if (!hasMajority) {
@@ -64,11 +69,12 @@ async function run(options: CommonOptions & JsonOption, name: string): Promise<E
 
   for (const permit of permits) {
     const label = permits.length > 1 ? `permit ${permit.permit}: ` : ''
-    lines.push(wrap(isForeign(permit) ? formatForeignValue(permit, key, states) : `${label}${formatLock(permit)}`))
+    lines.push(wrap(isForeign(permit) ? formatForeignValue(permit, redisKey, states) : `${label}${formatLock(permit)}`))
   }
 
   if (wantedBy !== undefined)
     lines.push(`${wantedBy} is waiting for an exclusive lock. New shared locks queue behind it.`)
+  if (clusterHint !== undefined) lines.push(wrap(clusterHint))
   if (otherPrefixHint !== undefined) lines.push(otherPrefixHint)
 
   for (const { sharedBy = [] } of permits) {

@@ -1,10 +1,12 @@
 // The texts about a key that several commands print: who holds it, what else is stored there, and why a key that the
 // operator expected to be locked may appear free.
 
-import type { AdminNode } from '../admin/connection'
+import { type AdminNode, isInCluster, parseInfoFields, send } from '../admin/connection'
+import { type KeyLocation, type Keyspace, locateKey } from '../admin/keyspace'
 import { parseLockValue } from '../storage/lock-value'
 import { getPermitKey, isForeign, type KeyState, type MergedPermit, readKey } from './keys'
-import { readMemberships } from './membership'
+import { formatPrefix, readMemberships } from './membership'
+import { CLUSTER_HINT } from './nodes'
 import { formatNames, pluralize } from './print'
 
 /** The expiry that we suggest for a lock that has none. It equals the default of `maxTtl`. */
@@ -69,29 +71,35 @@ export function formatPatternHint(commandName: 'inspect' | 'unlock', key: string
   )
 }
 
+/** Without a hash tag, we only ask the server that the operator has named, which need not have the lock. */
+export async function findClusterHint(nodes: AdminNode[]): Promise<string | undefined> {
+  const untagged = nodes.filter(({ hasHashTag }) => !hasHashTag)
+  const replies = await Promise.all(untagged.map((node) => send(node, ['INFO', 'server']).catch(() => [])))
+  if (!replies.some(([info]) => isInCluster(parseInfoFields(info)))) return undefined
+
+  return `This server is part of a Redis Cluster. To find the lock, ${CLUSTER_HINT}.`
+}
+
 /** If services use other key prefixes, the lock that the operator is looking for may be under one of those. */
-export async function findOtherPrefixHint(nodes: AdminNode[], prefix = ''): Promise<string | undefined> {
-  const memberships = await readMemberships(nodes)
-  const others = new Set(memberships.filter(({ isInUse }) => isInUse).map((membership) => membership.prefix))
-  others.delete(prefix)
+export async function findOtherPrefixHint({ nodes, prefix }: KeyLocation): Promise<string | undefined> {
+  const memberships = (await readMemberships(nodes)).filter(({ isInUse }) => isInUse)
+  const others = new Set(memberships.map((membership) => formatPrefix(membership.prefix)))
+  others.delete(formatPrefix(prefix))
   if (others.size === 0) return undefined
 
-  const quoted = [...others].sort().map((other) => JSON.stringify(other))
-  return `The keyPrefix ${formatNames(quoted)} is also in use. To see its locks, pass --prefix.`
+  return `The keyPrefix ${formatNames([...others].sort())} is also in use. To see its locks, pass --prefix.`
 }
 
 /**
  * `list` shows keys with their prefix, so an operator who copies a key from there and also passes `--prefix` gets the
  * prefix twice. Returns a hint if that is why the key appears free.
  */
-export async function findDoubledPrefixHint(
-  nodes: AdminNode[],
-  name: string,
-  prefix = '',
-): Promise<string | undefined> {
+export async function findDoubledPrefixHint(keyspace: Keyspace, name: string): Promise<string | undefined> {
+  const prefix = keyspace.keyPrefix
   if (prefix === '' || !name.startsWith(prefix)) return undefined
 
-  const states = await readKey(nodes, name)
+  const { nodes, redisKey } = locateKey(keyspace, name.slice(prefix.length))
+  const states = await readKey(nodes, redisKey)
   if (states.every(({ permits }) => permits.length === 0)) return undefined
 
   return (

@@ -10,7 +10,6 @@ import {
   type StoredLock,
   toRemainingMs,
 } from '../admin/scan'
-import { validateKey, validateKeyPrefix } from '../options/keys'
 import { MAX_LIMIT } from '../options/options'
 import { INTENT_SUFFIX, PERMIT_INFIX } from '../storage/key-layout'
 import { parseLockValue } from '../storage/lock-value'
@@ -38,12 +37,6 @@ export interface KeyState {
   permits: StoredPermit[]
   /** The process that waits for exclusive access to a shared key. */
   wantedBy?: string | undefined
-}
-
-/** Validates a key from the command line, and puts the prefix before it. */
-export function resolveKey(name: string, prefix = ''): string {
-  validateKey(name)
-  return `${validateKeyPrefix(prefix)}${name}`
 }
 
 /** A key with a `limit` has one Redis key for each permit. Permit 0 uses the key itself. */

@@ -1,11 +1,11 @@
 // `quorlock list [pattern]`: scans the nodes, and shows the locks whose keys match the pattern.
 
 import { findLocks, MAX_PERSISTENT_KEYS, SCAN_TIMEOUT_MS, type ScannedLock } from '../admin/scan'
-import { validateKey, validateKeyPrefix } from '../options/keys'
+import { validateKey } from '../options/keys'
 import { REVOKED_ID } from '../storage/lock-value'
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
 import { formatHolder } from './key-messages'
-import { connectNodes, HASH_TAG_HINT } from './nodes'
+import { CLUSTER_HINT, connectNodes } from './nodes'
 import { formatDefinitions, formatDuration, formatTable, print } from './print'
 
 /** The scan of a node stops once it has found this many locks. */
@@ -14,18 +14,18 @@ const MAX_LOCKS = 10_000
 export const command: Command<JsonOption> = {
   positionals: [{ name: 'pattern', isOptional: true }],
   options: { json: JSON_OPTION },
-  exitCodes: { 0: 'success', 2: 'no majority of the nodes replied' },
+  exitCodes: { 0: 'success', 2: 'no majority of the nodes replied, or a shard did not' },
   run,
 }
 
 async function run(options: CommonOptions & JsonOption, pattern = '*'): Promise<ExitCode> {
   validateKey(pattern, 'pattern')
-  const prefix = validateKeyPrefix(options.prefix ?? '')
-  const nodes = await connectNodes(options)
-  const { locks, found: scans } = await findLocks(nodes, prefix, pattern, MAX_LOCKS)
+  const keyspace = await connectNodes(options)
+  const { locks, found } = await findLocks(keyspace, pattern, MAX_LOCKS)
+  const scans = found.flat()
 
   const failures = scans.flatMap(({ node, error }): [string, string][] => (error === undefined ? [] : [[node, error]]))
-  const hasMajority = failures.length < nodes.length / 2
+  const hasMajority = found.every((place) => place.filter(({ error }) => error === undefined).length > place.length / 2)
   const isTruncated = scans.some(({ isLimited }) => isLimited)
   const isSingleShard = scans.some(({ isPart }) => isPart)
   const code = hasMajority ? 0 : 2
@@ -36,9 +36,10 @@ async function run(options: CommonOptions & JsonOption, pattern = '*'): Promise<
     return code
   }
 
-  const lines = locks.length > 0 ? [formatLocks(locks, nodes.length)] : []
+  const lines = locks.length > 0 ? [formatLocks(locks, keyspace.sharded ? 1 : scans.length)] : []
   if (!hasMajority) {
-    lines.push(`Locks may be missing: ${nodes.length - failures.length} of ${nodes.length} nodes replied.`)
+    const servers = keyspace.sharded ? 'shards' : 'nodes'
+    lines.push(`Locks may be missing: ${scans.length - failures.length} of ${scans.length} ${servers} replied.`)
   } else if (isTruncated) {
     const limits = `${MAX_LOCKS} locks or ${formatDuration(SCAN_TIMEOUT_MS)}`
     lines.push(`Locks are missing: the scan of a node stops after ${limits}.`)
@@ -56,7 +57,7 @@ async function run(options: CommonOptions & JsonOption, pattern = '*'): Promise<
     )
   }
   if (isSingleShard)
-    lines.push(`This server is part of a Redis Cluster. To see the locks on the others, ${HASH_TAG_HINT}.`)
+    lines.push(`This server is part of a Redis Cluster. To see the locks on the others, ${CLUSTER_HINT}.`)
   lines.push(...formatDefinitions(failures))
 
   print(lines.join('\n'))

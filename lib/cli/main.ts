@@ -29,6 +29,7 @@ const COMMON_OPTIONS: OptionSpecs<CommonOptions> = {
     description: 'comma-separated URLs of the nodes. Default: QUORLOCK_NODES, REDIS_NODE* or REDIS_URL',
   },
   prefix: { type: 'string', placeholder: 'TEXT', description: 'the keyPrefix of your services' },
+  sharded: { type: 'boolean', description: 'for services with sharded: true, on a Redis Cluster' },
   user: {
     type: 'string',
     placeholder: 'NAME',

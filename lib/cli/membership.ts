@@ -2,6 +2,7 @@
 // process uses, with which quorum and `maxTtl`. `crates/redis/src/codec/membership.rs` describes the stored format.
 
 import { type AdminNode, parseInfoFields, send } from '../admin/connection'
+import { parsePartitionPrefix } from '../storage/partitions'
 
 /** Follows the key prefix in the name of the hash that holds the memberships. */
 const MEMBERSHIP_SUFFIX = ':quorlock:nodes'
@@ -54,17 +55,23 @@ export function toServerId(runId: string): string {
   return runId.slice(0, 8)
 }
 
+/** Quotes the key prefix that the processes were given, which is the same for all partitions of a sharded cluster. */
+export function formatPrefix(prefix: string): string {
+  const keyPrefix = parsePartitionPrefix(prefix)
+  return keyPrefix === undefined ? JSON.stringify(prefix) : `${JSON.stringify(keyPrefix)} (with --sharded)`
+}
+
 /**
- * Reads the memberships under which locks may still be held, for one key prefix or else for all. Nodes that fail are
- * left out.
+ * Reads the memberships under which locks may still be held, for some key prefixes or else for all. Nodes that fail
+ * are left out.
  */
-export async function readMemberships(nodes: MembershipNode[], prefix?: string): Promise<Membership[]> {
-  const perNode = await Promise.all(nodes.map((node) => readFromNode(node, prefix).catch(() => [])))
+export async function readMemberships(nodes: MembershipNode[], prefixes?: string[]): Promise<Membership[]> {
+  const perNode = await Promise.all(nodes.map((node) => readFromNode(node, prefixes).catch(() => [])))
   return perNode.flat()
 }
 
-async function readFromNode(node: MembershipNode, onlyPrefix: string | undefined): Promise<Membership[]> {
-  const prefixes = onlyPrefix === undefined ? await findPrefixes(node) : [onlyPrefix]
+async function readFromNode(node: MembershipNode, onlyPrefixes: string[] | undefined): Promise<Membership[]> {
+  const prefixes = onlyPrefixes ?? (await findPrefixes(node))
   if (prefixes.length === 0) return []
 
   const barrierTtls = await send(node, ...prefixes.map((prefix) => ['PTTL', `${prefix}${VERSION_BARRIER_SUFFIX}`]))

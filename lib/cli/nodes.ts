@@ -1,18 +1,23 @@
 // Connects to the nodes that the command line or the environment names.
 
 import { readFileSync } from 'node:fs'
-import { type AdminNode, connectAdmins } from '../admin/connection'
-import { invalidArgRedacted, invalidArgType } from '../errors/arguments'
+import type { NodeConfig } from '../../src/binding/binding'
+import { connectNode } from '../admin/connection'
+import { type Keyspace, openKeyspace } from '../admin/keyspace'
+import { invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
 import { findNodes } from '../options/env'
+import { validateKeyPrefix } from '../options/keys'
 import { parseUrl, splitUrls } from '../options/node-urls'
 import { parseNodes, tagNodes } from '../options/nodes'
+import { getGroup } from '../storage/partitions'
 import type { CommonOptions } from './command'
 
 /** The same as the default connect timeout of services, so that a server that is merely slow does not appear down. */
 const TIMEOUT_MS = 2000
 
-/** What to do if a node turns out to be part of a Redis Cluster. Services need a hash tag there, too. */
-export const HASH_TAG_HINT = "pass the keyPrefix of your services, with its hash tag, as in --prefix '{locks}:'"
+/** What to do if a node turns out to be part of a Redis Cluster. Services have made one of these choices, too. */
+export const CLUSTER_HINT =
+  "pass the keyPrefix of your services, with its hash tag, as in --prefix '{locks}:', or --sharded if they have sharded: true"
 
 /** The options that name a PEM file. Each has the name of the TLS option that it sets. */
 const TLS_FILE_OPTIONS = ['ca', 'cert', 'key'] as const
@@ -28,9 +33,35 @@ interface NodeInput {
 }
 
 /** Connects to each node. A node that cannot be reached is part of the result too, with its `error`. */
-export function connectNodes(options: CommonOptions): Promise<AdminNode[]> {
+export function connectNodes(options: CommonOptions): Promise<Keyspace> {
+  const { prefix = '', sharded = false } = options
+  const keyPrefix = validateKeyPrefix(prefix)
   const { nodeConfigs, names } = parseNodes(resolveNodes(options), '--nodes', (i) => `--nodes (URL ${i + 1})`)
-  return connectAdmins(tagNodes(nodeConfigs, options.prefix ?? ''), names, TIMEOUT_MS)
+
+  if (sharded) assertShardable(nodeConfigs, names, keyPrefix)
+  else assertTaggedIfCluster(nodeConfigs, keyPrefix)
+
+  return openKeyspace({ keyPrefix, sharded }, sharded ? nodeConfigs : tagNodes(nodeConfigs, keyPrefix), (config, i) =>
+    connectNode(config, names[i] as string, TIMEOUT_MS),
+  )
+}
+
+/** Whether a single address belongs to a cluster only shows once we have connected to it. */
+function assertShardable(nodeConfigs: NodeConfig[], names: string[], keyPrefix: string): void {
+  if (nodeConfigs.length > 1 || nodeConfigs[0]?.host === undefined || nodeConfigs[0].sentinels !== undefined) {
+    const expected = 'be one Redis Cluster if you pass --sharded, as in redis://host-1:6379?addr=host-2:6379'
+    throw invalidArgValue('--nodes', expected, names.join(','))
+  }
+  if (keyPrefix.includes('{')) {
+    throw invalidArgValue('--prefix', 'have no "{" if you pass --sharded, which adds its own hash tags', keyPrefix)
+  }
+}
+
+function assertTaggedIfCluster(nodeConfigs: NodeConfig[], keyPrefix: string): void {
+  const hasHashTag = getGroup(keyPrefix) !== keyPrefix
+  if (!hasHashTag && nodeConfigs.some(({ seeds }) => seeds !== undefined)) {
+    throw invalidArgValue('--prefix', `say where a Redis Cluster has the locks: ${CLUSTER_HINT}`, keyPrefix)
+  }
 }
 
 /** Builds the equivalent of a Redlock's `nodes` option from the command line and the environment. */

@@ -5,12 +5,15 @@
 
 import { createInterface } from 'node:readline/promises'
 import { type AdminNode, isErrorReply, readServerTime, send } from '../admin/connection'
+import { type KeyLocation, type Keyspace, locateKey } from '../admin/keyspace'
 import { escapeControlChars } from '../errors/describe'
 import { validateInteger } from '../errors/validate'
+import { validateKey } from '../options/keys'
 import { MAX_LIMIT } from '../options/options'
 import { computeHeldFor, type LockValue, parseLockValue, REVOKED_ID } from '../storage/lock-value'
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
 import {
+  findClusterHint,
   findDoubledPrefixHint,
   findOtherPrefixHint,
   formatForeignValue,
@@ -26,7 +29,6 @@ import {
   type MergedPermit,
   mergePermit,
   readKey,
-  resolveKey,
 } from './keys'
 import { connectNodes } from './nodes'
 import { formatDefinitions, formatDuration, formatTimeOfDay, print } from './print'
@@ -52,10 +54,10 @@ interface UnlockOptions extends JsonOption {
 }
 
 /** The lock that the operator wants to revoke. */
-interface Target {
+interface Target extends KeyLocation {
   /** The key as it was given on the command line. */
   name: string
-  /** The key with its prefix. */
+  /** The key with its prefix, as `list` shows it. */
   key: string
   permit: number
 }
@@ -91,28 +93,31 @@ export const command: Command<UnlockOptions> = {
 
 async function run(options: CommonOptions & UnlockOptions, name: string): Promise<ExitCode> {
   const permit = validateInteger('--permit', Number(options.permit ?? 0), 0, MAX_LIMIT - 1, { unit: '' })
-  const key = resolveKey(name, options.prefix)
-  const nodes = await connectNodes(options)
+  validateKey(name)
+  const keyspace = await connectNodes(options)
+  const key = keyspace.keyPrefix + name
+  const target = { ...locateKey(keyspace, name), name, key, permit }
 
-  const { code, text, ...details } = await unlock(nodes, { name, key, permit }, options)
+  const { code, text, ...details } = await unlock(keyspace, target, options)
   print(options.json ? JSON.stringify({ code, key, permit, ...details, text }) : text)
   return code
 }
 
-async function unlock(nodes: AdminNode[], target: Target, options: CommonOptions & UnlockOptions): Promise<Outcome> {
-  const { name, key, permit } = target
-  const states = await readKey(nodes, key)
+async function unlock(keyspace: Keyspace, target: Target, options: CommonOptions & UnlockOptions): Promise<Outcome> {
+  const { nodes, redisKey, name, key, permit } = target
+  const states = await readKey(nodes, redisKey)
 
   const failures = states.flatMap(({ node, error }): [string, string][] => (error === undefined ? [] : [[node, error]]))
   const replyCount = nodes.length - failures.length
   if (replyCount <= nodes.length / 2) {
     const summary = `Only ${replyCount} of ${nodes.length} nodes replied for ${key}, so nothing was changed.`
-    return { code: 2, text: [summary, ...formatDefinitions(failures)].join('\n') }
+    const lines = [summary, ...formatDefinitions(failures), await findClusterHint(nodes)]
+    return { code: 2, text: lines.filter((line) => line !== undefined).join('\n') }
   }
 
   const held = mergePermit(states, permit)
-  if (held === null) return explainFreePermit(nodes, states, target, options)
-  if (isForeign(held)) return { code: 1, text: formatForeignValue(held, key, states) }
+  if (held === null) return explainFreePermit(keyspace, states, target, options)
+  if (isForeign(held)) return { code: 1, text: formatForeignValue(held, redisKey, states) }
   if (held.value === REVOKED_ID)
     return { code: 0, text: `The lock has already been force-released; ${formatFreeAt(held.remaining)}.` }
 
@@ -126,29 +131,28 @@ async function unlock(nodes: AdminNode[], target: Target, options: CommonOptions
   if (!options.json) print(formatConsequences(held, lockValue, await readServerTime(nodes)))
   if (!options.yes && !(await confirm(name))) return { code: 1, text: 'Nothing was changed.' }
 
-  return revoke(nodes, getPermitKey(key, permit), held.value)
+  return revoke(nodes, getPermitKey(redisKey, permit), held.value)
 }
 
 /** There is nothing to revoke. Checks whether the operator may have meant another permit, key or prefix. */
 async function explainFreePermit(
-  nodes: AdminNode[],
+  keyspace: Keyspace,
   states: KeyState[],
-  { name, key }: Target,
+  target: Target,
   options: CommonOptions & UnlockOptions,
 ): Promise<Outcome> {
+  const { nodes, name, key } = target
   const taken = listTakenPermits(states)
   if (taken.length === 0 && looksLikePattern(name)) return { code: 1, text: formatPatternHint('unlock', key) }
   if (taken.length > 0 && options.permit === undefined) {
     return { code: 1, text: `Permit 0 is free, and these are taken: ${taken.join(', ')}. Choose one with --permit.` }
   }
 
-  const doubledPrefixHint = await findDoubledPrefixHint(nodes, name, options.prefix)
+  const doubledPrefixHint = await findDoubledPrefixHint(keyspace, name)
   if (doubledPrefixHint !== undefined) return { code: 1, text: doubledPrefixHint }
 
-  const lines = [`${key} is free.`]
-  const otherPrefixHint = await findOtherPrefixHint(nodes, options.prefix)
-  if (otherPrefixHint !== undefined) lines.push(otherPrefixHint)
-  return { code: 0, text: lines.join('\n') }
+  const lines = [`${key} is free.`, await findClusterHint(nodes), await findOtherPrefixHint(target)]
+  return { code: 0, text: lines.filter((line) => line !== undefined).join('\n') }
 }
 
 function formatConsequences(held: MergedPermit, lockValue: LockValue, serverTime: number | undefined): string {

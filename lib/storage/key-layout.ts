@@ -14,5 +14,8 @@ export const INTENT_SUFFIX = ':quorlock:intent'
 /** `@OncePerTick` records each scheduled run under the job's key, this infix and the time of the next run. */
 export const TICK_INFIX = ':quorlock:tick:'
 
+/** Follows the key prefix in the keys of test locks. No key ends with it. */
+export const PROBE_INFIX = ':quorlock:probe:'
+
 /** Matches the error from Redis when the ACL allows a command, but not for this key. */
 export const KEY_PERMISSION_ERROR = /^NOPERM .*to access (a key|one of the keys)/

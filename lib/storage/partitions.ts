@@ -40,9 +40,20 @@ export function getPartitionPrefix(keyPrefix: string, tag: string): string {
   return `${keyPrefix}{${tag}}:`
 }
 
+/** The reverse of {@link getPartitionPrefix}. Undefined if this is not the prefix of a partition. */
+export function parsePartitionPrefix(prefix: string): string | undefined {
+  const keyPrefix = prefix.slice(0, prefix.lastIndexOf('{'))
+  return PARTITION_TAGS.some((tag) => getPartitionPrefix(keyPrefix, tag) === prefix) ? keyPrefix : undefined
+}
+
 /** The index of the partition whose range has the key's own hash slot. A derived key stays with the user's key. */
 export function getPartition(key: string): number {
-  return Math.floor((crc16(getGroup(key)) % SLOT_COUNT) / SLOTS_PER_PARTITION)
+  return Math.floor(getSlot(key) / SLOTS_PER_PARTITION)
+}
+
+/** The hash slot of a key, or of all keys with this hash tag. */
+export function getSlot(key: string): number {
+  return crc16(getGroup(key)) % SLOT_COUNT
 }
 
 /**

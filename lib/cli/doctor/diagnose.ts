@@ -6,7 +6,7 @@ import { isInCluster } from '../../admin/connection'
 import { MAX_TTL_MS, parseOptions } from '../../options/options'
 import { loadNative } from '../../runtime/load-native'
 import { type Membership, toServerId } from '../membership'
-import { HASH_TAG_HINT } from '../nodes'
+import { CLUSTER_HINT } from '../nodes'
 import { formatDuration, formatTimeOfDay } from '../print'
 import { classifyFailure, type ErrorState, type ExaminedNode, formatFailure, STOPPED_CLOCK_MESSAGE } from './examine'
 
@@ -113,8 +113,7 @@ function findFault(node: ExaminedNode, nodes: ExaminedNode[]): Unhealthy | undef
 
   // With a hash tag, any server of a cluster leads to the right primary.
   const isSharded = isInCluster(info) || lockError?.symptom === 'sharded'
-  if (isSharded && !node.hasHashTag)
-    return { state: 'cluster', problem: `is part of a Redis Cluster: ${HASH_TAG_HINT}` }
+  if (isSharded && !node.hasHashTag) return { state: 'cluster', problem: `is part of a Redis Cluster: ${CLUSTER_HINT}` }
 
   if (info.role !== undefined && info.role !== 'master') {
     const primary = info.master_host === undefined ? '' : ` of ${info.master_host}:${info.master_port}`

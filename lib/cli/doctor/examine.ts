@@ -1,7 +1,15 @@
 // The first step of `quorlock doctor`: collects facts about a node, by querying the server and by trying a lock on it.
 
 import type { NodeFailure } from '../../../src/binding/binding'
-import { getFailure, getFailureMessage, type InfoFields, parseInfoFields, send } from '../../admin/connection'
+import {
+  getFailure,
+  getFailureMessage,
+  type InfoFields,
+  isInCluster,
+  parseInfoFields,
+  send,
+} from '../../admin/connection'
+import { getSlot } from '../../storage/partitions'
 import type { MembershipNode } from '../membership'
 import { type ConnectedProcesses, parseConnectedProcesses } from '../processes'
 
@@ -33,6 +41,8 @@ export interface ExaminedNode extends MembershipNode {
   /** The slow commands of the last minute, the longest first. */
   slowCommands?: SlowCommand[]
   processes?: ConnectedProcesses | undefined
+  /** On a Redis Cluster, how many keys are in each slot that has locks. */
+  slotSizes?: SlotSize[]
   /** The warnings that came up during the examination. */
   warnings?: string[]
   /** Why a lock could not be acquired, extended or released. */
@@ -41,6 +51,11 @@ export interface ExaminedNode extends MembershipNode {
   notifyError?: NodeFailure | undefined
   /** Why a lock with a fencing token could not be acquired. */
   fencingError?: NodeFailure | undefined
+}
+
+interface SlotSize {
+  slot: number
+  keyCount: number
 }
 
 /** An entry of the slow log. The server was blocked for as long as the command ran. */
@@ -57,13 +72,15 @@ export type ErrorState = 'unknown' | 'refusing' | 'silent' | 'down'
 /**
  * Adds the facts to `node`. Whether the node grants locks is decided by the same code that clients run. What the server
  * says about itself only adds details and warnings.
+ *
+ * @param prefixes those of the node's place. The test lock is under the first.
  */
-export async function examineNode(node: ExaminedNode, prefix: string): Promise<void> {
+export async function examineNode(node: ExaminedNode, prefixes: string[]): Promise<void> {
   if (node.admin === undefined) return
-  await queryServer(node)
+  await queryServer(node, prefixes)
 
   try {
-    const { refusal, polling, fencing } = await node.check(prefix)
+    const { refusal, polling, fencing } = await node.check(prefixes[0] ?? '')
     node.lockError = refusal
     node.notifyError = polling
     node.fencingError = fencing
@@ -117,7 +134,7 @@ export function formatFailure({ code, message }: NodeFailure): string {
 }
 
 /** Adds what the server says about itself to `node`. */
-async function queryServer(node: ExaminedNode): Promise<void> {
+async function queryServer(node: ExaminedNode, prefixes: string[]): Promise<void> {
   try {
     const sentAt = performance.now()
     const [time] = await send(node, ['TIME'])
@@ -144,6 +161,7 @@ async function queryServer(node: ExaminedNode): Promise<void> {
     node.info = Object.fromEntries(sections.flatMap((section) => Object.entries(parseInfoFields(section))))
     node.processes = parseConnectedProcesses(clients)
     node.warnings = warnings
+    if (node.hasHashTag && isInCluster(node.info)) node.slotSizes = await readSlotSizes(node, prefixes.map(getSlot))
 
     const probes = await Promise.all(Array.from({ length: EXTRA_CONNECTIONS }, () => reachesOtherServer(node)))
     // A restart would also explain another run_id. But if the first connection still works, both servers are up.
@@ -154,6 +172,15 @@ async function queryServer(node: ExaminedNode): Promise<void> {
     node.failure = getFailure(error)
     node.admin = undefined
   }
+}
+
+/** Returns nothing if the ACL denies the command. */
+async function readSlotSizes(node: ExaminedNode, slots: number[]): Promise<SlotSize[]> {
+  const counts = await send(node, ...slots.map((slot) => ['CLUSTER', 'COUNTKEYSINSLOT', slot]))
+  return slots.flatMap((slot, i) => {
+    const keyCount = counts[i]
+    return typeof keyCount === 'number' ? { slot, keyCount } : []
+  })
 }
 
 function parseSlowlog(entries: SlowlogEntry[], nowSeconds: number): SlowCommand[] {

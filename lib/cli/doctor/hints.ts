@@ -158,8 +158,8 @@ function mayNeedNatMap({ cause, hasNatMap }: UnhealthyNode): boolean {
 }
 
 /** Names the server that has the problem. If Sentinels or a cluster replied, it is the server that they point to. */
-function describeServer({ name, hasSentinels, cause }: UnhealthyNode): string {
+function describeServer({ name, hasSentinels, isShard, cause }: UnhealthyNode): string {
   if (hasSentinels) return cause?.origin === 'sentinel' ? `the Sentinels of ${name}` : `the primary of ${name}`
-  if (cause?.origin === 'announcedAddress') return `the server that ${name} names`
+  if (cause?.origin === 'announcedAddress' && !isShard) return `the server that ${name} names`
   return name
 }

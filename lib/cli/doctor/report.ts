@@ -8,6 +8,8 @@ import { formatAdvice, hasWrongCredentials, lacksPermission } from './hints'
 import type { Finding } from './warnings'
 
 export interface Report extends Diagnosis {
+  /** Whether `nodes` are the shards of one cluster, each of which decides alone about its keys. */
+  sharded: boolean
   rules: Rules
   warnings: Finding[]
   notes: Finding[]
@@ -16,7 +18,8 @@ export interface Report extends Diagnosis {
 const TABLE_HEADER = ['NODE', 'STATE', 'RTT', 'CLOCK', 'UP', 'VERSION', 'POLICY', 'PROCESSES']
 
 export function formatReport(report: Report): string {
-  const { nodes, forecast, warnings, notes } = report
+  const { sharded, nodes, forecast, warnings, notes } = report
+  const nodesPerKey = sharded ? 1 : nodes.length
   const unhealthy = nodes.filter((node) => node.state !== 'up')
 
   // Monitoring systems show only the first line, so it has both the verdict and the number of warnings.
@@ -25,13 +28,12 @@ export function formatReport(report: Report): string {
     `${formatVerdict(report, unhealthy)}${warningCount}`,
     ...formatDefinitions(unhealthy.map(({ name, problem }) => [name, problem])),
     ...formatOutlook(report),
-    ...formatAdvice(unhealthy, nodes.length, getWaitMs(report)),
+    ...formatAdvice(unhealthy, nodesPerKey, getWaitMs(report)),
     formatTable(TABLE_HEADER, nodes.map(toTableRow)),
     ...formatFindings('Warnings:', warnings),
     ...formatFindings('Notes:', notes),
   ]
-  if (forecast.longestTtl > 0)
-    lines.push(formatFaultTolerance(nodes.length, countVoters(report) - forecast.votesNeeded))
+  if (forecast.longestTtl > 0) lines.push(formatFaultTolerance(nodesPerKey, countVoters(report) - forecast.votesNeeded))
 
   return lines.join('\n')
 }
@@ -55,6 +57,11 @@ function formatVerdict(report: Report, unhealthy: UnhealthyNode[]): string {
     const locks = longestTtl < maxTtl ? `Locks with a ttl of up to ${formatDuration(longestTtl)}` : 'Locks'
     const voters = votesNeeded === nodes.length ? `all ${nodes.length}` : `${votesNeeded} of ${nodes.length}`
     return `${locks} are granted, as long as ${voters} nodes answer.`
+  }
+
+  if (unhealthy.length > 0 && report.sharded) {
+    if (longestTtl === 0) return `NO LOCKS${formatCaveat(nodes, unhealthy)}: no shard can grant them.`
+    return `Locks are granted by ${countVoters(report)} of ${nodes.length} shards. The other keys cannot be locked.`
   }
 
   if (unhealthy.length > 0) {

@@ -2,7 +2,7 @@
 // processes that disagree about the nodes.
 
 import type { InfoFields } from '../../admin/connection'
-import type { Membership } from '../membership'
+import { formatPrefix, type Membership } from '../membership'
 import { formatDuration, formatNames, pluralize } from '../print'
 import { getProcessLabel } from '../processes'
 import { type DiagnosedNode, isKeyPermissionError, type Rules, usesQuarantine } from './diagnose'
@@ -16,6 +16,9 @@ const MAX_BLOCKED_MS = 3000
 
 /** We warn about a server that evicts keys once it uses this share of its `maxmemory`. */
 const MAX_MEMORY_SHARE = 0.8
+
+/** We warn about a slot with more keys than this, because locks are not renewed while it moves to another shard. */
+const MAX_KEYS_IN_SLOT = 20_000
 
 /** Older servers lack some of the commands that locks need. */
 const MIN_REDIS_VERSION = 6.2
@@ -167,6 +170,24 @@ function checkPermissions(node: DiagnosedNode): string[] {
   return messages
 }
 
+/** Warns about the fullest slot of the locks. One warning is enough, since all partitions fill at about the same rate. */
+export function findSlotWarnings(nodes: DiagnosedNode[]): Finding[] {
+  const slots = nodes.flatMap(({ name, slotSizes = [] }) => slotSizes.map((size) => ({ name, ...size })))
+  const [fullest, ...others] = slots
+    .filter(({ keyCount }) => keyCount > MAX_KEYS_IN_SLOT)
+    .sort((a, b) => b.keyCount - a.keyCount)
+  if (fullest === undefined) return []
+
+  const more =
+    others.length > 0 ? `, and over ${MAX_KEYS_IN_SLOT} are in ${pluralize(others.length, 'other slot')}` : ''
+  const text =
+    `has ${fullest.keyCount} keys in slot ${fullest.slot}, which stores locks${more}. Fences count too. ` +
+    'Locks are lost if a reshard takes too long to move their slot, so use a large batch ' +
+    '(--cluster-pipeline 1000) or a longer ttl, or leave the slot where it is. ' +
+    'See quorlock/docs/operations/connecting.md#moving-a-slot'
+  return [{ about: fullest.name, text }]
+}
+
 /** Warns about processes that lock the same keys on different nodes, or with a different `maxTtl`. */
 export function findMembershipWarnings(memberships: Membership[], nodes: DiagnosedNode[]): Finding[] {
   const warnings: Finding[] = []
@@ -260,7 +281,7 @@ export function findOtherUsers(memberships: Membership[], nodes: DiagnosedNode[]
     text: `is used by ${formatNames([...labels])}. Locks there and here do not exclude each other.`,
   }))
 
-  const prefixes = listPrefixes(memberships).map((prefix) => JSON.stringify(prefix))
+  const prefixes = unique(listPrefixes(memberships).map(formatPrefix))
   if (prefixes.length > 1) {
     notes.push({
       about: 'keyPrefix',
