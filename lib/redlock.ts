@@ -16,7 +16,7 @@ import { Emitter } from './events/emitter'
 import { nodesFromEnv } from './options/env'
 import { validateKey } from './options/keys'
 import { allowedOptions, MAX_LIMIT, parseOptions, type Settings } from './options/options'
-import { PARTS, PROBE_WRITES } from './runtime/symbols'
+import { INSPECT_EVERYWHERE, PARTS, PROBE_WRITES } from './runtime/symbols'
 import type { ConnectOptions, FoundLock, HeldLock, Inspection, RedlockOptions, Stats, WithFencing } from './types'
 
 const DEFAULT_CONNECT_TIMEOUT_MS = 10_000
@@ -32,7 +32,9 @@ export interface RedlockParts extends CallContext {
  * @internal
  */
 export function createParts(settings: Settings, emitter: Emitter): RedlockParts {
-  const engine: Engine = settings.sharded ? new Router(settings, emitter) : new Client(settings, emitter)
+  // Nodes in memory have no shards, so all that `sharded` does there is to apply the rule for groups.
+  const isInMemory = settings.fakeCluster !== null || settings.native.nodes[0]?.memory !== undefined
+  const engine: Engine = settings.sharded && !isInMemory ? new Router(settings, emitter) : new Client(settings, emitter)
   return { settings, emitter, engine, source: new QuorumSource(engine, settings) }
 }
 
@@ -53,7 +55,7 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
   /**
    * Resolves once a quorum of the nodes is ready to grant locks, which takes a second if the servers have just started.
    * You do not have to call it, because the instance connects by itself, but it lets you detect a wrong address or
-   * password at startup.
+   * password at startup. With {@link RedlockOptions.sharded}, it waits for every shard.
    *
    * @example
    * ```ts
@@ -117,7 +119,8 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
 
   /**
    * Asks every node who holds a key, and resolves with one entry per node. It is meant for diagnosis, since the result
-   * may be out of date by the time you get it. A node that does not reply has an `error` in its entry.
+   * may be out of date by the time you get it. A node that does not reply has an `error` in its entry. With
+   * {@link RedlockOptions.sharded}, the only entry is that of the key's shard.
    *
    * @example
    * ```ts
@@ -197,6 +200,11 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
   /** @internal */
   [PARTS](): RedlockParts {
     return this.#parts
+  }
+
+  /** @internal */
+  [INSPECT_EVERYWHERE](key: string): Promise<Inspection[]> {
+    return this.#engine.isDraining ? Promise.reject(closedError('inspect', key)) : this.#engine.inspectEverywhere(key)
   }
 
   /** @internal */

@@ -69,7 +69,10 @@ describe('servers that may not vote', { concurrency: true }, () => {
   test('a Redis Cluster server has no vote if keyPrefix has no hash tag, and the error shows how to add one', async (t) => {
     const redlock = createRedlock(t, (await startServer(t, { args: ['--cluster-enabled', 'yes'] })).url)
     await waitFor(() => stateOf(redlock, 0) === 'down')
-    assert.match(redlock.stats().nodes[0].error, /one of a cluster.* keyPrefix: '\{locks\}:'$/)
+    assert.match(
+      redlock.stats().nodes[0].error,
+      /one of a cluster.* keyPrefix: '\{locks\}:'.* sharded: true.* rolling deployment$/,
+    )
   })
 
   test('a server that may evict keys causes a QUORLOCK_EVICTION warning, but still grants locks', async (t) => {

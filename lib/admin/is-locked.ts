@@ -16,11 +16,11 @@ export async function isLocked(engine: Engine, names: readonly string[], key: st
 
   const failedNodes: FailedNode[] = []
   let freeNodes = 0
-  for (const [index, name] of names.entries()) {
+  for (const index of names.keys()) {
     const inspections = byPermit.flatMap((byNode) => byNode[index] ?? [])
-    const error = inspections.find(isFault)?.error
+    const fault = inspections.find(isFault)
 
-    if (error !== undefined) failedNodes.push({ name, error })
+    if (fault?.error !== undefined) failedNodes.push({ name: fault.node, error: fault.error })
     else if (inspections.length === limit && inspections.every(isFree)) freeNodes += 1
   }
 

@@ -7,6 +7,7 @@ import { isConfirmedContention } from '../errors/classes'
 import { closedError, lostBeforeUseError } from '../errors/messages'
 import { validateCallback } from '../errors/validate'
 import type { Grant, LockCallback } from '../lock/source'
+import { validateSameGroup } from '../options/keys'
 import { DEFAULT_RARE_OPTIONS, getRetryPeriodMs, type LockRequest, parseRequest, withWait } from '../options/options'
 import { getAbortReason } from '../runtime/abort-listeners'
 import type { LockKey, WithLockOptions } from '../types'
@@ -39,10 +40,12 @@ export function withLock<T>(
 }
 
 /**
- * Takes the keys for the whole of `ttl`, and resolves with false if somebody else has them. The arguments are not
- * validated, because the keys are this package's own and `maxTtl` does not apply to them.
+ * Takes the keys for the whole of `ttl`, and resolves with false if somebody else has them. The keys are this
+ * package's own, so only their group is validated, and `maxTtl` does not apply to them.
  */
 export async function claim(context: CallContext, keys: string[], ttl: number): Promise<boolean> {
+  if (context.settings.sharded) validateSameGroup(keys)
+
   const options = { hasOwnWait: false, retry: null, signal: null, renew: false }
   const rareOptions = { ...DEFAULT_RARE_OPTIONS, holdForTtl: true }
   const request: LockRequest = { method: 'tryWithLock', key: keys, keys, ttl, ...options, rareOptions }

@@ -39,7 +39,7 @@ import {
 } from './decode'
 import type { Engine } from './engine'
 import { NativeLease } from './native-lease'
-import { createReportReader } from './node-reports'
+import { createReportReader, NodeAnnouncer, type NodeListener } from './node-reports'
 
 /** Contention rejects a call of the kind `acquire`, whereas it resolves one of the kind `try` with null. */
 type CallKind = 'acquire' | 'try' | 'connect' | 'inspect'
@@ -164,7 +164,7 @@ export class Client implements Engine, LeaseIssuer {
   /** The statistics at the time of closing, after which the native client can no longer provide them. */
   #finalStats: Stats | null = null
 
-  constructor(settings: Settings, emitter: Emitter) {
+  constructor(settings: Settings, emitter: Emitter, nodeListener: NodeListener = new NodeAnnouncer(emitter)) {
     const { native, completionQueue } = openCompletionQueue()
     this.completionQueue = completionQueue
     this.settings = settings
@@ -177,11 +177,25 @@ export class Client implements Engine, LeaseIssuer {
     this.nativeClient = openNativeClient(native, settings, completionQueue)
     this.id = this.nativeClient.id
     this.route = completionQueue.addRoute(this.id, this, !this.usesFakeCluster)
-    this.#readReports = createReportReader(this)
+    this.#readReports = createReportReader(this, nodeListener)
     watchExit()
   }
 
+  /** The names of the nodes. That of a partition is the address of its server, once the cluster has named one. */
+  get names(): readonly string[] {
+    const { sharded, names } = this.settings
+    return sharded ? names.map((name, node) => this.nativeClient.shard(node) ?? name) : names
+  }
+
   // -- The engine (see Engine)
+
+  get partitions(): readonly Client[] {
+    return [this]
+  }
+
+  getPartition(): Client {
+    return this
+  }
 
   acquire(request: LockRequest): Promise<Grant> {
     return this.#requestLock('acquire', request)
@@ -199,8 +213,12 @@ export class Client implements Engine, LeaseIssuer {
     return this.#track('inspect', key, 0, this.nativeClient.inspect(key), null)
   }
 
+  inspectEverywhere(key: string): Promise<Inspection[]> {
+    return this.inspect(key)
+  }
+
   stats(): Stats {
-    return this.#finalStats ?? decodeStats(this.nativeClient.stats(), this.settings)
+    return this.#finalStats ?? decodeStats(this.nativeClient.stats(), this)
   }
 
   heldLocks(): HeldLock[] {
@@ -443,7 +461,7 @@ export class Client implements Engine, LeaseIssuer {
     } else if (kind === Completion.CONNECTED) {
       call.resolve(undefined)
     } else if (kind === Completion.INSPECTED) {
-      call.resolve(decodeInspections(detail.inspections ?? [], this.settings.names))
+      call.resolve(decodeInspections(detail.inspections ?? [], this.names))
     } else {
       call.resolve(rejectWithAsyncStack(() => decodeFailure(this, call, kind, detail)))
     }
@@ -465,7 +483,7 @@ export class Client implements Engine, LeaseIssuer {
 
     // After a release, the engine may already have given the slot to another call, whose details we must not take.
     const { votes } = lease.isReleased ? NO_DETAIL : takeDetail(this.nativeClient, slot)
-    if (!lease.markLost(reason, decodeVotes(votes, this.settings.names))) return
+    if (!lease.markLost(reason, decodeVotes(votes, this.names))) return
 
     this.completionQueue.afterBatch(() => {
       lease.reportLoss(reason)

@@ -5,7 +5,6 @@ import type * as binding from '../../src/binding/binding'
 import { markUnprovenOutage } from '../errors/classes'
 import { closedError, connectTimeoutError, contendedError, noReplyError, unavailableError } from '../errors/messages'
 import { countVotes, decodeLocalHolder, decodeVotes, findMajorityHolder, quorumNamesHolder } from '../errors/votes'
-import type { Settings } from '../options/options'
 import { warnInternal } from '../runtime/warnings'
 import { parseLockValue } from '../storage/lock-value'
 import type { Inspection, LockKey, NodeStats, Stats } from '../types'
@@ -41,7 +40,8 @@ export function takeDetail(nativeClient: binding.NativeClient, slot: number): bi
 export function decodeFailure(client: Client, call: Call, kind: FailureKind, detail: binding.CallDetail): Error {
   if (kind === Completion.CANCELLED) return closedError('lock', call.key)
 
-  const { names, native } = client.settings
+  const { names } = client
+  const { native } = client.settings
   const { attempts, waitCause, hasYoungVoters, foreign, idTime } = detail
   const retryAfter = detail.retryAfter == null ? undefined : Math.ceil(detail.retryAfter)
   const votes = decodeVotes(detail.votes, names, call.key)
@@ -115,7 +115,7 @@ export function decodeInspections(details: binding.InspectionDetail[], names: re
   })
 }
 
-export function decodeStats(detail: binding.StatsDetail, { names, native }: Settings): Stats {
+export function decodeStats(detail: binding.StatsDetail, { names, settings }: Client): Stats {
   const stats: Stats = {
     held: detail.held,
     waiting: detail.waiting,
@@ -128,7 +128,7 @@ export function decodeStats(detail: binding.StatsDetail, { names, native }: Sett
     renewedLate: detail.renewedLate,
     released: detail.released,
     degraded: false,
-    quorum: native.quorum,
+    quorum: settings.native.quorum,
     hasQuorum: detail.hasQuorum,
     nodes: detail.nodes.map((node, index) => decodeNodeStats(node, names[index] as string)),
     otherNodes: detail.otherNodes,

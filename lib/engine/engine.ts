@@ -1,18 +1,27 @@
 // All that the rest of the package knows of the native engine.
 
+import type { Partition } from '../events/emitter'
 import type { Grant, LockSource } from '../lock/source'
 import type { LockRequest } from '../options/options'
-import type { HeldLock, Inspection, Stats } from '../types'
+import type { HeldLock, Inspection, LockKey, Stats } from '../types'
 
-/** A source whose locks are on Redis nodes, and which can report on these nodes. `Client` implements it. */
+/** A source whose locks are on Redis nodes, and which can report on these nodes. `Client` and `Router` implement it. */
 export interface Engine extends LockSource {
+  /** The parts that fail independently of each other. Without `sharded`, the engine itself is the only one. */
+  readonly partitions: readonly Partition[]
+
+  getPartition(key: LockKey): Partition
+
   tryAcquire(request: LockRequest): Promise<Grant | null>
 
-  /** Resolves once a quorum of the nodes is ready to grant locks. */
+  /** Resolves once a quorum of the nodes is ready to grant locks, in every partition. */
   connect(timeoutMs: number): Promise<void>
 
   /** Asks every node what it stores under the key. The entries are in the order of `Settings.names`. */
   inspect(key: string): Promise<Inspection[]>
+
+  /** Like `inspect`, but with one entry for each node of `stats()`, even for shards that do not have the key. */
+  inspectEverywhere(key: string): Promise<Inspection[]>
 
   /** Still works after `close()`. */
   stats(): Stats

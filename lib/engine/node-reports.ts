@@ -18,10 +18,19 @@ import type { NativeLease } from './native-lease'
 
 /** The shapes that the addon's loosely typed `ReportDetail` can take. src/binding/detail.rs creates them. */
 type Report =
-  | { type: 'warning'; node: number; code: 'NODE' | 'EVICTION'; message: string }
+  | WarningReport
+  | { type: 'moved'; node: number; shard: string }
   | { type: 'broken'; node: number; message: string }
   | { type: 'credentials'; node: number }
   | StateReport
+
+interface WarningReport {
+  type: 'warning'
+  node: number
+  code: 'NODE' | 'EVICTION'
+  topic: number
+  message: string
+}
 
 interface StateReport {
   type: NodeMessage['state']
@@ -30,15 +39,29 @@ interface StateReport {
   failure?: binding.NodeFailure
 }
 
+export interface NodeStatus {
+  node: string
+  state: StateReport['type']
+  failure: StateReport['failure']
+}
+
+/** Receives what a client learns about its nodes. */
+export interface NodeListener {
+  onStatus(status: NodeStatus): void
+  onWarning(node: string, warning: WarningReport): void
+  /** The client's partition is now on the server with this address. */
+  onMove?(node: string): void
+}
+
 type NodeError = Error & { code: VoteCode }
 
 /**
  * Returns a function that takes all of the client's waiting reports from the addon. They are handled after the current
  * batch of completions, because handling them runs user code.
  */
-export function createReportReader(client: Client): () => void {
+export function createReportReader(client: Client, listener: NodeListener): () => void {
   const { nativeClient, completionQueue } = client
-  const handleReport = createReportHandler(client)
+  const handleReport = createReportHandler(client, listener)
 
   return () => {
     for (;;) {
@@ -49,16 +72,21 @@ export function createReportReader(client: Client): () => void {
   }
 }
 
-function createReportHandler(client: Client): (report: Report) => void {
+function createReportHandler(client: Client, listener: NodeListener): (report: Report) => void {
   const { settings, emitter, nativeClient } = client
-  const warnIfNoServer = createNoServerWarning(emitter)
+  // Unlike `client.names`, these are the names that the nodes had at the time of the report.
+  const names = [...settings.names]
 
   return (report) => {
-    const name = settings.names[report.node] as string
+    const name = names[report.node] as string
 
     switch (report.type) {
       case 'warning':
-        emitter.warn(report.code, `${name}: ${report.message}`)
+        listener.onWarning(name, report)
+        break
+      case 'moved':
+        names[report.node] = report.shard
+        listener.onMove?.(report.shard)
         break
       case 'broken':
         handlePanic(client, report.message)
@@ -72,8 +100,8 @@ function createReportHandler(client: Client): (report: Report) => void {
         )
         break
       default:
-        warnIfNoServer(name, report.failure)
-        emitNodeState(client, name, report.type, report.failure && createNodeError(report.failure))
+        emitter.reportPartitionChange(client)
+        listener.onStatus({ node: name, state: report.type, failure: report.failure })
     }
   }
 }
@@ -84,12 +112,30 @@ function createNodeError({ code, message }: binding.NodeFailure): NodeError {
   return Object.assign(new Error(message), { code: code as VoteCode })
 }
 
-function emitNodeState(client: Client, node: string, state: StateReport['type'], error: NodeError | undefined): void {
-  if (channels.node.hasSubscribers) publishNode(client.emitter.subject, { node, state, error })
+/** Tells the user about the nodes, through events, the diagnostics channel and warnings. */
+export class NodeAnnouncer implements NodeListener {
+  readonly #emitter: Emitter
+  readonly #warnIfNoServer: ReturnType<typeof createNoServerWarning>
 
-  // A node with an error is never up.
-  if (error === undefined) client.emitter.emit('nodeUp', { node })
-  else client.emitter.emit('nodeDown', { node, state: state as Exclude<typeof state, 'up'>, error })
+  constructor(emitter: Emitter) {
+    this.#emitter = emitter
+    this.#warnIfNoServer = createNoServerWarning(emitter)
+  }
+
+  onStatus({ node, state, failure }: NodeStatus): void {
+    this.#warnIfNoServer(node, failure)
+
+    const error = failure && createNodeError(failure)
+    if (channels.node.hasSubscribers) publishNode(this.#emitter.subject, { node, state, error })
+
+    // A node with an error is never up.
+    if (error === undefined) this.#emitter.emit('nodeUp', { node })
+    else this.#emitter.emit('nodeDown', { node, state: state as Exclude<typeof state, 'up'>, error })
+  }
+
+  onWarning(node: string, { code, message }: WarningReport): void {
+    this.#emitter.warn(code, `${node}: ${message}`)
+  }
 }
 
 /**

@@ -1,5 +1,6 @@
 // The engine of an instance with `sharded: true`. It has an ordinary client for each partition (storage/partitions.ts),
-// and passes each call to the client of its key. Redis Cluster decides which shard has which partition.
+// and passes each call to the client of its key. Redis Cluster decides which shard has which partition, and shards.ts
+// sums up the partitions of each shard, because users know only those.
 
 import type { Emitter } from '../events/emitter'
 import type { Grant } from '../lock/source'
@@ -7,57 +8,85 @@ import { getPartitionSettings, type LockRequest, type Settings } from '../option
 import { getPartition } from '../storage/partitions'
 import type { CloseOptions, HeldLock, Inspection, LockKey, Stats } from '../types'
 import { Client } from './client'
+import { disconnect } from './close'
 import type { Engine } from './engine'
+import { NodeAnnouncer } from './node-reports'
+import { mergeInspections, mergeStats, ShardEvents } from './shards'
 
 export class Router implements Engine {
-  readonly #clients: readonly Client[]
+  readonly partitions: Client[] = []
 
   constructor(settings: Settings, emitter: Emitter) {
-    this.#clients = getPartitionSettings(settings).map((partition) => new Client(partition, emitter))
+    const events = new ShardEvents(new NodeAnnouncer(emitter), (shard) => this.#probeShard(shard))
+
+    try {
+      for (const partition of getPartitionSettings(settings)) {
+        this.partitions.push(new Client(partition, emitter, events.addPartition()))
+      }
+    } catch (error) {
+      for (const client of this.partitions) disconnect(client)
+      throw error
+    }
   }
 
   get isDraining(): boolean {
-    return this.#clients.some((client) => client.isDraining)
-  }
-
-  acquire(request: LockRequest): Promise<Grant> {
-    return this.#route(request.key).acquire(request)
-  }
-
-  tryAcquire(request: LockRequest): Promise<Grant | null> {
-    return this.#route(request.key).tryAcquire(request)
-  }
-
-  inspect(key: string): Promise<Inspection[]> {
-    return this.#route(key).inspect(key)
-  }
-
-  async connect(timeoutMs: number): Promise<void> {
-    await Promise.all(this.#clients.map((client) => client.connect(timeoutMs)))
-  }
-
-  stats(): Stats {
-    return (this.#clients[0] as Client).stats()
-  }
-
-  heldLocks(): HeldLock[] {
-    return this.#clients.flatMap((client) => client.heldLocks())
-  }
-
-  probeWrites(): void {
-    for (const client of this.#clients) client.probeWrites()
-  }
-
-  drain(): void {
-    for (const client of this.#clients) client.drain()
-  }
-
-  async close(options: CloseOptions): Promise<void> {
-    await Promise.all(this.#clients.map((client) => client.close(options)))
+    return this.partitions.some((client) => client.isDraining)
   }
 
   /** Keys that are locked together have the same group, so the first stands for all. */
-  #route(key: LockKey): Client {
-    return this.#clients[getPartition(typeof key === 'string' ? key : (key[0] as string))] as Client
+  getPartition(key: LockKey): Client {
+    return this.partitions[getPartition(typeof key === 'string' ? key : (key[0] as string))] as Client
+  }
+
+  acquire(request: LockRequest): Promise<Grant> {
+    return this.getPartition(request.key).acquire(request)
+  }
+
+  tryAcquire(request: LockRequest): Promise<Grant | null> {
+    return this.getPartition(request.key).tryAcquire(request)
+  }
+
+  inspect(key: string): Promise<Inspection[]> {
+    return this.getPartition(key).inspect(key)
+  }
+
+  async inspectEverywhere(key: string): Promise<Inspection[]> {
+    const inspections = await Promise.all(this.partitions.map((client) => client.inspect(key)))
+    return mergeInspections(inspections.flat())
+  }
+
+  async connect(timeoutMs: number): Promise<void> {
+    await Promise.all(this.partitions.map((client) => client.connect(timeoutMs)))
+  }
+
+  stats(): Stats {
+    return mergeStats(this.partitions.map((client) => client.stats()))
+  }
+
+  heldLocks(): HeldLock[] {
+    return this.partitions.flatMap((client) => client.heldLocks())
+  }
+
+  probeWrites(): void {
+    for (const client of this.partitions) client.probeWrites()
+  }
+
+  drain(): void {
+    for (const client of this.partitions) client.drain()
+  }
+
+  async close(options: CloseOptions): Promise<void> {
+    const closings = this.partitions.map((client) => client.close(options))
+
+    // The listeners are removed when this settles, so a failure of one must not cut the others short.
+    await Promise.allSettled(closings)
+    await Promise.all(closings)
+  }
+
+  /** An idle partition learns only from a request that its server has become a replica, and would go on naming it. */
+  #probeShard(shard: string): void {
+    for (const client of this.partitions) {
+      if (!client.isDraining && client.names[0] === shard) client.probeWrites()
+    }
   }
 }

@@ -7,17 +7,25 @@ import type { LockContendedError, QuorumUnavailableError } from '../errors/class
 import { validateFunction } from '../errors/validate'
 import { unwrapProxy } from '../runtime/symbols'
 import { getErrorMessage, warn } from '../runtime/warnings'
+import type { Stats } from '../types'
 import { channels, publishLost } from './diagnostics'
 import type { RedlockEvents } from './types'
 
 const PUBLIC_EVENTS: readonly (keyof RedlockEvents)[] = ['lost', 'nodeDown', 'nodeUp', 'degraded']
 
-/** What the modules of this package can observe: the public events, and two more for the log of `quorlock/nestjs`. */
+/** The part of an engine that serves some of the keys, with nodes and a quorum of its own. */
+export interface Partition {
+  stats(): Stats
+}
+
+/** What the modules of this package can observe: the public events, and a few more. */
 interface Observable extends RedlockEvents {
   /** A call that did not expect it has failed to acquire its lock. */
   failure: LockContendedError | QuorumUnavailableError
   /** The message and the code of a warning. While somebody observes this, there is no process warning. */
   warning: string
+  /** A node of this partition has changed its state. The public events may omit that, because they describe shards. */
+  partitionChange: Partition
 }
 
 /**
@@ -88,6 +96,10 @@ export class Emitter {
   /** Followers do not get this report, because a failure belongs to the instance that was called. */
   reportFailure(error: Observable['failure']): void {
     this.#notifyObservers('failure', error)
+  }
+
+  reportPartitionChange(partition: Partition): void {
+    this.#notifyObservers('partitionChange', partition)
   }
 
   /**

@@ -1,25 +1,23 @@
 // The source of a `FallbackLock`. It decides whether a request goes to the nodes, the primary, or to the fallback.
 //
-// It is a circuit breaker. Normally calls go to the primary. Once one of them fails because of an outage, the lock is
-// degraded and calls go straight to the fallback, except that one call per second probes the primary first. As soon as
-// a quorum votes, whether for or against that call, the primary is in charge again.
+// Each partition of the primary has a circuit breaker (circuit-breaker.ts), so that the outage of one shard sends only
+// that shard's keys to the fallback.
 //
 // Only a `QuorumUnavailableError` that proves an outage leads to the fallback. A call that the nodes have refused stays
 // refused, and so does one whose wait ends before the first connections are made, because other processes may well be
 // holding locks on these nodes.
 
 import type { Engine } from '../engine/engine'
-import { isConfirmedContention, isContention, isLockError, isOutage, QuorumUnavailableError } from '../errors/classes'
-import { closedError, fallbackFailedError, noMajorityError } from '../errors/messages'
-import { countVotes } from '../errors/votes'
-import type { Emitter } from '../events/emitter'
+import { isLockError, isOutage, QuorumUnavailableError } from '../errors/classes'
+import { closedError, fallbackFailedError } from '../errors/messages'
+import type { Emitter, Partition } from '../events/emitter'
 import type { Grant, LockSource } from '../lock/source'
-import { type LockRequest, type Settings, TIMING, withWait } from '../options/options'
+import { type LockRequest, type Settings, withWait } from '../options/options'
 import type { Redlock } from '../redlock'
-import { CombinedSignal } from '../runtime/abort-listeners'
 import { DRAIN, PARTS } from '../runtime/symbols'
 import { getErrorMessage } from '../runtime/warnings'
-import type { CloseOptions, NodeStats, Stats } from '../types'
+import type { CloseOptions, Stats } from '../types'
+import { CircuitBreaker } from './circuit-breaker'
 import type { ProviderSource } from './provider-source'
 
 export class FallbackSource implements LockSource {
@@ -30,18 +28,13 @@ export class FallbackSource implements LockSource {
   readonly #settings: Settings
   readonly #emitter: Emitter
 
-  /** Aborts the calls that are waiting for the primary, once an outage has lasted for `TIMING.fallbackAfter`. */
-  #outage = new AbortController()
-  /** Cancels the timer that aborts `#outage`. Null unless that timer is running. */
-  #cancelOutageTimer: (() => void) | null = null
-  /** Why the lock is degraded. Null while the primary grants the locks. */
-  #outageError: QuorumUnavailableError | null = null
-  /** While the lock is degraded, the earliest time at which a call may probe the primary. */
-  #nextProbeAt = 0
+  readonly #breakers = new Map<Partition, CircuitBreaker>()
+  /** Whether any breaker is open. */
+  #isDegraded = false
 
   /** @param emitter that of the `FallbackLock`, which also receives the events of `redlock` */
   constructor(redlock: Redlock, fallback: ProviderSource, emitter: Emitter) {
-    const { source, engine, settings } = redlock[PARTS]()
+    const { source, engine, settings, emitter: primaryEmitter } = redlock[PARTS]()
     this.#redlock = redlock
     this.#primary = source
     this.#fallback = fallback
@@ -49,8 +42,10 @@ export class FallbackSource implements LockSource {
     this.#settings = settings
     this.#emitter = emitter
 
-    for (const event of ['nodeDown', 'nodeUp'] as const) emitter.observe(event, () => this.#handleNodeChange())
-    this.#handleNodeChange()
+    for (const partition of engine.partitions) {
+      this.#breakers.set(partition, new CircuitBreaker(source, partition, settings, () => this.#handleVote()))
+    }
+    primaryEmitter.observe('partitionChange', (partition) => this.#getBreaker(partition).handleNodeChange())
   }
 
   get isDraining(): boolean {
@@ -58,15 +53,16 @@ export class FallbackSource implements LockSource {
   }
 
   async acquire(request: LockRequest): Promise<Grant> {
+    const breaker = this.#getBreaker(this.#engine.getPartition(request.key))
     const canFallBack = request.rareOptions.limit === 1 || this.#fallback.takesAllOptions
-    if (!canFallBack) return this.#askPrimary(request)
+    if (!canFallBack) return breaker.askPrimary(request)
 
     const startedAt = this.#settings.clock.now()
     try {
-      if (this.#outageError === null) return await this.#waitForPrimary(request)
-      return await this.#probePrimary(request, this.#outageError)
+      return await breaker.acquire(request)
     } catch (error) {
       if (!isOutage(error)) throw error
+      breaker.open(error)
       return await this.#askFallback(request, error, startedAt)
     }
   }
@@ -92,66 +88,14 @@ export class FallbackSource implements LockSource {
       ...stats,
       held: stats.held + this.#fallback.heldCount,
       waiting: stats.waiting + this.#fallback.waitingCount,
-      degraded: this.#outageError !== null,
+      degraded: this.#isDegraded,
     }
-  }
-
-  async #askPrimary(request: LockRequest): Promise<Grant> {
-    const grant = await this.#primary.acquire(request)
-    this.#setOutageError(null)
-    return grant
-  }
-
-  /** Waits for the primary until the call's wait ends, or until an outage has lasted for `TIMING.fallbackAfter`. */
-  #waitForPrimary(request: LockRequest): Promise<Grant> {
-    // Quarantined nodes begin to vote without any event.
-    if (this.#outage.signal.aborted && this.#detectOutage() === null) this.#outage = new AbortController()
-
-    const outage = this.#outage.signal
-    const signal = request.signal === null ? outage : new CombinedSignal(request.signal, outage)
-    return this.#askPrimary({ ...request, signal })
-  }
-
-  /**
-   * While the lock is degraded, lets one call per interval make a single attempt on the primary. Rejects with
-   * `outageError`, which sends the call to the fallback, if no probe is due or the probe shows no quorum.
-   */
-  async #probePrimary(request: LockRequest, outageError: QuorumUnavailableError): Promise<Grant> {
-    const now = this.#settings.clock.now()
-    if (now < this.#nextProbeAt && !this.#mayDependOnTtl(outageError)) throw outageError
-    this.#nextProbeAt = now + TIMING.probeInterval
-
-    try {
-      return await this.#askPrimary({ ...withWait(request, this.#settings, 0), hasOwnWait: true })
-    } catch (error) {
-      if (!isContention(error)) throw error
-
-      // This process may have refused the call by itself, because it holds the key. That says nothing about the nodes,
-      // but it is reason enough for `tryWithLock` to skip the work.
-      const voteCount = error.votes.length - countVotes(error.votes, 'faulted')
-      const isSkipped = request.method === 'tryWithLock' && isConfirmedContention(error)
-      if (voteCount < this.#settings.native.quorum && !isSkipped) throw outageError
-
-      this.#setOutageError(null)
-      if (isSkipped && !request.hasOwnWait) throw error
-    }
-
-    // The nodes are back but the key is taken, so the call now waits for it like any other.
-    return this.#waitForPrimary(request)
-  }
-
-  /**
-   * Quarantined nodes grant locks with a short TTL before those with a long one. Other processes get such locks from
-   * the nodes, so one call's long TTL must not send the other calls to the fallback.
-   */
-  #mayDependOnTtl({ retryAfter }: QuorumUnavailableError): boolean {
-    return retryAfter !== undefined && this.#engine.stats().hasQuorum
   }
 
   /** The fallback gets what is left of the call's wait. */
   async #askFallback(request: LockRequest, outageError: QuorumUnavailableError, startedAt: number): Promise<Grant> {
     // A listener of the event `degraded` may close this instance, so the check comes second.
-    this.#setOutageError(outageError)
+    this.#setDegraded(outageError)
     if (this.isDraining) throw closedError('lock', request.key)
 
     const { retry, clock } = this.#settings
@@ -164,49 +108,26 @@ export class FallbackSource implements LockSource {
     }
   }
 
+  /** Ends the degraded state once a quorum has voted, unless other partitions are still out. */
+  #handleVote(): void {
+    if (!this.#isDegraded) return
+
+    const breakers = [...this.#breakers.values()]
+    for (const breaker of breakers) breaker.closeIfRecovered()
+    if (!breakers.some(({ isOpen }) => isOpen)) this.#setDegraded(undefined)
+  }
+
   /** Enters or leaves the degraded state, and emits `degraded` if that is a change. */
-  #setOutageError(error: QuorumUnavailableError | null): void {
-    const wasDegraded = this.#outageError !== null
-    const degraded = error !== null
+  #setDegraded(cause: QuorumUnavailableError | undefined): void {
+    const degraded = cause !== undefined
+    if (degraded === this.#isDegraded) return
 
-    this.#outageError = error
-    if (degraded !== wasDegraded) this.#emitter.emit('degraded', { degraded, cause: error ?? undefined })
+    this.#isDegraded = degraded
+    this.#emitter.emit('degraded', { degraded, cause })
   }
 
-  /**
-   * A call that is waiting for a holder would notice an outage late. So this watches the nodes, and sends such calls to
-   * the fallback once the quorum has been missing for `TIMING.fallbackAfter`.
-   */
-  #handleNodeChange(): void {
-    this.#nextProbeAt = 0
-    if (this.#outage.signal.aborted) this.#outage = new AbortController()
-
-    if (this.#detectOutage() === null) {
-      this.#cancelOutageTimer?.()
-      this.#cancelOutageTimer = null
-      return
-    }
-
-    const abortWaitingCalls = () => {
-      this.#cancelOutageTimer = null
-
-      const unavailableNodes = this.#detectOutage()
-      if (unavailableNodes === null || this.isDraining) return
-
-      // A node that cannot vote has an `error`, unless a panic has closed its client.
-      const failedNodes = unavailableNodes.map(({ name, state, error }) => ({ name, error: error ?? state }))
-      this.#outage.abort(noMajorityError(failedNodes, this.#engine.stats().nodes.length, 'lock'))
-    }
-    this.#cancelOutageTimer ??= this.#settings.clock.after(TIMING.fallbackAfter, abortWaitingCalls, { unref: true })
-  }
-
-  /** Returns the nodes that are not up, or null if there is a quorum or the first connections may still make one. */
-  #detectOutage(): NodeStats[] | null {
-    const { nodes, quorum, hasQuorum } = this.#engine.stats()
-    if (hasQuorum) return null
-
-    const unavailable = nodes.filter(({ state }) => state !== 'up' && state !== 'connecting')
-    return nodes.length - unavailable.length >= quorum ? null : unavailable
+  #getBreaker(partition: Partition): CircuitBreaker {
+    return this.#breakers.get(partition) as CircuitBreaker
   }
 }
 

@@ -2,6 +2,7 @@
 
 import type * as binding from '../../src/binding/binding'
 import { describeErrorType, describeType } from '../errors/describe'
+import type { Clock } from '../runtime/clock'
 import type { CredentialProviders } from './nodes'
 import { parseTls } from './tls'
 
@@ -50,6 +51,44 @@ export async function requestCredentials(
     request('sentinelPassword', sentinelPassword, validatePassword),
   ])
   return { credentials, failure }
+}
+
+/** For how long the partitions that connect at about the same time share one call of a provider. */
+const SHARING_PERIOD_MS = 1000
+
+/**
+ * Returns a function that creates the providers of one partition, so that the user's functions are not called for each
+ * partition at once. No partition gets the same result twice, since it may be asking again because that has failed.
+ */
+export function shareProviders(providers: CredentialProviders, clock: Clock): () => CredentialProviders {
+  const shared = Object.entries(providers).map(([name, provider]) => ({
+    name,
+    request: provider && shareProvider(provider, clock),
+  }))
+
+  return () => {
+    const partition = Symbol('partition')
+    return Object.fromEntries(shared.map(({ name, request }) => [name, request && (() => request(partition))]))
+  }
+}
+
+function shareProvider(provider: () => unknown, clock: Clock): (partition: symbol) => Promise<unknown> {
+  let latest: { result: Promise<unknown>; served: Set<symbol>; cancelExpiry: () => void } | undefined
+  const call = async () => provider()
+  const forget = () => {
+    latest = undefined
+  }
+
+  return (partition) => {
+    if (latest === undefined || latest.served.has(partition)) {
+      latest?.cancelExpiry()
+      const cancelExpiry = clock.after(SHARING_PERIOD_MS, forget, { unref: true })
+      latest = { result: call(), served: new Set(), cancelExpiry }
+    }
+
+    latest.served.add(partition)
+    return latest.result
+  }
 }
 
 /**

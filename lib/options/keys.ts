@@ -1,7 +1,9 @@
 // Validates lock keys and the key prefix. Keys are never escaped or normalized: a node receives the prefix followed by
 // the key, exactly as other Redlock clients send it, so that their locks and ours exclude each other.
 
-import { invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
+import { argError, invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
+import { describeValue } from '../errors/describe'
+import { getGroup, getUsersKey } from '../storage/partitions'
 
 /** Marks the keys that this package stores for itself, such as the fences. A user's key must not contain it. */
 export const RESERVED_INFIX = 'quorlock:'
@@ -29,6 +31,27 @@ export function validateLockKey(key: unknown): string[] {
 
   for (let i = 0; i < key.length; i += 1) validateKey(key[i], `key[${i}]`)
   return keys
+}
+
+/**
+ * With `sharded: true`, keys that are locked together must have the same group. Keys that merely happen to be in the
+ * same partition are refused too, or a call would work with some ids and fail with others.
+ */
+export function validateSameGroup(keys: readonly string[]): void {
+  const [first = '', ...others] = keys.map(getUsersKey)
+  const outsider = others.find((key) => getGroup(key) !== getGroup(first))
+  if (outsider === undefined) return
+
+  const expected =
+    'have the same {group} in each of its keys, because with sharded: true a lock is on one shard. ' +
+    "Write them like ['{shop:7}:cart', '{shop:7}:stock'], also where you lock one of them alone"
+  throw argError(
+    TypeError,
+    'ERR_INVALID_ARG_VALUE',
+    'key',
+    expected,
+    [first, outsider].map((key) => describeValue(key)).join(' and '),
+  )
 }
 
 /** The prefix follows the same rules as a key, except that it may be empty. */

@@ -152,10 +152,32 @@ export function tagNodes(nodeConfigs: NodeConfig[], keyPrefix: string): NodeConf
   const hasCluster = nodeConfigs.some(({ seeds }) => seeds !== undefined)
   if (hasCluster) {
     const tag = /^[^{}]+$/.test(keyPrefix) ? keyPrefix.replace(/:$/, '') : 'locks'
-    const expected = `have a hash tag, since a cluster must have all locks on one server: write keyPrefix: '{${tag}}:'`
+    const expected =
+      `have a hash tag on a cluster. To have all locks on one shard, write keyPrefix: '{${tag}}:'. To spread them ` +
+      'over all shards, set sharded: true instead. Either choice renames the keys, so processes that use redlock or ' +
+      'another keyPrefix are not excluded, even during a rolling deployment'
     throw invalidArgValue('keyPrefix', expected, keyPrefix)
   }
   return nodeConfigs
+}
+
+/**
+ * Rejects what is known not to go with `sharded: true`. Whether a single address belongs to a cluster shows only in the
+ * handshake. Nodes in memory pass, so that tests can have the options of production.
+ */
+export function validateSharded(nodeConfigs: readonly NodeConfig[], keyPrefix: string): void {
+  if (/[{}]/.test(keyPrefix)) {
+    throw invalidArgValue('keyPrefix', 'have no braces with sharded: true, which adds its own hash tags', keyPrefix)
+  }
+
+  const servers = nodeConfigs.filter(({ memory }) => memory === undefined)
+  const refuse = (reason: string) => invalidArgRedacted('nodes', `be one Redis Cluster with sharded: true, ${reason}`)
+
+  if (servers.length > 1) {
+    throw refuse(`but it has ${servers.length} nodes. Give several servers of a cluster as { cluster: [a, b] }`)
+  }
+  if (servers[0]?.sentinels !== undefined) throw refuse('but it names Sentinels')
+  if (servers[0]?.path !== undefined) throw refuse('but it names a Unix socket')
 }
 
 // -- From the input to its fields

@@ -32,8 +32,9 @@ import type {
   RedlockOptions,
   WithLockOptions,
 } from '../types'
-import { validateKey, validateKeyPrefix, validateLockKey } from './keys'
-import { type CredentialProviders, type ParsedNodes, parseNodes, tagNodes } from './nodes'
+import { shareProviders } from './credentials'
+import { validateKey, validateKeyPrefix, validateLockKey, validateSameGroup } from './keys'
+import { type CredentialProviders, type ParsedNodes, parseNodes, tagNodes, validateSharded } from './nodes'
 import { assertNoClientPrefix, isRedisClient } from './redis-clients'
 
 /**
@@ -51,12 +52,12 @@ export interface Settings {
   /** The names of the nodes in votes, events and statistics. */
   readonly names: readonly string[]
   readonly credentialProviders: readonly CredentialProviders[]
-  /** Whether keys are spread over partitions, whose settings come from {@link getPartitionSettings}. */
+  /** The option `sharded`. The settings of the partitions come from {@link getPartitionSettings}. */
   readonly sharded: boolean
   /** The in-memory nodes of a `TestRedlock`, or null for any other instance. */
   readonly fakeCluster: TestCluster | null
   readonly clock: Clock
-  /** Equal for instances with the same node addresses and key prefix, which therefore compete for the same locks. */
+  /** Equal for instances with the same node addresses and key names, which therefore compete for the same locks. */
   readonly scope: string
   readonly retry: RetryPolicy
   readonly maxTtl: number
@@ -390,6 +391,7 @@ export function parseOptions(input: unknown): Settings {
 
   const values = applyDefaults(options, nodeConfigs.length)
   const { keyPrefix, sharded, maxTtl, defaultTtl, clientName } = values
+  if (sharded) validateSharded(nodeConfigs, keyPrefix)
   const retry = resolveRetry(options as RetryOptions, DEFAULT_RETRY) ?? DEFAULT_RETRY
 
   const native: ClientConfig = {
@@ -417,7 +419,7 @@ export function parseOptions(input: unknown): Settings {
     sharded,
     fakeCluster,
     clock: fakeCluster ?? systemClock,
-    scope: JSON.stringify([[...addresses].sort(), keyPrefix]),
+    scope: JSON.stringify([[...addresses].sort(), keyPrefix, sharded]),
     retry,
     maxTtl,
     defaultTtl,
@@ -427,10 +429,13 @@ export function parseOptions(input: unknown): Settings {
 
 /** The settings of each partition of an instance with `sharded: true`. They differ only in their key prefix. */
 export function getPartitionSettings(settings: Settings): Settings[] {
+  const createProviders = settings.credentialProviders.map((providers) => shareProviders(providers, settings.clock))
+
   return PARTITION_TAGS.map((tag) => {
     const keyPrefix = getPartitionPrefix(settings.native.keyPrefix, tag)
-    const native = { ...settings.native, keyPrefix, nodes: tagNodes(settings.native.nodes, keyPrefix) }
-    return Object.freeze({ ...settings, native })
+    const nodes = tagNodes(settings.native.nodes, keyPrefix).map((node) => ({ ...node, isPartition: true }))
+    const credentialProviders = createProviders.map((create) => create())
+    return Object.freeze({ ...settings, native: { ...settings.native, keyPrefix, nodes }, credentialProviders })
   })
 }
 
@@ -487,6 +492,7 @@ export function parseRequest(
   let keys: string[] | null = null
   if (typeof key === 'string') validateKey(key)
   else keys = validateLockKey(key)
+  if (keys !== null && settings.sharded) validateSameGroup(keys)
 
   validateTtl(ttl, settings.maxTtl, 'ttl', (options as WithLockOptions | null | undefined)?.holdForTtl === true)
 

@@ -21,6 +21,9 @@ export const WARN: unique symbol = Symbol.for('quorlock.warn')
 /** The method that has the nodes tested for whether they accept writes. */
 export const PROBE_WRITES: unique symbol = Symbol.for('quorlock.probeWrites')
 
+/** The method that inspects a key on every node, and on every shard of an instance with `sharded: true`. */
+export const INSPECT_EVERYWHERE: unique symbol = Symbol.for('quorlock.inspectEverywhere')
+
 /** The method that takes keys of this package's own for a given time, unless somebody has taken them already. */
 export const CLAIM: unique symbol = Symbol.for('quorlock.claim')
 

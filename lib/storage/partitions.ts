@@ -32,8 +32,8 @@ export const PARTITION_TAGS: readonly string[] = [
 const SLOT_COUNT = 16_384
 const SLOTS_PER_PARTITION = SLOT_COUNT / PARTITION_TAGS.length
 
-/** Begins the suffix of every key that is derived from a user's key, such as a permit or a tick. */
-const DERIVED_KEY_INFIX = ':quorlock:'
+/** The suffix of a key that is derived from a user's key, such as a permit. A user's key may end in `:quorlock`. */
+const DERIVED_KEY_SUFFIX = /:quorlock:(?!quorlock:).*/s
 
 /** What precedes the keys of the partition with this hash tag. */
 export function getPartitionPrefix(keyPrefix: string, tag: string): string {
@@ -61,9 +61,13 @@ export function getSlot(key: string): number {
  * https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/#hash-tags.
  */
 export function getGroup(key: string): string {
-  const suffixStart = key.indexOf(DERIVED_KEY_INFIX)
-  const usersKey = suffixStart === -1 ? key : key.slice(0, suffixStart)
+  const usersKey = getUsersKey(key)
   return /^[^{]*\{([^}]+)\}/.exec(usersKey)?.[1] ?? usersKey
+}
+
+/** The key that a derived key belongs to. Any other key is returned as it is. */
+export function getUsersKey(key: string): string {
+  return key.replace(DERIVED_KEY_SUFFIX, '')
 }
 
 /** CRC-16/XMODEM of the text's UTF-8 bytes, which is the hash function of Redis Cluster. */

@@ -67,7 +67,7 @@ export interface NodeOptions {
 
   /**
    * The servers of a Redis Cluster to ask which server stores the locks. The client also asks other servers that these
-   * report. Their ports default to 6379. The `keyPrefix` must contain a hash tag.
+   * report. Their ports default to 6379. The `keyPrefix` must contain a hash tag, unless you set `sharded`.
    */
   cluster?: readonly HostOptions[] | undefined
 

@@ -27,7 +27,8 @@ export interface RedlockOptions<Fencing extends boolean = boolean> {
    *   `rediss+sentinel://` with TLS. The Sentinels' own credentials go into `?sentinel_username=` and
    *   `?sentinel_password=`. If only the Sentinels or only the servers use TLS, add `?sentinel_ssl=true` or `false`.
    * - **A Redis Cluster:** the URL of one of its servers or of its configuration endpoint, together with a `keyPrefix`
-   *   that has a hash tag. Each `?addr=host:port` names a further server of the cluster.
+   *   that has a hash tag, or with {@link RedlockOptions.sharded}. Each `?addr=host:port` names a further server of
+   *   the cluster.
    * - **A {@link NodeOptions} object,** which offers the same settings and a few more. In a URL, each
    *   `?nat_map=10.0.0.1:6379=host:port` stands for one entry of {@link NodeOptions.natMap}.
    * - **An ioredis or node-redis client,** or ioredis options such as BullMQ's `connection`. quorlock copies the
@@ -44,14 +45,27 @@ export interface RedlockOptions<Fencing extends boolean = boolean> {
 
   /**
    * A prefix for every key, of at most 512 UTF-8 bytes. Only clients with the same prefix exclude each other. On a
-   * Redis Cluster, it must contain a hash tag, as in `'{locks}:'`.
+   * Redis Cluster, it must contain a hash tag, as in `'{locks}:'`, unless you set {@link RedlockOptions.sharded}.
    *
    * @default ''
    */
   keyPrefix?: string | undefined
 
   /**
-   * Spreads the locks over all shards of a Redis Cluster.
+   * Spreads the locks over the shards of a Redis Cluster, instead of keeping them all on one. It costs 16 connections
+   * in place of one, and docs/operations/scaling.md says when that pays off.
+   *
+   * - `nodes` must be a single cluster, and `keyPrefix` must have no braces. A server that is not part of a cluster
+   *   grants no locks, and the error says why.
+   * - Keys that are locked together must have the same group in braces, as in `['{shop:7}:cart', '{shop:7}:stock']`.
+   *   Otherwise the call fails with a `TypeError`. With `'memory'` and in a `TestRedlock`, that is the only effect.
+   * - Statistics, events and errors name each shard by the address of its primary.
+   * - It renames the keys, so processes with and without it do not exclude each other.
+   *
+   * @example
+   * ```ts
+   * const redlock = new Redlock({ nodes: 'redis://my-cluster:6379', sharded: true })
+   * ```
    *
    * @default false
    */

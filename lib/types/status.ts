@@ -142,14 +142,18 @@ export interface Stats {
 
   /**
    * Whether enough nodes vote for new locks. Use this instead of counting the nodes that are `up`, because quarantined
-   * nodes vote too if the others are too few. A call with a long TTL may then still have to wait.
+   * nodes vote too if the others are too few. A call with a long TTL may then still have to wait. With
+   * {@link RedlockOptions.sharded}, it is true as long as any shard grants locks.
    */
   hasQuorum: boolean
 
-  /** Whether the latest call of a {@link FallbackLock} went to its fallback. */
+  /** Whether the latest call of a {@link FallbackLock} went to its fallback, for the keys of any shard. */
   degraded: boolean
 
-  /** The state of each node, in the order of the option `nodes`. */
+  /**
+   * The state of each node, in the order of the option `nodes`. With {@link RedlockOptions.sharded}, these are the
+   * primaries that currently have locks, sorted by address.
+   */
   nodes: NodeStats[]
 
   /**

@@ -11,7 +11,7 @@ import { Redlock } from 'quorlock'
 import { InjectRedlock, RedlockModule, RedlockService, WithLock } from 'quorlock/nestjs'
 import { RedlockMetricsModule } from 'quorlock/nestjs/metrics'
 import { RedlockHealthIndicator } from 'quorlock/nestjs/terminus'
-import { failureOf, memory, moduleOf, nest, servers, start, waitFor } from './support.js'
+import { failureOf, memory, moduleOf, nest, servers, shards, start, waitFor } from './support.js'
 
 @Controller('health')
 class Health {
@@ -91,6 +91,44 @@ test('the health check reports up, degraded or down as Redis servers stop respon
 
   for (const node of nodes) await node.command('CONFIG', 'SET', 'maxmemory', '0')
   assert.equal((await waitForVotingNodes(3)).status, 'up')
+})
+
+test('with sharded, the health check lists each shard, and reports degraded while one is down and down when all are', async (t) => {
+  const primaries = await shards(t)
+  const module = RedlockModule.forRoot({
+    nodes: primaries.slice(0, 1).map(({ url }) => url),
+    sharded: true,
+    logger: false,
+  })
+  const app = await start(t, { imports: [module, TerminusModule.forRoot({ logger: false })], ...healthMetadata })
+  const waitForVotingShards = async (count: number) => {
+    let answer: Record<string, unknown> = {}
+    const hasExpectedVotes = async () => {
+      answer = (await app.get(RedlockHealthIndicator).isHealthy()).redlock
+      return answer.voting === count
+    }
+    await waitFor(hasExpectedVotes, { what: `${count} shards vote` })
+    return answer
+  }
+  const toNodes = (...states: string[]) =>
+    Object.fromEntries(primaries.map(({ port }, i) => [`127.0.0.1:${port}`, states[i]]))
+  await app.get(RedlockService, { strict: false }).connect({ timeout: 60_000 })
+  assert.deepEqual(await waitForVotingShards(3), {
+    status: 'up',
+    voting: 3,
+    quorum: 1,
+    nodes: toNodes('up', 'up', 'up'),
+  })
+
+  await primaries[1]?.kill()
+  const isDown = ({ state }: { state: string }) => state === 'down'
+  await waitFor(() => app.get(RedlockService, { strict: false }).stats().nodes.some(isDown))
+  const { status, degraded, nodes } = await waitForVotingShards(2)
+  assert.deepEqual([status, degraded], nest === 12 ? ['degraded', undefined] : ['up', true])
+  assert.deepEqual(nodes, toNodes('up', 'down', 'up'))
+
+  for (const server of primaries) await server.kill()
+  assert.equal((await waitForVotingShards(0)).status, 'down')
 })
 
 test('the health check reports degraded, not down, when two of three Redis servers have just restarted but can already grant locks with a short TTL', async (t) => {

@@ -29,6 +29,7 @@ export interface Server {
   pause(): void
   resume(): void
   restart(): Promise<void>
+  kill(): Promise<void>
   command(...words: string[]): Promise<unknown>
 }
 
@@ -37,6 +38,13 @@ export async function servers(t: TestContext, count = 3): Promise<Server[]> {
   const cluster = await Cluster.start(count)
   t.after(() => cluster.stop())
   return cluster.servers
+}
+
+/** The three primaries of a Redis Cluster whose shards keep working without each other. */
+export async function shards(t: TestContext): Promise<Server[]> {
+  const { startSharded } = load('../__test__/helpers/topologies.js')
+  const { servers } = await startSharded(t, { args: ['--cluster-require-full-coverage', 'no'] })
+  return servers.slice(0, 3)
 }
 
 interface Child {

@@ -7,7 +7,7 @@ import { ModuleRef } from '@nestjs/core'
 import type { HealthIndicatorResult } from '@nestjs/terminus' with { 'resolution-mode': 'import' }
 import { HealthIndicatorService } from '@nestjs/terminus'
 import type { Redlock } from '../../redlock'
-import { PROBE_WRITES } from '../../runtime/symbols'
+import { INSPECT_EVERYWHERE, PROBE_WRITES } from '../../runtime/symbols'
 import { KEY_PERMISSION_ERROR } from '../../storage/key-layout'
 import type { Inspection, NodeStats, Stats } from '../../types'
 import { getRedlockToken } from '../tokens'
@@ -37,7 +37,10 @@ type IndicatorSession = ReturnType<HealthIndicatorService['check']> & {
 }
 
 /** The option `redlock` also accepts objects that have only the public methods. */
-type CheckedInstance = NonNullable<RedlockHealthOptions['redlock']> & { [PROBE_WRITES]?(): void }
+type CheckedInstance = NonNullable<RedlockHealthOptions['redlock']> & {
+  [PROBE_WRITES]?(): void
+  [INSPECT_EVERYWHERE]?(key: string): Promise<Inspection[]>
+}
 
 const PROBE_KEY = 'quorlock-health'
 
@@ -72,7 +75,8 @@ export class RedlockHealthIndicator {
    * - `down` if there is no quorum or the application is shutting down, which gives the HTTP status 503
    *
    * The details contain `voting` (the number of nodes that can vote), `quorum`, and `nodes`, which maps the name of
-   * each node to `up`, `down`, `quarantined` or `refusing`.
+   * each node to `up`, `down`, `quarantined` or `refusing`. With `sharded: true`, the nodes are the shards, and the
+   * status is `degraded` as long as at least one of them grants locks.
    *
    * @param key The name of this check in the result. The default is `'redlock'`.
    * @throws {Error} from Nest, if the application has no instance with the given `name`
@@ -107,7 +111,8 @@ export class RedlockHealthIndicator {
     try {
       // A node replies in order, so its state reflects the probe by the time that the inspection ends.
       instance[PROBE_WRITES]?.()
-      nodes = getHealthByNode(await instance.inspectLock(PROBE_KEY), instance.stats())
+      const inspections = await (instance[INSPECT_EVERYWHERE]?.(PROBE_KEY) ?? instance.inspectLock(PROBE_KEY))
+      nodes = getHealthByNode(inspections, instance.stats())
     } catch (error) {
       // This usually means that the instance is closing.
       const { code, message } = error as NodeJS.ErrnoException
@@ -138,12 +143,12 @@ function countVoters(states: NodeHealth[], { nodes, quorum, hasQuorum }: Stats):
 
 /** The result leaves out the nodes' error messages, because health endpoints are often public. */
 function getHealthByNode(inspections: readonly Inspection[], { nodes }: Stats): Record<string, NodeHealth> {
-  return Object.fromEntries(
-    inspections.map(({ node, error }, index) => [node, getNodeHealth((nodes[index] as NodeStats).state, error)]),
-  )
+  const states = new Map(nodes.map(({ name, state }) => [name, state]))
+  return Object.fromEntries(inspections.map(({ node, error }) => [node, getNodeHealth(states.get(node), error)]))
 }
 
-function getNodeHealth(state: NodeStats['state'], probeError: string | undefined): NodeHealth {
+/** A shard has no `state` if it has lost its slots since the probe. */
+function getNodeHealth(state: NodeStats['state'] | undefined, probeError: string | undefined): NodeHealth {
   // A node that replies to a read may still refuse all locks.
   if (state === 'quarantined' || state === 'refusing') return state
 

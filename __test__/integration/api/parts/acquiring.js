@@ -83,7 +83,7 @@ module.exports = (backend) => {
     const base = uniqueKey('mixed')
     const short = await redlock.acquire(`${base}:short`, 2000)
     const locks = await Promise.all(Array.from({ length: 70 }, (_, i) => redlock.acquire(`${base}:${i}`, 30_000)))
-    const several = await redlock.acquire([`${base}:x`, `${base}:y`], 30_000)
+    const several = await redlock.acquire([`{${base}}:x`, `{${base}}:y`], 30_000)
     await waitFor(() => !short.isHeld)
     const other = await redlock.acquire(`${base}:short`, 30_000)
     const results = await Promise.all([...locks, short, several].map((lock) => lock.release()))

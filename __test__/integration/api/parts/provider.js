@@ -10,8 +10,8 @@ const { measureCall, waitFor } = require('../../../../testbed/wait')
 module.exports = (backend) => {
   test('a lock from createLock() can be acquired and released repeatedly', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
-    const key = uniqueKey()
-    for (const resource of [key, [uniqueKey(), key]]) {
+    const key = uniqueKey('{group}')
+    for (const resource of [key, [uniqueKey('{group}'), key]]) {
       const lock = redlock.createLock(resource)
       assert.deepEqual(lock.resource, resource)
       assert.equal(lock.isHeld, false)

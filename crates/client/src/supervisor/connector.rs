@@ -108,7 +108,19 @@ impl Connector {
             }
         };
 
-        self.connect_to(&endpoints?, sentinels, progress, on_overdue).await
+        let opened = self.connect_to(&endpoints?, sentinels, progress, on_overdue).await;
+        if opened.is_err()
+            && let Some(shard) = progress.shard().filter(|_| self.is_partition())
+        {
+            self.engine.state().set_shard(self.node, &shard);
+            self.engine.wake_event_loops();
+        }
+        opened
+    }
+
+    /// See [`Options::is_partition`].
+    pub(super) fn is_partition(&self) -> bool {
+        self.options.is_partition
     }
 
     /// Returns the options for resolving the node's address. Only Sentinels need credentials for that.

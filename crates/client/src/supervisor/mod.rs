@@ -156,11 +156,7 @@ impl Supervisor {
 
     /// Breaks if the engine has closed.
     fn install(&mut self, Opened { server, connection, .. }: Opened<ReadyConnection>) -> ControlFlow<()> {
-        let ReadyConnection { connection, info, channel, peer } = connection;
-        for (topic, message) in warnings::from_server_info(&info, clock::unix_micros()) {
-            self.engine.state().warn(self.node, topic, message);
-        }
-
+        let ReadyConnection { connection, info, channel, peer, shard } = connection;
         let now = clock::now();
         self.redis.install(connection, now);
         if self.engine.is_closed() {
@@ -169,7 +165,18 @@ impl Supervisor {
             return ControlFlow::Break(());
         }
 
-        self.engine.step(EngineInput::NodeStatusChanged { node: self.node, status: NodeStatus::Up(server.clone()) });
+        // The address and the status change together, or the new server could be seen with the old one's failure.
+        let mut state = self.engine.state();
+        if let Some(shard) = shard.filter(|_| self.connector.is_partition()) {
+            state.set_shard(self.node, &shard);
+        }
+        for (topic, message) in warnings::from_server_info(&info, clock::unix_micros()) {
+            state.warn(self.node, topic, message);
+        }
+        let status = NodeStatus::Up(server.clone());
+        self.engine.step_locked(&mut state, EngineInput::NodeStatusChanged { node: self.node, status });
+        drop(state);
+
         if let Err(error) = &channel {
             self.engine.state().warn(self.node, WarningTopic::Notifications, warnings::polling_warning(error));
         }

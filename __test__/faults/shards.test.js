@@ -1,0 +1,175 @@
+'use strict'
+
+// What an instance with `sharded: true` does and reports when shards fail, fail over, or exchange slots.
+
+const assert = require('node:assert/strict')
+const { before, describe, test } = require('node:test')
+const { isDeepStrictEqual } = require('node:util')
+const { PARTITION_TAGS, getPartition } = require('../../dist/storage/partitions')
+const quorlock = require('../helpers/quorlock')
+const { createSuiteScope } = require('../helpers/suite')
+const { moveSlot, startOneShard, startSharded } = require('../helpers/topologies')
+const { captureWarnings } = require('../helpers/warnings')
+const { RedisServer } = require('../../testbed/redis-server')
+const { waitFor } = require('../../testbed/wait')
+
+const { connectRedlock, createRedlock, QuorumUnavailableError } = quorlock
+const TTL = 20_000
+
+quorlock.useLongNodeTimeout({ sharded: true })
+
+const nameOf = ({ port }) => `127.0.0.1:${port}`
+
+/** Partitions 0 to 4 begin on the first shard, 5 to 10 on the second, and the others on the third. */
+function findKey(partition) {
+  for (let id = 0; ; id += 1) if (getPartition(`key:${id}`) === partition) return `key:${id}`
+}
+
+function recordNodeEvents(redlock) {
+  const events = []
+  redlock.on('nodeUp', ({ node }) => events.push([node, 'up']))
+  redlock.on('nodeDown', ({ node, state }) => events.push([node, state]))
+  return events
+}
+
+/** Waits until `stats()` lists exactly these servers, each once. */
+function waitForShards(redlock, up, down = []) {
+  const expected = [...up.map((server) => `${nameOf(server)} up`), ...down.map((server) => `${nameOf(server)} down`)]
+  const getShards = () => redlock.stats().nodes.map(({ name, state }) => `${name} ${state}`)
+  return waitFor(() => isDeepStrictEqual(getShards(), expected.toSorted()), { what: `the shards are ${expected}` })
+}
+
+// The tests share a cluster, which takes seconds to start, and the later ones use up its servers.
+describe('a cluster of three shards', () => {
+  const scope = createSuiteScope()
+  let primaries
+  let replicas
+
+  before(async () => {
+    const { servers } = await startSharded(scope, { args: ['--cluster-require-full-coverage', 'no'] })
+    primaries = servers.slice(0, 3)
+    replicas = servers.slice(3)
+  })
+
+  test('each shard is announced once and warned of once, by its address', async (t) => {
+    const setPolicy = (policy) => primaries[1].command('CONFIG', 'SET', 'maxmemory-policy', policy)
+    await primaries[1].command('CONFIG', 'SET', 'maxmemory', '1gb')
+    await setPolicy('allkeys-lru')
+    t.after(() => setPolicy('noeviction'))
+    const warnings = captureWarnings(t, 'EVICTION')
+    const redlock = createRedlock(t, { url: primaries[0].url, name: 'cluster' })
+    const events = recordNodeEvents(redlock)
+
+    await redlock.connect({ timeout: 60_000 })
+    await waitFor(() => events.length >= 3 && warnings.length > 0)
+
+    assert.deepEqual(events.toSorted(), primaries.map((server) => [nameOf(server), 'up']).sort())
+    assert.equal(warnings.length, 1)
+    assert.ok(warnings[0].startsWith(`${nameOf(primaries[1])}: `), warnings[0])
+    assert.equal((await redlock.inspectLock(findKey(15)))[0].node, nameOf(primaries[2]))
+  })
+
+  test('a slot move keeps the lock, and leaves every shard up', async (t) => {
+    const redlock = createRedlock(t, primaries[0].url, { restartGuard: 'reclaim' })
+    const events = recordNodeEvents(redlock)
+    const key = findKey(0)
+    const lock = await redlock.acquire(key, TTL)
+
+    await moveSlot(primaries[0], primaries[1], `{${PARTITION_TAGS[0]}}`)
+    await waitFor(async () => {
+      const [{ node, id }] = await redlock.inspectLock(key)
+      return node === nameOf(primaries[1]) && id === lock.id
+    })
+
+    await waitForShards(redlock, primaries)
+    await waitFor(() => [...new Map(events).values()].join() === 'up,up,up')
+    assert.equal(await lock.release(), 'released')
+  })
+
+  test('after a failover, the new primary replaces the old one, even if only one of its keys is used', async (t) => {
+    const redlock = await connectRedlock(t, primaries[0].url)
+    const events = recordNodeEvents(redlock)
+
+    await replicas[1].command('CLUSTER', 'FAILOVER')
+    await waitFor(async () => (await primaries[1].command('ROLE'))[0] === 'slave')
+    primaries[1] = replicas[1]
+    await redlock.withLock(findKey(7), TTL, () => {})
+
+    await waitForShards(redlock, primaries)
+    await waitFor(() => new Map(events).get(nameOf(primaries[1])) === 'up')
+  })
+
+  test('while a shard is down, only its keys fail or fall back, and it is reported once', async (t) => {
+    const [first, second, failing] = primaries
+    const [healthyKey, failingKey, otherFailingKey] = [2, 15, 14].map(findKey)
+    const strict = await connectRedlock(t, first.url)
+    const redlock = await connectRedlock(t, first.url, { fallback: 'local' })
+    const isDegraded = (key) => redlock.withLock(key, TTL, (lock) => lock.degraded)
+    await waitForShards(strict, primaries)
+    const events = recordNodeEvents(strict)
+    const switches = []
+    redlock.on('degraded', ({ degraded }) => switches.push(degraded))
+
+    await replicas[2].kill()
+    await failing.kill()
+    await waitForShards(strict, [first, second], [failing])
+
+    const namesTheShard = (error) => error instanceof QuorumUnavailableError && error.votes[0].node === nameOf(failing)
+    await assert.rejects(strict.acquire(failingKey, TTL, { wait: 0 }), namesTheShard)
+    await assert.rejects(strict.isLocked(failingKey), namesTheShard)
+    await assert.rejects(strict.connect({ timeout: 100 }), namesTheShard)
+    assert.equal(strict.stats().hasQuorum, true)
+    await waitFor(() => events.length > 0)
+    assert.deepEqual(events, [[nameOf(failing), 'down']])
+
+    for (const key of [failingKey, healthyKey, otherFailingKey, healthyKey]) {
+      assert.equal(await isDegraded(key), key !== healthyKey, key)
+    }
+    await assert.rejects(redlock.acquire([failingKey, otherFailingKey], TTL), /the same \{group\}/)
+    assert.deepEqual([switches, redlock.stats().degraded], [[true], true])
+
+    const latecomer = createRedlock(t, first.url, { keyPrefix: 'late:', maxTtl: 30_000 })
+    await waitForShards(latecomer, [first, second], [failing])
+
+    // The degraded state ends although no call uses a key of that shard again.
+    await failing.launch()
+    await waitFor(async () => !(await isDegraded(healthyKey)) && !redlock.stats().degraded, { every: 20 })
+    assert.deepEqual(switches, [true, false])
+    await waitForShards(strict, primaries)
+  })
+})
+
+test('a server that is not part of a cluster grants no locks, and the error says why', async (t) => {
+  const server = await RedisServer.start()
+  t.after(() => server.stop())
+  const redlock = createRedlock(t, server.url)
+
+  await assert.rejects(redlock.acquire('key', TTL, { wait: 0 }), /sharded: true needs a Redis Cluster/)
+  assert.equal(redlock.stats().nodes.length, 1)
+})
+
+test('the partitions share a call of the password function, and call it again if the password is wrong', async (t) => {
+  const server = await startOneShard(t, { password: 'right' })
+  let calls = 0
+  const password = () => (++calls === 1 ? 'wrong' : 'right')
+  const redlock = createRedlock(t, { host: '127.0.0.1', port: server.port, password })
+
+  await waitForShards(redlock, [server])
+
+  assert.ok(calls < PARTITION_TAGS.length, `${calls} calls`)
+})
+
+test('an instance has 16 connections with sharded and one without it, and close() ends them all', async (t) => {
+  const server = await startOneShard(t)
+  const countConnections = async () => (await server.command('CLIENT', 'LIST')).split('counted').length - 1
+
+  for (const [options, count] of [
+    [{ sharded: true }, 16],
+    [{ sharded: false, keyPrefix: '{locks}:' }, 1],
+  ]) {
+    const redlock = await connectRedlock(t, server.url, { ...options, clientName: 'counted' })
+    await waitFor(async () => (await countConnections()) === count, { what: `${count} connections` })
+    await redlock.close()
+    await waitFor(async () => (await countConnections()) === 0)
+  }
+})

@@ -1,0 +1,151 @@
+// Decides whether the calls for the keys of one partition are worth sending to the primary of a `FallbackLock`.
+//
+// Normally the breaker is closed, and calls go to the primary. Once one of them fails because of an outage, it opens
+// and calls go straight to the fallback, except that one call per second probes the primary first. As soon as a quorum
+// votes, whether for or against that call, the primary is in charge again.
+
+import { isConfirmedContention, isContention, type QuorumUnavailableError } from '../errors/classes'
+import { noMajorityError } from '../errors/messages'
+import { countVotes } from '../errors/votes'
+import type { Partition } from '../events/emitter'
+import type { Grant, LockSource } from '../lock/source'
+import { type LockRequest, type Settings, TIMING, withWait } from '../options/options'
+import { CombinedSignal } from '../runtime/abort-listeners'
+import type { NodeStats } from '../types'
+
+export class CircuitBreaker {
+  readonly #primary: LockSource
+  readonly #partition: Partition
+  readonly #settings: Settings
+  readonly #onVote: () => void
+
+  /** Aborts the calls that are waiting for the primary, once an outage has lasted for `TIMING.fallbackAfter`. */
+  #outage = new AbortController()
+  /** Cancels the timer that aborts `#outage`. Null unless that timer is running. */
+  #cancelOutageTimer: (() => void) | null = null
+  /** Why the breaker is open. Null while the primary grants the locks. */
+  #outageError: QuorumUnavailableError | null = null
+  /** While the breaker is open, the earliest time at which a call may probe the primary. */
+  #nextProbeAt = 0
+
+  /** @param onVote called whenever a quorum has voted, which closes the breaker */
+  constructor(primary: LockSource, partition: Partition, settings: Settings, onVote: () => void) {
+    this.#primary = primary
+    this.#partition = partition
+    this.#settings = settings
+    this.#onVote = onVote
+    this.handleNodeChange()
+  }
+
+  get isOpen(): boolean {
+    return this.#outageError !== null
+  }
+
+  /** Gets the lock from the primary, or rejects with the error of an outage if the call should fall back. */
+  acquire(request: LockRequest): Promise<Grant> {
+    return this.#outageError === null ? this.#waitForPrimary(request) : this.#probePrimary(request, this.#outageError)
+  }
+
+  open(outageError: QuorumUnavailableError): void {
+    this.#outageError = outageError
+  }
+
+  /** Closes the breaker without a probe, for which a partition whose keys are rarely used could wait indefinitely. */
+  closeIfRecovered(): void {
+    if (this.isOpen && this.#partition.stats().hasQuorum) this.#outageError = null
+  }
+
+  #close(): void {
+    this.#outageError = null
+    this.#onVote()
+  }
+
+  /** Asks the primary even if the breaker is open. */
+  async askPrimary(request: LockRequest): Promise<Grant> {
+    const grant = await this.#primary.acquire(request)
+    this.#close()
+    return grant
+  }
+
+  /** Waits for the primary until the call's wait ends, or until an outage has lasted for `TIMING.fallbackAfter`. */
+  #waitForPrimary(request: LockRequest): Promise<Grant> {
+    // Quarantined nodes begin to vote without any event.
+    if (this.#outage.signal.aborted && this.#detectOutage() === null) this.#outage = new AbortController()
+
+    const outage = this.#outage.signal
+    const signal = request.signal === null ? outage : new CombinedSignal(request.signal, outage)
+    return this.askPrimary({ ...request, signal })
+  }
+
+  /**
+   * While the breaker is open, lets one call per interval make a single attempt on the primary. Rejects with
+   * `outageError`, which sends the call to the fallback, if no probe is due or the probe shows no quorum.
+   */
+  async #probePrimary(request: LockRequest, outageError: QuorumUnavailableError): Promise<Grant> {
+    const now = this.#settings.clock.now()
+    if (now < this.#nextProbeAt && !this.#mayDependOnTtl(outageError)) throw outageError
+    this.#nextProbeAt = now + TIMING.probeInterval
+
+    try {
+      return await this.askPrimary({ ...withWait(request, this.#settings, 0), hasOwnWait: true })
+    } catch (error) {
+      if (!isContention(error)) throw error
+
+      // This process may have refused the call by itself, because it holds the key. That says nothing about the nodes,
+      // but it is reason enough for `tryWithLock` to skip the work.
+      const voteCount = error.votes.length - countVotes(error.votes, 'faulted')
+      const isSkipped = request.method === 'tryWithLock' && isConfirmedContention(error)
+      if (voteCount < this.#settings.native.quorum && !isSkipped) throw outageError
+
+      this.#close()
+      if (isSkipped && !request.hasOwnWait) throw error
+    }
+
+    // The nodes are back but the key is taken, so the call now waits for it like any other.
+    return this.#waitForPrimary(request)
+  }
+
+  /**
+   * Quarantined nodes grant locks with a short TTL before those with a long one. Other processes get such locks from
+   * the nodes, so one call's long TTL must not send the other calls to the fallback.
+   */
+  #mayDependOnTtl({ retryAfter }: QuorumUnavailableError): boolean {
+    return retryAfter !== undefined && this.#partition.stats().hasQuorum
+  }
+
+  /**
+   * A call that is waiting for a holder would notice an outage late. So this watches the nodes, and sends such calls to
+   * the fallback once the quorum has been missing for `TIMING.fallbackAfter`.
+   */
+  handleNodeChange(): void {
+    this.#nextProbeAt = 0
+    if (this.#outage.signal.aborted) this.#outage = new AbortController()
+
+    if (this.#detectOutage() === null) {
+      this.#cancelOutageTimer?.()
+      this.#cancelOutageTimer = null
+      return
+    }
+
+    const abortWaitingCalls = () => {
+      this.#cancelOutageTimer = null
+
+      const unavailableNodes = this.#detectOutage()
+      if (unavailableNodes === null || this.#primary.isDraining) return
+
+      // A node that cannot vote has an `error`, unless a panic has closed its client.
+      const failedNodes = unavailableNodes.map(({ name, state, error }) => ({ name, error: error ?? state }))
+      this.#outage.abort(noMajorityError(failedNodes, this.#partition.stats().nodes.length, 'lock'))
+    }
+    this.#cancelOutageTimer ??= this.#settings.clock.after(TIMING.fallbackAfter, abortWaitingCalls, { unref: true })
+  }
+
+  /** Returns the nodes that are not up, or null if there is a quorum or the first connections may still make one. */
+  #detectOutage(): NodeStats[] | null {
+    const { nodes, quorum, hasQuorum } = this.#partition.stats()
+    if (hasQuorum) return null
+
+    const unavailable = nodes.filter(({ state }) => state !== 'up' && state !== 'connecting')
+    return nodes.length - unavailable.length >= quorum ? null : unavailable
+  }
+}
