@@ -86,14 +86,17 @@ describe('a cluster of three shards', () => {
     assert.equal(await lock.release(), 'released')
   })
 
-  test('after a failover, the new primary replaces the old one, even if only one of its keys is used', async (t) => {
-    const redlock = await connectRedlock(t, primaries[0].url)
+  test('a primary that hangs is down until its replica replaces it, even if only one of its keys is used', async (t) => {
+    const redlock = await connectRedlock(t, primaries[0].url, { nodeTimeout: 1000 })
     const events = recordNodeEvents(redlock)
+    const hanging = primaries[1]
 
-    await replicas[1].command('CLUSTER', 'FAILOVER')
-    await waitFor(async () => (await primaries[1].command('ROLE'))[0] === 'slave')
+    hanging.pause()
+    t.after(() => hanging.kill())
+    await assert.rejects(redlock.acquire(findKey(7), TTL, { wait: 0 }), QuorumUnavailableError)
+    await waitFor(() => new Map(events).get(nameOf(hanging)) === 'down')
+    await replicas[1].command('CLUSTER', 'FAILOVER', 'TAKEOVER')
     primaries[1] = replicas[1]
-    await redlock.withLock(findKey(7), TTL, () => {})
 
     await waitForShards(redlock, primaries)
     await waitFor(() => new Map(events).get(nameOf(primaries[1])) === 'up')

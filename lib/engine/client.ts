@@ -227,6 +227,7 @@ export class Client implements Engine, LeaseIssuer {
 
   probeWrites(): void {
     this.nativeClient.probeWrites()
+    this.#scheduleFlush()
   }
 
   drain(): void {

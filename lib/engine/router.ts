@@ -83,7 +83,7 @@ export class Router implements Engine {
     await Promise.all(closings)
   }
 
-  /** An idle partition learns only from a request that its server has become a replica, and would go on naming it. */
+  /** An idle partition learns only from a request that its server hangs, and would go on reporting it as up. */
   #probeShard(shard: string): void {
     for (const client of this.partitions) {
       if (!client.isDraining && client.names[0] === shard) client.probeWrites()

@@ -60,7 +60,7 @@ export function mergeInspections(inspections: readonly Inspection[]): Inspection
 /** Announces the changes and the warnings of each shard once, however many of its partitions report them. */
 export class ShardEvents {
   readonly #announcer: NodeAnnouncer
-  readonly #onPartitionLeft: (shard: string) => void
+  readonly #probeShard: (shard: string) => void
 
   /** The latest report of each partition. */
   readonly #statuses = new Map<NodeListener, NodeStatus>()
@@ -69,22 +69,26 @@ export class ShardEvents {
   readonly #warnings = new Set<string>()
   #isAnnouncementScheduled = false
 
-  constructor(announcer: NodeAnnouncer, onPartitionLeft: (shard: string) => void) {
+  /** @param probeShard has all partitions of a shard check it, after one of them has found it down or has left it */
+  constructor(announcer: NodeAnnouncer, probeShard: (shard: string) => void) {
     this.#announcer = announcer
-    this.#onPartitionLeft = onPartitionLeft
+    this.#probeShard = probeShard
   }
 
   /** Returns the listener for the client of one partition. */
   addPartition(): NodeListener {
     const partition: NodeListener = {
-      onStatus: (status) => this.#setStatus(partition, status),
+      onStatus: (status) => {
+        this.#setStatus(partition, status)
+        if (status.state === 'down') this.#probeShard(status.node)
+      },
 
       onMove: (node) => {
         const status = this.#statuses.get(partition)
         if (status === undefined || status.node === node) return
 
         this.#setStatus(partition, { ...status, node })
-        this.#onPartitionLeft(status.node)
+        this.#probeShard(status.node)
       },
 
       onWarning: (node, warning) => {
