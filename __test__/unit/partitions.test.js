@@ -78,6 +78,7 @@ describe('the option sharded', () => {
       )
       assert.throws(() => redlock.createLock(keys), refusal)
       assert.equal(await redlock.withLock(['{a}:1', 'b:{a}'], 5000, () => 'done'), 'done')
+      assert.equal(await redlock.withLock(['old', '{old}:new'], 5000, () => 'done'), 'done')
     })
   }
 
