@@ -12,6 +12,7 @@ const { getUnreachableUrls } = require('../fallback/unreachable-nodes')
 const { useCluster } = require('../../../testbed/cluster')
 const { createRedlock, connectRedlock, connectAllNodes, uniqueKey, FallbackLock } = require('../api/quorlock')
 const { waitFor } = require('../../../testbed/wait')
+const { startRedisCluster } = require('../../../testbed/redis-cluster')
 const { captureWarnings } = require('../../helpers/warnings')
 const { observe, readSeries } = require('./helpers')
 
@@ -276,6 +277,30 @@ test('docs/reference/metrics.md lists each metric with its labels', () => {
     listed.map(([, name, labels = '']) => [name, labels]),
     named,
   )
+})
+
+test('with sharded, the metrics count the locks of all shards, and have one series for each shard', async (t) => {
+  const cluster = await startRedisCluster({ shards: 2 })
+  t.after(() => cluster.stop())
+  const [healthy, failing] = cluster.servers.map(({ port }) => `127.0.0.1:${port}`)
+  const redlock = createRedlock(t, { url: cluster.servers[0].url, name: 'seed' }, { sharded: true })
+  const { register, readMetric } = observe(t, { redlock })
+  const readShards = async () => {
+    const { values } = await register.getSingleMetric('quorlock_node_up').get()
+    return Object.fromEntries(values.map(({ labels, value }) => [labels.node, value]))
+  }
+  assert.deepEqual(await readShards(), { seed: 0 })
+
+  await redlock.connect({ timeout: 60_000 })
+  // These keys are in the first and in the second half of the slots.
+  for (const key of ['locks', 'foo']) await redlock.acquire(key, 20_000)
+  assert.equal(await readMetric('acquire_seconds_count', { outcome: 'acquired' }), 2)
+  assert.equal(await readMetric('locks_held'), 2)
+  assert.deepEqual(await readShards(), { [healthy]: 1, [failing]: 1 })
+
+  await cluster.servers[1].kill()
+  await waitFor(async () => (await readMetric('node_up', { node: failing })) === 0)
+  assert.deepEqual(await readShards(), { [healthy]: 1, [failing]: 0 })
 })
 
 test('the dashboard and the alerts only query metrics and labels that exist', () => {
