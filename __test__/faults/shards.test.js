@@ -162,6 +162,22 @@ test('the partitions share a call of the password function, and call it again if
   assert.ok(calls < PARTITION_TAGS.length, `${calls} calls`)
 })
 
+test('a shard stays up in stats() while close() waits for a holder', async (t) => {
+  const server = await startOneShard(t)
+  const redlock = await connectRedlock(t, server.url)
+  const getStates = () => redlock.stats().nodes.map(({ state }) => state)
+  const lock = await redlock.acquire('key', TTL)
+
+  const closing = redlock.close({ timeout: TTL })
+  // The partitions without a holder have nothing to wait for, and would be done after a few round trips.
+  for (let i = 0; i < 20; i += 1) await lock.extend(TTL)
+  const whileClosing = getStates()
+  await lock.release()
+  await closing
+
+  assert.deepEqual([whileClosing, getStates()], [['up'], ['closed']])
+})
+
 test('an instance has 16 connections with sharded and one without it, and close() ends them all', async (t) => {
   const server = await startOneShard(t)
   const countConnections = async () => (await server.command('CLIENT', 'LIST')).split('counted').length - 1

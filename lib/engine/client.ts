@@ -239,9 +239,14 @@ export class Client implements Engine, LeaseIssuer {
     try {
       await closeClient(this, timeout)
     } finally {
-      this.#finalStats = toClosedStats(this.stats())
-      disconnect(this)
+      this.finishClosing()
     }
+  }
+
+  /** The last step of `close()`, which a `Router` takes for all its clients together. */
+  finishClosing(): void {
+    this.#finalStats = toClosedStats(this.stats())
+    disconnect(this)
   }
 
   // -- Calls

@@ -8,7 +8,7 @@ import { getPartitionSettings, type LockRequest, type Settings } from '../option
 import { getPartition } from '../storage/partitions'
 import type { CloseOptions, HeldLock, Inspection, LockKey, Stats } from '../types'
 import { Client } from './client'
-import { disconnect } from './close'
+import { closeClient, DEFAULT_CLOSE_TIMEOUT_MS, disconnect } from './close'
 import type { Engine } from './engine'
 import { NodeAnnouncer } from './node-reports'
 import { mergeInspections, mergeStats, ShardEvents } from './shards'
@@ -75,11 +75,12 @@ export class Router implements Engine {
     for (const client of this.partitions) client.drain()
   }
 
-  async close(options: CloseOptions): Promise<void> {
-    const closings = this.partitions.map((client) => client.close(options))
+  async close({ timeout = DEFAULT_CLOSE_TIMEOUT_MS }: CloseOptions): Promise<void> {
+    const closings = this.partitions.map((client) => closeClient(client, timeout))
 
-    // The listeners are removed when this settles, so a failure of one must not cut the others short.
+    // No partition disconnects before the last is done, or its shard would count as closed while it still has holders.
     await Promise.allSettled(closings)
+    for (const client of this.partitions) client.finishClosing()
     await Promise.all(closings)
   }
 
