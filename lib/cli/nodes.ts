@@ -8,8 +8,8 @@ import { invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/a
 import { findNodes } from '../options/env'
 import { validateKeyPrefix } from '../options/keys'
 import { parseUrl, splitUrls } from '../options/node-urls'
-import { parseNodes, tagNodes } from '../options/nodes'
-import { getGroup } from '../storage/partitions'
+import { parseNodes, tagNodes, validateSharded } from '../options/nodes'
+import { findHashTag } from '../storage/partitions'
 import type { CommonOptions } from './command'
 
 /** The same as the default connect timeout of services, so that a server that is merely slow does not appear down. */
@@ -38,7 +38,8 @@ export function connectNodes(options: CommonOptions): Promise<Keyspace> {
   const keyPrefix = validateKeyPrefix(prefix)
   const { nodeConfigs, names } = parseNodes(resolveNodes(options), '--nodes', (i) => `--nodes (URL ${i + 1})`)
 
-  if (sharded) assertShardable(nodeConfigs, names, keyPrefix)
+  if (sharded)
+    validateSharded(nodeConfigs, keyPrefix, { nodes: '--nodes', keyPrefix: '--prefix', sharded: '--sharded' })
   else assertTaggedIfCluster(nodeConfigs, keyPrefix)
 
   return openKeyspace({ keyPrefix, sharded }, sharded ? nodeConfigs : tagNodes(nodeConfigs, keyPrefix), (config, i) =>
@@ -46,20 +47,8 @@ export function connectNodes(options: CommonOptions): Promise<Keyspace> {
   )
 }
 
-/** Whether a single address belongs to a cluster only shows once we have connected to it. */
-function assertShardable(nodeConfigs: NodeConfig[], names: string[], keyPrefix: string): void {
-  if (nodeConfigs.length > 1 || nodeConfigs[0]?.host === undefined || nodeConfigs[0].sentinels !== undefined) {
-    const expected = 'be one Redis Cluster if you pass --sharded, as in redis://host-1:6379?addr=host-2:6379'
-    throw invalidArgValue('--nodes', expected, names.join(','))
-  }
-  if (keyPrefix.includes('{')) {
-    throw invalidArgValue('--prefix', 'have no "{" if you pass --sharded, which adds its own hash tags', keyPrefix)
-  }
-}
-
 function assertTaggedIfCluster(nodeConfigs: NodeConfig[], keyPrefix: string): void {
-  const hasHashTag = getGroup(keyPrefix) !== keyPrefix
-  if (!hasHashTag && nodeConfigs.some(({ seeds }) => seeds !== undefined)) {
+  if (findHashTag(keyPrefix) === undefined && nodeConfigs.some(({ seeds }) => seeds !== undefined)) {
     throw invalidArgValue('--prefix', `say where a Redis Cluster has the locks: ${CLUSTER_HINT}`, keyPrefix)
   }
 }

@@ -18,6 +18,7 @@ import {
   validateNonEmptyString,
   validateObject,
 } from '../errors/validate'
+import { findHashTag } from '../storage/partitions'
 import type { NodeOptions, TlsOptions } from '../types'
 import {
   DEFAULT_PORT,
@@ -146,7 +147,7 @@ export function parseNodes(
  * hash tag on the same server.
  */
 export function tagNodes(nodeConfigs: NodeConfig[], keyPrefix: string): NodeConfig[] {
-  const hashTag = /^[^{]*\{([^}]+)\}/.exec(keyPrefix)?.[1]
+  const hashTag = findHashTag(keyPrefix)
   if (hashTag !== undefined) return nodeConfigs.map((config) => ({ ...config, hashTag }))
 
   const hasCluster = nodeConfigs.some(({ seeds }) => seeds !== undefined)
@@ -164,17 +165,28 @@ export function tagNodes(nodeConfigs: NodeConfig[], keyPrefix: string): NodeConf
 /**
  * Rejects what is known not to go with `sharded: true`. Whether a single address belongs to a cluster shows only in the
  * handshake. Nodes in memory pass, so that tests can have the options of production.
+ *
+ * @param labels what the errors call the three options
  */
-export function validateSharded(nodeConfigs: readonly NodeConfig[], keyPrefix: string): void {
+export function validateSharded(
+  nodeConfigs: readonly NodeConfig[],
+  keyPrefix: string,
+  labels = { nodes: 'nodes', keyPrefix: 'keyPrefix', sharded: 'sharded: true' },
+): void {
   if (/[{}]/.test(keyPrefix)) {
-    throw invalidArgValue('keyPrefix', 'have no braces with sharded: true, which adds its own hash tags', keyPrefix)
+    throw invalidArgValue(
+      labels.keyPrefix,
+      `have no braces with ${labels.sharded}, which adds its own hash tags`,
+      keyPrefix,
+    )
   }
 
   const servers = nodeConfigs.filter(({ memory }) => memory === undefined)
-  const refuse = (reason: string) => invalidArgRedacted('nodes', `be one Redis Cluster with sharded: true, ${reason}`)
+  const refuse = (reason: string) =>
+    invalidArgRedacted(labels.nodes, `be one Redis Cluster with ${labels.sharded}, ${reason}`)
 
   if (servers.length > 1) {
-    throw refuse(`but it has ${servers.length} nodes. Give several servers of a cluster as { cluster: [a, b] }`)
+    throw refuse(`but it has ${servers.length} nodes. Give several servers of a cluster as redis://a:6379?addr=b:6379`)
   }
   if (servers[0]?.sentinels !== undefined) throw refuse('but it names Sentinels')
   if (servers[0]?.path !== undefined) throw refuse('but it names a Unix socket')

@@ -56,13 +56,18 @@ export function getSlot(key: string): number {
   return crc16(getGroup(key)) % SLOT_COUNT
 }
 
-/**
- * The part of a key that is hashed: what stands in its first braces, or else all of it. This is the rule of Redis, from
- * https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/#hash-tags.
- */
+/** The part of a key that is hashed: its hash tag, or else all of it. */
 export function getGroup(key: string): string {
   const usersKey = getUsersKey(key)
-  return /^[^{]*\{([^}]+)\}/.exec(usersKey)?.[1] ?? usersKey
+  return findHashTag(usersKey) ?? usersKey
+}
+
+/**
+ * What stands in the first braces, unless they are empty. This is the rule of Redis, from
+ * https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/#hash-tags.
+ */
+export function findHashTag(key: string): string | undefined {
+  return /^[^{]*\{([^}]+)\}/.exec(key)?.[1]
 }
 
 /** The key that a derived key belongs to. Any other key is returned as it is. */

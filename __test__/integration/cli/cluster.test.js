@@ -170,7 +170,8 @@ test('--sharded is refused for anything but one Redis Cluster, and together with
   for (const [urls, words, message] of [
     [[server.url], [], /must be a Redis Cluster/],
     [['redis://a', 'redis://b', 'redis://c'], [], /--nodes must be one Redis Cluster/],
-    [['redis://a'], ['--prefix', '{locks}:'], /--prefix must have no "\{"/],
+    [['redis://a'], ['--prefix', 'locks}:'], /--prefix must have no braces/],
+    [['redis://a'], ['--prefix', '{locks}:'], /--prefix must have no braces/],
   ]) {
     const { code, stderr } = await quorlock(urls, 'list', '--sharded', ...words)
     assert.equal(code, 64, stderr)
