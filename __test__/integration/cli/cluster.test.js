@@ -110,6 +110,20 @@ test('the command line and listLocks() on a sharded cluster', async (t) => {
     await from.command('CLUSTER', 'SETSLOT', slot, 'STABLE')
   })
 
+  await t.test(
+    'doctor notices a slot that is stuck in a move, even if the other slots of its shard work',
+    async (t) => {
+      const [from, to] = primaries
+      const slot = await from.command('CLUSTER', 'KEYSLOT', `{${PARTITION_TAGS[2]}}`)
+      await from.command('CLUSTER', 'SETSLOT', slot, 'MIGRATING', await to.command('CLUSTER', 'MYID'))
+      t.after(() => from.command('CLUSTER', 'SETSLOT', slot, 'STABLE'))
+
+      const { code, stdout } = await run('doctor')
+      assert.equal(code, 1, stdout)
+      assert.match(unwrap(stdout), new RegExp(`${getAddress(from)} refuses locks: .* is moving the slot`))
+    },
+  )
+
   const address = getAddress(servers[2])
 
   await t.test('with a shard down, doctor and list name it, listLocks() rejects, and other keys work', async () => {

@@ -73,17 +73,20 @@ export type ErrorState = 'unknown' | 'refusing' | 'silent' | 'down'
  * Adds the facts to `node`. Whether the node grants locks is decided by the same code that clients run. What the server
  * says about itself only adds details and warnings.
  *
- * @param prefixes those of the node's place. The test lock is under the first.
+ * @param prefixes those of the node's place. Each gets a test lock, because a shard may refuse a single slot.
  */
 export async function examineNode(node: ExaminedNode, prefixes: string[]): Promise<void> {
   if (node.admin === undefined) return
   await queryServer(node, prefixes)
 
   try {
-    const { refusal, polling, fencing } = await node.check(prefixes[0] ?? '')
-    node.lockError = refusal
-    node.notifyError = polling
-    node.fencingError = fencing
+    for (const prefix of prefixes) {
+      const { refusal, polling, fencing } = await node.check(prefix)
+      node.lockError = refusal
+      node.notifyError ??= polling
+      node.fencingError ??= fencing
+      if (refusal !== undefined) break
+    }
 
     // The queries failed although a client can use the node. A proxy may have closed the connection because of a
     // command that only doctor sends.
