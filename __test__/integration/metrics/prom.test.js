@@ -283,6 +283,7 @@ test('with sharded, the metrics count the locks of all shards, and have one seri
   const cluster = await startRedisCluster({ shards: 2 })
   t.after(() => cluster.stop())
   const [healthy, failing] = cluster.servers.map(({ port }) => `127.0.0.1:${port}`)
+  cluster.servers[0].pause() // Until it replies, the shards are unknown.
   const redlock = createRedlock(t, { url: cluster.servers[0].url, name: 'seed' }, { sharded: true })
   const { register, readMetric } = observe(t, { redlock })
   const readShards = async () => {
@@ -291,6 +292,7 @@ test('with sharded, the metrics count the locks of all shards, and have one seri
   }
   assert.deepEqual(await readShards(), { seed: 0 })
 
+  cluster.servers[0].resume()
   await redlock.connect({ timeout: 60_000 })
   // These keys are in the first and in the second half of the slots.
   for (const key of ['locks', 'foo']) await redlock.acquire(key, 20_000)
