@@ -12,13 +12,25 @@ export function escapeGlob(text: string): string {
 /** Returns a function that matches keys as Redis does, which is byte by byte. */
 export function compileGlob(pattern: string): (key: string) => boolean {
   const source = toBytes(pattern).replace(TOKEN, (token, negation: string, members: string, char?: string) => {
-    if (token === '*') return '.*'
+    if (token === '*') return '*'
     if (token === '?') return '.'
     return char === undefined ? `[${negation}${translateSet(members)}]` : toLiteral(char)
   })
 
-  const expression = new RegExp(`^${source}$`, 's')
-  return (key) => expression.test(toBytes(key))
+  // A single expression with a `.*` for each asterisk could backtrack for hours on a long key.
+  const parts = `^${source}$`.split('*').map((part) => new RegExp(part, 'gs'))
+  return (key) => containsInOrder(toBytes(key), parts)
+}
+
+/** Each part has a fixed length, so its first match always leaves the most room for the parts after it. */
+function containsInOrder(text: string, parts: readonly RegExp[]): boolean {
+  let position = 0
+  for (const part of parts) {
+    part.lastIndex = position
+    if (!part.test(text)) return false
+    position = part.lastIndex
+  }
+  return true
 }
 
 /** Redis accepts the ends of a range in either order. */
