@@ -6,15 +6,16 @@ const { test } = require('node:test')
 const events = require('node:events')
 const assert = require('node:assert/strict')
 const { createRedlock, uniqueKey } = require('../quorlock')
-const { waitFor } = require('../../../../testbed/wait')
+const { waitFor, withTimeout } = require('../../../../testbed/wait')
 
 module.exports = (backend) => {
   test("events.once() from node:events resolves with the 'lost' event of a Redlock", async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const lost = events.once(redlock, 'lost')
     const { key } = await redlock.acquire(uniqueKey(), 1000)
-    await waitFor(() => redlock.stats().lost > 0)
-    assert.equal((await lost)[0].key, key)
+    // A held lock does not keep the process alive, but the timer of this wait does.
+    const [event] = await withTimeout(20_000, lost, "the 'lost' event")
+    assert.equal(event.key, key)
   })
 
   test("a once() listener receives only the first 'lost' event, and an on() listener receives all until off()", async (t) => {
