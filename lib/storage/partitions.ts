@@ -2,7 +2,7 @@
 //
 // A lock needs its queue, its fence and the records of its node in one hash slot, so keys cannot simply go to their own
 // slots. Instead, there is a fixed number of *partitions*, each with a hash tag that stands between the key prefix and
-// the key, as in `shop:{3-4711}:lock:product:42`.
+// the key, as in `shop:{4-2998}:<key>`.
 //
 // Everything here is part of the key format: processes that chose different partitions would not exclude each other.
 

@@ -156,8 +156,9 @@ pub(crate) struct MembershipTracker {
     /// A server that is taken for a restarted one has no full vote until its quarantine is over.
     has_quarantine: bool,
     has_conflict: bool,
-    /// There is a conflict unless a trusted server is a later run of another, and it is too early to tell. This takes a
-    /// short `maxTtl`, since the quarantine otherwise outlasts the doubt.
+    /// A trusted server has either replaced one in a recent record or runs beside it, and only the second is a conflict.
+    /// The next report of that record's process tells which. With the default `maxTtl`, that report comes before the
+    /// server's quarantine ends.
     may_have_conflict: bool,
     /// When the present conflict began. It is only reset once all nodes vote, since a missing voter can hide a
     /// conflict.
