@@ -5,7 +5,7 @@
 
 const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
-const { startCluster, GENEROUS_TIMEOUT } = require('./fault')
+const { startCluster, waitUntilOnAllNodes, GENEROUS_TIMEOUT } = require('./fault')
 const { startProcess } = require('../integration/cli/command')
 const { getClockSkipReason } = require('../helpers/clock-shim')
 const { startServersWithClocks } = require('../helpers/clocked-servers')
@@ -73,6 +73,24 @@ describe('a rolling deployment changes the nodes', { concurrency: true }, () => 
       assert.equal(holders, TRIES)
     })
   }
+
+  test('a process with a slow network keeps its lock while another process uses other nodes', async (t) => {
+    const cluster = await startCluster(t, 3)
+    await connectRedlock(t, cluster.urls.slice(0, 1))
+    const proxies = await startProxies(t, cluster)
+    for (const proxy of proxies) proxy.toClient.delay(30)
+    const redlock = await connectAllNodes(t, getUrls(proxies), GENEROUS_TIMEOUT)
+    const lock = await redlock.acquire(uniqueKey(), 60_000)
+    await waitUntilOnAllNodes(cluster, lock.key)
+    assert.equal(redlock.stats().otherNodes, true)
+
+    // The holder must not mistake its own repair of this node for another holder.
+    await cluster.servers[2].command('DEL', lock.key)
+    await lock.extend(60_000)
+    await waitUntilOnAllNodes(cluster, lock.key)
+    await lock.extend(60_000)
+    assert.equal(lock.isHeld, true)
+  })
 
   test('locking a key that holds a Redis list fails with error.foreign set, even while clients are configured with different nodes', async (t) => {
     const cluster = await startCluster(t, 3)

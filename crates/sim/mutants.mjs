@@ -411,7 +411,7 @@ export const mutants = {
   ],
   LateRefusalIgnored: [
     'A process that detects a conflict late holds on to its lock, although a node in both memberships refuses it.',
-    ['held/mod.rs', 'effect.has_refused && effect.backoff >= CONFLICT_BACKOFF', 'false'],
+    ['held/mod.rs', 'has_other_holder && context.common.membership.has_conflict()', 'false && has_other_holder'],
   ],
   NamesTrusted: [
     'Memberships with the same size and quorum are assumed to be equal, although a name may resolve to two servers.',

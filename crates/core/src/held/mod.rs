@@ -25,11 +25,9 @@ use crate::redlock::tally::Tally;
 use crate::slab::SlotId;
 use crate::time::{Instant, earliest, is_due};
 
-/// The repair backoff at which a refusal counts as a real holder.
-///
-/// With short round trips, the backoff reaches this value after about 100 ms of retries. A process that had only won
-/// some votes in a failed round would have released the key by then.
-const CONFLICT_BACKOFF: Duration = Duration::from_millis(20);
+/// For how long a node must have a key under another id, in addition to a few round trips, before that counts as a real
+/// holder. A process that had only won some votes in a failed round would have released the key by then.
+const FAILED_ROUND_GRACE: Duration = Duration::from_millis(100);
 
 /// Converts a duration to whole milliseconds for JavaScript, saturating at `u32::MAX`.
 pub(crate) fn to_millis(duration: Duration) -> u32 {
@@ -153,7 +151,7 @@ impl LocalLease {
         if !self.is_kept() {
             // During a membership conflict, this node may be the only one that we have in common with another process.
             // If the node keeps refusing, that process holds the lock.
-            let has_other_holder = effect.has_refused && effect.backoff >= CONFLICT_BACKOFF;
+            let has_other_holder = effect.taken_for >= FAILED_ROUND_GRACE + context.nodes().quorum_rtt() * 3;
             if has_other_holder && context.common.membership.has_conflict() && !self.is_lost() {
                 self.quorum_lease.mark_lost(LossReason::QuorumLost);
             }

@@ -23,6 +23,7 @@
 //! 6. A release is retried on each node that may have the keys, until it succeeds or the keys have expired.
 
 use alloc::sync::Arc;
+use core::ops::Range;
 use core::time::Duration;
 
 use crate::error::{NodeError, NodeErrorKind};
@@ -210,6 +211,7 @@ impl ReplicatedLock {
             in_flight: None,
             next_send_at: None,
             backoff: Duration::ZERO,
+            refusals: None,
             needs_repair: false,
             must_shorten: false,
             continuity: Continuity::Intact,
@@ -519,6 +521,7 @@ impl ReplicatedLock {
             progress.held_since_seq = seq;
         }
         progress.note_needs(&request, vote, all_keys);
+        let taken_for = progress.note_refusal(context.now, &request, vote);
 
         // A node has one validity for all keys that it has, so the reply must cover each of them. These may be only
         // some of the lock's keys, if other processes have left theirs on the node.
@@ -534,8 +537,7 @@ impl ReplicatedLock {
         self.schedule_next_request(context, node, &request, vote);
         context.note_round_trip(node, request.sent_at);
 
-        let backoff = self.progress[node].backoff;
-        Some(ReplyEffect { seq, has_refused: !vote.refused.is_empty(), backoff, has_lost_keys })
+        Some(ReplyEffect { seq, taken_for, has_lost_keys })
     }
 
     /// Returns the keys that count as being on the node after its `vote`, and advances the node's [`Continuity`].
@@ -757,6 +759,8 @@ pub(crate) struct Progress {
     next_send_at: Option<Instant>,
     /// The latest delay before a retry. It is reset to zero when an extension or a repair succeeds in full.
     backoff: Duration,
+    /// While the node refuses every request: from the arrival of the first refusal to the sending of the latest request.
+    refusals: Option<Range<Instant>>,
     /// The node may lack keys or tokens, so it gets a repair instead of a plain extension.
     needs_repair: bool,
     /// The keys may outlast `keep_until` on this node, because the lock was extended before its holder was done.
@@ -789,6 +793,22 @@ impl Progress {
         } else {
             self.needs_repair = vote.recorded() != all_keys || request.valid_until.is_none();
         }
+    }
+
+    /// Notes whether the node has refused the request, and returns [`ReplyEffect::taken_for`].
+    ///
+    /// A repair also reports a key as refused if it has just set that key. So a refusal only proves that somebody else
+    /// had the key once the next request has been refused too.
+    fn note_refusal(&mut self, now: Instant, request: &InFlight, vote: &Vote) -> Duration {
+        if vote.refused.is_empty() {
+            self.refusals.take_if(|_| vote.error.is_none());
+            return Duration::ZERO;
+        }
+
+        let refusals = self.refusals.get_or_insert(now..now);
+        let taken_for = refusals.end.saturating_duration_since(refusals.start);
+        refusals.end = refusals.end.max(request.sent_at);
+        taken_for
     }
 
     /// Counts the node for the validity of a request that it has granted, whose sequence number is `seq`.
@@ -889,10 +909,8 @@ pub(crate) enum RecoveryKind {
 pub(crate) struct ReplyEffect {
     /// The sequence number of the request.
     pub(crate) seq: u32,
-    /// The node refused at least one key.
-    pub(crate) has_refused: bool,
-    /// The delay before the retry, or zero if the request succeeded in full.
-    pub(crate) backoff: Duration,
+    /// For how long the node is known to have had a key under another id. Zero unless this reply is a refusal.
+    pub(crate) taken_for: Duration,
     /// The node lacks a key that it had acknowledged, and that cannot have expired yet.
     pub(crate) has_lost_keys: bool,
 }

@@ -257,6 +257,43 @@ fn a_lock_is_lost_if_a_process_with_a_conflicting_membership_has_its_key_on_a_no
     }
 }
 
+/// Lets `count` round trips pass, each of which takes `rtt`. Client events go to the log.
+fn run_round_trips(fixture: &mut Fixture, rtt: Duration, count: usize) {
+    for _ in 0..count {
+        let in_flight = [0, 1, 2].map(|node| fixture.take_requests(node));
+        fixture.advance(rtt);
+        for (node, requests) in in_flight.iter().enumerate() {
+            requests.iter().for_each(|request| fixture.execute(node, request));
+        }
+        fixture.drain_events();
+    }
+}
+
+#[test]
+fn during_a_membership_conflict_only_a_lasting_refusal_ends_a_lock_however_slow_the_network_is() {
+    // The key on the last node is free, belongs to a rival's failed round, or belongs to a rival that holds the lock.
+    for (rival_round_trips, is_lost) in [(0, false), (3, false), (1000, true)] {
+        for rtt in [1, 30, 90].map(ms) {
+            let mut fixture = Fixture::unconnected(Config { tracks_membership: true, ..config(3) });
+            write_other_membership(&mut fixture, (1, 1), &[3]);
+            (0..2).for_each(|node| connect_to_old_server(&mut fixture, node));
+            fixture.report_down(2);
+            fixture.settle();
+
+            let slot = fixture.acquire(params("k", ms(60_000)));
+            run_round_trips(&mut fixture, rtt, 2);
+            assert_eq!(fixture.event_log, [(slot, ClientEventKind::Granted)]);
+
+            fixture.nodes[2].set("k", rival_lock(), fixture.now + rtt * rival_round_trips + rtt / 2);
+            connect_to_old_server(&mut fixture, 2);
+            run_round_trips(&mut fixture, rtt, 300);
+
+            let loss = (slot, ClientEventKind::Lost(LossReason::QuorumLost));
+            assert_eq!(fixture.event_log.contains(&loss), is_lost, "{rival_round_trips} round trips of {rtt:?}");
+        }
+    }
+}
+
 #[test]
 fn a_node_that_goes_down_during_a_round_does_not_hide_a_membership_conflict() {
     let mut fixture = Fixture::unconnected(Config { tracks_membership: true, ..config(3) });
