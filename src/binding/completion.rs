@@ -52,6 +52,7 @@ fn encode_kind(kind: ClientEventKind) -> (usize, i32) {
         ClientEventKind::Released(ReleaseResult::Expired) => (RELEASED, 1),
         ClientEventKind::Released(ReleaseResult::Unknown) => (RELEASED, UNKNOWN as i32),
         ClientEventKind::Released(ReleaseResult::Kept) => (RELEASED, 3),
+        ClientEventKind::Released(ReleaseResult::Transferred) => (RELEASED, 4),
         ClientEventKind::Lost(LossReason::Expired) => (LOST, 0),
         ClientEventKind::Lost(LossReason::QuorumLost) => (LOST, 1),
         ClientEventKind::Lost(LossReason::MaxHold) => (LOST, 2),

@@ -10,6 +10,7 @@ use quorlock_core::EngineInput;
 use super::detail::to_ms;
 use super::environment::find_client;
 use super::key::KeyText;
+use super::scoped_client::to_acquire_params;
 use super::settings::RetryConfig;
 
 /// Starts to acquire one key with the client's default retry settings, and returns the call's slot. `ttl` is in
@@ -17,7 +18,7 @@ use super::settings::RetryConfig;
 #[napi]
 pub fn acquire(client: u32, #[napi(ts_arg_type = "string")] key: KeyText, ttl: f64, flags: u32) -> Result<u32> {
     let client = find_client(client)?;
-    Ok(client.acquire(client.prefixed_key(key.as_str()), ttl, flags, client.retry(), None))
+    Ok(client.acquire(to_acquire_params(client.prefixed_key(key.as_str()), ttl, flags, client.retry())))
 }
 
 /// Like `acquire`, but with retry settings for this call, in milliseconds.
@@ -33,7 +34,7 @@ pub fn acquire_with_retry(
 ) -> Result<u32> {
     let client = find_client(client)?;
     let retry = RetryConfig { wait, outage_wait: None, retry_count: None, retry_delay, retry_delay_max };
-    Ok(client.acquire(client.prefixed_key(key.as_str()), ttl, flags, retry.into(), None))
+    Ok(client.acquire(to_acquire_params(client.prefixed_key(key.as_str()), ttl, flags, retry.into())))
 }
 
 /// Releases the lock in this slot.

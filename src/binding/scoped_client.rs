@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use quorlock_core::{AcquireParams, EngineInput, Keys, LockMode, RetryPolicy};
 
-use super::settings::{CallConfig, duration_from_ms};
+use super::settings::duration_from_ms;
 use super::table::{KEEP, NO_WAIT, RENEW, SHARED};
 use quorlock_client::Client;
 
@@ -45,28 +45,19 @@ impl ScopedClient {
     }
 
     /// Submits an acquire, and returns its slot. The next flush sends the requests.
-    pub(super) fn acquire(
-        &self,
-        keys: Keys,
-        ttl_ms: f64,
-        flags: u32,
-        retry: RetryPolicy,
-        config: Option<CallConfig>,
-    ) -> u32 {
-        let has_flag = |flag: usize| flags & flag as u32 != 0;
-        let retry = if has_flag(NO_WAIT) { RetryPolicy::NO_WAIT } else { retry };
-
-        let mut params = AcquireParams::new(keys, duration_from_ms(ttl_ms), has_flag(RENEW), retry);
-        params.hold_for_ttl = has_flag(KEEP);
-        if let Some(CallConfig { limit, max_hold }) = config {
-            params.mode = LockMode::from_limit(limit.map_or(1, |limit| limit as usize));
-            params.max_hold = max_hold.map(duration_from_ms);
-        }
-        // This overwrites no semaphore, because `lib/` rejects a shared call that has a limit.
-        if has_flag(SHARED) {
-            params.mode = LockMode::Shared;
-        }
-
+    pub(super) fn acquire(&self, params: AcquireParams) -> u32 {
         self.client.submit(|slot| EngineInput::Acquire { slot, params })
+    }
+}
+
+/// The arguments that every acquire has. `flags` combines the bit flags of `lib/engine/completion.ts`.
+pub(super) fn to_acquire_params(keys: Keys, ttl_ms: f64, flags: u32, retry: RetryPolicy) -> AcquireParams {
+    let has_flag = |flag: usize| flags & flag as u32 != 0;
+    let retry = if has_flag(NO_WAIT) { RetryPolicy::NO_WAIT } else { retry };
+
+    AcquireParams {
+        hold_for_ttl: has_flag(KEEP),
+        mode: if has_flag(SHARED) { LockMode::Shared } else { LockMode::Exclusive },
+        ..AcquireParams::new(keys, duration_from_ms(ttl_ms), has_flag(RENEW), retry)
     }
 }

@@ -10,7 +10,7 @@ use core::time::Duration;
 
 use crate::config::RetryPolicy;
 use crate::error::NodeError;
-use crate::id::{ChannelId, ClientId};
+use crate::id::{ChannelId, ClientId, LockId};
 use crate::keys::Keys;
 use crate::mode::LockMode;
 use crate::nodes::status::{NodeStatus, WaitCause};
@@ -35,12 +35,25 @@ pub struct AcquireParams {
     pub hold_for_ttl: bool,
     /// For a semaphore, `keys` is a single key.
     pub mode: LockMode,
+    /// Takes over the key from this ticket, instead of waiting until it is free. Only for one exclusive key.
+    pub ticket: Option<Ticket>,
+}
+
+/// What stands in for a lock while it passes from one process to another. `held/transfer.rs` has the protocol.
+///
+/// Users hold a secret, from which the client derives the id. So neither votes nor logs can reveal what users hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Ticket {
+    /// From [`LockId::for_ticket`]. It must never be used for another transfer.
+    pub id: LockId,
+    /// For how long the nodes keep the ticket. It may exceed `maxTtl`.
+    pub ttl: Duration,
 }
 
 impl AcquireParams {
-    /// The arguments for an exclusive lock, without `maxHold` or `holdForTtl`.
+    /// The arguments for an exclusive lock, without `maxHold`, `holdForTtl` or a ticket.
     pub fn new(keys: Keys, ttl: Duration, renew: bool, retry: RetryPolicy) -> Self {
-        Self { keys, ttl, renew, retry, max_hold: None, hold_for_ttl: false, mode: LockMode::Exclusive }
+        Self { keys, ttl, renew, retry, max_hold: None, hold_for_ttl: false, mode: LockMode::Exclusive, ticket: None }
     }
 }
 
@@ -60,6 +73,8 @@ pub enum EngineInput {
     /// The holder is done, or must stop. A lock with `holdForTtl` is kept until its ttl has passed since the grant, and
     /// any other lock is released.
     ReleaseOrKeep { slot: SlotIndex },
+    /// Ends a held lock on one exclusive key, and leaves the ticket in its place.
+    Transfer { slot: SlotIndex, ticket: Ticket },
     /// Waits until a quorum of the nodes can vote, for at most `timeout`.
     Connect { slot: SlotIndex, timeout: Duration },
     /// Reads who holds the keys on each node.
@@ -96,6 +111,7 @@ impl EngineInput {
             | Self::Extend { slot, .. }
             | Self::Release { slot }
             | Self::ReleaseOrKeep { slot }
+            | Self::Transfer { slot, .. }
             | Self::Connect { slot, .. }
             | Self::Inspect { slot, .. } => Some(*slot),
             _ => None,
@@ -142,7 +158,7 @@ impl ClientEventKind {
 /// Why an acquire ended without the lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AcquireFailure {
-    /// The key is taken.
+    /// The key is taken. For a call with a ticket, too few nodes have that ticket.
     Contended,
     /// Too few nodes could vote.
     Unavailable,
@@ -159,6 +175,8 @@ pub enum ReleaseResult {
     Unknown,
     /// The lock was not released but kept, and expires with its ttl (`holdForTtl`).
     Kept,
+    /// A quorum has stored the ticket of a transfer. With any other result, the ticket is removed again.
+    Transferred,
 }
 
 /// Why a lock was lost.

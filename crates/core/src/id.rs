@@ -16,7 +16,7 @@ pub const MAX_CLIENTS: usize = ClientId::MAX as usize + 1;
 /// The unique value by which a node recognizes the owner of a key, which Redlock calls the lock's random value.
 ///
 /// It is a version 7 UUID (RFC 9562), written as 32 lowercase hex digits. The first 12 digits are a time in
-/// milliseconds since 1970.
+/// milliseconds since 1970. The id of a [`Ticket`](crate::Ticket) looks the same, but has version 8.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LockId(Uuid);
 
@@ -24,6 +24,8 @@ pub struct LockId(Uuid);
 pub const LOCK_ID_HEX_LEN: usize = 32;
 /// Ends the value of a key that is held in shared mode.
 pub const SHARED_VALUE_SUFFIX: &str = " shared";
+/// Follows the id in the value of a key that is in transit. No process holds such a key, so the value names none.
+pub const TICKET_VALUE_SUFFIX: &str = " ticket";
 
 /// Whether a key's value is that of a shared lock: a lock id, optionally the name of a process, and the suffix. Anything
 /// else may be an application's data. On the nodes, `is_shared.lua` decides.
@@ -46,6 +48,15 @@ impl LockId {
     pub fn from_bits(high: u64, low: u64) -> Self {
         let builder = Builder::from_u128(u128::from(high) << 64 | u128::from(low));
         Self(builder.with_version(Version::SortRand).with_variant(Variant::RFC4122).into_uuid())
+    }
+
+    /// Builds the id of a ticket. As with [`Self::from_bits`], six of the bits are overwritten.
+    pub fn for_ticket(bits: u128) -> Self {
+        Self(Builder::from_u128(bits).with_version(Version::Custom).with_variant(Variant::RFC4122).into_uuid())
+    }
+
+    pub fn is_ticket(self) -> bool {
+        self.0.get_version() == Some(Version::Custom)
     }
 
     /// Writes the id into `buffer`, without allocating.

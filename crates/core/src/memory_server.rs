@@ -14,7 +14,7 @@ use core::time::Duration;
 
 use crate::error::{NodeError, NodeErrorKind};
 use crate::fencing::{MAX_TOKEN_SKEW_US, TokenRange};
-use crate::id::{ChannelId, LOCK_ID_HEX_LEN, LockId, SHARED_VALUE_SUFFIX, WaiterId};
+use crate::id::{ChannelId, LOCK_ID_HEX_LEN, LockId, SHARED_VALUE_SUFFIX, TICKET_VALUE_SUFFIX, WaiterId};
 use crate::keys::Keys;
 use crate::membership::record::MembershipRecord;
 use crate::prelude::*;
@@ -27,7 +27,7 @@ use crate::queue::local::parse_permit_key;
 /// The value under a lock's key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum StoredValue {
-    /// An exclusive lock, or one permit of a semaphore.
+    /// An exclusive lock, one permit of a semaphore, or a ticket.
     Id(LockId),
     /// A shared lock. The value names one of its holders.
     Shared(LockId),
@@ -198,6 +198,8 @@ impl MemoryServer {
                 KeyReply::Granted
             }
             Command::Acquire { ttl_ms } => self.acquire(now_us, key, id, ttl_ms, request.tokens),
+            Command::Swap { from, .. } if !self.is_owner(key, from) => KeyReply::Refused,
+            Command::Swap { ttl_ms, .. } => self.swap(now_us, key, id, ttl_ms, request.tokens),
             Command::Extend { ttl_ms } => {
                 if is_owner {
                     self.extend(now_us, key, ttl_ms);
@@ -261,7 +263,17 @@ impl MemoryServer {
         if current.is_some() {
             return KeyReply::Refused;
         }
+        self.grant(now_us, key, id, ttl_ms, tokens)
+    }
 
+    /// Mirrors `swap.lua` for a key that has the expected value. With tokens, the script's first write is a deletion,
+    /// after which Redis lets it write more even if memory is full.
+    fn swap(&mut self, now_us: u64, key: &Arc<str>, id: LockId, ttl_ms: u64, tokens: Option<TokenRange>) -> KeyReply {
+        if self.is_oom && tokens.is_none() { out_of_memory() } else { self.grant(now_us, key, id, ttl_ms, tokens) }
+    }
+
+    /// Sets the key, and records the tokens if they are acceptable.
+    fn grant(&mut self, now_us: u64, key: &Arc<str>, id: LockId, ttl_ms: u64, tokens: Option<TokenRange>) -> KeyReply {
         self.set(key, StoredValue::Id(id), Some(now_us / 1000 + ttl_ms));
 
         let Some(tokens) = tokens else { return KeyReply::Granted };
@@ -578,6 +590,7 @@ impl MemoryServer {
 
         let mut buffer = [0; LOCK_ID_HEX_LEN];
         let value = match value {
+            StoredValue::Id(id) if id.is_ticket() => &(id.to_redis_value(None) + TICKET_VALUE_SUFFIX),
             StoredValue::Id(id) => id.hex(&mut buffer),
             StoredValue::Shared(id) => {
                 let value = shared_value(*id).into();

@@ -45,6 +45,8 @@ pub enum RequestKind {
     /// Releases the lock in the slot. Retries need no sequence number, because any successful reply confirms the
     /// release.
     Release,
+    /// Swaps the value of the lock in the slot for a ticket. Each node gets this request only once.
+    Transfer,
     /// Records the tokens of the lock in the slot on a node that missed them. Nothing waits for the reply.
     RaiseFence,
     /// Reads who holds the keys of the acquisition in the slot, after its round with this number has failed.
@@ -76,6 +78,9 @@ pub enum RequestKind {
 pub enum Command {
     /// Sets each free key to the lock id, like `SET NX PX`. If the request has fencing tokens, also records them.
     Acquire { ttl_ms: u64 },
+    /// Like [`Self::Acquire`] for one key, which must be owned by `from` instead of being free. Either `from` or the
+    /// request's own id is that of a [`Ticket`](crate::Ticket).
+    Swap { from: LockId, ttl_ms: u64 },
     /// Extends each owned key, and records the request's tokens for it. Follows an acquire whose tokens were rejected.
     RecordTokens { ttl_ms: u64 },
     /// Raises the remaining time of each owned key to this ttl. Never lowers it.
@@ -153,9 +158,9 @@ pub struct GrantMark {
 pub const INTENT_KEY_SUFFIX: &str = ":quorlock:intent";
 
 impl Command {
-    /// Whether the command acquires a new lock, in either mode.
+    /// Whether the command acquires a new lock, in either mode, or stores a new ticket.
     pub fn is_acquire(&self) -> bool {
-        matches!(self, Self::Acquire { .. } | Self::Shared(SharedCommand::Acquire { .. }))
+        matches!(self, Self::Acquire { .. } | Self::Swap { .. } | Self::Shared(SharedCommand::Acquire { .. }))
     }
 
     /// Translates a command to its counterpart for shared mode if `shared` is set.

@@ -40,6 +40,7 @@
 //!   the *delegate*, which waits in the remote queue on behalf of the others, its *followers*. The [`intent`] lock
 //!   keeps shared holders from starving an exclusive waiter.
 //! - A call for a *semaphore* first chooses the [`permit`] that its round requests.
+//! - A call with a [`ticket`] is non-blocking, but waits until its one round can win.
 //! - With [`fencing`], a round succeeds only once a quorum has also recorded its tokens.
 
 mod deadlines;
@@ -48,6 +49,7 @@ mod fencing;
 mod intent;
 mod permit;
 mod remote_wait;
+mod ticket;
 mod waiting;
 
 use alloc::borrow::Cow;
@@ -192,11 +194,17 @@ pub(crate) struct Acquisition {
 
 impl Acquisition {
     pub(crate) fn new(params: AcquireParams, client: ClientId, context: &mut EngineContext) -> Self {
+        // A ticket never waits for a holder. It yields only one grant, which must therefore survive a blocked event loop.
+        let (wait, time_to_accept) = match params.ticket {
+            Some(_) => (Duration::ZERO, context.config().stall_limit),
+            None => (params.retry.wait, ACCEPT_TIMEOUT),
+        };
+
         Self {
             client,
             queues: context.local_queues.add_ref(&params),
             phase: Phase::QueuedLocally,
-            deadlines: Deadlines::new(context.now(), params.retry.wait, context.config().connect_timeout),
+            deadlines: Deadlines::new(context.now(), wait, context.config().connect_timeout),
             keys: params.keys.clone(),
             round: Round::default(),
             rounds: 0,
@@ -208,7 +216,7 @@ impl Acquisition {
             retries: 0,
             is_follower: false,
             missed_grants: 0,
-            time_to_accept: ACCEPT_TIMEOUT,
+            time_to_accept,
             remote: RemoteWait::new(client, context.now()),
             permits: PermitSearch::default(),
             tokens: TokenNegotiation::default(),
@@ -220,7 +228,7 @@ impl Acquisition {
     /// Whether the call waits for other holders. A non-blocking call enters no queue and fails when it is refused, but
     /// it does wait for connections.
     pub(crate) fn is_blocking(&self) -> bool {
-        !self.params.retry.wait.is_zero()
+        !self.params.retry.wait.is_zero() && !self.has_ticket()
     }
 
     pub(crate) fn is_queued_locally(&self) -> bool {
@@ -379,7 +387,7 @@ impl Acquisition {
             return self.on_deadline_while_connecting(context, overall);
         }
         if context.common.is_ready_for_rounds() || context.now() >= deadline {
-            return self.request_admission();
+            return self.save_ticket(context.common).unwrap_or_else(|| self.request_admission());
         }
 
         // No event marks the instant at which the engine stops waiting for the slowest nodes, so it needs a timer.
@@ -484,7 +492,8 @@ impl Acquisition {
         let was_notified = self.remote.on_round_begun();
         let meta = RequestMeta { shared: self.params.mode.is_shared(), tokens, was_notified, ..RequestMeta::default() };
         let key_ttl = self.key_ttl(context.common);
-        let lock = context.new_lock(self.keys.clone(), meta, key_ttl);
+        let mut lock = context.new_lock(self.keys.clone(), meta, key_ttl);
+        lock.redeemed_ticket = self.params.ticket.map(|ticket| ticket.id);
         let rule = self.choose_rule(context.common);
         context.send_grant_marks(rule);
 
@@ -583,6 +592,7 @@ impl Acquisition {
             VoteResult::Granted => match self.round.take_lease(&mut context.common.redlock) {
                 Some(lease) => {
                     context.common.outage.on_round_with_quorum();
+                    self.release_ticket(context.common, &lease);
                     NextAction::Granted(lease)
                 }
                 None => self.fail_round(context),
@@ -834,6 +844,9 @@ impl Acquisition {
     fn failure_kind(&self, context: &EngineContext) -> AcquireFailure {
         if self.local_blocker.as_ref().is_some_and(LocalBlocker::proves_holder) {
             return AcquireFailure::Contended;
+        }
+        if self.has_ticket() && self.failed_round().is_none() {
+            return AcquireFailure::Unavailable;
         }
         self.tally_to_report(context).failure_kind_by(self.failed_rule(), context.config())
     }

@@ -6,6 +6,7 @@
 //!
 //! - [`schedule`] runs deferred work and starts waiters.
 //! - [`handover`] passes a lock to the next local waiter, or releases it.
+//! - [`transfer`] exchanges a lock for a ticket.
 //! - [`give_up`] explains why a call failed that has waited behind other calls of this process.
 //! - [`notifications`] and [`node_changes`] handle pub/sub messages and changes in the nodes' status.
 //! - [`write_probe`] finds out whether a node refuses writes.
@@ -23,6 +24,7 @@ mod notifications;
 mod output;
 mod queries;
 mod schedule;
+mod transfer;
 mod write_probe;
 
 use alloc::collections::BTreeMap;
@@ -44,6 +46,7 @@ pub use crate::engine::output::Grant;
 pub use crate::engine::queries::LockInfo;
 use crate::held::LocalLease;
 use crate::held::release::Release;
+use crate::held::transfer::Transfer;
 use crate::id::ClientId;
 use crate::nodes::mask::NodeMask;
 use crate::platform::Platform;
@@ -81,6 +84,8 @@ pub(crate) enum SlotState {
     Voting(SlotId),
     /// A quorum has granted this lock.
     Lease(Box<LocalLease>),
+    /// This lock is being exchanged for a ticket.
+    Transfer(Box<Transfer>),
     /// This lock is being removed from the nodes.
     Release(Box<Release>),
 
@@ -131,8 +136,9 @@ pub(crate) enum SlotState {
 /// Each round creates a lock with a new id and a slot of its own, to which the nodes' replies are addressed:
 ///
 /// ```text
-/// Voting ─┬─> Lease ─> Release    granted
-///         └─> Release             the round failed or was aborted
+/// Voting ─┬─> Lease ─┬─> Release                granted
+///         │          └─> Transfer ─> Release    granted, and later exchanged for a ticket
+///         └─> Release                           the round failed or was aborted
 /// ```
 ///
 /// A lock needs its own slot because it can outlive its call. A handover gives the lease to another call, and a release
@@ -199,6 +205,9 @@ impl Engine {
             self.finish(platform, call);
             self.free(call);
         }
+        for lock in self.scan_slots(|state| matches!(state, SlotState::Transfer(_))) {
+            self.end_transfer_if_over(lock);
+        }
 
         self.run_pending(platform);
     }
@@ -239,6 +248,7 @@ impl Engine {
             EngineInput::Extend { slot, ttl } => self.extend(platform, self.slots.current_id(slot), ttl),
             EngineInput::Release { slot } => self.release(platform, self.slots.current_id(slot)),
             EngineInput::ReleaseOrKeep { slot } => self.finish(platform, self.slots.current_id(slot)),
+            EngineInput::Transfer { slot, ticket } => self.transfer(platform, self.slots.current_id(slot), ticket),
             EngineInput::Connect { slot, timeout } => {
                 let call = self.slots.current_id(slot);
                 let deadline = self.context.now() + timeout;
@@ -316,6 +326,7 @@ impl Engine {
                     self.step_lease(platform, slot_id, LocalLease::tick);
                 }
             }
+            Some(SlotState::Transfer(_)) => self.end_transfer_if_over(slot_id),
             Some(SlotState::Release(_)) => self.step_release(slot_id, Release::tick),
             Some(SlotState::Notifying(task)) if task.is_obsolete(&self.context.local_queues) => {
                 self.free(slot_id);
@@ -361,7 +372,7 @@ impl Engine {
         self.track_write_refusal(platform, node, &envelope);
 
         match kind {
-            RequestKind::Lock { .. } | RequestKind::Release | RequestKind::RaiseFence => {
+            RequestKind::Lock { .. } | RequestKind::Transfer | RequestKind::Release | RequestKind::RaiseFence => {
                 self.on_lock_reply(platform, node, sender, &envelope);
             }
             RequestKind::GetHolder { round } => match envelope.reply {
@@ -389,8 +400,8 @@ impl Engine {
         }
     }
 
-    /// Passes a reply to the lock's current owner: a round, a lease or a release. A lock keeps its slot for life, so
-    /// the owner may have changed since the request was sent.
+    /// Passes a reply to the lock's current owner: a round, a lease, a transfer or a release. A lock keeps its slot for
+    /// life, so the owner may have changed since the request was sent.
     fn on_lock_reply(&mut self, platform: &mut dyn Platform, node: usize, lock: SlotId, envelope: &ReplyEnvelope) {
         let kind = envelope.request_id.kind;
 
@@ -402,6 +413,9 @@ impl Engine {
             }
             Some(SlotState::Lease(_)) => {
                 self.step_lease(platform, lock, |lease, context| lease.on_reply(context, node, envelope));
+            }
+            Some(SlotState::Transfer(_)) => {
+                self.step_transfer(lock, |transfer, context| transfer.on_reply(context, node, envelope));
             }
             Some(SlotState::Release(release)) => match release.origin_round {
                 Some((call, round)) if kind != RequestKind::Release => {

@@ -2,19 +2,21 @@
 //!
 //! [`QuorumLease`] decides how long a lock is valid. This module connects such a lease to the call that holds it:
 //! [`LocalLease`] emits the holder's events and can be handed over to another call, [`renewal`] extends the lease, and
-//! [`release`] removes the keys from the nodes at the end.
+//! [`release`] removes the keys from the nodes at the end, unless a [`transfer`] leaves a ticket in their place.
 
 pub(crate) mod release;
 mod renewal;
+pub(crate) mod transfer;
 
 use core::time::Duration;
 
 use crate::acquire::Acquisition;
-use crate::api::{AcquireParams, ClientEventKind, LossReason, ReleaseResult};
+use crate::api::{AcquireParams, ClientEventKind, LossReason, ReleaseResult, Ticket};
 use crate::context::{CallContext, EngineContext};
 use crate::debug_log::log_call;
-use crate::held::release::{Release, ReleaseCall, raise_fence};
+use crate::held::release::{Release, ReleaseCall, raise_missing_fences};
 use crate::held::renewal::Renewal;
+use crate::held::transfer::Transfer;
 use crate::keys::Keys;
 use crate::nodes::mask::NodeMask;
 use crate::protocol::ReplyEnvelope;
@@ -42,7 +44,7 @@ pub(crate) fn to_millis(duration: Duration) -> u32 {
 ///   JavaScript does not [`accept`](Self::accept) it in time, the engine releases the lock for other waiters.
 /// - **Held.** The holder may rely on the lock until the deadline, which renewals and `extend()` move. When the holder
 ///   is done, [`hand_over`](Self::hand_over) makes the lease unaccepted again for the next local waiter, or
-///   [`into_release`](Self::into_release) ends it.
+///   [`into_release`](Self::into_release) or [`into_transfer`](Self::into_transfer) ends it.
 /// - **Kept.** The holder is done, but has chosen `holdForTtl`. The lease is no longer renewed or handed over, and the
 ///   engine releases it once the ttl has passed.
 /// - **Lost.** The deadline has passed, or too few nodes have the keys. A lost lease never becomes valid again. It
@@ -237,18 +239,11 @@ impl LocalLease {
 
         let is_valid = self.is_valid(context.now());
         if !self.is_lost() {
-            context.client().held -= 1;
-            if self.quorum_lease.has_manual_extension() {
-                context.emit(ClientEventKind::ExtendFailed);
-            }
+            self.stop_holding(context);
         }
 
         let lock = self.quorum_lease.into_lock(&context.common.redlock);
-        for (node, progress) in lock.progress.iter().enumerate() {
-            if progress.is_awaiting_repair() {
-                raise_fence(context.common, &lock, node, false);
-            }
-        }
+        raise_missing_fences(context.common, &lock);
 
         let caller = ReleaseCall {
             call: self.holder,
@@ -260,6 +255,23 @@ impl LocalLease {
             deadline: context.now() + context.config().node_timeout,
         };
         Release::with_caller(lock, caller)
+    }
+
+    /// Ends the lease, because the holder exchanges it for a ticket. The holder's call waits for the result.
+    pub(crate) fn into_transfer(self, context: &mut CallContext<'_>, ticket: Ticket) -> Transfer {
+        debug_assert!(self.is_accepted && self.is_valid(context.now()), "only a held lock is transferred");
+        debug_assert!(self.queues.mode.is_exclusive() && self.call_keys.single().is_some(), "a ticket is for one key");
+
+        self.stop_holding(context);
+        Transfer::begin(context.common, self.holder, self.quorum_lease, ticket)
+    }
+
+    /// The holder is done with a lock that it has not lost.
+    fn stop_holding(&self, context: &mut CallContext<'_>) {
+        context.client().held -= 1;
+        if self.quorum_lease.has_manual_extension() {
+            context.emit(ClientEventKind::ExtendFailed);
+        }
     }
 }
 
@@ -280,12 +292,8 @@ impl LocalLease {
         self.quorum_lease.keep(&context.common.redlock);
         self.send_due_requests(context.common);
 
-        let client = context.client();
-        client.held -= 1;
-        client.counters.released += 1;
-        if self.quorum_lease.has_manual_extension() {
-            context.emit(ClientEventKind::ExtendFailed);
-        }
+        self.stop_holding(context);
+        context.client().counters.released += 1;
 
         // Allow for two requests, because a node may have to reply to a renewal before it can shorten the keys.
         self.keep_report_deadline = Some(context.now() + 2 * context.config().node_timeout);

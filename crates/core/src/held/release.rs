@@ -69,9 +69,10 @@ impl Release {
     pub(crate) fn start(&mut self, context: &mut EngineContext) {
         debug_assert!(self.caller.is_none() || self.origin_round.is_none(), "a failed round has no holder");
 
-        // An intent lock has no queue.
+        // An intent lock has no queue. A ticket is only released beside a lock, whose own release notifies.
         let has_queue = |key: &str| !key.ends_with(INTENT_KEY_SUFFIX);
-        self.lock.meta.notifies_waiters = self.origin_round.is_none() && self.lock.keys.iter().any(has_queue);
+        let was_held = self.origin_round.is_none() && !self.lock.id().is_ticket();
+        self.lock.meta.notifies_waiters = was_held && self.lock.keys.iter().any(has_queue);
         self.queue_nodes = self.lock.keys.iter().filter_map(|key| queue_node(context.nodes(), key)).collect();
 
         if self.caller.is_some() {
@@ -135,7 +136,7 @@ impl Release {
     /// Handles the reply to a request that preceded the release. It may show that the node lacks the lock's fencing
     /// tokens, or that a restarted node has no grant mark.
     fn on_earlier_reply(&mut self, context: &mut EngineContext, node: usize, envelope: &ReplyEnvelope) {
-        if envelope.request_id.kind == RequestKind::RaiseFence {
+        if matches!(envelope.request_id.kind, RequestKind::RaiseFence | RequestKind::Transfer) {
             return;
         }
         let Some(vote) = envelope.reply.vote() else { return };
@@ -246,11 +247,20 @@ impl Release {
     }
 }
 
+/// [Raises the fence](raise_fence) on each node that was still to be repaired when the lock's lease ended.
+pub(crate) fn raise_missing_fences(context: &mut EngineContext, lock: &ReplicatedLock) {
+    for (node, progress) in lock.progress.iter().enumerate() {
+        if progress.is_awaiting_repair() {
+            raise_fence(context, lock, node, false);
+        }
+    }
+}
+
 /// Records the lock's fencing tokens on a node that may lack them, whoever holds the keys there. The next holder then
 /// gets a larger token even if another node loses its fence.
 ///
 /// `has_replied` says that the node has just replied, so it is reachable even if the node table does not know that yet.
-pub(crate) fn raise_fence(context: &mut EngineContext, lock: &ReplicatedLock, node: usize, has_replied: bool) {
+fn raise_fence(context: &mut EngineContext, lock: &ReplicatedLock, node: usize, has_replied: bool) {
     if lock.meta.tokens.is_some() && (has_replied || context.nodes().is_reachable(node)) {
         lock.raise_fence(&mut context.redlock, node);
     }

@@ -26,6 +26,7 @@ use alloc::sync::Arc;
 use core::ops::Range;
 use core::time::Duration;
 
+use crate::api::Ticket;
 use crate::error::{NodeError, NodeErrorKind};
 use crate::id::LockId;
 use crate::keys::{KeyMask, Keys};
@@ -65,6 +66,8 @@ pub(crate) struct ReplicatedLock {
     /// Unique among all locks, so that a delayed request cannot affect another lock.
     id: LockId,
     pub(crate) keys: Keys,
+    /// The id of the ticket from which the lock's round takes over the key.
+    pub(crate) redeemed_ticket: Option<LockId>,
     /// The key of the [`GrantMark`] for the prefix of these keys.
     mark_key: Arc<str>,
     /// The lock mode, fencing tokens and queue data that are sent with the requests.
@@ -117,10 +120,23 @@ impl ReplicatedLock {
         meta: RequestMeta,
         ttl: Duration,
     ) -> Self {
+        let id = context.generate_lock_id(platform);
+        Self::with_id(context, id, keys, mark_key, meta, ttl)
+    }
+
+    fn with_id(
+        context: &mut RedlockContext,
+        id: LockId,
+        keys: Keys,
+        mark_key: Arc<str>,
+        meta: RequestMeta,
+        ttl: Duration,
+    ) -> Self {
         Self {
-            id: context.generate_lock_id(platform),
+            id,
             slot: context.slots.allocate(None),
             keys,
+            redeemed_ticket: None,
             mark_key,
             meta,
             target: Target::Held,
@@ -144,7 +160,7 @@ impl ReplicatedLock {
 
         let ttl_ms = context.config.server_ttl_ms(self.ttl);
         let command = if !self.maybe_held_on.contains(node) {
-            Command::Acquire { ttl_ms }
+            self.redeemed_ticket.map_or(Command::Acquire { ttl_ms }, |from| Command::Swap { from, ttl_ms })
         } else if self.seq > ACQUIRE_SEQ {
             // The node may have the keys from an earlier request, and lack only the new tokens.
             Command::RecordTokens { ttl_ms }
@@ -675,6 +691,28 @@ impl ReplicatedLock {
 
     pub(crate) fn nodes_in_flight(&self) -> NodeMask {
         (0..self.progress.len()).filter(|node| self.progress[*node].in_flight.is_some()).collect()
+    }
+}
+
+// Tickets.
+
+impl ReplicatedLock {
+    /// Has a node replace this lock's value with that of the ticket.
+    pub(crate) fn swap_for_ticket(&self, context: &mut RedlockContext, node: usize, ticket: Ticket) {
+        let command = Command::Swap { from: self.id, ttl_ms: context.config.server_ttl_ms(ticket.ttl) };
+        let body = RequestBody { id: ticket.id, ..RequestBody::for_keys(&self.keys) };
+        context.send(node, self.slot, RequestKind::Transfer, command, body);
+    }
+
+    /// Describes a ticket for this lock's key as a lock that may be on these nodes, so that it can be released there.
+    pub(crate) fn for_ticket(&self, context: &mut RedlockContext, ticket: Ticket, maybe_held_on: NodeMask) -> Self {
+        let (keys, mark_key) = (self.keys.clone(), self.mark_key.clone());
+        Self { maybe_held_on, ..Self::with_id(context, ticket.id, keys, mark_key, RequestMeta::default(), ticket.ttl) }
+    }
+
+    /// Keeps this lock's release from ever being repeated on a new server.
+    pub(crate) fn omit_from_release_log(&mut self) {
+        self.is_in_release_log = true;
     }
 }
 

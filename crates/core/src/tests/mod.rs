@@ -27,5 +27,6 @@ mod repair;
 mod restart;
 mod safety;
 mod semaphore;
+mod transfer;
 mod votes;
 mod yielding;

@@ -5,7 +5,7 @@
 
 use std::io::Write;
 
-use quorlock_core::{LOCK_ID_HEX_LEN, LockId, SHARED_VALUE_SUFFIX, WaiterId};
+use quorlock_core::{LOCK_ID_HEX_LEN, LockId, SHARED_VALUE_SUFFIX, TICKET_VALUE_SUFFIX, WaiterId};
 use redis::{RedisWrite, ToRedisArgs};
 
 /// The maximum length of a [`LockValue`], in bytes.
@@ -14,7 +14,7 @@ pub(crate) const MAX_LOCK_VALUE_LEN: usize = 128;
 /// The value stored under a lock's keys, such as `0197a3…d4 orders@pod-7f9c:17`.
 ///
 /// It consists of the lock id, the name of the holder's process unless that is empty, and the word `shared` for a
-/// shared lock.
+/// shared lock. The value of a ticket consists of its id and the word `ticket`.
 #[derive(Clone, Copy)]
 pub(crate) struct LockValue<'a> {
     pub(crate) id: LockId,
@@ -26,6 +26,9 @@ impl ToRedisArgs for LockValue<'_> {
     fn write_redis_args<W: RedisWrite + ?Sized>(&self, out: &mut W) {
         let mut buffer = [0; LOCK_ID_HEX_LEN];
         let id = self.id.hex(&mut buffer).as_bytes();
+        if self.id.is_ticket() {
+            return out.write_arg(&[id, TICKET_VALUE_SUFFIX.as_bytes()].concat());
+        }
         if self.process_name.is_empty() && !self.shared {
             return out.write_arg(id);
         }

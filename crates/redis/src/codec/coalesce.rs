@@ -33,6 +33,7 @@ pub(super) struct RequestKey<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operation {
     AcquireFenced,
+    Swap,
     RecordTokens,
     Repair,
     Extend,
@@ -46,6 +47,7 @@ impl Operation {
     pub(super) fn of(request: &Request) -> Option<Self> {
         match request.command {
             Command::Acquire { .. } if request.tokens.is_some() => Some(Self::AcquireFenced),
+            Command::Swap { .. } => Some(Self::Swap),
             Command::RecordTokens { .. } => Some(Self::RecordTokens),
             Command::Repair { .. } | Command::RaiseFence => Some(Self::Repair),
             Command::Extend { .. } => Some(Self::Extend),
@@ -122,6 +124,8 @@ fn can_coalesce(first: &Request, other: &Request) -> bool {
         Operation::Shared(_) => {
             is_alike && first.keys == other.keys && first.keys.single().is_some() && first.unless_marked.is_none()
         }
+        // `swap.lua` serves only one key.
+        Operation::Swap => false,
         _ => is_alike,
     }
 }
@@ -137,6 +141,7 @@ fn encode_group(group: &[Request], mode: SendMode, process_name: &str, pipeline:
     for keys in keys.chunks(operation.keys_per_eval(group, mode)) {
         pipeline.add_command(match operation {
             Operation::AcquireFenced => fencing::encode_acquire(keys, mode, process_name),
+            Operation::Swap => fencing::encode_swap(keys[0], mode, process_name),
             Operation::RecordTokens => fencing::encode_record_tokens(keys, mode, process_name),
             Operation::Repair => fencing::encode_repair(keys, mode, process_name),
             Operation::Extend => command::encode_ttl_change("extend", keys, mode, process_name),

@@ -211,8 +211,8 @@ pub(super) fn decode_key_reply(request: &Request, value: &Value) -> KeyReply {
     let reply = match (&request.command, value) {
         (_, Value::ServerError(error)) => Some(KeyReply::Error(error::from_server(error))),
         (_, Value::Int(-2)) if request.unless_marked.is_some() => Some(KeyReply::Superseded),
-        (Command::Repair { .. } | Command::RaiseFence, Value::Int(1)) => Some(KeyReply::Granted),
-        (Command::Repair { .. } | Command::RaiseFence, Value::Int(0)) => Some(KeyReply::Refused),
+        (Command::Repair { .. } | Command::RaiseFence | Command::Swap { .. }, Value::Int(1)) => Some(KeyReply::Granted),
+        (Command::Repair { .. } | Command::RaiseFence | Command::Swap { .. }, Value::Int(0)) => Some(KeyReply::Refused),
         (command, value) if request.tokens.is_some() => fencing::decode(command, value),
         (Command::Acquire { .. } | Command::Mark(_), Value::Okay) => Some(KeyReply::Granted),
         (Command::Acquire { .. }, Value::Nil) => Some(KeyReply::Refused),
@@ -269,12 +269,13 @@ fn decode_key_state(values: &[Value]) -> KeyState {
 }
 
 fn unexpected_value_error(command: &Command) -> NodeError {
-    // Users see this message, and a waiter's id would mean nothing to them.
+    // Users see this message, and the id of a waiter or a ticket would mean nothing to them.
     let command = match command {
         Command::Enqueue { waited_us, shared, .. } => format!("Enqueue {{ waited_us: {waited_us}, shared: {shared} }}"),
         Command::NotifyNext { evict_unresponsive, .. } => {
             format!("NotifyNext {{ evict_unresponsive: {evict_unresponsive} }}")
         }
+        Command::Swap { ttl_ms, .. } => format!("Swap {{ ttl_ms: {ttl_ms} }}"),
         _ => format!("{command:?}"),
     };
 

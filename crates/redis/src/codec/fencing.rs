@@ -1,5 +1,5 @@
-//! Encodes and decodes the scripts that record fencing tokens: `acquire_fenced.lua`, `record_tokens.lua` and
-//! `repair.lua`.
+//! Encodes and decodes the scripts that record fencing tokens: `acquire_fenced.lua`, `swap.lua`, `record_tokens.lua`
+//! and `repair.lua`.
 //!
 //! One eval serves any number of locks. It gets the key of each lock's fence, which holds the highest token that the
 //! node has recorded for it.
@@ -9,13 +9,30 @@ use redis::{Cmd, Value};
 
 use super::args::{LockValue, SuffixedKey};
 use super::coalesce::RequestKey;
-use super::script::{ACQUIRE_FENCED, LuaScript, RECORD_TOKENS, REPAIR, SendMode};
+use super::script::{ACQUIRE_FENCED, LuaScript, RECORD_TOKENS, REPAIR, SWAP, SendMode};
 
 const FENCE_KEY_SUFFIX: &str = ":quorlock:token";
 
 /// Encodes one eval of `acquire_fenced.lua`.
 pub(super) fn encode_acquire(locks: &[RequestKey<'_>], mode: SendMode, process_name: &str) -> Cmd {
     encode(&ACQUIRE_FENCED, Some(TOKEN_RANGE_LEN - 1), locks, mode, process_name)
+}
+
+/// Encodes one eval of `swap.lua`, with or without tokens.
+pub(super) fn encode_swap(lock: RequestKey<'_>, mode: SendMode, process_name: &str) -> Cmd {
+    let RequestKey { request, key } = lock;
+    let Command::Swap { from, ttl_ms } = request.command else { unreachable!("{:?} is no swap", request.command) };
+    let value = |id| LockValue { id, process_name, shared: false };
+
+    let mut cmd;
+    if request.tokens.is_some() {
+        cmd = encode(&SWAP, Some(TOKEN_RANGE_LEN - 1), &[lock], mode, process_name);
+    } else {
+        cmd = SWAP.eval(mode, 1, key.len() + process_name.len() + 160);
+        cmd.arg(key).arg(value(request.id)).arg(ttl_ms);
+    }
+    cmd.arg(value(from));
+    cmd
 }
 
 /// Encodes one eval of `record_tokens.lua`.
@@ -57,7 +74,10 @@ fn encode(
     for RequestKey { request, .. } in locks {
         let last_token = request.tokens.map_or(0, |tokens| tokens.last);
         let ttl_ms = match request.command {
-            Command::Acquire { ttl_ms } | Command::RecordTokens { ttl_ms } | Command::Repair { ttl_ms } => ttl_ms,
+            Command::Acquire { ttl_ms }
+            | Command::Swap { ttl_ms, .. }
+            | Command::RecordTokens { ttl_ms }
+            | Command::Repair { ttl_ms } => ttl_ms,
             // With a TTL of 0, the repair script neither sets nor extends the key.
             Command::RaiseFence => 0,
             _ => continue,
@@ -78,7 +98,7 @@ pub(crate) fn decode(command: &Command, value: &Value) -> Option<KeyReply> {
         (_, Value::Int(1)) => Some(KeyReply::Granted),
         (Command::RecordTokens { .. }, Value::Int(-1)) => Some(KeyReply::Revoked),
         (Command::RecordTokens { .. }, fence) => rejected(parse_u64(fence)?, None),
-        (Command::Acquire { .. }, Value::Array(values)) => match &values[..] {
+        (Command::Acquire { .. } | Command::Swap { .. }, Value::Array(values)) => match &values[..] {
             [fence, clock] => rejected(parse_u64(fence)?, Some(parse_u64(clock)?)),
             _ => None,
         },

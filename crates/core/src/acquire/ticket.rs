@@ -1,0 +1,44 @@
+//! The part of [`Acquisition`]'s state machine for a call with a ticket. [`transfer`](crate::held::transfer) explains
+//! the protocol.
+//!
+//! A node's vote uses up its copy of the ticket, whether or not the round wins. If three receivers get one vote each, all
+//! of them fail, and the key is free. The ticket is never written back, because it could then be redeemed twice.
+
+use super::{Acquisition, NextAction, Phase};
+use crate::context::{EngineContext, OrphanedLock};
+use crate::nodes::mask::NodeMask;
+use crate::redlock::lease::QuorumLease;
+use crate::time::earliest;
+
+impl Acquisition {
+    pub(crate) fn has_ticket(&self) -> bool {
+        self.params.ticket.is_some()
+    }
+
+    /// Keeps a call from spending its ticket on a round in which too few nodes can vote. The call waits for the nodes as
+    /// long as a blocking call would, and then fails. Returns `None` if the round may begin.
+    pub(super) fn save_ticket(&mut self, context: &EngineContext) -> Option<NextAction> {
+        let (nodes, config, now) = (context.nodes(), context.config(), context.now());
+        if !self.has_ticket() || nodes.round_rule(config, self.params.ttl, now).is_some() {
+            return None;
+        }
+
+        let deadline = self.deadlines.began() + self.params.retry.wait.min(self.params.retry.outage_wait);
+        if now >= deadline {
+            return Some(self.fail(context));
+        }
+
+        self.phase = Phase::AwaitingConnection { deadline };
+        Some(NextAction::Wait(earliest([Some(deadline), nodes.quorum_expected_at(config, self.params.ttl, now)])))
+    }
+
+    /// Releases a ticket that has been redeemed for `lease`. A node that has missed the round would otherwise be unable to
+    /// vote on the key for as long as the ticket lasts, and the release log does the same for a promoted replica.
+    pub(super) fn release_ticket(&self, context: &mut EngineContext, lease: &QuorumLease) {
+        let Some(ticket) = self.params.ticket else { return };
+
+        let all_nodes = NodeMask::all(context.nodes().len());
+        let lock = lease.lock().for_ticket(&mut context.redlock, ticket, all_nodes);
+        context.pending_releases.push(OrphanedLock { lock, origin_round: None });
+    }
+}

@@ -1,0 +1,151 @@
+//! Exchanges a held lock for a [`Ticket`], with which any process can acquire the lock once.
+//!
+//! Both steps are a [`Command::Swap`](crate::Command::Swap). A transfer swaps the lock's value for the ticket's, and a
+//! call with a ticket runs a round that swaps the ticket's value for its own.
+//!
+//! # Why it is safe
+//!
+//! 1. **Nobody relies on a ticket.** The sender stops before the first swap is sent, and the receiver starts after its
+//!    round. So a ticket may outlast `maxTtl`, and a node that forgets it causes no second holder.
+//! 2. **That round is an ordinary one with a stricter condition.** A node only votes for it if the key has the ticket,
+//!    and so belongs to no holder.
+//! 3. **A ticket is redeemed at most once.** It is written once on each node and never repaired, a vote uses it up, and
+//!    any two quorums intersect.
+//! 4. **Nobody holds the key in between.** A swap is only sent while the lease is valid, and after the node has replied
+//!    to every request that could set the key. A node with the ticket has therefore refused everybody else since the
+//!    sender held the lock, and the receiver needs a quorum of such nodes.
+//!
+//! Points 3 and 4 assume that no node returns to an older state, as it can in a failover or with a snapshot.
+
+use crate::api::{ClientEventKind, ReleaseResult, Ticket};
+use crate::context::{EngineContext, OrphanedLock};
+use crate::debug_log::log_call;
+use crate::held::release::raise_missing_fences;
+use crate::nodes::mask::NodeMask;
+use crate::protocol::{ReplyEnvelope, RequestKind};
+use crate::redlock::lease::QuorumLease;
+use crate::slab::SlotId;
+use crate::time::Instant;
+
+/// The state of a lock's slot between its lease and its release, while the nodes store the ticket.
+///
+/// A transfer waits for all reachable nodes, and not only for a quorum. A swap that arrived after the receiver's round
+/// would leave a ticket behind, and keep that node from voting on the key for as long as the ticket lasts.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Transfer {
+    /// The call that waits for the result.
+    pub(crate) call: SlotId,
+    /// It is no longer renewed or repaired.
+    lease: QuorumLease,
+    ticket: Ticket,
+    /// When the transfer ends even if replies are missing.
+    pub(crate) deadline: Instant,
+
+    /// The nodes that have yet to reply to an earlier request before they get the swap.
+    unsent: NodeMask,
+    in_flight: NodeMask,
+    stored: NodeMask,
+    /// The nodes on which the key did not have the lock's value.
+    refused: NodeMask,
+    /// The nodes whose swap has failed, and may or may not have taken effect.
+    failed: NodeMask,
+}
+
+impl Transfer {
+    pub(crate) fn begin(context: &mut EngineContext, call: SlotId, lease: QuorumLease, ticket: Ticket) -> Self {
+        let nodes = context.nodes();
+        let mut transfer = Self {
+            call,
+            lease,
+            ticket,
+            // Allow for two requests, because a node may have to reply to a renewal first.
+            deadline: context.now() + 2 * context.config().node_timeout,
+            unsent: (0..nodes.len()).filter(|node| nodes.is_reachable(*node)).collect(),
+            in_flight: NodeMask::default(),
+            stored: NodeMask::default(),
+            refused: NodeMask::default(),
+            failed: NodeMask::default(),
+        };
+        transfer.send_swaps(context);
+        transfer
+    }
+
+    /// Sends the swap to each node that is ready for it. See point 4 in the module's documentation.
+    fn send_swaps(&mut self, context: &mut EngineContext) {
+        if !self.lease.is_valid(context.now()) {
+            self.unsent = NodeMask::default();
+        }
+
+        let ready = self.unsent - self.lease.lock().nodes_in_flight();
+        for node in ready.iter() {
+            self.lease.lock().swap_for_ticket(&mut context.redlock, node, self.ticket);
+        }
+        self.unsent -= ready;
+        self.in_flight |= ready;
+    }
+
+    pub(crate) fn on_reply(&mut self, context: &mut EngineContext, node: usize, envelope: &ReplyEnvelope) {
+        if envelope.request_id.kind != RequestKind::Transfer {
+            self.lease.on_reply(&mut context.redlock, node, envelope);
+            return self.send_swaps(context);
+        }
+        if !self.in_flight.remove(node) {
+            return;
+        }
+
+        match envelope.reply.vote() {
+            Some(vote) if !vote.granted.is_empty() => self.stored.insert(node),
+            Some(vote) if !vote.refused.is_empty() => self.refused.insert(node),
+            _ => self.failed.insert(node),
+        };
+    }
+
+    /// Whether the transfer should [end](Self::end), because further waiting cannot help or nobody waits for it.
+    pub(crate) fn is_over(&self, context: &EngineContext) -> bool {
+        (self.unsent | self.in_flight).is_empty() || context.now() >= self.deadline || self.is_abandoned(context)
+    }
+
+    /// Whether the call's client has closed, so that nobody could ever redeem the ticket.
+    fn is_abandoned(&self, context: &EngineContext) -> bool {
+        context.redlock.slots.client(self.call).is_none()
+    }
+
+    fn result(&self, context: &EngineContext) -> ReleaseResult {
+        if self.stored.len() >= context.quorum() && !self.is_abandoned(context) {
+            ReleaseResult::Transferred
+        } else if self.refused.len() > context.nodes().len() - context.quorum() {
+            ReleaseResult::Expired
+        } else {
+            ReleaseResult::Unknown
+        }
+    }
+
+    /// Reports the result, and schedules the release of whatever must not stay on the nodes.
+    ///
+    /// The lock itself is always released. That clears the nodes that have missed the swap, dequeues the holder, and
+    /// puts the lock into the release log.
+    pub(crate) fn end(self, context: &mut EngineContext) {
+        let result = self.result(context);
+        let is_transferred = result == ReleaseResult::Transferred;
+        let lock = self.lease.into_lock(&context.redlock);
+        raise_missing_fences(context, &lock);
+
+        if let Some(client) = context.find_client(self.call) {
+            client.counters.released += 1;
+            client.counters.lost += u64::from(result == ReleaseResult::Expired);
+        }
+        log_call!(self.call, &lock.keys, Released(result));
+        context.emit(self.call, ClientEventKind::Released(result));
+
+        let uncertain = self.in_flight | self.failed;
+        let unwanted = if is_transferred { uncertain } else { uncertain | self.stored };
+        let mut ticket = lock.for_ticket(&mut context.redlock, self.ticket, unwanted);
+        if is_transferred {
+            // The ticket is still needed on the other nodes.
+            ticket.omit_from_release_log();
+        }
+
+        // The last one goes first, so the key is free by the time that the lock's release notifies a waiter.
+        context.pending_releases.extend([lock, ticket].map(|lock| OrphanedLock { lock, origin_round: None }));
+    }
+}

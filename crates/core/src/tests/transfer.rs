@@ -1,0 +1,151 @@
+//! Tickets, which pass a lock to another call without anybody getting it in between.
+
+use super::fixture::{Fixture, config, long_wait, ms, params};
+use crate::{
+    AcquireFailure, AcquireParams, ClientEventKind, Config, EngineInput, LockId, NodeErrorKind, ReleaseResult,
+    SlotIndex, Ticket,
+};
+
+const TRANSFERRED: ClientEventKind = ClientEventKind::Released(ReleaseResult::Transferred);
+const USED: ClientEventKind = ClientEventKind::Failed(AcquireFailure::Contended);
+
+fn ticket() -> Ticket {
+    Ticket { id: LockId::for_ticket(7), ttl: ms(3_600_000) }
+}
+
+fn receiver() -> AcquireParams {
+    AcquireParams { ticket: Some(ticket()), ..long_wait("k") }
+}
+
+impl Fixture {
+    /// Acquires the key, and begins to transfer it.
+    fn begin_transfer(&mut self) -> SlotIndex {
+        let slot = self.hold_lock(params("k", ms(1000)));
+        self.step(EngineInput::Transfer { slot, ticket: ticket() });
+        slot
+    }
+
+    fn put_in_transit(&mut self) {
+        let slot = self.begin_transfer();
+        assert_eq!(self.run_until_event(slot, ms(1000)), TRANSFERRED);
+        self.settle();
+    }
+
+    fn run_call(&mut self, params: AcquireParams) -> ClientEventKind {
+        let slot = self.acquire(params);
+        self.run_until_event(slot, ms(1000))
+    }
+
+    fn count_tickets(&self) -> usize {
+        self.nodes.iter().filter(|node| node.holder(self.now, "k") == Some(ticket().id)).count()
+    }
+}
+
+#[test]
+fn a_ticket_outlasts_the_lock_and_is_redeemed_once() {
+    for fencing in [false, true] {
+        let mut fixture = Fixture::with_config(Config { fencing, ..config(3) });
+        fixture.put_in_transit();
+        assert_eq!((fixture.engine.held(0), fixture.engine.resource_counts()), (0, (0, 0)));
+
+        fixture.run_for(ms(120_000));
+        assert_eq!(fixture.count_tickets(), 3);
+        assert_eq!(fixture.run_call(receiver()), ClientEventKind::Granted);
+        assert_eq!(fixture.run_call(receiver()), USED);
+    }
+}
+
+#[test]
+fn a_local_waiter_gets_the_key_only_after_the_receiver() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(params("k", ms(1000)));
+    let waiter = fixture.acquire(long_wait("k"));
+    fixture.step(EngineInput::Transfer { slot, ticket: ticket() });
+    fixture.settle();
+    assert_eq!(fixture.drain_events(), [(slot, TRANSFERRED)]);
+
+    let slot = fixture.acquire(receiver());
+    fixture.settle();
+    assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Granted)]);
+
+    fixture.step(EngineInput::Release { slot });
+    assert_eq!(fixture.run_until_event(waiter, ms(1000)), ClientEventKind::Granted);
+}
+
+#[test]
+fn a_transfer_that_no_quorum_confirms_frees_the_key() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.begin_transfer();
+    fixture.deliver(0);
+    fixture.drop_replies(1);
+    fixture.fail_requests(2, NodeErrorKind::Timeout);
+
+    assert_eq!(fixture.run_until_event(slot, ms(2000)), ClientEventKind::Released(ReleaseResult::Unknown));
+    fixture.settle();
+    assert_eq!(fixture.count_nodes_with("k"), 0);
+}
+
+#[test]
+fn a_transfer_whose_client_closes_frees_the_key() {
+    let mut fixture = Fixture::new(3);
+    fixture.begin_transfer();
+    fixture.engine.release_all(fixture.now, &mut fixture.platform, 0);
+    fixture.settle();
+    assert_eq!(fixture.count_nodes_with("k"), 0);
+}
+
+#[test]
+fn a_node_that_has_missed_the_receivers_round_loses_its_ticket_later() {
+    let mut fixture = Fixture::new(3);
+    fixture.put_in_transit();
+    fixture.report_down(2);
+    let slot = fixture.acquire(receiver());
+    fixture.fail_requests(2, NodeErrorKind::Timeout);
+    fixture.deliver(0);
+    fixture.deliver(1);
+    fixture.fail_requests(2, NodeErrorKind::Timeout);
+    assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Granted)]);
+    assert_eq!(fixture.count_tickets(), 1);
+
+    fixture.report_up(2);
+    fixture.settle();
+    assert_eq!(fixture.count_tickets(), 0);
+}
+
+#[test]
+fn a_receiver_does_not_spend_its_ticket_on_a_round_that_cannot_win() {
+    let mut fixture = Fixture::new(3);
+    fixture.put_in_transit();
+    fixture.report_down(1);
+    fixture.report_down(2);
+
+    let slot = fixture.acquire(receiver());
+    assert_eq!(fixture.run_until_event(slot, ms(120_000)), ClientEventKind::Failed(AcquireFailure::Unavailable));
+    assert_eq!(fixture.count_tickets(), 3);
+}
+
+#[test]
+fn a_receiver_waits_until_a_quorum_can_vote() {
+    let mut fixture = Fixture::new(3);
+    fixture.put_in_transit();
+    fixture.report_down(1);
+    fixture.report_down(2);
+
+    let slot = fixture.acquire(receiver());
+    fixture.run_for(ms(500));
+    fixture.report_up(1);
+    assert_eq!(fixture.run_until_event(slot, ms(1000)), ClientEventKind::Granted);
+}
+
+#[test]
+fn a_receiver_with_a_blocked_event_loop_keeps_its_lock() {
+    let mut fixture = Fixture::new(3);
+    fixture.put_in_transit();
+
+    let slot = fixture.acquire(AcquireParams { ttl: ms(5000), ..receiver() });
+    fixture.settle();
+    fixture.advance(ms(1000));
+    fixture.settle();
+    assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Granted)]);
+    assert!(fixture.remaining(slot) > ms(0));
+}
