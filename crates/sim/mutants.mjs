@@ -532,6 +532,47 @@ export const mutants = {
     'A server notifies waiters whose processes have exited, which delays the waiters behind them.',
     ['memory_server.rs', 'self.subscribers.contains(&waiter.channel())', 'true'],
   ],
+  BlindTransfer: [
+    'A server stores a ticket even if the key no longer belongs to the sender.',
+    ['memory_server.rs', '!self.is_owner(key, from)', '!id.is_ticket() && !self.is_owner(key, from)'],
+  ],
+  BlindRedemption: [
+    'A server grants the key to a receiver, whatever value it has.',
+    ['memory_server.rs', '!self.is_owner(key, from)', 'id.is_ticket() && !self.is_owner(key, from)'],
+  ],
+  FreeKeyRedeemed: [
+    'A server grants a free key to a receiver, as if it had the ticket.',
+    [
+      'memory_server.rs',
+      '!self.is_owner(key, from)',
+      '!self.is_owner(key, from) && (id.is_ticket() || self.locks.contains_key(key))',
+    ],
+  ],
+  TransferHandsOver: [
+    'A transfer hands the lock over to a local waiter, as a release does.',
+    [
+      'engine/transfer.rs',
+      '!self.find_lease(call).is_some_and(|lease| lease.is_valid(self.context.now()))',
+      `!self.find_lease(call).is_some_and(|lease| lease.is_valid(self.context.now()))
+        || self.context.client(call).waiting > 0`,
+    ],
+  ],
+  TransferWithoutQuorum: [
+    'A transfer succeeds once a single node has stored the ticket.',
+    ['held/transfer.rs', 'self.stored.len() >= context.quorum()', '!self.stored.is_empty()'],
+  ],
+  TicketExpiresWithLock: [
+    'A ticket is stored with the ttl of the lock rather than its own.',
+    ['redlock/replication.rs', 'context.config.server_ttl_ms(ticket.ttl)', 'context.config.server_ttl_ms(self.ttl)'],
+  ],
+  ReceiverQueues: [
+    'A receiver waits in the queues, behind calls that wait for its ticket to expire.',
+    ['acquire/mod.rs', '!self.params.retry.wait.is_zero() && !self.has_ticket()', '!self.params.retry.wait.is_zero()'],
+  ],
+  UsedTicketStays: [
+    'A used ticket is not released, so it stays on a node that has missed the round of the receiver.',
+    ['acquire/mod.rs', 'self.release_ticket(context.common, &lease);', ''],
+  ],
 }
 
 /**

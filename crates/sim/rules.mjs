@@ -1,8 +1,9 @@
 // The invariants that the simulator checks in each history. When a history violates one, the simulator prints its name.
 //
 // In 3 of 10 histories, the faults go beyond Redlock's assumptions: the clocks of servers jump, and keys are deleted. A key may
-// then have two holders, so `quorum_holds_key`, `mutual_exclusion`, `tokens_increase` and `keep_honoured` are not checked. In a
-// third of those histories, servers also lose their fences, so `tokens_unique` is not checked either.
+// then have two holders, so `quorum_holds_key`, `mutual_exclusion`, `tokens_increase` and `keep_honoured` are not checked, nor is
+// `no_stranger_in_transit` for a transfer that ends after such a fault. In a third of those histories, servers also lose their
+// fences, so `tokens_unique` is not checked either.
 
 export const rules = {
   quorum_holds_key: 'A quorum of servers holds the key of a valid lock until its validity ends.',
@@ -10,8 +11,14 @@ export const rules = {
     'A key, or a permit of a semaphore, has at most one valid holder, unless all of its holders are shared.',
   tokens_increase: 'Each holder of a key gets a larger fencing token than all earlier holders.',
   tokens_unique: 'No two holders of a key get the same fencing token.',
+  quorum_holds_ticket:
+    'As long as no server loses keys, a transfer succeeds only if a quorum has its ticket for the whole ttl.',
+  ticket_single_use: 'A ticket is redeemed at most once, unless a server gets it back from a snapshot.',
+  no_stranger_in_transit:
+    'Nobody else acquires a key between its transfer and the redemption of the ticket, unless a server gets the ticket back from a snapshot.',
+  ticket_honoured: 'Without faults, a valid lock can be transferred, and the only receiver of a fresh ticket redeems it.',
   bounded_wait: 'Each call acquires its lock or fails within its wait time, plus a few round timeouts.',
-  no_leaks: 'Each history ends, and leaves no call, slot, local queue, timer or lock key behind.',
+  no_leaks: 'Each history ends, and leaves no call, slot, local queue, timer, lock key or used ticket behind.',
   cancel_is_final: 'A cancelled call never acquires the lock.',
   local_fairness:
     'The waiters of one process acquire a lock in order, and hand it over to each other for at most one time slice (`handoverLimit`).',

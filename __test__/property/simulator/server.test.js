@@ -25,6 +25,9 @@ const mistakes = [
   'SharedReleaseDeletesKey',
   'SharedEndsEarly',
   'RestoresBlindly',
+  'BlindTransfer',
+  'BlindRedemption',
+  'FreeKeyRedeemed',
 ]
 
 const skip = getClockSkipReason()

@@ -18,7 +18,7 @@ use std::time::Duration;
 use quorlock_core::{
     ChannelId, Command, GrantMark, INTENT_KEY_SUFFIX, Instant, Keys, LockId, MAX_TOKEN_SKEW_US, Membership,
     MembershipRecord, MemoryServer, QueueAction, Reply, ReplyEnvelope, Request, RequestId, RequestKind,
-    SHARED_VALUE_SUFFIX, SharedCommand, StoredKey, StoredValue, TokenRange, Vote, WaiterId,
+    SHARED_VALUE_SUFFIX, SharedCommand, StoredKey, StoredValue, TICKET_VALUE_SUFFIX, TokenRange, Vote, WaiterId,
 };
 use quorlock_redis::{Address, Options, RedisNode, connect};
 use tokio::time::timeout;
@@ -35,6 +35,7 @@ const ROLLOVER_START_US: u64 = 999_999_995_000_000;
 const BATCHES_PER_HISTORY: usize = 30;
 /// There are only a few lock ids, so that a request often finds a key that its own id holds.
 const LOCK_ID_COUNT: u64 = 4;
+const TICKET_COUNT: u64 = 2;
 const GRANT_MARK_KEY: &str = ":quorlock:granting";
 const MEMBERSHIP_KEY: &str = ":quorlock:nodes";
 /// How long to wait for a notification that the in-memory server has predicted.
@@ -263,7 +264,7 @@ impl ServerPair {
     }
 
     /// Draws requests to be sent together, so that the codec may coalesce them into one script. Each request has a lock
-    /// id of its own, and its position in the batch as its slot.
+    /// id of its own unless it is for a ticket, and its position in the batch as its slot.
     fn draw_batch(&self, rng: &mut Rng) -> Vec<Request> {
         // On a server that is out of memory, requests that share a script affect each other.
         let max_len = if self.simulated.is_oom { 1 } else { 4 };
@@ -294,6 +295,14 @@ impl ServerPair {
             return plain_request(Command::Mark(draw_mark(rng).incarnation), Keys::one(GRANT_MARK_KEY));
         }
 
+        if rng.percent(20) {
+            let key = rng.pick(&KEYS);
+            let (command, id) = self.draw_ticket_command(rng, key, id);
+            let is_fenced = !id.is_ticket() && rng.percent(60);
+            let tokens = is_fenced.then(|| self.draw_tokens(rng, &Keys::one(key)));
+            return Request { id, tokens, ..plain_request(command, Keys::one(key)) };
+        }
+
         let command = self.draw_lock_command(rng);
         let keys = self.draw_keys(rng, &command);
         let is_fenced = match &command {
@@ -307,6 +316,23 @@ impl ServerPair {
         let unless_marked = (may_restore_key && rng.percent(50)).then(|| Arc::new(draw_mark(rng)));
 
         Request { tokens, unless_marked, ..plain_request(command, keys) }
+    }
+
+    /// Draws the transfer, redemption or release of a ticket, and the id of that request. It mostly expects the value
+    /// that the key has.
+    fn draw_ticket_command(&self, rng: &mut Rng, key: &str, lock: LockId) -> (Command, LockId) {
+        let ticket = LockId::for_ticket(rng.below(TICKET_COUNT).into());
+        let ttl_ms = rng.between(1, 3000);
+        let from = match self.simulated.holder(key) {
+            Some((holder, _)) if rng.percent(70) => holder,
+            _ => rng.pick(&[lock, ticket]),
+        };
+
+        match from.is_ticket() {
+            true if rng.percent(20) => (Command::Release, from),
+            true => (Command::Swap { from, ttl_ms }, lock),
+            false => (Command::Swap { from, ttl_ms }, ticket),
+        }
     }
 
     fn draw_lock_command(&self, rng: &mut Rng) -> Command {
@@ -471,6 +497,7 @@ fn permit_key(key: &str, permit: u64) -> String {
 /// Formats a value of the in-memory server as [`AdminClient::read_key`] reports it for the real server.
 fn format_value(entry: &StoredKey) -> String {
     match &entry.value {
+        StoredValue::Id(id) if id.is_ticket() => id.to_redis_value(None) + TICKET_VALUE_SUFFIX,
         StoredValue::Id(id) => id.to_redis_value(None),
         StoredValue::Shared(id) => id.to_redis_value(None) + SHARED_VALUE_SUFFIX,
         StoredValue::Text(text) => text.clone(),

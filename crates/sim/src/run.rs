@@ -43,6 +43,7 @@ fn run_seeds(first: u64, count: u64, threads: u64) -> ExitCode {
         stats.events, stats.faults, stats.calls, stats.grants, stats.requests
     );
     println!("{} wide rounds and {} full restarts were won", stats.wide_grants, stats.full_restart_grants);
+    println!("{} locks were transferred and {} tickets redeemed", stats.transfers, stats.redemptions);
     let percent_with_records = 100.0 * stats.histories_with_records as f64 / histories.max(1) as f64;
     println!("{percent_with_records:.1} % of the histories use the membership records");
 

@@ -14,6 +14,7 @@ use crate::world::call::Calls;
 use crate::world::link::Link;
 use crate::world::process::Process;
 use crate::world::server::SimServer;
+use crate::world::transfer::TicketRecord;
 
 /// A history with more events than this counts as a livelock.
 const MAX_EVENTS: u64 = 4_000_000;
@@ -61,6 +62,9 @@ pub(crate) struct Stats {
     /// The grants for which young servers have voted, by the rule of their round.
     pub(crate) wide_grants: u64,
     pub(crate) full_restart_grants: u64,
+    /// The transfers that have yielded a ticket, and the grants for a ticket.
+    pub(crate) transfers: u64,
+    pub(crate) redemptions: u64,
     pub(crate) calls: u64,
     pub(crate) requests: u64,
     pub(crate) faults: u64,
@@ -73,6 +77,8 @@ impl Stats {
         self.grants += other.grants;
         self.wide_grants += other.wide_grants;
         self.full_restart_grants += other.full_restart_grants;
+        self.transfers += other.transfers;
+        self.redemptions += other.redemptions;
         self.calls += other.calls;
         self.requests += other.requests;
         self.faults += other.faults;
@@ -99,6 +105,8 @@ pub(crate) struct Simulation {
     /// One link for each pair of a process and a node; see [`Self::link`].
     pub(crate) links: Vec<Link>,
     pub(crate) calls: Calls,
+    /// One record for each transfer that has begun.
+    pub(crate) tickets: Vec<TicketRecord>,
     /// One flag for each fault of the plan.
     pub(crate) has_fault_started: Vec<bool>,
     /// Whether the faults have ended.
@@ -157,6 +165,7 @@ impl Simulation {
             processes,
             links,
             calls: Calls::new(&plan.ops),
+            tickets: Vec::new(),
             has_fault_started: vec![false; plan.faults.len()],
             is_healed: false,
             trace,

@@ -4,16 +4,18 @@
 //! that they concern, such as a grant or a failure, and the simplest of these live in `world/workload.rs`.
 //!
 //! - [`safety`] checks that locks, tokens and errors are correct.
+//! - [`tickets`] checks that a transferred lock reaches one receiver, with nobody in between.
 //! - [`liveness`] checks that waiters make progress.
 //! - [`fairness`] checks how processes share a contended key, and [`time_slice`] how long one process may retain it.
 
 pub(crate) mod fairness;
 pub(crate) mod liveness;
 pub(crate) mod safety;
+pub(crate) mod tickets;
 pub(crate) mod time_slice;
 
 use crate::simulation::Simulation;
-use crate::world::call::{Call, CallState, KEYS};
+use crate::world::call::{Call, KEYS};
 
 impl Simulation {
     /// Checks the invariants that must hold after every event.
@@ -28,7 +30,7 @@ impl Simulation {
     /// Returns the calls that wait for a lock.
     fn waiters(&self) -> impl Iterator<Item = &Call> {
         let open_calls = self.calls.open.iter().map(|index| &self.calls.all[*index]);
-        open_calls.filter(|call| call.state == CallState::Waiting)
+        open_calls.filter(|call| call.waits_for_key())
     }
 
     /// Returns the calls that wait for exactly this set of keys.

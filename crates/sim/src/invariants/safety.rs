@@ -13,10 +13,10 @@ use quorlock_core::{
 
 use super::key_indices;
 use crate::clock::{MS, SECOND, Time};
-use crate::plan::{FaultKind, FaultModel, Op};
+use crate::plan::{FaultKind, FaultModel};
 use crate::scenarios::flaky_server::settling_time;
 use crate::simulation::Simulation;
-use crate::world::call::{CallState, KEYS, permit_index, permit_key};
+use crate::world::call::{Call, CallState, KEYS, permit_index, permit_key};
 use crate::world::link::InFlightRequest;
 
 /// For `bounded_wait`: how often a call that does not wait may retry with each permit of a semaphore.
@@ -169,8 +169,9 @@ impl Simulation {
     /// Checks one half of `local_fairness` for a new holder: no earlier call of its process still waits for the key.
     pub(crate) fn check_local_order(&mut self, index: usize) {
         let call = &self.calls.all[index];
-        let uses_local_queue = |op: &Op| !op.retry.wait.is_zero() && op.keys.count_ones() == 1;
-        if !uses_local_queue(&call.op)
+        let uses_local_queue =
+            |call: &Call| !call.op.retry.wait.is_zero() && call.op.keys.count_ones() == 1 && call.ticket.is_none();
+        if !uses_local_queue(call)
             || self.calls.has_multi_key_call()
             || self.plan.has_semaphores
             || self.plan.has_shared_locks
@@ -194,7 +195,7 @@ impl Simulation {
                 && other.op.process == call.op.process
                 && other.op.keys == call.op.keys
                 && other.order < call.order
-                && uses_local_queue(&other.op)
+                && uses_local_queue(other)
         });
         if let Some(overtaken) = overtaken {
             self.violate("local_fairness", format!("call {index} has overtaken call {overtaken}, which came earlier"));
@@ -210,7 +211,7 @@ impl Simulation {
         }
 
         let elapsed = process.clock.monotonic(self.now).saturating_duration_since(call.local_started_at);
-        let limit = self.max_call_duration(&call.op);
+        let limit = self.max_call_duration(call);
         if elapsed > limit {
             self.violate("bounded_wait", format!("call {index} took {elapsed:?}, but had to end within {limit:?}"));
         }
@@ -218,13 +219,14 @@ impl Simulation {
 
     /// Returns how long a call may take. Its wait has a fixed deadline, but the call runs at least one round, perhaps
     /// after an earlier call's round, and then reads who holds the key.
-    fn max_call_duration(&self, op: &Op) -> Duration {
+    fn max_call_duration(&self, call: &Call) -> Duration {
+        let op = &call.op;
         let config = self.plan.process_config(op.process);
         let round_timeout = config.round_timeout(op.ttl);
 
         // A call that tries only once may also wait for its connections, and for the window to admit it after the round
         // of a call with a longer ttl. Other calls end at their deadline instead.
-        let tries_once = op.retry.wait.is_zero();
+        let tries_once = op.retry.wait.is_zero() || call.ticket.is_some();
         let connecting = if tries_once { config.connect_timeout } else { Duration::ZERO };
         let earlier_round = if tries_once { config.round_timeout(config.max_ttl) } else { round_timeout };
 
@@ -280,7 +282,7 @@ impl Simulation {
         // call matters, because a waiter reports the rounds of the calls ahead of it in the local queue.
         let is_healthy = self.plan.faults.is_empty()
             && self.plan.latency.slow_per_mille == 0
-            && self.plan.ops.iter().all(|op| op.ttl >= self.min_viable_ttl());
+            && self.calls.all.iter().all(|call| call.op.ttl >= self.min_viable_ttl());
         let blames_connected_node =
             |vote: &&VoteReport| matches!(vote, VoteReport::Error(error) if error.kind != NodeErrorKind::Connect);
         if is_healthy && votes.iter().filter(blames_connected_node).count() > tolerated_errors {
@@ -384,6 +386,7 @@ impl Simulation {
 
     /// Checks `no_leaks` at the end of a history, after enough time for all keys to expire.
     pub(crate) fn check_no_leaks(&mut self) {
+        self.check_used_tickets_removed();
         self.now += self.plan.config.max_ttl.as_nanos() as Time * 2 + 10 * SECOND;
 
         if let Some(call) = self.calls.open.first() {

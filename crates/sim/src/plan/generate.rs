@@ -10,6 +10,7 @@ use std::time::Duration;
 use quorlock_core::{Config, LockMode, RestartGuard, RetryPolicy, TOKEN_RANGE_LEN};
 
 use super::faults::draw_faults;
+use super::transfers::add_transfers;
 use super::{Cancel, FaultModel, Latency, MinorityOutage, Op, Plan};
 use crate::clock::{Clock, MS, SECOND, Time};
 use crate::rng::Rng;
@@ -102,6 +103,7 @@ pub(crate) fn generate_plan(seed: u64) -> Plan {
         draw_lock_modes(rng, &mut plan, &mut ops);
     }
     plan.ops = ops;
+    add_transfers(&mut plan);
 
     // A further outage could cost the quorum if some servers are already of no use. And after a full restart,
     // locks need all nodes until the quarantine ends.
@@ -202,7 +204,14 @@ fn draw_ops(rng: &mut Rng, config: &Config, process_count: usize, max_ttl_ms: u6
     ops
 }
 
-fn draw_op(rng: &mut Rng, config: &Config, process_count: usize, max_ttl_ms: u64, key_count: u64, at: Time) -> Op {
+pub(super) fn draw_op(
+    rng: &mut Rng,
+    config: &Config,
+    process_count: usize,
+    max_ttl_ms: u64,
+    key_count: u64,
+    at: Time,
+) -> Op {
     let ttl_ms = if rng.percent(50) { max_ttl_ms } else { rng.between(10, max_ttl_ms) };
     let wait_ms = rng.pick(&[0, 50, 1000, 5000, 5000, 20_000]);
     let (delay_ms, max_delay_ms) = rng.pick(&[(50, 1000), (5, 40), (2000, 4000)]);
@@ -238,6 +247,7 @@ fn draw_op(rng: &mut Rng, config: &Config, process_count: usize, max_ttl_ms: u64
         releases_on_loss: false,
         mode: LockMode::Exclusive,
         is_kept: false,
+        transfer: None,
     }
 }
 

@@ -1,12 +1,13 @@
 //! The plan of a history: everything that is decided before the simulation starts.
 //!
 //! A [`Plan`] is plain data, and always produces the same history, so it can be printed and shrunk. [`generate`] draws
-//! a plan from a seed, and [`faults`] draws its faults. While the history runs, [`assumptions`] skips the faults that
-//! would break an assumption of the guarantees.
+//! a plan from a seed, with its [`faults`] and [`transfers`]. While the history runs, [`assumptions`] skips the faults
+//! that would break an assumption of the guarantees.
 
 pub(crate) mod assumptions;
 pub(crate) mod faults;
 pub(crate) mod generate;
+pub(crate) mod transfers;
 
 use std::time::Duration;
 
@@ -219,6 +220,17 @@ pub(crate) struct Op {
     pub(crate) mode: LockMode,
     /// Whether the holder releases the lock as soon as it learns that the lock is lost.
     pub(crate) releases_on_loss: bool,
+    /// If set, the holder transfers the lock instead of releasing it.
+    pub(crate) transfer: Option<Transfer>,
+}
+
+/// The exchange of a lock for a ticket, and what becomes of that ticket.
+#[derive(Clone, Debug)]
+pub(crate) struct Transfer {
+    pub(crate) ticket_ttl: Duration,
+    /// The calls that get the ticket: none if it is lost, and several if it is duplicated. Their [`Op::at`] counts from
+    /// the end of the transfer.
+    pub(crate) receivers: Vec<Op>,
 }
 
 /// When the application cancels a call, provided that the call is still waiting.
@@ -256,6 +268,10 @@ pub(crate) enum Trigger {
     KeySet { server: usize, nth: u32 },
     /// A server executes its `nth` release request.
     ReleaseRequested { server: usize, nth: u32 },
+    /// The `nth` transfer of the history begins.
+    TransferBegun { nth: u32 },
+    /// A call starts with the ticket of the `nth` transfer.
+    TicketPresented { nth: u32 },
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -107,6 +107,7 @@ fn acquire(plan: &Plan, process: usize, at: Time, hold_for: Time) -> Op {
         releases_on_loss: false,
         mode: LockMode::Exclusive,
         is_kept: false,
+        transfer: None,
     }
 }
 

@@ -39,7 +39,7 @@ pub(crate) enum CallState {
     Cancelling,
     /// The application has accepted the lock and has not released it. The lock may have been lost since.
     Held,
-    /// The application has released the lock, and the engine has not confirmed that yet.
+    /// The application has released or transferred the lock, and the engine has not confirmed that yet.
     Releasing,
     /// The call has failed, was cancelled, has released its lock, or has died with its process.
     Ended,
@@ -63,6 +63,15 @@ pub(crate) struct Call {
     pub(crate) hold: Option<Hold>,
     /// Whether this is one of the [final calls](super::heal) that must succeed.
     pub(crate) is_probe: bool,
+    /// For a receiver, the index of its [ticket](super::transfer::TicketRecord).
+    pub(crate) ticket: Option<usize>,
+}
+
+impl Call {
+    /// Whether the call can acquire its keys once they are free. A receiver cannot, because it needs its ticket.
+    pub(crate) fn waits_for_key(&self) -> bool {
+        self.state == CallState::Waiting && self.ticket.is_none()
+    }
 }
 
 /// The lock that a call holds.
@@ -120,6 +129,7 @@ impl Calls {
             first_step: 0,
             hold: None,
             is_probe,
+            ticket: None,
         });
         self.all.len() - 1
     }

@@ -1,6 +1,6 @@
 //! What the servers do: they execute requests, publish notifications to waiters, and are killed and started again.
 
-use quorlock_core::{ChannelId, Command, EngineInput, Notification, Reply, Request, RequestKind, SharedCommand};
+use quorlock_core::{ChannelId, Command, EngineInput, Notification, Reply, Request, RequestKind};
 
 use crate::clock::Time;
 use crate::event::SimEvent;
@@ -43,9 +43,7 @@ impl Simulation {
 
         match request.command {
             _ if request.request_id.kind == RequestKind::WriteProbe => {}
-            Command::Acquire { .. } | Command::Shared(SharedCommand::Acquire { .. })
-                if reply.vote().is_some_and(|vote| !vote.granted.is_empty()) =>
-            {
+            _ if request.command.is_acquire() && reply.vote().is_some_and(|vote| !vote.granted.is_empty()) => {
                 state.granted_at.extend(request.keys.iter_arcs().map(|key| (key.clone(), now)));
                 state.grant_count += 1;
                 let nth = state.grant_count;
@@ -137,7 +135,12 @@ impl Simulation {
             return;
         }
 
+        let tickets_before = self.tickets_on(server);
         self.servers[server].start(self.now, data_loss);
+        for ticket in self.tickets_on(server) {
+            self.tickets[ticket].is_restored |= !tickets_before.contains(&ticket);
+        }
+
         if self.is_healed {
             // A restored snapshot may contain foreign keys that healing has deleted.
             self.servers[server].delete_foreign_keys();

@@ -11,7 +11,8 @@
 //! The other modules handle the [events](crate::event::SimEvent). An event usually concerns several parts of the world,
 //! so its handler is a method of [`Simulation`](crate::simulation::Simulation).
 //!
-//! - [`workload`] plays the application, which acquires, extends, cancels and releases.
+//! - [`workload`] plays the application, which acquires, extends, cancels and releases. [`transfer`] passes its locks
+//!   on with tickets.
 //! - [`network`] drives the engines, carries their requests and replies, and detects timeouts.
 //! - [`connections`] opens and closes connections.
 //! - [`execute`] runs requests on the servers, and delivers their notifications.
@@ -28,4 +29,5 @@ pub(crate) mod link;
 pub(crate) mod network;
 pub(crate) mod process;
 pub(crate) mod server;
+pub(crate) mod transfer;
 pub(crate) mod workload;

@@ -41,11 +41,12 @@ impl Simulation {
         call.local_started_at = local_now;
         call.first_step = state.step_count;
 
-        let op = call.op.clone();
+        let (op, keys) = (call.op.clone(), call.keys.clone());
         let params = AcquireParams {
+            ticket: self.present_ticket(index),
             mode: op.mode,
             hold_for_ttl: op.is_kept,
-            ..AcquireParams::new(call.keys.clone(), op.ttl, op.renew, op.retry)
+            ..AcquireParams::new(keys, op.ttl, op.renew, op.retry)
         };
         self.trace.record(self.now, [10, process as u64, index as u64], || {
             format!(
@@ -128,7 +129,8 @@ impl Simulation {
         match event.kind {
             ClientEventKind::Granted => self.on_granted(process, index, event),
             ClientEventKind::Failed(failure) => self.on_failed(process, index, event.slot, failure),
-            ClientEventKind::Cancelled | ClientEventKind::Released(_) => self.calls.close(index),
+            ClientEventKind::Cancelled => self.calls.close(index),
+            ClientEventKind::Released(result) => self.on_released(index, result),
             ClientEventKind::Lost(reason) => self.on_lost(index, reason),
             _ => {}
         }
@@ -182,6 +184,7 @@ impl Simulation {
             format!("call {index} holds lock {}, token {token}", abbreviate_id(id))
         });
 
+        self.check_redemption(index, permit);
         self.check_local_order(index);
         self.check_keep_honoured(index);
         self.check_expires_after_crash(index);
@@ -200,6 +203,7 @@ impl Simulation {
     fn on_failed(&mut self, process: usize, index: usize, slot: SlotIndex, failure: AcquireFailure) {
         let report = self.processes[process].engine.take_failure(slot);
         self.check_errors_explained(index, failure, report.as_ref());
+        self.check_ticket_refusal(index);
         self.check_bounded_wait(index);
 
         let must_succeed = self.calls.all[index].is_probe || self.plan.forbids_failure;
@@ -250,12 +254,13 @@ impl Simulation {
         }
     }
 
-    /// Releases a call's lock, or lets the engine keep it until its ttl ends.
+    /// Releases a call's lock, transfers it, or lets the engine keep it until its ttl ends.
     fn release_call(&mut self, index: usize) {
         let is_kept = self.calls.all[index].op.is_kept;
         if is_kept {
             self.note_kept(index);
         }
+        let transfer = self.begin_transfer(index);
 
         let call = &mut self.calls.all[index];
         call.state = CallState::Releasing;
@@ -265,7 +270,8 @@ impl Simulation {
         self.calls.clear_hold(index);
 
         self.trace.record(self.now, [16, process as u64, index as u64], || format!("call {index} releases"));
-        self.step(process, if is_kept { EngineInput::ReleaseOrKeep { slot } } else { EngineInput::Release { slot } });
+        let release = if is_kept { EngineInput::ReleaseOrKeep { slot } } else { EngineInput::Release { slot } };
+        self.step(process, transfer.unwrap_or(release));
     }
 
     /// Whether the application may rely on this call's lock now, as `lock.isHeld` would report.
@@ -290,7 +296,7 @@ impl Simulation {
         self.calls.open.iter().any(|index| {
             let call = &self.calls.all[*index];
             let process = &self.processes[call.op.process];
-            call.state == CallState::Waiting && call.op.keys == key_mask && !process.is_paused && !process.is_stalled
+            call.waits_for_key() && call.op.keys == key_mask && !process.is_paused && !process.is_stalled
         })
     }
 }
