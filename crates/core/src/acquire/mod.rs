@@ -859,7 +859,8 @@ impl Acquisition {
     fn tally_to_report(&self, context: &EngineContext) -> Cow<'_, Tally> {
         match self.failed_tally() {
             Some(tally) => Cow::Borrowed(tally),
-            None => Cow::Owned(context.tally_of_errors(&self.keys)),
+            // A call with a ticket only fails without a round if the young servers cannot help it win one.
+            None => Cow::Owned(context.tally_of_errors(&self.keys, self.has_ticket())),
         }
     }
 
