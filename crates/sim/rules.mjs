@@ -16,7 +16,8 @@ export const rules = {
   ticket_single_use: 'A ticket is redeemed at most once, unless a server gets it back from a snapshot.',
   no_stranger_in_transit:
     'Nobody else acquires a key between its transfer and the redemption of the ticket, unless a server gets the ticket back from a snapshot.',
-  ticket_honoured: 'Without faults, a valid lock can be transferred, and the only receiver of a fresh ticket redeems it.',
+  ticket_honoured:
+    'Without faults, a valid lock can be transferred, and the only receiver of a fresh ticket redeems it.',
   bounded_wait: 'Each call acquires its lock or fails within its wait time, plus a few round timeouts.',
   no_leaks: 'Each history ends, and leaves no call, slot, local queue, timer, lock key or used ticket behind.',
   cancel_is_final: 'A cancelled call never acquires the lock.',

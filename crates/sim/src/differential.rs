@@ -35,7 +35,6 @@ const ROLLOVER_START_US: u64 = 999_999_995_000_000;
 const BATCHES_PER_HISTORY: usize = 30;
 /// There are only a few lock ids, so that a request often finds a key that its own id holds.
 const LOCK_ID_COUNT: u64 = 4;
-const TICKET_COUNT: u64 = 2;
 const GRANT_MARK_KEY: &str = ":quorlock:granting";
 const MEMBERSHIP_KEY: &str = ":quorlock:nodes";
 /// How long to wait for a notification that the in-memory server has predicted.
@@ -264,7 +263,7 @@ impl ServerPair {
     }
 
     /// Draws requests to be sent together, so that the codec may coalesce them into one script. Each request has a lock
-    /// id of its own unless it is for a ticket, and its position in the batch as its slot.
+    /// id or a ticket of its own, and its position in the batch as its slot.
     fn draw_batch(&self, rng: &mut Rng) -> Vec<Request> {
         // On a server that is out of memory, requests that share a script affect each other.
         let max_len = if self.simulated.is_oom { 1 } else { 4 };
@@ -321,7 +320,7 @@ impl ServerPair {
     /// Draws the transfer, redemption or release of a ticket, and the id of that request. It mostly expects the value
     /// that the key has.
     fn draw_ticket_command(&self, rng: &mut Rng, key: &str, lock: LockId) -> (Command, LockId) {
-        let ticket = LockId::for_ticket(rng.below(TICKET_COUNT).into());
+        let ticket = LockId::for_ticket(u128::from_be_bytes(*lock.as_bytes()));
         let ttl_ms = rng.between(1, 3000);
         let from = match self.simulated.holder(key) {
             Some((holder, _)) if rng.percent(70) => holder,
@@ -329,7 +328,7 @@ impl ServerPair {
         };
 
         match from.is_ticket() {
-            true if rng.percent(20) => (Command::Release, from),
+            true if rng.percent(30) => (Command::Release, ticket),
             true => (Command::Swap { from, ttl_ms }, lock),
             false => (Command::Swap { from, ttl_ms }, ticket),
         }

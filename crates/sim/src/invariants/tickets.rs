@@ -74,6 +74,7 @@ impl Simulation {
     }
 
     /// Checks a part of `no_leaks` at the end of a history: a receiver that has not crashed has removed its used ticket.
+    /// Only the sender can clean up after a swap that arrives later than the receiver's requests.
     pub(super) fn check_used_tickets_removed(&mut self) {
         for server in 0..self.servers.len() {
             self.servers[server].expire(self.now);
@@ -82,6 +83,7 @@ impl Simulation {
                 let record = &self.tickets[index];
                 if let Some((call, incarnation)) = record.redeemed_by
                     && self.processes[self.calls.process(call)].is_live_incarnation(incarnation)
+                    && record.stored_on.contains(&server)
                     && !record.is_restored
                 {
                     self.violate("no_leaks", format!("server {server} still has the ticket that call {call} has used"));

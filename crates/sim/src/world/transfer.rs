@@ -19,6 +19,8 @@ pub(crate) struct TicketRecord {
     pub(crate) validity: Time,
     /// How many calls have started with this ticket.
     pub(crate) receiver_count: usize,
+    /// The servers that had the ticket when the first of those calls started.
+    pub(crate) stored_on: Vec<usize>,
     /// The call that has redeemed it, and the incarnation of that call's process.
     pub(crate) redeemed_by: Option<(usize, u32)>,
     /// The first call without this ticket that has been granted the key.
@@ -45,6 +47,7 @@ impl Simulation {
             began_at: self.now,
             validity,
             receiver_count: 0,
+            stored_on: Vec::new(),
             redeemed_by: None,
             stranger: None,
             may_have_had_rival: false,
@@ -79,6 +82,10 @@ impl Simulation {
     /// Returns the ticket with which a call starts, if it is a receiver.
     pub(crate) fn present_ticket(&mut self, call: usize) -> Option<Ticket> {
         let index = self.calls.all[call].ticket?;
+        if self.tickets[index].receiver_count == 0 {
+            self.tickets[index].stored_on =
+                (0..self.servers.len()).filter(|server| self.tickets_on(*server).contains(&index)).collect();
+        }
         self.tickets[index].receiver_count += 1;
 
         self.trigger_faults(Trigger::TicketPresented { nth: index as u32 + 1 });
