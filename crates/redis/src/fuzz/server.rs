@@ -4,7 +4,9 @@
 //! state, and sometimes returns an error.
 
 use super::rng::Rng;
-use crate::codec::script::{ACQUIRE_FENCED, ENQUEUE, EXTEND, LuaScript, NOTIFY_NEXT, RECORD_TOKENS, RELEASE, REPAIR};
+use crate::codec::script::{
+    ACQUIRE_FENCED, ENQUEUE, EXTEND, LuaScript, NOTIFY_NEXT, RECORD_TOKENS, RELEASE, REPAIR, SWAP,
+};
 
 /// What a script does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +14,7 @@ pub(super) enum ScriptKind {
     Extend,
     Release,
     AcquireFenced,
+    Swap,
     RecordTokens,
     Repair,
     Enqueue,
@@ -21,10 +24,11 @@ pub(super) enum ScriptKind {
 /// Identifies a script by its hash or its source.
 pub(super) fn identify_script(script: &[u8]) -> Option<ScriptKind> {
     let is_same = |known: &LuaScript| script == known.hash().as_bytes() || script == known.source.as_bytes();
-    let kinds: [(&LuaScript, ScriptKind); 7] = [
+    let kinds: [(&LuaScript, ScriptKind); 8] = [
         (&EXTEND, ScriptKind::Extend),
         (&RELEASE, ScriptKind::Release),
         (&ACQUIRE_FENCED, ScriptKind::AcquireFenced),
+        (&SWAP, ScriptKind::Swap),
         (&RECORD_TOKENS, ScriptKind::RecordTokens),
         (&REPAIR, ScriptKind::Repair),
         (&ENQUEUE, ScriptKind::Enqueue),
@@ -94,7 +98,9 @@ fn script_reply(rng: &mut Rng, args: &[Vec<u8>]) -> String {
     }
 
     let mut key_reply = || match kind {
-        ScriptKind::AcquireFenced if rng.percent(20) => format!("*2\r\n{}{}", bulk("0"), bulk("1750000000000000")),
+        ScriptKind::AcquireFenced | ScriptKind::Swap if key_count > 1 && rng.percent(20) => {
+            format!("*2\r\n{}{}", bulk("0"), bulk("1750000000000000"))
+        }
         ScriptKind::RecordTokens if rng.percent(20) => bulk("1750000000000000"),
         ScriptKind::Extend | ScriptKind::RecordTokens if rng.percent(10) => ":-1\r\n".to_owned(),
         ScriptKind::Release if has_queues && rng.percent(20) => ":2\r\n".to_owned(),
@@ -104,6 +110,6 @@ fn script_reply(rng: &mut Rng, args: &[Vec<u8>]) -> String {
         return key_reply();
     }
 
-    let count = if is_fenced { key_count / 2 } else { key_count };
+    let count = if is_fenced { key_count.div_ceil(2) } else { key_count };
     (0..count).fold(format!("*{count}\r\n"), |array, _| array + &key_reply())
 }
