@@ -11,11 +11,12 @@
 //!    and so belongs to no holder.
 //! 3. **A ticket is redeemed at most once.** It is written once on each node and never repaired, a vote uses it up, and
 //!    any two quorums intersect.
-//! 4. **Nobody holds the key in between.** A swap is only sent while the lease is valid, and after the node has replied
-//!    to every request that could set the key. A node with the ticket has therefore refused everybody else since the
-//!    sender held the lock, and the receiver needs a quorum of such nodes.
+//! 4. **Nobody holds the key in between.** A swap is only sent after the node has replied to every request that could
+//!    set the key, and only counts if it is confirmed while the lease is valid. A node with the ticket has therefore
+//!    refused everybody else since the sender held the lock, and the receiver needs a quorum of such nodes.
 //!
-//! Points 3 and 4 assume that no node returns to an older state, as it can in a failover or with a snapshot.
+//! Points 3 and 4 assume that no node returns to an older state, as it can in a failover or with a snapshot. Point 4
+//! also assumes that no node executes both a failed acquire or repair and a failed swap after the lock has expired.
 
 use crate::api::{ClientEventKind, ReleaseResult, Ticket};
 use crate::context::{EngineContext, OrphanedLock};
@@ -47,7 +48,7 @@ pub(crate) struct Transfer {
     stored: NodeMask,
     /// The nodes on which the key did not have the lock's value.
     refused: NodeMask,
-    /// The nodes whose swap has failed, and may or may not have taken effect.
+    /// The nodes whose swap has failed or was confirmed too late. They may have the ticket, but do not count.
     failed: NodeMask,
 }
 
@@ -93,8 +94,10 @@ impl Transfer {
             return;
         }
 
+        // Once the lease has ended, a delayed request may have set the key again after another holder has had it.
+        let is_in_time = self.lease.is_valid(context.now());
         match envelope.reply.vote() {
-            Some(vote) if !vote.granted.is_empty() => self.stored.insert(node),
+            Some(vote) if !vote.granted.is_empty() && is_in_time => self.stored.insert(node),
             Some(vote) if !vote.refused.is_empty() => self.refused.insert(node),
             _ => self.failed.insert(node),
         };

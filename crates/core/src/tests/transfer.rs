@@ -2,8 +2,8 @@
 
 use super::fixture::{Fixture, config, long_wait, ms, params};
 use crate::{
-    AcquireFailure, AcquireParams, ClientEventKind, Config, EngineInput, LockId, NodeErrorKind, ReleaseResult,
-    SlotIndex, Ticket,
+    AcquireFailure, AcquireParams, ClientEventKind, Config, EngineInput, LockId, NodeError, NodeErrorKind,
+    ReleaseResult, Reply, ReplyEnvelope, SlotIndex, Ticket,
 };
 
 const TRANSFERRED: ClientEventKind = ClientEventKind::Released(ReleaseResult::Transferred);
@@ -81,6 +81,32 @@ fn a_transfer_that_no_quorum_confirms_frees_the_key() {
     fixture.fail_requests(2, NodeErrorKind::Timeout);
 
     assert_eq!(fixture.run_until_event(slot, ms(2000)), ClientEventKind::Released(ReleaseResult::Unknown));
+    fixture.settle();
+    assert_eq!(fixture.count_nodes_with("k"), 0);
+}
+
+#[test]
+fn a_ticket_that_is_confirmed_after_the_lock_has_expired_does_not_count() {
+    let mut fixture = Fixture::new(3);
+
+    // The acquire for node 1 fails with its connection, but is still on its way. A repair sets the key instead.
+    let slot = fixture.acquire(params("k", ms(1000)));
+    let late_acquire = fixture.take_requests(1).remove(0);
+    let reply = Reply::from_error(NodeError::connection_ended());
+    fixture
+        .step(EngineInput::Reply { node: 1, envelope: ReplyEnvelope { request_id: late_acquire.request_id, reply } });
+    assert_eq!(fixture.run_until_event(slot, ms(100)), ClientEventKind::Granted);
+    fixture.run_for(ms(100));
+
+    fixture.step(EngineInput::Transfer { slot, ticket: ticket() });
+    fixture.deliver(0);
+
+    // The lock expires while the sender is suspended, so a stranger could have come and gone on nodes 1 and 2.
+    fixture.now = fixture.now + ms(2000);
+    fixture.nodes[1].execute(fixture.now, &late_acquire);
+    fixture.deliver(1);
+
+    assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Released(ReleaseResult::Unknown))]);
     fixture.settle();
     assert_eq!(fixture.count_nodes_with("k"), 0);
 }
