@@ -387,7 +387,7 @@ impl Acquisition {
             return self.on_deadline_while_connecting(context, overall);
         }
         if context.common.is_ready_for_rounds() || context.now() >= deadline {
-            return self.save_ticket(context.common).unwrap_or_else(|| self.request_admission());
+            return self.request_admission();
         }
 
         // No event marks the instant at which the engine stops waiting for the slowest nodes, so it needs a timer.
@@ -475,6 +475,9 @@ impl Acquisition {
         debug_assert!(self.round.lock().is_none(), "the previous round must be over");
 
         if let Some(next) = self.follow_delegate(context) {
+            return next;
+        }
+        if let Some(next) = self.save_ticket(context.common) {
             return next;
         }
         self.deadlines.on_round_begun(context.now() + context.config().round_timeout(self.params.ttl));

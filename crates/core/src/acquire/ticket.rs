@@ -7,6 +7,7 @@
 use super::{Acquisition, NextAction, Phase};
 use crate::context::{EngineContext, OrphanedLock};
 use crate::nodes::mask::NodeMask;
+use crate::nodes::round_rule::RoundRule;
 use crate::redlock::lease::QuorumLease;
 use crate::time::earliest;
 
@@ -18,11 +19,11 @@ impl Acquisition {
     /// Keeps a call from spending its ticket on a round in which too few nodes can vote. The call waits for the nodes as
     /// long as a blocking call would, and then fails. Returns `None` if the round may begin.
     pub(super) fn save_ticket(&mut self, context: &EngineContext) -> Option<NextAction> {
-        let (nodes, config, now) = (context.nodes(), context.config(), context.now());
-        if !self.has_ticket() || nodes.round_rule(config, self.params.ttl, now).is_some() {
+        if !self.has_ticket() || self.has_enough_voters(context) {
             return None;
         }
 
+        let (nodes, config, now) = (context.nodes(), context.config(), context.now());
         let deadline = self.deadlines.began() + self.params.retry.wait.min(self.params.retry.outage_wait);
         if now >= deadline {
             return Some(self.fail(context));
@@ -30,6 +31,18 @@ impl Acquisition {
 
         self.phase = Phase::AwaitingConnection { deadline };
         Some(NextAction::Wait(earliest([Some(deadline), nodes.quorum_expected_at(config, self.params.ttl, now)])))
+    }
+
+    /// Whether a round that began now would ask enough nodes to win. Like the round, this goes by the last refresh of the
+    /// node table, so a quarantine counts until the engine's timer has ended it.
+    fn has_enough_voters(&self, context: &EngineContext) -> bool {
+        let nodes = context.nodes();
+        let rule = self.choose_rule(context);
+        let is_too_young = |node| rule == RoundRule::Normal && nodes.young_voters().contains(node);
+        let is_asked =
+            |node: &usize| nodes.error(*node).is_none() && !nodes.is_connecting(*node) && !is_too_young(*node);
+
+        (0..nodes.len()).filter(is_asked).count() >= rule.votes_needed(context.config())
     }
 
     /// Releases a ticket that has been redeemed for `lease`. A node that has missed the round would otherwise be unable to

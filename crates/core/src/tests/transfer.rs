@@ -2,8 +2,8 @@
 
 use super::fixture::{Fixture, config, long_wait, ms, params};
 use crate::{
-    AcquireFailure, AcquireParams, ClientEventKind, Config, EngineInput, LockId, NodeError, NodeErrorKind,
-    ReleaseResult, Reply, ReplyEnvelope, SlotIndex, Ticket,
+    AcquireFailure, AcquireParams, ClientEventKind, Config, EngineInput, LockId, NodeError, NodeErrorKind, NodeStatus,
+    ReleaseResult, Reply, ReplyEnvelope, RestartGuard, RetryPolicy, ServerIdentity, SlotIndex, Ticket,
 };
 
 const TRANSFERRED: ClientEventKind = ClientEventKind::Released(ReleaseResult::Transferred);
@@ -160,6 +160,47 @@ fn a_receiver_waits_until_a_quorum_can_vote() {
     let slot = fixture.acquire(receiver());
     fixture.run_for(ms(500));
     fixture.report_up(1);
+    assert_eq!(fixture.run_until_event(slot, ms(1000)), ClientEventKind::Granted);
+}
+
+#[test]
+fn a_receiver_keeps_its_ticket_if_the_quorum_is_lost_while_it_awaits_admission() {
+    let mut fixture = Fixture::new(3);
+    fixture.put_in_transit();
+    for index in 0..2000 {
+        let other = params(&format!("other {index}"), ms(1000));
+        fixture.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..other });
+    }
+
+    fixture.acquire(receiver());
+    fixture.report_down(1);
+    fixture.report_down(2);
+    fixture.run_for(ms(1000));
+    assert_eq!(fixture.count_tickets(), 3);
+}
+
+#[test]
+fn a_receiver_waits_for_the_timer_that_ends_a_quarantine() {
+    let config = Config { restart_guard: RestartGuard::Strict, max_ttl: ms(5000), ..config(3) };
+    let mut fixture = Fixture::unconnected(config);
+    let connect = |fixture: &mut Fixture, node: usize, run_id: &str, uptime| {
+        let identity = ServerIdentity { run_id: Some(run_id.into()), uptime: Some(uptime), ..Default::default() };
+        fixture.step(EngineInput::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
+    };
+    for (node, run_id) in ["a", "b", "c"].into_iter().enumerate() {
+        connect(&mut fixture, node, run_id, ms(3_600_000));
+    }
+    fixture.put_in_transit();
+
+    // Node 1 restarts with its data.
+    fixture.report_down(2);
+    connect(&mut fixture, 1, "d", ms(0));
+    let slot = fixture.acquire(receiver());
+    fixture.run_for(ms(5000));
+
+    // Another call begins after the quarantine has ended, but before the engine's timer has fired.
+    fixture.now = fixture.now + ms(3000);
+    fixture.acquire(params("other", ms(1000)));
     assert_eq!(fixture.run_until_event(slot, ms(1000)), ClientEventKind::Granted);
 }
 
