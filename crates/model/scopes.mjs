@@ -20,6 +20,10 @@ const hastyRollout = `restarts=2 together=1 pauses=1 slow=13 calls=1/0 fencing=0
 const fullRestart = `young=3 from=3000 restarts=2 together=1 pauses=1 calls=1/0 ttl=4000 ${longQuarantine} until=6000`
 /** Like `oneLostCopy`, but the rival's quorum is all nodes, as during the safe procedure for changing the nodes. */
 const unanimousRival = `${oneLostCopy} fencing=0 quorum=2/3`
+/** A transfers its lock, B and C both get the ticket, and D is a stranger. */
+const twoReceivers = 'calls=1/1/1/1 sends=1/0 receives=0/1/1/0'
+/** Like `twoReceivers`, but C is the stranger. */
+const oneReceiver = 'calls=1/1/1 sends=1/0 receives=0/1/0'
 
 /** The scopes that CI searches. Together, they take a few minutes on one core. */
 export const scopes = [
@@ -61,6 +65,11 @@ export const scopes = [
   'keys=12/2/1 calls=1/1/1 late=1 step=500',
   // The ttl is so long that the clocks drift apart by more than the grace period for which a key outlives its ttl.
   'ttl=9000 longest=9000 until=9500',
+  // A transfer: with a restart and a delayed request, with a quarantine that ends in transit, and with a ticket that
+  // expires.
+  `${twoReceivers} restarts=1 late=1 step=1000 until=1000`,
+  `${twoReceivers} restarts=1 expires=9000 step=2000 until=4000`,
+  `${oneReceiver} late=1 expires=400 step=500`,
 ]
 
 /** A server grants a lock and restarts, and its delayed vote is counted only after that restart. */

@@ -22,6 +22,12 @@ test('the model checker finds two holders when the restart guard is off, and nam
   assert.match(output, /a condition of docs\/explanation\/guarantees\.md does not hold: "No server loses keys"/)
 })
 
+test('the model checker rejects a scope whose receiver can never redeem a ticket', async () => {
+  const { code, output } = await search('receives=0/1 step=500')
+  assert.equal(code, 2, output)
+  assert.match(output, /No history of this scope redeems the ticket/)
+})
+
 test('the model checker rejects an unknown parameter and lists the valid ones', async () => {
   const { code, output } = await search('lost=1')
   assert.equal(code, 2, output)
@@ -34,7 +40,8 @@ test('every rule and assumption of the model checker appears word for word in th
       .replaceAll(/[*`]|\/\/!|\[|\]/g, '')
       .replaceAll(/\s+/g, ' ')
       .toLowerCase()
-  const pages = words(read('docs/explanation/guarantees.md') + read('crates/core/src/redlock/mod.rs'))
+  const files = ['docs/explanation/guarantees.md', 'crates/core/src/redlock/mod.rs', 'crates/core/src/held/transfer.rs']
+  const pages = words(files.map(read).join(''))
   const source = read('crates/model/src/rules.rs') + read('crates/model/src/scope.rs')
   const sentences = [...source.matchAll(/: &str =\s+"(.+)";|Some\("(.+)"\)/g)].map(
     ([, rule, condition]) => rule ?? condition,

@@ -39,6 +39,8 @@ pub(crate) enum ActionKind {
     Acquire,
     /// A process releases its oldest lock.
     Release,
+    /// A process exchanges its oldest lock for the ticket.
+    Transfer,
     /// A suspended process continues.
     Resume,
     /// The timer of a process fires.

@@ -65,9 +65,13 @@ fn describe_action(before: &World<'_>, after: &World<'_>, Action { kind, target 
         ActionKind::Crash => format!("{} dies", process_name(target)),
         ActionKind::Pause => format!("{} is suspended", process_name(target)),
         ActionKind::Resume => format!("{} resumes", process_name(target)),
+        ActionKind::Acquire if before.scope.programs[target].is_receiver() => {
+            format!("{} wants to redeem the ticket", process_name(target))
+        }
         ActionKind::Acquire => format!("{} wants the lock", process_name(target)),
         ActionKind::Extend => format!("{} extends its lock", process_name(target)),
         ActionKind::Release => format!("{} releases its lock", process_name(target)),
+        ActionKind::Transfer => format!("{} transfers its lock", process_name(target)),
         ActionKind::DeliverInbound | ActionKind::Tick | ActionKind::AdvanceTime => return None,
     })
 }
@@ -76,6 +80,8 @@ fn describe_action(before: &World<'_>, after: &World<'_>, Action { kind, target 
 fn describe_command(command: &Command) -> &'static str {
     match command {
         Command::Acquire { .. } => "for the lock",
+        Command::Swap { from, .. } if from.is_ticket() => "to swap the ticket for a lock",
+        Command::Swap { .. } => "to swap its lock for the ticket",
         Command::Extend { .. } => "to extend its lock",
         Command::Repair { .. } => "to repair its lock",
         Command::RaiseFence => "to raise its fence",
@@ -88,7 +94,8 @@ fn describe_command(command: &Command) -> &'static str {
     }
 }
 
-/// Describes the locks that were granted, were extended or have ended, and the calls that have failed.
+/// Describes the locks that were granted, were extended or have ended, the calls that have failed, and the end of a
+/// transfer.
 fn describe_effects(before: &World<'_>, after: &World<'_>) -> Vec<String> {
     let mut lines = Vec::new();
 
@@ -107,6 +114,10 @@ fn describe_effects(before: &World<'_>, after: &World<'_>) -> Vec<String> {
 
         if new.waiters.len() < old.waiters.len() && new.locks.len() == old.locks.len() {
             lines.push(format!("the call of {name} fails"));
+        }
+        if old.is_transferring && !new.is_transferring {
+            let outcome = if after.ticket.is_issued() { "succeeds" } else { "fails" };
+            lines.push(format!("the transfer of {name} {outcome}"));
         }
     }
     lines

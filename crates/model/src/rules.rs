@@ -1,8 +1,8 @@
 //! The invariants that must hold in every state.
 //!
 //! Each rule is named by the sentence that it checks, which is quoted from `docs/explanation/guarantees.md` or from the
-//! safety argument in `crates/core/src/redlock/mod.rs`. `__test__/property/simulator/model-checker.test.js` verifies
-//! the quotations.
+//! safety arguments in the core's `redlock/mod.rs` and `held/transfer.rs`.
+//! `__test__/property/simulator/model-checker.test.js` verifies the quotations.
 
 use quorlock_core::{LockId, RoundRule};
 
@@ -19,6 +19,8 @@ const REPAIRED_ON_ALL_NODES: &str = "For up to half a second, a new lock may exi
 const RELEASE_FREES_KEY: &str = "a released key is free at once";
 const EXPIRES_AFTER_CRASH: &str = "If a process dies, its locks expire within their `ttl` plus 0.1 s";
 const TOKENS_INCREASE: &str = "each holder has a larger token than earlier ones";
+pub(crate) const REDEEMED_ONCE: &str = "A ticket is redeemed at most once";
+pub(crate) const NOBODY_IN_BETWEEN: &str = "Nobody holds the key in between";
 pub(crate) const AVAILABILITY: &str = "Locking continues while a quorum of servers votes";
 
 /// How long a busy event loop may take to notice that its lock has ended. No rival may acquire the key in that time.
@@ -179,7 +181,8 @@ impl World<'_> {
             .iter()
             .flat_map(|server| server.store.locks().keys().filter_map(|key| server.store.holder(key)));
         let has_no_holder = |id| !locks().any(|lock| lock.id == id);
-        stored_locks.any(|(id, _)| has_no_holder(id)).then_some(RELEASE_FREES_KEY)
+        let is_in_transit = |id| id == self.scope.ticket.id && self.ticket.is_in_transit();
+        stored_locks.any(|(id, _)| has_no_holder(id) && !is_in_transit(id)).then_some(RELEASE_FREES_KEY)
     }
 
     /// Checks and records the fencing token of a new holder.
@@ -188,6 +191,15 @@ impl World<'_> {
             self.violated_rule = Some(TOKENS_INCREASE);
         }
         self.process_mut(process).last_token = token;
+    }
+
+    /// Checks and records what a grant to this process means for the ticket. A scope with a ticket has only one key.
+    pub(crate) fn check_ticket(&mut self, process: usize) {
+        if self.scope.programs[process].is_receiver() {
+            self.violated_rule = self.ticket.redeem().or(self.violated_rule);
+        } else {
+            self.ticket.on_granted_to_stranger();
+        }
     }
 
     /// Checks that the keys of a process that crashes now will expire in time.

@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
-use quorlock_core::{AcquireParams, Config, Keys, LockMode, RestartGuard, RetryPolicy};
+use quorlock_core::{AcquireParams, Config, Keys, LockId, LockMode, RestartGuard, RetryPolicy, Ticket};
 
 use crate::action::{ActionKind, Budget};
 use crate::clock::{Clock, MS, Time};
 
 /// The name, the default and the help text of each parameter.
-const PARAMETERS: [(&str, &str, &str); 32] = [
+const PARAMETERS: [(&str, &str, &str); 35] = [
     // The budgets come first, in the order of `ActionKind`.
     ("late", "0", "how many requests arrive late or never. Those behind them on their connection wait, too"),
     ("replies", "0", "the same for replies and new connections"),
@@ -27,6 +27,9 @@ const PARAMETERS: [(&str, &str, &str); 32] = [
     ("records", "1", "0: no membership records, as with nodes in the memory of a process"),
     ("keys", "1", "the keys that each process locks. 12: keys 1 and 2"),
     ("shared", "0", "1: the process acquires in shared mode"),
+    ("sends", "0", "1: the process transfers its lock instead of releasing it. A history has only one transfer"),
+    ("receives", "0", "1: the process calls with the ticket, at any time after the transfer has succeeded"),
+    ("expires", "3000", "`expiresIn` of the ticket, in ms"),
     ("ttl", "1000/700", "`ttl`, in ms"),
     ("extend", "1000/300", "`ttl` of an extension, in ms"),
     ("wait", "0", "`wait`, in ms. 0: the call asks only once"),
@@ -56,6 +59,8 @@ pub(crate) struct Scope {
     pub(crate) budget: Budget,
     /// One program for each process.
     pub(crate) programs: Vec<Program>,
+    /// The ticket of the only transfer.
+    pub(crate) ticket: Ticket,
     /// One clock for each server.
     pub(crate) server_clocks: Vec<Clock>,
     /// The links whose requests are delayed from the first call of their process on, which uses up no budget.
@@ -84,6 +89,14 @@ pub(crate) struct Program {
     pub(crate) extension_ttl: Duration,
     /// Whether the process may start at any time, instead of at the beginning.
     pub(crate) starts_late: bool,
+    /// Whether the process transfers its lock instead of releasing it.
+    pub(crate) is_sender: bool,
+}
+
+impl Program {
+    pub(crate) fn is_receiver(&self) -> bool {
+        self.params.ticket.is_some()
+    }
 }
 
 impl Scope {
@@ -104,6 +117,7 @@ impl Scope {
         Ok(Self {
             budget,
             programs: (0..=last_process).map(|process| values.program(process)).collect(),
+            ticket: values.ticket(),
             server_clocks: server_offsets_us.iter().map(|offset_us| values.clock(last_process, *offset_us)).collect(),
             links_delaying_requests: values.all("slow").iter().map(link_index).collect(),
             links_delaying_replies: values.all("away").iter().map(link_index).collect(),
@@ -176,6 +190,10 @@ impl Values {
         Clock { ppm: self.get("speed", process) * 1000, wall: START_WALL_US + offset_us, is_frozen: false }
     }
 
+    fn ticket(&self) -> Ticket {
+        Ticket { id: LockId::for_ticket(1), ttl: self.duration("expires", 0) }
+    }
+
     fn program(&self, process: usize) -> Program {
         let defaults = Config::new(self.all("servers").len());
         let guards = [RestartGuard::Off, RestartGuard::Reclaim, RestartGuard::Observed, RestartGuard::Strict];
@@ -199,15 +217,17 @@ impl Values {
         let retry = RetryPolicy::new(wait, Duration::from_millis(100), Duration::from_millis(400));
 
         let mode = if self.get("shared", process) == 1 { LockMode::Shared } else { LockMode::Exclusive };
+        let ticket = (self.get("receives", process) == 1).then(|| self.ticket());
         let params = AcquireParams::new(Keys::many(keys), self.duration("ttl", process), false, retry);
 
         Program {
             config,
             clock: self.clock(process, self.get("ahead", process)),
             max_calls: self.get("calls", process),
-            params: AcquireParams { mode, ..params },
+            params: AcquireParams { mode, ticket, ..params },
             extension_ttl: self.duration("extend", process),
             starts_late: self.get("starts", process) == 1,
+            is_sender: self.get("sends", process) == 1,
         }
     }
 }

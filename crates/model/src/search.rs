@@ -12,6 +12,7 @@ use std::rc::Rc;
 use crate::action::{Action, Budget};
 use crate::hasher::FoldHasher;
 use crate::scope::Scope;
+use crate::ticket::TicketState;
 use crate::world::World;
 
 /// While the frontier is smaller than this, the search is breadth-first, so a small scope yields a shortest
@@ -41,6 +42,8 @@ pub(crate) struct Search<'a> {
     frontier: VecDeque<(World<'a>, History)>,
     /// How many actions have been applied, in all histories together.
     pub(crate) action_count: u64,
+    /// In how many of the visited states the ticket has been redeemed.
+    pub(crate) redeemed_count: u64,
     pub(crate) violation: Option<Violation>,
 }
 
@@ -101,7 +104,8 @@ impl<'a> Search<'a> {
         let has_more_budget = |earlier: &Budget| earlier.iter().zip(world.budget).any(|(earlier, now)| *earlier < now);
 
         if self.visited.get(&fingerprint).is_none_or(has_more_budget) {
-            self.visited.insert(fingerprint, world.budget);
+            let is_new = self.visited.insert(fingerprint, world.budget).is_none();
+            self.redeemed_count += u64::from(is_new && world.ticket == TicketState::Redeemed);
             self.frontier.push_back((world, history));
         }
     }
