@@ -24,6 +24,8 @@ const unanimousRival = `${oneLostCopy} fencing=0 quorum=2/3`
 const twoReceivers = 'calls=1/1/1/1 sends=1/0 receives=0/1/1/0'
 /** Like `twoReceivers`, but C is the stranger. */
 const oneReceiver = 'calls=1/1/1 sends=1/0 receives=0/1/0'
+/** The swaps of a transfer reach two servers after the lock has expired. */
+const lateSwaps = 'sends=1/0 late=2 step=1250 until=1250'
 
 /** The scopes that CI searches. Together, they take a few minutes on one core. */
 export const scopes = [
@@ -70,6 +72,7 @@ export const scopes = [
   `${twoReceivers} restarts=1 late=1 step=1000 until=1000`,
   `${twoReceivers} restarts=1 expires=9000 step=2000 until=4000`,
   `${oneReceiver} late=1 expires=400 step=500`,
+  lateSwaps,
 ]
 
 /** A server grants a lock and restarts, and its delayed vote is counted only after that restart. */
@@ -137,4 +140,6 @@ export const mutantScopes = {
   OneClockFollowed: 'fencing=1 ahead=0/5000000 servers=9000000/0/0',
   MixedTallies: 'fencing=1 ahead=300000/0 late=2 calls=2/1 step=250',
   ForeignFenceAck: 'fencing=1 ahead=300000/0 late=2 calls=2/1 step=250',
+  BlindTransfer: lateSwaps,
+  FreeKeyRedeemed: `${twoReceivers} step=500`,
 }
