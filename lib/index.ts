@@ -59,6 +59,7 @@ export type {
   LockProvider,
   LostReason,
   ReleaseResult,
+  TransferableLock,
 } from './types'
 
 // Fallbacks

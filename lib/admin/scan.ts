@@ -98,6 +98,7 @@ export interface ScannedLock extends MergedLock, Holder {
   /** With the key prefix, but without the hash tag of a partition. */
   key: string
   permit: number
+  inTransit: true | undefined
 }
 
 /** The result of scanning one node. */
@@ -389,8 +390,9 @@ function mergeScans(scans: readonly NodeScan[], idTime: number | undefined): Sca
     const lock = mostCommon(copies, idTime)
     if (lock === null) return []
 
-    const { id, heldBy } = parseHolderValue(lock.value)
-    return [{ ...parsePermitKey(redisKey), ...lock, id, heldBy, heldFor: computeHeldFor(id, heldBy, idTime) }]
+    const { id, heldBy, inTransit } = parseHolderValue(lock.value)
+    const heldFor = computeHeldFor(id, heldBy, idTime)
+    return [{ ...parsePermitKey(redisKey), ...lock, id, heldBy, heldFor, inTransit }]
   })
 }
 

@@ -20,13 +20,14 @@ import type {
   CreateLockOptions,
   DistributedLock,
   FencedDistributedLock,
+  Lock,
   LockKey,
   LockOf,
   LockProvider,
   WithLockOptions,
 } from '../types'
 import { acquire, tryAcquire } from './acquire'
-import { createBatch } from './batch'
+import { type BatchCallback, createBatch } from './batch'
 import type { CallContext } from './context'
 import { createLock } from './create-lock'
 import { Campaigns } from './leader-election'
@@ -87,7 +88,8 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    * @param options How to wait for the lock, and how to hold it.
    * @throws {LockContendedError} If others held the lock until the wait ended. `fn` has not been called.
    * @throws {QuorumUnavailableError} If too few nodes could vote. `fn` has not been called.
-   * @throws {LockLostError} With `throwIfLost: true`, if the lock was lost before its release.
+   * @throws {LockLostError} With `throwIfLost: true`, if the lock was lost before its release. With a `ticket`, also
+   * if that has been used, has expired or was lost, in which case `fn` has not been called.
    * @throws {RedlockClosedError} If `close()` was called before the lock was acquired.
    * @throws `options.signal.reason`, if the signal aborts the wait.
    * @throws Whatever `fn` throws, unchanged.
@@ -121,7 +123,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    * @param key The key to lock, or several keys to lock together. See {@link LockKey}.
    * @param ttl How long the nodes keep the lock without a renewal, in milliseconds, from 10 to `maxTtl`.
    * @param fn The work to do under the lock.
-   * @param options The same options as for `withLock`.
+   * @param options The same options as for `withLock`, except for `ticket`.
    * @throws {LockContendedError} If the votes stayed split, or if the key holds something other than a lock.
    * @throws {QuorumUnavailableError} If too few nodes could vote.
    * @throws The other errors of {@link Redlock.withLock}, including whatever `fn` throws.
@@ -130,7 +132,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
     key: LockKey,
     ttl: number,
     fn: (lock: LockOf<Fencing>) => T | PromiseLike<T>,
-    options?: WithLockOptions,
+    options?: Omit<WithLockOptions, 'ticket'>,
   ): Promise<T | undefined> {
     return withLock(this.#context, 'tryWithLock', key, ttl, fn as LockCallback<T>, options)
   }
@@ -151,6 +153,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    * @param options How to wait for the lock, and how to hold it.
    * @throws {LockContendedError} If others held the lock until the wait ended.
    * @throws {QuorumUnavailableError} If too few nodes could vote.
+   * @throws {LockLostError} If the call's `ticket` has been used, has expired or was lost.
    * @throws {RedlockClosedError} If `close()` was called before the lock was acquired.
    * @throws `options.signal.reason`, as soon as the signal aborts the wait.
    */
@@ -176,13 +179,13 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    *
    * @param key The key to lock, or several keys to lock together. See {@link LockKey}.
    * @param ttl How long the nodes keep the lock, in milliseconds, from 10 to `maxTtl`.
-   * @param options The same options as for `acquire`.
+   * @param options The same options as for `acquire`, except for `ticket`.
    * @throws {LockContendedError} Only if the key holds something other than a lock.
    * @throws {QuorumUnavailableError} If too few nodes could vote.
    * @throws {RedlockClosedError} If `close()` was called before the lock was acquired.
    * @throws `options.signal.reason`, as soon as the signal aborts the wait.
    */
-  tryAcquire(key: LockKey, ttl: number, options?: AcquireOptions): Promise<LockOf<Fencing> | null> {
+  tryAcquire(key: LockKey, ttl: number, options?: Omit<AcquireOptions, 'ticket'>): Promise<LockOf<Fencing> | null> {
     return tryAcquire(this.#context, key, ttl, options) as Promise<LockOf<Fencing> | null>
   }
 
@@ -276,7 +279,8 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
     fn: (items: readonly Item[], lock: LockOf<Fencing>) => readonly Result[] | PromiseLike<readonly Result[]>,
     options?: BatchOptions,
   ): (item: Item, options?: Pick<AcquireOptions, 'wait' | 'signal'>) => Promise<Exclude<Awaited<Result>, Error>> {
-    return createBatch(this.#context.settings, baseWithLock.bind(this), { key, ttl, fn, options })
+    const serve = fn as BatchCallback<Lock, Item, Result>
+    return createBatch(this.#context.settings, baseWithLock.bind(this), { key, ttl, fn: serve, options })
   }
 
   /**

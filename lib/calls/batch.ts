@@ -8,6 +8,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { isNativeError } from 'node:util/types'
 import { invalidArgValue } from '../errors/arguments'
 import { validateAbortSignal, validateCallback, validateKnownOptions, validateObject } from '../errors/validate'
+import { Lock as OwnLock } from '../lock/lock'
 import { validateKey } from '../options/keys'
 import { parseRequest, type Settings } from '../options/options'
 import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
@@ -15,7 +16,7 @@ import type { AcquireOptions, BatchOptions, Lock, WithLockOptions } from '../typ
 
 const CALLER_OPTIONS = ['wait', 'signal']
 
-type BatchCallback<L, Item, Result> = (
+export type BatchCallback<L, Item, Result> = (
   items: readonly Item[],
   lock: L,
 ) => readonly Result[] | PromiseLike<readonly Result[]>
@@ -124,6 +125,9 @@ function createBatchFunction<L extends Lock, Item, Result>(
   async function serveBatch(holder: Caller<Item, Result>, lock: L): Promise<Outcome<Result>[]> {
     // The holder may have been cancelled since the grant.
     holder.controller.signal.throwIfAborted()
+
+    const lease = OwnLock.getLease(lock)
+    if (lease !== undefined) lease.owner = 'a batch'
 
     const served = [...new Set([holder, ...(queues.get(holder.key) ?? [])])].slice(0, maxBatchSize)
     holder.served = served

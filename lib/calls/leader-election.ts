@@ -127,6 +127,7 @@ async function campaign(context: CallContext, candidate: Candidate, fn: LockCall
 async function serveTerm(lock: Lock, fn: (lock: Lock) => unknown, stop: AbortSignal, clock: Clock): Promise<boolean> {
   // An election never uses a fallback, so the lock is one of ours.
   const lease = OwnLock.getLease(lock) as Lease
+  lease.owner = 'a leader election'
 
   const subscription = { signal: null }
   const interrupt = () => lease.interrupt(getAbortReason(stop))

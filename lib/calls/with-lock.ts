@@ -4,7 +4,7 @@
 // This file is on the hot path, so the common case avoids closures and additional async functions.
 
 import { isConfirmedContention } from '../errors/classes'
-import { closedError, lostBeforeUseError } from '../errors/messages'
+import { closedError, lostBeforeUseError, ticketWastedError } from '../errors/messages'
 import { validateCallback } from '../errors/validate'
 import type { Grant, LockCallback } from '../lock/source'
 import { validateSameGroup } from '../options/keys'
@@ -103,6 +103,7 @@ async function replaceStaleGrant(
 
   if (signal?.aborted) throw getAbortReason(signal)
   if (source.isDraining) throw closedError('lock', key)
+  if (request.rareOptions.ticket !== undefined) throw ticketWastedError(key, attempts)
 
   // Nobody else is known to do the work, so `tryWithLock` keeps trying beyond its wait, as it does after a split vote.
   const overtimeMs = method === 'tryWithLock' ? getRetryPeriodMs(request, settings) : 0

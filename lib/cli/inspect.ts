@@ -33,6 +33,7 @@ type InspectedPermit = MergedPermit & {
   heldBy: string | undefined
   /** For how long the lock has been held, in milliseconds. */
   heldFor: number | undefined
+  inTransit: true | undefined
 }
 
 export const command: Command<JsonOption> = {
@@ -92,15 +93,17 @@ function inspectPermits(states: KeyState[], serverTime: number | undefined): Ins
     .sort((a, b) => a - b)
     .flatMap((permit) => mergePermit(states, permit, serverTime) ?? [])
     .map((merged) => {
-      const { id, heldBy } = parseLockValue(merged.value) ?? {}
-      return { ...merged, id, heldBy, heldFor: id === undefined ? undefined : computeHeldFor(id, heldBy, serverTime) }
+      const { id, heldBy, inTransit } = parseLockValue(merged.value) ?? {}
+      const heldFor = id === undefined ? undefined : computeHeldFor(id, heldBy, serverTime)
+      return { ...merged, id, heldBy, heldFor, inTransit }
     })
 }
 
-function formatLock({ value, id, heldBy, heldFor, remaining, sharedBy }: InspectedPermit): string {
+function formatLock({ value, id, heldBy, heldFor, remaining, sharedBy, inTransit }: InspectedPermit): string {
   const timeLeft = formatDuration(remaining)
   if (value === REVOKED_ID)
     return `FORCE-RELEASED by an operator; free at ${formatTimeOfDay(remaining)} (in ${timeLeft})`
+  if (inTransit) return `IN TRANSIT to whoever has its ticket; ${timeLeft} left`
   if (id === undefined) return `HELD by another program, value ${JSON.stringify(value)}, ${timeLeft} left`
 
   const status = sharedBy === undefined ? 'HELD' : 'SHARED'

@@ -77,6 +77,7 @@ function formatLocks(locks: ScannedLock[], nodeCount: number): string {
 
 function formatHeldBy(lock: ScannedLock): string {
   if (lock.value === REVOKED_ID) return 'force-released'
+  if (lock.inTransit) return 'in transit'
   if (lock.sharedBy !== undefined) return `shared by ${formatHolder(lock)}`
   return lock.heldBy ?? lock.id
 }

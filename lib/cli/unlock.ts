@@ -2,6 +2,8 @@
 //
 // The key is not deleted. It gets a different value and keeps its TTL, so the holder's next renewal fails, and no other
 // process can acquire the lock until the time for which the holder relies on it has run out.
+//
+// A key that is in transit has no holder who relies on it, and may last for hours, so its ticket is deleted.
 
 import { createInterface } from 'node:readline/promises'
 import { type AdminNode, isErrorReply, readServerTime, send } from '../admin/connection'
@@ -48,6 +50,11 @@ const REVOKE_SCRIPT = `
   redis.call('SET', KEYS[1], ARGV[2], 'XX', 'KEEPTTL')
   return left`
 
+/** Deletes KEYS[1] if it has the value ARGV[1]. Returns 1 if it has, and 0 otherwise. */
+const DELETE_SCRIPT = `
+  if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
+  return redis.call('DEL', KEYS[1])`
+
 interface UnlockOptions extends JsonOption {
   permit?: string
   yes?: boolean
@@ -66,7 +73,7 @@ interface Target extends KeyLocation {
 interface Outcome {
   code: ExitCode
   text: string
-  /** On how many nodes the lock was revoked. */
+  /** On how many nodes the lock was revoked, or the ticket deleted. */
   changed?: number
   /** The time until the key is free, in milliseconds. */
   freeIn?: number
@@ -131,7 +138,8 @@ async function unlock(keyspace: Keyspace, target: Target, options: CommonOptions
   if (!options.json) print(formatConsequences(held, lockValue, await readServerTime(nodes)))
   if (!options.yes && !(await confirm(name))) return { code: 1, text: 'Nothing was changed.' }
 
-  return revoke(nodes, getPermitKey(redisKey, permit), held.value)
+  const permitKey = getPermitKey(redisKey, permit)
+  return lockValue.inTransit ? deleteTicket(nodes, permitKey, held.value) : revoke(nodes, permitKey, held.value)
 }
 
 /** There is nothing to revoke. Checks whether the operator may have meant another permit, key or prefix. */
@@ -156,7 +164,15 @@ async function explainFreePermit(
 }
 
 function formatConsequences(held: MergedPermit, lockValue: LockValue, serverTime: number | undefined): string {
-  const { id, heldBy, shared } = lockValue
+  const { id, heldBy, shared, inTransit } = lockValue
+  if (inTransit) {
+    return [
+      `In transit, with ${formatDuration(held.remaining)} left. Deleting its ticket:`,
+      '  1  a call that brings the ticket fails with a LockLostError',
+      '  2  anybody else can acquire the key at once',
+    ].join('\n')
+  }
+
   const holder = formatHolder({ id, heldBy, sharedBy: held.sharedBy })
   const heldForMs = computeHeldFor(id, heldBy, serverTime)
   const heldFor = heldForMs === undefined ? '' : ` for ${formatDuration(heldForMs)}`
@@ -194,7 +210,7 @@ async function confirm(name: string): Promise<boolean> {
 }
 
 async function revoke(nodes: AdminNode[], permitKey: string, value: string): Promise<Outcome> {
-  const replies = await Promise.all(nodes.map((node) => revokeOnNode(node, permitKey, value)))
+  const replies = await Promise.all(nodes.map((node) => runScript(node, REVOKE_SCRIPT, permitKey, value, REVOKED_ID)))
   const ttls = replies.filter((reply) => reply !== null)
 
   // The lock may have ended or changed hands while the operator was reading the prompt.
@@ -211,11 +227,27 @@ async function revoke(nodes: AdminNode[], permitKey: string, value: string): Pro
   return { code: 0, text: `Force-released on ${where}. The key is ${formatFreeAt(freeIn)}.`, changed, freeIn }
 }
 
-/** Resolves with the result of `REVOKE_SCRIPT`, or with null if the node rejects the script or does not reply. */
-async function revokeOnNode(node: AdminNode, permitKey: string, value: string): Promise<number | null> {
+async function deleteTicket(nodes: AdminNode[], key: string, value: string): Promise<Outcome> {
+  const replies = await Promise.all(nodes.map((node) => runScript(node, DELETE_SCRIPT, key, value)))
+  const changed = replies.filter((reply) => reply === 1).length
+  const where = `${changed} of ${nodes.length} nodes`
+
+  if (replies.filter((reply) => reply !== null).length <= nodes.length / 2) {
+    return { code: 2, text: `Deleted the ticket on only ${where}. It may still be redeemed.`, changed }
+  }
+  if (changed === 0) return { code: 1, text: 'Too late: most nodes no longer have this ticket.' }
+
+  // The other nodes may have the lock of a receiver that was quicker.
+  if (changed <= nodes.length / 2)
+    return { code: 0, text: `Deleted what was left of the ticket, on ${where}.`, changed }
+  return { code: 0, text: `Deleted the ticket on ${where}. The key is free.`, changed, freeIn: 0 }
+}
+
+/** Resolves with the script's result, or with null if the node rejects the script or does not reply. */
+async function runScript(node: AdminNode, script: string, key: string, ...args: string[]): Promise<number | null> {
   if (node.admin === undefined) return null
 
-  const [reply] = await send(node, ['EVAL', REVOKE_SCRIPT, 1, permitKey, value, REVOKED_ID]).catch(() => [null])
+  const [reply] = await send(node, ['EVAL', script, 1, key, ...args]).catch(() => [null])
   if (isErrorReply(reply)) {
     process.stderr.write(`quorlock: ${escapeControlChars(`${node.name} rejected the command: ${reply.error}`)}\n`)
   }

@@ -7,7 +7,7 @@
 import type * as binding from '../../src/binding/binding'
 import { rejectWithAsyncStack } from '../errors/classes'
 import { LOST_REASONS } from '../errors/lost-reasons'
-import { closedError, panicError, startupError } from '../errors/messages'
+import { closedError, panicError, startupError, wrongTicketError } from '../errors/messages'
 import { SUSPICIOUS_TTL_MS } from '../errors/validate'
 import { decodeVotes } from '../errors/votes'
 import type { Emitter } from '../events/emitter'
@@ -23,6 +23,7 @@ import {
 } from '../runtime/abort-listeners'
 import type { Clock } from '../runtime/clock'
 import { isFirstWarning, warnInternal } from '../runtime/warnings'
+import { isTicketFor, toTicketConfig } from '../storage/ticket'
 import type { CloseOptions, HeldLock, Inspection, LockKey, LostReason, Stats } from '../types'
 import { closeClient, DEFAULT_CLOSE_TIMEOUT_MS, disconnect, watchExit } from './close'
 import { Completion, type FailureKind, type QueryResultKind } from './completion'
@@ -187,6 +188,10 @@ export class Client implements Engine, LeaseIssuer {
     return sharded ? names.map((name, node) => this.nativeClient.shard(node) ?? name) : names
   }
 
+  toRedisKey(key: string): string {
+    return this.settings.native.keyPrefix + key
+  }
+
   // -- The engine (see Engine)
 
   get partitions(): readonly Client[] {
@@ -253,6 +258,11 @@ export class Client implements Engine, LeaseIssuer {
 
   #requestLock<T>(kind: 'acquire' | 'try', request: LockRequest): Promise<T> {
     const { key, ttl, signal } = request
+    const { ticket } = request.rareOptions
+    // Only the client knows the whole prefix, which for a partition has a hash tag.
+    if (ticket !== undefined && !isTicketFor(ticket, this.toRedisKey(key as string))) {
+      return Promise.reject(wrongTicketError(key))
+    }
     if (this.isDraining) return Promise.reject(closedError('lock', key))
     if (signal?.aborted) return Promise.reject(getAbortReason(signal))
     if (ttl < SUSPICIOUS_TTL_MS) this.#warnAboutShortTtl(ttl)
@@ -359,6 +369,11 @@ export class Client implements Engine, LeaseIssuer {
   /** The engine keeps the lock only if its call had `holdForTtl: true`, and releases it otherwise. */
   keep(lease: NativeLease): Promise<ReleaseOutcome> {
     return this.#sendRelease(lease, this.native.finish)
+  }
+
+  /** To the client, a transfer is a release with one more outcome. */
+  transfer(lease: NativeLease, ticket: binding.TicketConfig): Promise<ReleaseOutcome> {
+    return this.#sendRelease(lease, (_clientId, slot) => this.nativeClient.transfer(slot, ticket))
   }
 
   #sendRelease(lease: NativeLease, send: (clientId: number, slot: number) => void): Promise<ReleaseOutcome> {
@@ -567,11 +582,11 @@ function sendAcquire(client: Client, kind: CallKind, request: LockRequest): numb
     (rareOptions.holdForTtl ? KEEP : 0) +
     (rareOptions.shared ? SHARED : 0)
 
-  const { limit, maxHold } = rareOptions
+  const { limit, maxHold, ticket } = rareOptions
   const hasRareRetry = retry !== null && (retry.outageWait !== undefined || retry.retryCount !== undefined)
-  if (typeof key !== 'string' || limit > 1 || maxHold !== undefined || hasRareRetry) {
-    // The addon treats an undefined `maxHold` as an absent one.
-    const config = { limit, maxHold } as binding.CallConfig
+  if (typeof key !== 'string' || limit > 1 || maxHold !== undefined || ticket !== undefined || hasRareRetry) {
+    // The addon treats an undefined property as an absent one.
+    const config = { limit, maxHold, ticket: ticket && toTicketConfig(ticket) } as binding.CallConfig
     return client.nativeClient.acquireWith(keys ?? [key].flat(), ttl, flags, retry ?? client.settings.retry, config)
   }
 

@@ -15,7 +15,10 @@ import { openCompletionQueue } from './completion-queue'
 /** How long `close()` waits for holders by default. It is below the 5 s after which Jest and Vitest abort a hook. */
 export const DEFAULT_CLOSE_TIMEOUT_MS = 4000
 
-/** The engine completes every release within `nodeTimeout`. `close()` waits this much longer before it gives up. */
+/**
+ * The engine completes a release within `nodeTimeout`, and a transfer within twice that. `close()` waits this much longer
+ * before it gives up.
+ */
 const RELEASE_GRACE_MS = 1000
 
 /** How often `close()` checks whether the slowest nodes have replied. */
@@ -31,7 +34,7 @@ export async function closeClient(client: Client, timeoutMs: number): Promise<vo
 
   const isSettled = () => client.heldCount === 0 && client.route.pending === 0
   const remainingMs = timeoutMs - (client.clock.now() - startedAt)
-  await waitFor(client, isSettled, Math.max(remainingMs, nodeTimeout + RELEASE_GRACE_MS))
+  await waitFor(client, isSettled, Math.max(remainingMs, 2 * nodeTimeout + RELEASE_GRACE_MS))
 
   if (!client.usesFakeCluster) await waitForReplies(client.nativeClient, nodeTimeout)
 }

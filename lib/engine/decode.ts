@@ -3,7 +3,14 @@
 
 import type * as binding from '../../src/binding/binding'
 import { markUnprovenOutage } from '../errors/classes'
-import { closedError, connectTimeoutError, contendedError, noReplyError, unavailableError } from '../errors/messages'
+import {
+  closedError,
+  connectTimeoutError,
+  contendedError,
+  noReplyError,
+  ticketLostError,
+  unavailableError,
+} from '../errors/messages'
 import { countVotes, decodeLocalHolder, decodeVotes, findMajorityHolder, quorumNamesHolder } from '../errors/votes'
 import { warnInternal } from '../runtime/warnings'
 import { parseLockValue } from '../storage/lock-value'
@@ -56,6 +63,8 @@ export function decodeFailure(client: Client, call: Call, kind: FailureKind, det
     const error = unavailableError(key, failure, names.length, native.quorum)
     return detail.connecting ? markUnprovenOutage(error) : error
   }
+
+  if (call.request?.rareOptions.ticket !== undefined) return ticketLostError(key, failure)
 
   const behind = detail.blocker?.kind
   const localHolder = decodeLocalHolder(detail.blocker, key)

@@ -2,14 +2,15 @@
 // engine reports about it.
 
 import { NO_VOTES } from '../errors/votes'
-import { Lease, type ReleaseOutcome, toReleaseResult } from '../lock/lease'
+import { Lease, type ReleaseOutcome, type Transfer, toReleaseResult } from '../lock/lease'
 import type { LockRequest } from '../options/options'
+import { createTicket, toTicketConfig } from '../storage/ticket'
 import type { ReleaseResult } from '../types'
 import type { Client } from './client'
 import { Completion } from './completion'
 
 /** Indexed by the code of a RELEASED completion, so the order must match src/binding/completion.rs. */
-const RELEASE_OUTCOMES: readonly ReleaseOutcome[] = ['released', 'expired', 'unknown', 'kept']
+const RELEASE_OUTCOMES: readonly ReleaseOutcome[] = ['released', 'expired', 'unknown', 'kept', 'transferred']
 
 const UINT32_RANGE = 2 ** 32
 
@@ -72,12 +73,17 @@ export class NativeLease extends Lease {
   }
 
   releaseInStore(): Promise<ReleaseResult> {
-    // Only keepInStore() leads to 'kept', and a lease never calls this method after that one.
+    // The other outcomes come from keepInStore() and transferInStore(), after which a lease never calls this method.
     return (this.#sentRelease ?? this.#client.release(this)) as Promise<ReleaseResult>
   }
 
   protected keepInStore(): Promise<ReleaseOutcome> {
     return this.#sentRelease ?? this.#client.keep(this)
+  }
+
+  protected transferInStore(expiresIn: number): Transfer {
+    const ticket = createTicket(this.#client.toRedisKey(this.key as string), expiresIn)
+    return { ticket, outcome: this.#client.transfer(this, toTicketConfig(ticket)) }
   }
 
   protected extendInStore(ttl: number): void {

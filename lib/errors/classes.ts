@@ -105,7 +105,10 @@ export class QuorumUnavailableError extends LockError {
   declare readonly code: 'ERR_QUORUM_UNAVAILABLE'
 }
 
-/** The lock was acquired, but has been lost since. Stop the work that it protects. */
+/**
+ * The lock was acquired, but has been lost since. Stop the work that it protects. A call with a `ticket` also rejects
+ * with this error if its ticket is no longer good.
+ */
 export class LockLostError extends LockError {
   /** @internal */
   static override readonly code = 'ERR_LOCK_LOST'

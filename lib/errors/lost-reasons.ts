@@ -3,7 +3,7 @@
 import type { LostReason } from '../types'
 
 /** Indexed by the code that the addon reports. */
-export const LOST_REASONS: readonly Exclude<LostReason, 'released'>[] = [
+export const LOST_REASONS: readonly Exclude<LostReason, 'released' | 'ticket'>[] = [
   'expired',
   'gone',
   'maxHold',

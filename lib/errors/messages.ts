@@ -9,6 +9,7 @@
 import type { BlockerDetail, CallDetail } from '../../src/binding/binding'
 import { computeHeldFor } from '../storage/lock-value'
 import type { LockKey, LostReason, Vote } from '../types'
+import { type ArgError, invalidArgRedacted } from './arguments'
 import {
   LockContendedError,
   type LockError,
@@ -143,6 +144,8 @@ function formatHolder(vote: Holder | undefined, idTime: number | null | undefine
   if (isRevoked(vote)) return `${key ?? 'the lock'} was force-released by an operator, but has not expired yet`
 
   const subject = key === undefined ? '' : `${key} is `
+  if (vote.inTransit) return `${subject}in transit to whoever has its ticket`
+
   const heldForMs = computeHeldFor(vote.holder, vote.heldBy, idTime)
   const duration = heldForMs === undefined ? '' : ` for ${formatSeconds(heldForMs)}`
   return `${subject}${formatMode(vote)} by ${formatHolderName(vote, isOwn)}${duration}`
@@ -315,6 +318,7 @@ const LOSS_MESSAGES: Required<LossMessages> = {
   closed: 'its Redlock was closed while the lock was still held',
   broken: `a bug in quorlock has stopped its Redlock. ${PANIC_HINT}`,
   released: 'it has already been released',
+  ticket: 'its ticket has been used, has expired or was lost',
 }
 
 /** What is known about the loss of a lock. */
@@ -326,6 +330,8 @@ export interface Loss {
   messages?: LossMessages | undefined
   /** The lock's TTL, if nobody tried to renew or extend the lock while it was held. */
   unrenewedTtlMs?: number | undefined
+  /** Whether the holder has exchanged the lock for a ticket. */
+  isTransferred?: boolean | undefined
 }
 
 export function lostError(loss: Loss): LockLostError {
@@ -347,7 +353,8 @@ export function extendFailedError(loss: Loss): LockLostError {
 }
 
 /** Lists the votes only if the nodes may be to blame, which is not so if all granted or none was asked to renew. */
-function explainLoss({ reason, votes, messages = LOSS_MESSAGES, unrenewedTtlMs }: Loss): string {
+function explainLoss({ reason, votes, messages = LOSS_MESSAGES, unrenewedTtlMs, isTransferred }: Loss): string {
+  if (reason === 'released' && isTransferred) return 'transfer() has already ended it'
   if (reason === 'expired' && unrenewedTtlMs !== undefined) {
     return `it expired after its ttl of ${unrenewedTtlMs} ms. To have it renewed, pass renew: true`
   }
@@ -359,6 +366,40 @@ function explainLoss({ reason, votes, messages = LOSS_MESSAGES, unrenewedTtlMs }
 /** Copies the error from a lost lock's signal, and adds the result of the callback that held the lock. */
 export function withResult({ message, key, reason, attempts, votes }: LockLostError, result: unknown): LockLostError {
   return new LockLostError(message, { key, reason, attempts, votes, result })
+}
+
+// -- Transfers
+
+/** The nodes cannot tell why they lack a ticket, so the message does not choose among the reasons. */
+export function ticketLostError(key: LockKey, { attempts, votes }: FailureDetails): LockLostError {
+  const message = couldNotLock(key, `${LOSS_MESSAGES.ticket}${formatVoteList(votes)}`)
+  return new LockLostError(message, { key, reason: 'ticket', attempts, votes })
+}
+
+/** Replaces {@link lostBeforeUseError} for a call with a ticket, which cannot try again. */
+export function ticketWastedError(key: LockKey, attempts: number): LockLostError {
+  const message = couldNotLock(key, 'its ticket was redeemed, but the lock was lost before the callback could start')
+  return new LockLostError(message, { key, reason: 'ticket', attempts })
+}
+
+export function wrongTicketError(key: LockKey): ArgError {
+  const expected = `be for the key ${formatKeys(key)}, but it is for another key, keyPrefix or setting of sharded`
+  return invalidArgRedacted('ticket', expected)
+}
+
+export function lostBeforeTransferError(loss: Loss): LockLostError {
+  const { key, reason, attempts, votes } = loss
+  return new LockLostError(couldNotTransfer(key, explainLoss(loss)), { key, reason, attempts, votes })
+}
+
+export function transferUnconfirmedError(key: LockKey): QuorumUnavailableError {
+  const explanation = 'too few nodes confirmed the ticket, so the lock is being released instead'
+  return new QuorumUnavailableError(couldNotTransfer(key, explanation), { key, attempts: 1 })
+}
+
+/** A mistake in the caller's code, which leaves the lock as it is. */
+export function notTransferableError(key: LockKey, explanation: string): TypeError {
+  return Object.assign(new TypeError(couldNotTransfer(key, explanation)), { code: 'ERR_INVALID_STATE' })
 }
 
 // -- Closed instances
@@ -388,6 +429,10 @@ function createClosedError(operation: string, key: LockKey | undefined, explanat
 
 function couldNotLock(key: LockKey, explanation: string): string {
   return `could not lock ${formatKeys(key)}: ${explanation}`
+}
+
+function couldNotTransfer(key: LockKey, explanation: string): string {
+  return `could not transfer the lock ${formatKeys(key)}: ${explanation}`
 }
 
 /** For example `"a"`, or `"a", "b", "c" and 2 more`. */

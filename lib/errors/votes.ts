@@ -6,7 +6,7 @@ import { parseLockValue, REVOKED_ID } from '../storage/lock-value'
 import type { LockKey, Vote, VoteCode } from '../types'
 
 /** Who holds a key, as a vote names them. */
-export type Holder = Pick<Vote, 'heldBy' | 'key' | 'shared'> & { readonly holder: string }
+export type Holder = Pick<Vote, 'heldBy' | 'key' | 'shared' | 'inTransit'> & { readonly holder: string }
 
 export const NO_VOTES: readonly Vote[] = Object.freeze([])
 
@@ -89,6 +89,7 @@ function decodeHolder(detail: Pick<VoteDetail, 'holder' | 'key'>, keys: readonly
   if (value !== null) holder.holder = value.id
   if (value?.heldBy !== undefined) holder.heldBy = value.heldBy
   if (value !== null) holder.shared = value.shared ?? false
+  if (value?.inTransit) holder.inTransit = true
   return holder
 }
 
@@ -145,7 +146,8 @@ function formatVote(vote: Vote, mentionedHeldBy: string | undefined): string {
   const verb = vote.vote === 'faulted' ? 'failed' : vote.vote
   const summary = `${node} ${verb}${fault && `: ${fault}`}`
 
-  const showsHolder = holder !== undefined && !isRevoked(vote) && (heldBy === undefined || heldBy !== mentionedHeldBy)
+  const hasHolder = holder !== undefined && !isRevoked(vote) && !vote.inTransit
+  const showsHolder = hasHolder && (heldBy === undefined || heldBy !== mentionedHeldBy)
   const byHolder = showsHolder ? ` by ${heldBy ?? holder.slice(-SHOWN_ID_CHARS)}` : ''
   const forTime = remaining === undefined ? '' : ` for another ${Math.ceil(remaining)} ms`
   if (byHolder === '' && forTime === '') return summary
@@ -159,6 +161,7 @@ export function formatFault(fault: { code?: string | undefined; message?: string
   return message.startsWith(code) ? message : `${code} ${message}`.trim()
 }
 
-export function formatMode(vote: Partial<Holder> | undefined): 'shared' | 'held' {
+export function formatMode(vote: Partial<Holder> | undefined): 'shared' | 'held' | 'in transit' {
+  if (vote?.inTransit) return 'in transit'
   return vote?.shared ? 'shared' : 'held'
 }

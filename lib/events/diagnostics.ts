@@ -87,6 +87,8 @@ function classifyFailure(error: unknown, signal: AbortSignalLike | null): Acquir
       return error.foreign === true ? 'foreign' : 'contended'
     case 'ERR_QUORUM_UNAVAILABLE':
       return 'unavailable'
+    case 'ERR_LOCK_LOST':
+      return error.reason === 'ticket' ? 'lost' : undefined
     case 'ERR_REDLOCK_CLOSED':
       return 'closed'
     default:

@@ -84,10 +84,11 @@ export interface AcquireMessage {
    * - `skipped`: others held the lock, and the call was a `tryAcquire` or `tryWithLock`.
    * - `foreign`: the key holds something other than a lock, see {@link LockContendedError.foreign}.
    * - `unavailable`: too few nodes could vote.
+   * - `lost`: its {@link AcquireOptions.ticket} has been used, has expired or was lost.
    * - `aborted`: its signal aborted the wait.
    * - `closed`: the instance was closed.
    */
-  outcome: 'acquired' | 'contended' | 'skipped' | 'foreign' | 'unavailable' | 'aborted' | 'closed'
+  outcome: 'acquired' | 'contended' | 'skipped' | 'foreign' | 'unavailable' | 'lost' | 'aborted' | 'closed'
 
   /** How long the call waited, in milliseconds. */
   waited: number
@@ -105,7 +106,7 @@ export interface AcquireMessage {
   holder?: string
 }
 
-/** Published when the first `release()` of a lock has finished. */
+/** Published when the first `release()` of a lock, or its `transfer()`, has finished. */
 export interface ReleaseMessage {
   /** The instance that held the lock. */
   redlock: LockProvider
@@ -122,8 +123,11 @@ export interface ReleaseMessage {
    */
   heldFor: number | undefined
 
-  /** The result of {@link Lock.release}, or `'kept'` if the lock stays taken because of `holdForTtl: true`. */
-  outcome: 'released' | 'expired' | 'unknown' | 'kept'
+  /**
+   * The result of {@link Lock.release}, `'kept'` if the lock stays taken because of `holdForTtl: true`, or
+   * `'transferred'` if it was exchanged for a ticket.
+   */
+  outcome: 'released' | 'expired' | 'unknown' | 'kept' | 'transferred'
 }
 
 /** Published when a lock has been lost. */

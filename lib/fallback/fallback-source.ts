@@ -54,7 +54,8 @@ export class FallbackSource implements LockSource {
 
   async acquire(request: LockRequest): Promise<Grant> {
     const breaker = this.#getBreaker(this.#engine.getPartition(request.key))
-    const canFallBack = request.rareOptions.limit === 1 || this.#fallback.takesAllOptions
+    const { limit, ticket } = request.rareOptions
+    const canFallBack = ticket === undefined && (limit === 1 || this.#fallback.takesAllOptions)
     if (!canFallBack) return breaker.askPrimary(request)
 
     const startedAt = this.#settings.clock.now()

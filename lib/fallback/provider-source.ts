@@ -6,7 +6,7 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { clearSplitVote, LockLostError } from '../errors/classes'
-import { closedError } from '../errors/messages'
+import { closedError, notTransferableError } from '../errors/messages'
 import type { Emitter } from '../events/emitter'
 import { Lock as OwnLock } from '../lock/lock'
 import { PendingCalls } from '../lock/pending-calls'
@@ -119,6 +119,8 @@ export class ProviderSource implements LockSource {
   /** Marks a lock of the provider as degraded, and has the `FallbackLock` report its loss. */
   #adopt(lock: Lock): Lock {
     Object.defineProperty(lock, 'degraded', { value: true })
+    // A sealed lock cannot get this method, but is still of use to a caller who does not need it.
+    Reflect.defineProperty(lock, 'transfer', { value: refuseTransfer })
     // The nodes' fencing tokens are positive, so every store refuses this one.
     if (this.#settings.native.fencing) Object.defineProperty(lock, 'fencingToken', { value: -1 })
 
@@ -144,6 +146,11 @@ export class ProviderSource implements LockSource {
     }
     signal.addEventListener('abort', report, { once: true })
   }
+}
+
+/** The method `transfer` of a degraded lock. Even if its provider has tickets, the receiver would ask the nodes. */
+async function refuseTransfer(this: Lock): Promise<never> {
+  throw notTransferableError(this.key, 'it was granted by the fallback, and only the nodes can store a ticket')
 }
 
 /** The caller of `acquire` ends the lock, so all that is left to do here is to give back one that came too late. */

@@ -3,14 +3,24 @@
 // lock is stored is left to a subclass: engine/native-lease.ts for Redis, and postgres/lease.ts for Postgres.
 
 import { type LockLostError, rejectWithAsyncStack } from '../errors/classes'
-import { extendFailedError, type Loss, type LossMessages, lostBeforeReleaseError, lostError } from '../errors/messages'
-import { validateTtl } from '../errors/validate'
+import {
+  extendFailedError,
+  type Loss,
+  type LossMessages,
+  lostBeforeReleaseError,
+  lostBeforeTransferError,
+  lostError,
+  notTransferableError,
+  transferUnconfirmedError,
+} from '../errors/messages'
+import { MIN_TTL_MS, validateInteger, validateTtl } from '../errors/validate'
 import { NO_VOTES } from '../errors/votes'
 import { channels, traceRelease } from '../events/diagnostics'
 import type { Emitter } from '../events/emitter'
-import { type LockRequest, type RareOptions, TIMING } from '../options/options'
+import { findTicketConflict, type LockRequest, type RareOptions, TIMING } from '../options/options'
 import { now, setTimeout } from '../runtime/clock'
 import { isFirstWarning } from '../runtime/warnings'
+import { MAX_EXPIRES_IN_MS } from '../storage/ticket'
 import type { LockKey, LostReason, ReleaseResult, Vote } from '../types'
 import { rejectLazyResult } from './lazy-result'
 import { FencedLock, Lock } from './lock'
@@ -18,7 +28,13 @@ import { checkBeforeThrowing } from './signal'
 import type { Grant, LockCallback } from './source'
 
 /** How a lock ended. `'kept'` means that it stays taken for the rest of its TTL, because of `holdForTtl`. */
-export type ReleaseOutcome = ReleaseResult | 'kept'
+export type ReleaseOutcome = ReleaseResult | 'kept' | 'transferred'
+
+/** A transfer that the store has begun. The ticket is only good if the outcome, which never rejects, is `'transferred'`. */
+export interface Transfer {
+  readonly ticket: string
+  readonly outcome: Promise<ReleaseOutcome>
+}
 
 /** What a lease needs from the source that has granted it. */
 export interface LeaseIssuer {
@@ -46,9 +62,10 @@ type LeaseState = typeof HELD | typeof LOST | typeof RELEASED
 /**
  * A granted lock, as the rest of this package sees it. Users only get its {@link lock}.
  *
- * It starts as HELD, and becomes RELEASED when its holder releases it or LOST when the store reports a loss. A loss is
- * final: releasing a lost lock leaves it LOST, and a RELEASED lock still becomes LOST if it turns out that the loss
- * came first. HELD only means that no loss has been reported yet, which is why `isHeld` asks the store every time.
+ * It starts as HELD, and becomes RELEASED when its holder releases or transfers it, or LOST when the store reports a
+ * loss. A loss is final: releasing a lost lock leaves it LOST, and a RELEASED lock still becomes LOST if it turns out
+ * that the loss came first. HELD only means that no loss has been reported yet, which is why `isHeld` asks the store
+ * every time.
  *
  * One of these is created for every acquisition, so the signal and all errors are created only when somebody needs
  * them. For the same reason, the fields that the constructor sets use `declare`, so that each is written only once.
@@ -66,6 +83,8 @@ export abstract class Lease implements Grant {
   onBeforeRelease: (() => void) | null = null
   /** The emitter of the `FallbackLock` that has passed this lock on to its own caller, and so reports on it too. */
   borrower: Emitter | null = null
+  /** Set by a call whose lock serves more than its callback, and so is not the callback's to transfer. */
+  owner: 'a batch' | 'a leader election' | null = null
 
   readonly #issuer: LeaseIssuer
   readonly #options: RareOptions
@@ -91,6 +110,8 @@ export abstract class Lease implements Grant {
 
   /** What `release()` returns, once it has been called. */
   #releasePromise: Promise<ReleaseResult> | null = null
+  /** Whether the release is that of a transfer. */
+  #isTransferred = false
 
   constructor(issuer: LeaseIssuer, request: LockRequest, ttl: number, attempts: number, fencingToken?: number) {
     this.#issuer = issuer
@@ -114,6 +135,8 @@ export abstract class Lease implements Grant {
   protected abstract releaseInStore(): Promise<ReleaseResult>
   /** Like `releaseInStore`, but nobody else gets the lock until its TTL has passed since the grant. */
   protected abstract keepInStore(): Promise<ReleaseOutcome>
+  /** Begins to exchange the lock for a ticket, or throws if the store has no tickets. */
+  protected abstract transferInStore(expiresIn: number): Transfer
 
   // -- The state
 
@@ -288,8 +311,11 @@ export abstract class Lease implements Grant {
   #keep(): Promise<ReleaseOutcome> {
     if (this.#state !== HELD) return this.release()
     this.#state = RELEASED
+    return this.#recordOutcome(this.keepInStore())
+  }
 
-    const promise = this.keepInStore()
+  /** Like {@link recordRelease}, for an outcome that only the diagnostics channel tells from a release. */
+  #recordOutcome(promise: Promise<ReleaseOutcome>): Promise<ReleaseOutcome> {
     if (channels.release.hasSubscribers) this.#traceRelease(promise)
     this.#releasePromise = promise.then(toReleaseResult)
     return promise
@@ -297,6 +323,36 @@ export abstract class Lease implements Grant {
 
   #traceRelease(promise: Promise<ReleaseOutcome>): void {
     for (const { subject } of this.#emitters) traceRelease(subject, this, this.#grantedAt, promise)
+  }
+
+  // -- Transferring
+
+  async transfer(expiresIn: number): Promise<string> {
+    validateInteger('expiresIn', expiresIn, MIN_TTL_MS, MAX_EXPIRES_IN_MS, { maxName: 'one day' })
+
+    const conflict = findTicketConflict(this.key, this.#options)
+    if (conflict !== undefined) throw notTransferableError(this.key, `it was acquired with ${conflict}`)
+    if (this.owner !== null) throw notTransferableError(this.key, `it belongs to ${this.owner}`)
+
+    if (!this.isHeld) {
+      this.#abortIfLost()
+      throw this.#createTransferError(this.#state === RELEASED ? 'released' : 'expired')
+    }
+
+    const { ticket, outcome } = this.transferInStore(expiresIn)
+    this.#state = RELEASED
+    this.#isTransferred = true
+
+    const result = await this.#recordOutcome(outcome)
+    if (result === 'transferred') return ticket
+    throw result === 'unknown' ? transferUnconfirmedError(this.key) : this.#createTransferError('gone')
+  }
+
+  /** @param inferredReason applies unless the store has reported a loss */
+  #createTransferError(inferredReason: LostReason): LockLostError {
+    const { reason = inferredReason, votes = NO_VOTES } = this.#lossError ?? {}
+    this.markObserved()
+    return lostBeforeTransferError(this.#describeLoss(reason, votes))
   }
 
   // -- Losing
@@ -340,6 +396,7 @@ export abstract class Lease implements Grant {
       votes,
       messages: this.#issuer.lossMessages,
       unrenewedTtlMs: this.#expectsExtension ? undefined : this.ttl,
+      isTransferred: this.#isTransferred,
     }
   }
 
@@ -396,7 +453,7 @@ export abstract class Lease implements Grant {
   }
 }
 
-/** To its holder, a lock that is kept for the rest of its TTL counts as released. */
+/** To its holder, a lock that is kept for the rest of its TTL, or transferred, counts as released. */
 export function toReleaseResult(outcome: ReleaseOutcome): ReleaseResult {
-  return outcome === 'kept' ? 'released' : outcome
+  return outcome === 'kept' || outcome === 'transferred' ? 'released' : outcome
 }

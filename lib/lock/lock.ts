@@ -2,10 +2,10 @@
 // nothing but the documented members. The public interfaces and their documentation are in types/lock.ts.
 
 import type { InspectOptions, inspect as nodeInspect } from 'node:util'
-import type { LockKey, FencedLock as PublicFencedLock, Lock as PublicLock, ReleaseResult } from '../types'
+import type { LockKey, FencedLock as PublicFencedLock, ReleaseResult, TransferableLock } from '../types'
 import type { Lease } from './lease'
 
-export class Lock implements PublicLock {
+export class Lock implements TransferableLock {
   readonly #lease: Lease
 
   constructor(lease: Lease) {
@@ -61,6 +61,11 @@ export class Lock implements PublicLock {
 
   release(): Promise<ReleaseResult> {
     return this.#lease.release()
+  }
+
+  /** `FallbackLock` shadows this method too. */
+  transfer(expiresIn: number): Promise<string> {
+    return this.#lease.transfer(expiresIn)
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -25,7 +25,7 @@ const SPAN_THRESHOLD_MS = 5
 /**
  * The outcomes that mark a span as failed. A skipped or aborted call is not among them, since the caller chose that.
  */
-const FAILED_OUTCOMES: readonly AcquireMessage['outcome'][] = ['contended', 'foreign', 'unavailable', 'closed']
+const FAILED_OUTCOMES: readonly AcquireMessage['outcome'][] = ['contended', 'foreign', 'unavailable', 'lost', 'closed']
 
 const SPAN_STATUS_ERROR: otel.SpanStatusCode.ERROR = 2
 

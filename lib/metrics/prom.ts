@@ -37,6 +37,7 @@ const ACQUIRE_OUTCOMES: readonly AcquireOutcome[] = [
   'skipped',
   'foreign',
   'unavailable',
+  'lost',
   'aborted',
   'closed',
 ]

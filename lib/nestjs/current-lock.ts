@@ -3,7 +3,7 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { Lock as OwnLock } from '../lock/lock'
-import type { FencedLock, Lock, LockKey, WithLockOptions } from '../types'
+import type { Lock, LockKey, LockOf, WithLockOptions } from '../types'
 
 /** Describes the call that acquired a lock. */
 export interface LockCall {
@@ -43,9 +43,7 @@ const storage = new AsyncLocalStorage<readonly EnclosingLock[]>()
  * }
  * ```
  */
-export function currentLock<Fencing extends boolean = false>():
-  | ([Fencing] extends [true] ? FencedLock : Lock)
-  | undefined
+export function currentLock<Fencing extends boolean = false>(): LockOf<Fencing> | undefined
 export function currentLock(): Lock | undefined {
   const lock = getEnclosingLocks()[0]?.lock
   return OwnLock.getLease(lock)?.isReleased ? undefined : lock

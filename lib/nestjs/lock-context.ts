@@ -6,7 +6,7 @@
 import { createBatch } from '../calls/batch'
 import type { Redlock } from '../redlock'
 import { PARTS, unwrapProxy } from '../runtime/symbols'
-import type { Lock, LockKey, WithLockOptions } from '../types'
+import type { LockKey, TransferableLock, WithLockOptions } from '../types'
 import { type LockCall, runInLockContext } from './current-lock'
 import { watchForSelfDeadlock } from './self-deadlock'
 import { warnInTransaction } from './transactions'
@@ -17,7 +17,7 @@ import { warnInTransaction } from './transactions'
  */
 const HAS_CONTEXT = Symbol('hasContext')
 
-type Callback<T> = ((lock: Lock) => T) & { [HAS_CONTEXT]?: true }
+type Callback<T> = ((lock: TransferableLock) => T) & { [HAS_CONTEXT]?: true }
 
 /**
  * Starts a call whose callback runs in the context of its lock.

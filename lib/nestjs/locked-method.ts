@@ -70,7 +70,7 @@ interface DecoratorBehavior extends Pick<BaseDeclaration, 'isEnabled'> {
  * The options of `withLock` that a decorator passes on unchanged. A signal belongs to one call, so the decorator takes
  * a function.
  */
-const CALL_OPTIONS = allowedOptions('withLock').filter((name) => name !== 'signal')
+const CALL_OPTIONS = allowedOptions('withLock').filter((name) => name !== 'signal' && name !== 'ticket')
 
 const DECORATOR_OPTIONS = ['ttl', 'name', 'signal', ...CALL_OPTIONS]
 

@@ -11,7 +11,7 @@ import { createLockDecorator, parseDecoratorArguments } from './locked-method'
 export type AnyArgs = any[]
 
 /** The options of `@WithLock` and `@TryWithLock`. */
-export interface WithLockDecoratorOptions extends Omit<WithLockOptions, 'signal'> {
+export interface WithLockDecoratorOptions extends Omit<WithLockOptions, 'signal' | 'ticket'> {
   /**
    * How long the nodes keep the lock without a renewal, in milliseconds, from 10 to `maxTtl`.
    *

@@ -5,7 +5,7 @@
 // locks passes its arguments to `parseRequest`, which yields a `LockRequest`.
 
 import type { ClientConfig, NativeClient } from '../../src/binding/binding'
-import { invalidArgType, invalidArgValue } from '../errors/arguments'
+import { invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
 import {
   MAX_MS,
   MIN_TTL_MS,
@@ -15,6 +15,7 @@ import {
   validateFunction,
   validateInteger,
   validateKnownOptions,
+  validateNonEmptyString,
   validateNumber,
   validateObject,
   validateTtl,
@@ -24,6 +25,7 @@ import { type Clock, systemClock } from '../runtime/clock'
 import { FAKE_CLUSTER } from '../runtime/symbols'
 import { createClientName } from '../storage/client-name'
 import { getPartitionPrefix, PARTITION_TAGS } from '../storage/partitions'
+import { isWellFormedTicket } from '../storage/ticket'
 import type {
   AcquireOptions,
   BatchOptions,
@@ -127,6 +129,7 @@ export interface RareOptions {
   readonly throwIfLost: boolean
   readonly holdForTtl: boolean
   readonly deferRelease: OptionValue<'deferRelease'> | undefined
+  readonly ticket: string | undefined
   readonly max: number
 }
 
@@ -293,6 +296,7 @@ const OPTIONS: OptionTable = {
   throwIfLost: { methods: { withLock: true }, postgres: true, validate: validateBoolean, default: false },
   holdForTtl: { methods: { withLock: true, batch: true }, postgres: true, validate: validateBoolean, default: false },
   deferRelease: { methods: { withLock: true }, postgres: true, validate: validateDeferRelease },
+  ticket: { methods: { acquire: true, withLock: true }, validate: validateTicket },
   // If the process crashes during a batch, up to this many callers do not know whether they were served.
   max: { methods: { batch: true }, postgres: true, validate: count(1, Number.MAX_SAFE_INTEGER), default: 1000 },
 }
@@ -368,6 +372,13 @@ function validateClientName(name: string, value: unknown): string {
 function validateDeferRelease(name: string, value: unknown): OptionValue<'deferRelease'> {
   const expected = 'be a function, like (release) => runOnTransactionComplete(release)'
   return validateFunction(name, value, expected) as OptionValue<'deferRelease'>
+}
+
+function validateTicket(name: string, value: unknown): string {
+  const expected = 'be the string that lock.transfer() resolved with'
+  const ticket = validateNonEmptyString(name, value, expected)
+  if (!isWellFormedTicket(ticket)) throw invalidArgRedacted(name, `${expected}, complete and unchanged`)
+  return ticket
 }
 
 // -- The options of an instance
@@ -468,6 +479,7 @@ const RARE_DEFAULTS = {
   throwIfLost: OPTIONS.throwIfLost.default,
   holdForTtl: OPTIONS.holdForTtl.default,
   deferRelease: undefined,
+  ticket: undefined,
   max: OPTIONS.max.default,
 } as RareOptions
 
@@ -514,6 +526,7 @@ export function parseRequest(
 
   const { retry, signal, renew, rareOptions } = parseCallOptions(options, settings, renewDefault, names)
   if (keys !== null && rareOptions.limit > 1) throw invalidArgType('key', 'be a string if there is a limit', key)
+  if (rareOptions.ticket !== undefined) validateCallWithTicket(method, key, rareOptions)
 
   const { wait, retryCount } = options as RetryOptions
   const hasOwnWait = wait !== undefined || retryCount !== undefined
@@ -583,6 +596,25 @@ function validateShared({ limit, holdForTtl }: UnknownObject, fencing: boolean |
       true,
     )
   }
+}
+
+/** Tickets are for one exclusive key. If a lock is anything else, returns what makes it so, as messages name it. */
+export function findTicketConflict(key: LockKey, { shared, limit, holdForTtl }: RareOptions): string | undefined {
+  if (typeof key !== 'string') return 'an array of keys'
+  if (shared) return 'shared: true'
+  if (limit > 1) return 'a limit'
+  if (holdForTtl) return 'holdForTtl: true'
+  return undefined
+}
+
+function validateCallWithTicket(method: LockMethod, key: LockKey, options: RareOptions): void {
+  // These methods skip the work because somebody else is doing it, which a ticket that has expired does not prove.
+  if (expectsContention(method)) {
+    throw invalidArgRedacted('ticket', `be passed to withLock or acquire, and not to ${method}`)
+  }
+
+  const conflict = findTicketConflict(key, options)
+  if (conflict !== undefined) throw invalidArgRedacted('ticket', `not be combined with ${conflict}`)
 }
 
 // -- Retries

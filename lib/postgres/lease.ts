@@ -2,7 +2,7 @@
 
 import { randomBytes } from 'node:crypto'
 import type { LockLostError } from '../errors/classes'
-import type { LossMessages } from '../errors/messages'
+import { type LossMessages, notTransferableError } from '../errors/messages'
 import { NO_VOTES } from '../errors/votes'
 import { Lease, type LeaseIssuer, type ReleaseOutcome } from '../lock/lease'
 import type { LockRequest } from '../options/options'
@@ -105,6 +105,10 @@ export class PostgresLease extends Lease {
     this.#isKept = true
     setTimeout(() => this.releaseInStore(), remainingMs).unref()
     return 'kept'
+  }
+
+  protected transferInStore(): never {
+    throw notTransferableError(this.key, 'it is held in Postgres, where a lock cannot outlive its connection')
   }
 
   #getLossReason(): LockLostError['reason'] | undefined {

@@ -90,7 +90,7 @@ export class PostgresLockProvider extends BaseLockProvider<false> {
    * }
    * ```
    */
-  override acquire(key: api.LockKey, ttl: number, options?: PostgresAcquireOptions): Promise<api.Lock> {
+  override acquire(key: api.LockKey, ttl: number, options?: PostgresAcquireOptions): Promise<api.LockOf<false>> {
     return super.acquire(key, ttl, options)
   }
 
@@ -108,7 +108,11 @@ export class PostgresLockProvider extends BaseLockProvider<false> {
    * if (lock !== null) return await sendReport()
    * ```
    */
-  override tryAcquire(key: api.LockKey, ttl: number, options?: PostgresAcquireOptions): Promise<api.Lock | null> {
+  override tryAcquire(
+    key: api.LockKey,
+    ttl: number,
+    options?: PostgresAcquireOptions,
+  ): Promise<api.LockOf<false> | null> {
     return super.tryAcquire(key, ttl, options)
   }
 
@@ -129,7 +133,7 @@ export class PostgresLockProvider extends BaseLockProvider<false> {
   override withLock<T>(
     key: api.LockKey,
     ttl: number,
-    fn: (lock: api.Lock) => T | PromiseLike<T>,
+    fn: (lock: api.LockOf<false>) => T | PromiseLike<T>,
     options?: PostgresWithLockOptions,
   ): Promise<T> {
     return super.withLock(key, ttl, fn, options)

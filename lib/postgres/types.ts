@@ -64,7 +64,7 @@ export interface PostgresLockOptions {
  * The options of `acquire` and `tryAcquire`. By default, the delay between attempts starts at 20 ms and grows to at
  * most 250 ms.
  */
-export type PostgresAcquireOptions = Omit<AcquireOptions, 'limit' | 'maxHold'>
+export type PostgresAcquireOptions = Omit<AcquireOptions, 'limit' | 'maxHold' | 'ticket'>
 
 /** The options of `withLock`, whose delays have the same defaults as in {@link PostgresAcquireOptions}. */
-export type PostgresWithLockOptions = Omit<WithLockOptions, 'limit' | 'maxHold'>
+export type PostgresWithLockOptions = Omit<WithLockOptions, 'limit' | 'maxHold' | 'ticket'>

@@ -1,34 +1,39 @@
 // Parses the value that a lock stores under its key, such as `0197a3…d4 orders@pod-7f9c:17`. It consists of the lock's
 // id, the name of the holder's process (see `client-name.ts`), and the suffix ` shared` for a shared lock. Other lock
-// libraries write only an id.
+// libraries write only an id. A key that is in transit has the id of its ticket (`ticket.ts`) and the suffix ` ticket`.
 //
 // Any other value may be the data of another application, so it must not appear in our messages.
 
-const LOCK_VALUE = /^([0-9a-f]{32})(?: ([\w.-]+@[\w.-]+:\d+))?( shared)?$/
+const LOCK_VALUE = /^([0-9a-f]{32})(?: ([\w.-]+@[\w.-]+:\d+))?(?: (shared|ticket))?$/
+
+/** How many hexadecimal digits an id has. */
+export const ID_DIGITS = 32
 
 /** An id begins with this many hexadecimal digits of a Unix time in milliseconds. */
-const TIMESTAMP_DIGITS = 12
+export const TIMESTAMP_DIGITS = 12
 
 /** Replaces the holder's id when an operator force-releases a lock. The key stays locked until it expires. */
-export const REVOKED_ID = 'f'.repeat(32)
+export const REVOKED_ID = 'f'.repeat(ID_DIGITS)
 
 export interface LockValue {
   id: string
   /** The holder's process, as in `orders@pod-7f9c:17`. */
   heldBy?: string
   shared?: true
+  inTransit?: true
 }
 
 /** Returns null for anything but the value of a lock, so it can be given any reply from a node. */
 export function parseLockValue(value: unknown): LockValue | null {
   if (typeof value !== 'string') return null
 
-  const [, id, heldBy, shared] = LOCK_VALUE.exec(value) ?? []
+  const [, id, heldBy, suffix] = LOCK_VALUE.exec(value) ?? []
   if (id === undefined) return null
 
   const parsed: LockValue = { id }
   if (heldBy !== undefined) parsed.heldBy = heldBy
-  if (shared !== undefined) parsed.shared = true
+  if (suffix === 'shared') parsed.shared = true
+  if (suffix === 'ticket') parsed.inTransit = true
   return parsed
 }
 

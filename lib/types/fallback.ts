@@ -38,7 +38,7 @@ export interface FallbackCallOptions {
  * The other errors of this package, such as a {@link LockContendedError}, reach the caller unchanged.
  *
  * Do not freeze the locks that you return, because the {@link FallbackLock} defines the property `degraded` on them,
- * and with fencing also `fencingToken`.
+ * a method `transfer` that rejects, and with fencing also `fencingToken`.
  */
 export interface FallbackProvider {
   /**

@@ -106,6 +106,42 @@ export interface Lock extends AsyncDisposable {
   [Symbol.asyncDispose](): Promise<void>
 }
 
+/**
+ * The {@link Lock} that a {@link Redlock} gives you, which can also be passed to another process. It is a type of its
+ * own so that the locks of fallback providers and of mocks need not implement `transfer`.
+ */
+export interface TransferableLock extends Lock {
+  /**
+   * Ends this lock, and resolves with a ticket: a string with which any process can acquire the key once, by passing it
+   * as the option {@link AcquireOptions.ticket}. Nobody else gets the key in between. Use it when a request takes a
+   * lock, and a queued job must continue under that lock.
+   *
+   * Finish your own work first, because `isHeld` is false from this call on. A later `release()`, such as that of
+   * `withLock`, sends nothing. The ticket outlives this process, so **a ticket that nobody redeems blocks its key for
+   * the whole of `expiresIn`**. To cancel it, acquire the key with the ticket and release it.
+   *
+   * Whoever has the ticket can take the lock, so do not log it. It needs no escaping in URLs or JSON.
+   *
+   * @example
+   * ```ts
+   * const lock = await redlock.acquire(`lock:export:${user}`, 5000)
+   * const ticket = await lock.transfer(30 * 60_000)
+   * await queue.add('export', { user, ticket })
+   * ```
+   *
+   * @param expiresIn How long the key waits for the receiver, in milliseconds, from 10 to 86,400,000 (one day). It may
+   * exceed `maxTtl`.
+   * @throws {LockLostError} If the lock has been lost, released or transferred already.
+   * @throws {QuorumUnavailableError} If too few nodes confirmed the ticket within twice the `nodeTimeout`. The lock is
+   * then released.
+   * @throws {TypeError} With the code `ERR_INVALID_STATE`, if this kind of lock cannot be transferred: one with an
+   * array of keys, `shared`, `limit` or `holdForTtl`, that of a batch or a leader, one in Postgres, or a `degraded`
+   * one. The lock stays held.
+   * @throws {TypeError | RangeError} If `expiresIn` is invalid. The lock stays held.
+   */
+  transfer(expiresIn: number): Promise<string>
+}
+
 /** What became of a lock, as {@link Lock.release} reports it. */
 export type ReleaseResult = 'released' | 'expired' | 'unknown'
 
@@ -121,8 +157,10 @@ export interface FencedLock extends Lock {
   readonly fencingToken: number
 }
 
-/** A {@link FencedLock} for an instance that is known to have fencing, and a plain {@link Lock} otherwise. */
-export type LockOf<Fencing extends boolean> = [Fencing] extends [true] ? FencedLock : Lock
+/** The lock of an instance: a {@link TransferableLock}, and also a {@link FencedLock} if it is known to have fencing. */
+export type LockOf<Fencing extends boolean> = [Fencing] extends [true]
+  ? FencedLock & TransferableLock
+  : TransferableLock
 
 /**
  * What all sources of locks have in common, such as a {@link Redlock}, a {@link FallbackLock} or a
@@ -254,7 +292,18 @@ export interface FencedDistributedLock extends DistributedLock {
  * - `revoked`: somebody force-released it with `npx quorlock unlock`.
  * - `closed`: `close()` released it.
  * - `broken`: an internal error stopped the instance. See {@link RedlockClosedError}.
- * - `released`: you had released it. This only occurs in the error of a later `extend()`, and in the signal of a leader
- *   that has resigned by releasing its lock.
+ * - `released`: you had released or transferred it. This only occurs in the error of a later `extend()` or
+ *   `transfer()`, and in the signal of a leader that has resigned by releasing its lock.
+ * - `ticket`: the {@link AcquireOptions.ticket} of a call has been used, has expired or was lost. This only occurs in
+ *   the error of that call, whose callback has not run.
  */
-export type LostReason = 'expired' | 'gone' | 'maxHold' | 'stalled' | 'revoked' | 'closed' | 'broken' | 'released'
+export type LostReason =
+  | 'expired'
+  | 'gone'
+  | 'maxHold'
+  | 'stalled'
+  | 'revoked'
+  | 'closed'
+  | 'broken'
+  | 'released'
+  | 'ticket'

@@ -282,6 +282,26 @@ export interface AcquireOptions {
    * @default false
    */
   shared?: boolean | undefined
+
+  /**
+   * Takes over the key from the holder that got this ticket from {@link TransferableLock.transfer}. The result is an
+   * ordinary lock, with a new id and a larger fencing token. A ticket works once: if it has been used, has expired or
+   * was lost, the call rejects with a {@link LockLostError} whose `reason` is `'ticket'`.
+   *
+   * The call makes one attempt and never waits for a holder, so `wait` only limits how long it waits until enough nodes
+   * can vote. After a {@link QuorumUnavailableError}, the ticket may still be good. The call never uses a fallback.
+   *
+   * Only `withLock` and `acquire` take a ticket, and only for the same key and `keyPrefix`. It cannot be combined with
+   * an array of keys, `shared`, `limit` or `holdForTtl`. With `undefined`, the call locks as usual, whereas `null` and
+   * an empty string are errors.
+   *
+   * @example
+   * ```ts
+   * const { user, ticket } = job.data
+   * await redlock.withLock(`lock:export:${user}`, 5000, () => runExport(user), { ticket })
+   * ```
+   */
+  ticket?: string | undefined
 }
 
 /** The options of `withLock` and `tryWithLock`. */
@@ -352,7 +372,7 @@ export interface WithLockOptions extends AcquireOptions {
 }
 
 /** The options of `batch`. In addition, each call of the function that it returns can pass a `wait` and a `signal`. */
-export interface BatchOptions extends Omit<WithLockOptions, 'signal' | 'deferRelease' | 'throwIfLost'> {
+export interface BatchOptions extends Omit<WithLockOptions, 'signal' | 'deferRelease' | 'throwIfLost' | 'ticket'> {
   /**
    * The most items in one batch, at least 1. Further callers wait for the next batch.
    *

@@ -74,6 +74,9 @@ export interface Vote {
   /** Whether the key is held as a shared lock, of which `holder` is one of the holders. It is absent if `holder` is. */
   readonly shared?: boolean
 
+  /** Present if the key is in transit, see {@link TransferableLock.transfer}. `holder` then identifies its ticket. */
+  readonly inTransit?: true
+
   /** How much longer the holder's lock lasts on this node, in milliseconds. */
   readonly remaining?: number
 }
@@ -94,6 +97,9 @@ export interface Inspection {
 
   /** Whether the key is held as a shared lock. To list all of its holders, run `npx quorlock inspect`. */
   shared: boolean
+
+  /** Present if the key is in transit, see {@link TransferableLock.transfer}. `id` then identifies its ticket. */
+  inTransit?: true
 
   /** How much longer the lock lasts on this node, in milliseconds. */
   remaining?: number
@@ -134,7 +140,7 @@ export interface Stats {
   /** How many renewals happened with less than a third of the TTL left. */
   renewedLate: number
 
-  /** How many locks have been released. */
+  /** How many locks have been released or transferred. */
   released: number
 
   /** How many nodes must grant a lock, see {@link RedlockOptions.quorum}. */
@@ -224,18 +230,21 @@ export interface FoundLock {
   /** Whether this is a shared lock. Each call that shares a key has an entry of its own. */
   shared: boolean
 
+  /** Present if the key is in transit, see {@link TransferableLock.transfer}. `id` then identifies its ticket. */
+  inTransit?: true
+
   /** The holder's {@link Lock.id}. */
   id: string
 
   /**
-   * The holder's service, host and process id, as in {@link Vote.heldBy}. It is absent if the key was written by
-   * another lock library or by `npx quorlock unlock`.
+   * The holder's service, host and process id, as in {@link Vote.heldBy}. It is absent if the key is in transit, or was
+   * written by another lock library or by `npx quorlock unlock`.
    */
   heldBy?: string
 
   /**
    * How long the lock has been held according to the nodes' clocks, in milliseconds. It is absent if those clocks
-   * disagree, or if another library holds the lock.
+   * disagree, if the key is in transit, or if another library holds the lock.
    */
   heldFor?: number
 
