@@ -45,6 +45,8 @@ export class FakeCluster implements TestCluster {
   readonly #parent: FakeCluster | undefined
   /** The clusters of `'local'` fallbacks, by the scope of their primary. */
   readonly #fallbackClusters = new Map<string, FakeCluster>()
+  /** The keys that may be in transit. No client holds them, so `reset()` has to delete them itself. */
+  readonly #transferredKeys = new Set<string>()
   #timers: Timer[] = []
   /** Resolves when the latest step has ended, even if it failed. */
   #lastStep: Promise<void> = Promise.resolve()
@@ -84,6 +86,10 @@ export class FakeCluster implements TestCluster {
       this.#fallbackClusters.set(scope, cluster)
     }
     return cluster
+  }
+
+  onTransfer(redisKey: string): void {
+    this.#transferredKeys.add(redisKey)
   }
 
   now(): number {
@@ -142,6 +148,9 @@ export class FakeCluster implements TestCluster {
         client.rejectCalls(resetError)
         revokeAll(client)
       }
+
+      for (const key of this.#transferredKeys) this.#native.forget(key)
+      this.#transferredKeys.clear()
     })
   }
 

@@ -195,7 +195,8 @@ export class TestRedlock<out Fencing extends boolean = boolean> extends Redlock<
   /**
    * Cleans up between tests that share an instance. It brings all nodes up, rejects waiting calls with a
    * `RedlockClosedError`, and ends all locks with the reason `closed`, including those of other instances that share
-   * the nodes. Listeners, counters, fencing tokens, the time and quarantines stay as they are.
+   * the nodes. It also deletes all tickets. Listeners, counters, fencing tokens, the time and quarantines stay as they
+   * are.
    *
    * @example
    * ```ts
