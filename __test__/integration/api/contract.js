@@ -3,6 +3,7 @@
 // The same tests for every kind of node. Each of the test files beside this one runs all parts over one backend:
 //   nodes            what goes into `options.nodes`
 //   keyPrefix        what every instance needs as its prefix, if anything
+//   options          what else the instances of the part `transfer` need, if anything
 //   count            how many nodes that is
 //   hasServers       whether the nodes are Redis servers, whose keys a test can read and change
 //   servers          these servers; empty for memory
@@ -20,6 +21,7 @@ const parts = [
   'configuration',
   'shutdown',
   'batch',
+  'transfer',
   'provider',
   'input',
   'keys',

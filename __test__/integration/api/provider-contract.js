@@ -19,8 +19,9 @@ const TTL = 20_000
  * @param {(t) => Promise<{ locks, subject? }>} kind.open creates an instance that is closed after test `t`. `subject` is
  * what its diagnostics messages name, if that is not the instance itself
  * @param {boolean} [kind.isDegraded] whether the locks come from a fallback
+ * @param {boolean} [kind.hasTickets] whether the locks can be transferred
  */
-function describeProviderContract(name, { open, isDegraded = false }) {
+function describeProviderContract(name, { open, isDegraded = false, hasTickets = !isDegraded }) {
   describe(name, () => {
     test('withLock holds the lock while the callback runs, and resolves with its result', async (t) => {
       const { locks } = await open(t)
@@ -30,6 +31,20 @@ function describeProviderContract(name, { open, isDegraded = false }) {
 
       assert.deepEqual(seen, [isDegraded, null])
       assert.ok(await locks.tryAcquire(key, TTL))
+    })
+
+    test('transfer() gives a ticket only for a lock on the nodes, and leaves any other lock held', async (t) => {
+      const { locks } = await open(t)
+      const key = uniqueKey()
+      const lock = await locks.acquire(key, TTL)
+
+      if (hasTickets) {
+        await locks.withLock(key, TTL, () => {}, { ticket: await lock.transfer(TTL) })
+      } else {
+        await assert.rejects(lock.transfer(TTL), { code: 'ERR_INVALID_STATE', message: /Postgres|fallback/ })
+        assert.equal(lock.isHeld, true)
+        assert.equal(await lock.release(), 'released')
+      }
     })
 
     test("withLock releases the lock and rejects with the callback's own error", async (t) => {

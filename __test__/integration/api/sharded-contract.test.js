@@ -1,6 +1,6 @@
 'use strict'
 
-const { before } = require('node:test')
+const { before, describe } = require('node:test')
 const { describeProviderContract } = require('./provider-contract')
 const { connectRedlock } = require('./quorlock')
 const { createSuiteScope } = require('../../helpers/suite')
@@ -16,3 +16,13 @@ before(async () => {
 describeProviderContract('a Redlock with sharded: true', {
   open: async (t) => ({ locks: await connectRedlock(t, { cluster: cluster.hosts }, { sharded: true }) }),
 })
+
+describe('transfer with sharded: true', () =>
+  require('./parts/transfer')({
+    get nodes() {
+      return { cluster: cluster.hosts }
+    },
+    options: { sharded: true },
+    count: 1,
+    hasServers: true,
+  }))

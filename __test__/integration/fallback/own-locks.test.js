@@ -71,3 +71,11 @@ test("a provider's withLock that retries its callback ends if the call has been 
 
   assert.equal(hasEnded, true)
 })
+
+test("transfer() of a provider's lock rejects with a clear error, although the provider does not implement it", async (t) => {
+  const redlock = await openWithNodesDown(t, { fallback: withOnly(async (key, _ttl, fn) => fn({ key })) })
+
+  const call = redlock.withLock('report', 5000, (lock) => lock.transfer(60_000))
+
+  await assert.rejects(call, { code: 'ERR_INVALID_STATE', message: /"report": it was granted by the fallback/ })
+})

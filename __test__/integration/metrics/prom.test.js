@@ -23,7 +23,7 @@ describe('observeWithProm', () => {
     const redlock = await connectRedlock(t, cluster.urls)
     const { readMetric } = observe(t, { redlock })
     const count = (outcome) => readMetric('acquire_seconds_count', { outcome, redlock: 'default' })
-    const all = ['acquired', 'contended', 'skipped', 'unavailable', 'aborted', 'closed', 'degraded']
+    const all = ['acquired', 'contended', 'skipped', 'unavailable', 'aborted', 'closed', 'degraded', 'lost']
     for (const outcome of all) assert.equal(await count(outcome), 0, 'it is there from the start')
 
     const key = uniqueKey()
@@ -34,7 +34,7 @@ describe('observeWithProm', () => {
     await redlock.close({ timeout: 0 })
     await assert.rejects(redlock.acquire(key, 1000))
     const counts = await Promise.all(all.map(count))
-    assert.deepEqual(counts, [1, 1, 1, 0, 1, 1, 0])
+    assert.deepEqual(counts, [1, 1, 1, 0, 1, 1, 0, 0])
     assert.ok((await readMetric('acquire_seconds_sum', { outcome: 'acquired' })) > 0)
   })
 

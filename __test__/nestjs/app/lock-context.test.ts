@@ -131,3 +131,18 @@ test('currentLock() and the detection of self-deadlocks also work for a lock tha
 test("the package's main entry point does not export currentLock()", async () => {
   assert.equal('currentLock' in (await import('quorlock')), false)
 })
+
+for (const fallback of [undefined, 'local'] as const) {
+  test(`the lock of a locked method can be transferred, and redeemed through RedlockService${fallback ? ' with a fallback' : ''}`, async (t) => {
+    const { redlock, orders } = await startApp(t, fallback)
+    let ticket: string | undefined
+
+    await orders.pay(async () => {
+      ticket = await currentLock()?.transfer(600_000)
+      assert.equal(currentLock(), undefined)
+    })
+
+    await redlock.withLock('lock:order', ttl, (lock) => assert.equal(currentLock(), lock), { ticket, wait: 0 })
+    await assert.rejects(redlock.acquire('lock:order', ttl, { ticket }), { reason: 'ticket' })
+  })
+}
