@@ -23,6 +23,7 @@ export const sidebar = [
     'scheduled-jobs': 'Scheduled jobs',
     'leader-election': 'Leader election',
     batching: 'Batching',
+    'passing-a-lock': 'Passing a lock on',
     transactions: 'Transactions',
     'fencing-tokens': 'Fencing tokens',
     'error-handling': 'Handling errors',
