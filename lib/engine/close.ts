@@ -72,11 +72,11 @@ function createHoldersDoneCheck(client: Client): () => boolean {
 
 /**
  * A callback whose lock was lost counts, because it may still be cleaning up. A callback that has released its lock
- * itself does not.
+ * itself does not, unless it has transferred the lock: a ticket that it fails to send would block the key.
  */
 function hasRunningCallback({ running }: Client): boolean {
   for (const lease of running) {
-    if (!lease.isReleased) return true
+    if (!lease.isReleased || lease.isTransferred) return true
   }
   return false
 }

@@ -157,6 +157,10 @@ export abstract class Lease implements Grant {
     return this.#releasePromise !== null
   }
 
+  get isTransferred(): boolean {
+    return this.#isTransferred
+  }
+
   // -- Running a callback
 
   /**

@@ -2,7 +2,7 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { open } = require('./helpers')
+const { createDeferred, open, outcome } = require('./helpers')
 
 test('a ticket of a TestRedlock expires by the manual clock', async (t) => {
   const redlock = open(t)
@@ -24,4 +24,22 @@ test('reset() of a TestRedlock removes its tickets', async (t) => {
   await redlock.reset()
 
   assert.equal(await redlock.isLocked('export'), false)
+})
+
+test('close() waits for a callback that has transferred its lock, and has yet to send the ticket', async (t) => {
+  const redlock = open(t)
+  const [transferred, sent] = [createDeferred(), createDeferred()]
+  const call = redlock.withLock('export', 5000, async (lock) => {
+    transferred.resolve(await lock.transfer(600_000))
+    await sent.promise
+  })
+  await transferred.promise
+
+  const closing = redlock.close({ timeout: 60_000 })
+  const seen = outcome(closing)
+  await redlock.advance(1000)
+  assert.equal(seen.state, 'pending')
+
+  sent.resolve()
+  await Promise.all([call, closing])
 })
