@@ -133,7 +133,7 @@ export interface TransferableLock extends Lock {
    * exceed `maxTtl`.
    * @throws {LockLostError} If the lock has been lost, released or transferred already.
    * @throws {QuorumUnavailableError} If too few nodes confirmed the ticket within twice the `nodeTimeout`. The lock is
-   * then released.
+   * then released, as soon as this process can reach the nodes.
    * @throws {TypeError} With the code `ERR_INVALID_STATE`, if this kind of lock cannot be transferred: one with an
    * array of keys, `shared`, `limit` or `holdForTtl`, that of a batch or a leader, one in Postgres, or a `degraded`
    * one. The lock stays held.
