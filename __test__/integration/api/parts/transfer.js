@@ -138,7 +138,10 @@ module.exports = (backend) => {
   })
 
   test('a ticket that is malformed, for another key or in an unsuitable call is refused, and stays good', async (t) => {
-    const [redlock, prefixed] = await Promise.all([connect(t, { fencing: false }), connect(t, { keyPrefix: 'other:' })])
+    const [redlock, prefixed] = await Promise.all([
+      connect(t, { fencing: false }),
+      connect(t, { keyPrefix: `${backend.keyPrefix ?? ''}other:` }),
+    ])
     const key = uniqueKey()
     const ticket = await transfer(redlock, key)
     const refuses = (call, message) => assert.rejects(call, { name: 'TypeError', message })
