@@ -48,6 +48,9 @@ const SYNONYMS: ReadonlyMap<string, string> = new Map([
   ['prefix', 'keyPrefix'],
 ])
 
+/** No option has a longer name. Such a name is a misplaced value, perhaps a ticket, so errors do not quote it. */
+const MAX_QUOTED_NAME = 40
+
 /** Suggests a known option if `key` is its synonym, or differs from it only in case or by one extra last character. */
 function unknownOptionError(name: string, key: string, known: readonly string[]): ArgError {
   const lowerCaseKey = key.toLowerCase()
@@ -55,8 +58,9 @@ function unknownOptionError(name: string, key: string, known: readonly string[])
   const synonym = SYNONYMS.get(lowerCaseKey)
   const suggestion = known.find((option) => spellings.includes(option.toLowerCase()) || option === synonym)
 
+  const description = key.length > MAX_QUOTED_NAME ? `a name of ${key.length} characters` : quote(key)
   const hint = suggestion === undefined ? `The known ones are ${known.join(', ')}` : `Did you mean ${suggestion}?`
-  return argError(TypeError, 'ERR_INVALID_ARG_VALUE', name, 'only have known names', `${quote(key)}. ${hint}`)
+  return argError(TypeError, 'ERR_INVALID_ARG_VALUE', name, 'only have known names', `${description}. ${hint}`)
 }
 
 /** Adjusts the error message of `validateInteger`. */
