@@ -83,8 +83,6 @@ export class NativeLease extends Lease {
 
   protected transferInStore(expiresIn: number): Transfer {
     const redisKey = this.#client.toRedisKey(this.key as string)
-    this.#client.settings.fakeCluster?.onTransfer(redisKey)
-
     const ticket = createTicket(redisKey, expiresIn)
     return { ticket, outcome: this.#client.transfer(this, toTicketConfig(ticket)) }
   }

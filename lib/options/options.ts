@@ -74,8 +74,6 @@ export interface TestCluster extends Clock {
   readonly nodes: ParsedNodes
   startEngine(config: ClientConfig, queueNumber: number): NativeClient
   getFallbackCluster(scope: string): TestCluster
-  /** Called with the key, including its prefix, of each lock that is transferred. */
-  onTransfer(redisKey: string): void
 }
 
 /** How long a call waits for a lock, and how often it polls. All durations are in milliseconds. */

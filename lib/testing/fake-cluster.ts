@@ -45,8 +45,6 @@ export class FakeCluster implements TestCluster {
   readonly #parent: FakeCluster | undefined
   /** The clusters of `'local'` fallbacks, by the scope of their primary. */
   readonly #fallbackClusters = new Map<string, FakeCluster>()
-  /** The keys that may be in transit. No client holds them, so `reset()` has to delete them itself. */
-  readonly #transferredKeys = new Set<string>()
   #timers: Timer[] = []
   /** Resolves when the latest step has ended, even if it failed. */
   #lastStep: Promise<void> = Promise.resolve()
@@ -88,10 +86,6 @@ export class FakeCluster implements TestCluster {
     return cluster
   }
 
-  onTransfer(redisKey: string): void {
-    this.#transferredKeys.add(redisKey)
-  }
-
   now(): number {
     return this.#native.now()
   }
@@ -127,8 +121,10 @@ export class FakeCluster implements TestCluster {
 
   loseLock(key: string, keyPrefix: string): Promise<void> {
     return this.#enqueueStep(() => {
-      const affected = this.#getClusters().filter((cluster) => cluster.#native.forget(keyPrefix + key))
-      if (affected.length === 0) throw this.#createNotHeldError(key)
+      const redisKey = keyPrefix + key
+      const wasInTransit = this.#native.keysInTransit().includes(redisKey)
+      const affected = this.#getClusters().filter((cluster) => cluster.#native.forget(redisKey))
+      if (affected.length === 0 && !wasInTransit) throw this.#createNotHeldError(key)
     })
   }
 
@@ -149,8 +145,7 @@ export class FakeCluster implements TestCluster {
         revokeAll(client)
       }
 
-      for (const key of this.#transferredKeys) this.#native.forget(key)
-      this.#transferredKeys.clear()
+      for (const key of this.#native.keysInTransit()) this.#native.forget(key)
     })
   }
 

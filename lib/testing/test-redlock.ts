@@ -132,7 +132,8 @@ export class TestRedlock<out Fencing extends boolean = boolean> extends Redlock<
    * Deletes a key on all nodes. The holder's signal aborts with a `LockLostError` whose reason is `gone`, and the event
    * `lost` is emitted. A holder that cannot reach a quorum loses the lock only when its validity ends.
    *
-   * This also works for locks of the fallback `'local'`, and of other instances that share the nodes.
+   * This also works for locks of the fallback `'local'`, and of other instances that share the nodes. If the key is
+   * in transit, its ticket is lost.
    *
    * @example
    * ```ts

@@ -57,6 +57,12 @@ impl NativeTestHarness {
         self.harness.restart(node as usize);
     }
 
+    /// The keys that have a ticket on any node, including their prefixes.
+    #[napi]
+    pub fn keys_in_transit(&self) -> Vec<String> {
+        self.harness.keys_in_transit().iter().map(ToString::to_string).collect()
+    }
+
     /// Deletes a key on all nodes, and makes its holders notice at once. The key must include its prefix. Returns true
     /// if a client held the key.
     #[napi]

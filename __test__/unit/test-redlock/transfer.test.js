@@ -26,6 +26,19 @@ test('reset() of a TestRedlock removes its tickets', async (t) => {
   assert.equal(await redlock.isLocked('export'), false)
 })
 
+test('loseLock() of a TestRedlock deletes a ticket, but rejects if the ticket has expired', async (t) => {
+  const redlock = open(t)
+  const [ticket] = await Promise.all(
+    ['lost', 'expired'].map((key) => redlock.withLock(key, 5000, (lock) => lock.transfer(600_000))),
+  )
+
+  await redlock.loseLock('lost')
+  await assert.rejects(redlock.acquire('lost', 5000, { ticket }), { reason: 'ticket' })
+
+  await redlock.advance(601_000)
+  await assert.rejects(redlock.loseLock('expired'), /nobody holds "expired"/)
+})
+
 test('close() waits for a callback that has transferred its lock, and has yet to send the ticket', async (t) => {
   const redlock = open(t)
   const [transferred, sent] = [createDeferred(), createDeferred()]

@@ -14,6 +14,7 @@ mod client;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -191,6 +192,11 @@ impl TestHarness {
 
     fn broadcast_status(&self, state: &State, node: usize) {
         state.clients.iter().for_each(|client| client.report_status(node, self.status(state, node)));
+    }
+
+    /// The keys that have a ticket on any node.
+    pub fn keys_in_transit(&self) -> BTreeSet<Arc<str>> {
+        self.nodes.iter().flat_map(|node| node.keys_in_transit(self.now())).collect()
     }
 
     /// Deletes a key on all nodes, and makes its holders notice at once. Returns true if a client held the key.
