@@ -839,7 +839,7 @@ impl Progress {
     /// had the key once the next request has been refused too.
     fn note_refusal(&mut self, now: Instant, request: &InFlight, vote: &Vote) -> Duration {
         if vote.refused.is_empty() {
-            self.refusals.take_if(|_| vote.error.is_none());
+            self.refusals = None;
             return Duration::ZERO;
         }
 
