@@ -557,6 +557,10 @@ export const mutants = {
         || self.context.client(call).waiting > 0`,
     ],
   ],
+  ReceiverHandsOver: [
+    'A redeemed ticket begins a time slice, so a process that redeems its own tickets never releases the key.',
+    ['engine/mod.rs', 'acquisition.has_ticket()', 'false'],
+  ],
   TransferWithoutQuorum: [
     'A transfer succeeds once a single node has stored the ticket.',
     ['held/transfer.rs', 'self.stored.len() >= context.quorum()', '!self.stored.is_empty()'],

@@ -7,11 +7,14 @@ const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { AS_OTHER_PROCESS, connectAllNodes, LockContendedError, uniqueKey } = require('../quorlock')
 const { recordMessages } = require('../../metrics/helpers')
-const { waitFor } = require('../../../../testbed/wait')
+const { sleep, waitFor } = require('../../../../testbed/wait')
 
 const TTL = 20_000
 /** Far longer than `maxTtl`. */
 const EXPIRES_IN = 3_600_000
+const LONGER_THAN_TIME_SLICE = 60
+/** Ends a loop of jobs that would otherwise go on for as long as it starves a waiter. */
+const MAX_JOBS = 100
 
 const TICKET_LOST = {
   name: 'LockLostError',
@@ -71,6 +74,28 @@ module.exports = (backend) => {
       assert.equal(await results.find(({ value }) => value).value.release(), 'released')
     }
     for (let batch = 0; batch < 20; batch++) await Promise.all(Array.from({ length: 50 }, race))
+  })
+
+  test('a waiter gets its turn while another instance keeps redeeming its own tickets', async (t) => {
+    const [busy, other] = await connectBoth(t)
+    const key = uniqueKey()
+    let jobs = 0
+    let hasHadTurn = false
+
+    const runJobs = async () => {
+      while (!hasHadTurn && jobs < MAX_JOBS) {
+        const ticket = await busy.withLock(key, TTL, (lock) => lock.transfer(EXPIRES_IN), { wait: 60_000 })
+        await sleep(LONGER_THAN_TIME_SLICE)
+        await busy.withLock(key, TTL, () => (jobs += 1), { ticket })
+      }
+    }
+    const loops = [runJobs(), runJobs(), runJobs()]
+    await waitFor(() => jobs > 0)
+
+    const jobsBeforeTurn = await other.withLock(key, TTL, () => jobs, { wait: 60_000 })
+    hasHadTurn = true
+    await Promise.all(loops)
+    assert.ok(jobsBeforeTurn < MAX_JOBS, 'the waiter got the lock only after the last job')
   })
 
   test('a key whose ticket has expired is free, and the ticket no longer works', async (t) => {

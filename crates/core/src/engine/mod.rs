@@ -583,8 +583,13 @@ impl Engine {
         quorum_lease.meta_mut().waiter = acquisition.transfer_waiter_id(&self.context, call);
 
         let slice_length = self.context.config().time_slice;
-        let update_slice =
-            |slice: &mut TimeSlice| slice.on_granted(now, slice_length, was_queued_remotely, is_uncontended_shared);
+        let update_slice = |slice: &mut TimeSlice| {
+            if acquisition.has_ticket() {
+                slice.on_redeemed(now);
+            } else {
+                slice.on_granted(now, slice_length, was_queued_remotely, is_uncontended_shared);
+            }
+        };
         self.context.local_queues.on_acquired(call, &acquisition.queues, &mut self.runnable, update_slice);
 
         let lease = LocalLease::new(quorum_lease, acquisition, &mut self.context.for_call(call, platform));

@@ -25,8 +25,9 @@ pub(crate) enum RemoteWaiters {
 /// This process's claim on one key, relative to other processes. It is stored in the key's local queue.
 ///
 /// A slice begins when the nodes grant the key and no slice is running. It ends after
-/// [`Config::time_slice`](crate::Config::time_slice), or earlier if a release notifies a remote waiter. Its end never
-/// takes the lock from a holder, but the holder then releases the lock on the nodes instead of handing it over.
+/// [`Config::time_slice`](crate::Config::time_slice), or earlier if a release notifies a remote waiter or a call redeems
+/// a ticket. Its end never takes the lock from a holder, but the holder then releases the lock on the nodes instead of
+/// handing it over.
 ///
 /// The next local waiter could still win the key straight back. To prevent that, it enqueues itself behind the other
 /// processes if there are `remote_waiters`. Processes that poll are in no queue, so for them the key is left free
@@ -70,6 +71,13 @@ impl TimeSlice {
         if self.is_expired(now) {
             self.end = Some(now + length);
         }
+    }
+
+    /// A call of this process has redeemed a ticket for the key. It has passed all waiters, so its lock must not be
+    /// handed over. Otherwise a process that redeems its own tickets would never release the key.
+    pub(crate) fn on_redeemed(&mut self, now: Instant) {
+        self.granted_at = Some(now);
+        self.end = None;
     }
 
     /// The key has been released, and the nodes have `notified` these waiters. If there are any, the rest of the slice is

@@ -56,10 +56,10 @@ fn a_ticket_outlasts_the_lock_and_is_redeemed_once() {
 }
 
 #[test]
-fn a_local_waiter_gets_the_key_only_after_the_receiver() {
+fn a_local_waiter_gets_the_key_only_after_the_receiver_and_not_by_a_handover() {
     let mut fixture = Fixture::new(3);
     let slot = fixture.hold_lock(params("k", ms(1000)));
-    let waiter = fixture.acquire(long_wait("k"));
+    let waiter = fixture.acquire(params("k", ms(1000)));
     fixture.step(EngineInput::Transfer { slot, ticket: ticket() });
     fixture.settle();
     assert_eq!(fixture.drain_events(), [(slot, TRANSFERRED)]);
@@ -69,6 +69,8 @@ fn a_local_waiter_gets_the_key_only_after_the_receiver() {
     assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Granted)]);
 
     fixture.step(EngineInput::Release { slot });
+    fixture.settle();
+    assert_eq!(fixture.count_nodes_with("k"), 0);
     assert_eq!(fixture.run_until_event(waiter, ms(1000)), ClientEventKind::Granted);
 }
 

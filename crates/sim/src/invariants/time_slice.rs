@@ -15,6 +15,8 @@ pub(crate) struct TimeSlice {
     started_at: Time,
     /// When the latest holder released the lock, which is when the engine decided whether to hand it over.
     released_at: Time,
+    /// The lock was granted for a ticket, and so must not be handed over at all.
+    is_redeemed: bool,
 }
 
 impl Simulation {
@@ -23,18 +25,18 @@ impl Simulation {
         let op = &self.calls.all[call].op;
         let current = self.processes[op.process].time_slices.get(&op.keys);
         let Some(slice) = current.filter(|slice| slice.id == id) else {
-            self.start_time_slice(op.process, op.keys, id);
+            self.start_time_slice(op.process, op.keys, id, self.calls.all[call].ticket.is_some());
             return;
         };
 
         // The process measures the time slice on its own clock, which may drift by 1 %.
         let limit = self.plan.config.time_slice.as_nanos() as u64 / 100 * 101;
-        if slice.released_at - slice.started_at > limit {
+        if slice.is_redeemed || slice.released_at - slice.started_at > limit {
             self.violate("local_fairness", format!("call {call} is handed a lock after its time slice has ended"));
         }
     }
 
-    fn start_time_slice(&mut self, process: usize, key_mask: u8, id: LockId) {
+    fn start_time_slice(&mut self, process: usize, key_mask: u8, id: LockId, is_redeemed: bool) {
         let slices = &mut self.processes[process].time_slices;
 
         // All permits of a semaphore share one time slice. Any grant that includes the key restarts it, even a grant
@@ -43,7 +45,7 @@ impl Simulation {
             slice.started_at = self.now;
             slice.released_at = self.now;
         }
-        slices.insert(key_mask, TimeSlice { id, started_at: self.now, released_at: self.now });
+        slices.insert(key_mask, TimeSlice { id, started_at: self.now, released_at: self.now, is_redeemed });
 
         self.check_overtaking(process, key_mask);
     }
