@@ -48,6 +48,27 @@ async function deliver(receivers, key, ttl, ticket) {
 }
 
 describe('a lock in transit', { concurrency: 3 }, () => {
+  test('a loss that only the transfer discovers is reported like any other loss', async (t) => {
+    const cluster = await startCluster(t)
+    const redlock = await connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, restartGuard: false })
+    const reasons = []
+    redlock.on('lost', ({ reason }) => reasons.push(reason))
+
+    const send = async (lock) => {
+      await waitUntilOnAllNodes(cluster, lock.key)
+      await cluster.all('DEL', lock.key)
+      await assert.rejects(lock.transfer(EXPIRES_IN), { name: 'LockLostError', reason: 'gone' })
+      assert.equal(lock.signal.aborted, true)
+    }
+    for (const options of [{}, { deferRelease: (release, result) => result.finally(release).catch(() => {}) }]) {
+      const call = redlock.withLock(uniqueKey(), 60_000, send, { ...options, throwIfLost: true })
+      await assert.rejects(call, { name: 'LockLostError', reason: 'gone' })
+    }
+
+    assert.deepEqual(reasons, ['gone', 'gone'])
+    assert.equal(redlock.stats().lost, 2)
+  })
+
   test('a ticket survives a sender that exits or is killed', async (t) => {
     const cluster = await startCluster(t)
     const receivers = await connectSeveral(t, 2, cluster.urls, { restartGuard: false })

@@ -73,7 +73,7 @@ export class NativeLease extends Lease {
   }
 
   releaseInStore(): Promise<ReleaseResult> {
-    // The other outcomes come from keepInStore() and transferInStore(), after which a lease never calls this method.
+    // The other outcomes come from keepInStore() and transferInStore(), after which nobody reads this method's result.
     return (this.#sentRelease ?? this.#client.release(this)) as Promise<ReleaseResult>
   }
 

@@ -214,11 +214,7 @@ impl Release {
             None if has_quorum_replied => ReleaseResult::Expired,
             Some(VoteResult::Granted) => ReleaseResult::Valid,
             Some(VoteResult::Rejected) => {
-                if let Some(client) = context.find_client(call) {
-                    client.counters.lost += 1;
-                }
-                log_call!(call, &self.lock.keys, Lost(LossReason::QuorumLost));
-                context.emit(call, ClientEventKind::Lost(LossReason::QuorumLost));
+                report_missing_keys(context, call, &self.lock);
                 ReleaseResult::Expired
             }
             // No loss has been proven, and no further reply is expected.
@@ -230,11 +226,7 @@ impl Release {
         };
 
         self.caller = None;
-        if let Some(client) = context.find_client(call) {
-            client.counters.released += 1;
-        }
-        log_call!(call, &self.lock.keys, Released(result));
-        context.emit(call, ClientEventKind::Released(result));
+        report_result(context, call, &self.lock, result);
     }
 
     pub(crate) fn timer(&self) -> Option<Instant> {
@@ -245,6 +237,24 @@ impl Release {
     pub(crate) fn is_done(&self) -> bool {
         self.caller.is_none() && self.lock.is_released()
     }
+}
+
+/// Reports a loss that has only come to light because too many nodes lacked the keys when the holder was done.
+pub(crate) fn report_missing_keys(context: &mut EngineContext, call: SlotId, lock: &ReplicatedLock) {
+    if let Some(client) = context.find_client(call) {
+        client.counters.lost += 1;
+    }
+    log_call!(call, &lock.keys, Lost(LossReason::QuorumLost));
+    context.emit(call, ClientEventKind::Lost(LossReason::QuorumLost));
+}
+
+/// Ends the call that has released or transferred this lock.
+pub(crate) fn report_result(context: &mut EngineContext, call: SlotId, lock: &ReplicatedLock, result: ReleaseResult) {
+    if let Some(client) = context.find_client(call) {
+        client.counters.released += 1;
+    }
+    log_call!(call, &lock.keys, Released(result));
+    context.emit(call, ClientEventKind::Released(result));
 }
 
 /// [Raises the fence](raise_fence) on each node that was still to be repaired when the lock's lease ended.

@@ -18,10 +18,9 @@
 //! Points 3 and 4 assume that no node returns to an older state, as it can in a failover or with a snapshot. Point 4
 //! also assumes that no node executes both a failed acquire or repair and a failed swap after the lock has expired.
 
-use crate::api::{ClientEventKind, ReleaseResult, Ticket};
+use crate::api::{ReleaseResult, Ticket};
 use crate::context::{EngineContext, OrphanedLock};
-use crate::debug_log::log_call;
-use crate::held::release::raise_missing_fences;
+use crate::held::release::{raise_missing_fences, report_missing_keys, report_result};
 use crate::nodes::mask::NodeMask;
 use crate::protocol::{ReplyEnvelope, RequestKind};
 use crate::redlock::lease::QuorumLease;
@@ -133,12 +132,10 @@ impl Transfer {
         let lock = self.lease.into_lock(&context.redlock);
         raise_missing_fences(context, &lock);
 
-        if let Some(client) = context.find_client(self.call) {
-            client.counters.released += 1;
-            client.counters.lost += u64::from(result == ReleaseResult::Expired);
+        if result == ReleaseResult::Expired {
+            report_missing_keys(context, self.call, &lock);
         }
-        log_call!(self.call, &lock.keys, Released(result));
-        context.emit(self.call, ClientEventKind::Released(result));
+        report_result(context, self.call, &lock, result);
 
         let uncertain = self.in_flight | self.failed;
         let unwanted = if is_transferred { uncertain } else { uncertain | self.stored };
