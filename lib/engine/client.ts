@@ -263,7 +263,7 @@ export class Client implements Engine, LeaseIssuer {
     if (ticket !== undefined && !isTicketFor(ticket, this.toRedisKey(key as string))) {
       return Promise.reject(wrongTicketError(key))
     }
-    if (this.isDraining) return Promise.reject(closedError('lock', key))
+    if (this.isDraining && !this.#mayDiscardTicket(request)) return Promise.reject(closedError('lock', key))
     if (signal?.aborted) return Promise.reject(getAbortReason(signal))
     if (ttl < SUSPICIOUS_TTL_MS) this.#warnAboutShortTtl(ttl)
 
@@ -298,6 +298,15 @@ export class Client implements Engine, LeaseIssuer {
       if (call === undefined || call.abandoned) return
       this.#abandonCall(slot, call, createError(OPERATION_NAMES[call.kind], call.key))
     })
+  }
+
+  /**
+   * Whether the call has a ticket for a key that a running callback has transferred. `close()` waits for such a callback,
+   * which must be able to take back a ticket that it could not send.
+   */
+  #mayDiscardTicket({ key, rareOptions }: LockRequest): boolean {
+    if (rareOptions.ticket === undefined || this.isClosed) return false
+    return [...this.running].some((lease) => lease.isTransferred && lease.key === key)
   }
 
   /** Rejects a call at once. The engine then releases whatever the nodes have granted to it, and frees the slot. */

@@ -59,7 +59,8 @@ export function disconnect(client: Client): void {
 
 /**
  * Returns a function that checks whether no lock is held and no `withLock` callback is running. A drained client grants
- * no new locks, so each check resumes at the slot where the previous one stopped, instead of scanning all slots again.
+ * new locks only to such callbacks, so each check resumes at the slot where the previous one stopped, instead of scanning
+ * all slots again.
  */
 function createHoldersDoneCheck(client: Client): () => boolean {
   let slot = 0

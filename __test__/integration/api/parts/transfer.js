@@ -199,6 +199,24 @@ module.exports = (backend) => {
     await receiver.withLock(key, TTL, () => {}, { ticket })
   })
 
+  test('a callback that has transferred its lock can still discard the ticket during close()', async (t) => {
+    const [sender, other] = await connectBoth(t)
+    const [key, otherKey] = [uniqueKey(), uniqueKey()]
+    const otherTicket = await transfer(other, otherKey)
+
+    let closing
+    await sender.withLock(key, TTL, async (lock) => {
+      const ticket = await lock.transfer(EXPIRES_IN)
+      closing = sender.close({ timeout: 60_000 })
+      await assert.rejects(sender.acquire(otherKey, TTL, { ticket: otherTicket }), { name: 'RedlockClosedError' })
+      await sender.withLock(key, TTL, () => {}, { ticket })
+    })
+    await closing
+
+    await other.withLock(key, TTL, () => {}, { wait: 60_000 })
+    await other.withLock(otherKey, TTL, () => {}, { ticket: otherTicket })
+  })
+
   test('inspectLock(), listLocks() and the error of a refused call show that a key is in transit', async (t) => {
     const redlock = await connect(t)
     const key = uniqueKey('transit')
