@@ -184,7 +184,7 @@ describe('a lock in transit', { concurrency: 3 }, () => {
     replica.resume()
     assert.match(await replica.command('GET', held.key), / ticket$/)
     await speedUpFailureDetection()
-    await Promise.all(receivers.map((receiver) => receiver.withLock(uniqueKey(), TTL, () => {}, LONG_WAIT)))
+    await Promise.all([sender, ...receivers].map((each) => each.withLock(uniqueKey(), TTL, () => {}, LONG_WAIT)))
 
     assert.equal((await deliver(receivers, waiting.key, TTL, waiting.ticket)).length, 1)
     assert.deepEqual(await deliver(receivers, finished.key, TTL, finished.ticket), [])
