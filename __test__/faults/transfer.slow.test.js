@@ -8,6 +8,7 @@ const { describe, test } = require('node:test')
 const { setUp, startCluster, stateOf, waitUntilFree, waitUntilOnAllNodes, GENEROUS_TIMEOUT } = require('./fault')
 const { connectAllNodes, enableRestartGuard, FallbackLock, uniqueKey } = require('../helpers/quorlock')
 const { GROUP, startSentinels } = require('../helpers/topologies')
+const { captureWarnings } = require('../helpers/warnings')
 const { Child } = require('../../testbed/child')
 const { waitFor } = require('../../testbed/wait')
 
@@ -67,6 +68,22 @@ describe('a lock in transit', { concurrency: 3 }, () => {
 
     assert.deepEqual(reasons, ['gone', 'gone'])
     assert.equal(redlock.stats().lost, 2)
+  })
+
+  test('a loss that transfer() has thrown causes no warning', async (t) => {
+    const warnings = captureWarnings(t, 'LOST')
+    const cluster = await startCluster(t)
+    const redlock = await connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, restartGuard: false })
+
+    const call = redlock.withLock(uniqueKey(), 60_000, async (lock) => {
+      await waitUntilOnAllNodes(cluster, lock.key)
+      await cluster.all('DEL', lock.key)
+      return lock.transfer(EXPIRES_IN)
+    })
+
+    await assert.rejects(call, { name: 'LockLostError', reason: 'gone' })
+    await redlock.close()
+    assert.deepEqual(warnings, [])
   })
 
   test('a ticket survives a sender that exits or is killed', async (t) => {

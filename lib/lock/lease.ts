@@ -346,6 +346,8 @@ export abstract class Lease implements Grant {
     const { ticket, outcome } = this.transferInStore(expiresIn)
     this.#state = RELEASED
     this.#isTransferred = true
+    // A loss that turns up from now on rejects this call.
+    this.markObserved()
 
     const result = await this.#recordOutcome(outcome)
     if (result === 'transferred') return ticket
