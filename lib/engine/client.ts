@@ -237,7 +237,7 @@ export class Client implements Engine, LeaseIssuer {
 
   drain(): void {
     this.isDraining = true
-    this.rejectCalls(closedError)
+    this.rejectCalls(closedError, ({ request }) => request !== null && this.#mayDiscardTicket(request))
   }
 
   async close({ timeout = DEFAULT_CLOSE_TIMEOUT_MS }: CloseOptions): Promise<void> {
@@ -292,10 +292,13 @@ export class Client implements Engine, LeaseIssuer {
     return promise
   }
 
-  /** Rejects all waiting calls. */
-  rejectCalls(createError: (operation: Operation, key: LockKey | undefined) => Error): void {
+  /** Rejects all waiting calls that are not exempt. */
+  rejectCalls(
+    createError: (operation: Operation, key: LockKey | undefined) => Error,
+    isExempt?: (call: Call) => boolean,
+  ): void {
     this.calls.forEach((call, slot) => {
-      if (call === undefined || call.abandoned) return
+      if (call === undefined || call.abandoned || isExempt?.(call)) return
       this.#abandonCall(slot, call, createError(OPERATION_NAMES[call.kind], call.key))
     })
   }

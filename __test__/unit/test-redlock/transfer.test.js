@@ -39,6 +39,26 @@ test('loseLock() of a TestRedlock deletes a ticket, but rejects if the ticket ha
   await assert.rejects(redlock.loseLock('expired'), /nobody holds "expired"/)
 })
 
+test('close() lets a sender finish discarding its ticket, even if that has to wait for the nodes', async (t) => {
+  const redlock = open(t)
+  const other = open(t, { with: redlock })
+  const discarding = createDeferred()
+  const call = redlock.withLock('export', 5000, async (lock) => {
+    const ticket = await lock.transfer(600_000)
+    await redlock.failNodes(3)
+    const discard = redlock.withLock('export', 5000, () => {}, { ticket })
+    discarding.resolve()
+    await discard
+  })
+  await discarding.promise
+
+  const closing = redlock.close({ timeout: 60_000 })
+  await redlock.failNodes(0)
+  await Promise.all([call, closing])
+
+  assert.equal(await other.isLocked('export'), false)
+})
+
 test('close() waits for a callback that has transferred its lock, and has yet to send the ticket', async (t) => {
   const redlock = open(t)
   const [transferred, sent] = [createDeferred(), createDeferred()]
