@@ -167,6 +167,10 @@ impl NodeError {
         Self::new(NodeErrorKind::Timeout, "no answer within the shortest of nodeTimeout, a quarter of the ttl and 1 s")
     }
 
+    pub(crate) fn still_connecting() -> Self {
+        Self::new(NodeErrorKind::Connect, "still connecting")
+    }
+
     /// An acquire was never sent, because the connection ended while the request was held back.
     pub(crate) fn connection_ended() -> Self {
         Self::new(NodeErrorKind::Connect, "the connection was closed")

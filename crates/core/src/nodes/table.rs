@@ -614,7 +614,7 @@ impl NodeEntry {
             identified_at: Instant::ZERO,
             trust: ServerTrust::MATURE,
             vetoes: Vetoes::default(),
-            error: Some(NodeError::new(NodeErrorKind::Connect, "still connecting")),
+            error: Some(NodeError::still_connecting()),
             srtt: Duration::ZERO,
         }
     }

@@ -38,6 +38,15 @@ fn break_connections_during_a_round() -> (Fixture, SlotIndex) {
 }
 
 #[test]
+fn a_call_whose_wait_ends_while_the_nodes_are_reconnecting_reports_an_outage_and_no_holder() {
+    let mut fixture = Fixture::new(3);
+    (0..3).for_each(|node| break_connection(&mut fixture, node, &[]));
+
+    let slot = fixture.acquire(AcquireParams { retry: RetryPolicy::new(ms(100), ms(50), ms(50)), ..no_wait("k") });
+    assert_eq!(fixture.run_until_event(slot, ms(1000)), UNAVAILABLE);
+}
+
+#[test]
 fn node_changes_do_not_accumulate_for_a_removed_client() {
     let mut fixture = Fixture::new(1);
     let client = fixture.engine.add_client(fixture.now, "").unwrap();
