@@ -335,8 +335,13 @@ impl Acquisition {
             self.remote.inherit_notification();
         }
 
+        let mut time_slice = context.common.local_queues.time_slice(&self.queues);
+        if time_slice.owes_yield && self.is_blocking() {
+            context.common.local_queues.begin_yielding(&self.queues, context.now());
+            time_slice.begin_yielding(context.now());
+        }
+
         // Queue up behind the other processes that are known to be waiting.
-        let time_slice = context.common.local_queues.time_slice(&self.queues);
         let has_remote_waiters = time_slice.remote_waiters != RemoteWaiters::None;
         let must_enqueue = self.is_blocking() && has_remote_waiters && context.common.is_ready_for_rounds();
         if must_enqueue && !skips_remote_queue && self.enqueue_remote(context) {

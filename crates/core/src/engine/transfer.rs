@@ -18,6 +18,11 @@ impl Engine {
         let Some(lease) = self.take_lease(lock) else { return };
         self.slots.insert(call, SlotState::Finished);
 
+        let must_poll = self.context.redlock.slots.client(call).is_some_and(|client| self.context.must_poll(client));
+        if let Some(slice) = lease.call_keys.single().and_then(|key| self.context.local_queues.time_slice_mut(key)) {
+            slice.owes_yield = must_poll;
+        }
+
         // From now on, local waiters wait for the receiver like those of any other process.
         self.context.local_queues.on_released(call, &lease.queues, &mut self.runnable);
 

@@ -615,10 +615,10 @@ impl LocalQueues {
         self.id_by_key.get(base).map(|id| &mut self.queues[*id].time_slice)
     }
 
-    /// Leaves the keys free until `deadline`, to give processes that poll a chance.
-    pub(crate) fn yield_until(&mut self, handle: &QueueHandle, deadline: Instant) {
+    /// See [`TimeSlice::begin_yielding`].
+    pub(crate) fn begin_yielding(&mut self, handle: &QueueHandle, now: Instant) {
         for id in handle.ids() {
-            self.queues[id].time_slice.yield_until = Some(deadline);
+            self.queues[id].time_slice.begin_yielding(now);
         }
     }
 

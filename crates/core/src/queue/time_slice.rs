@@ -8,6 +8,10 @@ use core::time::Duration;
 use crate::id::WaiterId;
 use crate::time::Instant;
 
+/// How long a process leaves a key free between two time slices if other processes get no notifications, so that their
+/// polls have a chance to find it free.
+const YIELD_PERIOD: Duration = Duration::from_millis(50);
+
 /// What this process knows about the waiters of other processes for a key. Later variants demand more of its own calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum RemoteWaiters {
@@ -43,6 +47,9 @@ pub(crate) struct TimeSlice {
     pub(crate) granted_at: Option<Instant>,
     /// Until when this process leaves the key free for processes that poll.
     pub(crate) yield_until: Option<Instant>,
+    /// This process has transferred the key, and must yield before it takes the key again. It cannot do so right away,
+    /// because the key only becomes free when the receiver is done.
+    pub(crate) owes_yield: bool,
 }
 
 impl TimeSlice {
@@ -53,6 +60,7 @@ impl TimeSlice {
             remote_waiters: self.remote_waiters.max(other.remote_waiters),
             remote_reaction_time: self.remote_reaction_time.max(other.remote_reaction_time),
             yield_until: self.yield_until.max(other.yield_until),
+            owes_yield: self.owes_yield || other.owes_yield,
             ..self
         }
     }
@@ -92,6 +100,12 @@ impl TimeSlice {
             self.remote_reaction_time = self.remote_reaction_time.max(marks.reaction_time());
             self.end = None;
         }
+    }
+
+    /// Leaves the key free for a moment, to give processes that poll a chance.
+    pub(crate) fn begin_yielding(&mut self, now: Instant) {
+        self.yield_until = Some(now + YIELD_PERIOD);
+        self.owes_yield = false;
     }
 
     /// Whether the holder has to release the key instead of handing it over.

@@ -2,7 +2,10 @@
 //! processes that poll get a chance to acquire.
 
 use super::fixture::{CONTENDED, Fixture, config, long_wait, ms, multi_key, params};
-use crate::{AcquireParams, ClientEventKind, Config, EngineInput, LocalBlocker, RetryPolicy, SlotIndex, VoteReport};
+use crate::{
+    AcquireParams, ClientEventKind, Config, EngineInput, LocalBlocker, LockId, RetryPolicy, SlotIndex, Ticket,
+    VoteReport,
+};
 
 const TIME_SLICE_MS: u64 = 20;
 
@@ -37,6 +40,20 @@ fn a_process_yields_the_key_when_its_time_slice_has_ended() {
             "the waiter acquires if no other process does"
         );
     }
+}
+
+#[test]
+fn a_process_that_has_transferred_a_key_yields_before_it_takes_the_key_again() {
+    let mut fixture = Fixture::new(3);
+    (0..3).for_each(|node| fixture.step(EngineInput::Subscribed { node, channel: None }));
+    let slot = fixture.hold_lock(params("k", ms(1000)));
+    fixture.step(EngineInput::Transfer { slot, ticket: Ticket { id: LockId::for_ticket(7), ttl: ms(1000) } });
+    fixture.run_for(ms(2000));
+
+    let again = fixture.acquire(long_wait("k"));
+    fixture.settle();
+    assert!(is_free(&mut fixture, "k"));
+    assert_eq!(fixture.run_until_event(again, ms(100)), ClientEventKind::Granted);
 }
 
 #[test]
