@@ -3,7 +3,7 @@
 use super::fixture::{Fixture, config, long_wait, ms, params};
 use crate::{
     AcquireFailure, AcquireParams, ClientEventKind, Config, EngineInput, LockId, NodeError, NodeErrorKind, NodeStatus,
-    ReleaseResult, Reply, ReplyEnvelope, RestartGuard, RetryPolicy, ServerIdentity, SlotIndex, Ticket,
+    ReleaseResult, Reply, ReplyEnvelope, RestartGuard, RetryPolicy, ServerIdentity, SlotIndex, Ticket, VoteReport,
 };
 
 const TRANSFERRED: ClientEventKind = ClientEventKind::Released(ReleaseResult::Transferred);
@@ -150,6 +150,17 @@ fn a_receiver_does_not_spend_its_ticket_on_a_round_that_cannot_win() {
     let slot = fixture.acquire(receiver());
     assert_eq!(fixture.run_until_event(slot, ms(120_000)), ClientEventKind::Failed(AcquireFailure::Unavailable));
     assert_eq!(fixture.count_tickets(), 3);
+}
+
+#[test]
+fn a_receiver_whose_wait_ends_while_the_nodes_are_reconnecting_has_an_error_for_each_node() {
+    let mut fixture = Fixture::new(3);
+    fixture.put_in_transit();
+    (0..3).for_each(|node| fixture.step(EngineInput::NodeStatusChanged { node, status: NodeStatus::Connecting }));
+
+    let slot = fixture.acquire(receiver());
+    assert_eq!(fixture.run_until_event(slot, ms(120_000)), ClientEventKind::Failed(AcquireFailure::Unavailable));
+    assert!(fixture.take_failure(slot).votes.iter().all(|vote| matches!(vote, VoteReport::Error(_))));
 }
 
 #[test]
