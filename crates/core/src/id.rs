@@ -172,6 +172,12 @@ impl WaiterId {
         Self(Uuid::from_u64_pair(address, call | u64::from(marks.0) << MARKS_SHIFT))
     }
 
+    /// The id that the waiter had before it was overtaken.
+    pub(crate) fn without_marks(self) -> Self {
+        let (address, call) = self.0.as_u64_pair();
+        Self(Uuid::from_u64_pair(address, call & ((1 << MARKS_SHIFT) - 1)))
+    }
+
     pub(crate) fn marks(self) -> WaiterMarks {
         let (_, call) = self.0.as_u64_pair();
         WaiterMarks((call >> MARKS_SHIFT) as u8)

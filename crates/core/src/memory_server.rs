@@ -514,11 +514,13 @@ impl MemoryServer {
 
         // A request has at least one key, and all permits of a lock share one queue.
         let key = parse_permit_key(permit_keys.iter().next().unwrap_or_default()).0;
-        let is_head = waiter.is_some() && self.head(key) == waiter;
+        let is_head =
+            waiter.is_some() && self.head(key).map(WaiterId::without_marks) == waiter.map(WaiterId::without_marks);
         if evict_unresponsive && !(is_head && free.is_some()) {
             return KeyReply::Refused;
         }
 
+        let waiter = if evict_unresponsive { self.head(key) } else { waiter };
         if let Some(waiter) = waiter {
             self.dequeue(key, waiter);
         }

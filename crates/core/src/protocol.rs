@@ -115,7 +115,7 @@ pub enum Command {
     /// mode.
     ///
     /// With `evict_unresponsive`, the waiter was notified earlier and may have failed to acquire. The node then acts
-    /// only if that waiter is still the head and a key is free.
+    /// only if that waiter is still the head and a key is free. It may have changed the marks in its id since.
     NotifyNext { waiter: Option<WaiterId>, evict_unresponsive: bool },
     /// Writes this process's membership record under each key, and then reads all records there.
     ///

@@ -392,10 +392,11 @@ impl ServerPair {
         })
     }
 
-    /// Draws a waiter. One in four has a channel without a subscriber, as if its process had ended.
+    /// Draws a waiter. One in four has a channel without a subscriber, as if its process had ended. Half of them have
+    /// marks, which are the highest bits of the slot.
     fn draw_waiter(&self, rng: &mut Rng) -> WaiterId {
         let channel = ChannelId::new(self.channel.bits() + u64::from(rng.percent(25)));
-        WaiterId::new(channel, "", 0, rng.below(4) as u32)
+        WaiterId::new(channel, "", rng.pick(&[0, 0x8600_0000]), rng.below(3) as u32)
     }
 
     /// Makes some releases notify the next waiter.

@@ -8,7 +8,7 @@ use super::node::TestNode;
 use crate::queue::remote::queue_node;
 use crate::{
     AcquireParams, ChannelId, ClientEventKind, Command, EngineInput, INTENT_KEY_SUFFIX, Instant, Keys, LockId,
-    LockMode, NodeErrorKind, Notification, Request, RetryPolicy, SlotIndex,
+    LockMode, NodeErrorKind, Notification, Request, RetryPolicy, SlotIndex, WaiterId,
 };
 
 /// Several engines that share three nodes. Requests, replies and notifications take no time.
@@ -880,4 +880,28 @@ fn a_reader_does_not_pass_a_writer_that_changes_its_id() {
     }
     processes.release(holder);
     assert_eq!(processes.take_grants(), [writer]);
+}
+
+#[test]
+fn a_waiter_that_freezes_just_after_it_has_changed_its_id_is_still_skipped() {
+    let (mut processes, holder, queue_host) = start_with_holder(3);
+    processes.fixtures[1].step(EngineInput::Subscribed { node: (queue_host + 1) % 3, channel: None });
+    let slot = processes.acquire(1, long_wait("k"));
+    processes.advance(ms(1));
+    let next = (2, processes.acquire(2, long_wait("k")));
+
+    // Process 1 is notified in vain. The requests that change its id arrive just after the holder's release.
+    processes.frozen.push(1);
+    processes.on(1, |fixture| {
+        let notification = Notification { waiter: WaiterId::new(ChannelId::new(2), "", slot, 0), key: "k".into() };
+        fixture.step(EngineInput::Notified { node: queue_host, notification });
+        for (node, requests) in [0, 1, 2].map(|node| (node, fixture.take_requests(node))) {
+            requests.iter().for_each(|request| fixture.execute(node, request));
+        }
+    });
+    processes.release(holder);
+    processes.on(1, |fixture| (0..3).for_each(|node| fixture.drop_replies(node)));
+
+    processes.advance(ms(20));
+    assert_eq!(processes.take_grants(), [next]);
 }
