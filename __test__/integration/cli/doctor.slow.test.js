@@ -110,6 +110,10 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     const left = await followAdvice(/ MISCONF /, 'CONFIG', 'SET', 'stop-writes-on-bgsave-error', 'no')
     assert.match(left, /^cannot save its data, and would lose it in a restart/, 'locks hide this from now on')
     await server.healSnapshot()
+    // A server stops answering while it waits for a busy disk. So it must neither flush its file nor load a snapshot.
+    await server.command('CONFIG', 'SET', 'appendfsync', 'no')
+    await servers[1].command('CONFIG', 'SET', 'repl-diskless-sync', 'yes')
+    await servers[1].command('CONFIG', 'SET', 'repl-diskless-sync-delay', 3600)
     await server.command('CONFIG', 'SET', 'appendonly', 'yes')
     await waitFor(async () => /aof_rewrite_in_progress:0/.test(await server.command('INFO', 'persistence')))
     await server.failSnapshot()
