@@ -168,7 +168,9 @@ describe('the code samples of the documentation', () => {
 
       assert.equal(code, 0, stdout + stderr)
       if (isTest) return assert.match(stdout, /pass [1-9]/)
-      assert.match(stderr, sample.directive === 'stderr' ? new RegExp(sample.argument) : /^$/)
+      // On a busy machine, the package `cron` complains that its own timer was late.
+      const complaints = stderr.replaceAll(/^\[Cron\] Missed execution deadline .*\n/gm, '')
+      assert.match(complaints, sample.directive === 'stderr' ? new RegExp(sample.argument) : /^$/)
       const printed = [...sample.code.matchAll(/^ *console\.log\(.*\) \/\/ (.*)$/gm)].map(([, text]) => `${text}\n`)
       if (printed.length > 0) assert.equal(stdout, printed.join(''))
     })
