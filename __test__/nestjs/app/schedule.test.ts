@@ -62,7 +62,12 @@ async function startWithWaitingJobs(t: TestContext) {
   const app = await NestFactory.createApplicationContext(moduleOf({ imports, providers: [Jobs] }), { logger })
   t.after(() => app.close())
   const redlock = app.get(RedlockService, { strict: false })
-  await waitFor(() => waitingJobs.size === 3, { what: 'each scheduled job waits for its lock' })
+  const areAllWaiting = () => {
+    // Version 3 of `cron` stops a job whose first tick passes while it is being scheduled. A running job ignores this.
+    for (const job of app.get(SchedulerRegistry).getCronJobs().values()) job.start()
+    return waitingJobs.size === 3
+  }
+  await waitFor(areAllWaiting, { what: 'each scheduled job waits for its lock' })
   const errors = () => logger.lines.filter((line) => line.startsWith('error'))
   return { app, redlock, jobs: app.get(Jobs), errors }
 }
