@@ -482,7 +482,7 @@ impl Acquisition {
         if let Some(next) = self.follow_delegate(context) {
             return next;
         }
-        if let Some(next) = self.save_ticket(context.common) {
+        if let Some(next) = self.await_voters_for_ticket(context.common) {
             return next;
         }
         self.deadlines.on_round_begun(context.now() + context.config().round_timeout(self.params.ttl));

@@ -18,7 +18,7 @@ impl Acquisition {
 
     /// Keeps a call from spending its ticket on a round in which too few nodes can vote. The call waits for the nodes as
     /// long as a blocking call would, and then fails. Returns `None` if the round may begin.
-    pub(super) fn save_ticket(&mut self, context: &EngineContext) -> Option<NextAction> {
+    pub(super) fn await_voters_for_ticket(&mut self, context: &EngineContext) -> Option<NextAction> {
         if !self.has_ticket() || self.has_enough_voters(context) {
             return None;
         }
