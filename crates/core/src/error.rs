@@ -167,7 +167,8 @@ impl NodeError {
         Self::new(NodeErrorKind::Timeout, "no answer within the shortest of nodeTimeout, a quarter of the ttl and 1 s")
     }
 
-    pub(crate) fn still_connecting() -> Self {
+    /// An attempt to connect has neither succeeded nor failed yet.
+    pub fn still_connecting() -> Self {
         Self::new(NodeErrorKind::Connect, "still connecting")
     }
 
