@@ -1,8 +1,8 @@
 //! Encodes a completion as a record of 32-bit words, which JavaScript reads without any allocation.
 //!
 //! `lib/engine/completion.ts` defines the offsets of the fields and the kinds. The codes of releases and losses are
-//! indices into `RELEASE_OUTCOMES` in `lib/engine/native-lease.ts` and `LOST_REASONS` in `lib/errors/classes.ts`, and
-//! must match their order.
+//! indices into `RELEASE_OUTCOMES` in `lib/engine/native-lease.ts` and `LOST_REASONS` in `lib/errors/lost-reasons.ts`,
+//! and must match their order.
 
 #![forbid(unsafe_code)]
 

@@ -853,6 +853,7 @@ impl Acquisition {
         if self.local_blocker.as_ref().is_some_and(LocalBlocker::proves_holder) {
             return AcquireFailure::Contended;
         }
+        // Contention would tell the caller that its ticket is gone, which only a round can show.
         if self.has_ticket() && self.failed_round().is_none() {
             return AcquireFailure::Unavailable;
         }
@@ -867,7 +868,8 @@ impl Acquisition {
     fn tally_to_report(&self, context: &EngineContext) -> Cow<'_, Tally> {
         match self.failed_tally() {
             Some(tally) => Cow::Borrowed(tally),
-            // A call with a ticket only fails without a round if the young servers cannot help it win one.
+            // If young servers could have voted for a call with a ticket, it would have begun a round. So its error lists
+            // them among the nodes that cannot vote.
             None => Cow::Owned(context.tally_of_errors(&self.keys, self.has_ticket())),
         }
     }

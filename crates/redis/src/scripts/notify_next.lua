@@ -7,7 +7,7 @@
 -- ARGV   the id of the waiter to dequeue, or an empty string; 1 to evict that waiter, or 0 if it has stopped waiting
 -- Reply  the id of the notified waiter, or 0 if nobody was notified
 
--- The marks are in digits 17 and 18 of an id.
+-- A waiter that has been overtaken writes marks into digits 17 and 18 of its id. See `WaiterMarks` in the core.
 local function without_marks(id)
   return string.sub(id, 1, 16) .. string.sub(id, 19)
 end
