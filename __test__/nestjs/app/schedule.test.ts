@@ -5,7 +5,7 @@
 import { strict as assert } from 'node:assert'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { type TestContext, test } from 'node:test'
-import { Inject, type Type } from '@nestjs/common'
+import { type INestApplicationContext, Inject, type Type } from '@nestjs/common'
 import { NestFactory, REQUEST } from '@nestjs/core'
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule'
 import { type AcquireMessage, Redlock } from 'quorlock'
@@ -50,6 +50,11 @@ class Jobs {
   async ofNoScheduler(): Promise<void> {}
 }
 
+/** Version 3 of `cron` stops a job whose first tick passes while it is being scheduled. A running job ignores this. */
+function restartCronJobs(app: INestApplicationContext) {
+  for (const job of app.get(SchedulerRegistry).getCronJobs().values()) job.start()
+}
+
 async function startWithWaitingJobs(t: TestContext) {
   waitingJobs.clear()
   const logger = new Recorder()
@@ -62,12 +67,8 @@ async function startWithWaitingJobs(t: TestContext) {
   const app = await NestFactory.createApplicationContext(moduleOf({ imports, providers: [Jobs] }), { logger })
   t.after(() => app.close())
   const redlock = app.get(RedlockService, { strict: false })
-  const areAllWaiting = () => {
-    // Version 3 of `cron` stops a job whose first tick passes while it is being scheduled. A running job ignores this.
-    for (const job of app.get(SchedulerRegistry).getCronJobs().values()) job.start()
-    return waitingJobs.size === 3
-  }
-  await waitFor(areAllWaiting, { what: 'each scheduled job waits for its lock' })
+  restartCronJobs(app)
+  await waitFor(() => waitingJobs.size === 3, { what: 'each scheduled job waits for its lock' })
   const errors = () => logger.lines.filter((line) => line.startsWith('error'))
   return { app, redlock, jobs: app.get(Jobs), errors }
 }
@@ -115,6 +116,7 @@ async function startScheduler(t: TestContext, ...providers: Type[]) {
     imports: [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes: memory() })],
     providers,
   })
+  restartCronJobs(app)
   return app.get(SchedulerRegistry)
 }
 
@@ -252,6 +254,7 @@ test('a @OncePerTick job runs at most once per tick even if another cron job wit
   const since = Date.now()
   const imports = () => [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes, logger: false })]
   const apps = await Promise.all([1, 2].map(() => start(t, { imports: imports(), providers: [Jobs] })))
+  for (const app of apps) restartCronJobs(app)
   await waitFor(() => runs.length >= 4)
   await Promise.all(apps.map((app) => app.close()))
   const ticks = Math.floor(Date.now() / 1000) - Math.floor(since / 1000)
