@@ -1,6 +1,6 @@
 'use strict'
 
-// Passing a lock to another instance with transfer() and the option `ticket`. faults/transfer.slow.test.js adds crashes,
+// Passing a lock to another instance with transfer() and the option `ticket`. faults/transfer.test.js adds crashes,
 // restarts and failovers.
 
 const { test } = require('node:test')

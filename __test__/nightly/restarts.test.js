@@ -7,7 +7,7 @@
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { startProcess } = require('../integration/cli/command')
-const { lockByHand, restartWithTruncatedAof, startCluster } = require('./fault')
+const { lockByHand, restartWithTruncatedAof, startCluster } = require('../faults/fault')
 const { Contenders } = require('../helpers/contenders')
 const { connectAllNodes, enableRestartGuard, uniqueKey } = require('../helpers/quorlock')
 const { sleep, waitFor } = require('../../testbed/wait')

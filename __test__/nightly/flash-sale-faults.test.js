@@ -6,8 +6,8 @@
 const assert = require('node:assert/strict')
 const { randomInt } = require('node:crypto')
 const { describe, test } = require('node:test')
-const { sleep } = require('../../../testbed/wait')
-const { load, open, waitUntil } = require('./built')
+const { sleep } = require('../../testbed/wait')
+const { load, open, waitUntil } = require('../e2e/examples/built')
 
 const RUN_MS = 10 * 60_000
 const SIZES = ['XS', 'S', 'M', 'L', 'XL']
