@@ -10,11 +10,10 @@ const { Clock, getClockSkipReason } = require('../helpers/clock-shim')
 const { startServersWithClocks } = require('../helpers/clocked-servers')
 const { startProxies, getUrls } = require('../../testbed/cluster')
 const { Contenders } = require('../helpers/contenders')
-const { connectAllNodes, AS_OTHER_PROCESS, uniqueKey, useLongNodeTimeout } = require('../helpers/quorlock')
+const { connectAllNodes, AS_OTHER_PROCESS, uniqueKey } = require('../helpers/quorlock')
 const { waitFor, withTimeout } = require('../../testbed/wait')
 const { captureWarnings } = require('../helpers/warnings')
-
-useLongNodeTimeout()
+const { SIDE_BY_SIDE } = require('../helpers/suite')
 
 const MINUTE = 60_000
 const YEARS = 10 * 365 * 24 * 60 * MINUTE
@@ -33,7 +32,7 @@ async function setUp(t, options) {
   return { cluster, clocks, holder, other, key, acquireOnAllNodes }
 }
 
-describe('the clock of one node is wrong', { concurrency: true, skip }, () => {
+describe('the clock of one node is wrong', { ...SIDE_BY_SIDE, skip }, () => {
   for (const fencing of [false, true]) {
     const how = fencing ? 'with fencing tokens' : 'without fencing tokens'
 
@@ -114,7 +113,7 @@ describe('the clock of the nearest node is behind', { skip }, () => {
   }
 })
 
-describe('the clocks of several nodes are wrong', { concurrency: true, skip }, () => {
+describe('the clocks of several nodes are wrong', { ...SIDE_BY_SIDE, skip }, () => {
   test("a second holder gets a larger fencing token when two nodes' clocks jump ahead and expire a lock early", async (t) => {
     const { cluster, clocks, other, key, acquireOnAllNodes } = await setUp(t, { fencing: true })
     const lock = await acquireOnAllNodes(5000, { renew: true })

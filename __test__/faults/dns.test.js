@@ -17,6 +17,7 @@ const { startCluster, startServer } = require('./fault')
 const { DnsServer } = require('../helpers/dns-server')
 const { uniqueKey } = require('../helpers/quorlock')
 const { sleep, measureCall, waitFor, withTimeout } = require('../../testbed/wait')
+const { SIDE_BY_SIDE } = require('../helpers/suite')
 
 const SCRIPT = path.join(__dirname, 'fixtures/dns-client.js')
 /** An address that is unique to this process, because other processes may run the same test at the same time. */
@@ -84,7 +85,7 @@ async function startClusterWithDns(t) {
   return { resolver, servers, urls: servers.map((server, i) => urlOf(`node${i}.test`, server)) }
 }
 
-describe('nodes that are given by host name', { concurrency: true, skip }, () => {
+describe('nodes that are given by host name', { ...SIDE_BY_SIDE, skip }, () => {
   test("old and new processes never hold the same lock when a node's host name is pointed at another server", async (t) => {
     const { servers } = await startCluster(t)
     const next = await startServer(t, { port: servers[0].port, args: ['--bind', '127.0.0.2'] })

@@ -21,7 +21,6 @@ const {
   assertLocksWork,
   MAX_CALL_MS,
   LONG_TIMEOUT,
-  GENEROUS_TIMEOUT,
 } = require('./fault')
 const { freePort } = require('../../testbed/ports')
 const {
@@ -32,6 +31,8 @@ const {
   QuorumUnavailableError,
 } = require('../helpers/quorlock')
 const { sleep, measureCall, waitFor, withTimeout } = require('../../testbed/wait')
+const { PATIENT } = require('../helpers/timeouts')
+const { SIDE_BY_SIDE } = require('../helpers/suite')
 
 /** The client may time out while it waits for an answer or while it connects again. */
 const LATE = ['TIMEOUT', 'CONNECT']
@@ -72,7 +73,7 @@ describeFault('replies take longer than nodeTimeout', {
   silent: true,
 })
 
-describe('two of three nodes do not answer', { concurrency: true }, () => {
+describe('two of three nodes do not answer', SIDE_BY_SIDE, () => {
   for (const [what, end, begin] of [
     ['killed', (server) => server.kill(), (server) => server.launch()],
     ['frozen', (server) => server.pause(), (server) => server.resume()],
@@ -134,10 +135,10 @@ test('a call fails at once if the only node has already been down for longer tha
   assert.equal(await (await longWaiter).release(), 'released')
 })
 
-describe('a frozen node executes old requests when it resumes', { concurrency: true }, () => {
+describe('a frozen node executes old requests when it resumes', SIDE_BY_SIDE, () => {
   for (const fencing of [false, true]) {
     test(`a frozen node keeps no keys of already released locks after it resumes, ${fencing ? 'with' : 'without'} fencing tokens`, async (t) => {
-      const { redlock, nodes, cluster } = await setUp(t, { options: { ...GENEROUS_TIMEOUT, fencing } })
+      const { redlock, nodes, cluster } = await setUp(t, { options: { ...PATIENT, fencing } })
       const [{ server }] = nodes
       server.pause()
       const keys = Array.from({ length: 5 }, () => uniqueKey())
@@ -184,13 +185,13 @@ test('close() waits until a briefly frozen node has executed all releases', asyn
   assert.deepEqual(await getLeftoverKeys(servers[0]), [])
 })
 
-describe('a service starts before its nodes', { concurrency: true }, () => {
+describe('a service starts before its nodes', SIDE_BY_SIDE, () => {
   test('calls fail with a connection error before the servers have started, and succeed afterwards', async (t) => {
     const ports = await Promise.all([freePort(), freePort(), freePort()])
     const redlock = createRedlock(
       t,
       ports.map((port) => `redis://127.0.0.1:${port}`),
-      GENEROUS_TIMEOUT,
+      PATIENT,
     )
     const error = await assertCannotLock(redlock, { code: 'CONNECT' }, 0, 1, 2)
     assert.equal(error.votes.length, 3)
@@ -215,7 +216,7 @@ describe('a service starts before its nodes', { concurrency: true }, () => {
 
   test('locking works when the host name of one of three nodes does not exist, and that node is reported as down', async (t) => {
     const { cluster } = await setUp(t)
-    const redlock = createRedlock(t, [...cluster.urls.slice(1), 'redis://no-such-host.invalid:6379'], GENEROUS_TIMEOUT)
+    const redlock = createRedlock(t, [...cluster.urls.slice(1), 'redis://no-such-host.invalid:6379'])
     await redlock.connect()
     await assertLocksWork(redlock)
     await waitFor(() => redlock.stats().nodes[2].state === 'down')
@@ -227,7 +228,7 @@ describe('a service starts before its nodes', { concurrency: true }, () => {
 })
 
 test('the client backs off between its attempts to reconnect to a node that stays down', async (t) => {
-  const { redlock, nodes } = await setUp(t, { options: GENEROUS_TIMEOUT })
+  const { redlock, nodes } = await setUp(t, { options: PATIENT })
   const [{ proxy }] = nodes
   // The proxy cannot count refused connections, so make it accept each one and then close it.
   proxy.target = 1

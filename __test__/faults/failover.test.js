@@ -21,7 +21,6 @@ const {
   waitForWaiters,
   createRedlock,
   uniqueKey,
-  useLongNodeTimeout,
 } = require('../helpers/quorlock')
 const { TcpProxy } = require('../../testbed/proxy')
 const { hasTls, isBeforeRedis7 } = require('../../testbed/redis-server')
@@ -32,7 +31,6 @@ const { captureWarnings } = require('../helpers/warnings')
 const load = createRequire(path.join(__dirname, '../../testbed/packages/package.json'))
 
 enableRestartGuard()
-useLongNodeTimeout({ connectTimeout: 20_000 })
 const Redis = load('ioredis')
 const { createCluster } = load('redis')
 

@@ -13,6 +13,8 @@ const { Cluster, startProxies, getUrls } = require('../../testbed/cluster')
 const { getLeftoverKeys, createRedlock, uniqueKey, QuorumUnavailableError } = require('../helpers/quorlock')
 const { RedisServer } = require('../../testbed/redis-server')
 const { measureCall, waitFor } = require('../../testbed/wait')
+const { SIDE_BY_SIDE } = require('../helpers/suite')
+const { PATIENT } = require('../helpers/timeouts')
 
 const NODE_TIMEOUT = 500
 /** While one node is silent, the two others must answer in time, even on a busy machine. */
@@ -21,8 +23,6 @@ const LONG_TIMEOUT = 4 * NODE_TIMEOUT
 const MAX_CALL_MS = NODE_TIMEOUT * 10
 /** A call with these options polls so rarely that only a notification can end its wait. */
 const NO_POLL = Object.freeze({ wait: 120_000, retryDelay: 100_000 })
-/** For tests whose nodes reply or crash but never hang, so that a slow reply on a busy machine is not a failure. */
-const GENEROUS_TIMEOUT = Object.freeze({ nodeTimeout: 5000 })
 
 async function startServer(t, options) {
   const server = await RedisServer.start(options)
@@ -199,7 +199,7 @@ async function restartWithTruncatedAof(server, key) {
  */
 function describeFault(what, settings) {
   const { inject, heal, code, first = code, message, announced = true, silent, serverOptions, options } = settings
-  describe(what, { concurrency: true }, () => {
+  describe(what, SIDE_BY_SIDE, () => {
     test(`every call succeeds when ${what} on one of three nodes`, async (t) => {
       const context = await setUp(t, { serverOptions, options: { nodeTimeout: LONG_TIMEOUT, ...options } })
       const { redlock, nodes } = context
@@ -225,7 +225,7 @@ function describeFault(what, settings) {
 
     test(`calls fail promptly with an error that gives the cause when ${what} on two of three nodes`, async (t) => {
       // With a generous timeout, a node that is merely slow still gets to report its real error.
-      const timeouts = silent ? undefined : GENEROUS_TIMEOUT
+      const timeouts = silent ? undefined : PATIENT
       const context = await setUp(t, { serverOptions, options: { ...timeouts, ...options } })
       const { redlock, nodes } = context
       const faulty = nodes.slice(1)
@@ -274,5 +274,4 @@ module.exports = {
   LONG_TIMEOUT,
   MAX_CALL_MS,
   NO_POLL,
-  GENEROUS_TIMEOUT,
 }

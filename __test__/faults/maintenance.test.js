@@ -6,7 +6,7 @@
 
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { waitUntilOnAllNodes, lockByHand, startCluster, GENEROUS_TIMEOUT } = require('./fault')
+const { waitUntilOnAllNodes, lockByHand, startCluster } = require('./fault')
 const { startProcess } = require('../integration/cli/command')
 const { getClockSkipReason } = require('../helpers/clock-shim')
 const { startServersWithUptimes } = require('../helpers/clocked-servers')
@@ -16,13 +16,12 @@ const {
   createRedlock,
   enableRestartGuard,
   uniqueKey,
-  useLongNodeTimeout,
   AS_OTHER_PROCESS,
 } = require('../helpers/quorlock')
 const { sleep, waitFor } = require('../../testbed/wait')
+const { SIDE_BY_SIDE } = require('../helpers/suite')
 
 enableRestartGuard()
-useLongNodeTimeout()
 
 /** No quarantine ends during a test, so whatever is granted after two restarts comes from young servers. */
 const MAX_TTL = 600_000
@@ -62,8 +61,8 @@ async function holdOnBareQuorum(t, cluster, acquire, options) {
 
 const lockFreeKey = (redlock, ttl = SHORT_TTL) => redlock.withLock(uniqueKey(), ttl, () => {}, PATIENTLY)
 
-describe('locking while servers are restarted for maintenance', { concurrency: true }, () => {
-  const withOldServers = { concurrency: true, skip: getClockSkipReason() }
+describe('locking while servers are restarted for maintenance', SIDE_BY_SIDE, () => {
+  const withOldServers = { ...SIDE_BY_SIDE, skip: getClockSkipReason() }
 
   describe('a rolling restart', withOldServers, () => {
     /** Servers that all start within 10 s count as one full restart, which has a rule of its own. */
@@ -270,7 +269,7 @@ describe('locking while servers are restarted for maintenance', { concurrency: t
     'a process that was frozen during a restart of all servers does not quarantine them again when it resumes much later',
     withSignals,
     async (t) => {
-      const options = { ...GENEROUS_TIMEOUT, maxTtl: SHORT_TTL, defaultTtl: SHORT_TTL }
+      const options = { maxTtl: SHORT_TTL, defaultTtl: SHORT_TTL }
       const { servers, urls } = await startCluster(t)
       const watcher = await connectAllNodes(t, urls, { ...options, restartGuard: 'strict' }) // It shortens no quarantine.
       const frozen = startProcess(t, 'frozen', { ...options, nodes: urls })

@@ -5,7 +5,7 @@
 
 const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
-const { startCluster, waitUntilOnAllNodes, GENEROUS_TIMEOUT } = require('./fault')
+const { startCluster, waitUntilOnAllNodes } = require('./fault')
 const { startProcess } = require('../integration/cli/command')
 const { getClockSkipReason } = require('../helpers/clock-shim')
 const { startServersWithClocks } = require('../helpers/clocked-servers')
@@ -14,6 +14,8 @@ const { connectAllNodes, connectRedlock, enableRestartGuard, createRedlock, uniq
 const { freePort } = require('../../testbed/ports')
 const { RedisServer, isBeforeRedis7 } = require('../../testbed/redis-server')
 const { sleep, waitFor } = require('../../testbed/wait')
+const { PATIENT } = require('../helpers/timeouts')
+const { SIDE_BY_SIDE } = require('../helpers/suite')
 
 enableRestartGuard()
 
@@ -48,17 +50,17 @@ async function startOneShardCluster(t) {
   return server.url
 }
 
-describe('a rolling deployment changes the nodes', { concurrency: true }, () => {
+describe('a rolling deployment changes the nodes', SIDE_BY_SIDE, () => {
   for (const [what, before, after, quorum] of CHANGES) {
     test(`old and new processes never hold the same lock when a deployment ${what}`, async (t) => {
       const { urls } = await startCluster(t, 4)
       if (before.includes('cluster')) urls.cluster = await startOneShardCluster(t)
       const [old, now] = [before, after].map((list) => list.map((node) => urls[node]))
-      const first = await connectRedlock(t, old, { ...GENEROUS_TIMEOUT, keyPrefix, quorum })
+      const first = await connectRedlock(t, old, { keyPrefix, quorum })
       let holders = 0
       for (let i = 0; i < TRIES; i += 1) {
         const key = uniqueKey()
-        const next = createRedlock(t, now, { ...GENEROUS_TIMEOUT, keyPrefix })
+        const next = createRedlock(t, now, { keyPrefix })
         // Both ask at the same time, or one after the other.
         const both = [first, next].map((redlock) => redlock.tryAcquire(key, 10_000))
         const locks = (await Promise.all(both)).filter((lock) => lock !== null)
@@ -79,7 +81,7 @@ describe('a rolling deployment changes the nodes', { concurrency: true }, () => 
     await connectRedlock(t, cluster.urls.slice(0, 1))
     const proxies = await startProxies(t, cluster)
     for (const proxy of proxies) proxy.toClient.delay(30)
-    const redlock = await connectAllNodes(t, getUrls(proxies), GENEROUS_TIMEOUT)
+    const redlock = await connectAllNodes(t, getUrls(proxies))
     const lock = await redlock.acquire(uniqueKey(), 60_000)
     await waitUntilOnAllNodes(cluster, lock.key)
     assert.equal(redlock.stats().otherNodes, true)
@@ -95,7 +97,7 @@ describe('a rolling deployment changes the nodes', { concurrency: true }, () => 
   test('locking a key that holds a Redis list fails with error.foreign set, even while clients are configured with different nodes', async (t) => {
     const cluster = await startCluster(t, 3)
     await connectRedlock(t, cluster.urls.slice(0, 1))
-    const redlock = await connectRedlock(t, cluster.urls, GENEROUS_TIMEOUT)
+    const redlock = await connectRedlock(t, cluster.urls)
     for (let i = 0; i < 20; i++) {
       const key = uniqueKey()
       await cluster.all('LPUSH', key, 'x')
@@ -116,7 +118,7 @@ test('a lock that holdForTtl left in Redis is not granted to a new process after
   skip: getClockSkipReason(),
 }, async (t) => {
   const { cluster, clocks } = await startServersWithClocks(t)
-  const options = { ...GENEROUS_TIMEOUT, nodes: cluster.urls, maxTtl: 600_000 }
+  const options = { ...PATIENT, nodes: cluster.urls, maxTtl: 600_000 }
   const key = uniqueKey()
   await sleep(5000) // in the first seconds, a restart looks like the start of the whole cluster
   const first = await connectAllNodes(t, cluster.urls, options)
@@ -129,7 +131,7 @@ test('a lock that holdForTtl left in Redis is not granted to a new process after
   assert.match(await second.do('tryAcquire', key, 600_000), /QUARANTINED/)
 })
 
-describe('a process starts after a node has restarted without its data', { concurrency: true }, () => {
+describe('a process starts after a node has restarted without its data', SIDE_BY_SIDE, () => {
   // The run without the guard gets two holders, which proves that the fault is real.
   for (const restartGuard of ['observed', false]) {
     test(`a process that starts after a node has lost its data ${restartGuard ? 'cannot take a held lock' : 'takes a held lock if restartGuard is off'}`, async (t) => {
@@ -144,7 +146,7 @@ describe('a process starts after a node has restarted without its data', { concu
       for (const proxy of proxies) proxy.halfOpen()
       await servers[1].restart()
       await servers[2].launch()
-      const newcomer = startProcess(t, 'newcomer', { ...GENEROUS_TIMEOUT, nodes: urls, restartGuard })
+      const newcomer = startProcess(t, 'newcomer', { ...PATIENT, nodes: urls, restartGuard })
       const answer = await newcomer.do('tryAcquire', lock.key, 10_000)
       assert.equal(lock.isHeld, true)
       // All three servers are young enough for a full restart, which needs the vote of the one that has the key.

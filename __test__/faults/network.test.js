@@ -19,10 +19,12 @@ const {
   waitUntilOnAllNodes,
   lockByHand,
 } = require('./fault')
-const { setUp, startCluster, assertLocksWork, NO_POLL, GENEROUS_TIMEOUT } = require('./fault')
+const { setUp, startCluster, assertLocksWork, NO_POLL } = require('./fault')
 const { startProxies, getUrls } = require('../../testbed/cluster')
 const { connectAllNodes, waitForWaiters, uniqueKey } = require('../helpers/quorlock')
 const { sleep, measureCall, waitFor, withTimeout } = require('../../testbed/wait')
+const { PATIENT } = require('../helpers/timeouts')
+const { SIDE_BY_SIDE } = require('../helpers/suite')
 
 const TUNNEL = path.join(__dirname, 'fixtures', 'tunnel.js')
 
@@ -34,7 +36,7 @@ describeNetworkFault('replies are lost', ({ proxy }) => proxy.toClient.swallow()
 describeNetworkFault('the connection is half open', ({ proxy }) => proxy.halfOpen())
 describeNetworkFault('replies are held back', ({ proxy }) => proxy.toClient.hold())
 
-describe('the network is slow', { concurrency: true }, () => {
+describe('the network is slow', SIDE_BY_SIDE, () => {
   test('locking works on a network that delivers one byte at a time, and lock.remaining accounts for the delay', async (t) => {
     const { redlock, nodes, changes } = await setUp(t, { options: { nodeTimeout: 5000 } })
     for (const { proxy } of nodes) {
@@ -55,7 +57,7 @@ describe('the network is slow', { concurrency: true }, () => {
   })
 
   test('acquire() resolves as soon as two of three nodes have answered, without waiting for the slowest', async (t) => {
-    const { redlock, nodes } = await setUp(t, { options: GENEROUS_TIMEOUT })
+    const { redlock, nodes } = await setUp(t, { options: PATIENT })
     for (const [i, ms] of [20, 60, 3000].entries()) nodes[i].proxy.toClient.delay(ms)
     const { value: lock, ms } = await measureCall(() => redlock.acquire(uniqueKey(), 20_000))
     assert.ok(ms >= 55 && ms < 2900, `it took ${ms} ms`)
@@ -65,7 +67,7 @@ describe('the network is slow', { concurrency: true }, () => {
   })
 })
 
-describe('the network loses large packets', { concurrency: true }, () => {
+describe('the network loses large packets', SIDE_BY_SIDE, () => {
   const SIZE = 1400
 
   test('locking works on a network that drops large replies', async (t) => {
@@ -93,7 +95,7 @@ describe('the network loses large packets', { concurrency: true }, () => {
   })
 })
 
-describe('two of three nodes run a request, and their replies are lost', { concurrency: true }, () => {
+describe('two of three nodes run a request, and their replies are lost', SIDE_BY_SIDE, () => {
   const loseReplies = (nodes, key) => Promise.all(nodes.slice(1).map(({ proxy }) => proxy.loseReply(key)))
 
   test('an acquire whose replies are lost is retried with a new lock ID, and leaves no key of the first attempt', async (t) => {
@@ -145,7 +147,7 @@ describe('two of three nodes run a request, and their replies are lost', { concu
   })
 })
 
-describe('a NAT forgets its connections, and lets new ones through', { concurrency: true }, () => {
+describe('a NAT forgets its connections, and lets new ones through', SIDE_BY_SIDE, () => {
   test('new calls succeed and held locks are renewed after a NAT silently drops all connections', async (t) => {
     const { redlock, nodes } = await setUp(t)
     const held = await redlock.acquire(uniqueKey(), 10_000, { renew: true })
@@ -174,7 +176,7 @@ describe('a NAT forgets its connections, and lets new ones through', { concurren
   })
 })
 
-describe('connections are idle or get reset', { concurrency: true }, () => {
+describe('connections are idle or get reset', SIDE_BY_SIDE, () => {
   test('locks stay exclusive and a renewed lock stays held while connections are reset repeatedly', async (t) => {
     const context = await setUp(t)
     const { redlock, nodes, cluster } = context
@@ -200,7 +202,7 @@ describe('connections are idle or get reset', { concurrency: true }, () => {
   })
 
   test('a call that does not wait still succeeds after idle connections were reset, and no node is reported as down', async (t) => {
-    const { redlock, nodes, changes } = await setUp(t, { options: { ...GENEROUS_TIMEOUT, fallback: 'local' } })
+    const { redlock, nodes, changes } = await setUp(t, { options: { ...PATIENT, fallback: 'local' } })
     const closed = async () => {
       // A connection that ends within its first second counts as a failure of the server, so let it get older.
       await sleep(1100)

@@ -9,7 +9,6 @@ const assert = require('node:assert/strict')
 const { NO_POLL, startServer } = require('./fault')
 const { TcpProxy } = require('../../testbed/proxy')
 const {
-  useLongNodeTimeout,
   connectRedlock,
   AS_OTHER_PROCESS,
   enableRestartGuard,
@@ -19,9 +18,9 @@ const {
 } = require('../helpers/quorlock')
 const { waitFor } = require('../../testbed/wait')
 const { captureWarnings } = require('../helpers/warnings')
+const { SIDE_BY_SIDE } = require('../helpers/suite')
 
 enableRestartGuard()
-useLongNodeTimeout()
 
 /** A notification that is not empty, on its way to a client. */
 const NOTIFICATION = /message\r\n\$\d+\r\n.*:quorlock:notify:\w+\r\n\$[1-9]/
@@ -58,7 +57,7 @@ async function assertHandoverNotifies(server, holder, waiter, options = {}) {
   assert.ok(server.notifications > before, 'the waiter was notified')
 }
 
-describe('an ACL restricts the client to one key prefix', { concurrency: true }, () => {
+describe('an ACL restricts the client to one key prefix', SIDE_BY_SIDE, () => {
   for (const keyPrefix of ['app:', 'zürich:🔒:', 'p'.repeat(512)]) {
     test(`an ACL limited to the key prefix "${keyPrefix.slice(0, 10)}" allows everything that locks with that prefix need`, async (t) => {
       const { server, url } = await startWithUser(t, `~${keyPrefix}*`, `&${keyPrefix}*`)

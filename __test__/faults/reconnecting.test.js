@@ -11,6 +11,7 @@ const { TcpProxy } = require('../../testbed/proxy')
 const { connectRedlock, enableRestartGuard, uniqueKey } = require('../helpers/quorlock')
 const { hasTls } = require('../../testbed/redis-server')
 const { sleep, waitFor } = require('../../testbed/wait')
+const { SIDE_BY_SIDE } = require('../helpers/suite')
 
 enableRestartGuard()
 
@@ -41,7 +42,7 @@ async function restartIntoSilence({ server, proxy, redlock }) {
 const waitUntilRestored = (server, lock) =>
   waitFor(async () => (await server.getLockId(lock.key)) === lock.id, { what: 'the key is restored' })
 
-describe('attempts to connect hang', { concurrency: true }, () => {
+describe('attempts to connect hang', SIDE_BY_SIDE, () => {
   async function assertRestoresKey(context) {
     const lock = await context.redlock.acquire(uniqueKey(), TTL)
     await restartIntoSilence(context)
@@ -97,7 +98,7 @@ describe('attempts to connect hang', { concurrency: true }, () => {
   })
 })
 
-describe('connecting is slow', { concurrency: true }, () => {
+describe('connecting is slow', SIDE_BY_SIDE, () => {
   test('a holder restores its key on a restarted server even if the handshake is very slow', async (t) => {
     const { server, proxy, redlock } = await setUp(t)
     const lock = await redlock.acquire(uniqueKey(), TTL)

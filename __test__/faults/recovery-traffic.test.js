@@ -4,7 +4,7 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { waitUntilFree, waitUntilOnAllNodes, startCluster, stateOf, GENEROUS_TIMEOUT } = require('./fault')
+const { waitUntilFree, waitUntilOnAllNodes, startCluster, stateOf } = require('./fault')
 const { connectAllNodes, uniqueKey } = require('../helpers/quorlock')
 const { sleep, waitFor } = require('../../testbed/wait')
 
@@ -17,7 +17,7 @@ for (const fencing of [false, true]) {
   test(`the client notices by itself that a node is no longer out of memory, and its probe keys expire, ${fencing ? 'with' : 'without'} fencing tokens`, async (t) => {
     const cluster = await startCluster(t, 1)
     const [server] = cluster.servers
-    const redlock = await connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, fencing })
+    const redlock = await connectAllNodes(t, cluster.urls, { fencing })
 
     // Nothing but a probe may reveal the recovery, so the membership records cannot be written.
     await server.command('ACL', 'SETUSER', 'default', '-hset', '-hsetnx')
@@ -34,7 +34,7 @@ for (const fencing of [false, true]) {
 test('a node that is out of memory is not flooded with retries, and receives all held locks once it has room', async (t) => {
   const cluster = await startCluster(t)
   const full = cluster.servers[2]
-  const redlock = await connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, fencing: false })
+  const redlock = await connectAllNodes(t, cluster.urls, { fencing: false })
   const keys = Array.from({ length: 100 }, () => uniqueKey())
 
   await full.command('CONFIG', 'SET', 'maxmemory', 1)
@@ -52,7 +52,7 @@ test('a node that is out of memory is not flooded with retries, and receives all
 test('the client resends its recent releases to a restarted server only if that server has loaded a snapshot', async (t) => {
   const cluster = await startCluster(t, 1)
   const [server] = cluster.servers
-  const redlock = await connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, fencing: false })
+  const redlock = await connectAllNodes(t, cluster.urls, { fencing: false })
   const reportsLoadedKeys = (await server.command('INFO', 'persistence')).includes('rdb_last_load_keys_loaded')
 
   await redlock.withLock(uniqueKey(), TTL, () => {})

@@ -5,15 +5,7 @@
 
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const {
-  waitUntilFree,
-  waitUntilOnAllNodes,
-  lockByHand,
-  setUp,
-  startCluster,
-  stateOf,
-  GENEROUS_TIMEOUT,
-} = require('./fault')
+const { waitUntilFree, waitUntilOnAllNodes, lockByHand, setUp, startCluster, stateOf } = require('./fault')
 const { startProxies, getUrls } = require('../../testbed/cluster')
 const {
   connectAllNodes,
@@ -24,6 +16,8 @@ const {
   LockContendedError,
 } = require('../helpers/quorlock')
 const { sleep, waitFor, withTimeout } = require('../../testbed/wait')
+const { PATIENT } = require('../helpers/timeouts')
+const { SIDE_BY_SIDE } = require('../helpers/suite')
 
 const TTL = 9000
 
@@ -37,7 +31,7 @@ async function waitForRenewal(lock) {
   assert.ok(lock.isHeld, `the lock was lost: ${lock.signal.reason}`)
 }
 
-describe('a renewed lock stays held', { concurrency: true }, () => {
+describe('a renewed lock stays held', SIDE_BY_SIDE, () => {
   for (const count of [1, 3]) {
     test(`a lock keeps being renewed when ${count === 1 ? 'the only server answers' : 'all three servers answer'} more slowly than nodeTimeout`, async (t) => {
       const proxies = await startProxies(t, await startCluster(t, count))
@@ -56,7 +50,7 @@ describe('a renewed lock stays held', { concurrency: true }, () => {
   })
 
   test('a lock on two keys keeps being renewed when each key is stored on a different pair of servers', async (t) => {
-    const { redlock, cluster } = await setUp(t, { options: GENEROUS_TIMEOUT })
+    const { redlock, cluster } = await setUp(t, { options: PATIENT })
     const keys = [uniqueKey(), uniqueKey()]
     await lockByHand([cluster.servers[0]], keys[0])
     await lockByHand([cluster.servers[2]], keys[1])
@@ -70,7 +64,7 @@ test("release() returns 'released' even if it has to be resent because another r
   const aclfile = 'user default on nopass ~* &* +@all\nuser app on >secret ~a* ~b ~:quorlock:* &* +@all\n'
   const { urls } = await startCluster(t, 1, { aclfile })
   const redlock = await connectRedlock(t, [{ url: urls[0], username: 'app', password: 'secret' }], {
-    ...GENEROUS_TIMEOUT,
+    ...PATIENT,
     fencing: false,
   })
   for (let i = 0; i < 3; i++) {
@@ -81,12 +75,9 @@ test("release() returns 'released' even if it has to be resent because another r
 })
 
 test('calls that began to wait during an outage keep waiting once it ends, and get the lock when it is released', async (t) => {
-  const { redlock, nodes, cluster } = await setUp(t, { options: GENEROUS_TIMEOUT })
+  const { redlock, nodes, cluster } = await setUp(t, { options: PATIENT })
   const key = uniqueKey()
-  const theirs = await (await connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, ...AS_OTHER_PROCESS })).acquire(
-    key,
-    60_000,
-  )
+  const theirs = await (await connectAllNodes(t, cluster.urls, AS_OTHER_PROCESS)).acquire(key, 60_000)
   await Promise.all(nodes.map(({ proxy }) => proxy.refuse()))
   await waitFor(() => nodes.every((_, node) => stateOf(redlock, node) === 'down'))
   const impatient = redlock.withLock(key, 10_000, assert.fail, { wait: 200 })
@@ -102,9 +93,9 @@ test('calls that began to wait during an outage keep waiting once it ends, and g
 test('a call that polls because it may not use pub/sub finds the last free permit of a semaphore', async (t) => {
   const aclfile = 'user default on nopass ~* &* +@all\nuser app on >secret ~* resetchannels +@all\n'
   const { urls } = await startCluster(t, 3, { aclfile })
-  const holder = await connectAllNodes(t, urls, { ...GENEROUS_TIMEOUT, ...AS_OTHER_PROCESS })
+  const holder = await connectAllNodes(t, urls, AS_OTHER_PROCESS)
   const nodes = urls.map((url) => ({ url, username: 'app', password: 'secret' }))
-  const polling = await connectAllNodes(t, nodes, GENEROUS_TIMEOUT)
+  const polling = await connectAllNodes(t, nodes)
   for (let i = 0; i < 3; i++) {
     const key = uniqueKey()
     const options = { limit: 100, wait: 30_000 }
@@ -116,7 +107,7 @@ test('a call that polls because it may not use pub/sub finds the last free permi
 test('retryCount limits the attempts of a call that polls because it may not use pub/sub', async (t) => {
   const aclfile = 'user default on nopass ~* &* +@all\nuser app on >secret ~* resetchannels +@all\n'
   const { urls, servers } = await startCluster(t, 1, { aclfile })
-  const redlock = await connectAllNodes(t, [{ url: urls[0], username: 'app', password: 'secret' }], GENEROUS_TIMEOUT)
+  const redlock = await connectAllNodes(t, [{ url: urls[0], username: 'app', password: 'secret' }])
   const key = uniqueKey()
   await lockByHand(servers, key)
   const calling = redlock.acquire(key, 5000, { retryCount: 3, retryDelay: 10, wait: 120_000 })
@@ -135,11 +126,11 @@ test('a first call with a short wait fails without waiting for connectTimeout wh
   await assert.rejects(withTimeout(20_000, calling), { code: 'ERR_QUORUM_UNAVAILABLE' })
 })
 
-describe('holdForTtl: true after a renewal', { concurrency: true }, () => {
+describe('holdForTtl: true after a renewal', SIDE_BY_SIDE, () => {
   const keep = { holdForTtl: true, wait: 30_000 }
 
   test('with holdForTtl, the key expires at the end of its original TTL even if the lock was renewed', async (t) => {
-    const { redlock, cluster } = await setUp(t, { options: GENEROUS_TIMEOUT })
+    const { redlock, cluster } = await setUp(t, { options: PATIENT })
     const key = uniqueKey()
     const work = async (lock) => {
       await waitUntilOnAllNodes(cluster, key)
@@ -152,7 +143,7 @@ describe('holdForTtl: true after a renewal', { concurrency: true }, () => {
   })
 
   test('with holdForTtl, the key is released at once if the callback has run for longer than the TTL', async (t) => {
-    const { redlock, cluster } = await setUp(t, { options: GENEROUS_TIMEOUT })
+    const { redlock, cluster } = await setUp(t, { options: PATIENT })
     const key = uniqueKey()
     await redlock.withLock(key, TTL, () => sleep(TTL + 500), keep)
     assert.ok((await cluster.countHolding(key)) <= 1)

@@ -9,7 +9,7 @@ const { once } = require('node:events')
 const path = require('node:path')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { waitUntilFree, startCluster, GENEROUS_TIMEOUT } = require('./fault')
+const { waitUntilFree, startCluster } = require('./fault')
 const { Child } = require('../../testbed/child')
 const { useCluster } = require('../../testbed/cluster')
 const { connectRedlock, AS_OTHER_PROCESS, uniqueKey } = require('../helpers/quorlock')
@@ -55,7 +55,7 @@ describe('a process makes thousands of calls at once', () => {
 
   test('a process can serve 50,000 concurrent calls for one shared lock without losing an unrelated lock that it holds', async (t) => {
     const MANY = 50_000
-    const redlock = await connectRedlock(t, cluster.urls, { ...GENEROUS_TIMEOUT, wait: 300_000 })
+    const redlock = await connectRedlock(t, cluster.urls, { wait: 300_000 })
     const other = await redlock.acquire(uniqueKey(), 10_000, { renew: true })
     const key = uniqueKey()
     let done = 0

@@ -8,14 +8,13 @@ const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { assertCannotLock, startCluster, startServer, stateOf, assertLocksWork } = require('./fault')
 const { getUrls } = require('../../testbed/cluster')
-const { connectAllNodes, createRedlock, uniqueKey, useLongNodeTimeout } = require('../helpers/quorlock')
+const { connectAllNodes, createRedlock, uniqueKey } = require('../helpers/quorlock')
 const { isBeforeRedis7 } = require('../../testbed/redis-server')
 const { measureCall, waitFor } = require('../../testbed/wait')
 const { captureWarnings } = require('../helpers/warnings')
+const { SIDE_BY_SIDE } = require('../helpers/suite')
 
-useLongNodeTimeout()
-
-describe('servers that may not vote', { concurrency: true }, () => {
+describe('servers that may not vote', SIDE_BY_SIDE, () => {
   test('a replica has no vote until it becomes a primary', async (t) => {
     const primary = await startServer(t)
     const replica = await startServer(t, { replicaOf: primary.port })

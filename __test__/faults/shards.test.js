@@ -16,7 +16,7 @@ const { waitFor } = require('../../testbed/wait')
 const { connectRedlock, createRedlock, QuorumUnavailableError } = quorlock
 const TTL = 20_000
 
-quorlock.useLongNodeTimeout({ sharded: true })
+quorlock.setDefaultOptions({ sharded: true })
 
 const nameOf = ({ port }) => `127.0.0.1:${port}`
 

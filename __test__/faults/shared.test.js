@@ -5,7 +5,6 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { GENEROUS_TIMEOUT } = require('./fault')
 const { startProcess } = require('../integration/cli/command')
 const { useCluster } = require('../../testbed/cluster')
 const { connectAllNodes, AS_OTHER_PROCESS, uniqueKey } = require('../helpers/quorlock')
@@ -17,8 +16,7 @@ const WAIT = { wait: TTL }
 const SHARED = { ...WAIT, shared: true }
 
 const cluster = useCluster(3)
-const connectInstance = (t, options) =>
-  connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, fencing: false, ...options })
+const connectInstance = (t, options) => connectAllNodes(t, cluster.urls, { fencing: false, ...options })
 const connectTwoInstances = (t) => Promise.all([connectInstance(t), connectInstance(t, AS_OTHER_PROCESS)])
 
 /** Waits until a writer has announced itself on every node, which keeps new readers out. */

@@ -5,12 +5,13 @@
 const assert = require('node:assert/strict')
 const path = require('node:path')
 const { describe, test } = require('node:test')
-const { setUp, startCluster, stateOf, waitUntilFree, waitUntilOnAllNodes, GENEROUS_TIMEOUT } = require('./fault')
+const { setUp, startCluster, stateOf, waitUntilFree, waitUntilOnAllNodes } = require('./fault')
 const { connectAllNodes, enableRestartGuard, FallbackLock, uniqueKey } = require('../helpers/quorlock')
 const { GROUP, startSentinels } = require('../helpers/topologies')
 const { captureWarnings } = require('../helpers/warnings')
 const { Child } = require('../../testbed/child')
 const { waitFor } = require('../../testbed/wait')
+const { PATIENT } = require('../helpers/timeouts')
 
 enableRestartGuard()
 
@@ -24,7 +25,7 @@ const connectSeveral = (t, count, nodes, options) =>
   Promise.all(Array.from({ length: count }, (_, i) => connectAllNodes(t, nodes, { nodeTimeout: 5000 + i, ...options })))
 
 function startCourier(t, nodes) {
-  const options = { nodes, restartGuard: false, ...GENEROUS_TIMEOUT }
+  const options = { nodes, restartGuard: false, ...PATIENT }
   const child = new Child(path.join(__dirname, 'fixtures', 'courier.js'), { args: [JSON.stringify(options)] })
   t.after(() => child.stop())
 
@@ -51,7 +52,7 @@ async function deliver(receivers, key, ttl, ticket) {
 describe('a lock in transit', { concurrency: 3 }, () => {
   test('a loss that only the transfer discovers is reported like any other loss', async (t) => {
     const cluster = await startCluster(t)
-    const redlock = await connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, restartGuard: false })
+    const redlock = await connectAllNodes(t, cluster.urls, { restartGuard: false })
     const reasons = []
     redlock.on('lost', ({ reason }) => reasons.push(reason))
 
@@ -73,7 +74,7 @@ describe('a lock in transit', { concurrency: 3 }, () => {
   test('a loss that transfer() has thrown causes no warning', async (t) => {
     const warnings = captureWarnings(t, 'LOST')
     const cluster = await startCluster(t)
-    const redlock = await connectAllNodes(t, cluster.urls, { ...GENEROUS_TIMEOUT, restartGuard: false })
+    const redlock = await connectAllNodes(t, cluster.urls, { restartGuard: false })
 
     const call = redlock.withLock(uniqueKey(), 60_000, async (lock) => {
       await waitUntilOnAllNodes(cluster, lock.key)
@@ -133,7 +134,7 @@ describe('a lock in transit', { concurrency: 3 }, () => {
   })
 
   test('a call with a ticket does not fall back during an outage, and the ticket works afterwards', async (t) => {
-    const { cluster, nodes, redlock } = await setUp(t, { options: GENEROUS_TIMEOUT })
+    const { cluster, nodes, redlock } = await setUp(t, { options: PATIENT })
     const key = uniqueKey()
     const ticket = await transferOnAllNodes(redlock, cluster, key)
     const withFallback = new FallbackLock(redlock, 'local')
@@ -168,7 +169,7 @@ describe('a lock in transit', { concurrency: 3 }, () => {
   })
 
   test('the transfer of a lock whose key is gone rejects with a LockLostError, and leaves no ticket', async (t) => {
-    const { cluster, nodes, redlock } = await setUp(t, { options: GENEROUS_TIMEOUT })
+    const { cluster, nodes, redlock } = await setUp(t, { options: PATIENT })
     const key = uniqueKey()
     const lock = await redlock.acquire(key, 60_000)
     await waitUntilOnAllNodes(cluster, key)

@@ -11,9 +11,10 @@ const { Contenders } = require('../helpers/contenders')
 const { startProxies, getUrls } = require('../../testbed/cluster')
 const { getShimPath, getShimSkipReason } = require('../helpers/shim')
 const { sleep } = require('../../testbed/wait')
+const { SIDE_BY_SIDE } = require('../helpers/suite')
 
 describe('processes are cloned from one VM snapshot', {
-  concurrency: true,
+  ...SIDE_BY_SIDE,
   skip: getShimSkipReason('same-random'),
 }, () => {
   for (const fencing of [false, true]) {

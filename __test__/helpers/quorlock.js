@@ -4,6 +4,7 @@
 
 const api = require('../..')
 const { TIMING } = require('../../dist/options/options')
+const { PATIENT } = require('./timeouts')
 const { waitFor } = require('../../testbed/wait')
 
 /** If set, every instance uses fencing. Whatever works without fencing must also work with it. */
@@ -12,7 +13,7 @@ const isFenced = process.env.QUORLOCK_TEST_FENCING === '1'
  * The restart guard is off because tests use freshly started servers, which would otherwise grant no locks for a
  * second.
  */
-const DEFAULT_OPTIONS = { restartGuard: false, ...(isFenced && { fencing: true }) }
+const DEFAULT_OPTIONS = { ...PATIENT, restartGuard: false, ...(isFenced && { fencing: true }) }
 
 /**
  * Restores the default restart guard for instances that this test file creates from now on, so they detect data loss.
@@ -21,12 +22,9 @@ function enableRestartGuard() {
   delete DEFAULT_OPTIONS.restartGuard
 }
 
-/**
- * Gives instances that this test file creates from now on a long `nodeTimeout`, so that a slow machine cannot fail the
- * tests. Use it only in files whose nodes reply or crash, but never hang.
- */
-function useLongNodeTimeout(overrides = {}) {
-  Object.assign(DEFAULT_OPTIONS, { nodeTimeout: 5000, ...overrides })
+/** Gives these options to the instances that this test file creates from now on. */
+function setDefaultOptions(options) {
+  Object.assign(DEFAULT_OPTIONS, options)
 }
 
 /**
@@ -128,5 +126,5 @@ module.exports = {
   hasNoLeftoverKeys,
   getLeftoverKeys,
   uniqueKey,
-  useLongNodeTimeout,
+  setDefaultOptions,
 }

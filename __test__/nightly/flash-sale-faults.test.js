@@ -8,6 +8,7 @@ const { randomInt } = require('node:crypto')
 const { describe, test } = require('node:test')
 const { sleep } = require('../../testbed/wait')
 const { load, open, waitUntil } = require('../e2e/examples/built')
+const { SIDE_BY_SIDE } = require('../helpers/suite')
 
 const RUN_MS = 10 * 60_000
 const SIZES = ['XS', 'S', 'M', 'L', 'XL']
@@ -27,7 +28,7 @@ async function breakForAWhile(machine) {
   await machine[end]()
 }
 
-describe('under random kills and freezes, paid orders and stock add up for every size', { concurrency: true }, () => {
+describe('under random kills and freezes, paid orders and stock add up for every size', SIDE_BY_SIDE, () => {
   for (const BATCH_ORDERS of ['true', 'false']) {
     test(`the flash sale's paid orders plus remaining stock equal the delivered stock despite random kills and freezes, with BATCH_ORDERS=${BATCH_ORDERS}`, async (t) => {
       const { startShop } = await load('flash-sale/warehouse/start.mjs')

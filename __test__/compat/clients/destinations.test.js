@@ -9,11 +9,9 @@ const { inspect } = require('node:util')
 const { Redlock } = require('../../..')
 const { getPeerVersion, loadPeer } = require('../../../testbed/peers')
 const { makeCertificates, readPem } = require('../../helpers/pem')
-const { createRedlock, uniqueKey, useLongNodeTimeout } = require('../../helpers/quorlock')
+const { createRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { hasTls, RedisServer } = require('../../../testbed/redis-server')
 const { GROUP, startOneShard } = require('../../helpers/topologies')
-
-useLongNodeTimeout({ connectTimeout: 20_000 })
 
 const host = '127.0.0.1'
 const ann = { username: 'ann', password: 's3cret' }

@@ -12,11 +12,12 @@ const { connectIoredis } = require('../../helpers/peers')
 const { connectAllNodes, createRedlock, uniqueKey, Redlock } = require('../../helpers/quorlock')
 const { waitFor } = require('../../../testbed/wait')
 const { quorlock, others, likeFive } = require('./holders')
+const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 /** How clients in every language give back only their own lock. */
 const RELEASE = "return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('DEL', KEYS[1]) or 0"
 
-describe('quorlock and another library', { concurrency: true }, () => {
+describe('quorlock and another library', SIDE_BY_SIDE, () => {
   const cluster = useCluster(3)
   const TTL = 60_000
   const SHORT = 20_000

@@ -13,12 +13,13 @@ const { quorlock } = require('../../integration/cli/command')
 const { connectAllNodes, AS_OTHER_PROCESS, createRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { waitFor } = require('../../../testbed/wait')
 const { captureWarnings } = require('../../helpers/warnings')
+const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 const OTHER_HOLDER = '01a29cac188b79319f8fafd1fdb25475 orders@pod-7f9c:17'
 const RELEASE = "return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('DEL', KEYS[1]) or 0"
 const WITHOUT_POLLING = { wait: 60_000, retryDelay: 50_000 }
 
-describe('a process of another version', { concurrency: true }, () => {
+describe('a process of another version', SIDE_BY_SIDE, () => {
   const cluster = useCluster(3)
 
   test('a call waits for a lock that another quorlock version holds, and then gets it with a larger fencing token', async (t) => {

@@ -9,6 +9,7 @@ const { peers, createUniversalAdapters } = require('../../../testbed/peers')
 const { assertDefect, connectIoredis } = require('../../helpers/peers')
 const { connectRedlock, uniqueKey, LockLostError } = require('../../helpers/quorlock')
 const { measureCall, waitFor, withTimeout } = require('../../../testbed/wait')
+const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 const cluster = useCluster(3)
 
@@ -20,7 +21,7 @@ const faults = {
 }
 
 // The signal must abort before another client can get the lock, even if no node answers.
-describe('the signal of a lost lock', { concurrency: true }, () => {
+describe('the signal of a lost lock', SIDE_BY_SIDE, () => {
   const TTL = 1000
 
   /** Resolves when `isOver()`, or 2 s after the end of the lock. */
@@ -129,7 +130,7 @@ describe('the signal of a lost lock', { concurrency: true }, () => {
 class OutOfStock extends Error {}
 
 // The result or error of the user's function must pass, even if the lock is lost and its release fails.
-describe('the result of the function', { concurrency: true }, () => {
+describe('the result of the function', SIDE_BY_SIDE, () => {
   for (const peer of [peers.redlock5, peers.sesamecare]) {
     test(`${peer.name} replaces the callback's error with its own when the lock was lost`, async (t) => {
       const key = uniqueKey()
@@ -187,7 +188,7 @@ describe('the result of the function', { concurrency: true }, () => {
 })
 
 // The release of an expired lock is no error. One round is enough.
-describe('the release of an expired lock', { concurrency: true }, () => {
+describe('the release of an expired lock', SIDE_BY_SIDE, () => {
   const waitUntilExpired = (key) => waitFor(async () => (await cluster.countHolding(key)) === 0)
 
   for (const peer of [peers.redlock5, peers.sesamecare]) {
@@ -217,7 +218,7 @@ describe('the release of an expired lock', { concurrency: true }, () => {
 })
 
 // A lost lock must not end the process.
-describe('the process after a loss', { concurrency: true }, () => {
+describe('the process after a loss', SIDE_BY_SIDE, () => {
   /** Runs a fixture until it holds the lock, deletes its key, and waits for the end of the process. */
   async function runAndLoseLock(t, script) {
     const child = new Child(path.join(__dirname, 'fixtures', script), { args: [cluster.urls[0], uniqueKey()] })

@@ -7,6 +7,7 @@ const { peers, createUniversalAdapters } = require('../../../testbed/peers')
 const { assertDefect, connectIoredis } = require('../../helpers/peers')
 const { connectAllNodes, connectRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { blockEventLoop, sleep, waitFor } = require('../../../testbed/wait')
+const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 // A short ttl must not make the renewal run without a pause.
 describe('a short ttl', () => {
@@ -51,7 +52,7 @@ describe('a short ttl', () => {
 })
 
 // After one failed renewal there is time for the next one. The lock is not lost.
-describe('one failed renewal', { concurrency: true }, () => {
+describe('one failed renewal', SIDE_BY_SIDE, () => {
   const TTL = 4000
   const cluster = useCluster(1)
 

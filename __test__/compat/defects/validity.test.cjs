@@ -15,10 +15,10 @@ const {
   uniqueKey,
   QuorumUnavailableError,
 } = require('../../helpers/quorlock')
-const { createSuiteScope } = require('../../helpers/suite')
+const { SIDE_BY_SIDE, createSuiteScope } = require('../../helpers/suite')
 const { getStateAfter, measureCall, waitFor } = require('../../../testbed/wait')
 
-describe('slow nodes', { concurrency: true }, () => {
+describe('slow nodes', SIDE_BY_SIDE, () => {
   const cluster = useCluster(3)
 
   async function startSlowableNodes(t, ms, count = 3) {
@@ -96,7 +96,7 @@ describe('slow nodes', { concurrency: true }, () => {
 })
 
 // One of three nodes accepts connections and requests, and never answers (SIGSTOP). The other two are a quorum.
-describe('one node of three that hangs', { concurrency: true }, () => {
+describe('one node of three that hangs', SIDE_BY_SIDE, () => {
   const NODE_TIMEOUT = 1500
   const cluster = useCluster(3)
   let clients

@@ -10,10 +10,11 @@ const { peers, createUniversalAdapters } = require('../../../testbed/peers')
 const { assertDefect, connectIoredis } = require('../../helpers/peers')
 const { connectRedlock, createRedlock, uniqueKey, LockContendedError } = require('../../helpers/quorlock')
 const { getStateAfter, measureCall, waitFor, withTimeout } = require('../../../testbed/wait')
+const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 // With an even number of nodes, two clients can hold half of them each. Neither can get a quorum, so a call that waits for
 // a decision of the nodes never ends.
-describe('half of an even number of nodes', { concurrency: true }, () => {
+describe('half of an even number of nodes', SIDE_BY_SIDE, () => {
   const cluster = useCluster(4)
 
   /** Another client holds the key on half of these servers. */
@@ -71,7 +72,7 @@ describe('half of an even number of nodes', { concurrency: true }, () => {
 
 // A client must release the nodes of a failed round before the next round. Otherwise they refuse its own next request, and
 // those of all other clients.
-describe('nodes of a failed round', { concurrency: true }, () => {
+describe('nodes of a failed round', SIDE_BY_SIDE, () => {
   const cluster = useCluster(3)
 
   /** The key is free on node 0. From hold() on, another client holds it on node 1 for 600 ms. Node 2 is down. */
@@ -115,7 +116,7 @@ describe('nodes of a failed round', { concurrency: true }, () => {
 
 // A node executes the SET, but its answer is lost. If the client does not release that key, it refuses all requests until
 // the ttl has passed, also the next one of the same client.
-describe('a SET without an answer', { concurrency: true }, () => {
+describe('a SET without an answer', SIDE_BY_SIDE, () => {
   const TTL = 30_000
   const cluster = useCluster(3)
   const single = useCluster(1)

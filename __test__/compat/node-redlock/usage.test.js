@@ -10,6 +10,7 @@ const { connectIoredis } = require('../../helpers/peers')
 const { uniqueKey } = require('../../helpers/quorlock')
 const { getStateAfter, waitFor } = require('../../../testbed/wait')
 const { classOf, originals, peers, requireRedlock } = require('./project')
+const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 const replacement = requireRedlock()
 
@@ -193,7 +194,7 @@ scenarios['@sesamecare-oss/redlock'] = {
   },
 }
 
-describe('the originals and quorlock-redlock behave alike', { concurrency: true }, () => {
+describe('the originals and quorlock-redlock behave alike', SIDE_BY_SIDE, () => {
   const cluster = useCluster(1)
   for (const [version, name] of Object.entries(originals)) {
     const libraries = {

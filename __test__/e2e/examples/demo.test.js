@@ -6,6 +6,7 @@ const assert = require('node:assert/strict')
 const path = require('node:path')
 const { describe, test } = require('node:test')
 const { Child } = require('../../../testbed/child')
+const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 const MAIN = path.join(__dirname, '../../../examples/flash-sale/demo/main.mjs')
 
@@ -19,7 +20,7 @@ function runDemo(fault, options) {
 const readFigure = (stdout, row) => Number(stdout.match(new RegExp(`^ ${row} +│ +(\\d+)`, 'm'))[1])
 
 // The demo mostly waits for its buyers to arrive.
-describe('the flash sale demo', { concurrency: true }, () => {
+describe('the flash sale demo', SIDE_BY_SIDE, () => {
   test('the flash sale demo exits with an error if the sale with the lock oversells', async () => {
     const { code, stdout, stderr } = await runDemo('no lock', '--memory')
     assert.equal(code, 1)

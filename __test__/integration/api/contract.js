@@ -12,6 +12,7 @@
 
 const { describe } = require('node:test')
 const { useCluster } = require('../../../testbed/cluster')
+const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 const parts = [
   'acquiring',
@@ -31,7 +32,7 @@ const parts = [
 function contract(name, makeBackend) {
   describe(`the API on ${name}`, () => {
     const backend = makeBackend()
-    for (const part of parts) describe(part, { concurrency: true }, () => require(`./parts/${part}`)(backend))
+    for (const part of parts) describe(part, SIDE_BY_SIDE, () => require(`./parts/${part}`)(backend))
   })
 }
 

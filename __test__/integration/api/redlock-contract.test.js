@@ -1,7 +1,7 @@
 'use strict'
 
 const { describeProviderContract } = require('./provider-contract')
-const { connectRedlock } = require('./quorlock')
+const { connectRedlock } = require('../../helpers/quorlock')
 const { useCluster } = require('../../../testbed/cluster')
 
 const cluster = useCluster(3)

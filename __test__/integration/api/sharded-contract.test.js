@@ -2,7 +2,7 @@
 
 const { before, describe } = require('node:test')
 const { describeProviderContract } = require('./provider-contract')
-const { connectRedlock } = require('./quorlock')
+const { connectRedlock } = require('../../helpers/quorlock')
 const { createSuiteScope } = require('../../helpers/suite')
 const { startSharded } = require('../../helpers/topologies')
 

@@ -4,15 +4,15 @@
 
 const assert = require('node:assert/strict')
 const { before, describe, test } = require('node:test')
-const quorlock = require('./quorlock')
+const quorlock = require('../../helpers/quorlock')
 const { PARTITION_TAGS, getPartition } = require('../../../dist/storage/partitions')
-const { createSuiteScope } = require('../../helpers/suite')
+const { SIDE_BY_SIDE, createSuiteScope } = require('../../helpers/suite')
 const { startSharded } = require('../../helpers/topologies')
 
 const { AS_OTHER_PROCESS, connectRedlock, Redlock, uniqueKey } = quorlock
 const TTL = 20_000
 
-quorlock.useLongNodeTimeout({ sharded: true })
+quorlock.setDefaultOptions({ sharded: true })
 
 describe('the API on a Redis Cluster with sharded: true', () => {
   const scope = createSuiteScope()
@@ -25,7 +25,7 @@ describe('the API on a Redis Cluster with sharded: true', () => {
   })
 
   for (const part of ['acquiring', 'callbacks', 'listeners', 'shutdown', 'batch', 'provider']) {
-    describe(part, { concurrency: true }, () => require(`./parts/${part}`)(backend))
+    describe(part, SIDE_BY_SIDE, () => require(`./parts/${part}`)(backend))
   }
 
   test('Redis puts each hash tag in the middle of its range, and each key in the range of its partition', async () => {

@@ -5,12 +5,12 @@
 const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
 const { Cluster } = require('../../../testbed/cluster')
-const { connectAllNodes, enableRestartGuard, useLongNodeTimeout } = require('../../helpers/quorlock')
+const { connectAllNodes, enableRestartGuard } = require('../../helpers/quorlock')
 const { sleep, waitFor } = require('../../../testbed/wait')
 const { quorlock } = require('./command')
+const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 enableRestartGuard()
-useLongNodeTimeout()
 
 const countNodes = (redlock, wanted) => redlock.stats().nodes.filter(({ state }) => state === wanted).length
 const getAcquireError = (redlock, key, ttl) =>
@@ -35,7 +35,7 @@ async function restartAndWaitForShortLocks(t) {
   return setup
 }
 
-describe('after two of three servers have restarted', { concurrency: true }, () => {
+describe('after two of three servers have restarted', SIDE_BY_SIDE, () => {
   test('after two of three servers restart, the error of acquire() says when to retry and which setting shortens the wait', async (t) => {
     const { redlock, servers } = await restartAndWaitForShortLocks(t)
     const tooLong = await getAcquireError(redlock, 'a', 300_000)

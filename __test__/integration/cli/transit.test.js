@@ -6,7 +6,7 @@ const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
 const { useCluster } = require('../../../testbed/cluster')
 const { waitFor } = require('../../../testbed/wait')
-const { connectAllNodes, uniqueKey } = require('../api/quorlock')
+const { connectAllNodes, uniqueKey } = require('../../helpers/quorlock')
 const { quorlock, runForJson } = require('./command')
 
 describe('a key in transit', () => {

@@ -10,6 +10,7 @@ const { TcpProxy } = require('../../../testbed/proxy')
 const { uniqueKey } = require('../../helpers/quorlock')
 const { sleep } = require('../../../testbed/wait')
 const { SOON, TTL, createExclusiveCallback, repeatCallsUntil, connectInstances } = require('./helpers')
+const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 /** Lets both processes ask for one key, until the one with single calls has had it five times. */
 async function expectTurns(t, busyNodes, singleNodes, otherKeys = []) {
@@ -40,7 +41,7 @@ const startDistantNodes = (t, { servers }, ms) =>
     }),
   )
 
-describe('a busy process does not starve another', { concurrency: true }, () => {
+describe('a busy process does not starve another', SIDE_BY_SIDE, () => {
   test('a busy process does not starve another one that lists the nodes in a different order', async (t) => {
     const { urls } = await startCluster(t)
     await expectTurns(t, urls, rotate(urls))

@@ -10,12 +10,13 @@ const { uniqueKey } = require('../../helpers/quorlock')
 const { startSharded } = require('../../helpers/topologies')
 const { sleep } = require('../../../testbed/wait')
 const { SOON, TTL, countCommands, enqueueWaiters, assertLeftoversExpire, connectInstances } = require('./helpers')
+const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 /** The most commands that eight waiting processes may send in two seconds. They may poll if they are not allowed to queue. */
 const MAX_WHEN_QUEUED = 300
 const MAX_WHEN_POLLING = 1000
 
-describe('servers refuse commands', { concurrency: true }, () => {
+describe('servers refuse commands', SIDE_BY_SIDE, () => {
   for (const [what, permissions, most] of [
     ['they have all Redis permissions', '+@all', MAX_WHEN_QUEUED],
     ['an ACL forbids the list commands', '+@all -@list', MAX_WHEN_POLLING],
@@ -45,7 +46,7 @@ describe('servers refuse commands', { concurrency: true }, () => {
   }
 })
 
-describe('servers lose their data, restart or stop', { concurrency: true }, () => {
+describe('servers lose their data, restart or stop', SIDE_BY_SIDE, () => {
   for (const [what, injectFault, after] of [
     ['loses all its data', (server) => server.command('FLUSHALL')],
     ['loses its cached scripts', (server) => server.command('SCRIPT', 'FLUSH')],

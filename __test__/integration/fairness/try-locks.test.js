@@ -5,11 +5,11 @@
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { useCluster } = require('../../../testbed/cluster')
-const { connectAllNodes, createRedlock, uniqueKey, useLongNodeTimeout } = require('../../helpers/quorlock')
+const { connectAllNodes, createRedlock, uniqueKey, setDefaultOptions } = require('../../helpers/quorlock')
 const { waitFor } = require('../../../testbed/wait')
 const { TTL, connectInstances } = require('./helpers')
 
-useLongNodeTimeout({ fencing: false })
+setDefaultOptions({ fencing: false })
 const cluster = useCluster(3)
 
 test('tryAcquire() for a shared lock returns null while a writer in the same process is waiting', async (t) => {

@@ -1,7 +1,7 @@
 'use strict'
 
 const { describeProviderContract } = require('../api/provider-contract')
-const { FallbackLock, Redlock } = require('../api/quorlock')
+const { FallbackLock, Redlock } = require('../../helpers/quorlock')
 const { getUnreachableUrls } = require('./unreachable-nodes')
 
 describeProviderContract("a FallbackLock that has fallen back to 'local'", {

@@ -1,7 +1,7 @@
 'use strict'
 
 const { describeProviderContract } = require('../api/provider-contract')
-const { connectRedlock, FallbackLock } = require('../api/quorlock')
+const { connectRedlock, FallbackLock } = require('../../helpers/quorlock')
 const { useCluster } = require('../../../testbed/cluster')
 
 const cluster = useCluster(3)

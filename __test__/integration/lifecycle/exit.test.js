@@ -13,6 +13,7 @@ const { needsSignals } = require('../../helpers/platform')
 const { freePort } = require('../../../testbed/ports')
 const { waitForWaiters, uniqueKey } = require('../../helpers/quorlock')
 const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
+const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 const SCRIPT = path.join(__dirname, 'fixtures', 'process.js')
 
@@ -32,7 +33,7 @@ async function endsWith(child, code, warning = /^$/) {
   return stdout
 }
 
-describe('a process ends', { concurrency: true }, () => {
+describe('a process ends', SIDE_BY_SIDE, () => {
   const cluster = useCluster(3)
   const start = startOn(cluster)
 

@@ -13,7 +13,7 @@ const { Child } = require('../../../testbed/child')
 const { randomFrom } = require('../../property/multi-process/random')
 const { countThreads } = require('../../helpers/leak')
 const { procSkipReason } = require('../../helpers/proc')
-const { connectRedlock, uniqueKey } = require('../api/quorlock')
+const { connectRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 /** `scripts/sanitizer.mjs` asks for more. */

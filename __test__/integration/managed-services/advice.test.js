@@ -10,14 +10,12 @@ const assert = require('node:assert/strict')
 const { runForJson, quorlock } = require('../cli/command')
 const { startServer } = require('../../faults/fault')
 const { makeCertificates, readPem } = require('../../helpers/pem')
-const { useLongNodeTimeout, createRedlock } = require('../../helpers/quorlock')
+const { createRedlock } = require('../../helpers/quorlock')
 const { RespClient, parse } = require('../../../testbed/resp')
 const { GROUP, startSentinels, startSharded } = require('../../helpers/topologies')
 const { sleep, waitFor } = require('../../../testbed/wait')
 const { startEndpoint } = require('./endpoint')
 const { assertBothAdvise, assertBothGrant } = require('./diagnosis')
-
-useLongNodeTimeout()
 
 const TAGGED = '{locks}:'
 

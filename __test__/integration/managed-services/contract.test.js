@@ -4,7 +4,7 @@
 
 const { after, before } = require('node:test')
 const { contract } = require('../api/contract')
-const { useLongNodeTimeout } = require('../../helpers/quorlock')
+const { setDefaultOptions } = require('../../helpers/quorlock')
 const { SERVICES, startService } = require('./services')
 
 for (const [name, service] of Object.entries(SERVICES)) {
@@ -15,7 +15,7 @@ for (const [name, service] of Object.entries(SERVICES)) {
     before(async () => {
       const { url, keyPrefix } = await startService({ after: (cleanup) => cleanups.push(cleanup) }, service)
       Object.assign(backend, { nodes: url, keyPrefix })
-      useLongNodeTimeout({ keyPrefix, connectTimeout: 20_000 })
+      setDefaultOptions({ keyPrefix })
     })
     after(() => Promise.all(cleanups.map((cleanup) => cleanup())))
     return backend

@@ -8,18 +8,10 @@ const { readFileSync } = require('node:fs')
 const path = require('node:path')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const {
-  useLongNodeTimeout,
-  connectRedlock,
-  AS_OTHER_PROCESS,
-  waitForWaiters,
-  uniqueKey,
-} = require('../../helpers/quorlock')
+const { connectRedlock, AS_OTHER_PROCESS, waitForWaiters, uniqueKey } = require('../../helpers/quorlock')
 const { sleep } = require('../../../testbed/wait')
 const { SERVICES, startService } = require('./services')
 const { assertBothAdvise, assertBothGrant } = require('./diagnosis')
-
-useLongNodeTimeout()
 
 const page = readFileSync(path.join(__dirname, '../../../docs/operations/managed-services.md'), 'utf8')
 

@@ -5,7 +5,7 @@ const { AsyncLocalStorage } = require('node:async_hooks')
 const { subscribe, unsubscribe } = require('node:diagnostics_channel')
 const { describe, test } = require('node:test')
 const { useCluster } = require('../../../testbed/cluster')
-const { connectRedlock, connectAllNodes, uniqueKey, FallbackLock } = require('../api/quorlock')
+const { connectRedlock, connectAllNodes, uniqueKey, FallbackLock } = require('../../helpers/quorlock')
 const { waitFor, sleep } = require('../../../testbed/wait')
 const { recordMessages } = require('./helpers')
 

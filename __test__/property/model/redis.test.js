@@ -4,6 +4,7 @@ const { describe, test } = require('node:test')
 const { useCluster } = require('../../../testbed/cluster')
 const { check } = require('./history')
 const { onServers } = require('./backends')
+const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 const COUNT = process.env.CI ? 30 : 8
 /** Time really passes here. */
@@ -11,7 +12,7 @@ const STEPS = 25
 
 for (const fencing of [false, true]) {
   describe(`random sequences of calls on three Redis servers, ${fencing ? 'with' : 'without'} fencing tokens`, {
-    concurrency: true,
+    ...SIDE_BY_SIDE,
   }, () => {
     const cluster = useCluster(3)
     for (let seed = 1; seed <= COUNT; seed += 1) {

@@ -5,7 +5,7 @@
 const assert = require('node:assert/strict')
 const path = require('node:path')
 const { test } = require('node:test')
-const { GENEROUS_TIMEOUT, startCluster, startServer } = require('../../faults/fault')
+const { startCluster, startServer } = require('../../faults/fault')
 const { Child } = require('../../../testbed/child')
 const { connectRedlock, createRedlock } = require('../../helpers/quorlock')
 const { sleep, waitFor } = require('../../../testbed/wait')
@@ -70,7 +70,7 @@ test('runAsLeader() rejects if its key holds non-lock data, but only warns if Re
   const server = await startServer(t, { password: 'right' })
   const urlWith = (password) => `redis://:${password}@127.0.0.1:${server.port}`
   await server.command('HSET', 'leader', 'name', 'Ann')
-  const redlock = await connectRedlock(t, urlWith('right'), GENEROUS_TIMEOUT)
+  const redlock = await connectRedlock(t, urlWith('right'))
   await assert.rejects(redlock.runAsLeader('leader', 30_000, assert.fail), { foreign: true })
 
   const warned = captureWarnings(t, 'LEADER')

@@ -9,6 +9,7 @@ const assert = require('node:assert/strict')
 const { GROUP, findSlotOwner, startSentinels, startSharded } = require('../../helpers/topologies')
 const { sleep, waitFor } = require('../../../testbed/wait')
 const { getLongestGap, startLoad } = require('./continuous-load')
+const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 const FAILOVERS = Number(process.env.QUORLOCK_FAILOVERS ?? 1)
 /** A key whose release was missed would be blocked for most of its ttl of 10 s. A failover itself blocks keys for about 2 s. */
@@ -42,7 +43,7 @@ async function lockThroughFailovers(t, options, failOver) {
 const isPrimary = async (server) => (await server.command('ROLE'))[0] === 'master'
 const isInSync = async (server) => (await server.command('INFO', 'replication')).includes('master_link_status:up')
 
-describe('planned failovers', { concurrency: true }, () => {
+describe('planned failovers', SIDE_BY_SIDE, () => {
   test('no lock is lost, held twice or left blocked when SENTINEL FAILOVER runs under load', async (t) => {
     const { primary, replica, sentinels, hosts } = await startSentinels(t)
     // Under load, Sentinel must not give up on a promotion, which these tests otherwise let it do after a second.

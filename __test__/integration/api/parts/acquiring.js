@@ -12,7 +12,7 @@ const {
   createRedlock,
   uniqueKey,
   LockContendedError,
-} = require('../quorlock')
+} = require('../../../helpers/quorlock')
 const { sleep, measureCall, waitFor, withTimeout } = require('../../../../testbed/wait')
 
 const WAIT = { wait: 60_000 }

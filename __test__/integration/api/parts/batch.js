@@ -8,7 +8,7 @@ const { subscribe, unsubscribe } = require('node:diagnostics_channel')
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const vm = require('node:vm')
-const { createRedlock, uniqueKey, LockLostError } = require('../quorlock')
+const { createRedlock, uniqueKey, LockLostError } = require('../../../helpers/quorlock')
 const { waitFor } = require('../../../../testbed/wait')
 
 module.exports = (backend) => {

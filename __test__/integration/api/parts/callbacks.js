@@ -12,7 +12,7 @@ const {
   uniqueKey,
   LockContendedError,
   LockLostError,
-} = require('../quorlock')
+} = require('../../../helpers/quorlock')
 const { blockEventLoop, sleep, waitFor, withTimeout } = require('../../../../testbed/wait')
 
 const WAIT = { wait: 60_000 }

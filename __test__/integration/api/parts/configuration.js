@@ -4,7 +4,7 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { createRedlock, uniqueKey, Redlock } = require('../quorlock')
+const { createRedlock, uniqueKey, Redlock } = require('../../../helpers/quorlock')
 
 module.exports = (backend) => {
   test('Redlock.fromEnv() connects to the nodes that the environment variables name', async (t) => {

@@ -5,7 +5,7 @@
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { TcpProxy } = require('../../../../testbed/proxy')
-const { connectAllNodes, createRedlock, uniqueKey, Redlock } = require('../quorlock')
+const { connectAllNodes, createRedlock, uniqueKey, Redlock } = require('../../../helpers/quorlock')
 
 module.exports = (backend) => {
   const isInputError = (error) => {

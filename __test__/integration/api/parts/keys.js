@@ -4,7 +4,7 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { connectAllNodes, createRedlock, uniqueKey, LockLostError } = require('../quorlock')
+const { connectAllNodes, createRedlock, uniqueKey, LockLostError } = require('../../../helpers/quorlock')
 const { sleep, waitFor } = require('../../../../testbed/wait')
 
 /** How many tokens a client records at once. */

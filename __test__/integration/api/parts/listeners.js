@@ -5,7 +5,7 @@
 const { test } = require('node:test')
 const events = require('node:events')
 const assert = require('node:assert/strict')
-const { createRedlock, uniqueKey } = require('../quorlock')
+const { createRedlock, uniqueKey } = require('../../../helpers/quorlock')
 const { waitFor, withTimeout } = require('../../../../testbed/wait')
 
 module.exports = (backend) => {

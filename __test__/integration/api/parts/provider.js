@@ -4,7 +4,7 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { createRedlock, uniqueKey } = require('../quorlock')
+const { createRedlock, uniqueKey } = require('../../../helpers/quorlock')
 const { measureCall, waitFor } = require('../../../../testbed/wait')
 
 module.exports = (backend) => {

@@ -4,7 +4,7 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { createRedlock, uniqueKey, RedlockClosedError } = require('../quorlock')
+const { createRedlock, uniqueKey, RedlockClosedError } = require('../../../helpers/quorlock')
 const { measureCall, waitFor, withTimeout } = require('../../../../testbed/wait')
 
 const WAIT = { wait: 60_000 }

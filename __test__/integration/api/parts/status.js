@@ -4,7 +4,7 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { connectAllNodes, AS_OTHER_PROCESS, createRedlock, uniqueKey } = require('../quorlock')
+const { connectAllNodes, AS_OTHER_PROCESS, createRedlock, uniqueKey } = require('../../../helpers/quorlock')
 const { measureCall, waitFor } = require('../../../../testbed/wait')
 
 const WAIT = { wait: 60_000 }

@@ -5,7 +5,7 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { AS_OTHER_PROCESS, connectAllNodes, LockContendedError, uniqueKey } = require('../quorlock')
+const { AS_OTHER_PROCESS, connectAllNodes, LockContendedError, uniqueKey } = require('../../../helpers/quorlock')
 const { recordMessages } = require('../../metrics/helpers')
 const { sleep, waitFor } = require('../../../../testbed/wait')
 

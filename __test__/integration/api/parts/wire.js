@@ -5,7 +5,7 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { connectAllNodes, createRedlock, uniqueKey } = require('../quorlock')
+const { connectAllNodes, createRedlock, uniqueKey } = require('../../../helpers/quorlock')
 const { needsUnixSockets } = require('../../../helpers/platform')
 const { waitFor } = require('../../../../testbed/wait')
 const { version } = require('../../../../package.json')
