@@ -6,7 +6,7 @@ import { once } from 'node:events'
 import { chownSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { findProgram } from '../scripts/support/programs.mjs'
+import { findProgram } from './programs.mjs'
 
 const START_LIMIT_MS = 60_000
 const OUTPUT_KEPT = 4000 // characters, for the message of a server that does not start

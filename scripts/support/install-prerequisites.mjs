@@ -6,7 +6,7 @@ import { homedir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { root } from './addon.mjs'
 import { runCommand } from './command.mjs'
-import { findProgram } from './programs.mjs'
+import { findProgram } from '../../testbed/programs.mjs'
 import { StageError } from './stages.mjs'
 
 const minimumVersions = {
