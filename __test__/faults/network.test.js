@@ -19,11 +19,10 @@ const {
   waitUntilOnAllNodes,
   lockByHand,
 } = require('./fault')
-const { setUp, startCluster, assertLocksWork, NO_POLL } = require('./fault')
+const { setUp, startCluster, assertLocksWork, LONG_TIMEOUT, NO_POLL } = require('./fault')
 const { startProxies, getUrls } = require('../../testbed/cluster')
 const { connectAllNodes, waitForWaiters, uniqueKey } = require('../helpers/quorlock')
 const { sleep, measureCall, waitFor, withTimeout } = require('../../testbed/wait')
-const { PATIENT } = require('../helpers/timeouts')
 const { SIDE_BY_SIDE } = require('../helpers/suite')
 
 const TUNNEL = path.join(__dirname, 'fixtures', 'tunnel.js')
@@ -38,14 +37,16 @@ describeNetworkFault('replies are held back', ({ proxy }) => proxy.toClient.hold
 
 describe('the network is slow', SIDE_BY_SIDE, () => {
   test('locking works on a network that delivers one byte at a time, and lock.remaining accounts for the delay', async (t) => {
-    const { redlock, nodes, changes } = await setUp(t, { options: { nodeTimeout: 5000 } })
+    const { redlock, nodes, changes } = await setUp(t)
     for (const { proxy } of nodes) {
       proxy.toServer.slice(1)
       proxy.toClient.slice(1)
     }
     for (let i = 0; i < 20; i++) {
+      const received = nodes.map(({ proxy }) => proxy.received)
       const asking = redlock.acquire(uniqueKey(), 5000, { wait: 20_000 })
-      await new Promise(setImmediate) // By then the request has been sent.
+      const isSent = () => nodes.every(({ proxy }, node) => proxy.received > received[node])
+      await waitFor(isSent, { every: 1, what: 'the request has been sent' })
       const since = performance.now()
       const lock = await asking
       const ms = performance.now() - since
@@ -57,7 +58,7 @@ describe('the network is slow', SIDE_BY_SIDE, () => {
   })
 
   test('acquire() resolves as soon as two of three nodes have answered, without waiting for the slowest', async (t) => {
-    const { redlock, nodes } = await setUp(t, { options: PATIENT })
+    const { redlock, nodes } = await setUp(t)
     for (const [i, ms] of [20, 60, 3000].entries()) nodes[i].proxy.toClient.delay(ms)
     const { value: lock, ms } = await measureCall(() => redlock.acquire(uniqueKey(), 20_000))
     assert.ok(ms >= 55 && ms < 2900, `it took ${ms} ms`)
@@ -111,9 +112,12 @@ describe('two of three nodes run a request, and their replies are lost', SIDE_BY
     const lock = await redlock.acquire(key, 30_000)
     await lost
     assert.ok(lock.attempts > 1, 'the first round had no quorum')
-    assert.equal(new Set(ids).size, ids.length, 'no id is sent twice')
     // With fencing, the IDs are arguments of a script, which this test does not parse.
-    if (!lock.fencingToken) assert.ok(ids.length > 1 && ids.at(-1) === lock.id, String(ids))
+    if (!lock.fencingToken) {
+      await waitFor(() => ids.includes(lock.id), { what: 'the last request has reached the first node' })
+      assert.ok(ids.length > 1 && ids.at(-1) === lock.id, String(ids))
+    }
+    assert.equal(new Set(ids).size, ids.length, 'no id is sent twice')
     await waitFor(async () => {
       const found = await cluster.getLockIds(key)
       const isOurs = found.filter((id) => id === lock.id).length >= 2
@@ -126,7 +130,7 @@ describe('two of three nodes run a request, and their replies are lost', SIDE_BY
   test('a lock stays held when the replies to a renewal are lost', async (t) => {
     const { redlock, nodes, cluster } = await setUp(t)
     const key = uniqueKey()
-    const lock = await redlock.acquire(key, 2000, { renew: true })
+    const lock = await redlock.acquire(key, 4500, { renew: true })
     await waitUntilOnAllNodes(cluster, key)
     await loseReplies(nodes, key)
     const before = redlock.stats().extended
@@ -148,9 +152,12 @@ describe('two of three nodes run a request, and their replies are lost', SIDE_BY
 })
 
 describe('a NAT forgets its connections, and lets new ones through', SIDE_BY_SIDE, () => {
+  // Only a timeout reveals that a connection is gone.
+  const options = { nodeTimeout: LONG_TIMEOUT }
+
   test('new calls succeed and held locks are renewed after a NAT silently drops all connections', async (t) => {
-    const { redlock, nodes } = await setUp(t)
-    const held = await redlock.acquire(uniqueKey(), 10_000, { renew: true })
+    const { redlock, nodes } = await setUp(t, { options })
+    const held = await redlock.acquire(uniqueKey(), 15_000, { renew: true })
     for (const { proxy } of nodes) proxy.vanish()
     const lock = await redlock.acquire(uniqueKey(), 30_000, { wait: 20_000 })
     assert.equal(await lock.release(), 'released')
@@ -160,7 +167,7 @@ describe('a NAT forgets its connections, and lets new ones through', SIDE_BY_SID
   })
 
   test('waiting calls get a freed lock after a NAT silently drops all connections', async (t) => {
-    const { redlock, nodes, cluster } = await setUp(t)
+    const { redlock, nodes, cluster } = await setUp(t, { options })
     const wait = async (key) => {
       await lockByHand(cluster.servers, key)
       return redlock.acquire(key, 5000, NO_POLL)
@@ -180,7 +187,7 @@ describe('connections are idle or get reset', SIDE_BY_SIDE, () => {
   test('locks stay exclusive and a renewed lock stays held while connections are reset repeatedly', async (t) => {
     const context = await setUp(t)
     const { redlock, nodes, cluster } = context
-    const held = await redlock.acquire(uniqueKey(), 5000, { renew: true })
+    const held = await redlock.acquire(uniqueKey(), 7500, { renew: true })
     let next = 0
     const breaking = setInterval(() => nodes[next++ % 3].proxy.reset(), 250)
     t.after(() => clearInterval(breaking))
@@ -202,9 +209,11 @@ describe('connections are idle or get reset', SIDE_BY_SIDE, () => {
   })
 
   test('a call that does not wait still succeeds after idle connections were reset, and no node is reported as down', async (t) => {
-    const { redlock, nodes, changes } = await setUp(t, { options: { ...PATIENT, fallback: 'local' } })
+    const context = await setUp(t, { options: { fallback: 'local' } })
+    const { redlock, nodes, changes } = context
     const closed = async () => {
-      // A connection that ends within its first second counts as a failure of the server, so let it get older.
+      // A connection that ends within its first second counts as a failure of the server, so let all three get older.
+      await waitUntilAllNodesVote(context)
       await sleep(1100)
       for (const { proxy } of nodes) proxy.reset()
     }

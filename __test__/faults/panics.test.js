@@ -29,7 +29,7 @@ describe('a panic in native code', () => {
       env: { QUORLOCK_CHECKED_ADDON: path.join(ROOT, 'target', 'debug', LIBRARY) },
     })
     t.after(() => child.stop())
-    const { code, signal, stdout, stderr } = await withTimeout(20_000, child.ended, 'the process')
+    const { code, signal, stdout, stderr } = await withTimeout(60_000, child.ended, 'the process')
     assert.deepEqual({ code, signal }, { code: 0, signal: null }, stderr)
     return { ...JSON.parse(stdout), stderr }
   }

@@ -124,7 +124,7 @@ describe('instances with different key prefixes share a connection', () => {
 
       await assertHandoverNotifies(server, holder, waiter)
       assert.equal(waiter.stats().nodes[0].state, 'up')
-      assert.ok(warned.some((message) => /poll instead: NOPERM .*channel/.test(message)))
+      await waitFor(() => warned.some((message) => /poll instead: NOPERM .*channel/.test(message)))
     })
   }
 })

@@ -3,7 +3,7 @@
 // Attempts to connect hang while a server is away. A holder must not wait for their timeout, because it has only the
 // reclaim period to restore its keys. The timeout is longer than any test here, so that no test measures time.
 
-const { describe, test } = require('node:test')
+const { after, before, describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { startServer, stateOf } = require('./fault')
 const { makeCertificates, readPem } = require('../helpers/pem')
@@ -43,6 +43,12 @@ const waitUntilRestored = (server, lock) =>
   waitFor(async () => (await server.getLockId(lock.key)) === lock.id, { what: 'the key is restored' })
 
 describe('attempts to connect hang', SIDE_BY_SIDE, () => {
+  let files
+  before(() => {
+    if (!skipTls) files = makeCertificates()
+  })
+  after(() => files?.remove())
+
   async function assertRestoresKey(context) {
     const lock = await context.redlock.acquire(uniqueKey(), TTL)
     await restartIntoSilence(context)
@@ -57,8 +63,6 @@ describe('attempts to connect hang', SIDE_BY_SIDE, () => {
   test('a holder reconnects to a restarted server and restores its key, even if its first attempt hangs in the TLS handshake', {
     skip: skipTls,
   }, async (t) => {
-    const files = makeCertificates()
-    t.after(() => files.remove())
     const serverOptions = { tls: { ca: files.ca, ...files.server } }
     await assertRestoresKey(await setUp(t, { serverOptions, nodeOptions: { tls: { ca: readPem(files.ca) } } }))
   })
@@ -81,10 +85,10 @@ describe('attempts to connect hang', SIDE_BY_SIDE, () => {
     const context = await setUp(t)
     const { proxy, redlock } = context
     await redlock.acquire(uniqueKey(), TTL)
-    const [before, since] = [proxy.accepted, performance.now()]
+    const [accepted, since] = [proxy.accepted, performance.now()]
     await restartIntoSilence(context)
 
-    await waitFor(() => proxy.accepted >= before + 10, { deadline: 30_000 })
+    await waitFor(() => proxy.accepted >= accepted + 10, { deadline: 30_000 })
     assert.ok(performance.now() - since >= 9 * 250)
     await waitFor(() => proxy.connections <= 5)
   })

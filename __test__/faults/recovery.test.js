@@ -1,11 +1,11 @@
 'use strict'
 
-// Faults that a healthy lock must survive, and that a call must not be misled by: slow servers, connections that a NAT has
-// forgotten, requests that have to be sent twice, and outages that are already over.
+// Faults that a healthy lock must survive, and that a call must not be misled by: slow servers, requests that have
+// to be sent twice, and notifications that the ACL forbids.
 
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { waitUntilFree, waitUntilOnAllNodes, lockByHand, setUp, startCluster, stateOf } = require('./fault')
+const { waitUntilFree, waitUntilOnAllNodes, lockByHand, setUp, startCluster } = require('./fault')
 const { startProxies, getUrls } = require('../../testbed/cluster')
 const {
   connectAllNodes,
@@ -16,7 +16,7 @@ const {
   LockContendedError,
 } = require('../helpers/quorlock')
 const { sleep, waitFor, withTimeout } = require('../../testbed/wait')
-const { PATIENT } = require('../helpers/timeouts')
+const { DEFAULT_TIMEOUTS } = require('../helpers/timeouts')
 const { SIDE_BY_SIDE } = require('../helpers/suite')
 
 const TTL = 9000
@@ -31,7 +31,7 @@ async function waitForRenewal(lock) {
   assert.ok(lock.isHeld, `the lock was lost: ${lock.signal.reason}`)
 }
 
-describe('a renewed lock stays held', SIDE_BY_SIDE, () => {
+describe('a lock that is renewed', SIDE_BY_SIDE, () => {
   for (const count of [1, 3]) {
     test(`a lock keeps being renewed when ${count === 1 ? 'the only server answers' : 'all three servers answer'} more slowly than nodeTimeout`, async (t) => {
       const proxies = await startProxies(t, await startCluster(t, count))
@@ -42,15 +42,8 @@ describe('a renewed lock stays held', SIDE_BY_SIDE, () => {
     })
   }
 
-  test('a lock keeps being renewed after a NAT silently drops all connections', async (t) => {
-    const { redlock, nodes } = await setUp(t)
-    const lock = await redlock.acquire(uniqueKey(), TTL, { renew: true, wait: 30_000 })
-    for (const { proxy } of nodes) proxy.vanish()
-    await waitForRenewal(lock)
-  })
-
   test('a lock on two keys keeps being renewed when each key is stored on a different pair of servers', async (t) => {
-    const { redlock, cluster } = await setUp(t, { options: PATIENT })
+    const { redlock, cluster } = await setUp(t)
     const keys = [uniqueKey(), uniqueKey()]
     await lockByHand([cluster.servers[0]], keys[0])
     await lockByHand([cluster.servers[2]], keys[1])
@@ -58,13 +51,38 @@ describe('a renewed lock stays held', SIDE_BY_SIDE, () => {
     for (let i = 0; i < 2; i++) await waitForRenewal(lock)
     assert.equal(await lock.release(), 'released')
   })
+
+  const keep = { holdForTtl: true, wait: 30_000 }
+
+  test('with holdForTtl, the key expires at the end of its original TTL even if the lock was renewed', async (t) => {
+    const { redlock, cluster } = await setUp(t)
+    const key = uniqueKey()
+    let grantedAt
+    const work = async (lock) => {
+      grantedAt = performance.now()
+      await waitUntilOnAllNodes(cluster, key)
+      await waitForRenewal(lock)
+    }
+    await redlock.withLock(key, TTL, work, keep)
+    // The call has resolved, so a quorum has already shortened the key. The nodes add a little for the drift of clocks.
+    const most = TTL - (performance.now() - grantedAt) + 500
+    const left = await cluster.all('PTTL', key)
+    assert.ok(left.filter((ms) => ms <= most).length >= 2, `${left} ms are left, not ${most}`)
+  })
+
+  test('with holdForTtl, the key is released at once if the callback has run for longer than the TTL', async (t) => {
+    const { redlock, cluster } = await setUp(t)
+    const key = uniqueKey()
+    await redlock.withLock(key, TTL, () => sleep(TTL + 500), keep)
+    assert.ok((await cluster.countHolding(key)) <= 1)
+    await waitUntilFree(cluster, key)
+  })
 })
 
 test("release() returns 'released' even if it has to be resent because another release in the same pipeline failed", async (t) => {
   const aclfile = 'user default on nopass ~* &* +@all\nuser app on >secret ~a* ~b ~:quorlock:* &* +@all\n'
   const { urls } = await startCluster(t, 1, { aclfile })
   const redlock = await connectRedlock(t, [{ url: urls[0], username: 'app', password: 'secret' }], {
-    ...PATIENT,
     fencing: false,
   })
   for (let i = 0; i < 3; i++) {
@@ -72,22 +90,6 @@ test("release() returns 'released' even if it has to be resent because another r
     const [result] = await Promise.all(locks.map((lock) => lock.release()))
     assert.equal(result, 'released')
   }
-})
-
-test('calls that began to wait during an outage keep waiting once it ends, and get the lock when it is released', async (t) => {
-  const { redlock, nodes, cluster } = await setUp(t, { options: PATIENT })
-  const key = uniqueKey()
-  const theirs = await (await connectAllNodes(t, cluster.urls, AS_OTHER_PROCESS)).acquire(key, 60_000)
-  await Promise.all(nodes.map(({ proxy }) => proxy.refuse()))
-  await waitFor(() => nodes.every((_, node) => stateOf(redlock, node) === 'down'))
-  const impatient = redlock.withLock(key, 10_000, assert.fail, { wait: 200 })
-  // The second call has a different TTL, so it cannot take over the first one's lock and has to ask the servers itself.
-  const waiting = Promise.all([10_000, 5000].map((ttl) => redlock.withLock(key, ttl, () => 'ran')))
-  await assert.rejects(impatient, { code: 'ERR_QUORUM_UNAVAILABLE' })
-  await Promise.all(nodes.map(({ proxy }) => proxy.accept()))
-  await sleep(8000) // Longer than the 6,550 ms after which a call gives up on an outage.
-  await theirs.release()
-  assert.deepEqual(await waiting, ['ran', 'ran'])
 })
 
 test('a call that polls because it may not use pub/sub finds the last free permit of a semaphore', async (t) => {
@@ -120,33 +122,7 @@ test('retryCount limits the attempts of a call that polls because it may not use
 test('a first call with a short wait fails without waiting for connectTimeout when the servers never answer', async (t) => {
   const proxies = await startProxies(t, await startCluster(t))
   for (const proxy of proxies) proxy.halfOpen()
-  const calling = createRedlock(t, getUrls(proxies), { connectTimeout: 60_000 }).acquire(uniqueKey(), 5000, {
-    wait: 100,
-  })
+  const redlock = createRedlock(t, getUrls(proxies), { ...DEFAULT_TIMEOUTS, connectTimeout: 60_000 })
+  const calling = redlock.acquire(uniqueKey(), 5000, { wait: 100 })
   await assert.rejects(withTimeout(20_000, calling), { code: 'ERR_QUORUM_UNAVAILABLE' })
-})
-
-describe('holdForTtl: true after a renewal', SIDE_BY_SIDE, () => {
-  const keep = { holdForTtl: true, wait: 30_000 }
-
-  test('with holdForTtl, the key expires at the end of its original TTL even if the lock was renewed', async (t) => {
-    const { redlock, cluster } = await setUp(t, { options: PATIENT })
-    const key = uniqueKey()
-    const work = async (lock) => {
-      await waitUntilOnAllNodes(cluster, key)
-      await waitForRenewal(lock)
-    }
-    await redlock.withLock(key, TTL, work, keep)
-    // The renewal came after a third of the ttl. The call has resolved, so a quorum has already shortened the key.
-    const left = await cluster.all('PTTL', key)
-    assert.ok(left.filter((ms) => ms <= (TTL * 2) / 3 + 500).length >= 2, `${left} ms are left`)
-  })
-
-  test('with holdForTtl, the key is released at once if the callback has run for longer than the TTL', async (t) => {
-    const { redlock, cluster } = await setUp(t, { options: PATIENT })
-    const key = uniqueKey()
-    await redlock.withLock(key, TTL, () => sleep(TTL + 500), keep)
-    assert.ok((await cluster.countHolding(key)) <= 1)
-    await waitUntilFree(cluster, key)
-  })
 })

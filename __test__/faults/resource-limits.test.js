@@ -26,6 +26,7 @@ describe('a process makes thousands of calls at once', () => {
     const key = uniqueKey()
     const holder = await holding.acquire(key, 60_000)
     const requests = () => cluster.servers[0].countCalls('set')
+    const start = performance.now()
     const before = await requests()
     let [inside, most, done] = [0, 0, 0]
     const callback = async () => {
@@ -37,11 +38,10 @@ describe('a process makes thousands of calls at once', () => {
     }
     const waiting = Array.from({ length: 1000 }, () => redlock.withLock(key, 60_000, callback, { wait: 120_000 }))
     await waitFor(() => redlock.stats().waiting === 1000)
-    const start = performance.now()
     await sleep(1000)
+    const asked = (await requests()) - before
     // Each pause lasts 25 ms or longer. A thousand calls would make five thousand requests.
     const rounds = (performance.now() - start) / 25 + 10
-    const asked = (await requests()) - before
     assert.ok(asked <= rounds, `${asked} requests, in at most ${rounds} rounds`)
     assert.equal(await holder.release(), 'released')
     await withTimeout(60_000, Promise.all(waiting), 'all calls')
@@ -70,7 +70,8 @@ describe('a process makes thousands of calls at once', () => {
 
   test('a call with a shorter wait overtakes a backlog of 50,000 calls for different keys, and all of them get their locks', async (t) => {
     const MANY = 50_000
-    const redlock = await connectRedlock(t, cluster.urls, { nodeTimeout: 1000, wait: 60_000 })
+    // The number of requests in flight adapts to nodeTimeout, and must stay so low that no node times out.
+    const redlock = await connectRedlock(t, cluster.urls, { nodeTimeout: 1000, wait: 300_000 })
     const downs = []
     redlock.on('nodeDown', ({ node, error }) => downs.push(`${node}: ${error.message}`))
     const name = uniqueKey()

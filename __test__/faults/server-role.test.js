@@ -48,18 +48,21 @@ describe('servers that may not vote', SIDE_BY_SIDE, () => {
 
   test('a server has no vote while it is loading its data from disk', async (t) => {
     const [slow, ...others] = (await startCluster(t, 3, { args: ['--rdbcompression', 'no'] })).servers
-    // A server that loads its data answers after each 2 MiB: here after each key.
-    await slow.command('EVAL', "for i = 1, 40 do redis.call('SET', 'k' .. i, string.rep('x', 2200000)) end", 0)
+    // A server that loads its data answers after each 2 MiB, which Redis 7 lets us lower. Here it answers after each key.
+    const [count, bytes, args] = isBeforeRedis7()
+      ? [40, 2_200_000, []]
+      : [600, 2200, ['--loading-process-events-interval-bytes', 1024]]
+    await slow.command('EVAL', `for i = 1, ${count} do redis.call('SET', 'k' .. i, string.rep('x', ${bytes})) end`, 0)
     await slow.command('SAVE')
     await slow.kill()
-    // It pauses for 200 ms after each key, eight seconds in all, until the setting changes.
-    await slow.launch({ loading: true, args: ['--key-load-delay', 200_000] })
+    // It pauses for 200 ms after each key, until the setting changes.
+    await slow.launch({ loading: true, args: ['--key-load-delay', 200_000, ...args] })
     const nodes = [slow, ...others].map(({ url }) => url)
-    const redlock = createRedlock(t, nodes, { nodeTimeout: 3000, connectTimeout: 10_000 })
+    const redlock = createRedlock(t, nodes)
     await assertLocksWork(redlock)
     await others[0].kill()
     await assertCannotLock(redlock, { code: 'LOADING' })
-    // Redis 6.2 refuses settings while it loads, and takes the eight seconds.
+    // Redis 6.2 refuses settings while it loads, so it takes eight seconds for its 40 keys.
     await slow.command('CONFIG', 'SET', 'key-load-delay', 0).catch(() => {})
     const lock = await redlock.acquire(uniqueKey(), 5000, { wait: 30_000 })
     assert.equal(await lock.release(), 'released')

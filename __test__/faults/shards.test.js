@@ -8,12 +8,13 @@ const { isDeepStrictEqual } = require('node:util')
 const { PARTITION_TAGS, getPartition } = require('../../dist/storage/partitions')
 const quorlock = require('../helpers/quorlock')
 const { createSuiteScope } = require('../helpers/suite')
+const { DEFAULT_TIMEOUTS } = require('../helpers/timeouts')
 const { moveSlot, startOneShard, startSharded } = require('../helpers/topologies')
 const { captureWarnings } = require('../helpers/warnings')
 const { RedisServer } = require('../../testbed/redis-server')
 const { waitFor } = require('../../testbed/wait')
 
-const { connectRedlock, createRedlock, QuorumUnavailableError } = quorlock
+const { connectAllNodes, connectRedlock, createRedlock, QuorumUnavailableError } = quorlock
 const TTL = 20_000
 
 quorlock.setDefaultOptions({ sharded: true })
@@ -87,7 +88,7 @@ describe('a cluster of three shards', () => {
   })
 
   test('a primary that hangs is down until its replica replaces it, even if only one of its keys is used', async (t) => {
-    const redlock = await connectRedlock(t, primaries[0].url, { nodeTimeout: 1000 })
+    const redlock = await connectRedlock(t, primaries[0].url, { ...DEFAULT_TIMEOUTS, nodeTimeout: 1000 })
     const events = recordNodeEvents(redlock)
     const hanging = primaries[1]
 
@@ -105,7 +106,7 @@ describe('a cluster of three shards', () => {
   test('while a shard is down, only its keys fail or fall back, and it is reported once', async (t) => {
     const [first, second, failing] = primaries
     const [healthyKey, failingKey, otherFailingKey] = [2, 15, 14].map(findKey)
-    const strict = await connectRedlock(t, first.url)
+    const strict = await connectAllNodes(t, first.url)
     const redlock = await connectRedlock(t, first.url, { fallback: 'local' })
     const isDegraded = (key) => redlock.withLock(key, TTL, (lock) => lock.degraded)
     await waitForShards(strict, primaries)

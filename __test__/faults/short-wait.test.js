@@ -21,7 +21,7 @@ test('calls for a free key report an unavailable quorum, not contention, when th
 
 test('while the server hangs, calls for a key that this process holds fail with ERR_LOCK_CONTENDED instead of getting a local fallback lock', async (t) => {
   const server = await startServer(t)
-  const redlock = await connectRedlock(t, server.url, { nodeTimeout: 5000, fallback: 'local' })
+  const redlock = await connectRedlock(t, server.url, { fallback: 'local' })
   const { key } = await redlock.acquire(uniqueKey(), 60_000)
   server.pause()
   assert.deepEqual(await codesOf(redlock, key), Array(3).fill('ERR_LOCK_CONTENDED'))

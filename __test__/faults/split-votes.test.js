@@ -27,7 +27,7 @@ async function connectInstances(t, { servers, urls }, ms) {
   return Promise.all(
     [0, 1, 2].map(async (own) => {
       const nodes = await Promise.all(servers.map((server, i) => (i === own ? urls[i] : startSlowProxy(t, server, ms))))
-      return connectAllNodes(t, nodes, { maxHold: 600_000 + own, nodeTimeout: 5000 })
+      return connectAllNodes(t, nodes, { maxHold: 600_000 + own })
     }),
   )
 }

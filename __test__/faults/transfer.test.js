@@ -5,7 +5,7 @@
 const assert = require('node:assert/strict')
 const path = require('node:path')
 const { describe, test } = require('node:test')
-const { setUp, startCluster, stateOf, waitUntilFree, waitUntilOnAllNodes } = require('./fault')
+const { setUp, startCluster, stateOf, waitUntilFree, waitUntilOnAllNodes, SHORT_NODE_TIMEOUT } = require('./fault')
 const { connectAllNodes, enableRestartGuard, FallbackLock, uniqueKey } = require('../helpers/quorlock')
 const { GROUP, startSentinels } = require('../helpers/topologies')
 const { captureWarnings } = require('../helpers/warnings')
@@ -22,7 +22,11 @@ const TICKET_LOST = { name: 'LockLostError', reason: 'ticket' }
 
 /** Instances with different timeouts have separate connections. */
 const connectSeveral = (t, count, nodes, options) =>
-  Promise.all(Array.from({ length: count }, (_, i) => connectAllNodes(t, nodes, { nodeTimeout: 5000 + i, ...options })))
+  Promise.all(
+    Array.from({ length: count }, (_, i) =>
+      connectAllNodes(t, nodes, { nodeTimeout: PATIENT.nodeTimeout + i, ...options }),
+    ),
+  )
 
 function startCourier(t, nodes) {
   const options = { nodes, restartGuard: false, ...PATIENT }
@@ -39,7 +43,10 @@ function startCourier(t, nodes) {
 async function transferOnAllNodes(redlock, cluster, key, ttl = TTL) {
   const lock = await redlock.acquire(key, ttl, { ...LONG_WAIT, renew: true })
   await waitUntilOnAllNodes(cluster, key)
-  return lock.transfer(EXPIRES_IN)
+  const ticket = await lock.transfer(EXPIRES_IN)
+  const isInTransit = async () => (await cluster.all('GET', key)).every((value) => value?.endsWith(' ticket'))
+  await waitFor(isInTransit, { what: 'every node has the ticket' })
+  return ticket
 }
 
 /** Delivers a ticket to all receivers at once, and resolves with the locks that they get. */
@@ -134,7 +141,7 @@ describe('a lock in transit', { concurrency: 3 }, () => {
   })
 
   test('a call with a ticket does not fall back during an outage, and the ticket works afterwards', async (t) => {
-    const { cluster, nodes, redlock } = await setUp(t, { options: PATIENT })
+    const { cluster, nodes, redlock } = await setUp(t)
     const key = uniqueKey()
     const ticket = await transferOnAllNodes(redlock, cluster, key)
     const withFallback = new FallbackLock(redlock, 'local')
@@ -152,7 +159,7 @@ describe('a lock in transit', { concurrency: 3 }, () => {
   })
 
   test('a transfer that too few nodes confirm rejects, and leaves the key free', async (t) => {
-    const { cluster, nodes, redlock } = await setUp(t)
+    const { cluster, nodes, redlock } = await setUp(t, { options: SHORT_NODE_TIMEOUT })
     const key = uniqueKey()
     const lock = await redlock.acquire(key, 60_000)
     await waitUntilOnAllNodes(cluster, key)
@@ -169,7 +176,7 @@ describe('a lock in transit', { concurrency: 3 }, () => {
   })
 
   test('the transfer of a lock whose key is gone rejects with a LockLostError, and leaves no ticket', async (t) => {
-    const { cluster, nodes, redlock } = await setUp(t, { options: PATIENT })
+    const { cluster, nodes, redlock } = await setUp(t)
     const key = uniqueKey()
     const lock = await redlock.acquire(key, 60_000)
     await waitUntilOnAllNodes(cluster, key)

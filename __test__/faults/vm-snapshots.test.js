@@ -4,7 +4,7 @@
 // the same random numbers. The tests imitate this with processes that get identical random bytes from the system.
 // Cases from other projects: firecracker-microvm/firecracker#2370
 
-const { describe, test } = require('node:test')
+const { before, describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { startCluster } = require('./fault')
 const { Contenders } = require('../helpers/contenders')
@@ -12,18 +12,24 @@ const { startProxies, getUrls } = require('../../testbed/cluster')
 const { getShimPath, getShimSkipReason } = require('../helpers/shim')
 const { sleep } = require('../../testbed/wait')
 const { SIDE_BY_SIDE } = require('../helpers/suite')
+const { PATIENT } = require('../helpers/timeouts')
 
 describe('processes are cloned from one VM snapshot', {
   ...SIDE_BY_SIDE,
   skip: getShimSkipReason('same-random'),
 }, () => {
+  // The compiler blocks the event loop, so it has to finish before any proxy starts.
+  let env
+  before(() => {
+    env = { LD_PRELOAD: getShimPath('same-random') }
+  })
+
   for (const fencing of [false, true]) {
     const how = fencing ? 'with fencing tokens' : 'without fencing tokens'
 
     test(`clones of a VM snapshot with identical random numbers still exclude each other and never share a lock ID, ${how}`, async (t) => {
       const nodes = await startProxies(t, await startCluster(t))
-      const env = { LD_PRELOAD: getShimPath('same-random') }
-      const contenders = await Contenders.start(t, getUrls(nodes), { count: 3, env, options: { fencing } })
+      const contenders = await Contenders.start(t, getUrls(nodes), { count: 3, env, options: { ...PATIENT, fencing } })
       await contenders.waitForProgress('at first')
       // A restored VM finds its connections closed. Let them get older than a second first, because a connection that
       // ends sooner counts as a failure of the server.

@@ -12,6 +12,9 @@ const path = require('node:path')
  * localhost, redis.test and 127.0.0.1), `named` (for redis.test only), `expired` and `client`. A second CA, `otherCa`,
  * signs `stranger`, while `own` and `expiredOwn` are self-signed. Call `make(name, extensions, options)` to issue
  * further certificates.
+ *
+ * All of this blocks the event loop, on which the fault proxies run. So call it in a `before` hook, and never in a test
+ * that overlaps with others.
  */
 function makeCertificates() {
   const dir = fs.mkdtempSync(path.join(os.tmpdir(), 'quorlock-tls-'))
