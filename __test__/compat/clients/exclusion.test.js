@@ -6,7 +6,7 @@
 
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { useCluster } = require('../../../testbed/cluster')
+const { getUrls, useCluster } = require('../../../testbed/cluster')
 const { peers } = require('../../../testbed/peers')
 const { connectIoredis } = require('../../helpers/peers')
 const { connectAllNodes, createRedlock, uniqueKey, Redlock } = require('../../helpers/quorlock')
@@ -22,21 +22,32 @@ describe('quorlock and another library', SIDE_BY_SIDE, () => {
   const TTL = 60_000
   const SHORT = 20_000
 
-  /** `id`: of a lock of ours, or the whole value of another library's lock. */
-  const onEveryNode = (key, id) => waitFor(async () => (await cluster.getLockIds(key)).every((found) => found === id))
+  /**
+   * A call ends as soon as a quorum has replied, so this waits for the other nodes. `id` is that of a lock of ours, the
+   * whole value of another library's lock, or null for a free key.
+   */
+  const onEveryNode = (key, id, servers = cluster.servers) =>
+    waitFor(
+      async () => (await Promise.all(servers.map((server) => server.getLockId(key)))).every((found) => found === id),
+      {
+        what: `every node has ${id} in ${key}`,
+      },
+    )
 
   for (const [name, makeOther] of Object.entries(others)) {
     test(`quorlock and ${name} respect each other's locks, and quorlock acquires the lock once it is released`, async (t) => {
       const [ours, theirs] = [await quorlock(t, cluster.urls), await makeOther(t, cluster.urls)]
-      const redlock = createRedlock(t, cluster.urls)
+      const redlock = await connectAllNodes(t, cluster.urls)
       const key = uniqueKey()
       const first = await ours.take(key, TTL)
+      await onEveryNode(key, first.id)
       assert.equal(await theirs.take(key, TTL), null)
       assert.equal(first.isHeld, true)
       assert.equal(await ours.release(first), true)
+      // The other library asks each node only once, so it would never get a node that still has our key.
+      await onEveryNode(key, null)
       const lock = await theirs.take(key, TTL)
       assert.ok(lock, 'the key is free after the release')
-      // Some libraries need only a quorum, so other nodes store the key later.
       await onEveryNode(key, theirs.valueOf(lock))
       assert.equal(await ours.take(key, TTL), null)
       for (const { isHeld, id } of await redlock.inspectLock(key))
@@ -102,7 +113,7 @@ describe('quorlock and another library', SIDE_BY_SIDE, () => {
       assert.deepEqual(await take(), [null, null, null])
       assert.deepEqual(await release(), [0, 0, 0])
       assert.equal(await lock.release(), 'released')
-      await waitFor(async () => (await cluster.all('EXISTS', key)).every((count) => count === 0))
+      await onEveryNode(key, null)
     })
   }
 
@@ -123,17 +134,19 @@ describe('quorlock and another library', SIDE_BY_SIDE, () => {
     const { Mutex, RedlockMutex } = peers.semaphore.api
     const clients = await connectIoredis(t, cluster.urls)
     const options = { acquireAttemptsLimit: 1, lockTimeout: TTL, refreshInterval: 0 }
-    for (const [nodes, makeMutex] of [
-      [cluster.urls, (key) => new RedlockMutex(clients, key, options)],
-      [cluster.urls[0], (key) => new Mutex(clients[0], key, options)],
+    for (const [servers, makeMutex] of [
+      [cluster.servers, (key) => new RedlockMutex(clients, key, options)],
+      [[cluster.servers[0]], (key) => new Mutex(clients[0], key, options)],
     ]) {
-      const redlock = await connectAllNodes(t, nodes, { keyPrefix: 'mutex:' })
+      const redlock = await connectAllNodes(t, getUrls(servers), { keyPrefix: 'mutex:' })
       const key = uniqueKey()
       const mutex = makeMutex(key)
       const lock = await redlock.acquire(key, TTL)
+      await onEveryNode(`mutex:${key}`, lock.id, servers)
       assert.equal(await mutex.tryAcquire(), false)
       assert.equal(lock.isHeld, true)
       assert.equal(await lock.release(), 'released')
+      await onEveryNode(`mutex:${key}`, null, servers)
       assert.equal(await mutex.tryAcquire(), true)
       assert.equal(await redlock.tryAcquire(key, TTL), null)
       await mutex.release()

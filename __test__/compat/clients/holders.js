@@ -9,7 +9,7 @@
 
 const { peers, createUniversalAdapters } = require('../../../testbed/peers')
 const { connectIoredis } = require('../../helpers/peers')
-const { createRedlock } = require('../../helpers/quorlock')
+const { connectAllNodes } = require('../../helpers/quorlock')
 
 const yes = (promise) =>
   Promise.resolve(promise).then(
@@ -18,8 +18,7 @@ const yes = (promise) =>
   )
 
 async function quorlock(t, urls) {
-  const redlock = createRedlock(t, urls)
-  await redlock.connect()
+  const redlock = await connectAllNodes(t, urls)
   return {
     take: (key, ttl) => redlock.tryAcquire(key, ttl),
     extend: (lock, ttl) => yes(lock.extend(ttl)),

@@ -81,14 +81,14 @@ describe('a process of another version', SIDE_BY_SIDE, () => {
     await waitFor(async () => (await server.command('EXISTS', ...permits)) === 2)
     for (const { id, fencingToken: token, permit } of [first, second]) {
       assert.match(await server.command('GET', permits[permit]), new RegExp(`^${id} stock@\\S+:${process.pid}$`))
-      assert.ok(Number(await server.command('GET', `${permits[permit]}:quorlock:token`)) >= token)
+      await waitFor(async () => Number(await server.command('GET', `${permits[permit]}:quorlock:token`)) >= token)
     }
-    const record = await server.command('HGETALL', ':quorlock:nodes')
     const run = '[0-9a-f]{8}'
     const list = new RegExp(`^3/2/60000/${run},${run},${run}/${run}/trusted$`)
-    assert.ok(
-      record.some((field) => list.test(field)),
-      `${record}`,
-    )
+    await waitFor(async () => {
+      const record = await server.command('HGETALL', ':quorlock:nodes')
+      if (!record.some((field) => list.test(field))) throw new Error(`the record is ${record}`)
+      return true
+    })
   })
 })
