@@ -32,14 +32,14 @@ describe('the signal of a lost lock', SIDE_BY_SIDE, () => {
   async function measureAbortDelay(t, using, fault) {
     const nodes = await startProxies(t, cluster)
     const clients = await connectIoredis(t, getUrls(nodes), { enableOfflineQueue: false })
-    return new Promise((resolve) => {
+    return new Promise((resolve, reject) => {
       using(clients, async (signal) => {
         const end = performance.now() + TTL
         signal.addEventListener('abort', () => resolve(performance.now() - end), { once: true })
         await fault(nodes)
         await waitPastExpiry(end, () => signal.aborted)
         resolve(Number.POSITIVE_INFINITY)
-      }).catch(() => {})
+      }).catch(reject)
     })
   }
 
@@ -103,18 +103,18 @@ describe('the signal of a lost lock', SIDE_BY_SIDE, () => {
   for (const [name, fault] of Object.entries(faults)) {
     test(`quorlock aborts the lock's signal when the lock expires because the Redis servers ${name}`, async (t) => {
       const nodes = await startProxies(t, cluster)
-      const redlock = await connectRedlock(t, getUrls(nodes))
+      const redlock = await connectRedlock(t, getUrls(nodes), { wait: 30_000 })
       const lost = []
       redlock.on('lost', (event) => lost.push(event))
       const key = uniqueKey()
-      const requestedAt = performance.now()
       await redlock.withLock(key, TTL, async (lock) => {
         const { signal } = lock
         const fired = new Promise((resolve) => signal.addEventListener('abort', () => resolve(performance.now())))
         await fault(nodes)
+        const faultAt = performance.now()
         const at = await withTimeout(TTL * 10, fired, 'the abort')
         // There may have been a renewal just before the fault.
-        assert.ok(at - requestedAt < TTL + 1000, `aborted ${at - requestedAt} ms after asking for ${TTL} ms`)
+        assert.ok(at - faultAt < TTL + 1000, `aborted ${at - faultAt} ms after the fault, with a ttl of ${TTL} ms`)
         assert.ok(signal.reason instanceof LockLostError, String(signal.reason))
         assert.equal(lock.isHeld, false)
         assert.equal(lock.remaining, 0)
@@ -208,7 +208,7 @@ describe('the release of an expired lock', SIDE_BY_SIDE, () => {
   test("quorlock resolves promptly with 'expired' when it releases an expired lock", async (t) => {
     const key = uniqueKey()
     const redlock = await connectRedlock(t, cluster.urls, { retryCount: 50 })
-    const lock = await redlock.acquire(key, 100)
+    const lock = await redlock.acquire(key, 1000, { wait: 30_000 })
     await waitUntilExpired(key)
     const { value, ms } = await measureCall(() => lock.release())
     assert.equal(value, 'expired')

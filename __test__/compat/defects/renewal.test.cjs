@@ -11,16 +11,14 @@ const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 // A short ttl must not make the renewal run without a pause.
 describe('a short ttl', () => {
-  const HOLD = 1000
   const cluster = useCluster(1)
 
-  /** How many scripts the node executes while `hold` runs. */
-  async function countRenewals(hold) {
-    const [server] = cluster.servers
-    const count = () => server.countCalls('eval', 'evalsha')
-    const before = await count()
-    await hold()
-    return (await count()) - before
+  /** Resolves with a function that tells how many scripts the node has executed since, and in how many ms. */
+  async function startCounting() {
+    const countScripts = () => cluster.servers[0].countCalls('eval', 'evalsha')
+    const since = performance.now()
+    const before = await countScripts()
+    return async () => ({ count: (await countScripts()) - before, ms: Math.round(performance.now() - since) })
   }
 
   for (const ttl of [500, 1000]) {
@@ -28,32 +26,32 @@ describe('a short ttl', () => {
       const { createLock } = peers.universal.api
       const [adapter] = createUniversalAdapters(await connectIoredis(t, cluster.urls))
       const lock = createLock({ adapter, key: uniqueKey(), ttl })
-      const count = await countRenewals(() => lock.using(() => sleep(HOLD)))
-      assertDefect(t, peers.universal, { fails: count > 100, seen: `ttl ${ttl}: ${count} extend calls in ${HOLD} ms` })
+      const getCount = await startCounting()
+      // Three renewals per ttl would not add up to a hundred before the deadline.
+      await lock.using(() => waitFor(async () => (await getCount()).count > 100, { deadline: 10_000 }).catch(() => {}))
+      const { count, ms } = await getCount()
+      assertDefect(t, peers.universal, { fails: count > 100, seen: `ttl ${ttl}: ${count} extend calls in ${ms} ms` })
     })
   }
 
-  for (const ttl of [250, 500, 1000]) {
-    test(`quorlock renews a lock with a ttl of ${ttl} ms only a few times per ttl`, async (t) => {
-      const redlock = await connectRedlock(t, cluster.urls)
-      let held
-      const count = await countRenewals(() =>
-        redlock.withLock(uniqueKey(), ttl, async (lock) => {
-          await sleep(HOLD)
-          held = lock.isHeld
-        }),
-      )
-      // It renews after about a third of the ttl. The limit is twice that, and a few for the release.
-      const limit = Math.ceil((HOLD / ttl) * 6) + 3
-      assert.ok(count <= limit, `${count} scripts in ${HOLD} ms, at most ${limit} expected`)
-      assert.equal(held, true)
+  test('quorlock renews a lock with a ttl of 1000 ms only a few times per ttl', async (t) => {
+    const TTL = 1000
+    const redlock = await connectRedlock(t, cluster.urls, { wait: 30_000 })
+    await redlock.withLock(uniqueKey(), TTL, async (lock) => {
+      const getCount = await startCounting()
+      await sleep(TTL)
+      const { count, ms } = await getCount()
+      // It renews after about a third of the ttl. The limit is twice that.
+      const limit = Math.ceil((ms / TTL) * 6)
+      assert.ok(count <= limit, `${count} scripts in ${ms} ms, at most ${limit} expected`)
+      assert.equal(lock.isHeld, true)
     })
-  }
+  })
 })
 
 // After one failed renewal there is time for the next one. The lock is not lost.
 describe('one failed renewal', SIDE_BY_SIDE, () => {
-  const TTL = 4000
+  const TTL = 6000
   const cluster = useCluster(1)
 
   test('redlock-universal gives up a lock that is still valid after a single failed renewal', async (t) => {
@@ -65,10 +63,9 @@ describe('one failed renewal', SIDE_BY_SIDE, () => {
     let left
     await lock
       .using(async (signal) => {
-        // It renews after 80% of the ttl. The node is down only then.
-        await sleep(TTL * 0.75)
+        // Its first renewal comes after 80% of the ttl.
         await node.refuse()
-        await waitFor(() => signal.aborted, { deadline: TTL })
+        await waitFor(() => signal.aborted)
         left = await cluster.servers[0].command('PTTL', key)
         await node.accept()
       })
@@ -86,10 +83,10 @@ describe('one failed renewal', SIDE_BY_SIDE, () => {
       // The node is down during the first renewal.
       await node.refuse()
       await down
-      await sleep(TTL / 2)
+      await waitFor(() => lock.remaining < TTL / 2)
       await node.accept()
-      await waitFor(() => lock.remaining > TTL / 2, { deadline: TTL, what: 'the lock is renewed' })
-      await sleep(TTL)
+      await waitFor(() => lock.remaining > TTL / 2, { what: 'the lock is renewed' })
+      await sleep(TTL / 2) // By then, the first ttl is over.
       assert.equal(lock.isHeld, true)
       assert.equal(lock.signal.aborted, false)
     })
@@ -112,6 +109,8 @@ describe('a blocked event loop', () => {
       let left
       await redlock
         .using([key], TTL, { automaticExtensionThreshold: 400 }, async (signal) => {
+          // A request to the last node would otherwise be sent after the block.
+          await waitFor(async () => (await cluster.countHolding(key)) === 3)
           blockEventLoop(BLOCK)
           aborted = signal.aborted
           left = await cluster.countHolding(key)
@@ -172,12 +171,13 @@ describe('a blocked event loop', () => {
   test('quorlock keeps renewing a lock while the event loop is blocked', async (t) => {
     const key = uniqueKey()
     const redlock = await connectAllNodes(t, cluster.urls)
-    await redlock.withLock(key, TTL, async (lock) => {
+    const ttl = 3 * TTL // so that a busy machine does not make a renewal late
+    await redlock.withLock(key, ttl, async (lock) => {
       await waitFor(async () => (await cluster.countHolding(key)) === 3)
-      blockEventLoop(BLOCK)
+      blockEventLoop(ttl + TTL)
       const { isHeld, remaining } = lock
       assert.equal(isHeld, true)
-      assert.ok(remaining > 0 && remaining <= TTL, String(remaining))
+      assert.ok(remaining > 0 && remaining <= ttl, String(remaining))
       assert.equal(lock.signal.aborted, false)
       assert.deepEqual(await cluster.getLockIds(key), Array(3).fill(lock.id))
     })

@@ -16,7 +16,7 @@ const {
   QuorumUnavailableError,
 } = require('../../helpers/quorlock')
 const { SIDE_BY_SIDE, createSuiteScope } = require('../../helpers/suite')
-const { getStateAfter, measureCall, waitFor } = require('../../../testbed/wait')
+const { getStateAfter, measureCall, sleep, waitFor } = require('../../../testbed/wait')
 
 describe('slow nodes', SIDE_BY_SIDE, () => {
   const cluster = useCluster(3)
@@ -53,9 +53,12 @@ describe('slow nodes', SIDE_BY_SIDE, () => {
   test('redlock 5 returns an already expired lock when the wait for it was longer than the ttl', async (t) => {
     const key = uniqueKey()
     const { Redlock } = peers.redlock5
-    const redlock = new Redlock(await connectIoredis(t, cluster.urls), { retryCount: 30, retryDelay: 50 })
-    await cluster.all('SET', key, 'foreign', 'PX', 900)
-    const lock = await redlock.acquire([key], 500)
+    const redlock = new Redlock(await connectIoredis(t, cluster.urls), { retryCount: -1, retryDelay: 50 })
+    await cluster.all('SET', key, 'foreign', 'PX', 60_000)
+    const acquiring = redlock.acquire([key], 500)
+    await sleep(900)
+    await cluster.all('PEXPIRE', key, 1)
+    const lock = await acquiring
     const left = lock.expiration - Date.now()
     const seen = `waited 900 ms, ttl 500: a new lock with ${left} ms of validity`
     assertDefect(t, peers.redlock5, { fails: left < 0, seen })
@@ -87,7 +90,7 @@ describe('slow nodes', SIDE_BY_SIDE, () => {
 
   test('quorlock acquires a lock without waiting for one slow server out of three', async (t) => {
     const { urls, slowDown } = await startSlowableNodes(t, 5000, 1)
-    const redlock = await connectRedlock(t, urls, { nodeTimeout: 1000 })
+    const redlock = await connectAllNodes(t, urls)
     slowDown()
     const { value: lock, ms } = await measureCall(() => redlock.acquire(uniqueKey(), 4000, { retryCount: 0 }))
     assert.ok(ms < 900, `took ${ms} ms`)
@@ -97,7 +100,6 @@ describe('slow nodes', SIDE_BY_SIDE, () => {
 
 // One of three nodes accepts connections and requests, and never answers (SIGSTOP). The other two are a quorum.
 describe('one node of three that hangs', SIDE_BY_SIDE, () => {
-  const NODE_TIMEOUT = 1500
   const cluster = useCluster(3)
   let clients
   let redlock
@@ -106,9 +108,8 @@ describe('one node of three that hangs', SIDE_BY_SIDE, () => {
   const suite = createSuiteScope()
   before(async () => {
     clients = await connectIoredis(suite, cluster.urls)
-    // Long enough to show that quorlock does not wait until the timeout.
-    redlock = await connectAllNodes(suite, cluster.urls, { nodeTimeout: NODE_TIMEOUT })
-    const lock = await redlock.acquire(uniqueKey(), 1000)
+    redlock = await connectAllNodes(suite, cluster.urls)
+    const lock = await redlock.acquire(uniqueKey(), 20_000)
     await lock.release()
     cluster.servers[2].pause()
   })

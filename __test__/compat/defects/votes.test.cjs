@@ -8,7 +8,13 @@ const { useCluster, startProxies, getUrls } = require('../../../testbed/cluster'
 const { freePort } = require('../../../testbed/ports')
 const { peers, createUniversalAdapters } = require('../../../testbed/peers')
 const { assertDefect, connectIoredis } = require('../../helpers/peers')
-const { connectRedlock, createRedlock, uniqueKey, LockContendedError } = require('../../helpers/quorlock')
+const {
+  connectAllNodes,
+  connectRedlock,
+  uniqueKey,
+  waitForWaiters,
+  LockContendedError,
+} = require('../../helpers/quorlock')
 const { getStateAfter, measureCall, waitFor, withTimeout } = require('../../../testbed/wait')
 const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
@@ -47,7 +53,7 @@ describe('half of an even number of nodes', SIDE_BY_SIDE, () => {
     test(`quorlock fails promptly and removes its keys when another client holds the lock on exactly half of ${count} servers`, async (t) => {
       const servers = cluster.servers.slice(0, count)
       const key = await lockOnHalf(servers)
-      const redlock = createRedlock(
+      const redlock = await connectAllNodes(
         t,
         servers.map((server) => server.url),
       )
@@ -75,19 +81,20 @@ describe('half of an even number of nodes', SIDE_BY_SIDE, () => {
 describe('nodes of a failed round', SIDE_BY_SIDE, () => {
   const cluster = useCluster(3)
 
-  /** The key is free on node 0. From hold() on, another client holds it on node 1 for 600 ms. Node 2 is down. */
+  /** The key is free on node 0. Another client holds it on node 1 until release(). Node 2 is down. */
   async function prepareBriefContention() {
     const key = uniqueKey('brief')
+    await cluster.servers[1].command('SET', key, 'foreign', 'PX', 60_000)
     return {
       key,
       urls: [cluster.urls[0], cluster.urls[1], `redis://127.0.0.1:${await freePort()}`],
-      hold: () => cluster.servers[1].command('SET', key, 'foreign', 'PX', 600),
+      release: () => cluster.servers[1].command('DEL', key),
     }
   }
 
   for (const peer of [peers.redlock5, peers.sesamecare]) {
     test(`${peer.name} is blocked by the keys of its own failed attempt after another client briefly held the lock`, async (t) => {
-      const { key, urls, hold } = await prepareBriefContention()
+      const { key, urls, release } = await prepareBriefContention()
       const clients = await connectIoredis(t, urls, {
         enableOfflineQueue: false,
         lazyConnect: true,
@@ -95,20 +102,28 @@ describe('nodes of a failed round', SIDE_BY_SIDE, () => {
       })
       await Promise.allSettled(clients.map((client) => client.connect()))
       const redlock = new peer.Redlock(clients, { retryCount: 30, retryDelay: 50, retryJitter: 0 })
-      await hold()
-      const { error, ms } = await measureCall(() => redlock.acquire([key], 5000))
+      let isRefused = false
+      redlock.on('error', ({ name }) => {
+        isRefused ||= name === 'ResourceLockedError'
+      })
+      const acquiring = measureCall(() => redlock.acquire([key], 60_000))
+      await waitFor(() => isRefused, { what: 'the first round is refused' })
+      await release()
+      const { error, ms } = await acquiring
       assertDefect(t, peer, {
         fails: error?.name === 'ExecutionError',
-        seen: `the key was free after 600 ms, but 30 retries in ${Math.round(ms)} ms ended with: ${error?.message ?? 'a lock'}`,
+        seen: `the key was free after the first round, but 30 retries in ${Math.round(ms)} ms ended with: ${error?.message ?? 'a lock'}`,
       })
     })
   }
 
   test('quorlock acquires the lock on a retry after another client briefly held it', async (t) => {
-    const { key, urls, hold } = await prepareBriefContention()
+    const { key, urls, release } = await prepareBriefContention()
     const redlock = await connectRedlock(t, urls)
-    await hold()
-    const lock = await redlock.acquire(key, 5000)
+    const acquiring = redlock.acquire(key, 60_000, { wait: 30_000 })
+    await waitForWaiters(cluster.servers)
+    await release()
+    const lock = await acquiring
     assert.ok(lock.attempts > 1, 'the first round was refused')
     assert.equal(await lock.release(), 'released')
   })
@@ -146,7 +161,7 @@ describe('a SET without an answer', SIDE_BY_SIDE, () => {
 
   test('quorlock removes its key from Redis when the reply to a failed attempt is lost', async (t) => {
     const nodes = await startProxies(t, cluster)
-    const redlock = await connectRedlock(t, getUrls(nodes))
+    const redlock = await connectAllNodes(t, getUrls(nodes))
     const key = uniqueKey()
     const error = await failWithLostReply(nodes, key, () => redlock.acquire(key, TTL, { wait: 0 }))
     assert.equal(error?.code, 'ERR_LOCK_CONTENDED')
