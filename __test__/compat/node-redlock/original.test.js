@@ -6,9 +6,10 @@ const assert = require('node:assert/strict')
 const { execFile } = require('node:child_process')
 const fs = require('node:fs')
 const path = require('node:path')
-const { test } = require('node:test')
-const { useCluster } = require('../../../testbed/cluster')
-const { makeProject, peers } = require('./project')
+const { describe, test } = require('node:test')
+const { Cluster } = require('../../../testbed/cluster')
+const { SIDE_BY_SIDE } = require('../../helpers/suite')
+const { makeProject, PATIENT_QUORLOCK, peers } = require('./project')
 
 const failures = {
   // There is one event for each server that has said what the key is when the call ends, not for each attempt.
@@ -21,12 +22,21 @@ const failures = {
   'should call unlockErrorHandler when unable to fully release a resource': /^expected \+0 to equal 1$/,
 }
 
-const cluster = useCluster(3)
+const source = fs.readFileSync(path.join(peers, 'redlock-4', 'test.js'), 'utf8')
+/** The lines that run the whole suite for one set of clients, each with the name of that set. */
+const CLIENT_SETS = /^test\('(.+?)', .*$/gm
+/** All durations in the suite, in ms. Locks as short as these need a quiet machine, so each is made ten times as long. */
+const DURATIONS = /\b(50|100|150|200|800)\b/g
 
-test('the test suite of redlock 4 passes on quorlock-redlock, except for the known differences', async () => {
+/** Runs the tests that `filter` selects for the clients of `line`, on servers of their own. Resolves with their results. */
+async function runSuite(t, line, filter) {
+  const cluster = await Cluster.start(line.includes('multi-server') ? 3 : 1)
+  t.after(() => cluster.stop())
   const { ports } = cluster
+
   const project = makeProject({
-    'test.js': fs.readFileSync(path.join(peers, 'redlock-4', 'test.js'), 'utf8'),
+    ...PATIENT_QUORLOCK,
+    'test.js': source.replace(CLIENT_SETS, (each) => (each === line ? each : '')).replace(DURATIONS, (ms) => ms * 10),
     'redlock.js': "module.exports = require('redlock')",
     // The tests expect a server on port 6379. They take three of its databases for three servers.
     'node_modules/redis.js': `const redis = require(${JSON.stringify(path.join(peers, 'redis-3'))})
@@ -38,24 +48,35 @@ test('the test suite of redlock 4 passes on quorlock-redlock, except for the kno
       const fail = (error) => setImmediate(() => { throw error })
       Bluebird.prototype.done = function (...handlers) { this.then(...handlers).catch(fail) }`,
   })
-  const args = ['--exit', '--timeout', '20000', '--reporter', 'json', 'test.js']
-  const isExpected = ({ title, err }) => (failures[title] ?? /^passed$/).test(err.message ?? 'passed')
-  const run = async () => {
-    const output = await new Promise((resolve) => {
-      execFile(path.join(peers, '.bin', 'mocha'), args, { cwd: project }, (_, stdout) => resolve(stdout))
+  const args = ['--exit', '--timeout', '60000', '--reporter', 'json', ...filter, 'test.js']
+  const output = await new Promise((resolve) => {
+    execFile(path.join(peers, '.bin', 'mocha'), args, { cwd: project }, (_, stdout) => resolve(stdout))
+  })
+  return JSON.parse(output).tests
+}
+
+const isExpected = ({ title, err }) => (failures[title] ?? /^passed$/).test(err.message ?? 'passed')
+
+describe('the test suite of redlock 4', SIDE_BY_SIDE, () => {
+  const clientSets = [...source.matchAll(CLIENT_SETS)]
+  assert.equal(clientSets.length, 4)
+
+  for (const [line, name] of clientSets) {
+    test(`the tests of redlock 4 pass on quorlock-redlock, except for the known differences (${name})`, async (t) => {
+      // The suite mostly waits for locks to expire, so its tests of one key and of several keys run side by side.
+      const severalKeys = ['--fgrep', ' - multi']
+      const halves = await Promise.all(
+        [severalKeys, [...severalKeys, '--invert']].map((filter) => runSuite(t, line, filter)),
+      )
+      const tests = halves.flat()
+
+      assert.equal(tests.length, 56)
+      assert.deepEqual(
+        tests
+          .filter((each) => !isExpected(each))
+          .map(({ fullTitle, err }) => `${fullTitle}: ${err.message ?? 'passed'}`),
+        [],
+      )
     })
-    const { tests } = JSON.parse(output)
-    assert.equal(tests.length, 224)
-    return tests.filter((each) => !isExpected(each))
   }
-  // Some of the tests use locks of 200 ms, which may be too short on a busy machine. So each has five chances.
-  let surprising = await run()
-  for (let more = 4; more > 0 && surprising.length > 0; more--) {
-    const again = new Set((await run()).map(({ fullTitle }) => fullTitle))
-    surprising = surprising.filter(({ fullTitle }) => again.has(fullTitle))
-  }
-  assert.deepEqual(
-    surprising.map(({ fullTitle, err }) => `${fullTitle}: ${err.message ?? 'passed'}`),
-    [],
-  )
 })

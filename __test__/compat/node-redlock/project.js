@@ -6,6 +6,7 @@ const fs = require('node:fs')
 const { createRequire } = require('node:module')
 const path = require('node:path')
 const { root, temporaryFolder } = require('../../e2e/package/packed')
+const { PATIENT } = require('../../helpers/timeouts')
 
 const peers = path.join(root, 'testbed/packages/node_modules')
 
@@ -22,6 +23,15 @@ function makeProject(files = {}) {
   return folder
 }
 
+/** quorlock-redlock has no settings for timeouts, so this file of a project gives them to the quorlock that it loads. */
+const PATIENT_QUORLOCK = {
+  'node_modules/quorlock.js': `const quorlock = require(${JSON.stringify(root)})
+    class Redlock extends quorlock.Redlock {
+      constructor(options) { super({ ...${JSON.stringify(PATIENT)}, ...options }) }
+    }
+    module.exports = { ...quorlock, Redlock }`,
+}
+
 /** The originals, by their names in testbed/packages. */
 const originals = {
   'redlock 4': 'redlock-4',
@@ -31,6 +41,6 @@ const originals = {
 const classOf = (library, version) =>
   version === '@sesamecare-oss/redlock' ? library.Redlock : (library.default ?? library)
 
-const requireRedlock = () => createRequire(path.join(makeProject(), 'index.js'))('redlock')
+const requireRedlock = (files = PATIENT_QUORLOCK) => createRequire(path.join(makeProject(files), 'index.js'))('redlock')
 
-module.exports = { classOf, makeProject, originals, peers, requireRedlock }
+module.exports = { classOf, makeProject, originals, PATIENT_QUORLOCK, peers, requireRedlock }

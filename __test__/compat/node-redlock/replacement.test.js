@@ -13,8 +13,7 @@ const { connectIoredis } = require('../../helpers/peers')
 const { connectRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { startOneShard } = require('../../helpers/topologies')
 const { RedisServer } = require('../../../testbed/redis-server')
-const { waitFor } = require('../../../testbed/wait')
-const { makeProject, peers, requireRedlock } = require('./project')
+const { makeProject, PATIENT_QUORLOCK, peers, requireRedlock } = require('./project')
 
 const Redlock = requireRedlock()
 const { Cluster } = require(path.join(peers, 'ioredis'))
@@ -55,14 +54,15 @@ test('acquire() fails while Redis is down, but with retryCount: -1 it waits unti
 
 test('release() succeeds while Redis is unresponsive, and the lock is freed once Redis responds again', async (t) => {
   const [server] = cluster.servers
-  const redlock = new Redlock(await connectIoredis(t, cluster.urls))
+  const WithDefaultTimeouts = requireRedlock({})
+  const redlock = new WithDefaultTimeouts(await connectIoredis(t, cluster.urls), { retryCount: 100 })
   const keys = [uniqueKey()]
   const lock = await redlock.acquire(keys, TTL)
   t.after(() => server.resume())
   server.pause()
   await lock.release()
   server.resume()
-  await waitFor(() => redlock.acquire(keys, TTL))
+  await redlock.acquire(keys, TTL)
 })
 
 test('acquire() applies the retry settings of the call when the resource is a single string', async (t) => {
@@ -80,7 +80,7 @@ test('a lock of quorlock-redlock stays in Redis after its process exits without 
   const job = `const { Redis } = require(${JSON.stringify(path.join(peers, 'ioredis'))})
     const Redlock = require('redlock')
     new Redlock([new Redis(${cluster.ports[0]})]).acquire(['${key}'], ${TTL}).then(() => process.exit())`
-  execFileSync(process.execPath, ['-e', job], { cwd: makeProject() })
+  execFileSync(process.execPath, ['-e', job], { cwd: makeProject(PATIENT_QUORLOCK) })
   assert.ok((await cluster.servers[0].command('PTTL', key)) > TTL / 2)
 })
 

@@ -58,15 +58,9 @@ const commonScenarios = {
     assert.ok(await waiting)
   },
   async 'releasing a lock fails if its key has been deleted from Redis'({ createRedlock, client, key }) {
-    const isReleaseRejected = async () => {
-      const lock = await acquireOrNull(createRedlock(NO_RETRIES), [key], 10_000)
-      await client.del(key)
-      return Promise.resolve(release(lock)).then(
-        () => false, // a busy server has not said in time that the lock was lost
-        () => true,
-      )
-    }
-    await waitFor(isReleaseRejected)
+    const lock = await createRedlock(NO_RETRIES).acquire([key], 10_000)
+    await client.del(key)
+    await assert.rejects(async () => release(lock))
   },
   async 'quit() closes the Redis clients'({ createRedlock, client }) {
     await createRedlock().quit()
@@ -173,9 +167,9 @@ const scenarios = {
     },
     async 'using() aborts its signal and rejects when the lock is deleted from Redis'({ createRedlock, client, key }) {
       let signal
-      const lockedCall = createRedlock({ automaticExtensionThreshold: 100, retryCount: 1 }).using(
+      const lockedCall = createRedlock({ automaticExtensionThreshold: 3500, retryCount: 1 }).using(
         [key],
-        600,
+        4000,
         async (given) => {
           signal = given
           await client.del(key)
