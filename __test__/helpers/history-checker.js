@@ -36,10 +36,13 @@ function buildHolds(events) {
   const holds = new Map()
   for (const event of events) {
     for (const key of [event.key].flat()) {
-      const name = JSON.stringify([event.holder, event.hold, key])
+      const name = JSON.stringify([event.hold, key])
       const { holder, id, token, shared, at } = event
       const begun = { key, holder, id, token, shared, from: at, to: at, seen: at, lost: false }
-      if (event.what === 'granted') holds.set(name, begun)
+      if (event.what === 'granted') {
+        if (holds.has(name)) throw new Error(`granted twice: ${JSON.stringify(event)}`)
+        holds.set(name, begun)
+      }
       const hold = holds.get(name)
       if (!hold) throw new Error(`${event.what}, but never granted: ${JSON.stringify(event)}`)
       const isValid = event.until > at

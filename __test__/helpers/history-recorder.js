@@ -17,6 +17,7 @@
 // changes of the wall clock do not move it. The recorder reads the clock before it asks the lock for its remaining
 // time. If the process is suspended between the two, the recorded validity is too short, never too long.
 
+const { randomUUID } = require('node:crypto')
 const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
@@ -24,20 +25,20 @@ const path = require('node:path')
 class Recorder {
   #file
   #holds = new WeakMap()
-  #count = 0
 
+  /** `holder` is only for people to read, and need not be unique. */
   constructor(folder, holder = `process ${process.pid}`) {
     this.holder = holder
-    this.path = path.join(folder, `${process.pid}-${++files}.jsonl`)
-    this.#file = fs.openSync(this.path, 'a')
+    this.path = path.join(folder, `${randomUUID()}.jsonl`)
+    this.#file = fs.openSync(this.path, 'ax')
   }
 
   #write(what, lock, { shared } = {}) {
     if (this.#file === undefined) return
     const at = Number(process.hrtime.bigint() / 1000n)
     const until = at + Math.floor(lock.remaining * 1000)
-    // A lease can be handed over within a process and keeps its ID, so each hold needs its own number.
-    if (what === 'granted') this.#holds.set(lock, ++this.#count)
+    // A lease can be handed over within a process and keeps its ID, so each hold needs an ID of its own.
+    if (what === 'granted') this.#holds.set(lock, randomUUID())
     const hold = this.#holds.get(lock)
     if (!hold) throw new Error(`${what}, but never granted: ${lock.key}`)
     const { holder } = this
@@ -80,8 +81,6 @@ class Recorder {
     this.#file = undefined
   }
 }
-
-let files = 0
 
 /** Creates a directory for the histories of test `t`, and removes it after the test. */
 function createHistoryDir(t) {

@@ -105,3 +105,17 @@ test('the history checker merges the files of all recorders in time order, and i
   assert.deepEqual(findFaultKinds(readHistory(folder)), ['overlap'])
   for (const recorder of [one, other]) recorder.close()
 })
+
+test('the history checker finds an overlap between two recorders that have the same name', (t) => {
+  const folder = createHistoryDir(t)
+  for (const id of ['first', 'second']) {
+    const recorder = new Recorder(folder, 'waiter 0')
+    recorder.granted({ key: 'key', id, remaining: 3_600_000 })
+    recorder.close()
+  }
+  assert.deepEqual(findFaultKinds(readHistory(folder)), ['overlap'])
+})
+
+test('the history checker refuses a history in which one hold is granted twice, instead of forgetting the first', () => {
+  assert.throws(() => checkHistory([first, event(20, 'granted', 1, 100)]), /^Error: granted twice/)
+})
