@@ -268,7 +268,10 @@ function getVersionLine() {
 }
 
 /** Returns the reason to skip tests that need a server, or false if they can run. They are never skipped in CI. */
-const getRedisSkipReason = () => !process.env.CI && getVersionLine() === '' && `${BINARY} was not found`
+const getRedisSkipReason = () =>
+  !process.env.CI &&
+  getVersionLine() === '' &&
+  `${BINARY} was not found; "npm run setup -- redis" says how to install it`
 
 const isBeforeRedis7 = () => /Redis server v=[0-6]\./.test(getVersionLine())
 

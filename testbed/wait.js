@@ -70,10 +70,9 @@ async function getStateAfter(ms, promise) {
   return state
 }
 
-/** Blocks the JavaScript thread, as a long synchronous computation or a garbage collection does. */
+/** Blocks the JavaScript thread, as a long synchronous computation does, but leaves the core to the other tests. */
 function blockEventLoop(ms) {
-  const end = performance.now() + ms
-  while (performance.now() < end);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms)
 }
 
 module.exports = { waitFor, withTimeout, measureCall, getStateAfter, blockEventLoop, sleep }

@@ -1,6 +1,11 @@
 'use strict'
 
-// Options for tests that need something that Windows lacks.
+// Options for tests that need something that not every machine has.
+
+const { getRedisSkipReason } = require('../../testbed/redis-server')
+
+/** For the tests of `npm test` that start servers. The other suites simply fail without them. */
+const needsRedis = { skip: getRedisSkipReason() }
 
 const skipOnWindows = (reason) => ({ skip: process.platform === 'win32' && reason })
 
@@ -8,4 +13,4 @@ const skipOnWindows = (reason) => ({ skip: process.platform === 'win32' && reaso
 const needsSignals = skipOnWindows('Windows has no POSIX signals')
 const needsUnixSockets = skipOnWindows('unix sockets are not supported on Windows')
 
-module.exports = { needsSignals, needsUnixSockets }
+module.exports = { needsRedis, needsSignals, needsUnixSockets }

@@ -26,12 +26,12 @@ for (const [what, read] of Object.entries({
     const redlock = createRedlock(t, 'memory')
     const reports = []
     redlock.on('lost', ({ reason }) => reports.push(reason))
-    const lock = await redlock.acquire(uniqueKey(), 300)
+    const lock = await redlock.acquire(uniqueKey(), 1000)
     const { signal } = lock
     const both = AbortSignal.any([signal, new AbortController().signal])
     signal.addEventListener('abort', () => reports.push('signal'))
     signal.throwIfAborted()
-    blockEventLoop(400)
+    blockEventLoop(1100)
     AbortSignal.any([both]) // which fails if a signal aborts while it reads it
     assert.equal(read(lock, signal), true)
     await waitFor(() => reports.length > 1)

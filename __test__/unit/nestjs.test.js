@@ -1,7 +1,7 @@
 'use strict'
 
-// A quick check of `quorlock/nestjs` in a real Nest application, on the in-memory backend. __test__/nestjs has the full
-// suite, which needs the packed package, a compiler and servers, and so is too slow to run after each change.
+// The module and the decorators of `quorlock/nestjs`, on the in-memory backend. system/nestjs.test.js runs an application
+// on real servers, and __test__/nestjs has the full suite, for each version of Nest.
 
 require('reflect-metadata')
 const assert = require('node:assert/strict')

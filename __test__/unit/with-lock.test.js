@@ -13,13 +13,13 @@ const { captureWarnings } = require('../helpers/warnings')
 /** Calls withLock(). Other work runs after the grant, but before the function. */
 function runWithLockAfter(t, work, options) {
   const redlock = createRedlock(t, 'memory')
-  redlock.withLock(uniqueKey(), 5000, work) // memory answers both calls at once, this one first
-  return redlock.withLock(uniqueKey(), 200, ({ isHeld }) => isHeld, { renew: false, ...options })
+  redlock.withLock(uniqueKey(), 60_000, work) // memory answers both calls at once, this one first
+  return redlock.withLock(uniqueKey(), 2000, ({ isHeld }) => isHeld, { renew: false, ...options })
 }
 
 test('if the lock expires before the callback starts, withLock() acquires it again as long as `wait` allows', async (t) => {
-  assert.equal(await runWithLockAfter(t, () => blockEventLoop(300), { wait: 60_000 }), true)
-  const late = runWithLockAfter(t, () => blockEventLoop(300), { wait: 0 })
+  assert.equal(await runWithLockAfter(t, () => blockEventLoop(2100), { wait: 60_000 }), true)
+  const late = runWithLockAfter(t, () => blockEventLoop(2100), { wait: 0 })
   await assert.rejects(late, { code: 'ERR_LOCK_CONTENDED', message: /lost before the callback could start/ })
 })
 

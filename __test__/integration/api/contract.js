@@ -13,6 +13,7 @@
 const { describe } = require('node:test')
 const { useCluster } = require('../../../testbed/cluster')
 const { SIDE_BY_SIDE } = require('../../helpers/suite')
+const { needsRedis } = require('../../helpers/platform')
 
 const parts = [
   'acquiring',
@@ -29,8 +30,8 @@ const parts = [
   'wire',
 ]
 
-function contract(name, makeBackend) {
-  describe(`the API on ${name}`, () => {
+function contract(name, makeBackend, options = {}) {
+  describe(`the API on ${name}`, options, () => {
     const backend = makeBackend()
     for (const part of parts) describe(part, SIDE_BY_SIDE, () => require(`./parts/${part}`)(backend))
   })
@@ -46,21 +47,22 @@ const contractOverMemory = () =>
     getLockIds: async () => [],
   }))
 
-const contractOverRedis = (name, count) =>
-  contract(name, () => {
-    const cluster = useCluster(count)
-    return {
-      get nodes() {
-        return count === 1 ? cluster.urls[0] : cluster.urls
-      },
-      count,
-      hasServers: true,
-      get servers() {
-        return cluster.servers
-      },
-      all: (...words) => cluster.all(...words),
-      getLockIds: (key) => cluster.getLockIds(key),
-    }
-  })
+function createRedisBackend(count) {
+  const cluster = useCluster(count)
+  return {
+    get nodes() {
+      return count === 1 ? cluster.urls[0] : cluster.urls
+    },
+    count,
+    hasServers: true,
+    get servers() {
+      return cluster.servers
+    },
+    all: (...words) => cluster.all(...words),
+    getLockIds: (key) => cluster.getLockIds(key),
+  }
+}
+
+const contractOverRedis = (name, count) => contract(name, () => createRedisBackend(count), needsRedis)
 
 module.exports = { contract, contractOverMemory, contractOverRedis }

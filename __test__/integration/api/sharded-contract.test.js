@@ -3,26 +3,29 @@
 const { before, describe } = require('node:test')
 const { describeProviderContract } = require('./provider-contract')
 const { connectRedlock } = require('../../helpers/quorlock')
+const { needsRedis } = require('../../helpers/platform')
 const { createSuiteScope } = require('../../helpers/suite')
 const { startSharded } = require('../../helpers/topologies')
 
-const scope = createSuiteScope()
-let cluster
+describe('on a Redis Cluster', needsRedis, () => {
+  const scope = createSuiteScope()
+  let cluster
 
-before(async () => {
-  cluster = await startSharded(scope)
+  before(async () => {
+    cluster = await startSharded(scope)
+  })
+
+  describeProviderContract('a Redlock with sharded: true', {
+    open: async (t) => ({ locks: await connectRedlock(t, { cluster: cluster.hosts }, { sharded: true }) }),
+  })
+
+  describe('transfer with sharded: true', () =>
+    require('./parts/transfer')({
+      get nodes() {
+        return { cluster: cluster.hosts }
+      },
+      options: { sharded: true },
+      count: 1,
+      hasServers: true,
+    }))
 })
-
-describeProviderContract('a Redlock with sharded: true', {
-  open: async (t) => ({ locks: await connectRedlock(t, { cluster: cluster.hosts }, { sharded: true }) }),
-})
-
-describe('transfer with sharded: true', () =>
-  require('./parts/transfer')({
-    get nodes() {
-      return { cluster: cluster.hosts }
-    },
-    options: { sharded: true },
-    count: 1,
-    hasServers: true,
-  }))

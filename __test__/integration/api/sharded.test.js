@@ -7,6 +7,8 @@ const { before, describe, test } = require('node:test')
 const quorlock = require('../../helpers/quorlock')
 const { PARTITION_TAGS, getPartition } = require('../../../dist/storage/partitions')
 const { SIDE_BY_SIDE, createSuiteScope } = require('../../helpers/suite')
+const { needsRedis } = require('../../helpers/platform')
+const { PATIENT } = require('../../helpers/timeouts')
 const { startSharded } = require('../../helpers/topologies')
 
 const { AS_OTHER_PROCESS, connectRedlock, Redlock, uniqueKey } = quorlock
@@ -14,7 +16,7 @@ const TTL = 20_000
 
 quorlock.setDefaultOptions({ sharded: true })
 
-describe('the API on a Redis Cluster with sharded: true', () => {
+describe('the API on a Redis Cluster with sharded: true', needsRedis, () => {
   const scope = createSuiteScope()
   const backend = { servers: [] }
   let primaries
@@ -38,10 +40,7 @@ describe('the API on a Redis Cluster with sharded: true', () => {
   })
 
   test('locks spread over all shards, exclude another process, and add up in stats()', async (t) => {
-    const redlock = Redlock.fromEnv(
-      { REDIS_URL: backend.nodes },
-      { sharded: true, keyPrefix: 'spread:', nodeTimeout: 5000 },
-    )
+    const redlock = Redlock.fromEnv({ REDIS_URL: backend.nodes }, { ...PATIENT, sharded: true, keyPrefix: 'spread:' })
     t.after(() => redlock.close({ timeout: 0 }))
     const other = await connectRedlock(t, primaries[1].url, { keyPrefix: 'spread:' })
     const keys = Array.from({ length: 48 }, (_, index) => `lock:order:${index}`)

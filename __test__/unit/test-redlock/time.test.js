@@ -5,7 +5,7 @@
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
 const { Redlock } = require('../../..')
-const { sleep } = require('../../../testbed/wait')
+const { blockEventLoop, sleep } = require('../../../testbed/wait')
 const { open } = require('./helpers')
 
 // The ttl less the clock drift, which is 1 % and 2 ms.
@@ -156,7 +156,7 @@ test('extend() says that the lock expired after its TTL, even if a blocked event
   t.after(() => redlock.close({ timeout: 0 }))
 
   const lock = await redlock.acquire('e', 1000)
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100)
+  blockEventLoop(1100)
   await assert.rejects(lock.extend(), {
     message: /^could not extend the lock "e": it expired after its ttl of 1000 ms/,
   })

@@ -13,7 +13,7 @@ const {
   uniqueKey,
   LockContendedError,
 } = require('../../../helpers/quorlock')
-const { sleep, measureCall, waitFor, withTimeout } = require('../../../../testbed/wait')
+const { blockEventLoop, sleep, measureCall, waitFor, withTimeout } = require('../../../../testbed/wait')
 
 const WAIT = { wait: 60_000 }
 const SHARED = { ...WAIT, shared: true }
@@ -22,7 +22,7 @@ module.exports = (backend) => {
   test('the stack trace of an error from acquire() includes the calling function', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const key = uniqueKey()
-    await redlock.acquire(key, 5000)
+    await redlock.acquire(key, 60_000)
     async function placeOrder() {
       return await redlock.acquire(key, 20_000, { wait: 0 })
     }
@@ -32,7 +32,7 @@ module.exports = (backend) => {
   test('acquire() treats a key that is listed several times as one key', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const key = uniqueKey()
-    const lock = await redlock.acquire([key, key, key], 5000)
+    const lock = await redlock.acquire([key, key, key], 60_000)
     assert.equal(lock.isHeld, true)
     assert.equal(await redlock.tryAcquire(key, 20_000), null)
     assert.equal(await lock.release(), 'released')
@@ -41,7 +41,7 @@ module.exports = (backend) => {
   test('tryAcquire() ignores the default wait of the instance, and waits only if the call sets wait or retryCount', async (t) => {
     const redlock = createRedlock(t, backend.nodes, WAIT)
     const key = uniqueKey()
-    const lock = await redlock.acquire(key, 20_000)
+    const lock = await redlock.acquire(key, 60_000)
     const timeRefusal = async (options) => {
       const { value, error, ms } = await measureCall(() => redlock.tryAcquire(key, 20_000, options))
       assert.equal(value, null, String(error))
@@ -57,9 +57,21 @@ module.exports = (backend) => {
     assert.equal((await waiting).isHeld, true)
   })
 
+  test('tryAcquire() does not report a free key as taken if the event loop is blocked until the grant has expired', async (t) => {
+    const redlock = await connectAllNodes(t, backend.nodes)
+    const call = redlock.tryAcquire(uniqueKey(), 200).catch((error) => error)
+    await new Promise(process.nextTick)
+    blockEventLoop(220)
+
+    // The call may also get its lock: before the block, or in a second round if the machine has made the block longer.
+    const outcome = await call
+    assert.notEqual(outcome, null)
+    if (outcome instanceof Error) assert.equal(outcome.code, 'ERR_QUORUM_UNAVAILABLE')
+  })
+
   test('acquire() renews a lock automatically when the call sets both renew and maxHold', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
-    const lock = await redlock.acquire(uniqueKey(), 2000, { renew: true, maxHold: 60_000 })
+    const lock = await redlock.acquire(uniqueKey(), 6000, { renew: true, maxHold: 60_000 })
     await waitFor(() => redlock.stats().extended > 0)
     assert.equal(await lock.release(), 'released')
   })
@@ -91,8 +103,11 @@ module.exports = (backend) => {
     assert.deepEqual(new Set(results.slice(0, -2)), new Set(['released']))
     assert.equal(other.isHeld, true)
     for (const server of backend.servers) {
-      await waitFor(async () => (await getLeftoverKeys(server, `${base}*`)).join() === `${base}:short`)
+      await waitFor(async () => (await getLeftoverKeys(server, `${base}*`)).every((key) => key === other.key))
     }
+    // A node on which the first lock expired a moment later has refused the second, so only a quorum need have that.
+    const ids = await Promise.all(backend.servers.map((server) => server.getLockId(other.key)))
+    if (ids.length > 0) assert.ok(ids.filter((id) => id === other.id).length > ids.length / 2, String(ids))
     assert.equal(await other.release(), 'released')
   })
 

@@ -48,7 +48,7 @@ module.exports = (backend) => {
     const key = uniqueKey()
     const value = await redlock.withLock(key, 5000, async (lock) => {
       assert.equal(await lock.release(), 'released')
-      const again = await redlock.acquire(key, 5000, { wait: 5000 })
+      const again = await redlock.acquire(key, 5000, WAIT)
       await again.release()
       return 'done'
     })
@@ -59,11 +59,11 @@ module.exports = (backend) => {
     test(`withLock() ${throwIfLost ? 'with throwIfLost rejects' : 'returns the result'} if the callback releases a lock that has already expired`, async (t) => {
       const redlock = createRedlock(t, backend.nodes)
       const callback = async (lock) => {
-        blockEventLoop(600) // the package learns of the loss only after the release
+        blockEventLoop(1100) // the package learns of the loss only after the release
         assert.equal(await lock.release(), 'expired')
         return 'mine'
       }
-      const done = redlock.withLock(uniqueKey(), 400, callback, { renew: false, throwIfLost })
+      const done = redlock.withLock(uniqueKey(), 1000, callback, { renew: false, throwIfLost })
       if (!throwIfLost) assert.equal(await done, 'mine')
       else await assert.rejects(done, (error) => error instanceof LockLostError && error.result === 'mine')
     })
@@ -108,6 +108,7 @@ module.exports = (backend) => {
     const hanging = redlock.withLock(key, 1000, hang, { ...WAIT, renew: false })
     await waitFor(() => redlock.stats().waiting === 1)
     await before.release()
+    await waitFor(() => finish)
     const next = await withTimeout(20_000, redlock.acquire(key, 5000, WAIT), 'the next holder')
     assert.equal(next.isHeld, true)
     finish('done')

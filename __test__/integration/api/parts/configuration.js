@@ -5,6 +5,7 @@
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { createRedlock, uniqueKey, Redlock } = require('../../../helpers/quorlock')
+const { PATIENT } = require('../../../helpers/timeouts')
 
 module.exports = (backend) => {
   test('Redlock.fromEnv() connects to the nodes that the environment variables name', async (t) => {
@@ -18,10 +19,10 @@ module.exports = (backend) => {
       environments.push(Object.fromEntries(numbered))
     }
     for (const env of environments) {
-      const redlock = Redlock.fromEnv(env, { nodeTimeout: 5000, keyPrefix: backend.keyPrefix })
+      const redlock = Redlock.fromEnv(env, { ...PATIENT, keyPrefix: backend.keyPrefix })
       t.after(() => redlock.close({ timeout: 0 }))
       const key = uniqueKey()
-      await redlock.acquire(key, 5000)
+      await redlock.acquire(key, 20_000)
       assert.equal(await createRedlock(t, backend.nodes).tryAcquire(key, 20_000), null)
     }
   })

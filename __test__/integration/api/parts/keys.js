@@ -22,11 +22,12 @@ module.exports = (backend) => {
   }
   for (const [what, { change, left }] of Object.entries(changes)) {
     test(`if another client ${what} the key of a held lock, the holder emits 'lost' once and does not restore its key`, async (t) => {
-      const redlock = createRedlock(t, backend.nodes)
+      const redlock = await connectAllNodes(t, backend.nodes)
       const lost = []
       redlock.on('lost', ({ id }) => lost.push(id))
       const key = uniqueKey()
-      const lock = await redlock.acquire(key, 1000, { renew: true })
+      const lock = await redlock.acquire(key, 4000, { renew: true })
+      await waitFor(async () => (await backend.getLockIds(key)).every((id) => id === lock.id))
       await change(key)
       await waitFor(() => lock.signal.aborted)
       assert.ok(lock.signal.reason instanceof LockLostError)
@@ -34,7 +35,7 @@ module.exports = (backend) => {
       assert.equal(await lock.release(), 'expired')
       await sleep(100) // leaves time for a second report, which must not come
       assert.deepEqual(lost, [lock.id])
-      assert.deepEqual(await backend.all('TYPE', key), Array(backend.count).fill(left))
+      await waitFor(async () => (await backend.all('TYPE', key)).every((type) => type === left))
       await backend.all('DEL', key)
     })
   }
@@ -60,7 +61,7 @@ module.exports = (backend) => {
   test('acquiring a lock with fencing reserves 64 fencing tokens and stores the highest on each node for an hour', async (t) => {
     const redlock = await connectAllNodes(t, backend.nodes, FENCED)
     const key = uniqueKey()
-    const lock = await redlock.acquire(key, 5000)
+    const lock = await redlock.acquire(key, 60_000)
     const last = String(lock.fencingToken + BLOCK - 1)
     await waitFor(async () => (await backend.all('GET', `${key}:quorlock:token`)).every((token) => token === last))
     await lock.release()

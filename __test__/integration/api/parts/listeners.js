@@ -24,7 +24,7 @@ module.exports = (backend) => {
     const listener = ({ key }) => heard.push(key)
     redlock.on('lost', listener).once('lost', () => heard.push('once'))
     const acquireAndLetExpire = async (key) => {
-      const lock = await redlock.acquire(key, 100)
+      const lock = await redlock.acquire(key, 500, { wait: 60_000 })
       await waitFor(() => lock.signal.aborted)
     }
     await acquireAndLetExpire('first')

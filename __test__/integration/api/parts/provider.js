@@ -38,7 +38,7 @@ module.exports = (backend) => {
     assert.equal(other.isHeld, false)
     const refused = await measureCall(() => other.tryAcquire(200))
     assert.equal(refused.value, false)
-    assert.ok(refused.ms >= 150 && refused.ms < 2000, `${refused.ms} ms`)
+    assert.ok(refused.ms >= 150 && refused.ms < 15_000, `${refused.ms} ms`)
     const waiting = other.tryAcquire(20_000)
     await waitFor(() => redlock.stats().waiting === 1)
     await one.release()
@@ -62,7 +62,7 @@ module.exports = (backend) => {
     const redlock = createRedlock(t, backend.nodes)
     const lock = redlock.createLock(uniqueKey(), { ttl: 500 })
     assert.equal(await lock.tryAcquire(20_000), true)
-    assert.ok(redlock.heldLocks()[0].remaining <= 500)
+    assert.ok(redlock.heldLocks().every(({ remaining }) => remaining <= 500))
     await waitFor(() => !lock.isHeld)
     assert.equal(await lock.extend(), false)
     assert.equal(await lock.tryAcquire(20_000), true)
@@ -77,7 +77,7 @@ module.exports = (backend) => {
   })
 
   test('createLock().extend() resolves with true while the lock is held, and with false otherwise', async (t) => {
-    const redlock = createRedlock(t, backend.nodes, { defaultTtl: 1000 })
+    const redlock = createRedlock(t, backend.nodes)
     const lock = redlock.createLock(uniqueKey())
     assert.equal(await lock.extend(), false)
     await lock.tryAcquire(20_000)

@@ -15,7 +15,7 @@ module.exports = (backend) => {
     const [held, taken] = [uniqueKey(), uniqueKey()]
     await other.acquire(taken, 20_000)
     let finish
-    const running = redlock.withLock(held, 2000, () => new Promise((resolve) => (finish = resolve)))
+    const running = redlock.withLock(held, 4000, () => new Promise((resolve) => (finish = resolve)))
     const waiting = measureCall(() => redlock.acquire(taken, 5000, WAIT))
     await waitFor(() => finish && redlock.stats().waiting === 1)
     const assertRejectsCalls = async () => {

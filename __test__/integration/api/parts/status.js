@@ -31,7 +31,7 @@ module.exports = (backend) => {
   test('stats() lists every node with a unique name, its state and its round-trip times', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     await redlock.connect()
-    const lock = await redlock.acquire(uniqueKey(), 5000)
+    const lock = await redlock.acquire(uniqueKey(), 20_000)
     await lock.release()
     await waitFor(() => redlock.stats().nodes.every((node) => node.state === 'up'))
     const { nodes } = redlock.stats()

@@ -68,6 +68,8 @@ module.exports = (backend) => {
     const race = async () => {
       const key = uniqueKey()
       const ticket = await transfer(sender, key)
+      // Until the slowest node has the ticket too, the receivers could get one vote each. An inspection waits for it.
+      await sender.inspectLock(key)
       const results = await Promise.allSettled(receivers.map((receiver) => receiver.acquire(key, TTL, { ticket })))
 
       assert.deepEqual(results.map(({ reason }) => reason?.reason ?? reason ?? 'won').sort(), ['ticket', 'won'])

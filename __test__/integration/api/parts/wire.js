@@ -90,8 +90,10 @@ module.exports = (backend) => {
       return redlock.acquire(key, 20_000, { wait: 0 }).catch((reason) => reason)
     }
     const { message, votes } = await getRefusal(`${id} orders@pod-7f9c:17`)
+    // The call fails as soon as a quorum has named the holder.
+    const refusals = votes.filter(({ holder }) => holder !== undefined)
     assert.deepEqual(
-      [...new Set(votes.map(({ holder, heldBy }) => `${holder} ${heldBy}`))],
+      [...new Set(refusals.map(({ holder, heldBy }) => `${holder} ${heldBy}`))],
       [`${id} orders@pod-7f9c:17`],
     )
     const next = redlock.stats().nodes.length === 1 ? 'after' : 'on' // with a single node, the message does not count nodes
