@@ -1,6 +1,6 @@
 'use strict'
 
-const { describeProviderContract } = require('../api/provider-contract')
+const { describeProviderContract } = require('../../contract/provider-contract')
 const { FallbackLock, Redlock } = require('../../helpers/quorlock')
 const { getUnreachableUrls } = require('./unreachable-nodes')
 

@@ -1,6 +1,6 @@
 'use strict'
 
-const { describeProviderContract } = require('../api/provider-contract')
+const { describeProviderContract } = require('../../contract/provider-contract')
 const { connectRedlock, FallbackLock } = require('../../helpers/quorlock')
 const { useCluster } = require('../../../testbed/cluster')
 

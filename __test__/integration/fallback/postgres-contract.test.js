@@ -1,6 +1,6 @@
 'use strict'
 
-const { describeProviderContract } = require('../api/provider-contract')
+const { describeProviderContract } = require('../../contract/provider-contract')
 const { openProvider, usePostgres } = require('./postgres')
 
 const server = usePostgres()

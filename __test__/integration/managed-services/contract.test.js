@@ -3,7 +3,7 @@
 // The contract tests over the imitation of each managed service. As on a real one, they cannot reach past the endpoint.
 
 const { after, before } = require('node:test')
-const { contract } = require('../api/contract')
+const { contract } = require('../../contract/contract')
 const { setDefaultOptions } = require('../../helpers/quorlock')
 const { SERVICES, startService } = require('./services')
 

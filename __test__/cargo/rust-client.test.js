@@ -10,9 +10,9 @@ const os = require('node:os')
 const path = require('node:path')
 const { test } = require('node:test')
 const { setTimeout: sleep } = require('node:timers/promises')
-const { useCluster } = require('../../../testbed/cluster')
-const { createRedlock, uniqueKey } = require('../../helpers/quorlock')
-const { waitFor } = require('../../../testbed/wait')
+const { useCluster } = require('../../testbed/cluster')
+const { createRedlock, uniqueKey } = require('../helpers/quorlock')
+const { waitFor } = require('../../testbed/wait')
 
 const TIMES = 300
 const cluster = useCluster(3)
@@ -25,7 +25,7 @@ test('a Rust program and a Node.js process lose no updates when they increment a
   const ports = cluster.ports.map(String)
   const program = ['--package', 'quorlock-client', '--example', 'shared_counter']
   const child = spawn('cargo', ['run', '--quiet', ...program, '--', key, file, String(TIMES), ...ports], {
-    cwd: path.join(__dirname, '../../..'),
+    cwd: path.join(__dirname, '../..'),
     stdio: 'inherit',
   })
   const ended = once(child, 'exit')

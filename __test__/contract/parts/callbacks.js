@@ -12,8 +12,8 @@ const {
   uniqueKey,
   LockContendedError,
   LockLostError,
-} = require('../../../helpers/quorlock')
-const { blockEventLoop, sleep, waitFor, withTimeout } = require('../../../../testbed/wait')
+} = require('../../helpers/quorlock')
+const { blockEventLoop, sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 const WAIT = { wait: 60_000 }
 

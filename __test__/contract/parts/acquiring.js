@@ -12,8 +12,8 @@ const {
   createRedlock,
   uniqueKey,
   LockContendedError,
-} = require('../../../helpers/quorlock')
-const { blockEventLoop, sleep, measureCall, waitFor, withTimeout } = require('../../../../testbed/wait')
+} = require('../../helpers/quorlock')
+const { blockEventLoop, sleep, measureCall, waitFor, withTimeout } = require('../../../testbed/wait')
 
 const WAIT = { wait: 60_000 }
 const SHARED = { ...WAIT, shared: true }

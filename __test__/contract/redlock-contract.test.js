@@ -1,10 +1,10 @@
 'use strict'
 
 const { describe } = require('node:test')
-const { needsRedis } = require('../../helpers/platform')
+const { needsRedis } = require('../helpers/platform')
 const { describeProviderContract } = require('./provider-contract')
-const { connectRedlock } = require('../../helpers/quorlock')
-const { useCluster } = require('../../../testbed/cluster')
+const { connectRedlock } = require('../helpers/quorlock')
+const { useCluster } = require('../../testbed/cluster')
 
 describe('on three Redis servers', needsRedis, () => {
   const cluster = useCluster(3)

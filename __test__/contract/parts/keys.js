@@ -4,8 +4,8 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { connectAllNodes, createRedlock, uniqueKey, LockLostError } = require('../../../helpers/quorlock')
-const { sleep, waitFor } = require('../../../../testbed/wait')
+const { connectAllNodes, createRedlock, uniqueKey, LockLostError } = require('../../helpers/quorlock')
+const { sleep, waitFor } = require('../../../testbed/wait')
 
 /** How many tokens a client records at once. */
 const BLOCK = 64

@@ -4,8 +4,8 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { createRedlock, uniqueKey } = require('../../../helpers/quorlock')
-const { measureCall, waitFor } = require('../../../../testbed/wait')
+const { createRedlock, uniqueKey } = require('../../helpers/quorlock')
+const { measureCall, waitFor } = require('../../../testbed/wait')
 
 module.exports = (backend) => {
   test('a lock from createLock() can be acquired and released repeatedly', async (t) => {

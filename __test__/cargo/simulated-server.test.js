@@ -7,8 +7,8 @@
 const { before, after, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { execFile } = require('node:child_process')
-const { RedisServer } = require('../../../testbed/redis-server')
-const { Clock, getClockSkipReason } = require('../../helpers/clock-shim')
+const { RedisServer } = require('../../testbed/redis-server')
+const { Clock, getClockSkipReason } = require('../helpers/clock-shim')
 
 const histories = 300
 const limitMs = 5 * 60_000
@@ -39,7 +39,7 @@ before(async () => {
   if (skip) return
   clock = new Clock()
   server = await RedisServer.start({ env: clock.env })
-  const { buildMutants } = await import('../../../scripts/support/mutants.mjs')
+  const { buildMutants } = await import('../../scripts/support/mutants.mjs')
   program = await buildMutants()
 })
 

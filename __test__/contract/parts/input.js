@@ -4,8 +4,8 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { TcpProxy } = require('../../../../testbed/proxy')
-const { connectAllNodes, createRedlock, uniqueKey, Redlock } = require('../../../helpers/quorlock')
+const { TcpProxy } = require('../../../testbed/proxy')
+const { connectAllNodes, createRedlock, uniqueKey, Redlock } = require('../../helpers/quorlock')
 
 module.exports = (backend) => {
   const isInputError = (error) => {

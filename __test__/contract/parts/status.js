@@ -4,8 +4,8 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { connectAllNodes, AS_OTHER_PROCESS, createRedlock, uniqueKey } = require('../../../helpers/quorlock')
-const { measureCall, waitFor } = require('../../../../testbed/wait')
+const { connectAllNodes, AS_OTHER_PROCESS, createRedlock, uniqueKey } = require('../../helpers/quorlock')
+const { measureCall, waitFor } = require('../../../testbed/wait')
 
 const WAIT = { wait: 60_000 }
 

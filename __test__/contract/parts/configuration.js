@@ -4,8 +4,8 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { createRedlock, uniqueKey, Redlock } = require('../../../helpers/quorlock')
-const { PATIENT } = require('../../../helpers/timeouts')
+const { createRedlock, uniqueKey, Redlock } = require('../../helpers/quorlock')
+const { PATIENT } = require('../../helpers/timeouts')
 
 module.exports = (backend) => {
   test('Redlock.fromEnv() connects to the nodes that the environment variables name', async (t) => {

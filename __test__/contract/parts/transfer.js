@@ -5,9 +5,9 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { AS_OTHER_PROCESS, connectAllNodes, LockContendedError, uniqueKey } = require('../../../helpers/quorlock')
-const { recordMessages } = require('../../metrics/helpers')
-const { sleep, waitFor } = require('../../../../testbed/wait')
+const { AS_OTHER_PROCESS, connectAllNodes, LockContendedError, uniqueKey } = require('../../helpers/quorlock')
+const { recordMessages } = require('../../integration/metrics/helpers')
+const { sleep, waitFor } = require('../../../testbed/wait')
 
 const TTL = 20_000
 /** Far longer than `maxTtl`. */

@@ -7,10 +7,10 @@ const assert = require('node:assert/strict')
 const { once } = require('node:events')
 const { Readable } = require('node:stream')
 const { describe, test } = require('node:test')
-const { LockContendedError, LockLostError, RedlockClosedError, uniqueKey } = require('../../helpers/quorlock')
-const { captureWarnings } = require('../../helpers/warnings')
-const { recordMessages } = require('../metrics/helpers')
-const { waitFor } = require('../../../testbed/wait')
+const { LockContendedError, LockLostError, RedlockClosedError, uniqueKey } = require('../helpers/quorlock')
+const { captureWarnings } = require('../helpers/warnings')
+const { recordMessages } = require('../integration/metrics/helpers')
+const { waitFor } = require('../../testbed/wait')
 
 const TTL = 20_000
 

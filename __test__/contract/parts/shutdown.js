@@ -4,8 +4,8 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { createRedlock, uniqueKey, RedlockClosedError } = require('../../../helpers/quorlock')
-const { measureCall, waitFor, withTimeout } = require('../../../../testbed/wait')
+const { createRedlock, uniqueKey, RedlockClosedError } = require('../../helpers/quorlock')
+const { measureCall, waitFor, withTimeout } = require('../../../testbed/wait')
 
 const WAIT = { wait: 60_000 }
 

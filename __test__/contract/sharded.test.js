@@ -4,12 +4,12 @@
 
 const assert = require('node:assert/strict')
 const { before, describe, test } = require('node:test')
-const quorlock = require('../../helpers/quorlock')
-const { PARTITION_TAGS, getPartition } = require('../../../dist/storage/partitions')
-const { SIDE_BY_SIDE, createSuiteScope } = require('../../helpers/suite')
-const { needsRedis } = require('../../helpers/platform')
-const { PATIENT } = require('../../helpers/timeouts')
-const { startSharded } = require('../../helpers/topologies')
+const quorlock = require('../helpers/quorlock')
+const { PARTITION_TAGS, getPartition } = require('../../dist/storage/partitions')
+const { SIDE_BY_SIDE, createSuiteScope } = require('../helpers/suite')
+const { needsRedis } = require('../helpers/platform')
+const { PATIENT } = require('../helpers/timeouts')
+const { startSharded } = require('../helpers/topologies')
 
 const { AS_OTHER_PROCESS, connectRedlock, Redlock, uniqueKey } = quorlock
 const TTL = 20_000

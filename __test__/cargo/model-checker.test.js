@@ -5,12 +5,12 @@ const assert = require('node:assert/strict')
 const { readFileSync } = require('node:fs')
 const { join } = require('node:path')
 
-const root = join(__dirname, '../../..')
+const root = join(__dirname, '../..')
 const read = (file) => readFileSync(join(root, file), 'utf8')
 let runCommand
 
 before(async () => {
-  ;({ runCommand } = await import('../../../scripts/support/command.mjs'))
+  ;({ runCommand } = await import('../../scripts/support/command.mjs'))
 })
 
 const search = (scope) => runCommand('node', ['scripts/model-check.mjs', scope])

@@ -5,8 +5,8 @@
 const { test } = require('node:test')
 const events = require('node:events')
 const assert = require('node:assert/strict')
-const { createRedlock, uniqueKey } = require('../../../helpers/quorlock')
-const { waitFor, withTimeout } = require('../../../../testbed/wait')
+const { createRedlock, uniqueKey } = require('../../helpers/quorlock')
+const { waitFor, withTimeout } = require('../../../testbed/wait')
 
 module.exports = (backend) => {
   test("events.once() from node:events resolves with the 'lost' event of a Redlock", async (t) => {

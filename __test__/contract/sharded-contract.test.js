@@ -2,10 +2,10 @@
 
 const { before, describe } = require('node:test')
 const { describeProviderContract } = require('./provider-contract')
-const { connectRedlock } = require('../../helpers/quorlock')
-const { needsRedis } = require('../../helpers/platform')
-const { createSuiteScope } = require('../../helpers/suite')
-const { startSharded } = require('../../helpers/topologies')
+const { connectRedlock } = require('../helpers/quorlock')
+const { needsRedis } = require('../helpers/platform')
+const { createSuiteScope } = require('../helpers/suite')
+const { startSharded } = require('../helpers/topologies')
 
 describe('on a Redis Cluster', needsRedis, () => {
   const scope = createSuiteScope()
