@@ -1,15 +1,14 @@
 // Builds the addon into native/, and compiles lib/ into dist/ if it has changed.
 //
-// `--quick` makes a debug build for the tests, which takes only seconds after a change. `--if-stale` skips the build if
-// the optimised addon is newer than its sources. All other arguments, such as `--target x` or `--cross-compile`, are
-// passed to the napi CLI.
+// `--quick` makes a debug build for the tests, which takes only seconds after a change. All other arguments, such as
+// `--target x` or `--cross-compile`, are passed to the napi CLI.
 
 import { copyFileSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { addonPath, isAddonFresh, root } from './support/addon.mjs'
+import { addonPath, root } from './support/addon.mjs'
 import { runCommand } from './support/command.mjs'
+import { ensureDist } from './support/ensure-built.mjs'
 import { ensurePackages } from './support/install-prerequisites.mjs'
-import { ensureDist } from './support/start.mjs'
 
 const argv = process.argv.slice(2)
 // In CI, a Cargo.lock that does not match Cargo.toml is an error. Elsewhere cargo updates it.
@@ -18,7 +17,7 @@ const locked = process.env.CI ? ['--locked'] : []
 if (argv.includes('--quick')) {
   await run('cargo', ['build', '--lib', ...locked])
   install(join(root, 'target', 'debug', libraryName()), addonPath())
-} else if (!argv.includes('--if-stale') || !isAddonFresh()) {
+} else {
   await ensurePackages()
   const output = join('target', 'addon')
   rmSync(join(root, output), { recursive: true, force: true })
@@ -33,7 +32,7 @@ if (argv.includes('--quick')) {
     '--no-js',
     // The types of the private binding, against which lib/ is compiled. They are not shipped.
     '--dts=../../src/binding/binding.d.ts',
-    ...argv.filter((arg) => arg !== '--if-stale'),
+    ...argv,
     ...(locked.length > 0 ? ['--', ...locked] : []),
   ])
   const built = readdirSync(join(root, output)).filter((name) => name.endsWith('.node'))

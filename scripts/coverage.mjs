@@ -1,6 +1,6 @@
-// `npm run coverage` runs the fast tests once, and reports which lines of both languages they executed: c8 measures
-// lib/, and cargo-llvm-cov measures the Rust code, under its own tests and as the addon of the JavaScript tests.
-//   npm run coverage -- integration/api     other folders or files of __test__
+// `npm run coverage` runs the tests of `npm test` once, and reports which lines of both languages they executed: c8
+// measures lib/, and cargo-llvm-cov measures the Rust code, under its own tests and as the addon of the JavaScript tests.
+//   npm run coverage -- __test__/faults/*.test.js     other test files
 // It prints a summary for each language, and writes the annotated sources to coverage/. Run `npm test` once before, so
 // that Redis and the packages are installed. The suites `nestjs` and `e2e` install a copy of the package, which is not
 // measured.
@@ -8,18 +8,16 @@
 import { join } from 'node:path'
 import { root } from './support/addon.mjs'
 import { runCommand } from './support/command.mjs'
-import { fastSuites, findTestFiles, nodeTests } from './support/node-tests.mjs'
-import { ensureDist } from './support/start.mjs'
+import { ensureDist } from './support/ensure-built.mjs'
 
 /** A build directory of its own keeps the instrumented crates away from the ordinary build. */
 const targetDir = join(root, 'target', 'coverage')
 const addon = join(targetDir, 'debug', process.platform === 'darwin' ? 'libquorlock.dylib' : 'libquorlock.so')
 const shippedCrates = ['quorlock', 'quorlock-client', 'quorlock-core', 'quorlock-redis']
 
-const names = process.argv.slice(2)
-const selected = names.length > 0 ? findTestFiles(names) : findTestFiles(fastSuites, ['fast'])
 // This file tests that a second installation finds the loaded addon by its file name, which the instrumented one lacks.
-const files = selected.filter((file) => !file.endsWith('lifecycle/modules.test.js'))
+const files = process.argv.slice(2).filter((file) => !file.endsWith('lifecycle/modules.test.js'))
+const tests = files.length > 0 ? ['test:files', '--', ...files] : ['test:js']
 const cargoEnv = await readCargoEnv()
 
 await ensureDist()
@@ -31,7 +29,7 @@ const c8 = ['npx', '--no-install', 'c8', '--include=dist/**', '--reports-dir=cov
 // A failed test does not stop the reports, because the instrumentation slows the code down and can cause it.
 const { code } = await runCommand(
   c8[0],
-  [...c8.slice(1), '--reporter=text', '--reporter=html', ...nodeTests(files).command],
+  [...c8.slice(1), '--reporter=text', '--reporter=html', 'npm', 'run', ...tests],
   {
     stream: true,
     env: {

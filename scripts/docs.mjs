@@ -7,8 +7,8 @@
 import { join } from 'node:path'
 import { root } from './support/addon.mjs'
 import { runCommand } from './support/command.mjs'
+import { ensureDist } from './support/ensure-built.mjs'
 import { ensurePackages } from './support/install-prerequisites.mjs'
-import { ensureDist } from './support/start.mjs'
 
 const args = process.argv.slice(2)
 const [command, ...options] = /^\w/.test(args[0] ?? '') ? args : ['dev', ...args]

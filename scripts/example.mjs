@@ -1,26 +1,21 @@
-// `npm run example -- flash-sale` builds the addon, installs what the example needs, and starts it. Any further
-// arguments are passed to the example.
+// `npm run example -- flash-sale` sets up what the example needs, and starts it. Any further arguments are passed to the
+// example.
 
-import { ensurePackages, ensurePostgres, ensureRedis } from './support/install-prerequisites.mjs'
-import { buildService } from './support/services.mjs'
-import { startWithAddon } from './support/start.mjs'
+import { runCommand } from './support/command.mjs'
 
 const examples = ['flash-sale', 'game']
-
-async function prepare(folder) {
-  await ensurePackages(folder)
-  process.stderr.write('Compiling the service.\n')
-  await buildService(folder)
-  await ensureRedis()
-  await ensurePostgres()
-}
 
 const [name, ...args] = process.argv.slice(2)
 if (!examples.includes(name)) {
   process.stderr.write(`Usage: npm run example -- ${examples.join(' | ')} [options]\n`)
-  process.exitCode = 2
-} else {
-  const folder = `examples/${name}`
-  const isHelp = args.includes('--help') || args.includes('-h')
-  await startWithAddon(`${folder}/run/main.mjs`, { args, prepare: isHelp ? undefined : () => prepare(folder) })
+  process.exit(2)
+}
+
+const isHelp = args.includes('--help') || args.includes('-h')
+await run('scripts/setup.mjs', isHelp ? 'addon' : name)
+await run(`examples/${name}/run/main.mjs`, ...args)
+
+async function run(...words) {
+  const { code } = await runCommand(process.execPath, words, { stream: true })
+  if (code !== 0) process.exit(code)
 }

@@ -6,19 +6,18 @@
 
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { isAddonFresh, root } from './support/addon.mjs'
-import { StageError } from './support/stages.mjs'
-import { buildAddon, ensureDist } from './support/start.mjs'
+import { root } from './support/addon.mjs'
+import { ensureAddon } from './support/ensure-built.mjs'
+import { SetupError } from './support/install-prerequisites.mjs'
 
 const [step] = process.argv.slice(2)
 
 try {
-  if (step !== 'packed' && !isAddonFresh()) await buildAddon({ install: false })
-  if (step !== 'packed') await ensureDist()
+  if (step !== 'packed') await ensureAddon({ install: false })
   if (step === 'pack') rename('prepare', '_prepare')
   if (step === 'packed') rename('_prepare', 'prepare')
 } catch (error) {
-  if (!(error instanceof StageError)) throw error
+  if (!(error instanceof SetupError)) throw error
   process.stderr.write(`quorlock is installed from its source code, so it must be compiled here.\n${error.message}\n`)
   process.exitCode = 1
 }

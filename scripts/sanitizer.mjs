@@ -1,4 +1,4 @@
-// `node scripts/sanitizer.mjs` tests the addon under AddressSanitizer (ASan) on Linux x64, while worker threads are
+// `npm run sanitizer` tests the addon under AddressSanitizer (ASan) on Linux x64, while worker threads are
 // terminated at random. RUSTC_BOOTSTRAP enables the sanitizer in stable rustc, although the standard library is not
 // instrumented. This build uses the system allocator, which ASan intercepts. Leak detection is off, because Node.js has
 // leaks of its own.
@@ -8,14 +8,6 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { root } from './support/addon.mjs'
 import { runCommand } from './support/command.mjs'
-import {
-  ensureCompiler,
-  ensureNode,
-  ensurePackages,
-  ensureRedis,
-  ensureRust,
-} from './support/install-prerequisites.mjs'
-import { runStages, StageError } from './support/stages.mjs'
 
 const minuteMs = 60_000
 const target = 'x86_64-unknown-linux-gnu'
@@ -24,7 +16,7 @@ const addon = join(root, 'target', 'memory', target, 'debug', 'libquorlock.so')
 // slower.
 const files = [
   ...['workers', 'event-loop', 'instances', 'modules', 'exceptions'].map((name) => `integration/lifecycle/${name}`),
-  'integration/api/one-redis',
+  'contract/one-redis',
   'faults/replies',
 ]
 
@@ -36,20 +28,23 @@ const { values: options } = parseArgs({
 async function findAsanRuntime() {
   const { output } = await runCommand('cc', ['-print-file-name=libasan.so'])
   const path = output.trim()
-  if (!existsSync(path)) throw new StageError('the sanitizer was not found: install gcc, which brings libasan.so')
+  if (!existsSync(path)) throw new Error('the sanitizer was not found: install gcc, which brings libasan.so')
   return path
 }
 
+// The regular addon must exist too, because the loader looks for it before preload-addon.cjs substitutes this one.
 async function build() {
+  console.log('Building the addon with AddressSanitizer.')
   const { code, output } = await runCommand(
     'cargo',
     ['build', '--lib', '--target', target, '--target-dir', 'target/memory'],
     { env: { RUSTC_BOOTSTRAP: '1', RUSTFLAGS: '-Zsanitizer=address --cfg checked_memory -Cforce-frame-pointers=yes' } },
   )
-  if (code !== 0) throw new StageError(output)
+  if (code !== 0) throw new Error(output)
 }
 
 async function test() {
+  console.log('Running the tests.')
   const { code, output, timedOut } = await runCommand(
     process.execPath,
     ['--test', '--test-concurrency=1', '--test-reporter=spec', ...files.map((name) => `__test__/${name}.test.js`)],
@@ -65,23 +60,9 @@ async function test() {
       },
     },
   )
-  if (code !== 0 || timedOut || output.includes('AddressSanitizer')) throw new StageError(output)
+  if (code !== 0 || timedOut || output.includes('AddressSanitizer')) throw new Error(output)
 }
 
-process.exitCode = await runStages([
-  {
-    name: 'tools',
-    run: async () => {
-      ensureNode()
-      await ensureRust()
-      await ensureCompiler()
-      await ensureRedis()
-      await ensurePackages()
-    },
-  },
-  // The regular addon must exist too, because the loader looks for it before preload-addon.cjs substitutes the ASan
-  // build.
-  { name: 'build', needs: ['tools'], command: [process.execPath, 'scripts/build.mjs', '--if-stale'], minutes: 20 },
-  { name: 'build with ASan', needs: ['build'], run: build },
-  { name: 'tests with ASan', needs: ['build with ASan'], run: test },
-])
+await build()
+await test()
+console.log('AddressSanitizer has found nothing.')

@@ -1,6 +1,5 @@
 // Checks the published types with each supported TypeScript version, in a consumer that imports the package by name.
-// `--quick` uses only one version. `npm test -- e2e/package` repeats the check with the packed package and every module
-// setting.
+// The tests in __test__/e2e/package repeat the check with the packed package and every module setting.
 
 import { join } from 'node:path'
 import matrix from '../testbed/compilers.js'
@@ -11,9 +10,7 @@ const consumer = join(root, '__test__/e2e/package/consumer')
 const programs = ['import.mts', 'require.cts', 'provider.mts', 'metrics.mts', 'testing.mts', 'fallback.mts']
 const withThirdPartyTypes = ['postgres.mts'] // uses types of other packages, which are not checked here
 
-const compilers = process.argv.includes('--quick') ? ['typescript'] : matrix.compilers
-
-for (const compiler of compilers) {
+for (const compiler of matrix.compilers) {
   try {
     matrix.compile(compiler, programs, { cwd: consumer })
     matrix.compile(compiler, withThirdPartyTypes, { cwd: consumer, skipLibCheck: true })

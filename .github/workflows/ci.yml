@@ -36,12 +36,10 @@ jobs:
       - uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
         with:
           node-version: 20
-      # The package itself has no dependencies at run time; these are those of its build, its tests and its examples. Not
-      # the libraries that it is compared with, and the frameworks of earlier years that it is tested with.
+      # The package itself has no dependencies at run time; these are those of its build and its examples. Not
+      # those in testbed/packages, which has old versions of libraries, frameworks and test runners on purpose.
       # The documentation site's tools are left out too: they only produce static pages, and Dependabot updates them.
       - run: npm audit --audit-level=high
-      - run: npm audit --audit-level=high --prefix __test__/integration/metrics
-      - run: npm audit --audit-level=high --prefix __test__/e2e/recipes
       - run: npm audit --audit-level=high --prefix examples/flash-sale
       - run: npm audit --audit-level=high --prefix examples/game
       - run: npm audit --audit-level=high --prefix examples/inventory
@@ -81,7 +79,7 @@ jobs:
     name: Node ${{ matrix.node }}, ${{ matrix.server.image }}
     needs: addon
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 45
     # The tests start, stop and kill servers of their own, so the job runs inside the server's image and takes the
     # program from it. A service container could be neither stopped nor restarted.
     container:
@@ -111,8 +109,15 @@ jobs:
           path: native
       # The addon counts as built when it is newer than its sources.
       - run: touch native/*.node
-      # These containers have no Rust, which the panic tests need for a debug build.
-      - run: npm test -- --except faults/panics unit integration/api integration/lifecycle integration/metrics faults property/model property/multi-process compat/clients e2e/package nestjs
+      - run: npm run setup -- addon postgres packages
+      # These containers have no Rust, so the suites that need cargo are left out.
+      - run: npm run test:js
+      - run: npm run test:faults
+      - run: npm run test:property
+      - run: npm run test:nestjs
+      - run: >-
+          npm run test:files -- __test__/integration/lifecycle/*.test.js __test__/integration/metrics/*.test.js
+          __test__/compat/clients/*.test.js __test__/e2e/package/*.test.js
 
   platforms:
     name: Contract and lifecycle on ${{ matrix.platform }}
@@ -139,14 +144,15 @@ jobs:
       - run: node scripts/install-redis.mjs
       - run: npm ci --ignore-scripts
       - run: npm run build
-      - run: npm test -- integration/api integration/lifecycle
+      - run: npm run test:files -- __test__/contract/*.test.js __test__/integration/lifecycle/*.test.js
       - run: npm pack
       - run: node scripts/release/smoke.mjs quorlock-*.tgz
 
   one-command:
     name: One command on a bare Debian 12
     runs-on: ubuntu-24.04
-    timeout-minutes: 40
+    # About twice as long as it takes on two cores.
+    timeout-minutes: 75
     container: rust:1.95-bookworm
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -192,4 +198,4 @@ jobs:
           sudo apt-get update
           sudo apt-get install -y --no-install-recommends redis-server postgresql pgbouncer mariadb-server-core
           sudo systemctl disable --now redis-server postgresql pgbouncer
-      - run: npm run ci -- --nightly
+      - run: .ci/nightly

@@ -8,8 +8,8 @@ import { tmpdir } from 'node:os'
 import { join, posix } from 'node:path'
 import { root } from '../support/addon.mjs'
 import { copyFiles } from '../support/copy-package.mjs'
+import { ensureDist } from '../support/ensure-built.mjs'
 import { packArguments, parsePackReport } from '../support/npm-pack.cjs'
-import { ensureDist } from '../support/start.mjs'
 import { addonNames, validateAddons } from './addons.mjs'
 
 /** The addon for Linux x64 compresses to 2.2 MB. As with `sizeLimitBytes`, each of the seven may take twice that. */

@@ -2,12 +2,13 @@
 // This file uses only built-in modules, because it runs before any package is installed.
 
 import { existsSync, statSync, unlinkSync, writeFileSync } from 'node:fs'
-import { homedir } from 'node:os'
-import { delimiter, join } from 'node:path'
+import { join } from 'node:path'
+import { findProgram } from '../../testbed/programs.mjs'
 import { root } from './addon.mjs'
 import { runCommand } from './command.mjs'
-import { findProgram } from '../../testbed/programs.mjs'
-import { StageError } from './stages.mjs'
+
+/** A failure whose message says what to do. It is printed without a stack. */
+export class SetupError extends Error {}
 
 const minimumVersions = {
   node: [20, 19],
@@ -22,7 +23,7 @@ const installTimeoutMs = 15 * 60_000
 
 export function ensureNode() {
   if (isOlder(process.versions.node, minimumVersions.node)) {
-    throw new StageError(`Node.js ${process.versions.node} is too old: quorlock needs 20.19 or later.`)
+    throw new SetupError(`Node.js ${process.versions.node} is too old: quorlock needs 20.19 or later.`)
   }
 }
 
@@ -31,14 +32,14 @@ export function ensureNode() {
  * download the named channel even if the same version is installed under another name.
  */
 export async function ensureRust() {
-  // rustup installs here, but shells that were already open do not have this folder on their PATH
-  const cargoBin = join(homedir(), '.cargo', 'bin')
-  if (existsSync(cargoBin)) process.env.PATH += delimiter + cargoBin
-
   const cargo = await readVersion('cargo', ['--version'])
-  if (!cargo) throw new StageError('cargo was not found. Install Rust 1.95 or later: https://rustup.rs')
+  if (!cargo) {
+    throw new SetupError(
+      'cargo was not found. Install Rust 1.95 or later from https://rustup.rs, and open a new terminal.',
+    )
+  }
   if (isOlder(cargo, minimumVersions.cargo)) {
-    throw new StageError(`cargo ${cargo} is too old: run "rustup update stable" for Rust 1.95 or later.`)
+    throw new SetupError(`cargo ${cargo} is too old: run "rustup update stable" for Rust 1.95 or later.`)
   }
 }
 
@@ -49,7 +50,7 @@ export async function ensureRustLints() {
   ]) {
     if (await readVersion(tool, ['--version'])) continue
     const added = await runCommand('rustup', ['component', 'add', component], { timeoutMs: installTimeoutMs })
-    if (added.code !== 0) throw new StageError(`${component} is missing: run "rustup component add ${component}".`)
+    if (added.code !== 0) throw new SetupError(`${component} is missing: run "rustup component add ${component}".`)
   }
 }
 
@@ -67,10 +68,20 @@ export async function ensureOpenssl() {
   await installDebian(['openssl'], 'openssl')
 }
 
-/** Whether the tests must do without redis-server: it is missing, and cannot be installed. CI never does without it. */
-export async function mustDoWithoutRedis() {
-  if (process.env.CI || process.env.QUORLOCK_TEST_REDIS_SERVER) return false
-  return !(await readVersion('redis-server', ['--version'])) && !(await canInstall())
+const WITHOUT_REDIS = `The tests that need it will be skipped, and the demo will run in memory. To install Redis 6.2 or later:
+  Debian, Ubuntu, WSL:  sudo apt-get install redis-server
+  macOS:                brew install redis
+  elsewhere:            put redis-server on the PATH, or name it in QUORLOCK_TEST_REDIS_SERVER
+`
+
+/** Like `ensureRedis`, but if a missing server cannot be installed, it only says so. CI never does without a server. */
+export async function ensureRedisIfPossible() {
+  try {
+    await ensureRedis()
+  } catch (error) {
+    if (process.env.CI || findProgram('redis-server')) throw error
+    process.stderr.write(`redis-server was not found, and could not be installed.\n${WITHOUT_REDIS}`)
+  }
 }
 
 export async function ensureRedis() {
@@ -81,7 +92,7 @@ export async function ensureRedis() {
     found = await readVersion('redis-server', ['--version'])
   }
   if (!found || isOlder(found, minimumVersions.redis)) {
-    throw new StageError(`redis-server ${found ?? ''} is too old: the tests need 6.2 or later on the PATH.`)
+    throw new SetupError(`redis-server ${found ?? ''} is too old: the tests need 6.2 or later on the PATH.`)
   }
 }
 
@@ -107,7 +118,7 @@ export async function ensureMariadb() {
 function assertNoMysql() {
   const mysqld = findProgram('mysqld')
   if (!mysqld) return
-  throw new StageError(
+  throw new SetupError(
     `MariaDB 10.6 is needed and was not found, and beside ${mysqld} it is not installed from here: that may replace it.\n` +
       '  Put the folder of a mariadbd on the PATH (that of an archive from mariadb.org will do), or do without:\n' +
       '  only the tests of __test__/e2e/recipes need it.',
@@ -117,10 +128,10 @@ function assertNoMysql() {
 async function ensureServer(name, programs, packages, what) {
   if (!programs.every(findProgram)) await installDebian(packages, what)
   const missing = programs.find((program) => !findProgram(program))
-  if (missing) throw new StageError(`${missing} was not found, though ${packages.join(' ')} is installed.`)
+  if (missing) throw new SetupError(`${missing} was not found, though ${packages.join(' ')} is installed.`)
   const found = await readVersion(findProgram(programs[0]), ['--version'])
   if (!found || isOlder(found, minimumVersions[name])) {
-    throw new StageError(`${programs[0]} ${found ?? ''} is too old: ${what} or later is needed.`)
+    throw new SetupError(`${programs[0]} ${found ?? ''} is too old: ${what} or later is needed.`)
   }
 }
 
@@ -138,7 +149,7 @@ export async function ensurePackages(folder = '.') {
 }
 
 function notFoundError(packages, what) {
-  return new StageError(
+  return new SetupError(
     `${what} is needed and was not found.\n` +
       `  Debian, Ubuntu:  sudo apt-get install ${packages.join(' ')}\n` +
       '  elsewhere:       install it with your package manager and run this again',
@@ -182,7 +193,7 @@ const logProgress = (work) => process.stderr.write(`${work}. This can take a min
 
 async function runOrThrow(program, args, options) {
   const { code, output, timedOut } = await runCommand(program, args, { timeoutMs: installTimeoutMs, ...options })
-  if (code !== 0 || timedOut) throw new StageError(`${program} ${args.join(' ')} failed\n${output}`)
+  if (code !== 0 || timedOut) throw new SetupError(`${program} ${args.join(' ')} failed\n${output}`)
 }
 
 /** The first x.y or x.y.z that a program prints, or null if it cannot run. */
