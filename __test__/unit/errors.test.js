@@ -160,8 +160,8 @@ for (const [title, error, text] of [
   ],
   [
     'the error for a call that no node refused says that the lock was not granted in time',
-    contended([granted]),
-    'could not lock "k": the lock was not granted in time after 1 attempt (n0 granted)',
+    errors.notInTimeError('k', { attempts: 1, votes: [granted] }),
+    'could not lock "k": the lock was not granted in time after 1 attempt, although no node refused it (n0 granted)',
   ],
   [
     'the error for a contended lock leaves out the age of the lock if its timestamp is in the future',

@@ -20,7 +20,7 @@ function runWithLockAfter(t, work, options) {
 test('if the lock expires before the callback starts, withLock() acquires it again as long as `wait` allows', async (t) => {
   assert.equal(await runWithLockAfter(t, () => blockEventLoop(2100), { wait: 60_000 }), true)
   const late = runWithLockAfter(t, () => blockEventLoop(2100), { wait: 0 })
-  await assert.rejects(late, { code: 'ERR_LOCK_CONTENDED', message: /lost before the callback could start/ })
+  await assert.rejects(late, { code: 'ERR_QUORUM_UNAVAILABLE', message: /lost before the callback could start/ })
 })
 
 test('withLock() does not run the callback if the signal aborts just after the lock is granted', async (t) => {

@@ -421,6 +421,7 @@ export class Client implements Engine, LeaseIssuer {
         break
       case Completion.CONTENDED:
       case Completion.UNAVAILABLE:
+      case Completion.TIMED_OUT:
       case Completion.CONNECT_FAILED:
       case Completion.INSPECTED:
         this.#finishCall(slot, kind, takeDetail(this.nativeClient, slot))

@@ -34,6 +34,7 @@ export const Completion = Object.freeze({
   CONNECT_FAILED: 10,
   INSPECTED: 11,
   REPORTS: 12,
+  TIMED_OUT: 13,
 
   // The CODE of a release to which too few nodes replied.
   UNKNOWN: 2,
@@ -46,7 +47,12 @@ export const Completion = Object.freeze({
 })
 
 /** The kinds of completion with which a call fails. */
-export type FailureKind = (typeof Completion)['CONTENDED' | 'UNAVAILABLE' | 'CANCELLED' | 'CONNECT_FAILED']
+export type FailureKind = (typeof Completion)[
+  | 'CONTENDED'
+  | 'UNAVAILABLE'
+  | 'TIMED_OUT'
+  | 'CANCELLED'
+  | 'CONNECT_FAILED']
 
 /** The kinds of completion with which `connect` and `inspect` succeed. */
 export type QueryResultKind = (typeof Completion)['CONNECTED' | 'INSPECTED']

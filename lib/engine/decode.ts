@@ -8,6 +8,7 @@ import {
   connectTimeoutError,
   contendedError,
   noReplyError,
+  notInTimeError,
   ticketLostError,
   unavailableError,
 } from '../errors/messages'
@@ -63,6 +64,8 @@ export function decodeFailure(client: Client, call: Call, kind: FailureKind, det
     const error = unavailableError(key, failure, names.length, native.quorum)
     return detail.connecting ? markUnprovenOutage(error) : error
   }
+
+  if (kind === Completion.TIMED_OUT) return notInTimeError(key, failure)
 
   if (call.request?.rareOptions.ticket !== undefined) return ticketLostError(key, failure)
 

@@ -60,10 +60,7 @@ export class LockError extends Error {
   }
 }
 
-/**
- * The lock was held by someone else until the call's `wait` ended, or only some nodes replied within a short `wait`.
- * Try again later, or skip the work.
- */
+/** Other callers held the lock or competed for it until the call's `wait` ended. Try again later, or skip the work. */
 export class LockContendedError extends LockError {
   /** @internal */
   static override readonly code = 'ERR_LOCK_CONTENDED'
@@ -96,7 +93,10 @@ export class LockContendedError extends LockError {
   }
 }
 
-/** Too few nodes could vote to form a quorum. Alert whoever operates them: `votes` says what is wrong with each. */
+/**
+ * Too few nodes could vote in time to form a quorum. If `votes` says that something is wrong with them, alert whoever
+ * operates them. If it does not, this process may have been paused or overloaded for the whole `wait`.
+ */
 export class QuorumUnavailableError extends LockError {
   /** @internal */
   static override readonly code = 'ERR_QUORUM_UNAVAILABLE'
@@ -233,10 +233,7 @@ export function isConfirmedContention(error: unknown): error is Contention {
 
 const SPLIT_VOTE = Symbol.for('quorlock.splitVote')
 
-/**
- * Marks an error that does not prove that someone else holds the lock, because the votes were split or because the lock
- * expired before it could be used.
- */
+/** Marks an error that does not prove that someone else holds the lock, because no quorum has named a holder. */
 export function markSplitVote<E extends LockError>(error: E): E {
   return Object.defineProperty(error, SPLIT_VOTE, { value: true, configurable: true })
 }

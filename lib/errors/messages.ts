@@ -196,12 +196,6 @@ export function selfDeadlockError({ key, attempts, votes }: LockError, explanati
   return new LockContendedError(couldNotLock(key ?? [], explanation), { key, attempts, votes, reentrant: true })
 }
 
-/** The lock was lost before its callback started, for example to a blocked event loop, and no time is left to retry. */
-export function lostBeforeUseError(key: LockKey, attempts: number): LockContendedError {
-  const explanation = `the lock was granted${formatAttempts(attempts)}, but lost before the callback could start`
-  return markSplitVote(new LockContendedError(couldNotLock(key, explanation), { key, attempts }))
-}
-
 // -- Unavailable nodes
 
 export function unavailableError(
@@ -252,6 +246,19 @@ export function noReplyError(
 ): QuorumUnavailableError {
   const message = couldNotLock(key, `no node replied within ${Math.round(waitedMs)} ms${formatVoteList(votes)}`)
   return markUnprovenOutage(new QuorumUnavailableError(message, { key, attempts, votes }))
+}
+
+/** No rival was in the way and no node has failed, so the error proves neither contention nor an outage. */
+export function notInTimeError(key: LockKey, { attempts, votes }: FailureDetails): QuorumUnavailableError {
+  const explanation = `the lock was not granted in time${formatAttempts(attempts)}, although no node refused it`
+  const message = couldNotLock(key, explanation + formatVoteList(votes))
+  return markUnprovenOutage(new QuorumUnavailableError(message, { key, attempts, votes }))
+}
+
+/** The lock was lost before its callback started, for example to a blocked event loop, and no time is left to retry. */
+export function lostBeforeUseError(key: LockKey, attempts: number): QuorumUnavailableError {
+  const explanation = `the lock was granted${formatAttempts(attempts)}, but lost before the callback could start`
+  return markUnprovenOutage(new QuorumUnavailableError(couldNotLock(key, explanation), { key, attempts }))
 }
 
 export interface FailedNode {

@@ -162,6 +162,9 @@ pub enum AcquireFailure {
     Contended,
     /// Too few nodes could vote.
     Unavailable,
+    /// Nobody was in the way and a quorum could vote, but the call ran out of time. For example, the process was paused
+    /// while the votes arrived, or the call spent its whole wait behind the rounds of other keys.
+    TimedOut,
 }
 
 /// How a release has ended.

@@ -630,7 +630,7 @@ impl Acquisition {
         log_call!(call, &self.params.keys, RoundFailed { round: self.rounds, votes: &votes() });
 
         self.abort_round(context.common, call);
-        let was_refused = self.round.tally().votes().iter().any(|vote| !vote.refused.is_empty());
+        let was_refused = self.round.tally().has_refusal();
         self.contended |= was_refused;
         if was_refused {
             self.remote.on_round_refused(context, &self.params, &self.queues);
@@ -724,7 +724,7 @@ impl Acquisition {
 
         let outage = match tally.failure_kind_by(rule, context.config()) {
             AcquireFailure::Unavailable => Some(self.record_outage(context)),
-            AcquireFailure::Contended => {
+            AcquireFailure::Contended | AcquireFailure::TimedOut => {
                 context.outage.on_round_with_quorum();
                 None
             }
@@ -857,7 +857,14 @@ impl Acquisition {
         if self.has_ticket() && self.failed_round().is_none() {
             return AcquireFailure::Unavailable;
         }
-        self.tally_to_report(context).failure_kind_by(self.failed_rule(), context.config())
+
+        let tally = self.tally_to_report(context);
+        let has_met_rival = self.contended || self.local_blocker.is_some() || tally.has_refusal();
+        match tally.failure_kind_by(self.failed_rule(), context.config()) {
+            // A ticket is used up even by a round that ends too late.
+            AcquireFailure::Contended if !has_met_rival && !self.has_ticket() => AcquireFailure::TimedOut,
+            failure => failure,
+        }
     }
 
     fn failed_rule(&self) -> RoundRule {

@@ -166,6 +166,10 @@ impl Tally {
         self.votes.iter().any(|vote| !vote.replied)
     }
 
+    pub(crate) fn has_refusal(&self) -> bool {
+        self.votes.iter().any(|vote| !vote.refused.is_empty())
+    }
+
     /// Whether at least `quorum` nodes have recorded the tokens of each key.
     pub(crate) fn has_recorded_tokens(&self, quorum: usize) -> bool {
         self.min_count_per_key(|vote| vote.tokens_recorded) >= quorum

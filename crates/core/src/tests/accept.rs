@@ -1,8 +1,8 @@
 //! The time between a quorum's grant and the moment at which JavaScript accepts it. A busy event loop can make this gap
 //! longer than the lock's validity.
 
-use super::fixture::{Fixture, ms, params};
-use crate::{AcquireParams, ClientEventKind, Command, EngineInput, Request};
+use super::fixture::{Fixture, TIMED_OUT, ms, params};
+use crate::{AcquireParams, ClientEventKind, Command, EngineInput, Request, RetryPolicy};
 
 #[test]
 fn a_grant_that_is_not_accepted_yet_can_be_cancelled() {
@@ -27,6 +27,21 @@ fn a_grant_that_expires_before_it_is_accepted_counts_as_a_failed_round() {
     assert_eq!(fixture.drain_events(), [], "JavaScript gets no event for the expired grant");
     assert_eq!(fixture.run_until_event(slot, ms(5000)), ClientEventKind::Granted);
     assert_eq!(fixture.engine.counters(0).lost, 0);
+}
+
+#[test]
+fn a_process_that_is_paused_while_its_votes_arrive_does_not_report_a_free_key_as_contended() {
+    for retry in [RetryPolicy::NO_WAIT, RetryPolicy::new(ms(100), ms(50), ms(50))] {
+        let mut fixture = Fixture::new(3);
+        let slot = fixture.acquire(AcquireParams { retry, ..params("k", ms(60_000)) });
+
+        // When the process runs again, it reads the replies before it fires its timers.
+        fixture.now = fixture.now + ms(300);
+        fixture.settle();
+
+        assert_eq!(fixture.drain_events(), [(slot, TIMED_OUT)]);
+        assert_eq!(fixture.count_nodes_with("k"), 0);
+    }
 }
 
 #[test]

@@ -14,6 +14,7 @@ use crate::{
 
 pub(super) const CONTENDED: ClientEventKind = ClientEventKind::Failed(AcquireFailure::Contended);
 pub(super) const UNAVAILABLE: ClientEventKind = ClientEventKind::Failed(AcquireFailure::Unavailable);
+pub(super) const TIMED_OUT: ClientEventKind = ClientEventKind::Failed(AcquireFailure::TimedOut);
 
 /// Stands for the lock of another process.
 pub(super) const OTHER_LOCK: LockId = LockId::NIL;

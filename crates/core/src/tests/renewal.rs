@@ -333,7 +333,7 @@ fn a_call_that_never_waits_and_accepts_its_grant_too_late_leaves_the_key_free() 
     run_with_heartbeats(&mut fixture, 1000);
     assert_eq!(
         fixture.drain_events(),
-        [(slot, ClientEventKind::Failed(AcquireFailure::Contended))],
+        [(slot, ClientEventKind::Failed(AcquireFailure::TimedOut))],
         "the grant expired before JavaScript accepted it"
     );
 
