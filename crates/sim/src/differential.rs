@@ -5,7 +5,7 @@
 //! and data. The real server's clock is frozen and moves only between batches of requests, so even ttls must agree
 //! exactly.
 //!
-//! `__test__/property/simulator/server.test.js` starts the real server and runs this test.
+//! `__test__/cargo/simulated-server.test.js` starts the real server and runs this test.
 
 use std::fs::File;
 use std::io;

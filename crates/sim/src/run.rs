@@ -1,6 +1,6 @@
 //! The command line: runs one seed, or searches a range of seeds on several threads.
 //!
-//! `scripts/sim.mjs` and the tests in `__test__/property/simulator` read the output, so its format must stay stable.
+//! `scripts/sim.mjs` and the tests in `__test__/cargo` read the output, so its format must stay stable.
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
