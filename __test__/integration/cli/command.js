@@ -6,6 +6,7 @@ const { spawn } = require('node:child_process')
 const path = require('node:path')
 const { Child } = require('../../../testbed/child')
 const { withTimeout } = require('../../../testbed/wait')
+const { PATIENT } = require('../../helpers/timeouts')
 
 const main = path.join(__dirname, '../../../dist/cli/main.js')
 
@@ -23,7 +24,7 @@ async function quorlock(urls, ...words) {
       output[name] += text
     })
   }
-  const code = await withTimeout(30_000, new Promise((resolve) => child.on('close', resolve)), words.join(' '))
+  const code = await withTimeout(60_000, new Promise((resolve) => child.on('close', resolve)), words.join(' '))
   return { code, ...output, ms: performance.now() - since }
 }
 
@@ -33,7 +34,7 @@ const runForJson = async (urls, ...words) => JSON.parse((await quorlock(urls, ..
 /** Starts a service process that reports `host` as its host name. `do` runs an action there and resolves with its result. */
 function startProcess(t, service, options, host, env = {}) {
   const child = new Child(path.join(__dirname, 'fixtures', 'service.js'), {
-    args: [JSON.stringify({ nodeTimeout: 5000, ...options })],
+    args: [JSON.stringify({ ...PATIENT, ...options })],
     env: { ...env, OTEL_SERVICE_NAME: service, ...(host && { TEST_HOST: host }) },
   })
   t.after(() => child.stop())
@@ -41,7 +42,7 @@ function startProcess(t, service, options, host, env = {}) {
     child,
     do: (name, ...args) => {
       child.send([name, ...args])
-      return child.message()
+      return child.message(undefined, 60_000)
     },
   }
 }

@@ -8,7 +8,7 @@
 const assert = require('node:assert/strict')
 const { existsSync, mkdirSync, readFileSync, symlinkSync } = require('node:fs')
 const { join } = require('node:path')
-const { describe, test } = require('node:test')
+const { after, before, describe, test } = require('node:test')
 const { startCluster } = require('../../faults/fault')
 const { Clock, getClockSkipReason } = require('../../helpers/clock-shim')
 const { startServersWithClocks } = require('../../helpers/clocked-servers')
@@ -27,6 +27,14 @@ enableRestartGuard()
 const textsOf = (warnings) => warnings.map(({ text }) => text).join('\n')
 
 describe('quorlock doctor', { concurrency: 2 }, () => {
+  const skipsTls = !process.env.CI && !hasTls()
+  let files
+  // Making certificates blocks the event loop, so it must not happen while a test runs a proxy.
+  before(() => {
+    if (!skipsTls) files = makeCertificates()
+  })
+  after(() => files?.remove())
+
   test('doctor warns that locks would not survive another failure when one of three nodes is down', async (t) => {
     const { urls, servers } = await startCluster(t)
     await servers[0].stop()
@@ -245,11 +253,12 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
   test('doctor advises waiting while a server is loading its data', async (t) => {
     const server = await RedisServer.start({ args: ['--rdbcompression', 'no'] })
     t.after(() => server.stop())
-    // A server that loads its data answers after each 2 MiB: here after each key.
-    await server.command('EVAL', "for i = 1, 40 do redis.call('SET', 'k' .. i, string.rep('x', 2200000)) end", 0)
+    await server.command('EVAL', "for i = 1, 2400 do redis.call('SET', 'k' .. i, string.rep('x', 1100)) end", 0)
     await server.command('SAVE')
     await server.kill()
-    await server.launch({ loading: true, args: ['--key-load-delay', 200_000] })
+    // Loading now takes two minutes, and the server answers after each key.
+    const args = ['--key-load-delay', 50_000, '--loading-process-events-interval-bytes', 1024]
+    await server.launch({ loading: true, args })
     const { stdout } = await quorlock([server.url], 'doctor')
     await server.command('CONFIG', 'SET', 'key-load-delay', 0).catch(() => {})
     assert.match(stdout, /^NO LOCKS: [\s\S]*\nDo +wait until the data is loaded\.\nDon't restart /)
@@ -383,7 +392,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
 
   test('doctor names a process that is configured with a different list of nodes', async (t) => {
     const { urls } = await startCluster(t)
-    await connectRedlock(t, urls)
+    await connectAllNodes(t, urls)
     await startProcess(t, 'billing', { nodes: urls[0] }).do('connect')
     const found = await waitFor(async () => {
       const { code, warnings } = await runForJson(urls, 'doctor')
@@ -465,14 +474,10 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
   })
 
   test('doctor connects over TLS, and explains an untrusted certificate, an expired one and a missing rediss://', {
-    skip: !process.env.CI && !hasTls(),
+    skip: skipsTls,
   }, async (t) => {
-    const files = makeCertificates()
     const server = await RedisServer.start({ tls: { ca: files.ca, ...files.server, clientAuth: true } })
-    t.after(async () => {
-      await server.stop()
-      files.remove()
-    })
+    t.after(() => server.stop())
     const { client } = files
     const own = ['--ca', files.ca, '--cert', client.cert, '--key', client.key]
     const urls = [`rediss://localhost:${server.port}`]

@@ -6,7 +6,7 @@ const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
 const { useCluster } = require('../../../testbed/cluster')
 const { waitFor } = require('../../../testbed/wait')
-const { connectRedlock, uniqueKey } = require('../../helpers/quorlock')
+const { connectAllNodes, uniqueKey } = require('../../helpers/quorlock')
 const { runForJson } = require('./command')
 
 /** The fields that describe a lock. Before you add one, check that its quantity has no name here yet. */
@@ -35,8 +35,8 @@ describe('the fields of status objects', () => {
   for (const shared of [false, true]) {
     test(`heldLocks(), listLocks(), inspectLock(), errors and the command line describe ${shared ? 'a shared' : 'an exclusive'} lock with consistent field names and types`, async (t) => {
       const key = uniqueKey()
-      const redlock = await connectRedlock(t, cluster.urls, { fencing: false })
-      const other = await connectRedlock(t, cluster.urls, { fencing: false, keyPrefix: key.slice(0, 1) })
+      const redlock = await connectAllNodes(t, cluster.urls, { fencing: false })
+      const other = await connectAllNodes(t, cluster.urls, { fencing: false, keyPrefix: key.slice(0, 1) })
       await redlock.acquire(key, 60_000, { shared })
       await waitFor(async () => (await redlock.listLocks(key))[0].nodeCount === 3)
 

@@ -8,8 +8,9 @@ const assert = require('node:assert/strict')
 const { spawn, spawnSync } = require('node:child_process')
 const { once } = require('node:events')
 const { describe, test } = require('node:test')
+const { waitUntilFree, waitUntilOnAllNodes } = require('../../faults/fault')
 const { Clock, getClockSkipReason } = require('../../helpers/clock-shim')
-const { connectRedlock, AS_OTHER_PROCESS, uniqueKey } = require('../../helpers/quorlock')
+const { connectAllNodes, AS_OTHER_PROCESS, uniqueKey } = require('../../helpers/quorlock')
 const { Cluster, useCluster } = require('../../../testbed/cluster')
 const { sleep, waitFor } = require('../../../testbed/wait')
 const { runForJson, main, quorlock, startProcess } = require('./command')
@@ -21,7 +22,7 @@ describe('quorlock list, inspect, unlock', () => {
     const key = uniqueKey('lock')
     const worker = startProcess(t, 'worker', { nodes: cluster.urls })
     assert.equal(await worker.do('forget', key, 30_000), 'holds')
-    await waitFor(async () => (await cluster.countHolding(key)) === 3)
+    await waitUntilOnAllNodes(cluster, key)
     worker.child.kill('SIGSTOP')
     const heldBy = new RegExp(`worker@\\S+:${worker.child.pid}`)
     const { stdout, code } = await quorlock(cluster.urls, 'inspect', key)
@@ -45,7 +46,7 @@ describe('quorlock list, inspect, unlock', () => {
       clock.step(minutes * 60_000)
       const worker = startProcess(t, 'worker', { nodes: cluster.urls }, undefined, clock.env)
       assert.equal(await worker.do('forget', key, 60_000), 'holds')
-      const redlock = await connectRedlock(t, cluster.urls)
+      const redlock = await connectAllNodes(t, cluster.urls)
       const assertPlausibleAge = (ms) => assert.ok(ms >= 0 && ms < 300_000, `${ms} ms`)
       await waitFor(async () => (await redlock.listLocks(key))[0].heldFor !== undefined) // clocks may differ by a second
       assertPlausibleAge((await redlock.listLocks(key))[0].heldFor)
@@ -58,7 +59,7 @@ describe('quorlock list, inspect, unlock', () => {
 
   test('quorlock list shows only the locks that match the pattern, oldest first', async (t) => {
     const prefix = `${uniqueKey('app')}[1]:`
-    const redlock = await connectRedlock(t, cluster.urls, { keyPrefix: prefix })
+    const redlock = await connectAllNodes(t, cluster.urls, { keyPrefix: prefix })
     const held = []
     for (const key of ['lock:first', 'lock:seat', 'lock:seat']) {
       const { permit } = await redlock.acquire(key, 30_000, { limit: 2 })
@@ -88,7 +89,7 @@ describe('quorlock list, inspect, unlock', () => {
   test('quorlock list and inspect still show a lock with one of three servers down, and exit with 2 with two down', async (t) => {
     const { urls, servers } = await Cluster.start(3)
     t.after(() => Promise.all(servers.map((server) => server.stop())))
-    const redlock = await connectRedlock(t, urls)
+    const redlock = await connectAllNodes(t, urls)
     await redlock.acquire('lock:a', 30_000)
     await waitFor(async () => (await runForJson(urls, 'list')).locks[0]?.nodeCount === 3)
     const commands = ['list', 'inspect lock:a'].map((line) => line.split(' '))
@@ -120,7 +121,7 @@ describe('quorlock list, inspect, unlock', () => {
 
   test('terminal control characters in a key are escaped in error messages and in the output of the command line', async (t) => {
     const key = uniqueKey('lock')
-    const redlock = await connectRedlock(t, cluster.urls)
+    const redlock = await connectAllNodes(t, cluster.urls)
     const strange = `${key}\x1b[31m\n\x9b2J\u202e`
     const lock = await redlock.acquire(strange, 30_000)
     const { stdout } = await quorlock(cluster.urls, 'list', `${key}*`)
@@ -140,7 +141,7 @@ describe('quorlock list, inspect, unlock', () => {
 
   test('quorlock unlock and inspect point out a key that repeats the --prefix, instead of reporting it as free', async (t) => {
     const key = uniqueKey()
-    await (await connectRedlock(t, cluster.urls, { keyPrefix: 'app:' })).acquire(key, 60_000)
+    await (await connectAllNodes(t, cluster.urls, { keyPrefix: 'app:' })).acquire(key, 60_000)
     const advice = new RegExp(`is not\\. .* pass the key as ${key}`)
     const runWithPrefix = async (...words) => {
       const { code, stdout } = await quorlock(cluster.urls, ...words, '--prefix', 'app:')
@@ -156,7 +157,7 @@ describe('quorlock list, inspect, unlock', () => {
 
   test('quorlock unlock and inspect explain that they take no patterns, unless a lock has exactly that key', async (t) => {
     const base = uniqueKey('load')
-    const redlock = await connectRedlock(t, cluster.urls)
+    const redlock = await connectAllNodes(t, cluster.urls)
     await redlock.acquire(`${base}-1`, 60_000)
     for (const pattern of [`${base}-*`, `${base}-?`, `${base}-[0-9]`]) {
       const { code, stdout } = await quorlock(cluster.urls, 'unlock', pattern, '--yes')
@@ -166,7 +167,7 @@ describe('quorlock list, inspect, unlock', () => {
     assert.match((await quorlock(cluster.urls, 'inspect', `${base}-*`)).stdout, /^No lock has exactly the key /)
 
     await redlock.acquire(`${base}-*`, 60_000)
-    await waitFor(async () => (await cluster.countHolding(`${base}-*`)) === 3)
+    await waitUntilOnAllNodes(cluster, `${base}-*`)
     assert.match(
       (await quorlock(cluster.urls, 'unlock', `${base}-*`, '--yes')).stdout,
       /Force-released on 3 of 3 nodes/,
@@ -177,7 +178,7 @@ describe('quorlock list, inspect, unlock', () => {
     const key = uniqueKey('lock')
     const { urls, servers } = await Cluster.start(1)
     t.after(() => servers[0].stop())
-    const redlock = await connectRedlock(t, urls, { keyPrefix: 'shop:' })
+    const redlock = await connectAllNodes(t, urls, { keyPrefix: 'shop:' })
     await redlock.acquire(key, 30_000)
     const hint = 'The keyPrefix "shop:" is also in use. To see its locks, pass --prefix.'
     assert.equal((await quorlock(urls, 'unlock', key, '--yes')).stdout, `${key} is free.\n${hint}\n`)
@@ -189,7 +190,8 @@ describe('quorlock list, inspect, unlock', () => {
     await cluster.all('ACL', 'SETUSER', 'service', 'on', '>secret', '~*', '&*', '+@all', '-type')
     const urls = cluster.urls.map((url) => url.replace('//', '//service:secret@'))
     const key = uniqueKey('lock')
-    const lock = await (await connectRedlock(t, cluster.urls)).acquire(key, 30_000)
+    const lock = await (await connectAllNodes(t, cluster.urls)).acquire(key, 30_000)
+    await waitUntilOnAllNodes(cluster, key)
     assert.match((await quorlock(urls, 'inspect', key)).stdout, /^HELD by/)
     assert.equal((await quorlock(urls, 'unlock', key, '--yes')).code, 0)
     assert.equal(await lock.release(), 'expired')
@@ -222,16 +224,16 @@ describe('quorlock list, inspect, unlock', () => {
     const { stdout } = await quorlock(cluster.urls, 'inspect', key)
     assert.match(stdout, /^NOT A LOCK: .* on 1 of 3 nodes\. Calls for this key need the other nodes\.\n/)
     assert.ok(stdout.includes(` run this on 127.0.0.1:${cluster.ports[1]}: DEL "${key}"\n`), stdout)
-    const lock = await (await connectRedlock(t, cluster.urls)).acquire(key, 30_000)
+    const lock = await (await connectAllNodes(t, cluster.urls)).acquire(key, 30_000)
     await cluster.servers[1].command('DEL', key)
     assert.equal(await lock.release(), 'released')
   })
 
   test('a lock without an expiry is flagged by quorlock list, and stays held after the PEXPIRE that quorlock unlock advises', async (t) => {
     const key = uniqueKey('lock')
-    const redlock = await connectRedlock(t, cluster.urls)
+    const redlock = await connectAllNodes(t, cluster.urls)
     const lock = await redlock.acquire(key, 30_000)
-    await waitFor(async () => (await cluster.countHolding(key)) === 3)
+    await waitUntilOnAllNodes(cluster, key)
     await cluster.all('PERSIST', key)
     const { stdout: listed } = await quorlock(cluster.urls, 'list', key)
     assert.match(listed, /never expires +3 of 3\n.* npx quorlock inspect KEY\n$/)
@@ -243,17 +245,18 @@ describe('quorlock list, inspect, unlock', () => {
       /^BLOCKED: a lock without expiry, on 3 of 3 nodes\.[\s\S]* run this on each node: (PEXPIRE) "(.+)" (\d+)/
     assert.match(stdout, advice)
     assert.deepEqual(await cluster.all(...advice.exec(stdout).slice(1)), [1, 1, 1])
-    assert.equal(await (await connectRedlock(t, cluster.urls, AS_OTHER_PROCESS)).tryAcquire(key, 20_000), null)
+    assert.equal(await (await connectAllNodes(t, cluster.urls, AS_OTHER_PROCESS)).tryAcquire(key, 20_000), null)
     assert.match((await quorlock(cluster.urls, 'inspect', key)).stdout, /^HELD by /)
     assert.equal(await lock.release(), 'released')
   })
 
   test('after quorlock unlock, the error of a refused acquire() says that an operator force-released the lock', async (t) => {
     const key = uniqueKey('lock')
-    const redlock = await connectRedlock(t, cluster.urls)
+    const redlock = await connectAllNodes(t, cluster.urls)
     await redlock.acquire(key, 30_000)
+    await waitUntilOnAllNodes(cluster, key)
     assert.equal((await quorlock(cluster.urls, 'unlock', key, '--yes')).code, 0)
-    const other = await connectRedlock(t, cluster.urls, AS_OTHER_PROCESS)
+    const other = await connectAllNodes(t, cluster.urls, AS_OTHER_PROCESS)
     const { message } = await other.acquire(key, 20_000, { wait: 0 }).catch((error) => error)
     assert.match(message, /: the lock was force-released by an operator, but has not expired yet on \d of 3 nodes/)
     assert.doesNotMatch(message, /ffff|held by/)
@@ -261,10 +264,11 @@ describe('quorlock list, inspect, unlock', () => {
 
   test('quorlock unlock releases only the permit of a semaphore that --permit names', async (t) => {
     const key = uniqueKey('lock')
-    const redlock = await connectRedlock(t, cluster.urls)
-    const locks = await Promise.all([1, 2, 3].map(() => redlock.acquire(key, 3000, { limit: 3, renew: true })))
+    const redlock = await connectAllNodes(t, cluster.urls)
+    const locks = await Promise.all([1, 2, 3].map(() => redlock.acquire(key, 5000, { limit: 3, renew: true })))
     const [first, second] = locks.sort((a, b) => a.permit - b.permit)
     await first.release()
+    await waitUntilFree(cluster, key)
     const free = await quorlock(cluster.urls, 'unlock', key, '--yes')
     assert.equal(free.code, 1)
     assert.match(free.stdout, /Permit 0 is free, and these are taken: 1, 2/)
@@ -274,7 +278,7 @@ describe('quorlock list, inspect, unlock', () => {
   })
 
   test('after quorlock unlock, the next caller gets the lock only once the TTL of the previous holder has run out', async (t) => {
-    const holder = await connectRedlock(t, cluster.urls)
+    const holder = await connectAllNodes(t, cluster.urls)
     const next = startProcess(t, 'next', { nodes: cluster.urls })
     await next.do('connect')
     for (const renew of [true, false]) {
@@ -300,7 +304,7 @@ describe('quorlock list, inspect, unlock', () => {
     const [stock, orders, restock] = ['stock', 'orders', 'restock'].map((service) =>
       startProcess(t, service, { nodes: cluster.urls }),
     )
-    const redlock = await connectRedlock(t, cluster.urls, { fencing: false })
+    const redlock = await connectAllNodes(t, cluster.urls, { fencing: false })
     assert.equal(await stock.do('forget', key, 30_000, { shared: true }), 'holds')
     assert.equal(await orders.do('forget', key, 30_000, { shared: true }), 'holds')
     const lock = await redlock.acquire(key, 30_000, { shared: true })
@@ -330,10 +334,11 @@ describe('quorlock list, inspect, unlock', () => {
   })
 
   test('quorlock unlock force-releases a lock even when the servers are out of memory', async (t) => {
-    const redlock = await connectRedlock(t, cluster.urls)
+    const redlock = await connectAllNodes(t, cluster.urls)
     const locks = await Promise.all(
       [{}, { shared: true }].map((how) => redlock.acquire(uniqueKey('lock'), 30_000, how)),
     )
+    for (const { key } of locks) await waitUntilOnAllNodes(cluster, key)
     await cluster.all('CONFIG', 'SET', 'maxmemory', 1)
     t.after(() => cluster.all('CONFIG', 'SET', 'maxmemory', 0))
     for (const lock of locks) {
@@ -348,11 +353,13 @@ describe('quorlock list, inspect, unlock', () => {
   test('quorlock unlock says that it is too late if the lock is released before the operator confirms', {
     skip: !hasScript,
   }, async (t) => {
-    const { urls, servers } = await Cluster.start(3)
-    t.after(() => Promise.all(servers.map((server) => server.stop())))
-    const redlock = await connectRedlock(t, urls)
+    const own = await Cluster.start(3)
+    t.after(() => own.stop())
+    const { urls, servers } = own
+    const redlock = await connectAllNodes(t, urls)
     const key = uniqueKey('lock')
     const lock = await redlock.acquire(key, 30_000)
+    await waitUntilOnAllNodes(own, key)
     await servers[2].stop()
     // `script` runs the command in a terminal, so that it asks for confirmation.
     const words = ['--quiet', '--return', '--command', `"${process.execPath}" "${main}" unlock ${key}`, '/dev/null']
@@ -371,8 +378,9 @@ describe('quorlock list, inspect, unlock', () => {
 
   test('quorlock unlock leaves the lock in place when it has neither a terminal to ask on nor --yes', async (t) => {
     const key = uniqueKey('lock')
-    const redlock = await connectRedlock(t, cluster.urls)
+    const redlock = await connectAllNodes(t, cluster.urls)
     const lock = await redlock.acquire(key, 30_000)
+    await waitUntilOnAllNodes(cluster, key)
     const { code, stderr } = await quorlock(cluster.urls, 'unlock', key)
     assert.equal(code, 1)
     assert.match(stderr, /pass --yes/)

@@ -5,7 +5,7 @@
 const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
 const { Cluster, useCluster } = require('../../../testbed/cluster')
-const { connectRedlock, createRedlock, uniqueKey } = require('../../helpers/quorlock')
+const { connectAllNodes, connectRedlock, createRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { startSharded } = require('../../helpers/topologies')
 const { waitFor } = require('../../../testbed/wait')
 const { runForJson, quorlock, startProcess } = require('./command')
@@ -19,7 +19,7 @@ describe('listLocks()', () => {
   test('listLocks() finds the same locks as quorlock list, including those of other processes, and filters by pattern', async (t) => {
     const keyPrefix = `${uniqueKey('app')}[1]:`
     const stock = startProcess(t, 'stock', { nodes: cluster.urls, keyPrefix })
-    const redlock = await connectRedlock(t, cluster.urls, { keyPrefix, fencing: false })
+    const redlock = await connectAllNodes(t, cluster.urls, { keyPrefix, fencing: false })
     const { permit } = await redlock.acquire('job', 30_000, { limit: 2 })
     await waitForNextMs()
     assert.equal(await stock.do('forget', 'lock:seat:1', 30_000, { shared: true }), 'holds')
@@ -52,7 +52,7 @@ describe('listLocks()', () => {
   })
 
   test('listLocks() returns every holder of a semaphore for any pattern that matches its key', async (t) => {
-    const redlock = await connectRedlock(t, cluster.urls)
+    const redlock = await connectAllNodes(t, cluster.urls)
     const key = uniqueKey('partner')
     for (let i = 0; i < 3; i += 1) await redlock.acquire(key, 30_000, { limit: 3 })
     for (const pattern of [key, `*${key.slice(1)}`, `${key}*`]) {
@@ -64,7 +64,7 @@ describe('listLocks()', () => {
   test('listLocks() still finds a lock with one of three servers down, and rejects with two down', async (t) => {
     const { urls, servers } = await Cluster.start(3)
     t.after(() => Promise.all(servers.map((server) => server.stop())))
-    const redlock = await connectRedlock(t, urls)
+    const redlock = await connectAllNodes(t, urls)
     await redlock.acquire('lock:a', 30_000)
     await waitFor(async () => (await redlock.listLocks())[0]?.nodeCount === 3)
     await servers[0].stop()
@@ -107,7 +107,7 @@ describe('listLocks()', () => {
       const fill = "for i = 1, ARGV[1] do redis.call('SET', 'cache:' .. i, 'a text', unpack(ARGV, 2)) end"
       await server.command('EVAL', fill, 0, keyCount, ...setArguments)
       await server.command('SET', 'lock:a', LOCK_VALUE, 'PX', 600_000)
-      return { urls, server, redlock: await connectRedlock(t, urls, { connectTimeout: 20_000 }) }
+      return { urls, server, redlock: await connectRedlock(t, urls) }
     }
 
     const LOCK_VALUE = '0123456789abcdef0123456789abcdef'
@@ -163,7 +163,7 @@ describe('listLocks()', () => {
   })
 
   test('listLocks() closes the connections that it has opened', async (t) => {
-    const redlock = await connectRedlock(t, cluster.urls)
+    const redlock = await connectAllNodes(t, cluster.urls)
     await redlock.listLocks()
     await waitFor(async () => (await cluster.all('CLIENT', 'LIST')).every((list) => !list.includes('quorlock-admin')))
   })

@@ -12,6 +12,9 @@ const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 enableRestartGuard()
 
+/** The shortest TTL with which a round may take a whole second. */
+const SHORT_TTL = 4000
+
 const countNodes = (redlock, wanted) => redlock.stats().nodes.filter(({ state }) => state === wanted).length
 const getAcquireError = (redlock, key, ttl) =>
   redlock.acquire(key, ttl, { wait: 0 }).then(assert.fail, (error) => error)
@@ -23,15 +26,18 @@ async function restartTwoServers(t, options) {
 
   // Servers that start within ten seconds of each other would grant all locks.
   await cluster.servers[0].waitForUptime(13)
+  // A short quarantine ends by itself, so polling could miss it.
+  const quarantined = new Set()
+  redlock.on('nodeDown', ({ node, state }) => state === 'quarantined' && quarantined.add(node))
   await Promise.all(cluster.servers.slice(1).map((server) => server.restart()))
-  await waitFor(() => countNodes(redlock, 'quarantined') === 2)
+  await waitFor(() => quarantined.size === 2, { what: 'both restarted nodes have been quarantined' })
   return { redlock, urls: cluster.urls, servers: cluster.servers }
 }
 
-/** Like restartTwoServers(), but also waits until the restarted servers vote on locks with a TTL of a second. */
+/** Like restartTwoServers(), but also waits until the restarted servers vote on short locks. */
 async function restartAndWaitForShortLocks(t) {
   const setup = await restartTwoServers(t, { maxTtl: 600_000 })
-  await setup.redlock.withLock('first', 1000, () => {}, { wait: 60_000 })
+  await setup.redlock.withLock('first', SHORT_TTL, () => {}, { wait: 60_000 })
   return setup
 }
 
@@ -44,25 +50,25 @@ describe('after two of three servers have restarted', SIDE_BY_SIDE, () => {
 
     await servers[2].kill()
     await waitFor(() => countNodes(redlock, 'down') === 1)
-    const noSpare = await getAcquireError(redlock, 'a', 1000)
+    const noSpare = await getAcquireError(redlock, 'a', SHORT_TTL)
     assert.match(noSpare.message, /A smaller maxTtl shortens the quarantine\. Try again in \d+ ms \(.* has restarted /)
 
     await servers[1].kill()
     await waitFor(() => countNodes(redlock, 'down') === 2)
-    assert.doesNotMatch((await getAcquireError(redlock, 'a', 1000)).message, /ttl|Try again/i)
+    assert.doesNotMatch((await getAcquireError(redlock, 'a', SHORT_TTL)).message, /ttl|Try again/i)
   })
 
   test('after two of three servers restart, the error of acquire() explains that a majority of nodes is not enough for now', async (t) => {
     const { redlock, servers } = await restartAndWaitForShortLocks(t)
     await servers[0].command('SET', 'a', 'left behind', 'PX', 60_000)
     assert.match(
-      (await getAcquireError(redlock, 'a', 1000)).message,
+      (await getAcquireError(redlock, 'a', SHORT_TTL)).message,
       /on 1 of 3 nodes .* a lock needs more than a quorum/,
     )
 
     await servers[0].command('CONFIG', 'SET', 'maxmemory', 1)
     assert.match(
-      (await getAcquireError(redlock, 'b', 1000)).message,
+      (await getAcquireError(redlock, 'b', SHORT_TTL)).message,
       /2 of 3 can vote, .* a lock needs more than a quorum/,
     )
   })
@@ -72,7 +78,7 @@ describe('after two of three servers have restarted', SIDE_BY_SIDE, () => {
     assert.deepEqual([redlock.stats().hasQuorum, countNodes(redlock, 'up')], [true, 1])
 
     await servers[1].command('CONFIG', 'SET', 'maxmemory', 1)
-    await getAcquireError(redlock, 'a', 1000)
+    await getAcquireError(redlock, 'a', SHORT_TTL)
     assert.equal(redlock.stats().hasQuorum, false)
   })
 

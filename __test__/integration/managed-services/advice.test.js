@@ -5,7 +5,7 @@
 
 const { once } = require('node:events')
 const net = require('node:net')
-const { describe, test } = require('node:test')
+const { after, before, describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { runForJson, quorlock } = require('../cli/command')
 const { startServer } = require('../../faults/fault')
@@ -15,7 +15,7 @@ const { RespClient, parse } = require('../../../testbed/resp')
 const { GROUP, startSentinels, startSharded } = require('../../helpers/topologies')
 const { sleep, waitFor } = require('../../../testbed/wait')
 const { startEndpoint } = require('./endpoint')
-const { assertBothAdvise, assertBothGrant } = require('./diagnosis')
+const { SILENT_SERVER, assertBothAdvise, assertBothGrant } = require('./diagnosis')
 
 const TAGGED = '{locks}:'
 
@@ -66,6 +66,13 @@ async function startShardingProxy(t, servers, { respectsTags }) {
 }
 
 describe('advice that leads to a lock', { concurrency: 3 }, () => {
+  let files
+  // Making certificates blocks the event loop, so it must not happen while a test runs a proxy.
+  before(() => {
+    files = makeCertificates()
+  })
+  after(() => files?.remove())
+
   test('the client and doctor advise listing only one server when three servers of one Redis Cluster are listed as nodes', async (t) => {
     const { servers } = await startSharded(t)
     const urls = [0, 1, 5].map((i) => servers[i].url)
@@ -129,12 +136,8 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
   test('the client and doctor report a frozen server as not answering, rather than as down', async (t) => {
     const server = await startServer(t)
     server.pause()
-    assert.match(await assertBothAdvise(t, [server.url], '', /accepted, but no answer/), / SILENT /)
+    assert.match(await assertBothAdvise(t, [server.url], '', /accepted, but no answer/, SILENT_SERVER), / SILENT /)
     server.resume()
-
-    // A new instance shares the connection of the one above, which is still open and has to reconnect first.
-    const redlock = createRedlock(t, [server.url], { keyPrefix: '' })
-    await waitFor(() => redlock.stats().nodes[0].state === 'up', { deadline: 60_000, what: 'the reconnection' })
     await assertBothGrant(t, [server.url])
   })
 
@@ -154,7 +157,7 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
   test('the client and doctor advise redis+sentinel:// when the URL asks for TLS but the Sentinels do not use it', async (t) => {
     const { sentinels } = await startSentinels(t)
     const address = `sentinel://localhost:${sentinels[0].port}/${GROUP}`
-    await assertBothAdvise(t, [`rediss+${address}`], '', /does not use TLS: write redis\+sentinel:\/\//)
+    await assertBothAdvise(t, [`rediss+${address}`], '', /does not use TLS: write redis\+sentinel:\/\//, SILENT_SERVER)
     await assertBothGrant(t, [`redis+${address}`])
   })
 
@@ -170,14 +173,12 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
   })
 
   test('the client and doctor advise the right URL when the Sentinels use TLS but their servers do not', async (t) => {
-    const files = makeCertificates()
-    t.after(() => files.remove())
     const { sentinels } = await startSentinels(t)
     const tls = { cert: readPem(files.server.cert), key: readPem(files.server.key) }
     const port = await startEndpointFor(t, sentinels[0], { tls })
     const urlOf = (scheme, query = '') => [`${scheme}+sentinel://localhost:${port}/${GROUP}${query}`]
 
-    await assertBothAdvise(t, urlOf('redis'), '', /uses TLS: write rediss\+sentinel:\/\//)
+    await assertBothAdvise(t, urlOf('redis'), '', /uses TLS: write rediss\+sentinel:\/\//, SILENT_SERVER)
     await assertBothAdvise(t, urlOf('rediss'), '', /\?ssl_ca_certs=FILE/)
     const trusted = `?ssl_ca_certs=${files.ca}`
     await assertBothAdvise(t, urlOf('rediss', trusted), '', /write redis\+sentinel:\/\/ with \?sentinel_ssl=true/)

@@ -7,6 +7,9 @@ const { quorlock } = require('../cli/command')
 const { createRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { waitFor } = require('../../../testbed/wait')
 
+/** The client's options for a server that never answers, because the advice then comes only after `connectTimeout`. */
+const SILENT_SERVER = Object.freeze({ connectTimeout: 2000 })
+
 /** Resolves with undefined if a call gets a lock, and otherwise with its error, once it says more than that the call was too early. */
 async function getLockError(t, nodes, options) {
   const redlock = createRedlock(t, nodes, options)
@@ -15,9 +18,9 @@ async function getLockError(t, nodes, options) {
   return redlock.withLock(uniqueKey(), 20_000, () => undefined, { wait: 0 }).catch((error) => error)
 }
 
-async function askClientAndDoctor(t, urls, keyPrefix) {
+async function askClientAndDoctor(t, urls, keyPrefix, options = {}) {
   const [error, doctor] = await Promise.all([
-    getLockError(t, urls, { keyPrefix }),
+    getLockError(t, urls, { keyPrefix, ...options }),
     quorlock(urls, 'doctor', '--prefix', keyPrefix),
   ])
   return { error, code: doctor.code, screen: doctor.stdout.replaceAll(/\s+/g, ' ') }
@@ -32,8 +35,8 @@ async function assertBothGrant(t, urls, keyPrefix = '') {
 }
 
 /** Fails unless the client gets no lock, doctor says so, and both give this advice. Resolves with doctor's screen. */
-async function assertBothAdvise(t, urls, keyPrefix, advice) {
-  const { error, code, screen } = await askClientAndDoctor(t, urls, keyPrefix)
+async function assertBothAdvise(t, urls, keyPrefix, advice, options = {}) {
+  const { error, code, screen } = await askClientAndDoctor(t, urls, keyPrefix, options)
   assert.match(String(error?.message), advice)
   assert.ok(code === 2 && screen.startsWith('NO LOCKS'), screen)
   assert.match(screen, advice)
@@ -41,4 +44,4 @@ async function assertBothAdvise(t, urls, keyPrefix, advice) {
   return screen
 }
 
-module.exports = { assertBothGrant, assertBothAdvise }
+module.exports = { SILENT_SERVER, assertBothGrant, assertBothAdvise }

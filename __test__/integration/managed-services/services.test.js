@@ -11,7 +11,7 @@ const assert = require('node:assert/strict')
 const { connectRedlock, AS_OTHER_PROCESS, waitForWaiters, uniqueKey } = require('../../helpers/quorlock')
 const { sleep } = require('../../../testbed/wait')
 const { SERVICES, startService } = require('./services')
-const { assertBothAdvise, assertBothGrant } = require('./diagnosis')
+const { SILENT_SERVER, assertBothAdvise, assertBothGrant } = require('./diagnosis')
 
 const page = readFileSync(path.join(__dirname, '../../../docs/operations/managed-services.md'), 'utf8')
 
@@ -23,7 +23,7 @@ describe('managed services', { concurrency: 2 }, () => {
 
       if (service.certificate) {
         const withoutTls = url.replace('rediss:', 'redis:').split('?')[0]
-        await assertBothAdvise(t, [withoutTls], keyPrefix, /uses TLS: write rediss:\/\//)
+        await assertBothAdvise(t, [withoutTls], keyPrefix, /uses TLS: write rediss:\/\//, SILENT_SERVER)
       }
       if (service.sharded) await assertBothAdvise(t, [url], '', /hash tag.*'\{locks\}:'/)
       const screen = await assertBothGrant(t, [url], keyPrefix)
