@@ -20,11 +20,7 @@ const MAX_LEFTOVER_TTL = 120_000
 
 /** Connects `count` instances. Their settings differ, so each has its own connections, as if it were in another process. */
 const connectInstances = (t, nodes, count, options = {}) =>
-  Promise.all(
-    Array.from({ length: count }, (_, i) =>
-      connectRedlock(t, nodes, { nodeTimeout: 5000, ...options, maxHold: 600_000 + i }),
-    ),
-  )
+  Promise.all(Array.from({ length: count }, (_, i) => connectRedlock(t, nodes, { ...options, maxHold: 600_000 + i })))
 
 /** Makes enough round trips to be sure that this instance's earlier calls have been queued on the servers. */
 async function waitUntilQueued(redlock) {

@@ -15,7 +15,7 @@ describe('processes wait in the queue', () => {
 
   async function setUp(t) {
     const key = uniqueKey()
-    const redlock = await connectRedlock(t, cluster.urls, { nodeTimeout: 5000 })
+    const redlock = await connectRedlock(t, cluster.urls)
     return { key, redlock, holder: await redlock.acquire(key, TTL), queue: new WaiterQueue(t, cluster.urls, key) }
   }
 

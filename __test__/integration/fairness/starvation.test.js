@@ -14,7 +14,7 @@ const { peers } = require('../../../testbed/peers')
 const { connectIoredis } = require('../../helpers/peers')
 const { uniqueKey } = require('../../helpers/quorlock')
 const { Recorder, createHistoryDir } = require('../../helpers/history-recorder')
-const { sleep, withTimeout } = require('../../../testbed/wait')
+const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 const {
   SOON,
   TTL,
@@ -217,16 +217,14 @@ for (const [what, how] of [
     const key = uniqueKey()
     const callback = what === 'exclusive lock' ? createExclusiveCallback(5) : () => sleep(5)
     const calls = redlocks.map((redlock) => () => redlock.withLock(key, TTL, callback, { ...LONG_WAIT, ...how }))
-    const costs = []
-    // If a notified process gets no CPU, others are notified too, which costs commands. So the best of three rounds counts.
-    while (costs.length < 3 && !(costs.at(-1) <= MAX_COMMANDS)) {
-      const before = await countCommands(cluster)
-      const done = await repeatCallsUntil(t, calls, (counts) => sum(counts) >= ACQUISITIONS * COUNT)
-      costs.push(((await countCommands(cluster)) - before) / sum(done))
-      t.diagnostic(`${costs.at(-1).toFixed(1)} commands per acquisition`)
-      assert.ok(Math.min(...done) >= ACQUISITIONS / 2, `acquisitions per process: ${done}`)
-    }
-    assert.ok(costs.at(-1) <= MAX_COMMANDS, `${costs} commands per acquisition`)
+    // Handshakes would count as commands, too.
+    await waitFor(() => redlocks.every((redlock) => redlock.stats().nodes.every(({ state }) => state === 'up')))
+    const before = await countCommands(cluster)
+    const done = await repeatCallsUntil(t, calls, (counts) => sum(counts) >= ACQUISITIONS * COUNT)
+    const cost = ((await countCommands(cluster)) - before) / sum(done)
+    t.diagnostic(`${cost.toFixed(1)} commands per acquisition`)
+    assert.ok(Math.min(...done) >= ACQUISITIONS / 2, `acquisitions per process: ${done}`)
+    assert.ok(cost <= MAX_COMMANDS, `${cost} commands per acquisition`)
     await assertLeftoversExpire(cluster)
   })
 }

@@ -41,6 +41,7 @@ for (const nodeCount of [1, 3]) {
   test(`ten concurrent tryAcquire() calls all get a permit of a semaphore with limit 10, on ${nodeCount === 1 ? 'one node' : 'three nodes'}`, async (t) => {
     const keyPrefix = uniqueKey()
     const redlocks = await connectInstances(t, cluster.urls.slice(0, nodeCount), 10, { keyPrefix })
+    await waitFor(() => redlocks.every((redlock) => redlock.stats().nodes.every(({ state }) => state === 'up')))
 
     for (let round = 0; round < 30; round++) {
       const key = uniqueKey()

@@ -101,7 +101,7 @@ describe('with nodes that answer', () => {
   const cluster = useCluster(3)
 
   test('a FallbackLock does not use its fallback just because another caller holds the lock', async (t) => {
-    const redlock = await connectAllNodes(t, cluster.urls, { nodeTimeout: 1000, fallback: forbidden })
+    const redlock = await connectAllNodes(t, cluster.urls, { fallback: forbidden })
     const key = uniqueKey()
     await redlock.withLock(key, 20_000, async (lock) => {
       assert.equal(lock.degraded, false)
@@ -132,7 +132,12 @@ describe('with nodes that accept connections and never answer', () => {
   })
 
   test('a FallbackLock falls back without waiting for connectTimeout when connected nodes stop answering', async (t) => {
-    const redlock = await connectAllNodes(t, cluster.urls, { ...local, connectTimeout: 600_000, wait: 600_000 })
+    const redlock = await connectAllNodes(t, cluster.urls, {
+      ...local,
+      nodeTimeout: 1000,
+      connectTimeout: 600_000,
+      wait: 600_000,
+    })
     pause(t, cluster.servers)
     assert.equal(await withTimeout(30_000, fallsBack(redlock)), true)
   })
@@ -167,7 +172,7 @@ describe('a fallback gets the keys without the prefix', () => {
   const pg = usePostgres()
 
   test('a lock from a Postgres fallback also blocks instances with another keyPrefix and direct calls on the same provider', async (t) => {
-    const fallback = new PostgresLockProvider({ pool: openPool(t, pg.url) })
+    const fallback = new PostgresLockProvider({ pool: openPool(t, pg.url), answerTimeout: 20_000 })
     const [a, b] = await Promise.all(['a:', 'b:'].map((keyPrefix) => openWithNodesDown(t, { fallback, keyPrefix })))
     const key = uniqueKey()
     const lock = await a.acquire(key, 20_000)

@@ -10,6 +10,7 @@ const { FallbackLock, Redlock } = require('../../helpers/quorlock')
 const { waitFor } = require('../../../testbed/wait')
 const { getUnreachableUrls, toMinimalProvider } = require('./unreachable-nodes')
 const { Pool, PostgresLockProvider, usePostgres } = require('./postgres')
+const { PATIENT } = require('../../helpers/timeouts')
 
 const COUNT = process.env.CI ? 10 : 5
 const STEPS = 25
@@ -17,8 +18,8 @@ const STEPS = 25
 const server = usePostgres()
 
 const fallbacks = {
-  Postgres: (namespace, pool) => new PostgresLockProvider({ pool, namespace }),
-  'another Redlock': (name) => new Redlock({ nodes: `memory:${name}`, restartGuard: false }),
+  Postgres: (namespace, pool) => new PostgresLockProvider({ pool, namespace, answerTimeout: 20_000 }),
+  'another Redlock': (name) => new Redlock({ nodes: `memory:${name}`, ...PATIENT, restartGuard: false }),
 }
 
 async function open(provide, name, isWrapped) {

@@ -48,11 +48,8 @@ test('the error for a contended Postgres lock says that another caller holds it,
   const [{ provider }, { provider: other, pool }] = [openProvider(t, pg.url), openProvider(t, pg.url)]
   const { key, permit } = await provider.acquire(uniqueKey(), 20_000)
   assert.equal(permit, 0)
-  const refused = async () => {
-    const error = await other.acquire(key, 1000, { wait: 100 }).catch((reason) => reason)
-    return error.attempts > 1 && error // on a busy machine, there may be time for one attempt only
-  }
-  const error = await waitFor(refused)
+  await warmUp(pool)
+  const error = await other.acquire(key, 5000, { wait: 2000 }).catch((reason) => reason)
   assert.ok(error instanceof LockContendedError, String(error))
   assert.match(error.message, /held by another session in Postgres after \d+ attempts$/)
   assert.equal(pool.idleCount, pool.totalCount)
@@ -248,13 +245,13 @@ test('a renewed Postgres lock outlives its TTL and ends after maxHold, which doe
   const held = await other.acquire(key, 60_000)
   const waiting = provider.acquire(key, 3000, { renew: true, wait: 60_000 })
   await sleep(4600) // longer than maxHold
+  const since = performance.now()
   await held.release()
-  const lock = await waiting
-  const { signal } = lock
-  await sleep(3500) // longer than the TTL
-  assert.equal(lock.isHeld, true)
-  await waitFor(() => signal.aborted)
+  const { signal } = await waiting
+  await waitFor(() => signal.aborted, { deadline: 60_000 })
+  const ms = performance.now() - since
   assert.equal(signal.reason.reason, 'maxHold')
+  assert.ok(ms > 4000, `the lock ended after ${ms} ms`)
 })
 
 /** Ends every connection that has an advisory lock, and waits until they have ended. */
@@ -350,7 +347,7 @@ for (const how of ['times out', 'is aborted']) {
     const lock = await provider.acquire(key, 60_000, SHARED)
     const controller = new AbortController()
     const isShort = how === 'times out'
-    const waiting = other.acquire(key, 5000, { wait: isShort ? 1000 : 600_000, signal: controller.signal })
+    const waiting = other.acquire(key, 5000, { wait: isShort ? 3000 : 600_000, signal: controller.signal })
     const failed = waiting.catch((error) => error)
     const blocked = "SELECT count(*)::int AS n FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
     await waitFor(async () => (await pool.query(blocked)).rows[0].n === 1)

@@ -8,10 +8,17 @@ const assert = require('node:assert/strict')
 const { test } = require('node:test')
 const { recordDegradedEvents, fallsBack } = require('./unreachable-nodes')
 const { useCluster } = require('../../../testbed/cluster')
-const { connectAllNodes, uniqueKey, FallbackLock, QuorumUnavailableError } = require('../../helpers/quorlock')
-const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
+const {
+  connectAllNodes,
+  overrideTiming,
+  uniqueKey,
+  FallbackLock,
+  QuorumUnavailableError,
+} = require('../../helpers/quorlock')
+const { blockEventLoop, sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 const cluster = useCluster(3)
+/** The nodes of these tests stop answering, which an instance notices after `nodeTimeout`. */
 const WITH_FALLBACK = { nodeTimeout: 1000, fallback: 'local' }
 
 /** Pauses all servers until the returned function is called, or the test ends. */
@@ -90,7 +97,7 @@ test('calls on a FallbackLock fall back when the nodes are down, while calls on 
 })
 
 test('when the nodes are out of memory, the first call falls back after its wait, and later calls fall back at once', async (t) => {
-  const redlock = await connectAllNodes(t, cluster.urls, WITH_FALLBACK)
+  const redlock = await connectAllNodes(t, cluster.urls, { fallback: 'local' })
   const changes = recordDegradedEvents(redlock)
   const vote = await refuseVotes(t)
   await waitFor(() => fallsBack(redlock, { wait: 100 })) // a busy server may answer too late for one call
@@ -111,4 +118,19 @@ test('when the nodes are out of memory, the first call falls back after its wait
   await vote()
   await waitForLockFromNodes(redlock)
   assert.equal(changes.length, 2)
+})
+
+test('a call that probes the recovered nodes tries again if the event loop is blocked until its grant has expired', async (t) => {
+  overrideTiming(t, { probeInterval: 0 })
+  const redlock = await connectAllNodes(t, cluster.urls, WITH_FALLBACK)
+  const vote = await refuseVotes(t)
+  await waitFor(() => fallsBack(redlock, { wait: 100 }))
+  await vote()
+  await waitFor(() => redlock.stats().nodes.every(({ state }) => state === 'up'))
+
+  const call = redlock.withLock(uniqueKey(), 200, () => 'done', { renew: false, wait: 60_000 })
+  await new Promise(process.nextTick)
+  blockEventLoop(220)
+
+  assert.equal(await call, 'done')
 })

@@ -91,11 +91,11 @@ describe('locks while the event loop is blocked', () => {
       const child = new Child(script, { args: ['stopped', cluster.urls.join(), key] })
       t.after(() => child.stop())
       await child.message((message) => message === 'ready')
-      const redlock = createRedlock(t, cluster.urls, { nodeTimeout: 5000 })
+      const redlock = createRedlock(t, cluster.urls)
       assert.equal(await redlock.tryAcquire(`${key}:0`, 20_000), null)
       child.kill('SIGSTOP')
-      const lock = await redlock.acquire(`${key}:0`, 20_000, { wait: 20_000 })
-      await sleep(1500) // the child recognises a pause by a gap of more than a second
+      // The child recognises a pause by a gap of more than 2.5 s.
+      const [lock] = await Promise.all([redlock.acquire(`${key}:0`, 60_000, { wait: 60_000 }), sleep(3500)])
       child.kill('SIGCONT')
       const { isHeld, remaining, aborted, lost, release } = await child.message((message) => message.lost)
       assert.deepEqual({ isHeld, remaining, aborted }, { isHeld: false, remaining: 0, aborted: true })

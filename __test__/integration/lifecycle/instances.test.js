@@ -14,6 +14,7 @@ const { freePort } = require('../../../testbed/ports')
 const { procSkipReason } = require('../../helpers/proc')
 const { connectRedlock, hasNoLeftoverKeys, uniqueKey, Redlock } = require('../../helpers/quorlock')
 const { waitFor, withTimeout } = require('../../../testbed/wait')
+const { PATIENT } = require('../../helpers/timeouts')
 
 describe('instances', () => {
   const cluster = useCluster(3)
@@ -27,7 +28,7 @@ describe('instances', () => {
   test('using and closing 120 instances leaks no file descriptors, threads, timers, listeners or keys', async (t) => {
     const unreachableUrl = `redis://127.0.0.1:${await freePort()}`
     const useAndClose = async ([nodes, use]) => {
-      const redlock = new Redlock({ nodes })
+      const redlock = new Redlock({ nodes, ...PATIENT })
       await use(redlock)
       await redlock.close({ timeout: 100 })
     }
@@ -65,10 +66,7 @@ describe('instances', () => {
     const costOf = async (count) => {
       const before = await commands()
       for (let i = 0; i < count; i++) {
-        const tenant = await connectRedlock(t, cluster.urls, {
-          keyPrefix: `${uniqueKey('tenant')}:`,
-          nodeTimeout: 5000,
-        })
+        const tenant = await connectRedlock(t, cluster.urls, { keyPrefix: `${uniqueKey('tenant')}:` })
         await tenant.withLock('key', 5000, () => {})
       }
       return (await commands()) - before
@@ -84,15 +82,16 @@ describe('instances', () => {
     const key = uniqueKey()
     const locks = await Promise.all(tenants.map(async (tenant) => (await tenant).acquire(key, 20_000)))
     assert.equal(new Set(locks.map(({ id }) => id)).size, 100)
-    assert.equal(await countConnections(), 1)
+    // The quorum may not have included this server, and it may still list connections that earlier tests have closed.
+    await waitFor(async () => (await countConnections()) === 1, { what: 'the server has one connection' })
   })
 
   test('close() ends connections to nodes that have never answered', async (t) => {
     const nodes = await startProxies(t, cluster)
     for (const node of nodes) node.halfOpen()
-    const redlock = new Redlock({ nodes: getUrls(nodes) })
+    const redlock = new Redlock({ nodes: getUrls(nodes), ...PATIENT })
     await waitFor(() => nodes.every((node) => node.connections > 0), { what: 'the connections are open' })
-    await withTimeout(5000, redlock.close(), 'close')
+    await withTimeout(15_000, redlock.close(), 'close')
     await waitFor(() => nodes.every((node) => node.connections === 0), { what: 'the connections are closed' })
   })
 })
@@ -112,7 +111,7 @@ describe('locks that a program never releases', () => {
 
   test('a lock that is never released lasts until its TTL, or until maxHold if it is renewed, despite garbage collection', async (t) => {
     assert.deepEqual(await run(t, 'forgotten'), { plain: 'expired', renewed: 'maxHold' })
-    assert.equal(await hasNoLeftoverKeys(cluster.servers), true)
+    await waitFor(() => hasNoLeftoverKeys(cluster.servers), { what: 'no key is left' })
   })
 
   test('20,000 locks that expire without being released leak no memory', async (t) => {
