@@ -13,6 +13,7 @@ const { checkHistory, readHistory } = require('./history-checker')
 const { uniqueKey } = require('./quorlock')
 const { createHistoryDir } = require('./history-recorder')
 const { waitFor, withTimeout } = require('../../testbed/wait')
+const { PATIENT } = require('./timeouts')
 
 const SCRIPT = path.join(__dirname, '..', 'faults', 'fixtures', 'contender.js')
 
@@ -24,7 +25,8 @@ class Contenders {
 
   /**
    * Starts `count` processes and resolves once all are connected. `keys` defaults to one new key, `ms` is the duration
-   * of each critical section, and `options` are passed to the Redlock. `how` lists the call options for each key in
+   * of each critical section, and `options` are passed to the Redlock, on top of the patient timeouts.
+   * `how` lists the call options for each key in
    * order, and `atOnce` is the number of concurrent calls per process. Every setting except `count` and `keys` may be a
    * function of the process's index.
    */
@@ -36,7 +38,14 @@ class Contenders {
     const resolveSetting = (value, i) => (typeof value === 'function' ? value(i) : value)
     contenders.#launch = async (i) => {
       const own = Object.fromEntries(Object.entries(settings).map(([name, value]) => [name, resolveSetting(value, i)]))
-      const all = { ...own, nodes, keys, folder: contenders.#folder, name: `contender ${i}` }
+      const all = {
+        ...own,
+        options: { ...PATIENT, ...own.options },
+        nodes,
+        keys,
+        folder: contenders.#folder,
+        name: `contender ${i}`,
+      }
       const child = new Child(SCRIPT, {
         args: [JSON.stringify(all)],
         env: resolveSetting(env, i),

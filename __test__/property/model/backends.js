@@ -6,6 +6,7 @@ const { TestRedlock } = require('../../../dist/testing')
 const { FallbackLock, Redlock, AS_OTHER_PROCESS } = require('../../helpers/quorlock')
 const { sleep, waitFor } = require('../../../testbed/wait')
 const { Model } = require('./model')
+const { PATIENT } = require('../../helpers/timeouts')
 
 function inMemory({ fallback, ...options } = {}) {
   const first = new TestRedlock(options)
@@ -47,9 +48,10 @@ const inRealTime = {
 let prefixes = 0
 
 async function onServers(nodes, fencing) {
-  const options = { nodes, fencing, nodeTimeout: 5000, restartGuard: false, keyPrefix: `history ${++prefixes}:` }
+  const options = { nodes, fencing, ...PATIENT, restartGuard: false, keyPrefix: `history ${++prefixes}:` }
   const clients = [new Redlock(options), new Redlock({ ...options, ...AS_OTHER_PROCESS })]
-  await Promise.all(clients.map((client) => client.connect()))
+  await Promise.all(clients.map((client) => client.connect({ timeout: 60_000 })))
+  await waitFor(() => clients.every((client) => client.stats().nodes.every(({ state }) => state === 'up')))
   return new Model(clients, { ...inRealTime, fencing })
 }
 

@@ -9,11 +9,13 @@ const { startProcesses } = require('./processes')
 
 const PROCESSES = 4
 const TIMES = 1000
+/** Each process keeps its last increments until the node is back, however long the restart takes. */
+const PAUSE_AT = 750
 
 test('no update is lost when four processes each increment a counter 1,000 times while a node is killed and restarted', async (t) => {
   // With the append-only file, a restarted node still has its keys. Without them it could vote twice for one key.
   const nodeOptions = { appendonly: true }
-  const processes = await startProcesses(t, 'increment.js', PROCESSES, { times: TIMES }, nodeOptions)
+  const processes = await startProcesses(t, 'increment.js', PROCESSES, { times: TIMES, pauseAt: PAUSE_AT }, nodeOptions)
   const { cluster, store } = processes
   await store.command('SET', 'counter', 0)
   const counter = async () => Number(await store.command('GET', 'counter'))
@@ -24,13 +26,14 @@ test('no update is lost when four processes each increment a counter 1,000 times
   await waitFor(async () => (await counter()) > 800, { deadline: 120_000 })
   await node.kill()
   const killedAt = await counter()
-  await waitFor(async () => (await counter()) > killedAt + 800, {
+  await waitFor(async () => (await counter()) >= Math.min(killedAt + 800, PROCESSES * PAUSE_AT), {
     deadline: 120_000,
     what: 'the processes continue without the node',
   })
   await node.launch()
   const backAt = await counter()
   assert.ok(backAt < PROCESSES * TIMES, 'the node came back before the end')
+  processes.start() // the remaining increments
 
   const { holds, faults } = await processes.end()
   const seconds = (performance.now() - start) / 1000

@@ -74,7 +74,7 @@ test('runAsLeader() rejects if its key holds non-lock data, but only warns if Re
   await assert.rejects(redlock.runAsLeader('leader', 30_000, assert.fail), { foreign: true })
 
   const warned = captureWarnings(t, 'LEADER')
-  const refused = createRedlock(t, urlWith('wrong'), { connectTimeout: 30_000 })
+  const refused = createRedlock(t, urlWith('wrong'))
   const campaign = refused.runAsLeader('other', 30_000, assert.fail)
   await waitFor(() => warned.length > 0)
   assert.match(warned[0], /cannot become the leader yet, .*WRONGPASS/)

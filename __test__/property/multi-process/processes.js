@@ -28,7 +28,7 @@ async function startProcesses(t, fixture, count, settings, nodeOptions) {
     return new Child(script, { args: [JSON.stringify(all)], execArgv: ['--disable-warning=QUORLOCK_TTL'] })
   })
   t.after(() => Promise.all(children.map((child) => child.stop())))
-  await Promise.all(children.map((child) => child.message((message) => message === 'ready')))
+  await Promise.all(children.map((child) => child.message((message) => message === 'ready', 60_000)))
   return {
     cluster,
     store,

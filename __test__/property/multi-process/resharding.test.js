@@ -29,7 +29,7 @@ function getKeysOfAllPartitions(name) {
 }
 
 async function leaveFences(t, options) {
-  const redlock = await connectRedlock(t, options.nodes, { ...options, nodeTimeout: 5000 })
+  const redlock = await connectRedlock(t, options.nodes, options)
   for (let i = 0; i < FENCES_PER_PARTITION; i++) {
     await Promise.all(getKeysOfAllPartitions(`fence-${i}`).map((key) => redlock.withLock(key, TTL, () => {})))
   }

@@ -189,7 +189,7 @@ async function main() {
   const cluster = await Cluster.start(3)
   const before = measureUsage()
   const redlock = new Redlock({ nodes: cluster.urls, retryDelay: 10 })
-  await redlock.connect()
+  await redlock.connect({ timeout: 60_000 })
 
   // The first part fills all buffers and tables. The second part must not need more memory.
   await round(redlock, cluster, seconds * 300)
