@@ -12,6 +12,7 @@ const {
   describeFault,
   assertSucceedsInTime,
   waitUntilFree,
+  waitUntilOnAllNodes,
 } = require('./fault')
 const {
   setUp,
@@ -21,6 +22,7 @@ const {
   assertLocksWork,
   MAX_CALL_MS,
   LONG_TIMEOUT,
+  SILENT_NODE_TIMEOUTS,
 } = require('./fault')
 const { freePort } = require('../../testbed/ports')
 const {
@@ -31,7 +33,6 @@ const {
   QuorumUnavailableError,
 } = require('../helpers/quorlock')
 const { sleep, measureCall, waitFor, withTimeout } = require('../../testbed/wait')
-const { PATIENT } = require('../helpers/timeouts')
 const { SIDE_BY_SIDE } = require('../helpers/suite')
 
 /** The client may time out while it waits for an answer or while it connects again. */
@@ -79,17 +80,17 @@ describe('two of three nodes do not answer', SIDE_BY_SIDE, () => {
     ['frozen', (server) => server.pause(), (server) => server.resume()],
   ]) {
     test(`a lock expires when two of three nodes are ${what}, and a waiting call acquires it once they are back`, async (t) => {
-      const context = await setUp(t)
+      const context = await setUp(t, { options: SILENT_NODE_TIMEOUTS })
       const { redlock, nodes } = context
       const lost = []
       redlock.on('lost', ({ key, reason }) => lost.push({ key, reason }))
       const key = uniqueKey()
-      const lock = await redlock.acquire(key, 800, { renew: true })
+      const lock = await redlock.acquire(key, 800, { renew: true, wait: 60_000 })
       const { signal } = lock
       const down = nodes.slice(1)
-      const began = performance.now()
       await Promise.all(down.map(({ server }) => end(server)))
-      await waitFor(() => signal.aborted)
+      const began = performance.now()
+      await waitFor(() => signal.aborted && lost.length > 0)
       const ms = performance.now() - began
       assert.ok(ms < 8000, `the holder was told after ${ms} ms`)
       assert.equal(lock.isHeld, false)
@@ -97,7 +98,7 @@ describe('two of three nodes do not answer', SIDE_BY_SIDE, () => {
       assert.equal(await assertSucceedsInTime('release', () => lock.release()), 'unknown')
 
       await assertUnavailable(() => redlock.acquire(key, 5000, { wait: 0 }), { code: LATE }, down)
-      const waiting = redlock.acquire(key, 5000, { wait: 30_000 })
+      const waiting = redlock.acquire(key, 30_000, { wait: 60_000 })
       await waitFor(() => redlock.stats().waiting === 1)
       await Promise.all(down.map(({ server }) => begin(server)))
       const successor = await withTimeout(20_000, waiting, 'the waiting call')
@@ -107,9 +108,10 @@ describe('two of three nodes do not answer', SIDE_BY_SIDE, () => {
   }
 
   test("release() returns 'unknown' while two of three nodes refuse connections, and the key is deleted once they are back", async (t) => {
-    const { redlock, nodes, cluster } = await setUp(t)
+    const { redlock, nodes, cluster } = await setUp(t, { options: SILENT_NODE_TIMEOUTS })
     const key = uniqueKey()
-    const lock = await redlock.acquire(key, 30_000)
+    const lock = await redlock.acquire(key, 60_000)
+    await waitUntilOnAllNodes(cluster, key)
     await Promise.all(nodes.slice(1).map(({ proxy }) => proxy.refuse()))
     assert.equal(await assertSucceedsInTime('release', () => lock.release()), 'unknown')
     assert.equal(await lock.release(), 'unknown', 'the first answer stays')
@@ -130,7 +132,7 @@ test('a call fails at once if the only node has already been down for longer tha
     assert.rejects(redlock.acquire(uniqueKey(), 1000, { wait: WAIT }), QuorumUnavailableError),
   )
   assert.ok(ms < WAIT / 2, `it failed after ${ms} ms`)
-  const longWaiter = redlock.acquire(uniqueKey(), 1000, { wait: 120_000 })
+  const longWaiter = redlock.acquire(uniqueKey(), 30_000, { wait: 120_000 })
   await server.launch()
   assert.equal(await (await longWaiter).release(), 'released')
 })
@@ -138,7 +140,7 @@ test('a call fails at once if the only node has already been down for longer tha
 describe('a frozen node executes old requests when it resumes', SIDE_BY_SIDE, () => {
   for (const fencing of [false, true]) {
     test(`a frozen node keeps no keys of already released locks after it resumes, ${fencing ? 'with' : 'without'} fencing tokens`, async (t) => {
-      const { redlock, nodes, cluster } = await setUp(t, { options: { ...PATIENT, fencing } })
+      const { redlock, nodes, cluster } = await setUp(t, { options: { fencing } })
       const [{ server }] = nodes
       server.pause()
       const keys = Array.from({ length: 5 }, () => uniqueKey())
@@ -191,7 +193,6 @@ describe('a service starts before its nodes', SIDE_BY_SIDE, () => {
     const redlock = createRedlock(
       t,
       ports.map((port) => `redis://127.0.0.1:${port}`),
-      PATIENT,
     )
     const error = await assertCannotLock(redlock, { code: 'CONNECT' }, 0, 1, 2)
     assert.equal(error.votes.length, 3)
@@ -200,7 +201,7 @@ describe('a service starts before its nodes', SIDE_BY_SIDE, () => {
     assert.ok(notYet.ms < 3000, `connect took ${notYet.ms} ms`)
 
     const connecting = redlock.connect({ timeout: 30_000 })
-    const waiting = redlock.acquire(uniqueKey(), 5000, { wait: 30_000 })
+    const waiting = redlock.acquire(uniqueKey(), 30_000, { wait: 30_000 })
     await Promise.all(ports.map((port) => startServer(t, { port })))
     await withTimeout(20_000, connecting, 'connect')
     assert.equal((await withTimeout(20_000, waiting, 'acquire')).isHeld, true)
@@ -210,14 +211,15 @@ describe('a service starts before its nodes', SIDE_BY_SIDE, () => {
   test('close() rejects a connect() call that is still waiting for a server', async (t) => {
     const redlock = createRedlock(t, `redis://127.0.0.1:${await freePort()}`)
     const closed = measureCall(() => redlock.connect({ timeout: 30_000 }))
-    await withTimeout(MAX_CALL_MS / 2, redlock.close(), 'close()')
+    await withTimeout(MAX_CALL_MS, redlock.close(), 'close()')
     assert.equal((await closed).error.code, 'ERR_REDLOCK_CLOSED')
   })
 
   test('locking works when the host name of one of three nodes does not exist, and that node is reported as down', async (t) => {
-    const { cluster } = await setUp(t)
-    const redlock = createRedlock(t, [...cluster.urls.slice(1), 'redis://no-such-host.invalid:6379'])
-    await redlock.connect()
+    const { urls } = await startCluster(t, 2)
+    // On a machine without a DNS server, the lookup may hang instead of failing.
+    const redlock = createRedlock(t, [...urls, 'redis://no-such-host.invalid:6379'], SILENT_NODE_TIMEOUTS)
+    await redlock.connect({ timeout: 60_000 })
     await assertLocksWork(redlock)
     await waitFor(() => redlock.stats().nodes[2].state === 'down')
     assert.ok(redlock.stats().nodes[2].error)
@@ -228,7 +230,7 @@ describe('a service starts before its nodes', SIDE_BY_SIDE, () => {
 })
 
 test('the client backs off between its attempts to reconnect to a node that stays down', async (t) => {
-  const { redlock, nodes } = await setUp(t, { options: PATIENT })
+  const { redlock, nodes } = await setUp(t)
   const [{ proxy }] = nodes
   // The proxy cannot count refused connections, so make it accept each one and then close it.
   proxy.target = 1

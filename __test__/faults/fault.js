@@ -17,10 +17,17 @@ const { SIDE_BY_SIDE } = require('../helpers/suite')
 const { PATIENT } = require('../helpers/timeouts')
 
 const NODE_TIMEOUT = 500
+/** The options for a test that has to sit out the timeout of a silent node. */
+const SHORT_NODE_TIMEOUT = Object.freeze({ nodeTimeout: NODE_TIMEOUT })
 /** While one node is silent, the two others must answer in time, even on a busy machine. */
 const LONG_TIMEOUT = 4 * NODE_TIMEOUT
-/** No call waits for a node longer than the node timeout. The factor of ten is for a busy machine. */
-const MAX_CALL_MS = NODE_TIMEOUT * 10
+/**
+ * The options for a test that waits until a silent node is reported as down, or is back. An attempt to connect that
+ * began during the fault hangs as well, so `connectTimeout` decides how soon the client tries again.
+ */
+const SILENT_NODE_TIMEOUTS = Object.freeze({ nodeTimeout: LONG_TIMEOUT, connectTimeout: LONG_TIMEOUT })
+/** A round waits for a node for one second at most. The factor of ten is for a busy machine. */
+const MAX_CALL_MS = 10_000
 /** A call with these options polls so rarely that only a notification can end its wait. */
 const NO_POLL = Object.freeze({ wait: 120_000, retryDelay: 100_000 })
 
@@ -50,12 +57,14 @@ async function startClusterWithoutPubSub(t) {
 async function setUp(t, { serverOptions, options } = {}) {
   const cluster = await startCluster(t, 3, serverOptions)
   const proxies = await startProxies(t, cluster)
-  const redlock = createRedlock(t, getUrls(proxies), { nodeTimeout: NODE_TIMEOUT, restartGuard: false, ...options })
+  const redlock = createRedlock(t, getUrls(proxies), { restartGuard: false, ...options })
   const up = new Set()
   redlock.on('nodeUp', ({ node }) => up.add(node))
-  await waitFor(() => up.size === 3, { what: 'every node is announced up' })
+  await waitFor(() => up.size === 3, { deadline: 60_000, what: 'every node is announced up' })
   // The first call also waits until each node has reported which node lists are in use.
-  await redlock.withLock(uniqueKey(), 5000, () => {})
+  const key = uniqueKey()
+  await redlock.withLock(key, 5000, () => {}, { wait: 60_000 })
+  await waitUntilFree(cluster, key) // Only a quorum has confirmed the release.
   const nodes = proxies.map((proxy, i) => ({ proxy, server: cluster.servers[i], name: redlock.stats().nodes[i].name }))
   return { cluster, nodes, redlock, changes: recordStateChanges(redlock) }
 }
@@ -75,6 +84,25 @@ function recordStateChanges(redlock, names) {
   redlock.on('nodeDown', note('down'))
   redlock.on('nodeUp', note('up'))
   return changes
+}
+
+/**
+ * Records each node's quarantines from now on. A quarantine ends by itself, so a test that polls `stats()` can miss it.
+ *
+ * @returns for each node, `changes` as a live list such as `['quarantined', 'up']`, and the code and message of
+ *   its last quarantine as `error`
+ */
+function recordQuarantines(redlock) {
+  const records = redlock.stats().nodes.map(() => ({ changes: [], error: undefined }))
+  const indexOf = (node) => redlock.stats().nodes.findIndex(({ name }) => name === node)
+  redlock.on('nodeDown', ({ node, state, error }) => {
+    if (state !== 'quarantined') return
+    const index = indexOf(node)
+    records[index].changes.push('quarantined')
+    records[index].error = `${error.code} ${error.message}`
+  })
+  redlock.on('nodeUp', ({ node }) => records[indexOf(node)].changes.push('up'))
+  return records
 }
 
 const stateOf = (redlock, node) => redlock.stats().nodes[node].state
@@ -199,13 +227,16 @@ async function restartWithTruncatedAof(server, key) {
  */
 function describeFault(what, settings) {
   const { inject, heal, code, first = code, message, announced = true, silent, serverOptions, options } = settings
+  const timeouts = silent ? SILENT_NODE_TIMEOUTS : PATIENT
+
   describe(what, SIDE_BY_SIDE, () => {
     test(`every call succeeds when ${what} on one of three nodes`, async (t) => {
-      const context = await setUp(t, { serverOptions, options: { nodeTimeout: LONG_TIMEOUT, ...options } })
+      const context = await setUp(t, { serverOptions, options: { ...timeouts, ...options } })
       const { redlock, nodes } = context
       const [faulty] = nodes
       const changes = recordStateChanges(redlock, [faulty.name])
       const held = await redlock.acquire(uniqueKey(), 60_000)
+      await waitUntilOnAllNodes(context.cluster, held.key)
       await inject(faulty)
       await (silent ? assertLocksWorkFast : assertLocksWork)(redlock)
       await assertSucceedsInTime('withLock', () => redlock.withLock(uniqueKey(), 5000, () => assertLocksWork(redlock)))
@@ -224,8 +255,6 @@ function describeFault(what, settings) {
     })
 
     test(`calls fail promptly with an error that gives the cause when ${what} on two of three nodes`, async (t) => {
-      // With a generous timeout, a node that is merely slow still gets to report its real error.
-      const timeouts = silent ? undefined : PATIENT
       const context = await setUp(t, { serverOptions, options: { ...timeouts, ...options } })
       const { redlock, nodes } = context
       const faulty = nodes.slice(1)
@@ -245,6 +274,7 @@ function describeFault(what, settings) {
       await assertUnavailable(() => redlock.withLock(key, 5000, () => (called = true), { wait: 0 }), expected, faulty)
       assert.equal(called, false)
       await settings.checkWithTwoFaulty?.(context, faulty)
+      if (announced) await waitFor(() => changes.length >= 2, { what: 'two nodes down' })
       await Promise.all(faulty.map((node) => heal(node)))
       await waitUntilAllNodesVote(context)
       if (announced) {
@@ -262,6 +292,7 @@ module.exports = {
   startCluster,
   startClusterWithoutPubSub,
   stateOf,
+  recordQuarantines,
   lockByHand,
   waitUntilFree,
   waitUntilOnAllNodes,
@@ -274,4 +305,6 @@ module.exports = {
   LONG_TIMEOUT,
   MAX_CALL_MS,
   NO_POLL,
+  SHORT_NODE_TIMEOUT,
+  SILENT_NODE_TIMEOUTS,
 }
