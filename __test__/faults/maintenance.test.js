@@ -6,7 +6,7 @@
 
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { waitUntilOnAllNodes, lockByHand, startCluster } = require('./fault')
+const { waitUntilOnAllNodes, lockByHand, recordQuarantines, startCluster } = require('./fault')
 const { startProcess } = require('../integration/cli/command')
 const { getClockSkipReason } = require('../helpers/clock-shim')
 const { startServersWithUptimes } = require('../helpers/clocked-servers')
@@ -19,7 +19,7 @@ const {
   AS_OTHER_PROCESS,
 } = require('../helpers/quorlock')
 const { sleep, waitFor } = require('../../testbed/wait')
-const { SIDE_BY_SIDE } = require('../helpers/suite')
+const { PATIENT } = require('../helpers/timeouts')
 
 enableRestartGuard()
 
@@ -27,8 +27,8 @@ enableRestartGuard()
 const MAX_TTL = 600_000
 /** Shared locks rule out fencing, so only the test of the tokens has it. */
 const OPTIONS = { maxTtl: MAX_TTL, fencing: false }
-/** A restarted server outlasts this TTL within seconds. */
-const SHORT_TTL = 2000
+/** A restarted server outlasts this TTL within seconds. With a shorter one, a round would get less than its full second. */
+const SHORT_TTL = 4000
 /** A lock with this TTL stays valid throughout a test, even if its holder is cut off. */
 const LONG_TTL = MAX_TTL / 2
 const PATIENTLY = { wait: 60_000 }
@@ -61,10 +61,11 @@ async function holdOnBareQuorum(t, cluster, acquire, options) {
 
 const lockFreeKey = (redlock, ttl = SHORT_TTL) => redlock.withLock(uniqueKey(), ttl, () => {}, PATIENTLY)
 
-describe('locking while servers are restarted for maintenance', SIDE_BY_SIDE, () => {
-  const withOldServers = { ...SIDE_BY_SIDE, skip: getClockSkipReason() }
+// Two suites run at a time, each with two tests. The three rolling restarts mostly sleep, so they run together.
+describe('locking while servers are restarted for maintenance', { concurrency: 2 }, () => {
+  const withOldServers = { skip: getClockSkipReason() }
 
-  describe('a rolling restart', withOldServers, () => {
+  describe('a rolling restart', { ...withOldServers, concurrency: 3 }, () => {
     /** Servers that all start within 10 s count as one full restart, which has a rule of its own. */
     const MIN_GAP = 6000
 
@@ -135,7 +136,7 @@ describe('locking while servers are restarted for maintenance', SIDE_BY_SIDE, ()
       const holder = await connectAllNodes(t, cluster.urls, { ...OPTIONS, ...AS_OTHER_PROCESS })
       const other = await connectAllNodes(t, cluster.urls, OPTIONS)
       const key = uniqueKey()
-      const lock = await holder.acquire(key, LONG_TTL, { shared: true })
+      const lock = await holder.acquire(key, LONG_TTL, { ...PATIENTLY, shared: true })
 
       await restartInTurn(cluster, other, async () => {
         await waitUntilOnAllNodes(cluster, key)
@@ -210,9 +211,11 @@ describe('locking while servers are restarted for maintenance', SIDE_BY_SIDE, ()
       test(`running and new processes can still lock when three servers were started ${pace} apart and the first of them dies`, async (t) => {
         const { cluster } = await startServersWithUptimes(t, [2 * gap, gap, 0])
         const proxies = await startProxies(t, cluster)
-        proxies[2].toClient.delay(30) // The youngest server is the last to connect.
+        // The youngest server is the last to connect. If it took longer than connectTimeout, it would be quarantined.
+        proxies[2].toClient.delay(30)
         const first = await connectAllNodes(t, getUrls(proxies), OPTIONS)
         await lockFreeKey(first, MAX_TTL)
+        await first.inspectLock(uniqueKey()) // Every node replies, so each has stored the record of the trusted servers.
 
         await cluster.servers[0].kill()
         const { redlock: newcomer } = await startNewcomer(t, cluster)
@@ -269,23 +272,24 @@ describe('locking while servers are restarted for maintenance', SIDE_BY_SIDE, ()
     'a process that was frozen during a restart of all servers does not quarantine them again when it resumes much later',
     withSignals,
     async (t) => {
-      const options = { maxTtl: SHORT_TTL, defaultTtl: SHORT_TTL }
+      const ttl = 2000
+      const options = { ...PATIENT, maxTtl: ttl, defaultTtl: ttl }
       const { servers, urls } = await startCluster(t)
       const watcher = await connectAllNodes(t, urls, { ...options, restartGuard: 'strict' }) // It shortens no quarantine.
       const frozen = startProcess(t, 'frozen', { ...options, nodes: urls })
       await frozen.do('connect')
+      const records = recordQuarantines(watcher)
 
       process.kill(frozen.child.pid, 'SIGSTOP')
       await sleep(1000) // uptimes are in whole seconds
       await Promise.all(servers.map((server) => server.restart()))
-      await waitForStates(watcher, 'quarantined', 'quarantined', 'quarantined')
-      await waitForStates(watcher, 'up', 'up', 'up')
+      await waitFor(() => records.every(({ changes }) => changes.at(-1) === 'up'), { what: 'the quarantines are over' })
       await sleep(2000) // Uptimes are rounded, so each process may be a second off in either direction.
       process.kill(frozen.child.pid, 'SIGCONT')
 
       const answers = []
       await waitFor(async () => {
-        answers.push(await frozen.do('tryAcquire', uniqueKey(), SHORT_TTL))
+        answers.push(await frozen.do('tryAcquire', uniqueKey(), ttl))
         return answers.at(-1) === 'granted'
       })
       assert.doesNotMatch(answers.join('\n'), /QUARANTINED/)

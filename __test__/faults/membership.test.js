@@ -8,7 +8,7 @@ const { describe, test } = require('node:test')
 const { startCluster, waitUntilOnAllNodes } = require('./fault')
 const { startProcess } = require('../integration/cli/command')
 const { getClockSkipReason } = require('../helpers/clock-shim')
-const { startServersWithClocks } = require('../helpers/clocked-servers')
+const { startServersWithUptimes } = require('../helpers/clocked-servers')
 const { startProxies, getUrls } = require('../../testbed/cluster')
 const { connectAllNodes, connectRedlock, enableRestartGuard, createRedlock, uniqueKey } = require('../helpers/quorlock')
 const { freePort } = require('../../testbed/ports')
@@ -109,7 +109,7 @@ describe('a rolling deployment changes the nodes', SIDE_BY_SIDE, () => {
     const { urls } = await startCluster(t, 3)
     const both = [await connectRedlock(t, urls[0]), await connectRedlock(t, urls)]
     // A process that holds no locks reads the membership records only rarely.
-    for (const one of both) await one.tryAcquire(uniqueKey(), 60_000)
+    for (const one of both) await one.acquire(uniqueKey(), 60_000)
     await waitFor(() => both.every((one) => one.stats().otherNodes), { deadline: 200_000, every: 200 })
   })
 })
@@ -117,12 +117,13 @@ describe('a rolling deployment changes the nodes', SIDE_BY_SIDE, () => {
 test('a lock that holdForTtl left in Redis is not granted to a new process after two nodes restart while no client is connected', {
   skip: getClockSkipReason(),
 }, async (t) => {
-  const { cluster, clocks } = await startServersWithClocks(t)
+  // In the first seconds, a restart looks like the start of the whole cluster.
+  const { cluster, clocks } = await startServersWithUptimes(t, [5000, 5000, 5000])
   const options = { ...PATIENT, nodes: cluster.urls, maxTtl: 600_000 }
   const key = uniqueKey()
-  await sleep(5000) // in the first seconds, a restart looks like the start of the whole cluster
   const first = await connectAllNodes(t, cluster.urls, options)
   await first.withLock(key, 600_000, () => {}, { holdForTtl: true })
+  await waitUntilOnAllNodes(cluster, key)
   await first.close()
   for (const clock of clocks) clock.step(70_000)
   for (const server of cluster.servers.slice(1)) await server.restart()
@@ -141,7 +142,7 @@ describe('a process starts after a node has restarted without its data', SIDE_BY
       const holder = await connectAllNodes(t, getUrls(proxies), { restartGuard })
       await sleep(5000) // in the first seconds, a restart looks like the start of the whole cluster
       await servers[2].kill()
-      const lock = await holder.acquire(uniqueKey(), 30_000)
+      const lock = await holder.acquire(uniqueKey(), 60_000)
       // Cut the holder off, because it would otherwise restore its keys.
       for (const proxy of proxies) proxy.halfOpen()
       await servers[1].restart()

@@ -7,9 +7,10 @@
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { startProcess } = require('../integration/cli/command')
-const { lockByHand, restartWithTruncatedAof, startCluster } = require('../faults/fault')
+const { lockByHand, recordQuarantines, restartWithTruncatedAof, startCluster } = require('../faults/fault')
 const { Contenders } = require('../helpers/contenders')
 const { connectAllNodes, enableRestartGuard, uniqueKey } = require('../helpers/quorlock')
+const { PATIENT } = require('../helpers/timeouts')
 const { sleep, waitFor } = require('../../testbed/wait')
 
 enableRestartGuard()
@@ -27,14 +28,16 @@ const quarantine = (fencing) => MAX_TTL + 12 + 1000 + (fencing ? 10_000 : 0)
 
 async function setUp(t, serverOptions, { fencing, how = [{}] }) {
   const cluster = await startCluster(t, 3, serverOptions)
-  const options = { maxTtl: MAX_TTL, defaultTtl: MAX_TTL, fencing }
+  const options = { ...PATIENT, maxTtl: MAX_TTL, defaultTtl: MAX_TTL, fencing }
   const contenders = await Contenders.start(t, cluster.urls, { ttl: MAX_TTL, ms: HOLD_MS, options, how })
   /** This instance takes no locks. It only shows when nodes enter and leave quarantine. */
   const watching = await connectAllNodes(t, cluster.urls, options)
-  const waitForNodes = (state, count) =>
-    waitFor(() => watching.stats().nodes.filter((node) => node.state === state).length === count, {
-      deadline: 10 * quarantine(fencing),
-      what: `${count} nodes are ${state}`,
+  const records = recordQuarantines(watching)
+  /** Waits until `count` nodes have made this change since the start of the test. Each server restarts only once. */
+  const waitForNodes = (change, count) =>
+    waitFor(() => records.filter(({ changes }) => changes.includes(change)).length >= count, {
+      deadline: 60_000 + 10 * quarantine(fencing),
+      what: `${count} nodes have become ${change}`,
     })
   await contenders.waitForProgress('at first', SOME)
   return { cluster, contenders, waitForNodes }
@@ -62,11 +65,11 @@ describe('three processes take one lock in turn', { concurrency: 2 }, () => {
 
       test(`no lock has two holders when one server after another restarts ${how}`, async (t) => {
         const { cluster, contenders, waitForNodes } = await setUp(t, serverOptions, calls)
-        for (const server of cluster.servers) {
+        for (const [i, server] of cluster.servers.entries()) {
           await restart(server, contenders.keys[0])
-          await waitForNodes('quarantined', 1)
+          await waitForNodes('quarantined', i + 1)
           await contenders.waitForProgress('while it is in quarantine', SOME)
-          await waitForNodes('up', 3)
+          await waitForNodes('up', i + 1)
           // By then each lock that was granted without its vote has expired, or was renewed there.
           await sleep(MAX_TTL)
           await contenders.waitForProgress('with it', SOME)
@@ -80,7 +83,7 @@ describe('three processes take one lock in turn', { concurrency: 2 }, () => {
           const { cluster, contenders, waitForNodes } = await setUp(t, serverOptions, calls)
           await Promise.all(cluster.servers.slice(-count).map((server) => restart(server, contenders.keys[0])))
           await waitForNodes('quarantined', count)
-          await waitForNodes('up', 3)
+          await waitForNodes('up', count)
           await contenders.waitForProgress('afterwards', SOME)
           await assertNoViolations(t, contenders)
         })
@@ -91,16 +94,16 @@ describe('three processes take one lock in turn', { concurrency: 2 }, () => {
 
 test('after each step of a rolling restart, every process can acquire a key that is free on only two of three servers', async (t) => {
   const { servers, urls } = await startCluster(t)
-  const options = { nodes: urls, maxTtl: MAX_TTL, defaultTtl: MAX_TTL }
+  const options = { ...PATIENT, nodes: urls, maxTtl: MAX_TTL, defaultTtl: MAX_TTL }
   const processes = ['one', 'two', 'three'].map((name) => startProcess(t, name, options))
   const watching = await connectAllNodes(t, urls, options)
+  const records = recordQuarantines(watching)
   await Promise.all(processes.map((one) => one.do('connect')))
   for (const [i, server] of servers.entries()) {
     await sleep(5000) // in the first seconds, a restart looks like the start of the whole cluster
     await server.restart()
-    const waitForState = (state) => waitFor(() => watching.stats().nodes[i].state === state, { what: `it is ${state}` })
-    await waitForState('quarantined')
-    await waitForState('up')
+    const { changes } = records[i]
+    await waitFor(() => changes.includes('quarantined') && changes.at(-1) === 'up', { what: 'its quarantine is over' })
     const late = startProcess(t, `late ${i}`, options)
     await late.do('connect')
     processes.push(late)
