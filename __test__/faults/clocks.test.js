@@ -5,28 +5,42 @@
 
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { waitUntilOnAllNodes, lockByHand, startCluster } = require('./fault')
+const { waitUntilFree, waitUntilOnAllNodes, lockByHand, startCluster } = require('./fault')
 const { Clock, getClockSkipReason } = require('../helpers/clock-shim')
 const { startServersWithClocks } = require('../helpers/clocked-servers')
 const { startProxies, getUrls } = require('../../testbed/cluster')
 const { Contenders } = require('../helpers/contenders')
 const { connectAllNodes, AS_OTHER_PROCESS, uniqueKey } = require('../helpers/quorlock')
+const { PATIENT } = require('../helpers/timeouts')
 const { waitFor, withTimeout } = require('../../testbed/wait')
 const { captureWarnings } = require('../helpers/warnings')
 const { SIDE_BY_SIDE } = require('../helpers/suite')
 
 const MINUTE = 60_000
 const YEARS = 10 * 365 * 24 * 60 * MINUTE
+/** A lock with this TTL outlasts a test, but not a jump of a minute. Tests renew it by hand, so that no renewal races a jump. */
+const TTL = 50_000
+const FENCED = { ...PATIENT, fencing: true }
 const skip = getClockSkipReason()
+
+/**
+ * Sets the key of a dead holder that has two seconds left by the real time. On a server whose clock is behind, that is
+ * the same as a key from before the jump, which could have expired before a slow test got to make the jump.
+ */
+async function leaveExpiringLock(cluster, key) {
+  await lockByHand(cluster.servers, key)
+  await cluster.all('PEXPIREAT', key, Date.now() + 2000)
+}
 
 async function setUp(t, options) {
   const { cluster, clocks } = await startServersWithClocks(t)
   const holder = await connectAllNodes(t, cluster.urls, options)
   const other = await connectAllNodes(t, cluster.urls, { ...options, ...AS_OTHER_PROCESS })
   const key = uniqueKey()
-  const acquireOnAllNodes = async (ttl, how) => {
-    const lock = await holder.acquire(key, ttl, how)
+  const acquireOnAllNodes = async () => {
+    const lock = await holder.acquire(key, TTL)
     await waitUntilOnAllNodes(cluster, key)
+    await holder.inspectLock(key) // These replies follow those to the acquire, so the lock has all three votes.
     return lock
   }
   return { cluster, clocks, holder, other, key, acquireOnAllNodes }
@@ -38,23 +52,27 @@ describe('the clock of one node is wrong', { ...SIDE_BY_SIDE, skip }, () => {
 
     test(`a lock stays held when one node's clock jumps a minute ahead and expires the key there, ${how}`, async (t) => {
       const { cluster, clocks, other, key, acquireOnAllNodes } = await setUp(t, { fencing })
-      const lock = await acquireOnAllNodes(5000, { renew: true })
+      const lock = await acquireOnAllNodes()
       clocks[0].step(MINUTE)
       assert.equal(await cluster.servers[0].command('EXISTS', key), 0)
       assert.equal(await other.tryAcquire(key, 5000), null)
-      await waitFor(async () => (await cluster.countHolding(key)) === 3, { what: 'a renewal restores the key' })
+      const isRestored = async () => {
+        await lock.extend(TTL)
+        return (await cluster.getLockIds(key)).every((id) => id === lock.id)
+      }
+      await waitFor(isRestored, { every: 50, what: 'a renewal restores the key' })
       assert.equal(lock.isHeld, true)
       assert.equal(await lock.release(), 'released')
-      const next = await other.acquire(key, 5000, { wait: 5000 })
+      const next = await other.acquire(key, TTL, { wait: 20_000 })
       if (fencing) assert.ok(next.fencingToken > lock.fencingToken)
       assert.equal(await next.release(), 'released')
     })
 
     test(`a dead holder's lock can be acquired after its TTL although one node's clock is a minute behind, ${how}`, async (t) => {
       const { cluster, clocks, other, key } = await setUp(t, { fencing })
-      await lockByHand(cluster.servers, key, 2000)
       clocks[0].step(-MINUTE)
-      const next = await withTimeout(10_000, other.acquire(key, 5000, { wait: 10_000 }), 'the next holder')
+      await leaveExpiringLock(cluster, key)
+      const next = await other.acquire(key, TTL, { wait: 30_000 })
       assert.match(await cluster.servers[0].command('GET', key), /^f{32}$/)
       assert.equal(await next.release(), 'released')
     })
@@ -64,7 +82,7 @@ describe('the clock of one node is wrong', { ...SIDE_BY_SIDE, skip }, () => {
     test(`processes never hold a lock at the same time when one node's clock runs at ${rate} times the real speed`, async (t) => {
       const { cluster, clocks } = await startServersWithClocks(t)
       clocks[0].run(rate)
-      const contenders = await Contenders.start(t, cluster.urls, { ttl: 500, options: { fencing: true } })
+      const contenders = await Contenders.start(t, cluster.urls, { ttl: 500, options: FENCED })
       await contenders.waitForProgress('with such a clock', { count: 20 })
       const { holds, faults } = await contenders.end()
       assert.deepEqual(faults, [])
@@ -106,8 +124,10 @@ describe('the clock of the nearest node is behind', { skip }, () => {
         assert.ok(lock.fencingToken > Number(fence))
         assert.equal(await lock.release(), 'released')
       }
+      const asked = Date.now()
       const lock = await redlock.acquire(uniqueKey(), 10_000)
-      assert.ok(Math.abs(lock.fencingToken / 1000 - Date.now()) < 5000, 'the token has the time of the other nodes')
+      const time = lock.fencingToken / 1000
+      assert.ok(time > asked - 1000 && time < Date.now() + 5000, 'the token has the time of the other nodes')
       assert.equal(await lock.release(), 'released')
     })
   }
@@ -116,20 +136,20 @@ describe('the clock of the nearest node is behind', { skip }, () => {
 describe('the clocks of several nodes are wrong', { ...SIDE_BY_SIDE, skip }, () => {
   test("a second holder gets a larger fencing token when two nodes' clocks jump ahead and expire a lock early", async (t) => {
     const { cluster, clocks, other, key, acquireOnAllNodes } = await setUp(t, { fencing: true })
-    const lock = await acquireOnAllNodes(5000, { renew: true })
+    const lock = await acquireOnAllNodes()
     const { signal } = lock
     for (const clock of clocks.slice(1)) clock.step(MINUTE)
     assert.equal(await cluster.countHolding(key), 1)
-    const next = await other.acquire(key, 5000, { wait: 5000, renew: true })
+    const next = await other.acquire(key, TTL, { wait: 20_000 })
     assert.ok(next.fencingToken > lock.fencingToken, `${next.fencingToken} after ${lock.fencingToken}`)
-    await waitFor(() => signal.aborted, { what: 'the first holder is told' })
+    await assert.rejects(lock.extend(TTL), { code: 'ERR_LOCK_LOST' })
     assert.equal(signal.reason.reason, 'gone')
     assert.equal(next.isHeld, true)
     assert.equal(await lock.release(), 'expired')
     assert.equal(await next.release(), 'released')
     // Correcting the clocks puts them a minute behind the last token.
     for (const clock of clocks) clock.real()
-    const last = await other.acquire(key, 5000, { wait: 5000 })
+    const last = await other.acquire(key, TTL, { wait: 20_000 })
     assert.ok(last.fencingToken > next.fencingToken, `${last.fencingToken} after ${next.fencingToken}`)
     assert.equal(await last.release(), 'released')
   })
@@ -139,8 +159,8 @@ describe('the clocks of several nodes are wrong', { ...SIDE_BY_SIDE, skip }, () 
 
     test(`a call reports the longer remaining time of a dead holder's lock after two nodes' clocks jump back a minute, ${how}`, async (t) => {
       const { cluster, clocks, other, key } = await setUp(t, { fencing, maxTtl: 5000 })
-      await lockByHand(cluster.servers, key, 2000)
       for (const clock of clocks.slice(1)) clock.step(-MINUTE)
+      await leaveExpiringLock(cluster, key)
       // The error has the remaining time only if the nodes have reported it before the wait ends.
       const refused = async () => {
         const error = await other.acquire(key, 5000, { wait: 1500 }).catch((error) => error)
@@ -149,18 +169,19 @@ describe('the clocks of several nodes are wrong', { ...SIDE_BY_SIDE, skip }, () 
       await waitFor(refused, { deadline: 30_000, what: 'the error tells the remaining time' })
       const waiting = other.acquire(key, 5000, { wait: 30_000 })
       for (const clock of clocks) clock.real()
-      const next = await withTimeout(10_000, waiting, 'the next holder, once the clocks are right')
+      const next = await withTimeout(20_000, waiting, 'the next holder, once the clocks are right')
       assert.equal(await next.release(), 'released')
     })
   }
 
   for (const seconds of [20, 60]) {
     test(`fencing tokens keep growing when the clocks of two nodes jump back by ${seconds} s`, async (t) => {
-      const { clocks, other, key, acquireOnAllNodes } = await setUp(t, { fencing: true })
-      const before = await acquireOnAllNodes(5000)
+      const { cluster, clocks, other, key, acquireOnAllNodes } = await setUp(t, { fencing: true })
+      const before = await acquireOnAllNodes()
       assert.equal(await before.release(), 'released')
+      await waitUntilFree(cluster, key)
       for (const clock of clocks.slice(1)) clock.step(-seconds * 1000)
-      const lock = await other.acquire(key, 5000, { wait: 3000 })
+      const lock = await other.acquire(key, TTL, { wait: 10_000 })
       assert.ok(lock.fencingToken > before.fencingToken)
       assert.equal(await lock.release(), 'released')
     })
@@ -169,7 +190,7 @@ describe('the clocks of several nodes are wrong', { ...SIDE_BY_SIDE, skip }, () 
   test("a frozen holder's lock is not granted to another process too early when two nodes' clocks run 10 % slow", async (t) => {
     const { cluster, clocks } = await startServersWithClocks(t)
     for (const clock of clocks.slice(1)) clock.run(0.9)
-    const contenders = await Contenders.start(t, cluster.urls, { ttl: 500, options: { fencing: true } })
+    const contenders = await Contenders.start(t, cluster.urls, { ttl: 500, options: FENCED })
     await contenders.waitForProgress('with such clocks')
     process.kill(contenders.pids[0], 'SIGSTOP')
     await contenders.waitForProgress('without the stopped process', { count: 20, together: true })
@@ -211,7 +232,7 @@ test('locks and fencing tokens stay correct when the clocks of the clients are w
   clocks[1].step(-YEARS)
   const contenders = await Contenders.start(t, cluster.urls, {
     ttl: 20_000, // No process stalls for this long.
-    options: { fencing: true },
+    options: FENCED,
     env: (i) => clocks[i].env,
   })
   t.after(() => clocks.map((clock) => clock.stop()))

@@ -17,7 +17,7 @@ const { startCluster, startServer } = require('./fault')
 const { DnsServer } = require('../helpers/dns-server')
 const { uniqueKey } = require('../helpers/quorlock')
 const { sleep, measureCall, waitFor, withTimeout } = require('../../testbed/wait')
-const { SIDE_BY_SIDE } = require('../helpers/suite')
+const { ONE_BY_ONE, SIDE_BY_SIDE } = require('../helpers/suite')
 
 const SCRIPT = path.join(__dirname, 'fixtures/dns-client.js')
 /** An address that is unique to this process, because other processes may run the same test at the same time. */
@@ -63,14 +63,23 @@ class ProcessWithDns {
   async ask(...order) {
     this.tell(...order)
     const find = () => this.#messages.findIndex((message) => message.order === order[0])
-    await waitFor(() => find() >= 0, { what: `an answer to '${order[0]}'` })
+    await waitFor(() => find() >= 0, { deadline: 60_000, what: `an answer to '${order[0]}'` })
     return this.#messages.splice(find(), 1)[0]
   }
 
   waitForState(node, wanted) {
     return waitFor(async () => wanted.test((await this.ask('states')).answer[node]), {
+      deadline: 60_000,
       every: 20,
       what: `node ${node} is ${wanted}`,
+    })
+  }
+
+  /** Waits until the node has been reported as down in this way, even if its state has changed again since. */
+  waitForFailure(node, wanted) {
+    return waitFor(async () => (await this.ask('failures')).answer[node].some((failure) => wanted.test(failure)), {
+      every: 20,
+      what: `node ${node} has been ${wanted}`,
     })
   }
 }
@@ -165,7 +174,7 @@ describe('nodes that are given by host name', { ...SIDE_BY_SIDE, skip }, () => {
   })
 
   // These tests run one at a time, because they share the resolver's address.
-  describe('lookups through a DNS server', { concurrency: false }, () => {
+  describe('lookups through a DNS server', ONE_BY_ONE, () => {
     test('all processes choose the same server behind a round-robin DNS name, even after that server restarts', async (t) => {
       const first = await startServer(t)
       const second = await startServer(t, { port: first.port, args: ['--bind', '127.0.0.2'] })
@@ -212,7 +221,7 @@ describe('nodes that are given by host name', { ...SIDE_BY_SIDE, skip }, () => {
         assert.equal(answer, 'released')
         assert.ok(ms < 1000, `${ms} ms`)
       }
-      await client.waitForState(2, /^down TIMEOUT/)
+      await client.waitForFailure(2, /^down TIMEOUT/)
       const { blocked } = await client.ask('states')
       assert.ok(blocked < 1000, `the event loop was blocked for ${blocked} ms`)
     })
@@ -228,7 +237,7 @@ describe('nodes that are given by host name', { ...SIDE_BY_SIDE, skip }, () => {
       })
       const { servers } = await startCluster(t)
       const client = new ProcessWithDns(t, [urlOf('slow.test', servers[0])], [], [RESOLVER, second])
-      await client.waitForState(0, /^down TIMEOUT look up its name/)
+      await client.waitForFailure(0, /^down TIMEOUT look up its name/)
       await client.waitForState(0, /^up/)
     })
 

@@ -9,9 +9,9 @@
 
 const { createRequire } = require('node:module')
 const path = require('node:path')
-const { describe, test } = require('node:test')
+const { after, before, describe, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { assertCannotLock, lockByHand, startServer, NO_POLL } = require('./fault')
+const { assertCannotLock, lockByHand, startServer, stateOf, NO_POLL } = require('./fault')
 const { makeCertificates, readPem } = require('../helpers/pem')
 const { freePort } = require('../../testbed/ports')
 const {
@@ -25,6 +25,7 @@ const {
 const { TcpProxy } = require('../../testbed/proxy')
 const { hasTls, isBeforeRedis7 } = require('../../testbed/redis-server')
 const { GROUP, getAddress, moveSlot, findSlotOwner, startSentinels, startSharded } = require('../helpers/topologies')
+const { SIDE_BY_SIDE } = require('../helpers/suite')
 const { sleep, waitFor } = require('../../testbed/wait')
 const { captureWarnings } = require('../helpers/warnings')
 
@@ -44,8 +45,18 @@ const LONG_WAIT = { wait: 120_000 }
 /** An attempt to connect to a frozen server hangs for longer than the test runs. */
 const HANGING = { nodeTimeout: 1000, connectTimeout: 600_000 }
 
-/** Each test starts five servers or more. All at once, they would be too busy to answer in time. */
-const LIMITED_CONCURRENCY = { concurrency: 4 }
+// The certificates are made before any test runs, because openssl blocks the event loop on which the proxies run.
+let files
+/** The certificates of two servers, which have only the name locks.test in common. */
+const ownCertificates = []
+before(async () => {
+  if (skipTls) return
+  files = await makeCertificates()
+  for (const name of ['redis-0', 'redis-1']) {
+    ownCertificates.push(await files.make(name, [`subjectAltName=DNS:${name}.test,DNS:locks.test`]))
+  }
+})
+after(() => files?.remove())
 
 /**
  * Acquires a lock. The returned function asserts that it was never lost, extends it on the current primary, and
@@ -88,7 +99,7 @@ async function waitForLocksAt(redlock, server, prefix = '') {
 const waitForRenewal = (lock) =>
   waitFor(() => lock.extend(60_000).then(() => true), { deadline: 50_000, what: 'the next primary renews the lock' })
 
-describe('locking behind Redis Sentinel', LIMITED_CONCURRENCY, () => {
+describe('locking behind Redis Sentinel', SIDE_BY_SIDE, () => {
   test('after a Sentinel failover, the new primary grants locks and existing holders keep theirs', async (t) => {
     const servers = await startSentinels(t)
     const { primary, replica, hosts } = servers
@@ -222,7 +233,7 @@ describe('locking behind Redis Sentinel', LIMITED_CONCURRENCY, () => {
     await first.command('SENTINEL', 'REMOVE', GROUP)
     await first.command('SENTINEL', 'MONITOR', GROUP, '127.0.0.1', earlier.port, 1)
     const key = uniqueKey()
-    const lock = await (await connectRedlock(t, [{ sentinels: hosts, group: GROUP }])).acquire(key, 5000)
+    const lock = await (await connectRedlock(t, [{ sentinels: hosts, group: GROUP }])).acquire(key, 60_000)
     assert.equal(await replica.getLockId(key), lock.id)
   })
 
@@ -260,8 +271,6 @@ describe('locking behind Redis Sentinel', LIMITED_CONCURRENCY, () => {
   })
 
   test('locking works when both the servers and the Sentinels use TLS', { skip: skipTls }, async (t) => {
-    const files = makeCertificates()
-    t.after(() => files.remove())
     const tls = { ca: files.ca, ...files.server }
     const args = ['--tls-replication', 'yes']
     const { primary, hosts } = await startSentinels(t, { tls, args }, { tls, config: 'tls-replication yes' })
@@ -280,12 +289,7 @@ describe('locking behind Redis Sentinel', LIMITED_CONCURRENCY, () => {
   test("locking survives a Sentinel failover when tls.servername is a name that every server's certificate contains", {
     skip: skipTls,
   }, async (t) => {
-    const files = makeCertificates()
-    t.after(() => files.remove())
-    const [first, second] = ['redis-0', 'redis-1'].map((name) => {
-      const names = [`subjectAltName=DNS:${name}.test,DNS:locks.test`]
-      return { tls: { ca: files.ca, ...files.make(name, names) } }
-    })
+    const [first, second] = ownCertificates.map((own) => ({ tls: { ca: files.ca, ...own } }))
     const args = ['--tls-replication', 'yes']
     const sentinel = { tls: { ca: files.ca, ...files.server }, config: 'tls-replication yes' }
     const servers = await startSentinels(t, { ...first, args }, sentinel, second)
@@ -310,14 +314,14 @@ describe('locking behind Redis Sentinel', LIMITED_CONCURRENCY, () => {
     const url = `redis+sentinel://app:app-s3cret@${names}/${GROUP}/0?sentinel_password=watch`
     for (const node of [client, url]) {
       const key = uniqueKey()
-      const lock = await (await connectRedlock(t, [node])).acquire(key, 5000)
+      const lock = await (await connectRedlock(t, [node])).acquire(key, 60_000)
       assert.equal(await primary.getLockId(key), lock.id)
     }
     const natted = { sentinels: hosts, group: GROUP, ...access, sentinelPassword: 'watch' }
     const elsewhere = await startServer(t, options)
     natted.natMap = { [`127.0.0.1:${primary.port}`]: { host: '127.0.0.1', port: elsewhere.port } }
     const key = uniqueKey()
-    const lock = await (await connectRedlock(t, [natted])).acquire(key, 5000)
+    const lock = await (await connectRedlock(t, [natted])).acquire(key, 60_000)
     assert.equal(await elsewhere.getLockId(key), lock.id)
 
     const nowhere = { [`127.0.0.1:${primary.port}`]: { host: '127.0.0.1', port: await freePort() } }
@@ -353,7 +357,7 @@ describe('locking behind Redis Sentinel', LIMITED_CONCURRENCY, () => {
   })
 })
 
-describe('locking on a Redis Cluster', LIMITED_CONCURRENCY, () => {
+describe('locking on a Redis Cluster', SIDE_BY_SIDE, () => {
   test('multi-key locks and semaphores work on a Redis Cluster, and a holder keeps its lock when the primary dies', async (t) => {
     const cluster = await startSharded(t)
     const { servers, hosts } = cluster
@@ -487,10 +491,9 @@ describe('locking on a Redis Cluster', LIMITED_CONCURRENCY, () => {
   test('connecting to a Redis Cluster without a hash tag in keyPrefix fails with an error that shows how to add one', async (t) => {
     const { servers } = await startSharded(t)
     for (const { url } of [servers[0], servers[3]]) {
-      await assert.rejects(
-        createRedlock(t, url).connect({ timeout: 1000 }),
-        /give keyPrefix a hash tag, as in keyPrefix: '{locks}:'/,
-      )
+      const redlock = createRedlock(t, url)
+      await waitFor(() => stateOf(redlock, 0) !== 'connecting', { what: 'the node has been tried' })
+      await assert.rejects(redlock.connect({ timeout: 1000 }), /give keyPrefix a hash tag, as in keyPrefix: '{locks}:'/)
     }
   })
 
@@ -501,7 +504,7 @@ describe('locking on a Redis Cluster', LIMITED_CONCURRENCY, () => {
     const server = await startServer(t, { args: [...args, ...bus] })
     const faultOf = async () => {
       const redlock = createRedlock(t, server.url, { keyPrefix: PREFIX })
-      return (await redlock.acquire('a', 1000, { wait: 0 }).catch((error) => error)).votes[0].message
+      return (await redlock.acquire('a', 5000, { wait: 0 }).catch((error) => error)).votes[0].message
     }
     assert.match(await faultOf(), /^the server knows no cluster with slots$/)
     await server.command('CLUSTER', 'ADDSLOTS', ...Array(16_384).keys())
@@ -518,8 +521,6 @@ describe('locking on a Redis Cluster', LIMITED_CONCURRENCY, () => {
   })
 
   test('locking works on a Redis Cluster with TLS whose servers announce host names', { skip: skipTls }, async (t) => {
-    const files = makeCertificates()
-    t.after(() => files.remove())
     const tls = { ca: files.ca, ...files.server }
     const own = [
       '--tls-cluster',
