@@ -22,9 +22,6 @@ updates:
   - package-ecosystem: npm
     directories:
       - /
-      - /__test__/integration/metrics
-      - /__test__/integration/prisma
-      - /__test__/e2e/recipes
       - /docs
       - /examples/flash-sale
       - /examples/game

@@ -1,22 +1,30 @@
 'use strict'
 
-// Other lock libraries, in the versions that testbed/packages installs.
+// Other lock libraries and third-party tools, in the versions that testbed/packages installs.
 
 const { createRequire } = require('node:module')
 const fs = require('node:fs')
 const path = require('node:path')
 
 const FOLDER = path.join(__dirname, 'packages')
-const requirePeer = createRequire(path.join(FOLDER, 'package.json'))
 
-function loadPeer(name) {
+/** The path of the file that `require(name)` would load in `folder`, which is given from the root of the repository. */
+function resolveIn(folder, name) {
   try {
-    return requirePeer(name)
+    return createRequire(path.join(__dirname, '..', folder, 'package.json')).resolve(name)
   } catch (error) {
     if (error.code !== 'MODULE_NOT_FOUND') throw error
-    throw new Error(`${name} is not installed: npm ci --prefix testbed/packages`, { cause: error })
+    throw new Error(`${name} is not installed: npm ci --ignore-scripts --prefix ${folder}`, { cause: error })
   }
 }
+
+const resolveTool = (name) => resolveIn('testbed/packages/tools', name)
+
+/** Loads a lock library or a Redis client. */
+const loadPeer = (name) => require(resolveIn('testbed/packages', name))
+
+/** Loads one of the packages that users combine with this one, such as `pg`. */
+const loadTool = (name) => require(resolveTool(name))
 
 /** The name and version of the installed package, such as 'redlock 5.0.0-beta.2'. */
 function getPeerVersion(name) {
@@ -53,4 +61,4 @@ function createUniversalAdapters(clients) {
   return clients.map((client) => new IoredisAdapter(client))
 }
 
-module.exports = { peers, loadPeer, createUniversalAdapters, getPeerVersion }
+module.exports = { peers, loadPeer, loadTool, resolveTool, createUniversalAdapters, getPeerVersion }

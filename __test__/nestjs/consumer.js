@@ -32,7 +32,7 @@ function projectOf(version) {
   linkAll(path.join(root, 'node_modules', '@types'), path.join(modules, '@types'))
   for (const scope of ['@nestjs', '@types']) linkAll(path.join(nest, scope), path.join(modules, scope))
   linkAll(nest, modules)
-  linkAll(path.join(root, '__test__/integration/metrics/node_modules'), modules, ['prom-client'])
+  linkAll(path.join(root, 'node_modules'), modules, ['prom-client'])
   return folder
 }
 

@@ -12,8 +12,7 @@ const root = path.join(__dirname, '../../..')
 
 /** The packages that samples and recipes import, by the folder in which they are installed. */
 const installed = {
-  '.': ['@types'],
-  '__test__/e2e/recipes': ['@fastify', 'express-session', 'knex', 'mysql2', 'node-cron', 'pg'],
+  '.': ['@types', 'prom-client'],
   'testbed/packages': ['ioredis', 'redis'],
   'testbed/packages/nest-11': [
     '@nestjs',
@@ -25,7 +24,7 @@ const installed = {
     'typeorm',
     'typeorm-transactional',
   ],
-  '__test__/integration/metrics': ['@opentelemetry', 'prom-client'],
+  'testbed/packages/tools': ['@fastify', '@opentelemetry', 'express-session', 'knex', 'mysql2', 'node-cron', 'pg'],
 }
 
 const sections = ['start', 'guide', 'nestjs', 'recipes', 'operations', 'explanation', 'reference']

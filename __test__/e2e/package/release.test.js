@@ -43,7 +43,7 @@ function header(magic, fill, text = '') {
 
 test("a tarball from `npm pack` in a clone has no install scripts, and the clone's package.json stays unchanged", async () => {
   const [clone, project] = [temporaryFolder('clone'), temporaryFolder('project')]
-  const sources = ['index.js', 'lib', 'packages', 'scripts', 'src', 'crates']
+  const sources = ['index.js', 'lib', 'packages', 'scripts', 'testbed/programs.mjs', 'src', 'crates']
   for (const name of ['package.json', 'Cargo.toml', 'Cargo.lock', ...sources])
     fs.cpSync(path.join(root, name), path.join(clone, name), { recursive: true })
   fs.cpSync(path.join(root, 'dist'), path.join(clone, 'dist'), { recursive: true }) // last, so that it is up to date

@@ -7,6 +7,7 @@ const fs = require('node:fs')
 const path = require('node:path')
 const { before, describe, test } = require('node:test')
 const { compile, compilers } = require('../../../testbed/compilers')
+const { linkAll } = require('../../nestjs/consumer')
 const { installed, node, root } = require('./packed')
 
 const programs = {
@@ -69,10 +70,19 @@ describe('the types in a project without @types/node', () => {
 })
 
 describe('the types beside those of prom-client, OpenTelemetry and Nest', () => {
+  let folder
+
+  before(() => {
+    folder = installed()
+    fs.cpSync(path.join(__dirname, 'consumer'), folder, { recursive: true })
+    const modules = path.join(folder, 'node_modules')
+    linkAll(path.join(root, 'node_modules'), modules, ['@nestjs', '@types', 'prom-client', 'rxjs'])
+    linkAll(path.join(root, 'testbed/packages/tools/node_modules'), modules, ['@opentelemetry'])
+  })
+
   for (const compiler of compilers) {
     test(`the package's types are compatible with those of prom-client, OpenTelemetry and Nest under ${compiler}`, () => {
-      const cwd = path.join(root, '__test__/integration/metrics')
-      compile(compiler, ['typed.mts'], { cwd, skipLibCheck: true, flags: ['--experimentalDecorators'] })
+      compile(compiler, ['observability.mts'], { cwd: folder, skipLibCheck: true, flags: ['--experimentalDecorators'] })
     })
   }
 })

@@ -7,13 +7,15 @@ const fs = require('node:fs')
 const path = require('node:path')
 const { before, describe, test } = require('node:test')
 const { pathToFileURL } = require('node:url')
-const mysql = require('mysql2/promise')
-const { QueryTypes } = require('sequelize')
 const { Client, startPostgres } = require('../../integration/fallback/postgres')
+const { loadTool, resolveTool } = require('../../../testbed/peers')
 const { RedisServer } = require('../../../testbed/redis-server')
 const { createSuiteScope } = require('../../helpers/suite')
 const { readSamples } = require('../docs/samples')
 const { startMariadb } = require('./mariadb')
+
+const mysql = loadTool('mysql2/promise')
+const { QueryTypes } = loadTool('sequelize')
 
 const root = path.join(__dirname, '../../..')
 const page = fs.readFileSync(path.join(root, 'docs/guide/fencing-tokens.md'), 'utf8')
@@ -46,7 +48,7 @@ async function createMysqlStore({ select, change }) {
 
 function importSequelizeSample() {
   const { code } = readSamples(['docs/guide/fencing-tokens.md']).find(({ name }) => name === 'database.mjs')
-  const resolved = code.replace("'sequelize'", JSON.stringify(pathToFileURL(require.resolve('sequelize'))))
+  const resolved = code.replace("'sequelize'", JSON.stringify(pathToFileURL(resolveTool('sequelize'))))
   return import(`data:text/javascript,${encodeURIComponent(resolved)}`)
 }
 

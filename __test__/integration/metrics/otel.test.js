@@ -3,15 +3,17 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { PrometheusSerializer } = require('@opentelemetry/exporter-prometheus')
-const { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } = require('@opentelemetry/sdk-trace-base')
-const { MeterProvider, MetricReader, DataPointType } = require('@opentelemetry/sdk-metrics')
 const { LOST_REASONS } = require('../../../dist/errors/lost-reasons')
 const { observeWithOpenTelemetry } = require('../../../dist/metrics')
 const { connectRedlock, createRedlock, uniqueKey } = require('../../helpers/quorlock')
+const { loadTool } = require('../../../testbed/peers')
 const { waitFor } = require('../../../testbed/wait')
 const { captureWarnings } = require('../../helpers/warnings')
 const prom = require('./helpers')
+
+const { PrometheusSerializer } = loadTool('@opentelemetry/exporter-prometheus')
+const { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } = loadTool('@opentelemetry/sdk-trace-base')
+const { MeterProvider, MetricReader, DataPointType } = loadTool('@opentelemetry/sdk-metrics')
 
 /** Collects when the test asks for it, and not by a timer. */
 class Reader extends MetricReader {

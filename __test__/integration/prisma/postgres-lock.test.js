@@ -4,24 +4,32 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
+const fs = require('node:fs')
+const path = require('node:path')
+const { loadTool } = require('../../../testbed/peers')
+const { makeWorkspace } = require('../../e2e/docs/samples')
 const { openProvider, usePostgres } = require('../fallback/postgres')
 const { generateClient } = require('./generate')
 
 const server = usePostgres()
 
-/** The client for `schema.prisma`. It is written into `node_modules`. */
-function makeClient(url) {
-  generateClient(__dirname)
-  const { PrismaClient } = require('./node_modules/@prisma/client')
-  const { PrismaPg } = require('./node_modules/@prisma/adapter-pg')
-  return new PrismaClient({ adapter: new PrismaPg({ connectionString: url }) })
+/** The client for `schema.prisma`. It is generated in a temporary project. */
+async function makeClient(url) {
+  const { folder } = await makeWorkspace({ 'testbed/packages/tools': ['@prisma'] })
+  fs.copyFileSync(path.join(__dirname, 'schema.prisma'), path.join(folder, 'schema.prisma'))
+  generateClient(folder)
+  const { PrismaClient } = require(path.join(folder, 'client'))
+  const { PrismaPg } = loadTool('@prisma/adapter-pg')
+  // A stalled machine can exceed Prisma's default limits for a transaction.
+  const transactionOptions = { maxWait: 60_000, timeout: 60_000 }
+  return new PrismaClient({ adapter: new PrismaPg({ connectionString: url }), transactionOptions })
 }
 
 test('fifty concurrent Prisma transactions under a Postgres lock lose no update', async (t) => {
+  const prisma = await makeClient(server.url)
+  t.after(() => prisma.$disconnect())
   const { provider, pool } = openProvider(t, server.url)
   await pool.query('CREATE TABLE "Stock" (id int PRIMARY KEY, "left" int NOT NULL)')
-  const prisma = makeClient(server.url)
-  t.after(() => prisma.$disconnect())
   await prisma.stock.create({ data: { id: 1, left: 100 } })
   const buy = () =>
     prisma.$transaction(async (tx) => {

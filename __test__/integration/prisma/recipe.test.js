@@ -27,7 +27,7 @@ const withLongTimeouts = (code) =>
 async function buildRecipe() {
   const { folder } = await makeWorkspace({
     '.': ['@types'],
-    '__test__/integration/prisma': ['@nestjs', '@nestjs-cls', '@prisma', 'nestjs-cls', 'reflect-metadata', 'rxjs'],
+    'testbed/packages/tools': ['@nestjs', '@nestjs-cls', '@prisma', 'nestjs-cls', 'reflect-metadata', 'rxjs'],
   })
 
   const [, schema] = fs.readFileSync(path.join(root, PAGE), 'utf8').match(/^```prisma\n(.*?)^```$/ms)

@@ -4,9 +4,9 @@ import { type DynamicModule, Module } from '@nestjs/common'
 import { type Meter, metrics } from '@opentelemetry/api'
 import { MeterProvider } from '@opentelemetry/sdk-metrics'
 import * as client from 'prom-client'
-import { Redlock } from '../../../dist/index.mjs'
-import { observeWithOpenTelemetry, observeWithProm } from '../../../dist/metrics/index.mjs'
-import { RedlockMetricsModule } from '../../../dist/nestjs/metrics/index.mjs'
+import { Redlock } from 'quorlock'
+import { observeWithOpenTelemetry, observeWithProm } from 'quorlock/metrics'
+import { RedlockMetricsModule } from 'quorlock/nestjs/metrics'
 
 export const redlock = new Redlock({ nodes: 'memory' })
 const register = new client.Registry()
