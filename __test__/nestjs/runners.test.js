@@ -8,11 +8,15 @@ const fs = require('node:fs')
 const path = require('node:path')
 const { before, test } = require('node:test')
 const { compile, consumerOf, linkAll, runNode } = require('./consumer')
+const { PATIENT } = require('../helpers/timeouts')
 const { useCluster } = require('../../testbed/cluster')
 
 const sources = path.join(__dirname, 'runners')
 const installed = path.join(__dirname, '../../testbed/packages/tools/node_modules')
 const specs = fs.readdirSync(sources).filter((name) => name.endsWith('.spec.ts'))
+
+/** The runners allow a test five seconds by default, which a busy machine can exceed. */
+const TEST_TIMEOUT = 60_000
 
 const cluster = useCluster(3)
 let folder
@@ -32,18 +36,28 @@ function useFileNames(projectDir) {
   }
 }
 
-const run = (args, cwd, env) =>
-  runNode(args, { cwd, env: { QUORLOCK_TEST_NODES: cluster.urls.join(), CI: '1', NO_COLOR: '1', ...env } })
+function run(args, cwd, env) {
+  const QUORLOCK_TEST_OPTIONS = JSON.stringify({ nodes: cluster.urls, ...PATIENT, wait: TEST_TIMEOUT })
+  return runNode(args, { cwd, env: { QUORLOCK_TEST_OPTIONS, CI: '1', NO_COLOR: '1', ...env } })
+}
 
 function runJest(version, args, fakeTimers) {
-  const config = { testEnvironment: 'node', transform: {}, fakeTimers }
+  const config = { testEnvironment: 'node', transform: {}, testTimeout: TEST_TIMEOUT, fakeTimers }
   const jest = path.join(installed, `jest-${version}`, 'bin', 'jest.js')
   const all = [jest, '--runInBand', `--config=${JSON.stringify(config)}`, ...args]
   return run(all, path.join(folder, 'commonjs', 'built'), {})
 }
 
 function runVitest(names, env) {
-  const config = { test: { globals: true, setupFiles: ['./setup.js'], maxWorkers: 1, include: ['*.spec.js'] } }
+  const config = {
+    test: {
+      globals: true,
+      setupFiles: ['./setup.js'],
+      maxWorkers: 1,
+      testTimeout: TEST_TIMEOUT,
+      include: ['*.spec.js'],
+    },
+  }
   const built = path.join(folder, 'module', 'built')
   fs.writeFileSync(path.join(built, 'vitest.config.js'), `export default ${JSON.stringify(config)}\n`)
   const args = [path.join(installed, 'vitest', 'vitest.mjs'), 'run', ...names]

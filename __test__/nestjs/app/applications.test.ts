@@ -10,7 +10,17 @@ import * as client from 'prom-client'
 import { LockContendedError, type Redlock } from 'quorlock'
 import { currentLock, InjectRedlock, RedlockModule, RedlockService, WithLock } from 'quorlock/nestjs'
 import { RedlockMetricsModule } from 'quorlock/nestjs/metrics'
-import { anotherCopy, createDeferred, FailingStart, memory, moduleOf, servers, start, waitFor } from './support.js'
+import {
+  anotherCopy,
+  createDeferred,
+  FailingStart,
+  memory,
+  moduleOf,
+  PATIENT,
+  servers,
+  start,
+  waitFor,
+} from './support.js'
 
 @Injectable()
 class Shop {
@@ -205,8 +215,7 @@ function declareApplication(
       return 'ran'
     }
   }
-  // The long nodeTimeout is for a busy machine.
-  const settings = { logger: false, shutdownTimeout: 20, nodeTimeout: 1000 } as const
+  const settings = { logger: false, shutdownTimeout: 20, ...PATIENT } as const
   const imports = [RedlockModule.forRoot({ nodes, ...settings })]
   const observing = register && RedlockMetricsModule.forRoot({ client, register })
   return {
@@ -230,17 +239,20 @@ const reloadKinds: Record<string, (settings: Settings) => () => ReturnType<typeo
 
 for (const [how, createReloader] of Object.entries(reloadKinds)) {
   test(`after a hot reload ${how}, the new application can acquire a lock once the old application has closed`, async (t) => {
-    const declared = createReloader({ nodes: (await servers(t)).map(({ url }) => url) })
+    // The job makes a single attempt, so there is one server, which cannot lag behind a quorum, and it is connected first.
+    const declared = createReloader({ nodes: (await servers(t, 1)).map(({ url }) => url) })
     const old = declared()
     const oldApp = await start(t, old.metadata)
     const { promise: finished, resolve: end } = createDeferred()
     const oldJobs = oldApp.get(old.Jobs)
+    await oldJobs.redlock.connect({ timeout: 60_000 })
     const running = oldJobs.run(finished)
     await waitFor(() => oldJobs.redlock.stats().held === 1) // loading modules stops the event loop
     const reloaded = declared()
     const app = await start(t, reloaded.metadata)
     const jobs = app.get(reloaded.Jobs)
-    // The old application still holds the lock, so the nodes refuse it to the new one.
+    await jobs.redlock.connect({ timeout: 60_000 })
+    // The old application still holds the lock, so the node refuses it to the new one.
     await assert.rejects(jobs.run(finished), { code: 'ERR_LOCK_CONTENDED' })
     await oldApp.close()
     assert.equal(await jobs.run(Promise.resolve()), 'ran')

@@ -4,8 +4,8 @@
 import { once } from 'node:events'
 import { NestFactory } from '@nestjs/core'
 import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule'
-import { OncePerTick, RedlockModule } from 'quorlock/nestjs'
-import { blockEventLoop, moduleOf } from './support.js'
+import { OncePerTick, RedlockModule, RedlockService } from 'quorlock/nestjs'
+import { blockEventLoop, moduleOf, PATIENT } from './support.js'
 
 const sendToParent = (what: string) => process.send?.(what)
 
@@ -31,9 +31,10 @@ class Digest {
 async function main() {
   const [{ nodes, jobNames }] = (await once(process, 'message')) as [{ nodes: string[]; jobNames: string[] }]
   names = jobNames
-  const imports = [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes })]
+  const imports = [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes, ...PATIENT })]
   const app = await NestFactory.createApplicationContext(moduleOf({ imports, providers: [Digest] }), { logger: false })
   const job = app.get(SchedulerRegistry).getCronJob('digest')
+  await app.get(RedlockService, { strict: false }).connect({ timeout: 60_000 })
   sendToParent('ready')
   const [{ due, busyFor }] = (await once(process, 'message')) as [{ due: number; busyFor: number }]
   const at = new Date(due)

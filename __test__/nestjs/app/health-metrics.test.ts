@@ -11,7 +11,7 @@ import { Redlock } from 'quorlock'
 import { InjectRedlock, RedlockModule, RedlockService, WithLock } from 'quorlock/nestjs'
 import { RedlockMetricsModule } from 'quorlock/nestjs/metrics'
 import { RedlockHealthIndicator } from 'quorlock/nestjs/terminus'
-import { failureOf, memory, moduleOf, nest, servers, shards, start, waitFor } from './support.js'
+import { failureOf, memory, moduleOf, nest, PATIENT, servers, shards, start, waitFor } from './support.js'
 
 @Controller('health')
 class Health {
@@ -30,7 +30,12 @@ const healthMetadata = { providers: [RedlockHealthIndicator], controllers: [Heal
 
 test('the health check reports up, degraded or down as Redis servers stop responding or run out of memory, and leaves no key behind', async (t) => {
   const nodes = await servers(t)
-  const redlock = RedlockModule.forRoot({ nodes: nodes.map(({ url }) => url), nodeTimeout: 200, logger: false })
+  const redlock = RedlockModule.forRoot({
+    nodes: nodes.map(({ url }) => url),
+    ...PATIENT,
+    nodeTimeout: 200,
+    logger: false,
+  })
   const module = moduleOf({ imports: [redlock, TerminusModule.forRoot({ logger: false })], ...healthMetadata })
   const app: INestApplication = await NestFactory.create(module, new ExpressAdapter(), { logger: false })
   t.after(() => app.close())
@@ -79,7 +84,7 @@ test('the health check reports up, degraded or down as Redis servers stop respon
 
   // The user of a service may be permitted to use only the keys of its locks.
   for (const node of nodes) await node.command('ACL', 'SETUSER', 'default', 'resetkeys', '~lock:*', '~:quorlock:*')
-  await app.get(RedlockService, { strict: false }).withLock('lock:a', 1000, () => {})
+  await app.get(RedlockService, { strict: false }).withLock('lock:a', 5000, () => {}, { wait: 60_000 })
   await waitForVotingNodes(3)
 
   // They answer and give no locks. The check needs no call to notice that, or the end of it.
@@ -97,6 +102,7 @@ test('with sharded, the health check lists each shard, and reports degraded whil
   const primaries = await shards(t)
   const module = RedlockModule.forRoot({
     nodes: primaries.slice(0, 1).map(({ url }) => url),
+    ...PATIENT,
     sharded: true,
     logger: false,
   })
@@ -133,7 +139,7 @@ test('with sharded, the health check lists each shard, and reports degraded whil
 
 test('the health check reports degraded, not down, when two of three Redis servers have just restarted but can already grant locks with a short TTL', async (t) => {
   const nodes = await servers(t)
-  const redlock = new Redlock({ nodes: nodes.map(({ url }) => url), nodeTimeout: 5000 })
+  const redlock = new Redlock({ nodes: nodes.map(({ url }) => url), ...PATIENT })
   t.after(() => redlock.close())
   const imports = [RedlockModule.forRoot({ nodes: memory(), logger: false }), TerminusModule.forRoot({ logger: false })]
   const indicator = (await start(t, { imports, ...healthMetadata })).get(RedlockHealthIndicator)

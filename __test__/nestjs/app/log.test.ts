@@ -7,12 +7,23 @@ import { inspect } from 'node:util'
 import { SetMetadata } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
 import { RedlockModule, RedlockService } from 'quorlock/nestjs'
-import { anotherCopy, freePort, memory, moduleOf, Recorder, type Server, servers, start, waitFor } from './support.js'
+import {
+  anotherCopy,
+  freePort,
+  memory,
+  moduleOf,
+  PATIENT,
+  Recorder,
+  type Server,
+  servers,
+  start,
+  waitFor,
+} from './support.js'
 
 test('RedlockModule logs one line whenever a Redis server goes down or comes up, and a warning when a lock is lost', async (t) => {
   const nodes = await servers(t)
   const logger = new Recorder()
-  const module = RedlockModule.forRoot({ nodes: nodes.map(({ url }) => url), nodeTimeout: 500, logger })
+  const module = RedlockModule.forRoot({ nodes: nodes.map(({ url }) => url), ...PATIENT, nodeTimeout: 500, logger })
   const redlock = (await start(t, { imports: [module] })).get(RedlockService, { strict: false })
   await waitFor(() => logger.lines.length === 3, { what: 'every node is told to be up' })
   for (const line of logger.lines) assert.match(line, /^log \[Redlock\] node \S+ is up$/)
@@ -32,7 +43,7 @@ test('RedlockModule logs one line whenever a Redis server goes down or comes up,
   assert.match(lines()[2] ?? '', /^log \[Redlock\] node \S+ is up$/)
 
   logger.lines.length = 0
-  const lock = await redlock.acquire('lock:lost', 1000, { renew: true })
+  const lock = await redlock.acquire('lock:lost', 6000, { renew: true, wait: 60_000 })
   await Promise.all(nodes.map((one) => one.command('DEL', 'lock:lost')))
   await waitFor(() => lock.signal.aborted)
   await waitFor(() => logger.lines.some((line) => line === 'warn [Redlock] lost the lock "lock:lost": gone'))
@@ -63,10 +74,11 @@ test('the Redis password appears neither in the log nor in the providers of Redl
   const nodes = `redis://app:geheim@127.0.0.1:${server?.port}`
   const logger = new Recorder()
   for (const module of [
-    RedlockModule.forRoot({ nodes, logger }),
-    RedlockModule.forRootAsync({ useFactory: () => Object.assign({ logger }, { nodes }) }),
+    RedlockModule.forRoot({ nodes, ...PATIENT, logger }),
+    RedlockModule.forRootAsync({ useFactory: () => Object.assign({ logger }, { nodes }, PATIENT) }),
   ]) {
     const app = await start(t, { imports: [module] })
+    await waitFor(() => logger.lines.some((line) => line.includes('is down: AUTH')))
     await assert.rejects(app.get(RedlockService, { strict: false }).withLock('lock:a', 1000, () => {}, { wait: 0 }))
     const settings = app.get('RedlockOptions_default', { strict: false })
     for (const value of [module, settings]) {
@@ -83,12 +95,14 @@ test('RedlockModule logs once when it switches to the fallback and once when Red
   const urls = nodes.map(({ url }) => url)
   const module = RedlockModule.forRoot({
     nodes: urls,
+    ...PATIENT,
     nodeTimeout: 100,
     fallback: 'local',
     logger,
   })
   const redlock = (await start(t, { imports: [module] })).get(RedlockService, { strict: false })
-  await redlock.connect()
+  await redlock.connect({ timeout: 60_000 })
+  await waitFor(() => redlock.stats().nodes.every(({ state }) => state === 'up'))
   const ours = () => logger.lines.filter((line) => !/ node \S+ is /.test(line))
   const grantsLock = (degraded: boolean) => async () =>
     redlock.withLock('lock:a', 5000, (lock) => lock.degraded === degraded)
@@ -138,9 +152,9 @@ test('RedlockModule logs a separate warning for each key that Redis denies permi
   const logger = new Recorder()
   const [node] = (await servers(t, 1)) as [Server]
   await node.command('ACL', 'SETUSER', 'default', 'resetkeys', '~shop:*', '~:quorlock:*')
-  const module = RedlockModule.forRoot({ nodes: node.url, nodeTimeout: 5000, logger })
+  const module = RedlockModule.forRoot({ nodes: node.url, ...PATIENT, logger })
   const redlock = (await start(t, { imports: [module] })).get(RedlockService, { strict: false })
-  await redlock.withLock('shop:a', 5000, () => {})
+  await redlock.withLock('shop:a', 5000, () => {}, { wait: 60_000 })
   await assert.rejects(redlock.withLock('lock:a', 5000, () => {}, { wait: 0 }))
   await assert.rejects(redlock.withLock('lock:b', 5000, () => {}, { wait: 0 }))
   const lines = logger.lines.filter((line) => line.includes('got no lock'))
@@ -151,18 +165,18 @@ test('RedlockModule logs a separate warning for each key that Redis denies permi
 test('failed attempts to lock a key are logged at most once in ten seconds, with their count and the current holder', async (t) => {
   const logger = new Recorder()
   const nodes = (await servers(t)).map(({ url }) => url)
-  const app = await start(t, { imports: [RedlockModule.forRoot({ nodes, nodeTimeout: 5000, logger })] })
+  const app = await start(t, { imports: [RedlockModule.forRoot({ nodes, ...PATIENT, logger })] })
   const redlock = app.get(RedlockService, { strict: false })
-  const lock = await redlock.acquire('lock:a', 60_000)
+  const lock = await redlock.acquire('lock:a', 60_000, { wait: 60_000 })
   const refused = () => logger.lines.filter((line) => line.includes('got no lock'))
-  assert.equal(await redlock.tryAcquire('lock:a', 1000), null)
-  await redlock.tryWithLock('lock:a', 1000, () => assert.fail(), { wait: 0 })
+  assert.equal(await redlock.tryAcquire('lock:a', 5000), null)
+  await redlock.tryWithLock('lock:a', 5000, () => assert.fail(), { wait: 0 })
   assert.deepEqual(refused(), [], 'these callers expect it')
 
-  const call = () => assert.rejects(redlock.withLock('lock:a', 1000, () => assert.fail(), { wait: 0 }))
+  const call = () => assert.rejects(redlock.withLock('lock:a', 5000, () => assert.fail(), { wait: 0 }))
   await Promise.all([call(), call(), call(), call()])
   assert.equal(refused().length, 1)
-  await waitFor(() => refused().length === 2)
+  await waitFor(() => refused().length === 2, { deadline: 100_000 })
   const [first, second] = refused()
   const held = /could not lock "lock:a": held by [^ ]+:\d+ /
   assert.match(first ?? '', /^warn \[Redlock\] a call got no lock: /)
@@ -180,8 +194,8 @@ test('a warning about Redis evicting keys goes to the logger, and becomes a proc
   process.on('warning', recordWarning)
   t.after(() => process.off('warning', recordWarning))
   const startAndConnect = async (logger: Recorder | false) => {
-    const module = RedlockModule.forRoot({ nodes: node.url, clientName: `with ${logger}`, logger })
-    await (await start(t, { imports: [module] })).get(RedlockService, { strict: false }).connect()
+    const module = RedlockModule.forRoot({ nodes: node.url, ...PATIENT, clientName: `with ${logger}`, logger })
+    await (await start(t, { imports: [module] })).get(RedlockService, { strict: false }).connect({ timeout: 60_000 })
   }
   const logger = new Recorder()
   await startAndConnect(logger)

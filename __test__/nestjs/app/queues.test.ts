@@ -12,7 +12,7 @@ import type { Lock } from 'quorlock'
 import { currentLock, RedlockModule, RedlockService, TryWithLock, WithLock } from 'quorlock/nestjs'
 import { DataSource } from 'typeorm'
 import { OrderProcessor } from './recipes/queue-worker.js'
-import { createDeferred, isRefusing, moduleOf, nest, type Server, servers, waitFor } from './support.js'
+import { createDeferred, isRefusing, moduleOf, nest, PATIENT, type Server, servers, waitFor } from './support.js'
 
 const QUEUE = 'orders'
 
@@ -57,10 +57,11 @@ async function startServers(t: TestContext) {
 
   /** On Nest 10, RedlockModule has to be the last import, so that it ends after the queues. */
   const startApp = async ({ imports = [], ...others }: ModuleMetadata) => {
-    const redlock = RedlockModule.forRoot({ nodes: nodes.map(({ url }) => url), logger: false })
+    const redlock = RedlockModule.forRoot({ nodes: nodes.map(({ url }) => url), ...PATIENT, logger: false })
     const module = moduleOf({ ...others, imports: nest === 10 ? [...imports, redlock] : [redlock, ...imports] })
     const app = await NestFactory.create(module, new ExpressAdapter(), { logger: false, abortOnError: false })
     open.push(app)
+    await app.get(RedlockService, { strict: false }).connect({ timeout: 60_000 })
     await app.listen(0, '127.0.0.1')
     return app
   }

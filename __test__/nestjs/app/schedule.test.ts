@@ -16,6 +16,7 @@ import {
   freePort,
   memory,
   moduleOf,
+  PATIENT,
   Recorder,
   servers,
   start,
@@ -105,7 +106,7 @@ test('an application whose cron job fires late skips a tick that another has run
     await child.stop()
   }
   assert.deepEqual(messages, ['sent', 'ended', 'ended'])
-  const redlock = new Redlock({ nodes })
+  const redlock = new Redlock({ nodes, ...PATIENT })
   t.after(() => redlock.close())
   assert.deepEqual(await redlock.listLocks(), [], 'a tick is no lock')
 })

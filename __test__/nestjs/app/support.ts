@@ -16,9 +16,14 @@ const load = createRequire(join(folder, 'support.js'))
 export const nest = Number(process.env.QUORLOCK_TEST_NEST)
 
 export const { waitFor, withTimeout, blockEventLoop } = load('./wait.js') as {
-  waitFor: (condition: () => unknown, options?: { what?: string }) => Promise<unknown>
+  waitFor: (condition: () => unknown, options?: { what?: string; deadline?: number }) => Promise<unknown>
   withTimeout: <T>(ms: number, promise: Promise<T>) => Promise<T>
   blockEventLoop: (ms: number) => void
+}
+
+/** The timeouts for real servers, unless the test is about one of them. */
+export const { PATIENT } = load('../__test__/helpers/timeouts.js') as {
+  PATIENT: { nodeTimeout: number; connectTimeout: number }
 }
 
 export const { freePort } = load('./ports.js') as { freePort: () => Promise<number> }

@@ -19,6 +19,7 @@ import {
   isRefusing,
   moduleOf,
   nest,
+  PATIENT,
   postgres,
   servers,
   waitFor,
@@ -122,6 +123,7 @@ async function startApp(t: TestContext, layer: 'nodes' | 'fallback', providers: 
   const locks = RedlockModule.forRootAsync({
     inject: [FallbackLocks],
     useFactory: ({ provider }: FallbackLocks) => ({
+      ...PATIENT,
       ...{ nodes, fallback: provider, logger: false, shutdownTimeout },
     }),
   })
@@ -138,7 +140,10 @@ async function startApp(t: TestContext, layer: 'nodes' | 'fallback', providers: 
     await queue.close()
     await close()
   })
-  return { app, queue, close, work: app.get(Work), redlock: app.get(RedlockService, { strict: false }) }
+  const redlock = app.get(RedlockService, { strict: false })
+  // Otherwise a slow handshake would send the first call to the fallback.
+  if (layer === 'nodes') await redlock.connect({ timeout: 60_000 })
+  return { app, queue, close, work: app.get(Work), redlock }
 }
 
 describe('with TypeORM, BullMQ and a fallback', () => {

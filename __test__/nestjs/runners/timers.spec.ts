@@ -2,7 +2,7 @@
 
 import { FallbackLock, Redlock } from 'quorlock'
 
-const nodes = process.env.QUORLOCK_TEST_NODES?.split(',') ?? []
+const settings = JSON.parse(process.env.QUORLOCK_TEST_OPTIONS ?? '{}')
 
 // `enableGlobally` of Jest, and a setup file of Vitest, have switched them on before the package was loaded.
 const kinds: [string, object | undefined][] = [['default fake timers', undefined]]
@@ -20,10 +20,12 @@ afterEach(() => {
 for (const [kind, options] of kinds) {
   test(`locking on Redis, waiting and closing all work while the test runner uses ${kind}`, async () => {
     jest.useFakeTimers(options)
-    const redlock = new Redlock({ nodes })
-    expect(await redlock.withLock('section', 1000, () => 'ran')).toBe('ran')
-    await redlock.acquire('held', 60_000)
-    await expect(redlock.acquire('held', 1000, { wait: 50 })).rejects.toThrow('held by')
+    const redlock = new Redlock(settings)
+    expect(await redlock.withLock('section', 5000, () => 'ran')).toBe('ran')
+    // The key is new, because an earlier test may have closed before its release reached the servers.
+    const held = `held:${process.pid}:${kind}`
+    await redlock.acquire(held, 60_000)
+    await expect(redlock.acquire(held, 5000, { wait: 50 })).rejects.toThrow('held by')
     expect(jest.getTimerCount()).toBe(0)
     await redlock.close({ timeout: 50 }) // waits so long for what is held
   })
