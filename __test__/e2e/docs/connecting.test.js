@@ -1,7 +1,7 @@
 'use strict'
 
 // Runs the samples of docs/operations/connecting.md that need a special server: one with a password or TLS, Sentinels or
-// a cluster. Only their addresses and file paths are replaced. Each sample must then take a lock on the right server.
+// a cluster. They get real addresses and file paths, and patient timeouts. Each must then lock on the right server.
 
 const assert = require('node:assert/strict')
 const { createPrivateKey } = require('node:crypto')
@@ -15,7 +15,7 @@ const { makeCertificates, readPem } = require('../../helpers/pem')
 const { RedisServer, hasTls } = require('../../../testbed/redis-server')
 const { GROUP, findSlotOwner, startSentinels, startSharded } = require('../../helpers/topologies')
 const { compile } = require('../../../testbed/compilers')
-const { getSamplePath, makeWorkspace, readSamples, saveSample } = require('./samples')
+const { getSamplePath, makeWorkspace, readSamples, saveSample, withPatientTimeouts } = require('./samples')
 
 const samples = readSamples(['docs/operations/connecting.md']).filter(({ directive }) => directive === 'tested-by')
 const KEY = 'lock:sample'
@@ -31,7 +31,7 @@ before(async () => {
   folder = (await makeWorkspace()).folder
   certificates = makeCertificates()
 
-  for (const sample of samples) saveSample(folder, sample)
+  for (const sample of samples) saveSample(folder, sample, withPatientTimeouts(sample.code))
   const flags = ['--exactOptionalPropertyTypes', 'false']
   compile('typescript-latest', samples.map(getSamplePath), { cwd: folder, skipLibCheck: true, flags, outDir: 'built' })
 })

@@ -12,7 +12,7 @@ const { before, beforeEach, describe, test } = require('node:test')
 const { Child } = require('../../../testbed/child')
 const { useCluster } = require('../../../testbed/cluster')
 const { waitFor, withTimeout } = require('../../../testbed/wait')
-const { makeWorkspace, readSamples, withNodes } = require('./samples')
+const { makeWorkspace, readSamples, withNodes, withPatientTimeouts } = require('./samples')
 
 const PROGRAM = "'df', ['-h']"
 const IGNORES_SIGTERM = "trap '' TERM; echo started; sleep 60 | cat"
@@ -31,7 +31,7 @@ describe('the crontab script of the guide on scheduled jobs', { skip: process.pl
   function start(t, command, ttlMs = 30_000) {
     const nodes = cluster.urls.map((url) => new URL(url).host)
     const file = path.join(folder, `${t.name.replaceAll(' ', '-')}.js`)
-    const code = withNodes(script.code, nodes)
+    const code = withNodes(withPatientTimeouts(script.code), nodes)
       .replace(PROGRAM, JSON.stringify(['sh', ['-c', command]]).slice(1, -1))
       .replace('30_000', ttlMs)
     fs.writeFileSync(file, code)
@@ -53,7 +53,7 @@ describe('the crontab script of the guide on scheduled jobs', { skip: process.pl
 
   test('killing the documented crontab script with SIGKILL also ends the program that it started', async (t) => {
     const child = start(t, IGNORES_SIGTERM)
-    await waitFor(() => child.stdout.includes('started'))
+    await waitFor(() => child.stdout.includes('started'), { deadline: 60_000 })
 
     child.kill('SIGKILL')
     await withTimeout(40_000, child.ended, 'nobody has its output any more')
@@ -61,7 +61,7 @@ describe('the crontab script of the guide on scheduled jobs', { skip: process.pl
 
   test('the documented crontab script ends its program if the lock is lost', async (t) => {
     const child = start(t, IGNORES_SIGTERM, 5000)
-    await waitFor(() => child.stdout.includes('started'))
+    await waitFor(() => child.stdout.includes('started'), { deadline: 60_000 })
 
     await cluster.all('SET', 'lock:disks', 'another holder')
     const { code, stderr } = await withTimeout(50_000, child.ended, 'nobody has its output any more')

@@ -10,6 +10,8 @@ const path = require('node:path')
 const { describe, test } = require('node:test')
 const { freePort } = require('../../../testbed/ports')
 const { createRedlock, uniqueKey } = require('../../helpers/quorlock')
+const { SIDE_BY_SIDE } = require('../../helpers/suite')
+const { DEFAULT_TIMEOUTS } = require('../../helpers/timeouts')
 const { RedisServer } = require('../../../testbed/redis-server')
 const { waitFor } = require('../../../testbed/wait')
 
@@ -92,11 +94,17 @@ const situations = [
   ],
 ]
 
-describe('the table of vote codes in docs/reference/errors.md', { concurrency: 4 }, () => {
+/** Whether the round ended before the node had answered, which happens on a busy machine. */
+const isTooEarly = ({ code, message }) =>
+  message === 'still connecting' || (code === 'TIMEOUT' && !message.includes('connectTimeout'))
+
+describe('the table of vote codes in docs/reference/errors.md', SIDE_BY_SIDE, () => {
   for (const [what, nodeOf, message, advice] of situations) {
     test(`the error reference gives fitting advice for the error that occurs when ${what}`, async (t) => {
-      const redlock = createRedlock(t, await nodeOf(t))
-      const isKnown = ({ votes }) => votes?.[0]?.message !== 'still connecting' && votes
+      const node = await nodeOf(t)
+      // The TLS handshakes here get no answer, so they end only with `connectTimeout`.
+      const redlock = createRedlock(t, node, node.startsWith('rediss:') ? DEFAULT_TIMEOUTS : {})
+      const isKnown = ({ votes }) => votes && !isTooEarly(votes[0]) && votes
       const ask = () => redlock.acquire(uniqueKey(), 5000, { wait: 0 }).catch((error) => error)
       const [vote] = await waitFor(async () => isKnown(await ask()), { deadline: 60_000 })
       assert.match(vote.message, message)

@@ -9,7 +9,7 @@ const { spawnSync } = require('node:child_process')
 const fs = require('node:fs')
 const path = require('node:path')
 const { test } = require('node:test')
-const { runForJson, main, quorlock, startProcess } = require('../../integration/cli/command')
+const { main, quorlock, startProcess } = require('../../integration/cli/command')
 const { Cluster } = require('../../../testbed/cluster')
 const { connectAllNodes, connectRedlock, AS_OTHER_PROCESS, enableRestartGuard } = require('../../helpers/quorlock')
 const { REDIS_CLI } = require('../../../testbed/redis-server')
@@ -34,8 +34,8 @@ test('the output shown on the troubleshooting page matches what the commands rea
 
   const key = 'lock:product:7'
   const worker = startProcess(t, 'worker', { nodes: urls }, 'pod-7f9c')
-  await worker.do('forget', key, 6000)
-  await waitFor(async () => (await runForJson(urls, 'list', '*')).locks[0]?.nodeCount === 3)
+  await worker.do('forget', key, 10_000)
+  await waitUntilOnAllServers(cluster, key)
   await show('unlock', urls, 'unlock', key, '--yes')
 
   await sleep(3000) // Servers that start within two seconds of each other count as a cold start.
@@ -57,12 +57,13 @@ test('the output shown on the troubleshooting page matches what the commands rea
 test('each command on the troubleshooting page does what the page says', async (t) => {
   const cluster = await Cluster.start(3, { args: ['--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru'] })
   t.after(() => cluster.stop())
-  const [key, ttl] = ['lock:report', 2000]
+  const [key, ttl] = ['lock:report', 5000]
   const [holder, next] = [
     await connectAllNodes(t, cluster.urls),
     await connectRedlock(t, cluster.urls, AS_OTHER_PROCESS),
   ]
-  const lock = await holder.acquire(key, ttl, { renew: true })
+  const lock = await holder.acquire(key, ttl, { renew: true, wait: 60_000 })
+  await waitUntilOnAllServers(cluster, key)
   const settings = async (name) => new Set((await cluster.all('CONFIG', 'GET', name)).map(([, value]) => value))
 
   const promises = {
@@ -92,6 +93,11 @@ test('each command on the troubleshooting page does what the page says', async (
   assert.deepEqual([...commands].sort(), Object.keys(promises).sort(), 'say here what each command must do')
   for (const [command, check] of Object.entries(promises)) await check(runOn(cluster, command), command)
 })
+
+/** A quorum is enough for a lock, so the last server may get its key later. */
+function waitUntilOnAllServers(cluster, key) {
+  return waitFor(async () => !(await cluster.all('EXISTS', key)).includes(0))
+}
 
 /** The commands in the blocks of `sh`, and in the text. */
 function commandsOf(text) {

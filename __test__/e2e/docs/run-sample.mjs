@@ -13,6 +13,7 @@
 
 import { createRequire } from 'node:module'
 import { pathToFileURL } from 'node:url'
+import { PATIENT } from '../../helpers/timeouts.js'
 
 const [, , file, driverFile, name] = process.argv
 const require = createRequire(file)
@@ -50,7 +51,7 @@ async function startApp(module, { listen = false, logger = ['error'] } = {}) {
   let root = module
   if (typeof module !== 'function') {
     root = class AppModule {}
-    const locks = RedlockModule.forRoot({ nodes: nodes[0], nodeTimeout: 5000 })
+    const locks = RedlockModule.forRoot({ nodes: nodes[0], ...PATIENT })
     Module({ ...module, imports: [locks, ...(module.imports ?? [])] })(root)
   }
 

@@ -7,6 +7,7 @@ const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
 const { pathToFileURL } = require('node:url')
+const { PATIENT } = require('../../helpers/timeouts')
 
 const root = path.join(__dirname, '../../..')
 
@@ -82,10 +83,11 @@ const NODES = /redis-([123]):6379|localhost:63(79|80|81)/g
 /** Replaces those addresses with three real ones, each given as `host:port`. */
 const withNodes = (code, nodes) => code.replaceAll(NODES, (_, number, port) => nodes[(number ?? port - 78) - 1])
 
-/** Adds no line, so that errors still name the line of the page. */
-function withLongNodeTimeout(code) {
-  if (/\bnodeTimeout:/.test(code)) return code
-  return code.replaceAll(/(new Redlock|RedlockModule\.forRoot)\(\{/g, '$& nodeTimeout: 5000,')
+/** Adds the patient timeouts that a sample does not set. It adds no line, so errors still name the line of the page. */
+function withPatientTimeouts(code) {
+  const missing = Object.entries(PATIENT).filter(([name]) => !code.includes(`${name}:`))
+  const options = missing.map(([name, ms]) => ` ${name}: ${ms},`).join('')
+  return code.replaceAll(/(new Redlock|RedlockModule\.forRoot)\(\{/g, `$&${options}`)
 }
 
 /** Where a sample is saved in the project. Each page has a folder, so that its samples can import each other. */
@@ -108,7 +110,7 @@ module.exports = {
   readSamples,
   makeWorkspace,
   withNodes,
-  withLongNodeTimeout,
+  withPatientTimeouts,
   getSamplePath,
   saveSample,
 }

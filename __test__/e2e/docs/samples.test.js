@@ -7,8 +7,8 @@
 // `console.log(…) // text` must print that text. A sample that only exports something proves little by being loaded,
 // so it needs a driver that calls it: see run-sample.mjs.
 //
-// A stalled machine can exceed the default `nodeTimeout` of 250 ms. In a sample that sets none, `nodeTimeout: 5000` is
-// therefore added to `new Redlock({` and `RedlockModule.forRoot({`, unless it is marked `redis-down`.
+// A stalled machine can exceed the default `nodeTimeout` and `connectTimeout`. The patient values are therefore added to
+// `new Redlock({` and `RedlockModule.forRoot({`, unless the sample sets its own or is marked `redis-down`.
 //
 // An HTML comment above a sample changes how it is tested:
 //
@@ -35,7 +35,7 @@ const {
   readSamples,
   makeWorkspace,
   withNodes,
-  withLongNodeTimeout,
+  withPatientTimeouts,
   getSamplePath,
   saveSample,
 } = require('./samples')
@@ -114,7 +114,7 @@ describe('the code samples of the documentation', () => {
 
   before(async () => {
     workspace = await makeWorkspace()
-    assert.deepEqual(workspace.missing, [], 'Run these tests with `npm run test:e2e`, which installs their packages.')
+    assert.deepEqual(workspace.missing, [], 'The samples need these packages, which are not installed.')
     if (programs.some(({ code }) => /from '(pg|typeorm|@nestjs\/typeorm)'/.test(code))) {
       postgres = await require('../../integration/fallback/postgres').startPostgres()
     }
@@ -123,7 +123,7 @@ describe('the code samples of the documentation', () => {
     const unreachable = toHosts(await getUnreachableUrls())
     for (const sample of programs) {
       const isDown = sample.directive === 'redis-down'
-      const code = isDown ? sample.code : withLongNodeTimeout(sample.code)
+      const code = isDown ? sample.code : withPatientTimeouts(sample.code)
       saveSample(workspace.folder, sample, withNodes(code, isDown ? unreachable : toHosts(cluster.urls)))
     }
     env.QUORLOCK_TEST_NODES = cluster.urls.join()

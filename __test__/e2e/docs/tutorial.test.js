@@ -15,7 +15,7 @@ const path = require('node:path')
 const { test } = require('node:test')
 const { RedisServer } = require('../../../testbed/redis-server')
 const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
-const { makeWorkspace, root } = require('./samples')
+const { makeWorkspace, root, withPatientTimeouts } = require('./samples')
 
 const DEADLINE = 120_000
 const KEY = 'lock:ticket'
@@ -102,7 +102,7 @@ class Reader {
 
   saveFile() {
     const code = this.next('js')
-    fs.writeFileSync(path.join(this.folder, code.match(/^\/\/ (.*)/)[1]), this.withRealPorts(code))
+    fs.writeFileSync(path.join(this.folder, code.match(/^\/\/ (.*)/)[1]), withPatientTimeouts(this.withRealPorts(code)))
   }
 
   #nextCommand() {

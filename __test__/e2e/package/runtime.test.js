@@ -11,6 +11,7 @@ const { promisify } = require('node:util')
 const { before, describe, test } = require('node:test')
 const { install, installed, node, pack, root, temporaryFolder } = require('./packed')
 const { getLeftoverKeys } = require('../../helpers/quorlock')
+const { PATIENT } = require('../../helpers/timeouts')
 const { RedisServer } = require('../../../testbed/redis-server')
 
 const tools = path.join(root, 'testbed/packages/tools')
@@ -244,8 +245,8 @@ describe('the installed package in Bun and Deno', () => {
   // The last lock is still held when the process ends.
   const script = `
     import { Redlock } from 'quorlock'
-    const nodes = process.argv[2]
-    const redlock = new Redlock({ nodes })
+    const options = { nodes: process.argv[2], ...${JSON.stringify(PATIENT)}, wait: 60_000 }
+    const redlock = new Redlock(options)
     let inside = 0
     let most = 0
     const callback = async () => {
@@ -253,10 +254,10 @@ describe('the installed package in Bun and Deno', () => {
       await new Promise((resolve) => setTimeout(resolve, 1))
       inside -= 1
     }
-    const calls = Array.from({ length: ${CALLS} }, () => redlock.withLock('key', 10_000, callback, { wait: 60_000 }))
+    const calls = Array.from({ length: ${CALLS} }, () => redlock.withLock('key', 10_000, callback))
     await Promise.all(calls)
     await redlock.close()
-    globalThis.held = await new Redlock({ nodes }).acquire('held', 60_000)
+    globalThis.held = await new Redlock(options).acquire('held', 60_000)
     console.log(calls.length, most)
   `
   const platform = `${process.platform}-${process.arch}`

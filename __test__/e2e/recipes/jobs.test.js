@@ -18,6 +18,7 @@ const { Child } = require('../../../testbed/child')
 const { useCluster } = require('../../../testbed/cluster')
 const { createRedlock } = require('../../helpers/quorlock')
 const { createSuiteScope } = require('../../helpers/suite')
+const { PATIENT } = require('../../helpers/timeouts')
 const { waitFor, withTimeout } = require('../../../testbed/wait')
 const { buildService, copied } = require('./build')
 const { startOutside } = require('./fake-services')
@@ -96,7 +97,7 @@ describe('the recipes in examples/recipes', () => {
     const start = async (...sandboxes) => {
       const { host, user: username, database } = new Client(url)
       const settings = {
-        nodes: cluster.urls,
+        locks: { nodes: cluster.urls, ...PATIENT },
         postgres: { host, username, database },
         outside: outside.url,
         sandboxes,

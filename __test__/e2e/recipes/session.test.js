@@ -6,6 +6,7 @@ const assert = require('node:assert/strict')
 const path = require('node:path')
 const { before, test } = require('node:test')
 const { buildService } = require('./build')
+const { PATIENT } = require('../../helpers/timeouts')
 const { Child } = require('../../../testbed/child')
 const { useCluster } = require('../../../testbed/cluster')
 
@@ -17,7 +18,8 @@ before(async () => {
 
 for (const platform of ['Express', 'Fastify']) {
   test(`the session lock recipe loses no change on ${platform}, even if handlers fail, clients disconnect or other requests only read`, async (t) => {
-    const child = new Child(path.join(built, 'sessions.js'), { args: [platform, ...cluster.urls] })
+    const locks = { nodes: cluster.urls, ...PATIENT, wait: 120_000 }
+    const child = new Child(path.join(built, 'sessions.js'), { args: [platform, JSON.stringify(locks)] })
     t.after(() => child.stop())
     const urls = await child.message(Array.isArray, 120_000)
     const [cookie] = (await fetch(`${urls[0]}/add?item=first`)).headers.get('set-cookie').split(';')

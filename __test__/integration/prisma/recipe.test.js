@@ -12,6 +12,7 @@ const { makeWorkspace, readSamples, root } = require('../../e2e/docs/samples')
 const { compile } = require('../../../testbed/compilers')
 const { useCluster } = require('../../../testbed/cluster')
 const { sleep, waitFor } = require('../../../testbed/wait')
+const { PATIENT } = require('../../helpers/timeouts')
 const { openPool, usePostgres } = require('../fallback/postgres')
 const { generateClient } = require('./generate')
 
@@ -75,7 +76,7 @@ describe('the Prisma recipe', () => {
     const shop = {
       module: class Shop {},
       imports: [
-        RedlockModule.forRoot({ nodes: cluster.urls, nodeTimeout: 5000, wait: 120_000, fencing }),
+        RedlockModule.forRoot({ nodes: cluster.urls, ...PATIENT, wait: 120_000, fencing }),
         database,
         load('nestjs-cls').ClsModule.forRoot({ plugins: [new ClsPluginTransactional({ adapter })] }),
       ],

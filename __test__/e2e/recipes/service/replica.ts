@@ -16,7 +16,7 @@ import { OAuthClient, RotatingTokens } from './rotating-token.js'
 import { type Outside, ThrottledPartner } from './throttled-partner.js'
 import { Partner, Tokens } from './token.js'
 
-const { nodes, postgres, outside, sandboxes } = JSON.parse(process.argv[2] as string)
+const { locks, postgres, outside, sandboxes } = JSON.parse(process.argv[2] as string)
 
 process.setMaxListeners(0) // for each call that has stopped
 
@@ -83,7 +83,7 @@ async function open(sandbox: string) {
   const profile = (customer: string, token: string) => ask('profile', { customer, token })
   class App {}
   Module({
-    imports: [RedlockModule.forRoot({ nodes, keyPrefix: `${sandbox}:`, logger: false })],
+    imports: [RedlockModule.forRoot({ ...locks, keyPrefix: `${sandbox}:`, logger: false })],
     controllers: [Calls],
     providers: [
       ...services,

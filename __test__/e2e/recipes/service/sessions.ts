@@ -13,7 +13,7 @@ import { LockSession } from './lock-session.js'
 
 const require = createRequire(import.meta.url)
 const session = require('express-session')
-const [platform, ...nodes] = process.argv.slice(2)
+const [platform, locks] = process.argv.slice(2)
 
 const store = new session.MemoryStore()
 const set = store.set.bind(store)
@@ -38,7 +38,7 @@ class Cart {
 }
 
 async function open() {
-  @Module({ imports: [RedlockModule.forRoot({ nodes })], controllers: [Cart] })
+  @Module({ imports: [RedlockModule.forRoot(JSON.parse(locks as string))], controllers: [Cart] })
   class App {}
   const adapter = platform === 'Express' ? new ExpressAdapter() : new FastifyAdapter()
   const app = await NestFactory.create(App, adapter, { logger: false })

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { PATIENT } from '../../../../helpers/timeouts.js'
 
 /** The test of the samples ends a driver that waits for too long. */
 async function until(condition) {
@@ -32,7 +33,7 @@ export default {
       steps.push('ended')
     }
 
-    const jobs = require('quorlock/nestjs').RedlockModule.forRoot({ name: 'jobs', nodes: nodes[1], nodeTimeout: 5000 })
+    const jobs = require('quorlock/nestjs').RedlockModule.forRoot({ name: 'jobs', nodes: nodes[1], ...PATIENT })
     const app = await startApp({ imports: [jobs], providers: [EventRelay] })
     await until(() => steps.length > 0)
     await app.close()

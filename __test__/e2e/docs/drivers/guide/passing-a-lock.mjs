@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
+import { PATIENT } from '../../../../helpers/timeouts.js'
 
 const { waitFor } = createRequire(import.meta.url)('../../../../../testbed/wait')
 
 /** Returns a `Redlock` that stands for a third process. */
 function connect({ nodes, require }) {
   const { Redlock } = require('quorlock')
-  return new Redlock({ nodes: nodes[0], nodeTimeout: 5000 })
+  return new Redlock({ nodes: nodes[0], ...PATIENT })
 }
 
 export default {

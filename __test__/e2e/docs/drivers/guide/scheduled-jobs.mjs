@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { PATIENT } from '../../../../helpers/timeouts.js'
 
 export default {
   'src/app.module.ts': async ({ AppModule }, { startApp, load, require }) => {
@@ -49,7 +50,7 @@ export default {
   },
 
   'src/cleanup.service.ts': async ({ CleanupService }, { startApp, nodes, require }) => {
-    const jobs = require('quorlock/nestjs').RedlockModule.forRoot({ name: 'jobs', nodes: nodes[1], nodeTimeout: 5000 })
+    const jobs = require('quorlock/nestjs').RedlockModule.forRoot({ name: 'jobs', nodes: nodes[1], ...PATIENT })
     const service = (await startApp({ imports: [jobs], providers: [CleanupService] })).get(CleanupService)
 
     const lines = []

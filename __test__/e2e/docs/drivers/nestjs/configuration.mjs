@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict'
 import { mock } from 'node:test'
+import { PATIENT } from '../../../../helpers/timeouts.js'
 
 const getRedlock = (app, { require }, name) => app.get(require('quorlock/nestjs').getRedlockToken(name))
 
 /** Asserts that the Redlock stores its locks under this prefix on the first node. */
 async function assertPrefix(redlock, prefix, { require, nodes }) {
-  const observer = new (require('quorlock').Redlock)({ nodes: nodes[0], nodeTimeout: 5000 })
+  const observer = new (require('quorlock').Redlock)({ nodes: nodes[0], ...PATIENT })
   await observer.connect()
   await redlock.withLock('key', 5000, async () => assert.ok(await observer.isLocked(`${prefix}key`)))
 }
@@ -70,7 +71,7 @@ export default {
   'health.module.ts': async ({ HealthModule }, tools) => {
     const { RedlockModule } = tools.require('quorlock/nestjs')
     // The check waits only for nodeTimeout, which a busy machine could exceed.
-    const imports = [RedlockModule.forRoot({ nodes: tools.nodes[0], nodeTimeout: 30_000 }), HealthModule]
+    const imports = [RedlockModule.forRoot({ nodes: tools.nodes[0], ...PATIENT, nodeTimeout: 30_000 }), HealthModule]
     const app = await tools.startApp(createModule(tools.require, { imports }), { listen: true, logger: false })
     const url = `${await app.getUrl()}/health`
     await getRedlock(app, tools).connect()

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
+import { PATIENT } from '../../../../helpers/timeouts.js'
 
 const { waitFor } = createRequire(import.meta.url)('../../../../../testbed/wait')
 
@@ -49,7 +50,7 @@ export default {
     const { RedlockModule, RedlockService } = require('quorlock/nestjs')
     const { CardsController } = await load('./cards.controller.js')
     class AppModule {}
-    const imports = [RedlockModule.forRoot({ nodes: nodes[0], nodeTimeout: 5000 })]
+    const imports = [RedlockModule.forRoot({ nodes: nodes[0], ...PATIENT })]
     require('@nestjs/common').Module({ imports, controllers: [CardsController] })(AppModule)
     const app = await require('@nestjs/core').NestFactory.create(AppModule, { logger: false })
     addFilters(app)

@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
 import { mock } from 'node:test'
+import { PATIENT } from '../../../../helpers/timeouts.js'
 
 const { waitFor } = createRequire(import.meta.url)('../../../../../testbed/wait')
 
@@ -60,7 +61,7 @@ export default {
   },
 
   'shutdown.mjs': async ({ closeOnSigterm }, { require, nodes }) => {
-    const redlock = new (require('quorlock').Redlock)({ nodes: nodes[0], nodeTimeout: 5000 })
+    const redlock = new (require('quorlock').Redlock)({ nodes: nodes[0], ...PATIENT })
     const server = require('node:http').createServer().listen(0)
     const pool = new (require('pg').Pool)()
     const exit = mock.method(process, 'exit', () => {})

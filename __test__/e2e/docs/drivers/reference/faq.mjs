@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
+import { PATIENT } from '../../../../helpers/timeouts.js'
 
 const { getStateAfter, sleep, waitFor } = createRequire(import.meta.url)('../../../../../testbed/wait')
 
@@ -8,7 +9,7 @@ const times = (length, call) => Promise.all(Array.from({ length }, call))
 /** Returns a `Redlock` that stands for another process. */
 function connect({ nodes, require }) {
   const { Redlock } = require('quorlock')
-  return new Redlock({ nodes: nodes[0], nodeTimeout: 5000 })
+  return new Redlock({ nodes: nodes[0], ...PATIENT })
 }
 
 export default {
