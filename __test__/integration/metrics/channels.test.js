@@ -18,10 +18,10 @@ describe('quorlock:acquire', () => {
     const redlock = await connectRedlock(t, cluster.urls)
     const messages = recordMessages(t, 'quorlock:acquire', redlock)
     const keys = [uniqueKey(), uniqueKey()]
-    const first = await redlock.acquire(keys, 5000)
+    const first = await redlock.acquire(keys, 60_000)
     assert.equal(messages.length, 1, 'the message comes before the caller goes on')
     const since = performance.now()
-    const second = redlock.acquire(keys[0], 4000, { wait: 20_000 })
+    const second = redlock.acquire(keys[0], 20_000, { wait: 20_000 })
     await waitFor(() => redlock.stats().waiting === 1)
     await sleep(60) // the waiting time that the message must report
     await first.release()
@@ -32,7 +32,7 @@ describe('quorlock:acquire', () => {
     assert.ok(Object.isFrozen(messages[0].key))
     assert.deepEqual(
       [messages[0].ttl, messages[0].outcome, messages[0].attempts, messages[0].degraded],
-      [5000, 'acquired', 1, false],
+      [60_000, 'acquired', 1, false],
     )
     assert.equal(messages[1].key, keys[0])
     assert.ok(messages[1].waited >= 55 && messages[1].waited <= whole, `${messages[1].waited} of ${whole}`)
@@ -44,20 +44,20 @@ describe('quorlock:acquire', () => {
     const key = uniqueKey()
     const holder = await redlock.acquire(key, 20_000)
     const messages = recordMessages(t, 'quorlock:acquire', redlock)
-    const error = await redlock.acquire(key, 1000, { retryCount: 1, retryDelay: 1 }).catch((reason) => reason)
+    const error = await redlock.acquire(key, 20_000, { retryCount: 1, retryDelay: 1 }).catch((reason) => reason)
     assert.equal(messages[0].attempts, error.attempts)
     assert.ok(messages[0].attempts >= 1)
     assert.equal(messages[0].holder, holder.id)
-    assert.equal(await redlock.tryAcquire(key, 1000), null)
+    assert.equal(await redlock.tryAcquire(key, 20_000), null)
     await assert.rejects(
-      redlock.withLock(key, 1000, () => {}, { wait: 0 }),
+      redlock.withLock(key, 20_000, () => {}, { wait: 0 }),
       { code: 'ERR_LOCK_CONTENDED' },
     )
     assert.equal(await redlock.createLock(key).tryAcquire(), false)
     assert.deepEqual(outcomes(messages.splice(0)), ['contended', 'skipped', 'contended', 'skipped'])
 
-    assert.equal(await redlock.tryWithLock(key, 1000, assert.fail, { wait: 0 }), undefined)
-    assert.equal(await new FallbackLock(redlock, 'local').tryWithLock(key, 1000, assert.fail, { wait: 0 }), undefined)
+    assert.equal(await redlock.tryWithLock(key, 20_000, assert.fail, { wait: 0 }), undefined)
+    assert.equal(await new FallbackLock(redlock, 'local').tryWithLock(key, 20_000, assert.fail, { wait: 0 }), undefined)
     assert.deepEqual(outcomes(messages), ['skipped', 'skipped'])
     assert.equal(messages[0].holder, holder.id)
   })
@@ -66,9 +66,9 @@ describe('quorlock:acquire', () => {
     const redlock = await connectRedlock(t, cluster.urls, { fencing: false })
     const messages = recordMessages(t, 'quorlock:acquire', redlock)
     const key = uniqueKey()
-    await (await redlock.acquire(key, 1000, { shared: true })).release()
-    await redlock.withLock(key, 1000, () => {}, { shared: true })
-    await redlock.withLock(key, 1000, () => {})
+    await (await redlock.acquire(key, 20_000, { shared: true })).release()
+    await redlock.withLock(key, 20_000, () => {}, { shared: true })
+    await redlock.withLock(key, 20_000, () => {})
     assert.deepEqual(
       messages.map(({ limit, shared }) => [limit, shared]),
       [
@@ -88,7 +88,7 @@ describe('quorlock:acquire', () => {
       subscribe(name, subscriber)
       t.after(() => unsubscribe(name, subscriber))
     }
-    await request.run('mine', () => redlock.withLock(uniqueKey(), 1000, () => {}))
+    await request.run('mine', () => redlock.withLock(uniqueKey(), 20_000, () => {}))
     assert.deepEqual(contexts, ['mine', 'mine'])
   })
 })
@@ -98,11 +98,11 @@ describe('quorlock:release, quorlock:lost', () => {
 
   test('quorlock:release is published once per lock, with its id and the time for which it was held', async (t) => {
     const redlock = await connectRedlock(t, cluster.urls)
-    const before = await redlock.acquire(uniqueKey(), 5000)
+    const before = await redlock.acquire(uniqueKey(), 20_000)
     const messages = recordMessages(t, 'quorlock:release', redlock)
     const key = uniqueKey()
     const since = performance.now()
-    const lock = await redlock.acquire(key, 5000)
+    const lock = await redlock.acquire(key, 20_000)
     await sleep(40) // the holding time that the message must report
     const answers = [lock.release(), lock.release()]
     const whole = performance.now() - since
@@ -121,9 +121,9 @@ describe('quorlock:release, quorlock:lost', () => {
     redlock.on('lost', (event) => events.push(event))
     const [gone, expired, closed] = [uniqueKey('gone'), uniqueKey('expired'), uniqueKey('closed')]
     const held = await redlock.acquire(closed, 60_000)
-    await redlock.acquire(expired, 200)
+    await redlock.acquire(expired, 200, { wait: 60_000 })
     await waitFor(() => messages.length === 1)
-    await redlock.acquire(gone, 3000, { renew: true })
+    await redlock.acquire(gone, 6000, { renew: true, wait: 60_000 })
     await cluster.all('DEL', gone)
     await waitFor(() => messages.length === 2)
     await redlock.close({ timeout: 0 })

@@ -52,8 +52,8 @@ test('the OpenTelemetry metrics record acquire and hold times in seconds, by out
   observe(t, { redlock, meter })
   const key = uniqueKey()
   await redlock.withLock(key, 5000, async () => {
-    await assert.rejects(redlock.acquire(key, 1000, { wait: 0 }))
-    await redlock.tryAcquire(key, 1000)
+    await assert.rejects(redlock.acquire(key, 5000, { wait: 0 }))
+    await redlock.tryAcquire(key, 5000)
   })
   const at = (outcome) => ({ redlock: 'default', outcome })
   assert.deepEqual(await points('quorlock_acquire_seconds'), [
@@ -78,7 +78,7 @@ test('a call that waits for a lock creates an OpenTelemetry span with the id of 
   observe(t, { redlock, meter, tracer: provider.getTracer('orders') })
   const key = uniqueKey()
   const lock = await redlock.acquire(key, 20_000)
-  await assert.rejects(redlock.acquire(key, 1000, { wait: 200 }))
+  await assert.rejects(redlock.acquire(key, 5000, { wait: 200 }))
   const seconds = ({ duration }) => duration[0] + duration[1] / 1e9
   // On a busy machine, the first call waits longer than 5 ms, too.
   assert.ok(spans.getFinishedSpans().every((span) => seconds(span) > 0.005))

@@ -28,11 +28,11 @@ describe('observeWithProm', () => {
 
     const key = uniqueKey()
     await redlock.acquire(key, 20_000)
-    await assert.rejects(redlock.acquire(key, 1000, { wait: 0 }))
-    assert.equal(await redlock.tryAcquire(key, 1000), null)
-    await assert.rejects(redlock.acquire(key, 1000, { signal: AbortSignal.abort() }))
+    await assert.rejects(redlock.acquire(key, 20_000, { wait: 0 }))
+    assert.equal(await redlock.tryAcquire(key, 20_000), null)
+    await assert.rejects(redlock.acquire(key, 20_000, { signal: AbortSignal.abort() }))
     await redlock.close({ timeout: 0 })
-    await assert.rejects(redlock.acquire(key, 1000))
+    await assert.rejects(redlock.acquire(key, 20_000))
     const counts = await Promise.all(all.map(count))
     assert.deepEqual(counts, [1, 1, 1, 0, 1, 1, 0, 0])
     assert.ok((await readMetric('acquire_seconds_sum', { outcome: 'acquired' })) > 0)
@@ -94,7 +94,7 @@ describe('observeWithProm', () => {
     const { readMetric } = observe(t, { redlock, keyClass: () => 'order' })
     const lost = (reason) => readMetric('locks_lost_total', { reason })
     assert.deepEqual([await lost('expired'), await lost('closed')], [0, 0])
-    await redlock.acquire(uniqueKey(), 200)
+    await redlock.acquire(uniqueKey(), 200, { wait: 60_000 })
     const lock = await redlock.acquire(uniqueKey(), 60_000)
     await lock.extend()
     await waitFor(async () => (await lost('expired')) === 1)
@@ -120,7 +120,7 @@ describe('observeWithProm', () => {
   })
 
   test('the Prometheus metrics show whether each node is up, and its round-trip times', async (t) => {
-    const redlock = await connectAllNodes(t, cluster.urls, { restartGuard: false })
+    const redlock = await connectAllNodes(t, cluster.urls)
     const { readMetric } = observe(t, { redlock })
     const names = redlock.stats().nodes.map(({ name }) => name)
     const up = () => Promise.all(names.map((node) => readMetric('node_up', { node })))
