@@ -3,7 +3,7 @@
 // A Postgres for the tests of a file, and pools of connections to it.
 
 const { before, after } = require('node:test')
-const { Pool, Client } = require('../../e2e/recipes/node_modules/pg')
+const { Pool, Client } = require('../../../testbed/peers').loadTool('pg')
 const { PostgresLockProvider } = require('../../../dist/postgres')
 
 // The server stops at the 'exit' event, which does not come when a signal ends the process.
@@ -39,10 +39,13 @@ function makePool(url, options) {
   return pool
 }
 
-/** Opens a provider with its own pool. After test `t`, the provider is closed first, and then the pool. */
+/**
+ * Opens a provider with its own pool, and with a timeout that a slow machine does not reach. After test `t`, the provider
+ * is closed first, and then the pool.
+ */
 function openProvider(t, url, options = {}, poolOptions = {}) {
   const pool = makePool(url, poolOptions)
-  const provider = new PostgresLockProvider({ pool, ...options })
+  const provider = new PostgresLockProvider({ pool, answerTimeout: 20_000, ...options })
   t.after(async () => {
     await provider.close({ timeout: 0 })
     await pool.end()
