@@ -79,7 +79,7 @@ describe('under random kills and freezes, paid orders and stock add up for every
       await waitUntil(async () => (await sql(unsettled)).length === 0, 'all orders are settled')
       const orders = await sql('SELECT id, variant, status FROM orders')
       const paid = orders.filter(({ status }) => status === 'paid')
-      const { stock } = (await client.get('/api/v1/inventory/shirt')).body
+      const { stock } = (await journal.insist(() => client.get('/api/v1/inventory/shirt'))).body
       const answers = {}
       for (const { status, code = status } of journal.answers) answers[code] = (answers[code] ?? 0) + 1
       t.diagnostic(JSON.stringify({ faults, ofEach: 2 * delivered, paid: paid.length, stock, answers }))

@@ -83,6 +83,13 @@ export async function openStage({ page, port, look, actions }) {
   return url
 }
 
+/** If another program has started this one, as the tests do, tells it where the page and the servers are. */
+export function tellLauncher({ url, env, api }) {
+  if (!process.send) return
+  process.once('disconnect', () => process.exit(1))
+  process.send({ url, env, api })
+}
+
 /** Opens the page in the user's browser. Failures are ignored, because the URL is printed anyway. */
 function showPage(url) {
   const program = { darwin: 'open', linux: process.env.DISPLAY && 'xdg-open' }[process.platform]

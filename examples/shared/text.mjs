@@ -52,7 +52,7 @@ export function listChecks(checks) {
 export function startProgress(line) {
   const { isTTY } = process.stdout
   const draw = () => process.stdout.write(isTTY ? `\r\x1b[K${line()}` : `${line()}\n`)
-  const timer = setInterval(draw, isTTY ? 100 : 1000)
+  const timer = setInterval(draw, isTTY ? 100 : 1000).unref() // a run that has failed must not be kept alive by its progress
   return {
     /** Prints a remark above the line. */
     note(text) {

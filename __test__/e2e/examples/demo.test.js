@@ -56,6 +56,12 @@ describe('the flash sale demo', SIDE_BY_SIDE, () => {
     assert.match(stderr, /A process of the demo ended with 7/)
   })
 
+  test('the flash sale demo sells exactly the stock with the lock, and more than that without it', async () => {
+    const { code, stdout, stderr } = await runDemo('none', '--memory')
+    assert.equal(code, 0, stderr)
+    assert.match(stdout, /With the lock exactly 100 were sold\. .* [1-9]\d* people paid/)
+  })
+
   test('the flash sale demo says that nothing was oversold when its run without the lock happens not to oversell', async () => {
     const { code, stdout } = await runDemo('none', '--memory --buyers 1')
     assert.equal(code, 0)

@@ -21,6 +21,7 @@ function createSale() {
       { ended: 'SOLD_OUT', orderIds: [], from: 30, to: 31 },
     ],
     faults: [{ name: 'a fault', from: 10, to: 20, repairedAt: 25 }],
+    intruders: 0,
     exitCodes: [0, 0],
     journal: { answers: [{ status: 201 }, { status: 409 }, { status: 503 }] },
   }
@@ -58,6 +59,16 @@ for (const [fault, plant, ...failing] of [
     'every buyer has bought, or heard "sold out"',
   ],
   ['a request ends with a 500', ({ journal }) => journal.answers.push({ status: 500 }), 'refusals are 409 or 503'],
+  ['a process ignores a lock', (sale) => set(sale, { intruders: 1 }), "every process waits for an item's lock"],
+  [
+    'a token is stale at once',
+    ({ journal }) => journal.answers.push({ status: 503, code: 'STALE_TOKEN', ms: 50 }),
+    'no token was stale before its lock could expire',
+  ],
+  [
+    'many tokens are stale after a stall',
+    ({ journal }) => journal.answers.push(...Array(100).fill({ status: 503, code: 'STALE_TOKEN', ms: 5000 })),
+  ],
   ['an order stays unpaid', ({ orders }) => set(orders[0], { status: 'reserved' }), 'every order is paid'],
   ['the wrong order is charged', ({ charged }) => charged.splice(0, 1, 'x'), CHARGED],
   ['the injected fault comes before the first sale', ({ faults }) => set(faults[0], { from: 0 }), AROUND],
@@ -91,5 +102,5 @@ test("the flash sale's load test reports every check as failed and exits with co
   assert.equal(await runLoad({ buyers: 21, items: 21, main, patienceMs: 2000 }), 1)
 
   const checks = stripVTControlCharacters(log.mock.calls.at(-1).arguments[0])
-  assert.match(checks, /^( ✖ .+\n?){13}$/)
+  assert.match(checks, /^( ✖ .+\n?){15}$/)
 })

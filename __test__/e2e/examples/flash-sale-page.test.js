@@ -3,19 +3,16 @@
 // What the flash sale's page says about a real sale, and about faults that are planted in its database and warehouse.
 
 const assert = require('node:assert/strict')
-const path = require('node:path')
 const { test } = require('node:test')
-const { Child } = require('../../../testbed/child')
 const { waitFor } = require('../../../testbed/wait')
-const { load, open } = require('./built')
+const { assertPageIsServed, launchPage, load, open } = require('./built')
 
 /** A whole sale takes much longer than the steps of other tests. */
 const waitUntil = (condition, what) => waitFor(condition, { deadline: 300_000, every: 50, what })
 
 /** Starts the page's program, and keeps its latest events in `page.seen` and `page.failure`, as a browser would. */
 async function startPage() {
-  const child = new Child(path.join(__dirname, 'open-page.mjs'))
-  const { url, env } = await child.message(undefined, 240_000)
+  const { api, child, env, interrupt, url } = await launchPage('flash-sale')
   const page = {}
   const leave = new AbortController()
   const follow = async () => {
@@ -38,20 +35,21 @@ async function startPage() {
   }
   const close = async () => {
     leave.abort()
-    child.process.disconnect()
-    await waitUntil(() => child.process.exitCode !== null, 'the program has ended')
+    await interrupt()
     await following
   }
-  return { child, close, env, page, press }
+  return { api, child, close, env, page, press, url }
 }
 
 test("the flash sale's web page reports the true state of a running sale", async (t) => {
   const { findFault, news } = await load('flash-sale/page/news.js')
-  const { child, env, page, press, sql } = await open(t, 'flash-sale', startPage)
+  const { api, child, env, page, press, sql, url } = await open(t, 'flash-sale', startPage)
   const waitForNews = (expected) =>
     waitUntil(() => assert.match(news(page.seen).join(' '), expected) ?? true, 'the page says it')
   const isRed = () => findFault(page.seen.sale) !== undefined
   const EXACT = /^Exactly 100 shirts sold, to 100 people\. The other 400 paid nothing\./
+
+  await t.test("the flash sale's command serves its page", () => assertPageIsServed({ child, url }))
 
   await t.test(
     "the flash sale's page reports a frozen warehouse, and shows a correct sell-out once the warehouse resumes",
@@ -67,6 +65,8 @@ test("the flash sale's web page reports the true state of a running sale", async
     },
   )
 
+  // A payment that ends later would undo a planted status.
+  await waitUntil(async () => (await sql("SELECT FROM orders WHERE status <> 'paid'")).length === 0, 'the payments')
   const { product } = page.seen.sale
   const [first, second] = await sql("SELECT id, user_id FROM orders WHERE variant = 'M' LIMIT 2")
   const update = (change) => sql(`UPDATE orders SET ${change} WHERE id = '${first.id}'`)
@@ -117,8 +117,8 @@ test("the flash sale's web page reports the true state of a running sale", async
     },
     {
       fault: 'a shirt is left although buyers were refused',
-      plant: () => Promise.all([update("status = 'cancelled'"), book(0, first.id)]),
-      undo: () => Promise.all([update("status = 'paid'"), book(1, first.id)]),
+      plant: () => Promise.all([update("product_id = 'lost'"), book(0, first.id)]),
+      undo: () => Promise.all([update(`product_id = '${product}'`), book(1, first.id)]),
       verdict: /^1 shirt is left over\. Yet 400 buyers heard "sold out"\./,
     },
     {
@@ -136,6 +136,68 @@ test("the flash sale's web page reports the true state of a running sale", async
       await waitForNews(EXACT)
     })
   }
+
+  const cancel = async (condition) => {
+    const [{ id }] = await sql(`SELECT id FROM orders WHERE ${condition} LIMIT 1`)
+    const isAccepted = async () => (await fetch(`${api}/api/v1/orders/${id}/cancel`, { method: 'POST' })).ok
+    await waitUntil(isAccepted, 'the order is cancelled')
+  }
+
+  await t.test("the flash sale's page shows no failure if an order is cancelled after the crowd has gone", async () => {
+    await cancel("variant = 'L'")
+    await waitUntil(() => page.seen.sale.stock?.L === 1, 'the shirt is back in the warehouse')
+    assert.equal(findFault(page.seen.sale), undefined)
+    await waitForNews(/^99 shirts sold, to 99 people\. 1 order was cancelled\. The other 400 paid nothing\./)
+  })
+
+  await t.test(
+    "the flash sale's page shows the shirts of a restock only once they have arrived or are sold",
+    async () => {
+      const changeQuorum = (state) =>
+        Promise.all(['A', 'B'].map((letter) => press('change', { name: `Lock server ${letter}`, state })))
+      const waitForSale = (condition, what) => waitUntil(() => condition(page.seen.sale), what)
+      await press('open', { isLocked: true })
+      await changeQuorum('frozen')
+      await press('buy', { buyers: 1 })
+      await waitForSale(({ waiting }) => waiting === 1, 'the visitor waits')
+
+      const restocked = press('restock')
+      try {
+        await waitForSale(({ isRestocking }) => isRestocking, 'the restock has begun')
+        assert.equal(page.seen.sale.left, 100)
+
+        // One size may be delivered and sold before the others, but no more of it than the restock brings.
+        for (const [sold, fault] of [
+          [25, undefined],
+          [26, '1 person paid for nothing.'],
+        ]) {
+          await sql(`INSERT INTO orders (user_id, idempotency_key, product_id, variant, quantity, status)
+          SELECT 'early-' || n, 'planted', '${page.seen.sale.product}', 'XL', 1, 'paid'
+            FROM generate_series(1, ${sold}) AS n ON CONFLICT DO NOTHING`)
+          await waitForSale((sale) => sale.sold === sold, `${sold} are sold`)
+          assert.deepEqual([page.seen.sale.left, findFault(page.seen.sale)?.[0]], [80, fault])
+        }
+      } finally {
+        await sql("DELETE FROM orders WHERE user_id LIKE 'early-%'")
+        await changeQuorum('running')
+        await restocked
+      }
+      await waitForSale(
+        ({ left, yours }) => left === 124 && yours,
+        'the restock has arrived, and the visitor has bought',
+      )
+    },
+  )
+
+  await t.test(
+    "the flash sale's page no longer says that the visitor has a shirt once that order is cancelled",
+    async () => {
+      await waitForNews(/^You have a shirt/)
+      await cancel(`product_id = '${page.seen.sale.product}'`)
+      await waitUntil(() => page.seen.sale.sold === 0, 'the page has seen the cancellation')
+      assert.match(news(page.seen).join(' '), /^Send 500 buyers/)
+    },
+  )
 
   await t.test("the flash sale's page shows that the shop oversells when locking is off", async () => {
     await press('open', { isLocked: false })
@@ -164,9 +226,9 @@ test("the flash sale's web page reports the true state of a running sale", async
 function createState({ frozen = [], holders = [], ...sale }) {
   const kinds = { A: 'server', B: 'server', C: 'server', P: 'process', Q: 'process', W: 'warehouse' }
   const since = Date.now()
-  const counts = { ofEach: 20, sold: 10, people: 10, left: 90, waiting: 490, refusedWithOrder: 0 }
+  const counts = { ofEach: 20, shirts: 100, sold: 10, people: 10, left: 90, waiting: 490, refusedWithOrder: 0 }
   return {
-    sale: { isLocked: true, hasCrowd: true, sentAt: 0, boughtAt: since + 60_000, ...counts, ...sale },
+    sale: { isLocked: true, hasCrowd: true, sentAt: 0, boughtAt: Infinity, ...counts, ...sale },
     machines: Object.entries(kinds).map(([name, kind]) => {
       return { name, kind, since, state: frozen.includes(name) ? 'frozen' : 'running' }
     }),

@@ -17,9 +17,11 @@ const VERDICTS = [
   /no gold was lost: {"id":"player-0","gold":100,"trips":1/,
   /players were changed by several at once: 0/,
   /each combat has ten players, .*"seats":\[.*\b(\d+),\1\b/,
+  /every process waits for a combat's lock: [1-3] did not/,
   /ten turns at once, and never eleven: (1[1-9]|[23]\d)/,
   /50 turns of 500 ms took 3 s at most: 50 in \d{7} ms/,
   /each guild withdrew once: .*"withdrawals":10/,
+  /every process waits for a treasury's lock: [1-3] did not/,
   /the players of each combat were paid: {"id":1,"paid":0}/,
   /no payment was given up: 1/,
   /81 zones have their next event: {"id":1,/,
@@ -46,6 +48,7 @@ test("the game's load test detects a planted violation of each of its rules", as
   const [node] = game.nodes
   const turns = {}
   game.nodes[0] = {
+    url: node.url,
     async kill() {
       await sleep(3000) // longer than a combat lasts
       await node.kill()

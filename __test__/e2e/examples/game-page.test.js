@@ -6,8 +6,7 @@
 const assert = require('node:assert/strict')
 const { createRequire } = require('node:module')
 const { after, before, describe, test } = require('node:test')
-const { Child } = require('../../../testbed/child')
-const { load, waitUntil } = require('./built')
+const { assertPageIsServed, launchPage, load, waitUntil } = require('./built')
 
 const { Client } = createRequire(require.resolve('../../../examples/game/package.json'))('pg')
 
@@ -21,17 +20,15 @@ describe("the game's page", () => {
 
   before(async () => {
     judge = (await load('game/page/verdicts.js')).judge
-    launcher = new Child(require.resolve('./planted/game-page.mjs'))
-    const opened = await launcher.message(undefined, 300_000)
-    url = opened.url
-    database = new Client({ connectionString: opened.env.DATABASE_URL })
+    launcher = await launchPage('game')
+    url = launcher.url
+    database = new Client({ connectionString: launcher.env.DATABASE_URL })
     await database.connect()
   })
 
   after(async () => {
     await database?.end()
-    launcher.kill('SIGTERM')
-    await launcher.ended
+    await launcher?.interrupt()
   })
 
   const sql = (text) => database.query(text)
@@ -63,6 +60,21 @@ describe("the game's page", () => {
 
   /** A battle that does not end during a test. */
   const openBattle = (isLocked) => press('open', { isLocked, turns: 100 })
+
+  test("the game's command serves its page, on which the first battle fills without a button being pressed", async () => {
+    await assertPageIsServed(launcher)
+    assert.equal((await sql('SELECT FROM seats')).rowCount, 10)
+    await waitForGreen('battle', /^Ten are in, ten are not|^This battle is over/)
+  })
+
+  test("the game's page does not report the visitor's attempt to join one battle as news of the next", async () => {
+    await press('join')
+    const { rows } = await sql('INSERT INTO combats (turns, turn_ms) VALUES (100, 2000) RETURNING id')
+    await sql(`
+      INSERT INTO seats SELECT ${rows[0].id}, seat, player_id FROM seats WHERE combat_id = 1;
+      UPDATE combats SET next_turn_at = now() + interval '1 h' WHERE id = ${rows[0].id}`)
+    await waitForGreen('battle', /^Ten are in, ten are not/)
+  })
 
   test("the game's page shows a failure, even with locking on, if a battle has too many or too few players or two share a seat", async () => {
     await openBattle(true)

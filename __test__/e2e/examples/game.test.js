@@ -11,16 +11,19 @@ const PAYING = `
 
 test('the game admits ten of thirty players to a battle and rewards each once, even if a process dies during the payout', async (t) => {
   const { startService } = await load('shared/service.mjs')
+  const { Journal } = await load('shared/journal.mjs')
   const game = await open(t, 'game', (main) => startService({ main, processes: 2 }))
   const { applications, blocker, client, sql } = game
   const players = (await sql("INSERT INTO players (id) SELECT 'player-' || generate_series(1, 30) RETURNING id")).map(
     ({ id }) => id,
   )
-  const { body: combat } = await client.post('/api/v1/combats', { turns: 2, turnMs: 10 })
+  const post = (path, body) => new Journal().insist(() => client.post(`/api/v1/${path}`, body))
+  await waitUntil(async () => (await client.get('/health')).body.status === 'ok', 'the game reports that it is healthy')
+  const { body: combat } = await post('combats', { turns: 2, turnMs: 10 })
   await blocker.query('BEGIN')
   await blocker.query('LOCK TABLE players IN SHARE ROW EXCLUSIVE MODE')
 
-  const register = (playerId) => client.post(`/api/v1/combats/${combat.id}/seats`, { playerId })
+  const register = (playerId) => post(`combats/${combat.id}/seats`, { playerId })
   const answers = await Promise.all([...players, ...players].map(register))
   const seats = answers.flatMap(({ status, body }) => (status === 200 ? body.seat : []))
   assert.deepEqual(

@@ -11,7 +11,7 @@ const WORK_MS = 1 // for checking the price and writing the order
 
 const redlock = Redlock.fromEnv(process.env, { maxTtl: 5000 }) // a low maximum lets a restarted node vote again sooner
 // The acquire timeout is generous, so that no buyer is turned away while waiting for the lock.
-const sellInTurn = () => redlock.withLock(STOCK, 5000, sell, { wait: 15_000 })
+const sellInTurn = () => redlock.withLock(STOCK, 5000, sell, { wait: 120_000 })
 
 // The critical section: this read-modify-write is only correct if no other buyer runs it at the same time.
 async function sell() {
@@ -31,5 +31,5 @@ process.on('message', async ({ isLocked }) => {
 process.on('disconnect', () => process.exit())
 redlock.on('nodeDown', ({ node }) => process.send({ nodeDown: node }))
 
-await redlock.connect({ timeout: 10_000 })
+await redlock.connect({ timeout: 60_000 })
 process.send('ready')

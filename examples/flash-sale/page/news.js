@@ -1,6 +1,5 @@
 // What the page says about the sale. Each sentence must be true whenever it is shown.
 
-const SIZES = 5
 const PAUSE_MS = 2000
 const isUp = ({ state }) => state === 'running'
 const QUORUM = 2
@@ -9,8 +8,9 @@ const count = (number, one, many) => `${number} ${number === 1 ? one : many}`
 
 /** Returns a sentence and a hint if the counts do not add up. The rules are the same with and without the lock. */
 export function findFault(sale) {
-  const { ofEach, sold, people, left, refused, refusedWithOrder, boughtWithoutOrder, wasRestocked, shelf, stock } = sale
-  const shirts = SIZES * ofEach - left
+  const { ofEach, sold, people, left, cancelled, refused, wasRestocked, shelf, stock } = sale
+  const { refusedWithOrder, boughtWithoutOrder } = sale
+  const shirts = sale.shirts - left
   if (sold > shirts) {
     return [`${count(sold - shirts, 'person', 'people')} paid for nothing.`, `${sold} paid for only ${shirts} shirts.`]
   }
@@ -26,8 +26,8 @@ export function findFault(sale) {
       `Of ${ofEach} shirts, ${sold} were sold and the warehouse has ${stock[size]}.`,
     ]
   }
-  // A restock may come too late for the buyers.
-  if (stock && left > 0 && !wasRestocked) {
+  // A restock, or the shirt of a cancelled order, may come too late for the buyers.
+  if (stock && left > cancelled && !wasRestocked) {
     return [`${count(left, 'shirt is', 'shirts are')} left over.`, `Yet ${refused} buyers heard "sold out".`]
   }
   if (boughtWithoutOrder > 0) {
@@ -53,8 +53,9 @@ export function news({ sale, machines, locks }) {
     if (isRestocking) return ['New shirts are coming.', 'Everybody has an answer.']
     if (!stock) return ['Everybody has an answer.', 'The shirts are being counted.']
     const others = yours === null ? 'You came too late, and paid nothing.' : `The other ${refused} paid nothing.`
+    const returned = sale.cancelled > 0 ? `${count(sale.cancelled, 'order was', 'orders were')} cancelled. ` : ''
     const next = isLocked ? 'Now try it without the lock.' : 'That was luck.'
-    return [`${left === 0 ? 'Exactly ' : ''}${sold} shirts sold, to ${sold} people.`, `${others} ${next}`]
+    return [`${left === 0 ? 'Exactly ' : ''}${sold} shirts sold, to ${sold} people.`, `${returned}${others} ${next}`]
   }
   if (!machines.some((machine) => machine.kind === 'process' && isUp(machine))) {
     return ['No shop process is running.', 'The buyers wait until one runs again.']

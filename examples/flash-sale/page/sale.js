@@ -32,25 +32,28 @@ function newRow(tag, cells) {
   return row
 }
 
-/** A row for each size. */
-function showShelf({ shelf, ofEach }) {
+/** A row for each size. During a restock, some sizes may have more shirts than others, whose rows then end in gaps. */
+function showShelf({ shelf }) {
+  const ofEach = Math.max(...shelf.map(({ buyers }) => buyers.length))
   const rows = byId('shelf')
   if (rows.childElementCount !== shelf.length * (ofEach + 1)) {
     rows.style.setProperty('--shirts', ofEach)
     rows.replaceChildren(
-      ...shelf.flatMap(({ size, buyers }) => {
+      ...shelf.flatMap(({ size }) => {
         const name = document.createElement('b')
         name.textContent = size
-        return [name, ...buyers.map(() => document.createElement('i'))]
+        return [name, ...Array.from({ length: ofEach }, () => document.createElement('i'))]
       }),
     )
   }
   shelf.forEach(({ buyers, yours }, row) => {
-    buyers.forEach((people, i) => {
+    for (let i = 0; i < ofEach; i++) {
+      const people = buyers[i]
       const shirt = rows.children[row * (ofEach + 1) + i + 1]
       shirt.className = people > 1 ? 'twice' : yours === i ? 'yours' : people ? 'sold' : ''
+      shirt.style.visibility = people === undefined ? 'hidden' : ''
       say(shirt, people > 1 ? people : '')
-    })
+    }
   })
 }
 

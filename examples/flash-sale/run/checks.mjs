@@ -1,5 +1,6 @@
 // The invariants that must hold after every sale, whatever failed during it.
 
+import { checkIntruders, LOCK_TTL_MS } from '../../shared/exclusion.mjs'
 import { checkAnswers } from '../../shared/journal.mjs'
 
 /** Counts the buyers who both arrived and bought within a period. */
@@ -14,10 +15,11 @@ export function countSales(outcomes, { from = 0, to = Infinity }) {
  *   `charged`: the ids of the orders that were charged and not refunded
  *   `outcomes`: what the buyers were told
  *   `faults`: `{ name, from, to, repairedAt }`. The repair begins at `to`
+ *   `intruders`: how many processes took an order while somebody else held its lock
  *   `exitCodes`: how the shop's processes ended
  * @returns {{ name: string, ok: boolean, found: unknown }[]}
  */
-export function checkSale({ delivered, stock, orders, charged, outcomes, faults, exitCodes, journal }) {
+export function checkSale({ delivered, stock, orders, charged, outcomes, faults, intruders, exitCodes, journal }) {
   const sizes = Object.keys(delivered)
   const items = Object.values(delivered).reduce((sum, count) => sum + count)
   const soldIn = (size) => orders.filter(({ variant }) => variant === size).length
@@ -42,6 +44,8 @@ export function checkSale({ delivered, stock, orders, charged, outcomes, faults,
     { name: 'buyers were told of exactly these orders', ok: areTheOrders(told), found: `${told.size} orders` },
     { name: 'every buyer has bought, or heard "sold out"', ok: open.length === 0, found: open[0]?.ended ?? 'all' },
     checkAnswers(journal),
+    checkIntruders("an item's lock", intruders),
+    checkTokens(journal),
     { name: 'every order is paid', ok: unpaid === 0, found: `${unpaid} are not` },
     { name: 'each order was charged, and no other', ok: areTheOrders(new Set(charged)), found: charged.length },
     ...faults.map((fault, i) => checkFault(outcomes, fault, { previous: faults[i - 1], next: faults[i + 1] })),
@@ -51,6 +55,16 @@ export function checkSale({ delivered, stock, orders, charged, outcomes, faults,
       found: exitCodes.join(', '),
     },
   ]
+}
+
+/**
+ * Fencing keeps the stock right even if two processes hold a lock at once, so the only trace of that is `STALE_TOKEN`.
+ * A correct lock causes this refusal too, but only once a stalled holder's lock has expired, which takes about a TTL.
+ * That is why we count the quick refusals and not all of them, of which a slow machine may have any number.
+ */
+function checkTokens({ answers }) {
+  const early = answers.filter(({ code, ms }) => code === 'STALE_TOKEN' && ms < LOCK_TTL_MS / 2).length
+  return { name: 'no token was stale before its lock could expire', ok: early === 0, found: `${early} were` }
 }
 
 /** A fault proves nothing unless it hits a running sale. Sales during other faults count neither as before nor as after. */

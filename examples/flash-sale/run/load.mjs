@@ -4,6 +4,7 @@
 import { fileURLToPath } from 'node:url'
 import pg from 'pg'
 import { getStateAfter, sleep } from '../../../testbed/wait.js'
+import { countIntruders } from '../../shared/exclusion.mjs'
 import { Journal, TIMES } from '../../shared/journal.mjs'
 import { bar, countAnswers, listChecks, startProgress, table } from '../../shared/text.mjs'
 import { startShop } from '../warehouse/start.mjs'
@@ -46,9 +47,12 @@ export async function runLoad({ buyers, items, main = MAIN, patienceMs = 120_000
     const { journal, outcomes, faults } = await sell(shop, { buyers, items, patienceMs })
     const whole = { name: 'the whole sale', from: 0, to: journal.now() }
 
+    const intruders = await countIntruders(shop, 'lock:item:nothing:M', orderNothing)
+
+    const paidBy = journal.now() + patienceMs
     const isPaying = async () => (await query("SELECT FROM orders WHERE status <> 'paid'")).length > 0
-    while (journal.now() < whole.to + patienceMs && (await isPaying())) await sleep(50)
-    const { stock } = (await shop.client.get(`/api/v1/inventory/${PRODUCT}`)).body
+    while (journal.now() < paidBy && (await isPaying())) await sleep(50)
+    const { stock } = (await new Journal().insist(() => shop.client.get(`/api/v1/inventory/${PRODUCT}`))).body
     const exitCodes = await Promise.all(shop.applications.map((application) => application.stop()))
     const orders = await query('SELECT id, user_id AS "userId", variant, status FROM orders')
     const charged = (await query('SELECT order_id AS id FROM payments WHERE NOT refunded')).map(({ id }) => id)
@@ -63,7 +67,7 @@ export async function runLoad({ buyers, items, main = MAIN, patienceMs = 120_000
       ]
     })
     console.log(`\n${countAnswers(journal.answers)}\n\n${table([['while', 'sold', 'a second', ...TIMES], ...rows])}\n`)
-    const checks = checkSale({ delivered, stock, orders, charged, outcomes, faults, exitCodes, journal })
+    const checks = checkSale({ delivered, stock, orders, charged, outcomes, faults, intruders, exitCodes, journal })
     console.log(listChecks(checks))
     if (checks.every(({ ok }) => ok)) return 0
     for (const { output } of shop.applications) console.error(output)
@@ -72,6 +76,12 @@ export async function runLoad({ buyers, items, main = MAIN, patienceMs = 120_000
     await database.end()
     await shop.close()
   }
+}
+
+/** Orders a product that has no stock. That needs the lock like any order, but leaves nothing behind. */
+function orderNothing(client) {
+  const body = { userId: 'inspector', productId: 'nothing', variant: 'M', quantity: 1 }
+  return client.post('/api/v1/orders', body, { 'idempotency-key': 'nothing' })
 }
 
 /** Spreads the items over the sizes, and resolves with the number of each. */

@@ -1,7 +1,7 @@
 // Starts the shop and its web page. This process serves the page, so that it stays up when a shop process is killed.
 
 import { fileURLToPath } from 'node:url'
-import { openStage } from '../../shared/stage.mjs'
+import { openStage, tellLauncher } from '../../shared/stage.mjs'
 import { startShop } from '../warehouse/start.mjs'
 import { Machines } from './machines.mjs'
 import { Sale } from './sale.mjs'
@@ -9,7 +9,6 @@ import { Sale } from './sale.mjs'
 /** The warehouse is slowed down, because the sale would otherwise be over before a visitor could break anything. */
 const WORK_MS = 750
 
-/** Resolves with the page's `url`, and the `service` behind it. */
 export async function openShop(port) {
   const main = fileURLToPath(new URL('./process.mjs', import.meta.url))
   const service = await startShop({ main, processes: 3, workMs: WORK_MS, env: { NODE_ENV: 'test' } })
@@ -36,5 +35,5 @@ Open ${url}, send the buyers, and break something.
 
 The shop itself: ${applications[0].url}/api/docs
 Ctrl-C ends everything.`)
-  return { url, service }
+  tellLauncher({ url, env: service.env, api: applications[0].url })
 }

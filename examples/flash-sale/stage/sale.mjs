@@ -1,6 +1,7 @@
 // Runs the sale for the web page: it sends the buyers, and reports their progress.
 
 import { setTimeout as sleep } from 'node:timers/promises'
+import { isDeepStrictEqual } from 'node:util'
 import pg from 'pg'
 import { QuorumUnavailableError, Redlock } from 'quorlock'
 import { Client } from '../../shared/client.mjs'
@@ -14,8 +15,11 @@ const CROWD = 500
 const SERVED = 15
 
 const LOOK = `SELECT user_id AS buyer, variant, status FROM orders
-  WHERE product_id = $1 AND status <> 'cancelled' ORDER BY created_at, "left" DESC`
+  WHERE product_id = $1 ORDER BY created_at, "left" DESC, id`
 const isSold = ({ status }) => status === 'reserved' || status === 'paid'
+const isCancelled = ({ status }) => status === 'refunding' || status === 'cancelled'
+/** Whether the warehouse may be booking or returning the order's shirt. */
+const isUnderWay = ({ status }) => status === 'new' || status === 'refunding'
 
 export class Sale {
   #database
@@ -95,10 +99,10 @@ export class Sale {
     if (!sale.isLocked || sale.isRestocking || sale.waiting === 0) return
     sale.isRestocking = true
     sale.wasRestocked = true
-    sale.ofEach += RESTOCKED
+    const ofEach = sale.ofEach + RESTOCKED
     const change = { variants: SIZES, quantity: RESTOCKED }
-    await this.#post(sale, `inventory/${sale.product}`, change, `until-${sale.ofEach}`)
-    Object.assign(sale, { isRestocking: false, sentAt: Date.now() })
+    await this.#post(sale, `inventory/${sale.product}`, change, `until-${ofEach}`)
+    Object.assign(sale, { ofEach, isRestocking: false, sentAt: Date.now() })
   }
 
   /** Resolves with the order, or null if the size is sold out. */
@@ -141,23 +145,32 @@ export class Sale {
     const { rows } = await this.#database.query(LOOK, [sale.product])
     const orders = rows.filter(isSold)
     const owners = new Set(orders.map(({ buyer }) => buyer))
+    const cancelled = rows.filter(isCancelled)
+    const customers = new Set([...orders, ...cancelled].map(({ buyer }) => buyer))
     const refused = answers.flatMap(([buyer, answer]) => (answer === 'refused' ? buyer : []))
-    const waiting = shown.buyers - answers.filter(([buyer, answer]) => answer !== 'none' || owners.has(buyer)).length
-    if (orders.length !== sale.sold) sale.boughtAt = Date.now()
+    const waiting = shown.buyers - answers.filter(([buyer, answer]) => answer !== 'none' || customers.has(buyer)).length
+    if (orders.length > sale.sold) sale.boughtAt = Date.now()
     Object.assign(sale, { sold: orders.length, waiting })
 
-    const shelf = SIZES.map((size) => fillShelf(size, orders, shown))
-    const left = shelf.flatMap(({ buyers }) => buyers).filter((count) => count === 0).length
+    // A size can be delivered and sold before the shop confirms the whole restock. This limit is read after the query,
+    // so that it covers every delivery from which the rows may have been sold.
+    const mostOfEach = sale.ofEach + (sale.isRestocking ? RESTOCKED : 0)
+    const shelf = SIZES.map((size) => fillShelf(size, orders, { ...shown, mostOfEach }))
+    const shirts = shelf.flatMap(({ buyers }) => buyers)
+    const left = shirts.filter((count) => count === 0).length
     // The warehouse and the orders only have to agree while no booking is under way.
-    const isSettled = waiting === 0 && !shown.isRestocking && rows.length === orders.length
+    const isSettled = waiting === 0 && !shown.isRestocking && !rows.some(isUnderWay)
     return {
       sale: {
         ...shown,
         ...{ sold: orders.length, people: owners.size, refused: refused.length, waiting, left, shelf },
+        shirts: shirts.length,
+        cancelled: cancelled.length,
+        yours: cancelled.some(({ buyer }) => buyer === shown.yours?.buyer) ? undefined : shown.yours,
         boughtAt: sale.boughtAt,
         refusedWithOrder: refused.filter((buyer) => owners.has(buyer)).length,
-        boughtWithoutOrder: answers.filter(([buyer, answer]) => answer === 'bought' && !owners.has(buyer)).length,
-        stock: isSettled && shown.hasCrowd ? await this.#askForStock(sale) : undefined,
+        boughtWithoutOrder: answers.filter(([buyer, answer]) => answer === 'bought' && !customers.has(buyer)).length,
+        stock: isSettled && shown.hasCrowd ? await this.#askForStock(sale, rows) : undefined,
       },
       machines: this.#machines.all.map(({ target, ...machine }) => ({
         ...machine,
@@ -168,12 +181,18 @@ export class Sale {
     }
   }
 
-  /** Resolves with the warehouse's stock of each size, or with undefined while the warehouse is down. */
-  async #askForStock({ product }) {
+  /**
+   * Resolves with the warehouse's stock of each size. Resolves with undefined while the warehouse is down, and if the
+   * orders are no longer these `rows`, because the stock could then not be compared with them.
+   */
+  async #askForStock({ product }, rows) {
     const { status, body } = await this.#warehouse.get(`/${product}`)
     if (body.code === 'UNREACHABLE') return undefined
     if (status !== 200) throw unexpected({ status, body })
-    return body
+
+    const later = await this.#database.query(LOOK, [product])
+    const outline = (orders) => orders.map((order) => [order.buyer, isSold(order)])
+    return isDeepStrictEqual(outline(later.rows), outline(rows)) ? body : undefined
   }
 
   async #askForHolders({ product }) {
@@ -193,12 +212,16 @@ export class Sale {
   }
 }
 
-/** Gives each order of a size the next shirt. After the last shirt, it starts again with those that are sold already. */
-function fillShelf(size, orders, { ofEach, yours }) {
+/**
+ * Gives each order of a size the next shirt. After the last shirt, it starts again with those that are sold already.
+ * The shirts of an unconfirmed restock, from `ofEach` up to `mostOfEach`, are on the shelf only if they have been sold.
+ */
+function fillShelf(size, orders, { ofEach, mostOfEach, yours }) {
   const sold = orders.filter(({ variant }) => variant === size)
-  const buyers = Array.from({ length: ofEach }, (_, shirt) => sold.filter((_, i) => i % ofEach === shirt).length)
+  const shirts = Math.min(mostOfEach, Math.max(ofEach, sold.length))
+  const buyers = Array.from({ length: shirts }, (_, shirt) => sold.filter((_, i) => i % shirts === shirt).length)
   const position = sold.findIndex(({ buyer }) => buyer === yours?.buyer)
-  return { size, sold: sold.length, buyers, yours: position === -1 ? -1 : position % ofEach }
+  return { size, sold: sold.length, buyers, yours: position === -1 ? -1 : position % shirts }
 }
 
 const unexpected = ({ status, body }) => new Error(`unexpected response ${status}: ${JSON.stringify(body)}`)

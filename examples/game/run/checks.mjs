@@ -1,5 +1,6 @@
 // The invariants that must hold after the load test, whatever failed during it. Times are in milliseconds.
 
+import { checkIntruders } from '../../shared/exclusion.mjs'
 import { checkAnswers } from '../../shared/journal.mjs'
 
 const [FIRST_GOLD, FARE, FIRST_TREASURY, WITHDRAWN] = [100, 10, 1000, 100]
@@ -35,6 +36,7 @@ export function checkGame(found, { patience }) {
     check('no gold was lost', poorer, players.length),
     { name: 'players were changed by several at once', ok: conflicts > 0, found: conflicts },
     check('each combat has ten players, and 90 were told that it is full', misplaced, combats.length),
+    checkIntruders("a combat's lock", found.intruders.combat),
     { name: 'ten turns at once, and never eleven', ok: most === PLACES || (most < PLACES && !isQuiet), found: most },
     {
       name: '50 turns of 500 ms took 3 s at most',
@@ -42,6 +44,7 @@ export function checkGame(found, { patience }) {
       found: `${turns.length} in ${took} ms`,
     },
     check('each guild withdrew once', robbed, treasuries.length),
+    checkIntruders("a treasury's lock", found.intruders.treasury),
     check('the players of each combat were paid', unpaid, payments.length),
     { name: 'no payment was given up', ok: failed === 0, found: failed },
     check('81 zones have their next event', zones.length === 81 ? unplanned : [zones.length], 81),

@@ -3,6 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
 import { Client } from '../../shared/client.mjs'
+import { countIntruders } from '../../shared/exclusion.mjs'
 import { Journal, TIMES } from '../../shared/journal.mjs'
 import { soon, startService } from '../../shared/service.mjs'
 import { bar, countAnswers, listChecks, startProgress, table } from '../../shared/text.mjs'
@@ -12,6 +13,7 @@ const PROCESSES = 3
 const PLAYERS = 1000
 const COMBATS_DURING_FAULTS = 20
 const TWICE_EVERY = 10 // one client in ten sends each request twice at the same time
+const NO_SUCH_ID = 1_000_000 // a request for this combat or guild takes the lock, and changes nothing
 const NAME = 'the load run' // identifies the test's own database connections, which it must not cut
 const ms = (time) => `(extract(epoch FROM ${time}) * 1000)::float8`
 
@@ -205,7 +207,14 @@ async function playPhases({ applications, nodes }, database) {
   }
   await Promise.all([keepPlaying(), injectFaults()])
 
-  await journal.during('the last rewards are paid', allPaid)
+  const countAt = (lock, path, body) =>
+    countIntruders({ applications, nodes }, `${lock}:${NO_SUCH_ID}`, (one) => one.post(`/api/v1/${path}`, body))
+  const [combat, treasury] = await Promise.all([
+    countAt('lock:combat', `combats/${NO_SUCH_ID}/seats`, { playerId: 'player-0' }),
+    countAt('lock:treasury', `guilds/${NO_SUCH_ID}/withdrawals`, { officerId: 'officer-0', gold: 100 }),
+    journal.during('the last rewards are paid', allPaid),
+  ])
+  found.intruders = { combat, treasury }
   progress.end()
   Object.assign(found, await look(sql))
   await stopAll() // also reveals a process that has crashed since the restart

@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url'
 import pg from 'pg'
 import { Journal } from '../../shared/journal.mjs'
 import { startService } from '../../shared/service.mjs'
-import { openStage } from '../../shared/stage.mjs'
+import { openStage, tellLauncher } from '../../shared/stage.mjs'
 
 const PLAYERS =
   'Ada Bruno Chiara Dario Edda Farid Greta Hugo Ines Jonas Kaya Leo Mira Nils Olga Pavel Rosa Samir Tilda Yuri You'.split(
@@ -41,10 +41,9 @@ const LOOK = `
     FROM combats ORDER BY id DESC LIMIT 1`
 /** The process in the middle of a turn of the latest combat. Its waiting transaction has locked the combat's row. */
 const PLAYING = `
-  SELECT application_name AS name, turn + 1 AS turn FROM combats JOIN pg_stat_activity ON backend_xid = combats.xmax
+  SELECT id, application_name AS name, turn + 1 AS turn FROM combats JOIN pg_stat_activity ON backend_xid = combats.xmax
    WHERE id = (SELECT max(id) FROM combats) AND state = 'idle in transaction'`
 
-/** Resolves with the page's `url`, and the servers' addresses in `env`. */
 export async function openGame(port) {
   const main = fileURLToPath(new URL('./process.mjs', import.meta.url))
   const { applications, client, env } = await startService({ main, processes: 3 })
@@ -58,7 +57,7 @@ export async function openGame(port) {
     throw new Error(`POST /api/v1/${path} was answered with ${status}: ${body.message}`)
   }
   await Promise.all(PLAYERS.map((playerId) => ask('players', { playerId })))
-  /** The latest result of each button that has been pressed: `joined`, `withdrawn` and `killed`. */
+  /** The latest result of each button: `withdrawn`, and `joined` and `killed`, which name the battle they are about. */
   const news = {}
   let officers = PLAYERS
   const join = (combat, playerId) => ask(`combats/${combat}/seats`, { playerId }, 'FULL')
@@ -67,7 +66,6 @@ export async function openGame(port) {
     async open({ isLocked, turns = 20 }) {
       const { id } = await ask('combats', { turns, turnMs: 2000 })
       await database.query('UPDATE combats SET is_locked = $2 WHERE id = $1', [id, isLocked])
-      Object.assign(news, { joined: undefined, killed: undefined })
       const crowd = PLAYERS.slice(0, 20).sort(() => Math.random() - 0.5)
       await Promise.all(crowd.map((player, i) => sleep(i * NEXT_MS).then(() => join(id, player))))
       // The tenth seat starts the battle, but without the lock, it is possible that nobody took that seat.
@@ -78,8 +76,9 @@ export async function openGame(port) {
     },
 
     async join() {
-      const answer = await join((await look()).combat.id, 'You')
-      news.joined = { seat: answer?.seat }
+      const { id } = (await look()).combat
+      const answer = await join(id, 'You')
+      news.joined = { combat: id, seat: answer?.seat }
     },
 
     /** Two officers withdraw at once. The winner then drops out, because repeating the request would succeed again. */
@@ -102,11 +101,12 @@ export async function openGame(port) {
           continue
         }
         await applications[index].kill()
-        news.killed = { number: index + 1, pid: applications[index].pid, turn: rows[0].turn }
+        news.killed = { combat: rows[0].id, number: index + 1, pid: applications[index].pid, turn: rows[0].turn }
         await sleep(RESTART_MS)
         return applications[index].launch()
       }
-      news.killed ??= {} // no process was in the middle of a turn
+      const { id } = (await look()).combat
+      if (news.killed?.combat !== id) news.killed = { combat: id } // no process was in the middle of a turn
       return undefined
     },
   }
@@ -114,7 +114,13 @@ export async function openGame(port) {
   async function look() {
     const earlierNews = { ...news } // must not be newer than the rows that the page compares it with
     const [found] = (await database.query(LOOK)).rows
-    return found && { ...found, news: earlierNews, isOneAway: applications.some(({ gone }) => gone.aborted) }
+    if (!found) return undefined
+
+    // A button's result may arrive after another battle has begun, and says nothing about that one.
+    for (const name of ['joined', 'killed']) {
+      if (earlierNews[name]?.combat !== found.combat.id) earlierNews[name] = undefined
+    }
+    return { ...found, news: earlierNews, isOneAway: applications.some(({ gone }) => gone.aborted) }
   }
 
   await database.query(PREPARE)
@@ -125,5 +131,5 @@ Open ${url}, take the lock away, and kill a process in the middle of a turn.
 The game itself: ${applications[0].url}/api/docs
 Ctrl-C ends everything.`)
   await actions.open({ isLocked: true }) // so that visitors see the seats fill
-  return { url, env }
+  tellLauncher({ url, env, api: applications[0].url })
 }
