@@ -5,13 +5,17 @@ const assert = require('node:assert/strict')
 const path = require('node:path')
 const { useCluster, startProxies, getUrls } = require('../../../testbed/cluster')
 const { Child } = require('../../../testbed/child')
-const { peers, createUniversalAdapters } = require('../../../testbed/peers')
+const { peers, createUniversalAdapters, loadPeer } = require('../../../testbed/peers')
 const { assertDefect, connectIoredis } = require('../../helpers/peers')
 const { connectRedlock, uniqueKey, LockLostError } = require('../../helpers/quorlock')
 const { measureCall, waitFor, withTimeout } = require('../../../testbed/wait')
 const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 const cluster = useCluster(3)
+
+// Loading a library blocks the event loop, which would use up the locks of the tests that are already running.
+for (const { name } of Object.values(peers)) loadPeer(name)
+loadPeer('ioredis')
 
 const faults = {
   'refuse connections': (nodes) => Promise.all(nodes.map((node) => node.refuse())),
