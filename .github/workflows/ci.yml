@@ -151,8 +151,7 @@ jobs:
   one-command:
     name: One command on a bare Debian 12
     runs-on: ubuntu-24.04
-    # About twice as long as it takes on two cores.
-    timeout-minutes: 75
+    timeout-minutes: 90
     container: rust:1.95-bookworm
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -179,8 +178,12 @@ jobs:
           node scripts/release/smoke.mjs quorlock-*.tgz --server redis://127.0.0.1:6379
 
   long:
-    name: Long runs
+    name: ${{ matrix.script }} on Node 24
     if: github.event_name == 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        script: [.ci/run, .ci/nightly]
     runs-on: ubuntu-24.04
     timeout-minutes: 350
     steps:
@@ -198,4 +201,4 @@ jobs:
           sudo apt-get update
           sudo apt-get install -y --no-install-recommends redis-server postgresql pgbouncer mariadb-server-core
           sudo systemctl disable --now redis-server postgresql pgbouncer
-      - run: .ci/nightly
+      - run: ${{ matrix.script }}

@@ -71,16 +71,19 @@ export async function ensureOpenssl() {
 const WITHOUT_REDIS = `The tests that need it will be skipped, and the demo will run in memory. To install Redis 6.2 or later:
   Debian, Ubuntu, WSL:  sudo apt-get install redis-server
   macOS:                brew install redis
-  elsewhere:            put redis-server on the PATH, or name it in QUORLOCK_TEST_REDIS_SERVER
-`
+  elsewhere:            put redis-server on the PATH, or name it in QUORLOCK_TEST_REDIS_SERVER`
 
-/** Like `ensureRedis`, but if a missing server cannot be installed, it only says so. CI never does without a server. */
+/** Like `ensureRedis`, but it only reports a server that is missing or too old, except in CI. */
 export async function ensureRedisIfPossible() {
   try {
     await ensureRedis()
   } catch (error) {
-    if (process.env.CI || findProgram('redis-server')) throw error
-    process.stderr.write(`redis-server was not found, and could not be installed.\n${WITHOUT_REDIS}`)
+    if (process.env.CI || !(error instanceof SetupError)) throw error
+    const isMissing = findProgram('redis-server') === null
+    const notice = isMissing
+      ? `redis-server was not found, and could not be installed.\n${WITHOUT_REDIS}`
+      : error.message
+    process.stderr.write(`${notice}\n`)
   }
 }
 
