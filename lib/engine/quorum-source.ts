@@ -5,7 +5,7 @@
 // node, and if all three skipped the work, it would never be done. So a call is skipped only once a quorum of nodes
 // names the same holder. Until then it retries, with exponential backoff and full jitter.
 
-import { clearSplitVote, isSplitVote, QuorumUnavailableError } from '../errors/classes'
+import { clearSplitVote, isContention, isSplitVote, QuorumUnavailableError } from '../errors/classes'
 import { closedError } from '../errors/messages'
 import { quorumNamesHolder } from '../errors/votes'
 import { PendingCalls } from '../lock/pending-calls'
@@ -71,7 +71,7 @@ export class QuorumSource implements LockSource {
         if (!isInconclusive) throw error
         deadline ??= clock.now() + periodMs
 
-        if (isSplitVote(error) && (await this.#pause(request, () => this.#confirmHolder(request)))) {
+        if (isContention(error) && (await this.#pause(request, () => this.#confirmHolder(request)))) {
           clearSplitVote(error)
           throw error
         }

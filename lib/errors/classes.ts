@@ -233,12 +233,15 @@ export function isConfirmedContention(error: unknown): error is Contention {
 
 const SPLIT_VOTE = Symbol.for('quorlock.splitVote')
 
-/** Marks an error that does not prove that someone else holds the lock, because no quorum has named a holder. */
+/**
+ * Marks an error that proves neither a holder nor an outage, because the votes were split or because the lock was
+ * granted too late to be used.
+ */
 export function markSplitVote<E extends LockError>(error: E): E {
   return Object.defineProperty(error, SPLIT_VOTE, { value: true, configurable: true })
 }
 
-export function isSplitVote(error: unknown): boolean {
+export function isSplitVote(error: unknown): error is LockError {
   return hasMark(error, SPLIT_VOTE)
 }
 

@@ -252,13 +252,14 @@ export function noReplyError(
 export function notInTimeError(key: LockKey, { attempts, votes }: FailureDetails): QuorumUnavailableError {
   const explanation = `the lock was not granted in time${formatAttempts(attempts)}, although no node refused it`
   const message = couldNotLock(key, explanation + formatVoteList(votes))
-  return markUnprovenOutage(new QuorumUnavailableError(message, { key, attempts, votes }))
+  return markSplitVote(markUnprovenOutage(new QuorumUnavailableError(message, { key, attempts, votes })))
 }
 
 /** The lock was lost before its callback started, for example to a blocked event loop, and no time is left to retry. */
 export function lostBeforeUseError(key: LockKey, attempts: number): QuorumUnavailableError {
   const explanation = `the lock was granted${formatAttempts(attempts)}, but lost before the callback could start`
-  return markUnprovenOutage(new QuorumUnavailableError(couldNotLock(key, explanation), { key, attempts }))
+  const error = new QuorumUnavailableError(couldNotLock(key, explanation), { key, attempts })
+  return markSplitVote(markUnprovenOutage(error))
 }
 
 export interface FailedNode {

@@ -4,7 +4,7 @@
 // and calls go straight to the fallback, except that one call per second probes the primary first. As soon as a quorum
 // votes, whether for or against that call, the primary is in charge again.
 
-import { isConfirmedContention, isContention, isOutage, QuorumUnavailableError } from '../errors/classes'
+import { isConfirmedContention, isContention, isSplitVote, type QuorumUnavailableError } from '../errors/classes'
 import { noMajorityError } from '../errors/messages'
 import { countVotes } from '../errors/votes'
 import type { Partition } from '../events/emitter'
@@ -89,11 +89,7 @@ export class CircuitBreaker {
     try {
       return await this.askPrimary({ ...withWait(request, this.#settings, 0), hasOwnWait: true })
     } catch (error) {
-      if (this.#isLateGrant(error)) {
-        this.#close()
-        return this.#waitForPrimary(request)
-      }
-      if (!isContention(error)) throw error
+      if (!isContention(error) && !isSplitVote(error)) throw error
 
       // This process may have refused the call by itself, because it holds the key. That says nothing about the nodes,
       // but it is reason enough for `tryWithLock` to skip the work.
@@ -107,12 +103,6 @@ export class CircuitBreaker {
 
     // The nodes are back but the key is taken, so the call now waits for it like any other.
     return this.#waitForPrimary(request)
-  }
-
-  /** Whether a quorum has voted for the call, but too late. The nodes are back all the same. */
-  #isLateGrant(error: unknown): boolean {
-    const votes = error instanceof QuorumUnavailableError ? error.votes : []
-    return !isOutage(error) && countVotes(votes, 'granted') >= this.#settings.native.quorum
   }
 
   /**

@@ -226,7 +226,7 @@ export interface DistributedLock extends AsyncDisposable {
    * @param options A `signal` that cancels the wait.
    * @throws {LockContendedError} If this object already holds the lock or is acquiring it, or if the key holds
    * something other than a lock.
-   * @throws {QuorumUnavailableError} If too few nodes could vote.
+   * @throws {QuorumUnavailableError} If too few nodes could vote in time.
    * @throws {RedlockClosedError} If the provider has been closed.
    * @throws `options.signal.reason`, if the signal aborts the wait.
    */
