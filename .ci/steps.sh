@@ -1,24 +1,23 @@
-# Shared by .ci/run and .ci/nightly. Steps run one after the other, so that nothing compiles beside a test. A failure does
-# not stop the later steps, so that one run shows every problem.
+# Shared by .ci/run and .ci/nightly. A failure does not stop the later steps, so that one run shows every problem.
 
 export CI=true
-results=()
-status=0
+
+# The results go to a file, because a step in the background cannot set a variable.
+results=$(mktemp)
 
 step() {
   local started=$SECONDS result=passed
   printf '\n==> %s\n' "$*"
-  if ! "$@" </dev/null; then
-    result=FAILED
-    status=1
-  fi
-  results+=("$(printf '%s %5d s  %s' "$result" $((SECONDS - started)) "$*")")
+  "$@" </dev/null || result=FAILED
+  printf '%s %5d s  %s\n' "$result" $((SECONDS - started)) "$*" >>"$results"
 }
 
 report() {
-  printf '\n'
-  printf '%s\n' "${results[@]}"
-  printf '%d s in total\n' "$SECONDS"
+  printf '\n%s\n%d s in total\n' "$(cat "$results")" "$SECONDS"
+
+  local status=0
+  grep --quiet '^FAILED' "$results" && status=1
+  rm "$results"
   exit "$status"
 }
 
