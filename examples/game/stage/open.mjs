@@ -24,7 +24,7 @@ const PREPARE = `
     'BEGIN PERFORM pg_sleep(0.15 * (1 + random())); RETURN NEW; END';
   CREATE TRIGGER slow_down BEFORE INSERT ON seats FOR EACH ROW EXECUTE FUNCTION slow_down()`
 const LOOK = `
-  SELECT json_build_object('id', id, 'played', turn, 'isLocked', is_locked, 'isOver', turn = turns,
+  SELECT json_build_object('id', id, 'played', turn, 'isLocked', is_locked, 'isOver', turn >= turns,
             'hasBegun', turn > 0 OR next_turn_at IS NOT NULL) AS combat,
          (SELECT name FROM zones WHERE zones.id = 1 + combats.id % 81) AS place,
          ARRAY(SELECT player_id FROM seats WHERE combat_id = combats.id ORDER BY seat) AS seats,
