@@ -87,7 +87,8 @@ async function playPhases({ applications, nodes }, database) {
   /** Waits until a turn has been played that had not yet begun. */
   const nextTurn = async (when) => {
     const [{ now }] = await sql('SELECT now()::text')
-    await soon(async () => (await sql('SELECT FROM turns WHERE began_at > $1 LIMIT 1', [now]))[0], `a turn ${when}`)
+    const turnSince = 'SELECT FROM turns WHERE began_at BETWEEN $1 AND now() LIMIT 1'
+    await soon(async () => (await sql(turnSince, [now]))[0], `a turn ${when}`)
   }
   const stopAll = async () => {
     found.codes.push(...(await Promise.all(applications.map((application) => application.stop()))))
