@@ -496,6 +496,18 @@ export const mutants = {
     'A process that has released a lock requests it again at once, although another waiter was notified.',
     ['acquire/mod.rs', 'self.is_blocking() && has_remote_waiters && context.common.is_ready_for_rounds()', 'false'],
   ],
+  NeverBackfills: [
+    'A call that is blocked on one key holds up its other keys for its whole wait.',
+    ['acquire/backfill.rs', 'now >= backfill.starts_at', 'false'],
+  ],
+  BackfillsOnlyLocally: [
+    'A call holds up its other keys for its whole wait if the blocking key is held by another process.',
+    ['acquire/backfill.rs', 'self.round.tally().refused_keys()', 'KeyMask::NONE'],
+  ],
+  BackfillDelayStays: [
+    'A call for several keys lets others pass after the same short delay, however many turns it has missed.',
+    ['acquire/backfill.rs', 'backfill.delay * DELAY_GROWTH', 'backfill.delay'],
+  ],
   OvertakenWaiterStays: [
     'A waiter that has been overtaken stays in the queue of a single node, which its rivals may not use.',
     [

@@ -39,6 +39,9 @@ export const rules = {
     'Even with faults, a waiting process is overtaken for a contended key at most 14 times per other process.',
   succession:
     'A contended key stays free for at most 25 ms or 4 round trips, and as long again for each process that pauses or dies. A blocked event loop may delay the next holder by 350 ms.',
+  free_keys_stay_usable:
+    'A call for several keys that waits for a long holder of one of them holds up calls for the others for less than a second.',
+  several_keys_get_turn: 'A call for several keys does not starve behind steady calls for its single keys.',
   progress: 'A key or a permit does not stay free for long while a call waits for it.',
   liveness: 'Once the faults have ended and a quorum works, each process can acquire each key.',
 }

@@ -49,7 +49,7 @@ fn check_scenario(seed_count: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Ve
             heal_at: generate_plan(seed).heal_at,
             flaky_server: None,
             forbids_lock_loss: false,
-            forbids_failure: false,
+            failure_violates: None,
             minority_outage: None,
         };
 

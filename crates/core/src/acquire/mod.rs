@@ -35,7 +35,8 @@
 //!
 //! - A *non-blocking* call (`wait: 0`) uses neither queue, and fails if another holder has the key. It still waits for
 //!   connections, as [`deadlines`] explains.
-//! - A call for *several keys* waits in the local queue of each key, and requests all keys in the same round.
+//! - A call for *several keys* waits in the local queue of each key, and requests all keys in the same round. While
+//!   one key blocks it, [`backfill`] lets later calls have the others.
 //! - *Shared* calls at the head of a local queue all run their rounds at once. When one of them is refused, it becomes
 //!   the *delegate*, which waits in the remote queue on behalf of the others, its *followers*. The [`intent`] lock
 //!   keeps shared holders from starving an exclusive waiter.
@@ -43,6 +44,7 @@
 //! - A call with a [`ticket`] is non-blocking, but waits until its one round can win.
 //! - With [`fencing`], a round succeeds only once a quorum has also recorded its tokens.
 
+mod backfill;
 mod deadlines;
 pub(crate) mod failure;
 mod fencing;
@@ -55,6 +57,7 @@ mod waiting;
 use alloc::borrow::Cow;
 use core::time::Duration;
 
+use self::backfill::Backfill;
 use self::deadlines::Deadlines;
 use self::fencing::{TokenDecision, TokenNegotiation};
 use self::intent::IntentLock;
@@ -65,7 +68,7 @@ use crate::context::{CallContext, EngineContext, OrphanedLock};
 use crate::debug_log::log_call;
 use crate::fencing::TokenRange;
 use crate::id::{ClientId, WaiterId};
-use crate::keys::Keys;
+use crate::keys::{KeyMask, Keys};
 use crate::nodes::outage::Outage;
 use crate::nodes::round_rule::RoundRule;
 use crate::protocol::{Reply, RequestKind, RequestMeta};
@@ -149,8 +152,8 @@ enum Phase {
 /// number, and their replies are ignored once another round has begun.
 ///
 /// Only this type changes the [`Phase`]. Each feature beyond plain Redlock keeps its state in a part of its own, which
-/// knows neither the phase nor the other parts: [`RemoteWait`], [`PermitSearch`], [`TokenNegotiation`] and
-/// [`IntentLock`]. The rounds are in this file, and the time between them is in [`waiting`].
+/// knows neither the phase nor the other parts: [`RemoteWait`], [`PermitSearch`], [`TokenNegotiation`],
+/// [`IntentLock`] and [`Backfill`]. The rounds are in this file, and the time between them is in [`waiting`].
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Acquisition {
     pub(crate) params: AcquireParams,
@@ -190,6 +193,8 @@ pub(crate) struct Acquisition {
     permits: PermitSearch,
     tokens: TokenNegotiation,
     intent_lock: IntentLock,
+    /// `None` unless the call may wait for several keys.
+    backfill: Option<Backfill>,
 }
 
 impl Acquisition {
@@ -199,6 +204,7 @@ impl Acquisition {
             Some(_) => (Duration::ZERO, context.config().stall_limit),
             None => (params.retry.wait, ACCEPT_TIMEOUT),
         };
+        let waits_for_several_keys = !wait.is_zero() && params.keys.single().is_none();
 
         Self {
             client,
@@ -221,6 +227,7 @@ impl Acquisition {
             permits: PermitSearch::default(),
             tokens: TokenNegotiation::default(),
             intent_lock: IntentLock::default(),
+            backfill: waits_for_several_keys.then(|| Backfill::new(context.now())),
             params,
         }
     }
@@ -756,6 +763,7 @@ impl Acquisition {
         debug_assert!(self.round.lock().is_none(), "a call that has its lock has no round in flight");
 
         self.phase = Phase::Granted { lock };
+        self.queues.left = KeyMask::NONE;
         self.release_intent(context);
         self.dequeue_remote(context, call);
     }

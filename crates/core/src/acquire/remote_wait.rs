@@ -178,7 +178,7 @@ impl RemoteWait {
     ) -> bool {
         debug_assert!(!params.retry.wait.is_zero(), "a non-blocking call never enters a queue");
 
-        let refused = round.tally().votes().iter().fold(KeyMask::NONE, |refused, vote| refused | vote.refused);
+        let refused = round.tally().refused_keys();
         self.awaited_keys = if refused.is_empty() { params.keys.mask() } else { refused };
 
         let mut queues: Vec<_> = self.list_queues(context.common, params, handle).into_iter().enumerate().collect();
@@ -275,7 +275,7 @@ impl RemoteWait {
     pub(super) fn yield_unused_keys(&self, context: &mut CallContext<'_>, keys: &Keys, round: &Round) {
         let votes = round.tally().votes();
         let granted = votes.iter().fold(KeyMask::NONE, |granted, vote| granted | vote.granted);
-        let refused = votes.iter().fold(KeyMask::NONE, |refused, vote| refused | vote.refused);
+        let refused = round.tally().refused_keys();
         if !self.is_queued || refused.is_empty() {
             return;
         }

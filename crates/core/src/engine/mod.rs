@@ -535,6 +535,7 @@ impl Engine {
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
 
         match action {
+            NextAction::Wait(_) if acquisition.may_backfill() => self.update_backfill(call),
             NextAction::Wait(timer) => {
                 self.timers.set(call.slot, timer);
 

@@ -61,6 +61,8 @@ impl Engine {
 
     /// Lets a runnable waiter proceed if it is still eligible.
     fn start_or_enqueue(&mut self, platform: &mut dyn Platform, call: SlotId) {
+        self.update_backfill(call);
+
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
         if !self.context.local_queues.is_eligible(call, &acquisition.queues) {
             return;
@@ -71,6 +73,16 @@ impl Engine {
         } else {
             // Until now, notifications went to the local waiter ahead. This waiter must join the remote queue itself.
             self.step_acquisition(platform, call, Acquisition::await_notification);
+        }
+    }
+
+    /// Lets a waiter for several keys leave or rejoin its local queues, and sets its timer. Other calls are left alone.
+    pub(super) fn update_backfill(&mut self, call: SlotId) {
+        if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call)
+            && acquisition.may_backfill()
+        {
+            let timer = acquisition.update_backfill(&mut self.context, call, &mut self.runnable);
+            self.timers.set(call.slot, timer);
         }
     }
 
@@ -127,6 +139,7 @@ impl Engine {
         }
         for call in calls {
             self.start_waiter(platform, call);
+            self.update_backfill(call);
         }
     }
 

@@ -9,7 +9,8 @@
 //! - A semaphore has one eligible waiter for each permit that this process does not hold. A waiter whose limit covers
 //!   no such permit is skipped, and does not hold up the waiters with a larger limit behind it.
 //! - A call for several keys waits in the queue of each, and has to be eligible in all of them. Any two calls have the
-//!   same order in all their queues, so they cannot deadlock here.
+//!   same order in all their queues, so they cannot deadlock here. During a long wait, the call
+//!   [leaves](LocalQueues::leave) the queues that it would only hold up, and rejoins them before it goes to the nodes.
 //!
 //! The local queues know nothing about other processes. An eligible waiter still has to win a round.
 
@@ -18,7 +19,7 @@ use alloc::sync::Arc;
 use core::ops::RangeBounds;
 
 use crate::api::AcquireParams;
-use crate::keys::Keys;
+use crate::keys::{KeyMask, Keys};
 use crate::mode::{LockMode, MAX_PERMITS};
 use crate::prelude::*;
 use crate::queue::time_slice::TimeSlice;
@@ -308,6 +309,8 @@ pub(crate) struct QueueHandle {
     /// The permit that the call holds or last requested. It is always 0 unless the call is for a semaphore.
     pub(crate) permit: usize,
     pub(crate) mode: LockMode,
+    /// The keys whose queues the waiter has [left](LocalQueues::leave) for now. That is never all of them.
+    pub(crate) left: KeyMask,
 }
 
 /// Indexes into [`LocalQueues::queues`]. The common case of a single key needs no allocation.
@@ -324,6 +327,11 @@ impl QueueHandle {
             QueueIds::Many(ids) => ids,
         };
         ids.iter().copied()
+    }
+
+    /// The queues that the call has not left, each with the index of its key.
+    fn remaining_ids(&self) -> impl Iterator<Item = (usize, usize)> {
+        self.ids().enumerate().filter(|(key, _)| !self.left.contains(*key))
     }
 }
 
@@ -378,7 +386,7 @@ impl LocalQueues {
             Keys::One(key) => QueueIds::One([add_ref(key.clone())]),
             Keys::Many(_) => QueueIds::Many(keys.iter_arcs().map(add_ref).collect()),
         };
-        QueueHandle { ids, permit: 0, mode: *mode }
+        QueueHandle { ids, permit: 0, mode: *mode, left: KeyMask::NONE }
     }
 
     /// Gives back one reference to a queue. An unused queue stays cached for a while, because it has the time slice.
@@ -447,7 +455,7 @@ impl LocalQueues {
     /// Whether the call is a waiter that may go to the nodes.
     pub(crate) fn is_eligible(&self, call: SlotId, handle: &QueueHandle) -> bool {
         let order = self.order(call);
-        handle.ids().all(|id| self.queues[id].is_eligible(order))
+        handle.remaining_ids().all(|(_, id)| self.queues[id].is_eligible(order))
     }
 
     /// Whether this process holds one of the keys in shared mode, while an exclusive call of its own waits for that
@@ -523,22 +531,22 @@ impl LocalQueues {
         handle.ids().all(|id| is_holder(&self.queues[id].permits[handle.permit]))
     }
 
-    /// The waiter to which the holder with this handle could hand its lock over, provided that all its queues agree.
+    /// The waiter to which the holder with this handle could hand its lock over, provided that it wants the same keys.
     ///
-    /// That is normally the head. A shared lock goes to the last eligible shared waiter instead, because the first ones
-    /// are already running their own rounds.
+    /// That is normally the earliest head, which may have left some of the queues. A shared lock goes to the last
+    /// eligible shared waiter instead, because the first ones are already running their own rounds.
     pub(crate) fn handover_target(&self, handle: &QueueHandle) -> Option<SlotId> {
-        let mut targets = handle.ids().map(|id| {
-            let queue = &self.queues[id];
-            if handle.mode.is_shared() {
-                queue.eligible_shared(0).next_back()
-            } else {
-                queue.head(handle.permit).filter(|(order, _)| !order.mode().is_shared()).map(|(_, call)| call)
-            }
-        });
+        let queues = handle.ids().map(|id| &self.queues[id]);
 
-        let target = targets.next()??;
-        targets.all(|other| other == Some(target)).then_some(target)
+        if handle.mode.is_shared() {
+            let mut targets = queues.map(|queue| queue.eligible_shared(0).next_back());
+            let target = targets.next()??;
+            return targets.all(|other| other == Some(target)).then_some(target);
+        }
+
+        let heads = queues.filter_map(|queue| queue.head(handle.permit));
+        let (order, call) = heads.min_by_key(|(order, _)| order.arrival())?;
+        (!order.mode().is_shared()).then_some(call)
     }
 
     /// Removes a holder that has handed its lock over. Its successor takes the permit in
@@ -578,7 +586,7 @@ impl LocalQueues {
 
     /// Another call of this process that holds one of the call's keys, or is the foremost waiter for it.
     pub(crate) fn blocker(&self, call: SlotId, handle: &QueueHandle) -> Option<SlotId> {
-        handle.ids().find_map(|id| self.queues[id].foremost_call().filter(|foremost| *foremost != call))
+        handle.remaining_ids().find_map(|(_, id)| self.queues[id].foremost_call().filter(|foremost| *foremost != call))
     }
 
     /// The calls that hold the key: the shared holders if `shared` is `Some(true)`, all others if it is `Some(false)`,
@@ -597,6 +605,39 @@ impl LocalQueues {
     #[cfg(any(test, feature = "simulator"))]
     pub(crate) fn len(&self) -> usize {
         self.queues.iter().filter(|queue| queue.ref_count != 0).count()
+    }
+}
+
+// Backfilling, for which `acquire/backfill.rs` makes the decisions.
+
+impl LocalQueues {
+    /// The keys for which the waiter is in the queue, but not eligible.
+    pub(crate) fn blocking_keys(&self, call: SlotId, handle: &QueueHandle) -> KeyMask {
+        let order = self.order(call);
+        let mut blocking = KeyMask::NONE;
+        for (key, id) in handle.remaining_ids() {
+            if !self.queues[id].is_eligible(order) {
+                blocking.insert(key);
+            }
+        }
+        blocking
+    }
+
+    /// Takes a waiter out of the queues of some of its keys, so that the waiters behind it move up.
+    pub(crate) fn leave(&mut self, call: SlotId, handle: &mut QueueHandle, keys: KeyMask, runnable: &mut Vec<SlotId>) {
+        let order = self.order(call);
+        for (_, id) in handle.remaining_ids().filter(|(key, _)| keys.contains(*key)) {
+            let queue = &mut self.queues[id];
+            queue.remove(order, runnable);
+            runnable.extend(queue.eligible_non_shared().iter().map(|(_, call)| call));
+        }
+        handle.left = handle.left | keys;
+    }
+
+    /// Returns a waiter to its old position in the queues that it has left.
+    pub(crate) fn rejoin(&mut self, call: SlotId, handle: &mut QueueHandle) {
+        self.insert(call, handle, self.order(call).arrival());
+        handle.left = KeyMask::NONE;
     }
 }
 

@@ -170,6 +170,11 @@ impl Tally {
         self.votes.iter().any(|vote| !vote.refused.is_empty())
     }
 
+    /// The keys that at least one node has refused.
+    pub(crate) fn refused_keys(&self) -> KeyMask {
+        self.votes.iter().fold(KeyMask::NONE, |refused, vote| refused | vote.refused)
+    }
+
     /// Whether at least `quorum` nodes have recorded the tokens of each key.
     pub(crate) fn has_recorded_tokens(&self, quorum: usize) -> bool {
         self.min_count_per_key(|vote| vote.tokens_recorded) >= quorum

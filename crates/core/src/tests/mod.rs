@@ -5,6 +5,7 @@
 
 mod accept;
 mod acquire;
+mod backfill;
 mod backoff;
 mod connections;
 mod extend;

@@ -87,7 +87,7 @@ pub(crate) fn generate_plan(seed: u64) -> Plan {
         heal_at,
         flaky_server: None,
         forbids_lock_loss: false,
-        forbids_failure: false,
+        failure_violates: None,
         minority_outage: None,
     };
     plan.faults = draw_faults(rng, &plan);

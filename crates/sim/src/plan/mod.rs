@@ -70,8 +70,8 @@ pub(crate) struct Plan {
     pub(crate) flaky_server: Option<usize>,
     /// Whether losing a lock counts as a violation.
     pub(crate) forbids_lock_loss: bool,
-    /// Whether a call that fails counts as a violation. Otherwise that is only so for the final probes.
-    pub(crate) forbids_failure: bool,
+    /// The invariant that any failed call violates. Without one, only the final probes have to succeed.
+    pub(crate) failure_violates: Option<&'static str>,
     /// An outage that begins when all other faults end.
     pub(crate) minority_outage: Option<MinorityOutage>,
 }

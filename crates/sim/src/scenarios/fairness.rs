@@ -167,7 +167,7 @@ pub(super) fn wait_behind_shared_holders(rng: &mut Rng, plan: &mut Plan, ops: &m
     plan.config.max_ttl = Duration::from_secs(2);
     plan.has_shared_locks = true;
     plan.forbids_lock_loss = true;
-    plan.forbids_failure = true;
+    plan.failure_violates = Some("liveness");
     allow_long_holds(plan);
 
     // Short shared holders keep arriving until `tail` after the long holder has ended.

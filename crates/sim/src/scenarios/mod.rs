@@ -12,6 +12,7 @@ pub(crate) mod membership;
 pub(crate) mod overload;
 pub(crate) mod probation;
 pub(crate) mod restarts;
+pub(crate) mod several_keys;
 pub(crate) mod young_servers;
 
 use std::time::Duration;
@@ -49,6 +50,8 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         36 if has_rivals => membership::discover_conflict_late(rng, plan, ops),
         37 if has_rivals && rng.percent(30) => flaky_server::lose_fence_after_release(rng, plan, ops, servers),
         37 if has_rivals => flaky_server::outlive_fences(rng, plan, ops, servers),
+        38 if has_rivals && rng.percent(50) => several_keys::block_one_key(rng, plan, ops),
+        38 if has_rivals => several_keys::keep_single_keys_busy(rng, plan, ops),
         40 | 41 if has_rivals && rng.percent(70) => restarts::restart_only_server(rng, plan, ops),
         40 | 41 if has_rivals => restarts::restart_all_servers(rng, plan, ops),
         42 => membership::wait_for_version_barrier(rng, plan, ops),

@@ -16,7 +16,7 @@ pub(super) fn start_by_hand(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     use_long_quarantine(plan);
     let servers = draw_servers(rng, plan);
     synchronize_clocks(plan);
-    plan.forbids_failure = true;
+    plan.failure_violates = Some("liveness");
 
     let is_cold_start = rng.percent(30);
     let longest_gap = if is_cold_start { SECOND / 4 } else { rng.pick(&[SECOND / 4, 3 * SECOND]) };

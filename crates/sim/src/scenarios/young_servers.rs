@@ -107,7 +107,7 @@ pub(super) fn restart_in_turn(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>)
     // A wide round has no vote to spare for a server whose clock is wrong.
     synchronize_clocks(plan);
     plan.forbids_lock_loss = true;
-    plan.forbids_failure = true;
+    plan.failure_violates = Some("liveness");
 
     let downtime = rng.below(3 * SECOND);
     let mut now = SECOND;

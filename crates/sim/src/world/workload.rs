@@ -206,9 +206,11 @@ impl Simulation {
         self.check_ticket_refusal(index);
         self.check_bounded_wait(index);
 
-        let must_succeed = self.calls.all[index].is_probe || self.plan.forbids_failure;
-        if must_succeed && !self.plan.has_large_clock_jump() {
-            self.violate("liveness", format!("call {index} has failed, although the system has recovered"));
+        let invariant = if self.calls.all[index].is_probe { Some("liveness") } else { self.plan.failure_violates };
+        if let Some(invariant) = invariant
+            && !self.plan.has_large_clock_jump()
+        {
+            self.violate(invariant, format!("call {index} has failed, although it had time enough"));
         }
 
         self.calls.close(index);
