@@ -3,7 +3,10 @@
 export CI=true
 
 # The results go to a file, because a step in the background cannot set a variable.
-results=$(mktemp)
+results=$(mktemp) || exit
+
+# Steps in the background ignore Ctrl-C.
+trap 'kill 0' INT
 
 step() {
   local started=$SECONDS result=passed
@@ -16,7 +19,7 @@ report() {
   printf '\n%s\n%d s in total\n' "$(cat "$results")" "$SECONDS"
 
   local status=0
-  grep --quiet '^FAILED' "$results" && status=1
+  if [[ ! -s $results ]] || grep --quiet '^FAILED' "$results"; then status=1; fi
   rm "$results"
   exit "$status"
 }

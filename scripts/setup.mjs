@@ -37,7 +37,8 @@ const parts = {
   game: [ensureAddon, ensureRedis, ensurePostgres, () => buildService('examples/game')],
 }
 
-const everything = ['rust', 'addon', 'redis', 'openssl', 'postgres', 'mariadb', 'packages', 'flash-sale', 'game']
+// The first failure ends the set-up, so the servers that the fewest tests need come last.
+const everything = ['rust', 'addon', 'packages', 'redis', 'openssl', 'postgres', 'flash-sale', 'game', 'mariadb']
 const names = process.argv.length > 2 ? process.argv.slice(2) : everything
 
 try {

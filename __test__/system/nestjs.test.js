@@ -58,7 +58,8 @@ async function startShop(t, settings) {
 
 async function startSystem(t) {
   const [cluster, warehouse] = await Promise.all([startCluster(t), startWarehouse(t)])
-  const settings = { warehouseUrl: warehouse.url, lockOptions: { ...PATIENT, nodes: cluster.urls, wait: 120_000 } }
+  const lockOptions = { ...PATIENT, nodes: cluster.urls, wait: 120_000, shutdownTimeout: 120_000 }
+  const settings = { warehouseUrl: warehouse.url, lockOptions }
   const shops = await Promise.all([startShop(t, settings), startShop(t, settings)])
   return { cluster, warehouse, shops }
 }
@@ -103,9 +104,8 @@ describe('a NestJS application in two processes', needsRedis, () => {
     const running = await startPausedOrder(system, leaving, 'book')
     assert.equal(await staying.order('impatient', 'book'), 409)
 
-    // The process refuses new locks from the moment at which it begins to shut down.
     leaving.child.kill('SIGTERM')
-    await waitFor(async () => (await leaving.order('impatient', 'book').catch(() => 'closed')) !== 409)
+    await waitFor(async () => (await leaving.order('no-such-route', 'book').catch(() => 'closed')) === 'closed')
     assert.equal(await staying.order('impatient', 'book'), 409)
 
     system.warehouse.resume()
