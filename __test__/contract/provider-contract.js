@@ -59,11 +59,16 @@ function describeProviderContract(name, { open, isDegraded = false, hasTickets =
       assert.ok(await locks.tryAcquire(key, TTL))
     })
 
-    test('withLock rejects a stream as the result, since its work would go on without the lock', async (t) => {
+    test('withLock passes a returned stream on, but rejects a generator, whose work would not begin under the lock', async (t) => {
       const { locks } = await open(t)
+      const stream = Readable.from(['a row'])
+      function* rows() {}
 
-      const call = locks.withLock(uniqueKey(), TTL, () => Readable.from([]))
-      await assert.rejects(call, { code: 'ERR_INVALID_ARG_VALUE' })
+      assert.deepEqual(await (await locks.withLock(uniqueKey(), TTL, () => stream)).toArray(), ['a row'])
+      await assert.rejects(
+        locks.withLock(uniqueKey(), TTL, () => rows()),
+        { code: 'ERR_INVALID_ARG_VALUE' },
+      )
     })
 
     test('a held lock makes acquire and withLock reject, and tryAcquire and tryWithLock skip', async (t) => {

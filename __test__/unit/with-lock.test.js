@@ -3,12 +3,11 @@
 const assert = require('node:assert/strict')
 const { spawnSync } = require('node:child_process')
 const { join } = require('node:path')
-const { PassThrough, Readable, Stream, Writable } = require('node:stream')
-const { finished } = require('node:stream/promises')
+const { PassThrough, Readable, Writable } = require('node:stream')
 const { test } = require('node:test')
+const { of } = require('rxjs')
 const { createRedlock, uniqueKey } = require('../helpers/quorlock')
 const { blockEventLoop } = require('../../testbed/wait')
-const { captureWarnings } = require('../helpers/warnings')
 
 /** Calls withLock(). Other work runs after the grant, but before the function. */
 function runWithLockAfter(t, work, options) {
@@ -29,67 +28,42 @@ test('withLock() does not run the callback if the signal aborts just after the l
   await assert.rejects(aborted, (error) => error === 'mine')
 })
 
-test('withLock() rejects a callback that returns an open stream or a generator, whose work would outlive the lock', async (t) => {
+test('withLock() rejects a callback that returns a generator or an Observable, whose work would not begin under the lock', async (t) => {
   const redlock = createRedlock(t, 'memory')
-  const returnFromLock = (result) => redlock.withLock(uniqueKey(), 5000, () => result)
-  const message =
-    /^the result of fn must not be a stream, whose work would go on without the lock; got .* add the option deferRelease: /
-  const source = Readable.from(['a row'])
   const lazyResults = [
-    source,
-    Readable.from(['a row']).pipe(new PassThrough()),
-    new PassThrough(),
-    new Writable(),
-    new ReadableStream(),
-    new WritableStream(),
     (async function* () {})(),
     (function* () {})(),
     { next() {}, return() {}, throw() {}, [Symbol.asyncIterator]() {} }, // an async generator, compiled for ES2017
+    of('a row'),
   ]
-  for (const result of lazyResults)
-    await assert.rejects(returnFromLock(result), { code: 'ERR_INVALID_ARG_VALUE', message })
-  assert.ok(source.destroyed)
+
+  for (const result of lazyResults) {
+    const call = redlock.withLock(uniqueKey(), 5000, () => result)
+    await assert.rejects(call, { code: 'ERR_INVALID_ARG_VALUE', message: /^the result of fn must not be lazy/ })
+  }
   assert.equal(redlock.stats().held, 0)
 })
 
-test('withLock() returns plain data and finished streams unchanged', async (t) => {
+test('withLock() returns plain data and streams unchanged, and a stream can still be read', async (t) => {
   const redlock = createRedlock(t, 'memory')
-  const read = Readable.from(['a row'])
-  await read.toArray()
-  const written = new PassThrough().resume().end()
-  await finished(written)
-  const answer = Object.assign(new Stream(), { text: 'a row' }) // as of superagent
-  for (const result of [null, undefined, 'rows', [1], new Map(), new Response('a row'), read, written, answer])
+  const source = Readable.from(['a row'])
+  const streams = [source, new Writable(), new ReadableStream(), new ReadableStream().values(), new Response('a row')]
+
+  for (const result of [null, undefined, 'rows', [1], new Map(), [].values(), ...streams]) {
     assert.equal(await redlock.withLock(uniqueKey(), 5000, () => result), result)
-})
-
-test('withLock() rejects a callback that returns the iterator of a web stream', async (t) => {
-  const call = createRedlock(t, 'memory').withLock(uniqueKey(), 5000, () => new ReadableStream().values())
-  await assert.rejects(call, /must not be a stream/)
-})
-
-test('withLock() does not mistake the result of its callback for a stream because of the names of its methods', async (t) => {
-  const redlock = createRedlock(t, 'memory')
-  const called = []
-  for (const names of [['getWriter'], ['getReader'], ['getStream'], ['pipe'], ['pipe', 'subscribe']]) {
-    class Row {
-      readable = true
-    }
-    for (const name of [...names, 'destroy']) Row.prototype[name] = () => called.push(name)
-    const row = new Row()
-    assert.equal(await redlock.withLock(uniqueKey(), 5000, () => row), row)
   }
-  assert.deepEqual(called, [])
+  assert.deepEqual(await source.toArray(), ['a row'])
 })
 
-test("withLock() returns a user's own StreamableFile class, and another package's finished stream, untouched", async (t) => {
-  const redlock = createRedlock(t, 'memory')
-  class StreamableFile {
-    getStream = () => assert.fail('it was called')
+test('withLock() reads no property of a result, except for the `then` that every `await` reads', async (t) => {
+  const read = new Set()
+  const get = (target, name) => {
+    read.add(name)
+    return target[name]
   }
-  const ended = { pipe() {}, readable: false, destroyed: true, async *[Symbol.asyncIterator]() {} }
-  for (const result of [new StreamableFile(), ended])
-    assert.equal(await redlock.withLock(uniqueKey(), 5000, () => result), result)
+
+  await createRedlock(t, 'memory').withLock(uniqueKey(), 5000, () => new Proxy(new PassThrough(), { get }))
+  assert.deepEqual([...read], ['then'])
 })
 
 test('withLock() returns a page of results untouched, even though the page is async-iterable', async (t) => {
@@ -98,12 +72,6 @@ test('withLock() returns a page of results untouched, even though the page is as
   const page = { data: ['a row'], [Symbol.asyncIterator]: fail, destroy: fail }
   for (const result of [page, { ...page, next: 'https://example.com/rows?page=2' }, { ...page, next: fail }])
     assert.equal(await redlock.withLock(uniqueKey(), 5000, () => result), result)
-})
-
-test("withLock() rejects another package's open stream as a result, without calling its destroy()", async (t) => {
-  const open = { pipe() {}, readable: true, async *[Symbol.asyncIterator]() {}, destroy: () => assert.fail('called') }
-  const call = createRedlock(t, 'memory').withLock(uniqueKey(), 5000, () => open)
-  await assert.rejects(call, { code: 'ERR_INVALID_ARG_VALUE' })
 })
 
 test('a thenable that an event listener returns, such as a lazy query, is not run', async (t) => {
@@ -149,18 +117,3 @@ for (const options of [{}, { fallback: 'local' }]) {
     })
   }
 }
-
-test('withLock() warns once about a returned Response that may still be streaming, but not about a complete one', async (t) => {
-  const redlock = createRedlock(t, 'memory')
-  const warned = captureWarnings(t, 'STREAM')
-  const countAfter = async (...responses) => {
-    for (const response of responses) assert.equal(await redlock.withLock(uniqueKey(), 5000, () => response), response)
-    await new Promise(setImmediate)
-    return warned.length
-  }
-
-  assert.equal(await countAfter(Response.json({}), new Response('text'), new Response(null, { status: 204 })), 0)
-  const streams = [new Response(new ReadableStream()), new Response(new ReadableStream())]
-  assert.equal(await countAfter(...streams), 1)
-  assert.equal(streams[0].body.locked, false, 'the body is untouched')
-})

@@ -8,9 +8,9 @@
 
 import { withResult } from '../errors/messages'
 import type { Emitter } from '../events/emitter'
+import { isObservable } from '../lock/lazy-result'
 import { Lock as OwnLock } from '../lock/lock'
 import type { LockCallback } from '../lock/source'
-import { isObservable } from '../lock/streams'
 import { getErrorMessage } from '../runtime/warnings'
 import type { Lock, WithLockOptions } from '../types'
 

@@ -1,44 +1,57 @@
-// Guards against callbacks that return before their work is done. A stream, an Observable or a generator does its work
-// when it is consumed, which is after `withLock()` has released the lock. In a NestJS interceptor, for example, it is
-// the subscription to the returned Observable that calls the controller.
+// Guards against callbacks that return before their work has begun. An Observable or a generator does nothing until it
+// is consumed, which is after `withLock()` has released the lock. In a NestJS interceptor, for example, it is the
+// subscription to the returned Observable that calls the controller.
+//
+// A result belongs to the user and can be anything, so this file never calls or changes it, and does not even read its
+// properties. Streams pass like any other result: nothing tells an Express response that is already complete from a
+// stream whose work is still to come.
 
+import { isGeneratorObject } from 'node:util/types'
 import { argError } from '../errors/arguments'
-import { describeValue } from '../errors/describe'
-import type { Emitter } from '../events/emitter'
-import { isFirstWarning } from '../runtime/warnings'
-import { DEFER_RELEASE_BY_KIND, destroyStream, getStreamKind, isStreamingResponse } from './streams'
 
-/** Where a warning goes. */
-type Log = Pick<Emitter, 'warn'>
+const DOCS = 'See quorlock/docs/nestjs/locking-requests.md#streams'
 
 /**
- * Returns the result of a callback unchanged, unless its work would continue without the lock.
+ * Returns the result of a callback unchanged, unless none of its work would run under the lock.
  *
  * @param name what the error message calls the result
- * @throws {TypeError} for a lazy result. The message suggests the `deferRelease` option that suits it
+ * @throws {TypeError} for a generator or an Observable
  */
-export function rejectLazyResult<T>(result: T, log: Log, name = 'the result of fn'): T {
+export function rejectLazyResult<T>(result: T, name = 'the result of fn'): T {
   if (result === null || typeof result !== 'object') return result
 
-  const kind = getStreamKind(result)
-  if (kind === undefined) {
-    if (isStreamingResponse(result)) warnAboutResponse(log, name)
-    return result
+  if (isObservable(result)) {
+    const hint = 'add the option deferRelease: async (release, rows) => (await rows).pipe(finalize(release))'
+    throw lazyResultError(name, 'an Observable', `Await it with lastValueFrom(), or ${hint}`)
   }
-
-  destroyStream(result, kind)
-
-  const hint = `Return its data, or add the option deferRelease: ${DEFER_RELEASE_BY_KIND[kind]}. In NestJS, see quorlock/docs/nestjs/locking-requests.md#streams`
-  const expected = 'not be a stream, whose work would go on without the lock'
-  throw argError(TypeError, 'ERR_INVALID_ARG_VALUE', name, expected, `${describeValue(result)}. ${hint}`)
+  if (isGenerator(result)) throw lazyResultError(name, 'a generator', 'Iterate over it under the lock')
+  return result
 }
 
-/** Warns once per process. This is not an error, because the body of the response may well be complete. */
-function warnAboutResponse(log: Log, name: string): void {
-  if (!isFirstWarning('STREAM')) return
+function lazyResultError(name: string, actual: string, hint: string): Error {
+  const expected = 'not be lazy, because its work would begin only after the lock has been released'
+  return argError(TypeError, 'ERR_INVALID_ARG_VALUE', name, expected, `${actual}. ${hint}. ${DOCS}`)
+}
 
-  const message =
-    `${name} is a Response whose body may still be streaming, and the lock ends now. If the code that produces the body needs the ` +
-    'lock, call withLock() in that code. See quorlock/docs/nestjs/locking-requests.md#streams'
-  log.warn('STREAM', message)
+/**
+ * An async generator that was compiled for an older runtime is a plain object, which only the language's protocol
+ * reveals. That a value works with `for await` is not enough, because many SDKs return a complete page of results that
+ * can also iterate over later pages.
+ */
+function isGenerator(value: object): boolean {
+  if (Symbol.asyncIterator in value) return 'next' in value && 'return' in value && 'throw' in value
+  return Symbol.iterator in value && isGeneratorObject(value)
+}
+
+/**
+ * RxJS tags its Observables with `Symbol.observable`, or with a string if that symbol has no polyfill. Redux stores
+ * carry the same tag, but they lack `pipe`.
+ */
+export function isObservable(value: unknown): boolean {
+  if (value === null || typeof value !== 'object') return false
+
+  // The symbol is only a proposal, so TypeScript does not declare it.
+  const tag = (Symbol as { observable?: symbol }).observable
+  const isTagged = '@@observable' in value || (tag !== undefined && tag in value)
+  return isTagged && 'pipe' in value
 }

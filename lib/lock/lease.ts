@@ -177,7 +177,7 @@ export abstract class Lease implements Grant {
 
     let result: T
     try {
-      result = rejectLazyResult(await fn(this.lock), this.#log)
+      result = rejectLazyResult(await fn(this.lock))
     } catch (error) {
       if (throwIfLost) this.resumeWarning()
       throw error

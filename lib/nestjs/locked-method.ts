@@ -9,7 +9,6 @@ import { MIN_TTL_MS, validateFunction, validateInteger, validateKnownOptions, va
 import { rejectLazyResult } from '../lock/lazy-result'
 import { validateLockKey } from '../options/keys'
 import { allowedOptions, MAX_TTL_MS, validateCallOptions } from '../options/options'
-import { warnThrough } from '../runtime/warnings'
 import type { LockKey, WithLockOptions } from '../types'
 import type { LockCall } from './current-lock'
 import {
@@ -171,7 +170,6 @@ function createWrapper(
     const redlock = resolveRedlock(this, name, `${decorator} on ${where}`)
 
     const ttl = resolveTtl(decoratorArguments, redlock)
-    const log = { warn: (code: string, message: string) => warnThrough(redlock, code, message) }
     let hasStarted = false
 
     try {
@@ -181,7 +179,7 @@ function createWrapper(
       const runMethod = async (): Promise<unknown> => {
         hasStarted = true
         const result = await method.apply(this, args)
-        return callOptions.deferRelease === undefined ? rejectLazyResult(result, log, `the result of ${where}`) : result
+        return callOptions.deferRelease === undefined ? rejectLazyResult(result, `the result of ${where}`) : result
       }
       const runLocked = (overrides?: WithLockOptions) =>
         callWithLockContext(call, runMethod, (callback) =>

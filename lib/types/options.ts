@@ -344,7 +344,8 @@ export interface WithLockOptions extends AcquireOptions {
 
   /**
    * Keeps the lock after the callback has finished, until you call `release`. Use it when a transaction around the call
-   * commits later, or when the callback returns a stream or an Observable, which is an error without this option.
+   * commits later, or when the callback returns a stream that needs the lock. Returning an Observable or a generator
+   * is an error without this option.
    *
    * Your function is called just before the callback, with `release` and a promise of the callback's result. If it
    * throws, the call rejects without running the callback. If it returns a promise that rejects, the lock is released

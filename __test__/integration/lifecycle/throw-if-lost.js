@@ -14,7 +14,7 @@ const SCRIPT = path.join(__dirname, 'fixtures', 'throw-if-lost.js')
 /** The scenarios in which the call cannot throw the loss, each with what the caller gets instead. */
 const WARNED = {
   throws: 'its own error',
-  'returns a stream': 'ERR_INVALID_ARG_VALUE',
+  'returns a generator': 'ERR_INVALID_ARG_VALUE',
   'deferred, throws': 'its own error',
   'deferred, has returned': 'result',
   'deferred, has returned a stream': 'result',
@@ -24,7 +24,7 @@ const WARNED = {
 const SITUATIONS = {
   returns: 'the callback returns',
   throws: 'the callback throws its own error',
-  'returns a stream': 'the callback returns a stream',
+  'returns a generator': 'the callback returns a generator',
   'deferred, returns': 'a callback with deferRelease returns',
   'deferred, throws': 'a callback with deferRelease throws its own error',
   'deferred, has returned': 'a callback with deferRelease has already returned',

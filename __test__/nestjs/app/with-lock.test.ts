@@ -245,7 +245,7 @@ test('a method with @WithLock keeps its name, parameter count and metadata', () 
   assert.deepEqual(Reflect.getMetadata('design:paramtypes', Jobs.prototype, 'both'), [Object, String, Object])
 })
 
-test('@WithLock rejects a method that returns a stream, because the lock would be released before the stream ends', async (t) => {
+test('@WithLock rejects a method that returns an Observable or a generator, and passes a stream on', async (t) => {
   const source = Readable.from(['a row'])
   class Exports {
     @WithLock('lock:export', { ttl: 1000 })
@@ -256,22 +256,14 @@ test('@WithLock rejects a method that returns a stream, because the lock would b
   const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })], providers: [Exports] })
   const exports = app.get(Exports)
   async function* rows() {}
-  const hints = new Map<unknown, string>([
-    [new StreamableFile(source), 'deferRelease: async (release, file) => finished((await file).getStream(), release)'],
-    [of('a row'), 'deferRelease: async (release, rows) => (await rows).pipe(finalize(release))'],
-    [Readable.from([]), 'deferRelease: async (release, rows) => finished(await rows, release)'],
-    [new ReadableStream(), 'deferRelease: async (release, rows) => finished(await rows, release)'],
-    [rows(), 'deferRelease: async (release, rows) => finished(await rows, release), and return Readable.from(rows)'],
-  ])
-  for (const [stream, hint] of hints) {
-    const { message } = await failureOf(exports.make(stream))
-    assert.match(message, /^the result of Exports\.make must not be a stream, /)
-    assert.ok(
-      message.includes(`or add the option ${hint}. In NestJS, see quorlock/docs/nestjs/locking-requests.md#streams`),
-      message,
-    )
+  for (const lazy of [of('a row'), rows()]) {
+    const { message } = await failureOf(exports.make(lazy))
+    assert.match(message, /^the result of Exports\.make must not be lazy, .*locking-requests\.md#streams$/)
   }
-  assert.ok(source.destroyed)
+  for (const stream of [new StreamableFile(source), source, new ReadableStream()]) {
+    assert.equal(await exports.make(stream), stream)
+  }
+  assert.equal(source.destroyed, false)
   assert.deepEqual(await exports.make(['a row']), ['a row'])
 })
 

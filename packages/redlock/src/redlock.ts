@@ -108,7 +108,7 @@ export class Redlock extends EventEmitter {
       const result = await routine(signal, { lock, extensions: 0 })
       await lock.release()
 
-      // The result is wrapped, because quorlock refuses some that redlock allows, such as streams.
+      // The result is wrapped, because quorlock refuses some that redlock allows, such as generators.
       return { result }
     })
     return result
