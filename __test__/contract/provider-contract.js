@@ -71,6 +71,23 @@ function describeProviderContract(name, { open, isDegraded = false, hasTickets =
       )
     })
 
+    test('the signal aborts with an AbortError when the lock is released or kept, which is not a loss', async (t) => {
+      const { locks } = await open(t)
+      const lost = []
+      locks.on('lost', (loss) => lost.push(loss))
+
+      for (const options of [{}, { holdForTtl: true }, { throwIfLost: true }]) {
+        const { signal } = await locks.withLock(uniqueKey(), TTL, ({ signal }) => ({ signal }), options)
+        assert.equal(signal.aborted, true)
+        assert.throws(() => signal.throwIfAborted(), { name: 'AbortError', message: /has been released/ })
+      }
+
+      const unread = await locks.acquire(uniqueKey(), TTL)
+      await unread.release()
+      assert.equal(unread.signal.reason.name, 'AbortError')
+      assert.deepEqual(lost, [])
+    })
+
     test('a held lock makes acquire and withLock reject, and tryAcquire and tryWithLock skip', async (t) => {
       const { locks, subject = locks } = await open(t)
       const key = uniqueKey()

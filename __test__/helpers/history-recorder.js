@@ -52,7 +52,9 @@ class Recorder {
 
   granted(lock, options) {
     this.#write('granted', lock, options)
-    lock.signal?.addEventListener('abort', () => this.lost(lock), { once: true })
+    lock.signal?.addEventListener('abort', () => {
+      if (lock.signal.reason?.name !== 'AbortError') this.lost(lock)
+    })
   }
 
   held(lock) {

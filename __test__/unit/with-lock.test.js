@@ -2,6 +2,7 @@
 
 const assert = require('node:assert/strict')
 const { spawnSync } = require('node:child_process')
+const { EventEmitter, once } = require('node:events')
 const { join } = require('node:path')
 const { PassThrough, Readable, Writable } = require('node:stream')
 const { test } = require('node:test')
@@ -117,3 +118,29 @@ for (const options of [{}, { fallback: 'local' }]) {
     })
   }
 }
+
+test('work that a callback has abandoned does not get past signal.throwIfAborted()', async (t) => {
+  const slowStep = new EventEmitter()
+  let abandoned
+  await createRedlock(t, 'memory').withLock(uniqueKey(), 60_000, ({ signal }) => {
+    abandoned = once(slowStep, 'done').then(() => signal.throwIfAborted())
+    return Promise.race([abandoned, 'too slow'])
+  })
+
+  slowStep.emit('done')
+  await assert.rejects(abandoned, { name: 'AbortError' })
+})
+
+test('a listener of the signal that releases the lock does not cut holdForTtl short', async (t) => {
+  const [redlock, key] = [createRedlock(t, 'memory'), uniqueKey()]
+  const listen = (lock) => lock.signal.addEventListener('abort', () => lock.release())
+
+  await redlock.withLock(key, 60_000, listen, { holdForTtl: true })
+  assert.equal(await redlock.isLocked(key), true)
+})
+
+test('with deferRelease and throwIfLost, a callback that releases its own lock has not lost it', async (t) => {
+  const options = { deferRelease: () => {}, throwIfLost: true }
+  const call = createRedlock(t, 'memory').withLock(uniqueKey(), 60_000, (lock) => lock.release(), options)
+  assert.equal(await call, 'released')
+})

@@ -10,6 +10,7 @@ import { withResult } from '../errors/messages'
 import type { Emitter } from '../events/emitter'
 import { isObservable } from '../lock/lazy-result'
 import { Lock as OwnLock } from '../lock/lock'
+import { isInterrupted } from '../lock/signal'
 import type { LockCallback } from '../lock/source'
 import { getErrorMessage } from '../runtime/warnings'
 import type { Lock, WithLockOptions } from '../types'
@@ -37,7 +38,7 @@ export function withDeferredRelease<T>(
       // Users pass `release` directly to other hooks, which may call it with arguments.
       const release = () => released.resolve()
 
-      // Nobody has to release a lost lock, and it may be lost already.
+      // Nobody has to release a lock that has ended, and it may be lost already.
       const signal = peekSignal(lock)
       signal.addEventListener('abort', release, { once: true })
       if (signal.aborted) release()
@@ -73,7 +74,7 @@ async function rejectIfLost<T>(lock: Lock, result: Promise<T>): Promise<T> {
   try {
     const value = await result
     // Reading `lock.signal` counts as observing the loss, which is true only if the caller gets this error.
-    if (peekSignal(lock).aborted) throw withResult(lock.signal.reason, value)
+    if (isInterrupted(peekSignal(lock))) throw withResult(lock.signal.reason, value)
     return value
   } finally {
     OwnLock.getLease(lock)?.resumeWarning()

@@ -3,7 +3,7 @@
 // the lock is never released while the callback may still be acting as the leader.
 
 import { isContention, isOutage, LockLostError, QuorumUnavailableError } from '../errors/classes'
-import { closedError, lostError } from '../errors/messages'
+import { closedError } from '../errors/messages'
 import {
   MAX_MS,
   validateAbortSignal,
@@ -13,9 +13,9 @@ import {
   validateObject,
   validateTtl,
 } from '../errors/validate'
-import { NO_VOTES } from '../errors/votes'
 import type { Lease } from '../lock/lease'
 import { Lock as OwnLock } from '../lock/lock'
+import { isInterrupted } from '../lock/signal'
 import type { LockCallback } from '../lock/source'
 import { validateKey } from '../options/keys'
 import { parseRequest } from '../options/options'
@@ -134,22 +134,14 @@ async function serveTerm(lock: Lock, fn: (lock: Lock) => unknown, stop: AbortSig
   listenForAbort(stop, subscription, interrupt)
   if (stop.aborted) interrupt()
 
-  // Whatever still runs under the signal must stop before another process can lead.
-  let hasReleased = false
-  lease.onBeforeRelease = () => {
-    hasReleased = !lock.signal.aborted
-    const { key, attempts } = lock
-    lease.interrupt(lostError({ key, reason: 'released', attempts, votes: NO_VOTES }))
-  }
-
   // A held lock does not keep the process alive, and `fn` may be waiting for nothing but its signal.
   const cancelKeepAlive = clock.after(MAX_MS, () => {})
 
   try {
     await fn(lock)
-    return hasReleased || !lock.signal.aborted
+    return !isInterrupted(lock.signal)
   } catch (error) {
-    if (isCausedByAbort(error, lock)) return hasReleased
+    if (isCausedByAbort(error, lock)) return !isInterrupted(lock.signal)
     throw error
   } finally {
     cancelKeepAlive()

@@ -24,7 +24,7 @@ import { MAX_EXPIRES_IN_MS } from '../storage/ticket'
 import type { LockKey, LostReason, ReleaseResult, Vote } from '../types'
 import { rejectLazyResult } from './lazy-result'
 import { FencedLock, Lock } from './lock'
-import { checkBeforeThrowing } from './signal'
+import { checkBeforeThrowing, ReleasedError } from './signal'
 import type { Grant, LockCallback } from './source'
 
 /** How a lock ended. `'kept'` means that it stays taken for the rest of its TTL, because of `holdForTtl`. */
@@ -79,8 +79,6 @@ export abstract class Lease implements Grant {
   abstract readonly id: string
   abstract readonly permit: number
 
-  /** Runs just before `release()` begins the release. The lock may already be lost. */
-  onBeforeRelease: (() => void) | null = null
   /** The emitter of the `FallbackLock` that has passed this lock on to its own caller, and so reports on it too. */
   borrower: Emitter | null = null
   /** Set by a call whose lock serves more than its callback, and so is not the callback's to transfer. */
@@ -205,11 +203,17 @@ export abstract class Lease implements Grant {
   get signal(): AbortSignal {
     if (this.#controller === null) {
       this.#controller = new AbortController()
-      checkBeforeThrowing(this.#controller.signal, () => this.#abortIfLost())
+      checkBeforeThrowing(this.#controller.signal, () => this.#updateSignal())
     }
 
-    this.#abortIfLost()
+    this.#updateSignal()
     return this.#controller.signal
+  }
+
+  /** Returns the signal for the user, who learns of a loss from it unless it has aborted because of the release. */
+  observeSignal(): AbortSignal {
+    if (this.#state !== RELEASED) this.markObserved()
+    return this.signal
   }
 
   /** Aborts the signal to ask the holder to stop. The lock stays held, and is renewed until it is released. */
@@ -217,14 +221,22 @@ export abstract class Lease implements Grant {
     if (!this.lock.signal.aborted) this.#controller?.abort(reason)
   }
 
-  /** Brings the signal up to date, since a blocked event loop delays the store's report of a loss. */
-  #abortIfLost(): void {
-    if (this.#state === HELD && !this.isHeld) {
-      this.poll()
-      this.#lossError ??= this.#createLossError('expired', NO_VOTES)
-    }
+  /** Aborts the signal, if there is one, once the lock has ended. */
+  #updateSignal(): void {
+    const controller = this.#controller
+    if (controller === null || controller.signal.aborted) return
 
-    if (this.#lossError !== null) this.#controller?.abort(this.#lossError)
+    this.#checkForLoss()
+    if (this.#lossError !== null) controller.abort(this.#lossError)
+    else if (this.#state === RELEASED) controller.abort(new ReleasedError(this.key))
+  }
+
+  /** Looks for a loss now, since a blocked event loop delays the store's report of it. */
+  #checkForLoss(): void {
+    if (this.#state !== HELD || this.isHeld) return
+
+    this.poll()
+    this.#lossError ??= this.#createLossError('expired', NO_VOTES)
   }
 
   // -- Extending
@@ -296,12 +308,25 @@ export abstract class Lease implements Grant {
   // -- Releasing
 
   release(): Promise<ReleaseResult> {
+    this.#updateSignal()
     if (this.#releasePromise !== null) return this.#releasePromise
 
-    this.onBeforeRelease?.()
-    // The lock stops counting as held now, and not only when the store replies.
-    if (this.#state === HELD) this.#state = RELEASED
-    return this.recordRelease(this.releaseInStore())
+    this.#markReleased()
+    const promise = this.recordRelease(this.releaseInStore())
+    this.#updateSignal()
+    return promise
+  }
+
+  /**
+   * The lock stops counting as held now, and not only when the store replies. Callers update the signal before this,
+   * so that an earlier loss becomes its reason, and again once the release is recorded, which its listeners may ask for.
+   */
+  #markReleased(): void {
+    if (this.#state !== HELD) return
+
+    this.#state = RELEASED
+    // A signal aborts only once, so it cannot report a loss that the release discovers.
+    if (this.#lossError === null) this.#isObserved = false
   }
 
   /** Makes `promise` the result of every later `release()`. */
@@ -313,8 +338,10 @@ export abstract class Lease implements Grant {
 
   /** Ends the lock for `holdForTtl`: the holder is done, but the key stays taken for the rest of the TTL. */
   #keep(): Promise<ReleaseOutcome> {
+    this.#updateSignal()
     if (this.#state !== HELD) return this.release()
-    this.#state = RELEASED
+
+    this.#markReleased()
     return this.#recordOutcome(this.keepInStore())
   }
 
@@ -322,6 +349,7 @@ export abstract class Lease implements Grant {
   #recordOutcome(promise: Promise<ReleaseOutcome>): Promise<ReleaseOutcome> {
     if (channels.release.hasSubscribers) this.#traceRelease(promise)
     this.#releasePromise = promise.then(toReleaseResult)
+    this.#updateSignal()
     return promise
   }
 
@@ -339,7 +367,8 @@ export abstract class Lease implements Grant {
     if (this.owner !== null) throw notTransferableError(this.key, `it belongs to ${this.owner}`)
 
     if (!this.isHeld) {
-      this.#abortIfLost()
+      this.#checkForLoss()
+      this.#updateSignal()
       throw this.#createTransferError(this.#state === RELEASED ? 'released' : 'expired')
     }
 

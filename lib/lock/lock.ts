@@ -51,8 +51,7 @@ export class Lock implements TransferableLock {
   }
 
   get signal(): AbortSignal {
-    this.#lease.markObserved()
-    return this.#lease.signal
+    return this.#lease.observeSignal()
   }
 
   extend(ttl: number = this.ttl): Promise<this> {

@@ -1,7 +1,7 @@
 // The lease of a lock that is held in Postgres. source.ts creates one for each grant.
 
 import { randomBytes } from 'node:crypto'
-import type { LockLostError } from '../errors/classes'
+import { LockLostError } from '../errors/classes'
 import { type LossMessages, notTransferableError } from '../errors/messages'
 import { NO_VOTES } from '../errors/votes'
 import { Lease, type LeaseIssuer, type ReleaseOutcome } from '../lock/lease'
@@ -114,8 +114,8 @@ export class PostgresLease extends Lease {
   #getLossReason(): LockLostError['reason'] | undefined {
     if (this.#transaction.hasEnded) return 'gone'
 
-    const error: LockLostError | undefined = this.#ttlLock.signal.reason
-    return error?.reason
+    const { reason: error } = this.#ttlLock.signal
+    return error instanceof LockLostError ? error.reason : undefined
   }
 
   /**

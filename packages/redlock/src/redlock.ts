@@ -102,10 +102,7 @@ export class Redlock extends EventEmitter {
 
     const { result } = await this.#withLock(request, { maxHold: LONGEST_MS }, async (acquisition) => {
       const lock = Lock.create(this, resources, acquisition)
-      const { signal } = acquisition.held
-      Object.defineProperty(signal, 'error', { get: () => signal.reason })
-
-      const result = await routine(signal, { lock, extensions: 0 })
+      const result = await routine(createLossSignal(acquisition.held.signal), { lock, extensions: 0 })
       await lock.release()
 
       // The result is wrapped, because quorlock refuses some that redlock allows, such as generators.
@@ -270,4 +267,15 @@ function describeAttempts(version: Version, count: number, stats: ExecutionStats
 function getVotes({ code, votes }: LockError, nodeNames: string[]): readonly Vote[] {
   if (code !== 'ERR_LOCK_CONTENDED' || votes.some(({ vote }) => vote === 'refused')) return votes
   return nodeNames.map((node) => votes.find((vote) => vote.node === node) ?? { node, vote: 'refused' })
+}
+
+/** The signal of redlock aborts only when the lock is lost, whereas that of quorlock also aborts at the release. */
+function createLossSignal(lockSignal: AbortSignal): AbortSignal {
+  const controller = new AbortController()
+  lockSignal.addEventListener('abort', () => {
+    if (isLockError(lockSignal.reason)) controller.abort(lockSignal.reason)
+  })
+
+  const { signal } = controller
+  return Object.defineProperty(signal, 'error', { get: () => signal.reason })
 }
