@@ -10,6 +10,7 @@ const { pipeline } = require('node:stream/promises')
 const { test } = require('node:test')
 const { LockLostError } = require('../..')
 const { createRedlock, uniqueKey } = require('../helpers/quorlock')
+const { captureWarnings } = require('../helpers/warnings')
 const { blockEventLoop, sleep, waitFor } = require('../../testbed/wait')
 
 for (const [what, read] of Object.entries({
@@ -56,4 +57,19 @@ test('lock.signal aborts fetch(), timers, events.once() and stream pipelines lik
     assert.ok(reason === signal.reason || reason.cause === signal.reason, reason)
   }
   await assert.rejects(fetch(url, { signal }), (error) => error === signal.reason)
+})
+
+test('a caller who finds an object from createLock() in use is told to create its own, and causes one warning', async (t) => {
+  const warned = captureWarnings(t, 'REENTRANT')
+  const shared = createRedlock(t, 'memory').createLock(uniqueKey(), { ttl: 60_000 })
+  const advice = /Give each caller its own/
+
+  const first = shared.tryAcquire(60_000)
+  await assert.rejects(shared.tryAcquire(), advice)
+  await first
+  await assert.rejects(shared.tryAcquire(), advice)
+
+  await new Promise(setImmediate)
+  assert.equal(warned.length, 1)
+  assert.match(warned[0], advice)
 })

@@ -14,6 +14,7 @@ import {
   validateTtl,
 } from '../errors/validate'
 import { parseRequest, type Settings } from '../options/options'
+import { isFirstWarning, warnThrough } from '../runtime/warnings'
 import type { AcquireOptions, CreateLockOptions, FencedDistributedLock, Lock, LockKey } from '../types'
 
 /** A lock that has a token if its provider uses fencing. */
@@ -84,8 +85,8 @@ class DistributedLock implements FencedDistributedLock {
     const { signal } = options
     if (signal !== undefined) validateAbortSignal('signal', signal)
 
-    if (this.#pendingAcquire !== null) throw alreadyAcquiredError(this.#resource, 'is being acquired')
-    if (this.isHeld) throw alreadyAcquiredError(this.#resource, 'holds it already')
+    if (this.#pendingAcquire !== null) throw this.#refuse('is being acquired')
+    if (this.isHeld) throw this.#refuse('holds it already')
 
     const lostLock = this.#lock
     this.#lock = null
@@ -126,6 +127,16 @@ class DistributedLock implements FencedDistributedLock {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.release()
+  }
+
+  /**
+   * This object cannot tell its callers apart, so a refused caller's `finally` block would release the holder's lock.
+   * That caller may well take the error for ordinary contention, which is why there is a warning too.
+   */
+  #refuse(state: 'is being acquired' | 'holds it already'): Error {
+    const error = alreadyAcquiredError(this.#resource, state)
+    if (isFirstWarning('REENTRANT createLock')) warnThrough(this.#provider, 'REENTRANT', error.message)
+    return error
   }
 
   async #acquire(

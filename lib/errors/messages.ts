@@ -183,11 +183,9 @@ export function alreadyAcquiredError(
   key: LockKey,
   state: 'is being acquired' | 'holds it already',
 ): LockContendedError {
-  const explanation =
-    state === 'holds it already'
-      ? 'this DistributedLock already holds it. Call release() first'
-      : 'this DistributedLock is already acquiring it. Wait for that call'
-  const message = couldNotLock(key, `${explanation}, or give each caller its own DistributedLock`)
+  const problem = `this DistributedLock ${state === 'holds it already' ? 'already holds it' : 'is already acquiring it'}`
+  const hint = "Give each caller its own, or use withLock(), because release() on a shared one ends the holder's lock"
+  const message = couldNotLock(key, `${problem}. ${hint}`)
   return new LockContendedError(message, { key, reentrant: true })
 }
 
