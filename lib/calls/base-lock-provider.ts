@@ -12,7 +12,7 @@ import { MAX_MS, validateInteger, validateKnownOptions, validateObject } from '.
 import { validateSubscription } from '../events/emitter'
 import type { RedlockEvents } from '../events/types'
 import type { LockCallback } from '../lock/source'
-import { CLAIM, DEFAULT_TTL, DRAIN, MANUAL_CLOCK, TARGET, WARN } from '../runtime/symbols'
+import { CLAIM, DEFAULT_TTL, DRAIN, END_ELECTIONS, MANUAL_CLOCK, TARGET, WARN } from '../runtime/symbols'
 import type {
   AcquireOptions,
   BatchOptions,
@@ -460,8 +460,8 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
   // The members with symbol keys are for the other modules of this package. runtime/symbols.ts explains them.
 
   /** @internal */
-  get [TARGET](): object {
-    return this
+  get [TARGET](): object | undefined {
+    return #context in this ? this : undefined
   }
 
   /** @internal */
@@ -478,6 +478,11 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
   [DRAIN](): void {
     // Stopping a leader runs its listeners, whose calls must be rejected already.
     this.#context.source.drain()
+    this.#campaigns.stopAll()
+  }
+
+  /** @internal */
+  [END_ELECTIONS](): void {
     this.#campaigns.stopAll()
   }
 

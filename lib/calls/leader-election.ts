@@ -48,6 +48,7 @@ interface Candidate {
 export class Campaigns {
   readonly #context: CallContext
   readonly #candidates = new Set<Candidate>()
+  #isStopped = false
 
   constructor(context: CallContext) {
     this.#context = context
@@ -67,7 +68,7 @@ export class Campaigns {
 
     const { signal } = options
     if (signal !== undefined && validateAbortSignal('signal', signal).aborted) return
-    if (this.#context.source.isDraining) throw closedError('lock', key)
+    if (this.#isStopped || this.#context.source.isDraining) throw closedError('lock', key)
 
     const stop = new AbortController()
     const candidate: Candidate = { key, ttl, stop, signal: null }
@@ -82,8 +83,9 @@ export class Campaigns {
     }
   }
 
-  /** Ends all campaigns, and asks the leaders to stop. */
+  /** Ends all campaigns for good, and asks the leaders to stop. */
   stopAll(): void {
+    this.#isStopped = true
     for (const { key, stop } of this.#candidates) stop.abort(closedError('keep the leadership of', key))
   }
 }

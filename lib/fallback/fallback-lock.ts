@@ -83,8 +83,8 @@ export class FallbackLock<out Fencing extends boolean = boolean> extends BaseRed
   }
 
   /** @internal */
-  override get [TARGET](): object {
-    return this.#primary
+  override get [TARGET](): object | undefined {
+    return #primary in this ? this.#primary : undefined
   }
 
   /**

@@ -11,7 +11,7 @@ import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
 import { SUSPICIOUS_TTL_MS, validateInteger, validateTtl } from '../errors/validate'
 import { DEFAULT_TTL_MS } from '../options/options'
 import type { Redlock } from '../redlock'
-import { type CLAIM, DEFAULT_TTL, type DRAIN, type MANUAL_CLOCK } from '../runtime/symbols'
+import { DEFAULT_TTL, TARGET } from '../runtime/symbols'
 import { isFirstWarning } from '../runtime/warnings'
 import type { Election } from './leader-election.decorator'
 import type { LockedMethod } from './locked-method'
@@ -26,9 +26,16 @@ import { DEFAULT_NAME, getRedlockToken } from './tokens'
  */
 export interface ProvidedRedlock
   extends Pick<Redlock, 'withLock' | 'tryWithLock'>,
-    Partial<Pick<Redlock, 'maxTtl' | 'runAsLeader' | 'close' | typeof CLAIM | typeof DEFAULT_TTL | typeof DRAIN>> {
-  readonly [MANUAL_CLOCK]?: boolean
+    Partial<Pick<Redlock, 'runAsLeader' | 'close' | typeof TARGET>> {
   readonly hasFallback?: boolean
+}
+
+/**
+ * Returns undefined for a test's mock. Members that tests do not know about must be used through this, because a stub
+ * of the class inherits them, but lacks the private fields that they need.
+ */
+export function asRealRedlock(redlock: ProvidedRedlock): Redlock | undefined {
+  return typeof redlock[TARGET] === 'object' ? (redlock as Redlock) : undefined
 }
 
 /** What all decorators record about their use. */
@@ -65,6 +72,9 @@ export const runningApplications = new Set<WeakRef<ModulesContainer>>()
 
 /** The containers and the Redlocks of the applications that have begun to shut down. */
 export const closing = new WeakSet<object>()
+
+/** The Redlocks whose applications only finish their running work, and so begin no new tick. */
+export const finishing = new WeakSet<object>()
 
 /**
  * Makes Nest inject its container into the objects of a class. The property is not enumerable, so logs and tests do not
@@ -134,10 +144,7 @@ export function resolveRedlock(object: object | undefined, name: string, subject
 
 /** Returns the ttl of a decorator, or else the `defaultTtl` of its instance, which a test's mock may lack. */
 export function resolveTtl({ ttl }: Pick<BaseDeclaration, 'ttl'>, redlock: ProvidedRedlock): number {
-  if (ttl !== undefined) return ttl
-
-  const defaultTtl = redlock[DEFAULT_TTL]
-  return typeof defaultTtl === 'number' ? defaultTtl : DEFAULT_TTL_MS
+  return ttl ?? asRealRedlock(redlock)?.[DEFAULT_TTL] ?? DEFAULT_TTL_MS
 }
 
 function getRunningContainers(): ModulesContainer[] {
@@ -233,7 +240,7 @@ export function validateTtls(
     const { where } = declaration
     const ttl = resolveTtl(declaration, redlock)
     const needsWholeTtl = declaration.kind === 'method' && declaration.needsWholeTtl()
-    validateTtl(ttl, redlock.maxTtl ?? Infinity, `ttl of ${where}`, needsWholeTtl)
+    validateTtl(ttl, asRealRedlock(redlock)?.maxTtl ?? Infinity, `ttl of ${where}`, needsWholeTtl)
     if (isOncePerTick(declaration) && declaration.wait !== undefined) {
       validateInteger(`wait of ${where}`, declaration.wait, 0, ttl - 1, { maxName: 'less than ttl' })
     }

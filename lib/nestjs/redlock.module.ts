@@ -28,10 +28,18 @@ import {
 } from '../errors/validate'
 import { allowedOptions } from '../options/options'
 import { Redlock } from '../redlock'
-import { now } from '../runtime/clock'
-import { DRAIN, MANUAL_CLOCK, unwrapProxy } from '../runtime/symbols'
+import { now, systemClock } from '../runtime/clock'
+import { DRAIN, END_ELECTIONS, MANUAL_CLOCK, unwrapProxy } from '../runtime/symbols'
 import type { RedlockOptions } from '../types'
-import { closing, type ProvidedRedlock, runningApplications, validateTtls, warnOfDuplicateJobs } from './discovery'
+import {
+  asRealRedlock,
+  closing,
+  finishing,
+  type ProvidedRedlock,
+  runningApplications,
+  validateTtls,
+  warnOfDuplicateJobs,
+} from './discovery'
 import { Elections, RedlockElectionsModule, RedlockElectionsShutdownModule } from './elections.module'
 import { warnOfFieldResolvers } from './graphql'
 import { createCandidates } from './leader-election.decorator'
@@ -263,9 +271,9 @@ function addExceptionFilter(config: ApplicationConfig): void {
 /**
  * Ties one Redlock to the lifecycle of its application. The hooks are listed in the order in which Nest calls them.
  *
- * At start-up, it checks the decorators that use the instance, and registers its candidates. The shutdown has two
- * steps: the Redlock is drained before the application stops serving requests, and it is closed only after running work
- * has had time to finish.
+ * At start-up, it checks the decorators that use the instance, and registers its candidates. During the shutdown,
+ * the requests that Nest is waiting for can go on locking until `shutdownTimeout` has passed. The Redlock is closed
+ * after them, and its remaining holders get the rest of that time.
  */
 class Lifecycle
   implements OnModuleInit, OnApplicationBootstrap, OnModuleDestroy, BeforeApplicationShutdown, OnApplicationShutdown
@@ -278,7 +286,8 @@ class Lifecycle
   readonly #shutdownTimeoutMs: number
   readonly #log: InstanceLog
   readonly #elections: Elections
-  #drainedAt = 0
+  #shutdownDeadline = 0
+  #cancelDrain: (() => void) | undefined
 
   constructor(
     name: string,
@@ -321,20 +330,28 @@ class Lifecycle
     closing.add(this.#container)
   }
 
-  /** Rejects waiting calls now, while the application can still respond to their HTTP requests. */
+  /** Nest is about to wait for its running requests, without a limit. The drain ends those that still wait for a lock. */
   beforeApplicationShutdown(): void {
-    this.#drainedAt = now()
-    this.#redlock[DRAIN]?.()
+    finishing.add(unwrapProxy(this.#redlock))
+    this.#shutdownDeadline = now() + this.#shutdownTimeoutMs
+
+    const redlock = asRealRedlock(this.#redlock)
+    if (redlock === undefined) return
+
+    unwrapProxy(redlock)[END_ELECTIONS]()
+    this.#cancelDrain = systemClock.after(this.#shutdownTimeoutMs, () => redlock[DRAIN](), { unref: true })
   }
 
   /**
-   * Nest calls this hook for one module after the other. The timeout counts from the drain, so that the timeouts of
-   * several instances do not add up.
+   * Nest calls this hook for one module after the other. The deadline was set before, so that the timeouts of several
+   * instances do not add up.
    */
   async onApplicationShutdown(): Promise<void> {
+    this.#cancelDrain?.()
+
     // On a manual clock, a timeout would never expire.
-    const hasManualClock = this.#redlock[MANUAL_CLOCK]
-    const timeout = Math.max(0, Math.ceil(this.#drainedAt + this.#shutdownTimeoutMs - now()))
+    const hasManualClock = asRealRedlock(this.#redlock)?.[MANUAL_CLOCK]
+    const timeout = Math.max(0, Math.ceil(this.#shutdownDeadline - now()))
 
     try {
       await this.#redlock.close?.(hasManualClock ? undefined : { timeout })

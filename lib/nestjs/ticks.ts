@@ -10,7 +10,7 @@ import { CLAIM, unwrapProxy } from '../runtime/symbols'
 import { warnThrough } from '../runtime/warnings'
 import { TICK_INFIX } from '../storage/key-layout'
 import type { LockKey, WithLockOptions } from '../types'
-import { closing, type ProvidedRedlock } from './discovery'
+import { asRealRedlock, closing, finishing, type ProvidedRedlock } from './discovery'
 import type { Trigger } from './schedule'
 
 /** One call of a method with @OncePerTick. */
@@ -29,6 +29,9 @@ interface JobCall {
 /** Resolves with the result of the method, or with undefined if the call was skipped. */
 export async function runOncePerTick(call: JobCall, trigger: Trigger): Promise<unknown> {
   if (trigger.kind === 'manual') return runAlone(call, 'a direct call')
+
+  // The tick is not claimed yet, so it is left to the processes that go on running.
+  if (finishing.has(unwrapProxy(call.redlock))) return undefined
 
   // Without a claim, only a lock that lasts for its whole ttl keeps other processes from repeating the run.
   if (trigger.kind === 'unknown') return call.tryWithLock()
@@ -81,7 +84,7 @@ async function claimTick({ redlock, key, ttl }: JobCall, nextTickAt: number): Pr
   const trace = channels.acquire.hasSubscribers ? new AcquireTrace(unwrapProxy(redlock), traced) : null
 
   try {
-    const isClaimed = await redlock[CLAIM]?.(keys, Math.min(nextTickAt - Date.now() + ttl, MAX_TTL_MS))
+    const isClaimed = await asRealRedlock(redlock)?.[CLAIM](keys, Math.min(nextTickAt - Date.now() + ttl, MAX_TTL_MS))
     if (isClaimed === false) trace?.skipped()
     return isClaimed
   } catch (error) {

@@ -3,7 +3,10 @@
 // An application can load several copies of this package, so that a decorator of one copy meets an instance of another.
 // The symbols for such members are registered (`Symbol.for`). The others only work within one copy.
 
-/** A getter by which an instance returns the one that diagnostics messages name. See {@link unwrapProxy}. */
+/**
+ * A getter by which an instance returns the one that diagnostics messages name. It is undefined for a mock, even one
+ * that inherits from the class. See {@link unwrapProxy}.
+ */
 export const TARGET: unique symbol = Symbol.for('quorlock.target')
 
 /** A getter for the `defaultTtl` of an instance, which decorators without a TTL use. */
@@ -14,6 +17,9 @@ export const MANUAL_CLOCK: unique symbol = Symbol.for('quorlock.manualClock')
 
 /** The method that makes an instance reject new and waiting calls, while its locks stay held. */
 export const DRAIN: unique symbol = Symbol.for('quorlock.drain')
+
+/** The method that ends the campaigns and terms of `runAsLeader()` on an instance, and rejects new ones. */
+export const END_ELECTIONS: unique symbol = Symbol.for('quorlock.endElections')
 
 /** The method by which an instance logs a warning. */
 export const WARN: unique symbol = Symbol.for('quorlock.warn')
@@ -39,7 +45,7 @@ export const FAKE_CLUSTER: unique symbol = Symbol('fakeCluster')
 /**
  * Finds the instance behind a proxy. Tracing tools wrap each NestJS provider in a proxy, and so does the alias under
  * which NestJS provides a Redlock. Comparing identities, for example with the `redlock` of a diagnostics message, only
- * works with the instance itself. A test's mock has no such getter, and is returned as it is.
+ * works with the instance itself. A test's mock is returned as it is.
  */
 export function unwrapProxy<T extends object>(redlock: T): T {
   return (redlock as { [TARGET]?: T })[TARGET] ?? redlock

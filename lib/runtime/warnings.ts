@@ -2,7 +2,7 @@
 // code that begins with `QUORLOCK_`, so that users can filter them. A warning about one instance goes through its
 // `Emitter` instead, which lets the logger of `quorlock/nestjs` take it over.
 
-import { unwrapProxy, WARN } from './symbols'
+import { TARGET, WARN } from './symbols'
 
 const WARNING_TYPE = 'QuorlockWarning'
 
@@ -23,9 +23,9 @@ export function warnInternal(problem: string, error: unknown): void {
 
 /** Warns through the log of an instance. A test's mock has no such log, and gets a process warning instead. */
 export function warnThrough(redlock: object, code: string, message: string): void {
-  const instance: { [WARN]?: unknown } = unwrapProxy(redlock)
+  const instance = (redlock as { [TARGET]?: { [WARN]?: unknown } })[TARGET]
 
-  if (typeof instance[WARN] === 'function') instance[WARN](code, message)
+  if (typeof instance?.[WARN] === 'function') instance[WARN](code, message)
   else warn(code, message)
 }
 

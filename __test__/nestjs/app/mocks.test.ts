@@ -133,3 +133,20 @@ test('a @WithLock method of a class built by the Suites testing library runs whe
   })
   assert.equal(await unit.place(1), 'placed 1')
 })
+
+test("an application starts, runs a locked method and closes with a stub that inherits from RedlockService, as Sinon's does", async () => {
+  class Desk {
+    @WithLock('lock:desk')
+    async work() {
+      return 'worked'
+    }
+  }
+  const stub = Object.assign(Object.create(RedlockService.prototype), createPassThroughMock(), { close() {} })
+  const imports = [RedlockModule.forRoot({ nodes: memory() })]
+  const builder = Test.createTestingModule({ imports, providers: [Desk] })
+  const module = await builder.overrideProvider(RedlockService).useValue(stub).compile()
+
+  await module.init()
+  assert.equal(await module.get(Desk).work(), 'worked')
+  await module.close()
+})

@@ -2,11 +2,11 @@
 
 import { strict as assert } from 'node:assert'
 import { test } from 'node:test'
-import { Injectable } from '@nestjs/common'
+import { Controller, Injectable, Post } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
 import { Test } from '@nestjs/testing'
 import type { Lock, Redlock } from 'quorlock'
-import { getRedlockToken, RedlockModule, RedlockService, TryWithLock, WithLock } from 'quorlock/nestjs'
+import { getRedlockToken, OncePerTick, RedlockModule, RedlockService, TryWithLock, WithLock } from 'quorlock/nestjs'
 import { createDeferred, FailingStart, memory, moduleOf, nest, Recorder, start, waitFor } from './support.js'
 
 const timeline: string[] = []
@@ -162,4 +162,64 @@ test('the application still shuts down if closing the Redlock fails', async () =
   broken.redlock.close = () => Promise.reject(new Error('broken'))
   await broken.app.close()
   assert.equal(timeline.at(-1)?.startsWith('worker'), true)
+})
+
+/** Starts an HTTP application, sends it an order, and begins the shutdown while that order is about to lock. */
+async function shutDownDuringOrder(shutdownTimeout: number) {
+  const [arrived, finishing, mayLock] = [createDeferred(), createDeferred(), createDeferred()]
+
+  @Controller()
+  class Orders {
+    constructor(readonly redlock: RedlockService) {}
+
+    @Post()
+    async place() {
+      arrived.resolve()
+      await mayLock.promise
+      return this.redlock.withLock('lock:book', 5000, () => 'sold', { wait: 120_000 })
+    }
+
+    @OncePerTick('lock:job')
+    async tick() {
+      return 'ran'
+    }
+
+    beforeApplicationShutdown() {
+      setImmediate(finishing.resolve)
+    }
+  }
+
+  const imports = [RedlockModule.forRoot({ nodes: memory(), logger: false, shutdownTimeout })]
+  const app = await NestFactory.create(moduleOf({ imports, controllers: [Orders] }), { logger: false })
+  await app.listen(0, '127.0.0.1')
+  const orders = app.get(Orders)
+  const book = await orders.redlock.acquire('lock:book', 60_000)
+
+  const response = fetch(await app.getUrl(), { method: 'POST', headers: { connection: 'close' } })
+  await arrived.promise
+  const closed = app.close()
+  await finishing.promise
+  return { orders, book, mayLock, response, closed }
+}
+
+test('a request that Nest is waiting for can lock during the shutdown, but no tick or term begins', async () => {
+  const { orders, book, mayLock, response, closed } = await shutDownDuringOrder(120_000)
+  assert.equal(await orders.tick(), undefined)
+  await assert.rejects(
+    orders.redlock.runAsLeader('lock:leader', 5000, () => {}),
+    { code: 'ERR_REDLOCK_CLOSED' },
+  )
+
+  mayLock.resolve()
+  await waitFor(() => orders.redlock.stats().waiting === 1)
+  await book.release()
+  assert.equal(await (await response).text(), 'sold')
+  await closed
+})
+
+test('a request that still waits for its lock when shutdownTimeout has passed gets a 503', async () => {
+  const { mayLock, response, closed } = await shutDownDuringOrder(50)
+  mayLock.resolve()
+  assert.equal((await response).status, 503)
+  await closed
 })

@@ -7,7 +7,7 @@ import { ModuleRef } from '@nestjs/core'
 import type { HealthIndicatorResult } from '@nestjs/terminus' with { 'resolution-mode': 'import' }
 import { HealthIndicatorService } from '@nestjs/terminus'
 import type { Redlock } from '../../redlock'
-import { INSPECT_EVERYWHERE, PROBE_WRITES } from '../../runtime/symbols'
+import { INSPECT_EVERYWHERE, PROBE_WRITES, TARGET } from '../../runtime/symbols'
 import { KEY_PERMISSION_ERROR } from '../../storage/key-layout'
 import type { Inspection, NodeStats, Stats } from '../../types'
 import { getRedlockToken } from '../tokens'
@@ -38,6 +38,7 @@ type IndicatorSession = ReturnType<HealthIndicatorService['check']> & {
 
 /** The option `redlock` also accepts objects that have only the public methods. */
 type CheckedInstance = NonNullable<RedlockHealthOptions['redlock']> & {
+  readonly [TARGET]?: object | undefined
   [PROBE_WRITES]?(): void
   [INSPECT_EVERYWHERE]?(key: string): Promise<Inspection[]>
 }
@@ -110,8 +111,9 @@ export class RedlockHealthIndicator {
     let nodes: Record<string, NodeHealth>
     try {
       // A node replies in order, so its state reflects the probe by the time that the inspection ends.
-      instance[PROBE_WRITES]?.()
-      const inspections = await (instance[INSPECT_EVERYWHERE]?.(PROBE_KEY) ?? instance.inspectLock(PROBE_KEY))
+      const real = instance[TARGET] === undefined ? undefined : instance
+      real?.[PROBE_WRITES]?.()
+      const inspections = await (real?.[INSPECT_EVERYWHERE]?.(PROBE_KEY) ?? instance.inspectLock(PROBE_KEY))
       nodes = getHealthByNode(inspections, instance.stats())
     } catch (error) {
       // This usually means that the instance is closing.
