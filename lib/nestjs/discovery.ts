@@ -11,8 +11,8 @@ import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
 import { SUSPICIOUS_TTL_MS, validateInteger, validateTtl } from '../errors/validate'
 import { DEFAULT_TTL_MS } from '../options/options'
 import type { Redlock } from '../redlock'
-import { DEFAULT_TTL, TARGET } from '../runtime/symbols'
-import { isFirstWarning } from '../runtime/warnings'
+import { DEFAULT_TTL, TARGET, unwrapProxy } from '../runtime/symbols'
+import { isFirstWarning, warnThrough } from '../runtime/warnings'
 import type { Election } from './leader-election.decorator'
 import type { LockedMethod } from './locked-method'
 import type { WriteLog } from './logger'
@@ -297,11 +297,38 @@ class StartupValidator implements OnModuleInit {
       }
     }
 
+    const enabled = listDeclarations(this.#container).filter(({ isEnabled }) => isEnabled())
+    for (const name of new Set(enabled.map(({ name }) => name))) validateSingleInstance(this.#container, name)
+
     const tickMethods = [...walkDeclarations(this.#container)].filter(
       (found): found is TickMethod => isOncePerTick(found.declaration) && found.declaration.isEnabled(),
     )
     validateJobs(tickMethods)
   }
+}
+
+/**
+ * All decorators with one name use the same instance, whereas Nest injects the provider that is closest to each class.
+ * If those differ, a decorated method and an injected service do not exclude each other. That is an error, unless the
+ * other provider is a test's mock, or the test has overridden only the token.
+ */
+function validateSingleInstance(container: ModulesContainer, name: string): void {
+  const token = name === DEFAULT_NAME ? RedlockService : getRedlockToken(name)
+  const providers = [...container.values()].flatMap(({ providers }) => providers.get(token) ?? [])
+  const used = findRedlock(container, name)
+
+  // A request-scoped provider has no instance yet.
+  const identify = (provider: InstanceWrapper): object => unwrapProxy(provider.instance ?? provider)
+  if (used === undefined || providers.every((provider) => identify(provider) === unwrapProxy(used))) return
+
+  const isMock = ({ metatype, instance }: InstanceWrapper) => !metatype && !(instance && asRealRedlock(instance))
+  const realInstances = new Set(providers.filter((provider) => !isMock(provider)).map(identify))
+
+  const label = name === DEFAULT_NAME ? 'RedlockService' : `the Redlock ${JSON.stringify(name)}`
+  const problem = `${label} is provided more than once, so a decorated method and an injected instance may lock in different places`
+  const hint = 'Keep either RedlockModule or your own provider. In a test, replace it with overrideProvider()'
+  if (realInstances.size > 1) throw new Error(`${problem}. ${hint}`)
+  warnThrough(used, 'PROVIDER', `${problem}. ${hint}`)
 }
 
 /** The applications that have a StartupValidator. */

@@ -150,3 +150,30 @@ test("an application starts, runs a locked method and closes with a stub that in
   assert.equal(await module.get(Desk).work(), 'worked')
   await module.close()
 })
+
+test('an application whose decorators and injected RedlockService would be two instances does not start', async (t) => {
+  const own = new Redlock({ nodes: memory() })
+  t.after(() => own.close())
+
+  for (const provider of [{ useValue: own }, { useFactory: () => own }]) {
+    const module = await Test.createTestingModule({
+      imports: [RedlockModule.forRoot({ nodes: memory(), logger: false })],
+      providers: [Injecting, { provide: RedlockService, ...provider }],
+    }).compile()
+    t.after(() => module.close().catch(() => {}))
+
+    await assert.rejects(module.init(), /RedlockService is provided more than once/)
+  }
+})
+
+test('a mock of RedlockService beside RedlockModule causes a warning, because the decorators do not use it', async (t) => {
+  const logger = new Recorder()
+  const module = await Test.createTestingModule({
+    imports: [RedlockModule.forRoot({ nodes: memory(), logger })],
+    providers: [Injecting, { provide: RedlockService, useValue: createPassThroughMock() }],
+  }).compile()
+  t.after(() => module.close())
+
+  await module.init()
+  assert.ok(logger.lines.some((line) => line.includes('RedlockService is provided more than once')))
+})
