@@ -106,6 +106,12 @@ export function getContainer(object: Decorated | undefined): ModulesContainer | 
   return object?.[CONTAINER]
 }
 
+/** Returns the applications to which an object may belong: the one that has created it, or else all that are running. */
+export function findContainers(object: Decorated | undefined): ModulesContainer[] {
+  const injected = getContainer(object)
+  return injected ? [injected] : getRunningContainers()
+}
+
 /**
  * Returns the list of declarations of the class itself, without those that it inherits. Decorators append to this list.
  */
@@ -126,8 +132,7 @@ export function getOwnDeclarations(prototype: Decorated): Declaration[] {
  * @throws {Error} if there is no such Redlock
  */
 export function resolveRedlock(object: object | undefined, name: string, subject: string): ProvidedRedlock {
-  const injected = getContainer(object)
-  const [container, anotherContainer] = injected ? [injected] : getRunningContainers()
+  const [container, anotherContainer] = findContainers(object)
 
   if (anotherContainer) throw new Error(`${subject}: ${AMBIGUOUS_APP_MESSAGE}`)
   if (container === undefined) {

@@ -13,7 +13,7 @@ import type { LockKey, WithLockOptions } from '../types'
 import type { LockCall } from './current-lock'
 import {
   type BaseDeclaration,
-  getContainer,
+  findContainers,
   getOwnDeclarations,
   injectContainer,
   resolveRedlock,
@@ -188,7 +188,7 @@ function createWrapper(
 
       if (!isOncePerTick) return await runLocked()
 
-      const trigger = identifyTrigger(getContainer(this), this, property)
+      const trigger = identifyTrigger(findContainers(this)[0], this, property)
       return await runOncePerTick(
         { redlock, key, ttl, where, hasStarted: () => hasStarted, tryWithLock: runLocked },
         trigger,

@@ -80,8 +80,13 @@ export function identifyTrigger(
   object: object,
   property: PropertyKey,
 ): Trigger {
-  const jobs = findCronJobs(container, getMethod(object, property))
-  if (jobs.length === 0) return { kind: 'unknown' }
+  const method = getMethod(object, property)
+  const registry = getSchedulerType(method) === CRON ? findSchedulerRegistry(container) : undefined
+  if (registry === undefined) return { kind: 'unknown' }
+
+  // Nest registers its jobs late in the start-up. Until any job has fired, the caller cannot be one.
+  const jobs = findCronJobs(registry, method as object)
+  if (jobs.length === 0) return { kind: hasAnyJobFired(registry) ? 'unknown' : 'manual' }
 
   const firedAt = Math.max(...jobs.map((job) => job.lastDate()?.getTime() ?? 0))
   const firedJob = jobs.find((job) => job.lastDate()?.getTime() === firedAt)
@@ -103,16 +108,18 @@ export function identifyTrigger(
 }
 
 /** Returns the recurring jobs of `@Cron` that may belong to this method. */
-function findCronJobs(container: ModulesContainer | undefined, method: unknown): CronJob[] {
-  if (typeof method !== 'function' || getSchedulerType(method) !== CRON) return []
-
+function findCronJobs(registry: SchedulerRegistry, method: object): CronJob[] {
   const options: CronOptions = Reflect.getOwnMetadata('SCHEDULE_CRON_OPTIONS', method)
   const jobs: CronJob[] = []
-  for (const [name, job] of findSchedulerRegistry(container)?.getCronJobs() ?? []) {
+  for (const [name, job] of registry.getCronJobs()) {
     const isMatch = options.name === undefined ? job.cronTime.source === options.cronTime : name === options.name
     if (isMatch && !job.cronTime.realDate) jobs.push(job)
   }
   return jobs
+}
+
+function hasAnyJobFired(registry: SchedulerRegistry): boolean {
+  return [...registry.getCronJobs().values()].some((job) => job.lastDate())
 }
 
 function findSchedulerRegistry(container: ModulesContainer | undefined): SchedulerRegistry | undefined {

@@ -320,3 +320,20 @@ test('an application refuses to start if a @OncePerTick job uses @Interval, is r
     providers: [Base, Own],
   })
 })
+
+test('a call of a job during the start-up is a manual one, which does not keep its lock against the first tick', async (t) => {
+  class Rates {
+    @Cron('0 0 1 1 *')
+    @OncePerTick('lock:rates', { ttl: 60_000 })
+    async refresh() {}
+
+    onModuleInit() {
+      return this.refresh()
+    }
+  }
+  const imports = [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes: memory() })]
+  const redlock = (await start(t, { imports, providers: [Rates] })).get(RedlockService, { strict: false })
+
+  assert.equal(redlock.stats().acquired, 1)
+  assert.equal(await redlock.isLocked('lock:rates'), false)
+})
