@@ -1,6 +1,7 @@
 // Writes the events of a Redlock to Nest's log: nodes that go up or down, switches to and from the fallback, lost
 // locks, warnings, and calls that got no lock. The last kind can come in floods, so it is throttled.
 
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { Logger, type LoggerService } from '@nestjs/common'
 import { type LockError, QuorumUnavailableError } from '../errors/classes'
 import { escapeControlChars } from '../errors/describe'
@@ -93,10 +94,13 @@ interface SuppressedFailures {
 function createFailureLog(warn: WriteLog): (error: LockError, key: ThrottleKey) => unknown {
   const throttled = new Map<ThrottleKey, SuppressedFailures>()
 
+  // A timer keeps the async context in which it was set, and with it the refused request and its body.
+  const runOutsideRequest = AsyncLocalStorage.snapshot()
+
   function writeLine(key: ThrottleKey, count: number, error: LockError): unknown {
     const suppressed: SuppressedFailures = { count: 0 }
     throttled.set(key, suppressed)
-    setTimeout(() => flush(key, suppressed), THROTTLE_MS).unref()
+    runOutsideRequest(() => setTimeout(() => flush(key, suppressed), THROTTLE_MS).unref())
 
     return warn(`${count === 1 ? 'a call' : `${count} calls`} got no lock: ${error.message}`)
   }

@@ -2,6 +2,7 @@
 // Cases from other projects: redis/redis#575, DataDog/dd-trace-java#1109
 
 import { strict as assert } from 'node:assert'
+import { AsyncLocalStorage, createHook } from 'node:async_hooks'
 import { test } from 'node:test'
 import { inspect } from 'node:util'
 import { SetMetadata } from '@nestjs/common'
@@ -240,4 +241,22 @@ test('RedlockModule warns about fieldResolverEnhancers when GraphQL field resolv
   assert.equal(await logsWarning({ fieldResolverEnhancers: ['guards'] }, Carts), true)
   assert.equal(await logsWarning({ fieldResolverEnhancers: ['filters'] }, Carts), false)
   assert.equal(await logsWarning({}), false)
+})
+
+test('the timer that throttles the log does not run in the async context of a refused request, which it would keep alive', async (t) => {
+  const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory(), logger: new Recorder() })] })
+  const redlock = app.get(RedlockService, { strict: false })
+  const held = await redlock.acquire('lock:cart', 60_000)
+
+  const requests = new AsyncLocalStorage<string>()
+  const timersInRequest: number[] = []
+  const init = (id: number, type: string) => {
+    if (type === 'Timeout' && requests.getStore() === 'refused') timersInRequest.push(id)
+  }
+  const hook = createHook({ init }).enable()
+  t.after(() => hook.disable())
+
+  await assert.rejects(requests.run('refused', () => redlock.acquire('lock:cart', 5000, { wait: 0 })))
+  assert.deepEqual(timersInRequest, [])
+  await held.release()
 })
