@@ -15,8 +15,18 @@ const PACKAGE_ROOT = typeof __dirname === 'undefined' ? path.sep : path.join(__d
 let addon: NativeAddon | undefined
 
 export function loadNative(): NativeAddon {
-  addon ??= load(platformName())
+  addon ??= assertAddon(load(platformName()))
   return addon
+}
+
+/** A bundler's loader for images and other assets turns the addon into its path or its content. */
+export function assertAddon(loaded: NativeAddon): NativeAddon {
+  if (typeof loaded?.acquire === 'function') return loaded
+
+  const hint =
+    'If you bundle your application, mark quorlock as external, or load .node files with the loader "copy" in esbuild ' +
+    'or "node-loader" in webpack.'
+  throw loadError(`quorlock's binary was not loaded as a native addon.\n${hint}`)
 }
 
 /** The platform as the napi CLI spells it in file names: linux-x64-gnu, darwin-arm64, win32-x64-msvc and so on. */
