@@ -336,7 +336,7 @@ describe('locking behind Redis Sentinel', SIDE_BY_SIDE, () => {
       [
         { password: 'wrong' },
         'AUTH',
-        new RegExp(`^127\\.0\\.0\\.1:${elsewhere.port}: WRONGPASS .*; tried as user "app"$`),
+        new RegExp(`^127\\.0\\.0\\.1:${elsewhere.port}: WRONGPASS .*; tried with a user name and a password$`),
       ],
       [
         { sentinels: [{ host: '127.0.0.1', port: elsewhere.port }], sentinelPassword: 's3cret' },

@@ -152,9 +152,36 @@ pub struct NodeError {
     pub message: Arc<str>,
 }
 
+/// This is more than any message of our own needs.
+const MAX_MESSAGE_BYTES: usize = 1000;
+
+fn make_printable(text: Arc<str>) -> Arc<str> {
+    let is_plain = |char: char| matches!(char, ' '..='~');
+    if text.len() <= MAX_MESSAGE_BYTES && text.chars().all(is_plain) {
+        return text;
+    }
+
+    let mut printable = String::new();
+    for char in text.chars() {
+        if printable.len() >= MAX_MESSAGE_BYTES {
+            printable.push('…');
+            break;
+        }
+
+        if is_plain(char) {
+            printable.push(char);
+        } else {
+            printable.extend(char.escape_debug());
+        }
+    }
+    printable.into()
+}
+
 impl NodeError {
+    /// The message may quote a server, so this cuts it short, and escapes what a terminal would obey or hide.
     pub fn new(kind: NodeErrorKind, message: impl Into<Arc<str>>) -> Self {
-        Self { kind, symptom: None, origin: ErrorOrigin::Server, loopback_port: None, message: message.into() }
+        let message = make_printable(message.into());
+        Self { kind, symptom: None, origin: ErrorOrigin::Server, loopback_port: None, message }
     }
 
     #[must_use]

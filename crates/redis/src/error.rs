@@ -49,7 +49,7 @@ pub(super) fn from_server(error: &ServerError) -> NodeError {
     let (code, details) = split_code_and_details(error);
     let message = match code {
         "ASK" | "TRYAGAIN" => "the cluster is moving the slot of the locks to another server".to_owned(),
-        code => format!("{code} {details}{}", hint(code, details)),
+        code => format!("{code} {}{}", hide_user_name(details), hint(code, details)),
     };
     NodeError::new(classify_reply(code, details), message.trim_end()).with_symptom(find_symptom(code, details))
 }
@@ -256,6 +256,13 @@ fn split_code_and_details(error: &ServerError) -> (&str, &str) {
     inner.unwrap_or((error.code(), details))
 }
 
+/// From Redis 7.2 on, a refusal by an ACL names the user. This restores the wording of earlier versions.
+fn hide_user_name(text: &str) -> String {
+    let parts =
+        text.split_once("User ").and_then(|(before, rest)| Some((before, rest.split_once(" has no permissions")?.1)));
+    parts.map_or_else(|| text.to_owned(), |(before, after)| format!("{before}this user has no permissions{after}"))
+}
+
 /// Cuts off the parts of a server's error text that users should not see.
 fn sanitize(text: &str) -> &str {
     // Servers quote the arguments of an unknown command, and those of AUTH and HELLO may include the password.
@@ -399,6 +406,19 @@ mod tests {
             let error = add_sentinel_context("a:26379", from_server(&error));
             assert_eq!((error.symptom, error.origin), (symptom, ErrorOrigin::Sentinel), "{line}");
         }
+    }
+
+    #[test]
+    fn a_reply_is_shown_without_the_user_name_and_cannot_forge_lines_or_fill_a_log() {
+        let show = |line: &str| match redis::parse_redis_value(format!("-{line}\r\n").as_bytes()).unwrap() {
+            Value::ServerError(error) => from_server(&error).message,
+            other => panic!("{other:?}"),
+        };
+
+        let denial = show("NOPERM User orders has no permissions to run the 'time' command");
+        assert_eq!(&*denial, "NOPERM this user has no permissions to run the 'time' command");
+        assert_eq!(&*show("ERR \x1b[2J\n\u{202e}größer"), r"ERR \u{1b}[2J\n\u{202e}größer");
+        assert!(show(&"x".repeat(1_000_000)).len() < 1100);
     }
 
     #[test]

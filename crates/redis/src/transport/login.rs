@@ -150,17 +150,18 @@ fn check_access(select_reply: Option<&Value>, other_replies: &[Value]) -> Result
     }
 }
 
-/// Adds to a server's refusal which credentials and database were tried, without revealing the password.
+/// Adds to a server's refusal which credentials and database were tried, without revealing them.
 pub(crate) fn add_auth_context(options: &Options, password: Option<&str>, refusal: NodeError) -> NodeError {
     let refusal = refusal.redact(password);
-    let user = options.username.as_deref().unwrap_or("default");
-    let mut tried = match password {
-        None => "without a password".to_owned(),
-        // The user name is not shown, since it may be a password in the wrong position.
-        Some("") => "with a user name, without a password".to_owned(),
-        Some(password) if user.contains(password) => "with a user name and a password".to_owned(),
-        Some(_) => format!("as user {user:?}"),
-    };
+
+    // The user name is never shown, since it may be a password in the wrong position.
+    let mut tried = match (&options.username, password) {
+        (_, None) => "without a password",
+        (_, Some("")) => "with a user name, without a password",
+        (Some(_), Some(_)) => "with a user name and a password",
+        (None, Some(_)) => "as user \"default\"",
+    }
+    .to_owned();
 
     // Files with secrets often end with a line break, and Docker Compose may treat quotes as part of a value.
     let is_suspicious = |char: char| char.is_whitespace() || "\"'".contains(char);
