@@ -77,6 +77,9 @@ interface NodeFields extends NodeInput {
   password?: string | CredentialProvider
 }
 
+/** Reads the present settings of the user's client, if the node was given as one. */
+type ReadClient = () => NodeInput
+
 export const MAX_NODES = 15
 const MAX_DB = 65_535
 const MAX_NAME_CHARS = 128
@@ -84,6 +87,8 @@ const DEFAULT_SENTINEL_PORT = 26_379
 
 const ADDRESS_OPTIONS = ['host', 'port', 'path', 'sentinels', 'cluster'] as const
 const SENTINEL_OPTIONS = ['group', 'sentinelUsername', 'sentinelPassword', 'sentinelTLS'] as const
+
+const CREDENTIAL_OPTIONS = ['password', 'tls', 'sentinelPassword'] as const
 
 const NODE_OPTIONS: readonly NodeOptionName[] = [
   'url',
@@ -195,7 +200,10 @@ export function validateSharded(
 // -- From the input to its fields
 
 function parseNode(label: string, node: unknown): ParsedNode {
-  if (isRedisClient(node)) return parseNodeOptions(label, fromClient(label, node))
+  if (isRedisClient(node)) {
+    const read = () => fromClient(label, node)
+    return parseNodeOptions(label, read(), read)
+  }
   if (node instanceof URL) return parseNode(label, node.href)
   if (typeof node === 'string') {
     return isMemoryNode(node) ? parseMemoryNode(label, node) : buildNodeConfig(label, parseUrl(label, node))
@@ -205,12 +213,12 @@ function parseNode(label: string, node: unknown): ParsedNode {
   return parseNodeOptions(label, findIoredisOption(object) === undefined ? object : fromIoredisOptions(label, object))
 }
 
-function parseNodeOptions(label: string, object: UnknownObject): ParsedNode {
+function parseNodeOptions(label: string, object: UnknownObject, readClient?: ReadClient): ParsedNode {
   validateKnownOptions(label, object, NODE_OPTIONS)
 
   const input = normalizeNode(object)
   const fields = input.url === undefined ? parseAddressOptions(label, input) : parseUrlOption(label, input)
-  return buildNodeConfig(label, mergeOptions(label, fields, input), input)
+  return buildNodeConfig(label, mergeOptions(label, fields, input), input, readClient)
 }
 
 function isMemoryNode(node: string): boolean {
@@ -303,7 +311,12 @@ function mergeOptions(label: string, fields: NodeFields, input: NodeInput): Node
 // -- From the fields to the configuration
 
 /** Validates the remaining fields, and builds the addon's configuration. `input` is empty for a plain URL. */
-function buildNodeConfig(label: string, fields: NodeFields, input: NodeInput = {}): ParsedNode {
+function buildNodeConfig(
+  label: string,
+  fields: NodeFields,
+  input: NodeInput = {},
+  readClient?: ReadClient,
+): ParsedNode {
   const { path, username, password, db = 0, tls } = fields
   const { config, location } =
     path === undefined ? parseTcpEndpoint(label, fields, input) : parseSocketEndpoint(label, path, fields.family)
@@ -328,8 +341,14 @@ function buildNodeConfig(label: string, fields: NodeFields, input: NodeInput = {
     config.tls = parseTls(`${label}.tls`, tls)
   }
 
-  const { credentialProviders, providerIds } = collectCredentialProviders(fields, input.tls)
-  if (Object.keys(credentialProviders).length > 0) config.providerId = providerIds.join()
+  const credentials = { ...fields, tls: input.tls }
+  const functions = findUserFunctions(credentials)
+  const credentialProviders = { ...createRereaders(credentials, readClient), ...functions }
+  if (Object.keys(credentialProviders).length > 0) {
+    // The addon lets instances share their connections if their fixed settings and this id are equal.
+    config.providerId = CREDENTIAL_OPTIONS.map((name) => getProviderId(functions[name])).join()
+    config.isProviderLazy = Object.keys(functions).length === 0
+  }
 
   return {
     config,
@@ -431,33 +450,29 @@ function parseNatMap(label: string, value: unknown): Record<string, HostConfig> 
   )
 }
 
-/** Also returns an id for each provider. The addon lets instances share their connections if these ids are equal. */
-function collectCredentialProviders(
-  { password, sentinelPassword }: NodeFields,
-  tls: unknown,
-): { credentialProviders: CredentialProviders; providerIds: string[] } {
-  const credentialProviders: CredentialProviders = {}
-  if (isCredentialProvider(password)) credentialProviders.password = password
-  if (isCredentialProvider(tls)) credentialProviders.tls = tls
-  if (isCredentialProvider(sentinelPassword)) credentialProviders.sentinelPassword = sentinelPassword
-
-  let tlsId = getProviderId(credentialProviders.tls)
-  const tlsOptions = tls as TlsOptions | undefined
-  if (tlsOptions?.ca !== undefined || tlsOptions?.cert !== undefined) {
-    // The user may put renewed certificates into the object, so it is read again for each connection. The id is a
-    // constant, so that instances with equal certificates still share their connections.
-    credentialProviders.tls = () => tls
-    tlsId = 'object'
+function findUserFunctions(input: NodeInput): CredentialProviders {
+  const providers: CredentialProviders = {}
+  for (const name of CREDENTIAL_OPTIONS) {
+    const value = input[name]
+    if (isCredentialProvider(value)) providers[name] = value
   }
+  return providers
+}
 
-  return {
-    credentialProviders,
-    providerIds: [
-      getProviderId(credentialProviders.password),
-      tlsId,
-      getProviderId(credentialProviders.sentinelPassword),
-    ],
+/**
+ * Users renew certificates inside their TLS object, and tokens inside the options of their client. These providers read
+ * such settings again, which the addon asks for once a server has refused the old ones.
+ */
+function createRereaders(input: NodeInput, readClient: ReadClient | undefined): CredentialProviders {
+  const providers: CredentialProviders = {}
+
+  const tls = input.tls as TlsOptions | undefined
+  if (tls?.ca !== undefined || tls?.cert !== undefined) providers.tls = () => (readClient?.() ?? input).tls
+
+  for (const name of ['password', 'sentinelPassword'] as const) {
+    if (readClient !== undefined && input[name] !== undefined) providers[name] = () => readClient()[name]
   }
+  return providers
 }
 
 const idsByProvider = new WeakMap<CredentialProvider, string>()

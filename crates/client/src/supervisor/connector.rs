@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -45,6 +46,8 @@ pub(super) struct Connector {
     cached_credentials: Arc<Mutex<Option<(TokioInstant, ConnectParams)>>>,
     /// Locked while the callbacks run, so that concurrent attempts wait for the same result.
     fetching_credentials: Arc<tokio::sync::Mutex<()>>,
+    /// Whether a login or a TLS handshake has ever been refused. See [`Credentials::is_provider_lazy`].
+    was_refused: Arc<AtomicBool>,
 }
 
 impl Connector {
@@ -63,6 +66,7 @@ impl Connector {
             connect_timeout,
             cached_credentials: Arc::default(),
             fetching_credentials: Arc::default(),
+            was_refused: Arc::default(),
         }
     }
 
@@ -135,10 +139,17 @@ impl Connector {
         let resolved = resolve_with(options, &mut pool).await;
         *lock(sentinels) = pool;
 
-        if resolved.as_ref().is_err_and(NodeError::is_permanent) {
+        resolved.inspect_err(|error| self.on_attempt_failed(error))
+    }
+
+    /// Discards the cached credentials if they may be the reason for this error.
+    fn on_attempt_failed(&self, error: &NodeError) {
+        if error.is_permanent() {
             lock(&self.cached_credentials).take();
         }
-        resolved
+        if matches!(error.kind, NodeErrorKind::Auth | NodeErrorKind::Tls) {
+            self.was_refused.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Returns the options and the password for one connection attempt, from the cache if they are recent.
@@ -149,6 +160,10 @@ impl Connector {
     }
 
     async fn fetch_credentials(&self) -> Result<ConnectParams, NodeError> {
+        if self.credentials.is_provider_lazy && !self.was_refused.load(Ordering::Relaxed) {
+            return Ok((self.options.clone(), self.credentials.password.clone()));
+        }
+
         let _fetching = self.fetching_credentials.lock().await;
         if let Some((since, (options, password))) = &mut *lock(&self.cached_credentials)
             && since.elapsed() < RESOLVE_INTERVAL
@@ -197,11 +212,9 @@ impl Connector {
         }
 
         let connected = connected.unwrap_or_else(|_| Err(timeout_error()));
-        if connected.as_ref().err().is_none_or(NodeError::is_permanent) {
-            lock(&self.cached_credentials).take();
-        }
+        let connection = connected.inspect_err(|error| self.on_attempt_failed(error))?;
+        lock(&self.cached_credentials).take();
 
-        let connection = connected?;
         let is_fallback = connection.peer.is_some_and(|peer| address_changed(endpoints, peer));
         Ok(Opened { server: connection.info.identity.clone(), is_fallback, connection })
     }
