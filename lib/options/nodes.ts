@@ -326,12 +326,7 @@ function buildNodeConfig(
   const natMap = input.natMap ?? fields.natMap
   if (natMap !== undefined) config.natMap = parseNatMap(`${label}.natMap`, natMap)
 
-  if (username !== undefined) config.username = username
-  if (typeof password === 'string') {
-    config.password = password
-  } else if (username !== undefined && password === undefined) {
-    config.password = '' // an ACL user that needs no password still has to log in
-  }
+  Object.assign(config, toLogin(username, password))
 
   if (input.tls !== undefined) {
     if (path !== undefined) throw invalidArgRedacted(`${label}.tls`, 'be absent for a socket path')
@@ -415,11 +410,11 @@ function parseSentinels(label: string, fields: NodeFields, serverTls: unknown): 
     group: validateNonEmptyString(`${label}.group`, group, expectedGroup),
   }
 
-  if (sentinelUsername !== undefined) config.username = validateUsername(`${label}.sentinelUsername`, sentinelUsername)
-  if (sentinelPassword !== undefined) {
-    const password = validatePassword(`${label}.sentinelPassword`, sentinelPassword)
-    if (typeof password === 'string') config.password = password
-  }
+  const username =
+    sentinelUsername === undefined ? undefined : validateUsername(`${label}.sentinelUsername`, sentinelUsername)
+  const password =
+    sentinelPassword === undefined ? undefined : validatePassword(`${label}.sentinelPassword`, sentinelPassword)
+  Object.assign(config, toLogin(username, password))
 
   if (sentinelTLS !== undefined) {
     assertNoOtherAddress(`${label}.sentinelTLS`, sentinelTLS, fields)
@@ -427,6 +422,16 @@ function parseSentinels(label: string, fields: NodeFields, serverTls: unknown): 
     config.tls = parseTls(`${label}.sentinelTLS`, reusesServerTls ? serverTls : sentinelTLS)
   }
   return config
+}
+
+/** The fixed part of a login. An ACL user that needs no password still has to log in, and does so with an empty one. */
+function toLogin(
+  username: string | undefined,
+  password: string | CredentialProvider | undefined,
+): Pick<NodeConfig, 'username' | 'password'> {
+  const login = username === undefined ? {} : { username }
+  if (typeof password === 'string') return { ...login, password }
+  return username !== undefined && password === undefined ? { ...login, password: '' } : login
 }
 
 /** In Node.js and ioredis, TLS options can hold the address. Here they may only repeat that of a single server. */
