@@ -13,7 +13,7 @@ import { quote } from '../errors/describe'
 import { isObject, type UnknownObject, validateBoolean, validateKnownOptions, validateObject } from '../errors/validate'
 import type { NodeOptions } from '../types'
 import { parseUrl, type UrlFields } from './node-urls'
-import { ACCEPTED_TLS_OPTIONS } from './tls'
+import { ACCEPTED_TLS_OPTIONS, SOCKET_TUNING_OPTIONS } from './tls'
 
 /** The properties that we read from a client. We depend on neither library, so we cannot use their types. */
 interface ForeignClient {
@@ -107,6 +107,7 @@ const IOREDIS_TUNING_OPTIONS = [
   'blockingTimeout',
   'blockingTimeoutGrace',
   'clientInfoTag',
+  'clusterRetryStrategy',
   'commandQueue',
   'commandTimeout',
   'connectTimeout',
@@ -127,6 +128,7 @@ const IOREDIS_TUNING_OPTIONS = [
   'maintRelaxedCommandTimeout',
   'maintRelaxedSocketTimeout',
   'maxLoadingRetryTime',
+  'maxRedirections',
   'maxRetriesPerRequest',
   'maxScriptsCachingTime',
   'monitor',
@@ -142,6 +144,7 @@ const IOREDIS_TUNING_OPTIONS = [
   'retryDelayOnMoved',
   'retryDelayOnTryAgain',
   'retryStrategy',
+  'scaleReads',
   'scripts',
   'sentinelCommandTimeout',
   'sentinelMaxConnections',
@@ -149,6 +152,8 @@ const IOREDIS_TUNING_OPTIONS = [
   'sentinelRetryStrategy',
   'showFriendlyErrorStack',
   'skipVersionCheck',
+  'slotsRefreshInterval',
+  'slotsRefreshTimeout',
   'socketTimeout',
   'stringNumbers',
 ]
@@ -174,7 +179,7 @@ export function fromIoredisOptions(label: string, source: UnknownObject): Transl
       `have the options of either quorlock (${ownOption}) or ioredis (${theirs}), not both`,
     )
   }
-  validateKnownOptions(label, source, IOREDIS_OPTIONS)
+  validateKnownOptions(label, omit(source, TUNING_OPTIONS), IOREDIS_OPTIONS)
 
   const { url, ...options } = Object.fromEntries(IOREDIS_OPTIONS.map((name) => [name, source[name]]))
   if (!url) return fromIoredis(label, options)
@@ -296,7 +301,7 @@ function readIoredisSeed(label: string, seed: unknown, defaults: UnknownObject):
 
 function readIoredisTls(label: string, tls: unknown): UnknownObject | undefined {
   if (!tls) return undefined
-  return tls === true ? {} : omit(omitUnset(validateObject(label, tls, 'be true or an object')), TUNING_OPTIONS)
+  return tls === true ? {} : readTlsOptions(validateObject(label, tls, 'be true or an object'))
 }
 
 type DnsLookup = (hostname: string, callback: (error: unknown, address: unknown) => void) => void
@@ -331,8 +336,8 @@ function fromNodeRedisClient(label: string, options: UnknownObject): TranslatedO
 
 function fromNodeRedis(label: string, options: UnknownObject): TranslatedOptions {
   const url = parseNodeRedisUrl(`${label}.url`, options.url)
-  const { tls = false, ...socket } = omitUnset(options.socket)
-  const usesTls = validateBoolean(`${label}.socket.tls`, tls) || url.tls
+  const { tls, ...socket } = omitUnset(options.socket)
+  const usesTls = validateBoolean(`${label}.socket.tls`, tls || false) || url.tls
 
   // A client copies its URL into `socket`, so they can differ if clients share that object. Versions disagree then.
   for (const name of ['host', 'port'] as const) {
@@ -342,7 +347,7 @@ function fromNodeRedis(label: string, options: UnknownObject): TranslatedOptions
   }
 
   const { host, port, path, family } = { ...socket, ...url }
-  const tlsOptions = omit(socket, [...ADDRESS_OPTIONS, ...TUNING_OPTIONS])
+  const tlsOptions = omit(readTlsOptions(socket), ADDRESS_OPTIONS)
   if (!usesTls) validateKnownOptions(`${label}.socket`, tlsOptions, ACCEPTED_TLS_OPTIONS)
 
   return {
@@ -421,19 +426,15 @@ function fromNodeRedisCluster(label: string, options: UnknownObject): Translated
 
 const ADDRESS_OPTIONS = ['host', 'port', 'path', 'family']
 
-/** The options of a socket that change neither where it connects nor how it is encrypted. */
-const TUNING_OPTIONS = [
-  'autoSelectFamily',
-  'autoSelectFamilyAttemptTimeout',
-  'connectTimeout',
-  'keepAlive',
-  'keepAliveInitialDelay',
-  'noDelay',
-  'reconnectStrategy',
-  'signal',
-  'socketTimeout',
-  'timeout',
-]
+/** The options that only tune a connection. Each library ignores those of the other, so they are often left over. */
+const TUNING_OPTIONS = [...SOCKET_TUNING_OPTIONS, ...IOREDIS_TUNING_OPTIONS, 'reconnectStrategy']
+
+/** Reads TLS options as Node.js does, for which an empty value is not set, and only `false` skips the verification. */
+function readTlsOptions(options: UnknownObject): UnknownObject {
+  const { rejectUnauthorized, ...others } = omit(options, TUNING_OPTIONS)
+  const set = Object.fromEntries(Object.entries(others).filter(([, value]) => value != null && value !== ''))
+  return rejectUnauthorized === undefined ? set : { ...set, rejectUnauthorized: rejectUnauthorized !== false }
+}
 
 /** Both libraries treat an empty value as not set. */
 function readLogin({ username, password, db }: UnknownObject): TranslatedOptions {

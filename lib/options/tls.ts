@@ -31,19 +31,56 @@ const TLS_OPTIONS: readonly (keyof TlsOptions)[] = [
   'checkServerIdentity',
 ]
 
+/** The options of a socket of Node.js that change neither where it connects nor how it is encrypted. */
+export const SOCKET_TUNING_OPTIONS = [
+  'allowHalfOpen',
+  'autoSelectFamily',
+  'autoSelectFamilyAttemptTimeout',
+  'enableTrace',
+  'highWaterMark',
+  'hints',
+  'keepAlive',
+  'keepAliveInitialDelay',
+  'noDelay',
+  'onread',
+  'readable',
+  'requestOCSP',
+  'session',
+  'signal',
+  'timeout',
+  'writable',
+]
+
+/** The options of a TLS server, which often come along in shared settings, and which a client of Node.js ignores too. */
+const SERVER_OPTIONS = [
+  'ALPNCallback',
+  'SNICallback',
+  'dhparam',
+  'handshakeTimeout',
+  'honorCipherOrder',
+  'pauseOnConnect',
+  'pskIdentityHint',
+  'requestCert',
+  'sessionIdContext',
+  'sessionTimeout',
+  'ticketKeys',
+]
+
 /**
  * Options of `tls.connect` that are accepted but have no effect. The address is given beside the TLS options, and the
  * addon supports no weak protocol versions or ciphers.
  */
 const IGNORED_TLS_OPTIONS = [
+  ...SOCKET_TUNING_OPTIONS,
+  ...SERVER_OPTIONS,
   'ALPNProtocols',
   'agent',
   'ciphers',
   'host',
   'maxVersion',
+  'minDHSize',
   'minVersion',
   'port',
-  'requestCert',
   'secureProtocol',
 ]
 
