@@ -124,8 +124,15 @@ export function parseInfoFields(reply: Reply | undefined): InfoFields {
   return Object.fromEntries(lines.map((line) => [line.slice(0, line.indexOf(':')), line.slice(line.indexOf(':') + 1)]))
 }
 
-/** Whether the server is part of a Redis Cluster. Valkey may call the field `server_mode`. */
-export function isInCluster(info: InfoFields): boolean {
+/**
+ * Whether the server is part of a Redis Cluster. As in the client's handshake, `HELLO` counts for more than `INFO`, in
+ * which Envoy says `cluster` whatever is behind it. Valkey may call the field `server_mode`.
+ */
+export async function isInCluster(node: AdminConnection): Promise<boolean> {
+  const [infoReply, hello] = await send(node, ['INFO', 'server'], ['HELLO'])
+  if (Array.isArray(hello) && hello.flat().includes('standalone')) return false
+
+  const info = parseInfoFields(infoReply)
   return (info.redis_mode ?? info.server_mode) === 'cluster'
 }
 
@@ -158,6 +165,7 @@ async function readClockOffset(node: AdminConnection): Promise<number | undefine
 export function parseTimeReply(reply: Reply | undefined): number | undefined {
   if (!Array.isArray(reply)) return undefined
 
+  // Envoy has the whole timestamp in the second field.
   const [seconds, microseconds] = reply
-  return Number(seconds) * 1000 + Number(microseconds) / 1000
+  return Number(seconds) * 1000 + (Number(microseconds) % 1_000_000) / 1000
 }

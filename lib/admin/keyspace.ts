@@ -92,7 +92,7 @@ async function connectShards(
 async function readShards(server: AdminNode, defaultHost: string): Promise<Shard[]> {
   const [slots, infoReply] = await send(server, ['CLUSTER', 'SLOTS'], ['INFO', 'server']).catch(() => [])
   const info = parseInfoFields(infoReply)
-  if (isErrorReply(slots) && info.redis_version !== undefined && !isInCluster(info)) {
+  if (isErrorReply(slots) && info.redis_version !== undefined && !(await isInCluster(server))) {
     throw invalidArgValue('nodes', 'be a Redis Cluster if the locks are sharded', server.name)
   }
 

@@ -32,7 +32,6 @@ import {
   getFailureMessage,
   isErrorReply,
   isInCluster,
-  parseInfoFields,
   parseTimeReply,
   type Reply,
   readServerTime,
@@ -266,8 +265,8 @@ async function scanNode(node: AdminNode, { match, prefixes, toShownKey }: Search
   try {
     // Reading a value makes it look recently used, which misleads the eviction policy of a cache. NO-TOUCH prevents
     // that from Redis 7.2 on, and the scan also works if the server refuses it.
-    const [info] = await send(node, ['INFO', 'server'], ['CLIENT', 'NO-TOUCH', 'ON'])
-    scan.isPart = !node.hasHashTag && isInCluster(parseInfoFields(info))
+    await send(node, ['CLIENT', 'NO-TOUCH', 'ON'])
+    scan.isPart = !node.hasHashTag && (await isInCluster(node))
 
     for await (const { keys, isLast } of scanPages(node, match)) {
       const wanted = keys.filter((key) => toShownKey(key) !== undefined)

@@ -1,7 +1,7 @@
 // The texts about a key that several commands print: who holds it, what else is stored there, and why a key that the
 // operator expected to be locked may appear free.
 
-import { type AdminNode, isInCluster, parseInfoFields, send } from '../admin/connection'
+import { type AdminNode, isInCluster } from '../admin/connection'
 import { type KeyLocation, type Keyspace, locateKey } from '../admin/keyspace'
 import { parseLockValue } from '../storage/lock-value'
 import { getPermitKey, isForeign, type KeyState, type MergedPermit, readKey } from './keys'
@@ -74,8 +74,8 @@ export function formatPatternHint(commandName: 'inspect' | 'unlock', key: string
 /** Without a hash tag, we only ask the server that the operator has named, which need not have the lock. */
 export async function findClusterHint(nodes: AdminNode[]): Promise<string | undefined> {
   const untagged = nodes.filter(({ hasHashTag }) => !hasHashTag)
-  const replies = await Promise.all(untagged.map((node) => send(node, ['INFO', 'server']).catch(() => [])))
-  if (!replies.some(([info]) => isInCluster(parseInfoFields(info)))) return undefined
+  const areInCluster = await Promise.all(untagged.map((node) => isInCluster(node).catch(() => false)))
+  if (!areInCluster.includes(true)) return undefined
 
   return `This server is part of a Redis Cluster. To find the lock, ${CLUSTER_HINT}.`
 }

@@ -12,7 +12,7 @@ const { startServer } = require('../../faults/fault')
 const { makeCertificates, readPem } = require('../../helpers/pem')
 const { createRedlock } = require('../../helpers/quorlock')
 const { RespClient, parse } = require('../../../testbed/resp')
-const { GROUP, startSentinels, startSharded } = require('../../helpers/topologies')
+const { GROUP, startOneShard, startSentinels, startSharded } = require('../../helpers/topologies')
 const { sleep, waitFor } = require('../../../testbed/wait')
 const { startEndpoint } = require('./endpoint')
 const { SILENT_SERVER, assertBothAdvise, assertBothGrant } = require('./diagnosis')
@@ -33,13 +33,31 @@ function encodeReply(value) {
   return value === 'OK' ? '+OK\r\n' : `$${Buffer.byteLength(value)}\r\n${value}\r\n`
 }
 
-/** Like Envoy, this proxy knows only commands with keys, and sends each to the server of its first key. Resolves with its URL. */
+/**
+ * Answers as Envoy 1.37 does: it calls itself standalone in `HELLO` but a cluster in `INFO`, has the whole timestamp in
+ * the second field of `TIME`, and sends each command with keys to the server of its first key. Resolves with its URL.
+ */
 async function startShardingProxy(t, servers, { respectsTags }) {
   const upstreams = await Promise.all(servers.map(({ port }) => RespClient.connect({ port })))
+  const askFirst = (words) => upstreams[0].command(...words).catch((error) => error)
+  const hello = ['server', 'envoy-redis-proxy', 'version', '6.0.0', 'proto', 2, 'mode', 'standalone', 'role', 'master']
+  const keyless = {
+    HELLO: ([, version]) => (version === '3' ? new Error('NOPROTO unsupported protocol version') : hello),
+    INFO: async (words) => (await askFirst(words)).replace(/_mode:standalone/, '_mode:cluster'),
+    TIME: () => [
+      String(Math.floor(Date.now() / 1000)),
+      String(Math.floor((performance.timeOrigin + performance.now()) * 1000)),
+    ],
+    CLUSTER: askFirst,
+    SCRIPT: async (words) => (await Promise.all(upstreams.map((upstream) => upstream.command(...words))))[0],
+  }
+
   const answer = (words) => {
-    const isKeyless = /^(HELLO|CLIENT|CLUSTER|SCRIPT|INFO|TIME|SLOWLOG|SCAN)$/.test(words[0])
+    if (Object.hasOwn(keyless, words[0])) return keyless[words[0]](words)
+
     const key = words[0].startsWith('EVAL') ? words[3] : words[1]
-    if (isKeyless || key === undefined) return new Error(`ERR unsupported command '${words[0]}'`)
+    const isUnsupported = /^(CLIENT|SLOWLOG|SCAN)$/.test(words[0]) || key === undefined
+    if (isUnsupported) return new Error(`ERR unsupported command '${words[0]}'`)
     const hashed = (respectsTags && /\{.+?\}/.exec(key)?.[0]) || key
     const sum = Buffer.from(hashed).reduce((total, byte) => total + byte, 0)
     return upstreams[sum % upstreams.length].command(...words).catch((error) => error)
@@ -109,6 +127,20 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     await assertBothAdvise(t, [plain], '', /spreads the keys over several servers.* give keyPrefix a hash tag/)
     await assertBothAdvise(t, [plain], TAGGED, /have the proxy respect hash tags/)
     await assertBothGrant(t, [tagging], TAGGED)
+  })
+
+  test('behind Envoy, one ordinary server needs no hash tag, and doctor finds no cluster and no wrong clock', async (t) => {
+    const url = await startShardingProxy(t, [await startServer(t)], { respectsTags: true })
+    assert.doesNotMatch(await assertBothGrant(t, [url]), /Cluster|clock/)
+  })
+
+  test('the client locks through Envoy, and does not connect to the cluster that Envoy lists behind it', async (t) => {
+    const server = await startOneShard(t)
+    const url = await startShardingProxy(t, [server], { respectsTags: true })
+    const redlock = createRedlock(t, url, { keyPrefix: TAGGED })
+
+    const clients = await redlock.withLock('order', 20_000, () => server.command('CLIENT', 'LIST'), { wait: 60_000 })
+    assert.doesNotMatch(clients, /name=quorlock/)
   })
 
   test('doctor advises granting permissions when an ACL forbids DEL, which only releases need', async (t) => {

@@ -2,7 +2,6 @@
 // What the restart guard makes of the servers is left to the engine, which runs in virtual time for that.
 
 import type { ClientConfig, ForecastDetail, NodeFailure, ServerFacts } from '../../../src/binding/binding'
-import { isInCluster } from '../../admin/connection'
 import { MAX_TTL_MS, parseOptions } from '../../options/options'
 import { loadNative } from '../../runtime/load-native'
 import { type Membership, toServerId } from '../membership'
@@ -107,12 +106,12 @@ function findFault(node: ExaminedNode, nodes: ExaminedNode[]): Unhealthy | undef
 
   const original = nodes.find((other) => info.run_id !== undefined && other.info?.run_id === info.run_id)
   if (original !== undefined && original !== node) {
-    const relation = isInCluster(info) ? 'in the same Redis Cluster' : 'the same server'
+    const relation = node.isInCluster ? 'in the same Redis Cluster' : 'the same server'
     return { state: 'duplicate', problem: `is ${relation} as ${original.name}, and votes once` }
   }
 
   // With a hash tag, any server of a cluster leads to the right primary.
-  const isSharded = isInCluster(info) || lockError?.symptom === 'sharded'
+  const isSharded = node.isInCluster || lockError?.symptom === 'sharded'
   if (isSharded && !node.hasHashTag) return { state: 'cluster', problem: `is part of a Redis Cluster: ${CLUSTER_HINT}` }
 
   if (info.role !== undefined && info.role !== 'master') {

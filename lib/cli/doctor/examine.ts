@@ -7,6 +7,7 @@ import {
   type InfoFields,
   isInCluster,
   parseInfoFields,
+  parseTimeReply,
   send,
 } from '../../admin/connection'
 import { getSlot } from '../../storage/partitions'
@@ -35,6 +36,7 @@ export interface ExaminedNode extends MembershipNode {
   info?: InfoFields
   /** True if the connection failed before `info` was read, so an empty `info` says nothing about permissions. */
   isInfoMissing?: boolean
+  isInCluster?: boolean
   rttMs?: number
   /** How far the server's clock is ahead of ours. Negative if it is behind. */
   clockOffsetMs?: number | undefined
@@ -154,17 +156,19 @@ async function queryServer(node: ExaminedNode, prefixes: string[]): Promise<void
     const [slowlog, laterTime] = await send(node, ['SLOWLOG', 'GET', 128], ['TIME'])
 
     const warnings: string[] = []
-    if (Array.isArray(time)) {
-      const seconds = Number(time[0])
+    const serverTimeMs = parseTimeReply(time)
+    if (serverTimeMs !== undefined) {
+      const seconds = Math.floor(serverTimeMs / 1000)
       if (Array.isArray(slowlog)) node.slowCommands = parseSlowlog(slowlog as SlowlogEntry[], seconds)
-      node.clockOffsetMs = seconds * 1000 + Number(time[1]) / 1000 - localTimeMs
+      node.clockOffsetMs = serverTimeMs - localTimeMs
       if (String(time) === String(laterTime)) warnings.push(STOPPED_CLOCK_MESSAGE)
     }
     node.rttMs = rttMs
     node.info = Object.fromEntries(sections.flatMap((section) => Object.entries(parseInfoFields(section))))
     node.processes = parseConnectedProcesses(clients)
     node.warnings = warnings
-    if (node.hasHashTag && isInCluster(node.info)) node.slotSizes = await readSlotSizes(node, prefixes.map(getSlot))
+    node.isInCluster = await isInCluster(node)
+    if (node.hasHashTag && node.isInCluster) node.slotSizes = await readSlotSizes(node, prefixes.map(getSlot))
 
     const probes = await Promise.all(Array.from({ length: EXTRA_CONNECTIONS }, () => reachesOtherServer(node)))
     // A restart would also explain another run_id. But if the first connection still works, both servers are up.

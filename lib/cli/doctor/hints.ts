@@ -1,7 +1,6 @@
 // The advice that `quorlock doctor` prints below the problems of the nodes: what to do, and what not to do.
 
 import type { NodeFailure } from '../../../src/binding/binding'
-import { isInCluster } from '../../admin/connection'
 import { formatNames } from '../print'
 import { isUnreachable, type UnhealthyNode } from './diagnose'
 import { isConnectionFailure } from './examine'
@@ -78,11 +77,11 @@ const HINTS: Hint[] = [
     format: () => 'update quorlock, here and in services that log this',
   },
   {
-    appliesTo: ({ state, info = {} }) => state === 'duplicate' && isInCluster(info),
+    appliesTo: ({ state, isInCluster = false }) => state === 'duplicate' && isInCluster,
     format: () => 'list only one URL of the cluster in nodes',
   },
   {
-    appliesTo: ({ state, info = {} }) => state === 'duplicate' && !isInCluster(info),
+    appliesTo: ({ state, isInCluster }) => state === 'duplicate' && !isInCluster,
     format: () => 'list each server only once in nodes, under its own name or address',
   },
   {

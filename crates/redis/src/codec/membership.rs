@@ -132,7 +132,9 @@ fn decode_time(value: &Value) -> Option<u64> {
     let [seconds, micros] = parts.as_slice() else { return None };
 
     let parse = |value| as_str(value)?.parse::<u64>().ok();
-    parse(seconds)?.checked_mul(1_000_000)?.checked_add(parse(micros)?)
+
+    // Envoy has the whole timestamp in the second field.
+    parse(seconds)?.checked_mul(1_000_000)?.checked_add(parse(micros)? % 1_000_000)
 }
 
 fn as_str(value: &Value) -> Option<&str> {
