@@ -50,6 +50,7 @@ export interface LeaseIssuer {
 }
 
 const LOSS_HINT = 'To hear of the next loss, use lock.signal, the event "lost", or throwIfLost: true'
+const LOSS_HINT_AFTER_RELEASE = 'This showed too late for lock.signal. To get an error next time, use throwIfLost: true'
 const LOSS_HINT_WITH_THROW_IF_LOST =
   'throwIfLost could not report this, because the call is still running, has failed with another error, or had already ' +
   'returned. To hear of the next loss, use lock.signal or the event "lost"'
@@ -311,15 +312,15 @@ export abstract class Lease implements Grant {
     this.#updateSignal()
     if (this.#releasePromise !== null) return this.#releasePromise
 
+    // The signal's listeners stop their work before anybody else can get the lock. One of them may release it, too.
     this.#markReleased()
-    const promise = this.recordRelease(this.releaseInStore())
     this.#updateSignal()
-    return promise
+    return this.#releasePromise ?? this.recordRelease(this.releaseInStore())
   }
 
   /**
-   * The lock stops counting as held now, and not only when the store replies. Callers update the signal before this,
-   * so that an earlier loss becomes its reason, and again once the release is recorded, which its listeners may ask for.
+   * The lock stops counting as held now, and not only when the store replies. Callers update the signal before this, so
+   * that an earlier loss becomes its reason.
    */
   #markReleased(): void {
     if (this.#state !== HELD) return
@@ -483,8 +484,12 @@ export abstract class Lease implements Grant {
     if (!isFirstWarning('LOST')) return
 
     const loss = this.#createLossError(this.#lossError?.reason ?? 'expired', NO_VOTES)
-    const hint = this.#canThrowLoss === null ? LOSS_HINT : LOSS_HINT_WITH_THROW_IF_LOST
-    this.#log.warn('LOST', `${loss.message}. Some of its work may have run without it. ${hint}`)
+    this.#log.warn('LOST', `${loss.message}. Some of its work may have run without it. ${this.#getLossHint()}`)
+  }
+
+  #getLossHint(): string {
+    if (this.#canThrowLoss !== null) return LOSS_HINT_WITH_THROW_IF_LOST
+    return this.#controller?.signal.reason instanceof ReleasedError ? LOSS_HINT_AFTER_RELEASE : LOSS_HINT
   }
 }
 

@@ -127,7 +127,7 @@ module.exports = (backend) => {
       await assert.rejects(lock.transfer(EXPIRES_IN), ended)
       await assert.rejects(lock.extend(), ended)
       assert.equal(await lock.release(), 'released')
-      assert.equal(lock.signal.aborted, false)
+      assert.equal(lock.signal.reason.name, 'AbortError')
       await redlock.withLock(key, TTL, () => {}, { ticket })
     }
     assert.deepEqual(losses, [])

@@ -202,8 +202,9 @@ class Model {
    * first.
    */
   #noteEnd(call) {
-    const { aborted, reason } = call.signal
-    if (aborted && !call.isLost) Object.assign(call, { isLost: reason.reason, hasJustEnded: true })
+    const { reason } = call.signal
+    if (reason instanceof LockLostError && !call.isLost)
+      Object.assign(call, { isLost: reason.reason, hasJustEnded: true })
   }
 
   /** Ends a call that waits, and changes nothing after the grant. */

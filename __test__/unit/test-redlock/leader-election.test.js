@@ -92,7 +92,7 @@ test('a leader that releases its lock resigns, and its signal aborts before anot
   const second = startCandidate(open(t, { with: redlock }))
 
   first.terms[0].release()
-  assert.equal(first.terms[0].signal.reason.reason, 'released')
+  assert.equal(first.terms[0].signal.reason.name, 'AbortError')
   await redlock.advance(2000)
   assert.deepEqual([first.end.state, first.terms.length, second.terms.length], ['resolved', 1, 1])
 })
