@@ -30,7 +30,7 @@ import {
   validatePort,
 } from './hosts'
 import { parseUrl } from './node-urls'
-import { findIoredisOption, fromClient, fromIoredisOptions, isRedisClient } from './redis-clients'
+import { type ForeignClient, findIoredisOption, fromClient, fromIoredisOptions, isRedisClient } from './redis-clients'
 import { parseTls } from './tls'
 
 /** Each list has one entry for each node, in the order in which the user gave the nodes. */
@@ -76,9 +76,6 @@ interface NodeFields extends NodeInput {
   username?: string
   password?: string | CredentialProvider
 }
-
-/** Reads the present settings of the user's client, if the node was given as one. */
-type ReadClient = () => NodeInput
 
 export const MAX_NODES = 15
 const MAX_DB = 65_535
@@ -200,10 +197,7 @@ export function validateSharded(
 // -- From the input to its fields
 
 function parseNode(label: string, node: unknown): ParsedNode {
-  if (isRedisClient(node)) {
-    const read = () => fromClient(label, node)
-    return parseNodeOptions(label, read(), read)
-  }
+  if (isRedisClient(node)) return parseNodeOptions(label, fromClient(label, node), node)
   if (node instanceof URL) return parseNode(label, node.href)
   if (typeof node === 'string') {
     return isMemoryNode(node) ? parseMemoryNode(label, node) : buildNodeConfig(label, parseUrl(label, node))
@@ -213,12 +207,12 @@ function parseNode(label: string, node: unknown): ParsedNode {
   return parseNodeOptions(label, findIoredisOption(object) === undefined ? object : fromIoredisOptions(label, object))
 }
 
-function parseNodeOptions(label: string, object: UnknownObject, readClient?: ReadClient): ParsedNode {
+function parseNodeOptions(label: string, object: UnknownObject, client?: ForeignClient): ParsedNode {
   validateKnownOptions(label, object, NODE_OPTIONS)
 
   const input = normalizeNode(object)
   const fields = input.url === undefined ? parseAddressOptions(label, input) : parseUrlOption(label, input)
-  return buildNodeConfig(label, mergeOptions(label, fields, input), input, readClient)
+  return buildNodeConfig(label, mergeOptions(label, fields, input), input, client)
 }
 
 function isMemoryNode(node: string): boolean {
@@ -311,12 +305,7 @@ function mergeOptions(label: string, fields: NodeFields, input: NodeInput): Node
 // -- From the fields to the configuration
 
 /** Validates the remaining fields, and builds the addon's configuration. `input` is empty for a plain URL. */
-function buildNodeConfig(
-  label: string,
-  fields: NodeFields,
-  input: NodeInput = {},
-  readClient?: ReadClient,
-): ParsedNode {
+function buildNodeConfig(label: string, fields: NodeFields, input: NodeInput = {}, client?: ForeignClient): ParsedNode {
   const { path, username, password, db = 0, tls } = fields
   const { config, location } =
     path === undefined ? parseTcpEndpoint(label, fields, input) : parseSocketEndpoint(label, path, fields.family)
@@ -338,11 +327,11 @@ function buildNodeConfig(
 
   const credentials = { ...fields, tls: input.tls }
   const functions = findUserFunctions(credentials)
-  const credentialProviders = { ...createRereaders(credentials, readClient), ...functions }
+  const credentialProviders = { ...createRereaders(label, credentials, client), ...functions }
   if (Object.keys(credentialProviders).length > 0) {
     // The addon lets instances share their connections if their fixed settings and this id are equal.
-    config.providerId = CREDENTIAL_OPTIONS.map((name) => getProviderId(functions[name])).join()
-    config.isProviderLazy = Object.keys(functions).length === 0
+    config.providerId = [client, ...CREDENTIAL_OPTIONS.map((name) => functions[name])].map(getProviderId).join()
+    if (Object.keys(functions).length === 0) config.isProviderLazy = true
   }
 
   return {
@@ -468,21 +457,22 @@ function findUserFunctions(input: NodeInput): CredentialProviders {
  * Users renew certificates inside their TLS object, and tokens inside the options of their client. These providers read
  * such settings again, which the addon asks for once a server has refused the old ones.
  */
-function createRereaders(input: NodeInput, readClient: ReadClient | undefined): CredentialProviders {
+function createRereaders(label: string, input: NodeInput, client: ForeignClient | undefined): CredentialProviders {
   const providers: CredentialProviders = {}
+  const read = () => (client === undefined ? input : fromClient(label, client))
 
   const tls = input.tls as TlsOptions | undefined
-  if (tls?.ca !== undefined || tls?.cert !== undefined) providers.tls = () => (readClient?.() ?? input).tls
+  if (tls?.ca !== undefined || tls?.cert !== undefined) providers.tls = () => read().tls
 
   for (const name of ['password', 'sentinelPassword'] as const) {
-    if (readClient !== undefined && input[name] !== undefined) providers[name] = () => readClient()[name]
+    if (client !== undefined && input[name] !== undefined) providers[name] = () => read()[name]
   }
   return providers
 }
 
-const idsByProvider = new WeakMap<CredentialProvider, string>()
+const idsByProvider = new WeakMap<object, string>()
 
-function getProviderId(provider: CredentialProvider | undefined): string {
+function getProviderId(provider: CredentialProvider | ForeignClient | undefined): string {
   if (provider === undefined) return ''
 
   let id = idsByProvider.get(provider)

@@ -16,7 +16,7 @@ import { parseUrl, type UrlFields } from './node-urls'
 import { ACCEPTED_TLS_OPTIONS, SOCKET_TUNING_OPTIONS } from './tls'
 
 /** The properties that we read from a client. We depend on neither library, so we cannot use their types. */
-interface ForeignClient {
+export interface ForeignClient {
   connect(): unknown
   duplicate(): ForeignClient
   options?: UnknownObject

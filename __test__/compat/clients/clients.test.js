@@ -52,7 +52,8 @@ test('quorlock takes the Sentinel addresses, credentials and TLS settings from a
   const options = { ...idle, sentinels: hosts, name: 'mymaster', db: 2, ...auth, ...sentinel, natMap, tls: { ca } }
   const native = (more) => parseNodes([new Redis({ ...options, ...more })]).nodeConfigs[0]
   const sentinels = { hosts, group: 'mymaster', username: 'eve', password: 'watch', tls: secure }
-  assert.deepEqual(native({}), { sentinels, db: 2, natMap, ...auth })
+  const { providerId, isProviderLazy, ...fixed } = native({})
+  assert.deepEqual(fixed, { sentinels, db: 2, natMap, ...auth })
   assert.deepEqual(native({ enableTLSForSentinelMode: true }).tls, secure)
 })
 
@@ -73,7 +74,7 @@ test('quorlock takes the server addresses and credentials from a Redis Cluster c
       nodeAddressMap: natMap,
     }),
   ]) {
-    const { providerId, ...native } = parseNodes([client]).nodeConfigs[0]
+    const { providerId, isProviderLazy, ...native } = parseNodes([client]).nodeConfigs[0]
     assert.deepEqual(native, expected)
   }
 })

@@ -54,7 +54,7 @@ function isUnknown(node) {
     parseNodes(node)
     return false
   } catch (error) {
-    return /unknown option|only have the names/i.test(error.message)
+    return /only have known names/.test(error.message)
   }
 }
 

@@ -46,7 +46,7 @@ pub(super) struct Connector {
     cached_credentials: Arc<Mutex<Option<(TokioInstant, ConnectParams)>>>,
     /// Locked while the callbacks run, so that concurrent attempts wait for the same result.
     fetching_credentials: Arc<tokio::sync::Mutex<()>>,
-    /// Whether a login or a TLS handshake has ever been refused. See [`Credentials::is_provider_lazy`].
+    /// Whether the fixed credentials have been refused, and may have been replaced. See [`Credentials::is_provider_lazy`].
     was_refused: Arc<AtomicBool>,
 }
 
@@ -147,7 +147,11 @@ impl Connector {
         if error.is_permanent() {
             lock(&self.cached_credentials).take();
         }
-        if matches!(error.kind, NodeErrorKind::Auth | NodeErrorKind::Tls) {
+
+        // Some TLS servers refuse a client's certificate by closing the connection, without an alert.
+        let has_certificate = self.options.tls.as_ref().is_some_and(|tls| tls.cert.is_some());
+        let may_concern_certificate = has_certificate && error.symptom == Some(Symptom::Closed);
+        if matches!(error.kind, NodeErrorKind::Auth | NodeErrorKind::Tls) || may_concern_certificate {
             self.was_refused.store(true, Ordering::Relaxed);
         }
     }
@@ -161,7 +165,7 @@ impl Connector {
 
     async fn fetch_credentials(&self) -> Result<ConnectParams, NodeError> {
         if self.credentials.is_provider_lazy && !self.was_refused.load(Ordering::Relaxed) {
-            return Ok((self.options.clone(), self.credentials.password.clone()));
+            return Ok(self.fixed_params());
         }
 
         let _fetching = self.fetching_credentials.lock().await;
@@ -173,8 +177,16 @@ impl Connector {
         }
 
         let params = self.engine.fetch_credentials(self.node, &self.credentials, &self.options).await?;
-        *lock(&self.cached_credentials) = Some((TokioInstant::now(), params.clone()));
+        if self.credentials.is_provider_lazy && params == self.fixed_params() {
+            self.was_refused.store(false, Ordering::Relaxed);
+        } else {
+            *lock(&self.cached_credentials) = Some((TokioInstant::now(), params.clone()));
+        }
         Ok(params)
+    }
+
+    fn fixed_params(&self) -> ConnectParams {
+        (self.options.clone(), self.credentials.password.clone())
     }
 
     /// Connects to one of the endpoints within `connect_timeout`.
