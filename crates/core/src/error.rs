@@ -246,7 +246,7 @@ impl NodeError {
     /// password would not be enough, because a reader who knows the original text could infer what was cut.
     pub fn redact(self, password: Option<&str>) -> Self {
         match password {
-            Some(password) if !password.is_empty() && self.message.contains(password) => {
+            Some(password) if !password.is_empty() && self.message.contains(&*make_printable(password.into())) => {
                 Self::new(self.kind.general_kind(), "what was answered is not shown")
             }
             _ => self,

@@ -99,7 +99,7 @@ pub(super) fn from_connection(error: &RedisError) -> NodeError {
         return NodeError::new(kind, "the server's answer is not valid RESP");
     }
     let symptom = error.code().and_then(|code| find_symptom(code, error.detail().unwrap_or_default()));
-    NodeError::new(kind, sanitize(&error.to_string())).with_symptom(symptom)
+    NodeError::new(kind, hide_user_name(sanitize(&error.to_string()))).with_symptom(symptom)
 }
 
 /// Converts an error of the operating system. `operation` says what has failed, as in `connect to 10.0.0.1:6379`.
