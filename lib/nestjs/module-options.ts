@@ -34,8 +34,8 @@ export interface ModuleOptions {
 
   /**
    * How long running work may take to finish at shutdown, in milliseconds, from 0 to 2^31 - 1. After that, its locks
-   * are released and their signals abort. The timeout does not apply to HTTP requests, for which Nest waits without a
-   * limit.
+   * are released and their signals abort. Running HTTP requests can lock until then. Nest waits for them without a
+   * limit, and they keep the locks that they hold.
    *
    * It is also how long the hooks of `@LeaderElection` may go on after the end of a term. At shutdown, that wait comes
    * first, so an application with a leader can take twice this time.

@@ -30,8 +30,11 @@ interface JobCall {
 export async function runOncePerTick(call: JobCall, trigger: Trigger): Promise<unknown> {
   if (trigger.kind === 'manual') return runAlone(call, 'a direct call')
 
-  // The tick is not claimed yet, so it is left to the processes that go on running.
-  if (finishing.has(unwrapProxy(call.redlock))) return undefined
+  // The tick is not claimed yet, so it is left to the processes that go on running. An unknown caller may be
+  // a request, though, whose call nobody repeats.
+  if (finishing.has(unwrapProxy(call.redlock))) {
+    return trigger.kind === 'tick' ? undefined : skip(call, 'a call', 'the application is shutting down')
+  }
 
   // Without a claim, only a lock that lasts for its whole ttl keeps other processes from repeating the run.
   if (trigger.kind === 'unknown') return call.tryWithLock()

@@ -7,9 +7,10 @@ import { ModuleRef } from '@nestjs/core'
 import type { HealthIndicatorResult } from '@nestjs/terminus' with { 'resolution-mode': 'import' }
 import { HealthIndicatorService } from '@nestjs/terminus'
 import type { Redlock } from '../../redlock'
-import { INSPECT_EVERYWHERE, PROBE_WRITES, TARGET } from '../../runtime/symbols'
+import { INSPECT_EVERYWHERE, PROBE_WRITES, TARGET, unwrapProxy } from '../../runtime/symbols'
 import { KEY_PERMISSION_ERROR } from '../../storage/key-layout'
 import type { Inspection, NodeStats, Stats } from '../../types'
+import { finishing } from '../discovery'
 import { getRedlockToken } from '../tokens'
 
 /** The options of {@link RedlockHealthIndicator.isHealthy}. */
@@ -107,6 +108,9 @@ export class RedlockHealthIndicator {
     const indicator: IndicatorSession = this.#indicatorService.check(key)
     const instance: CheckedInstance =
       redlock ?? this.#moduleRef.get<Redlock<boolean>>(getRedlockToken(name), { strict: false })
+
+    // Running requests can still lock during a shutdown, but no new ones should be sent here.
+    if (finishing.has(unwrapProxy(instance))) return indicator.down({ message: 'ERR_REDLOCK_CLOSED' })
 
     let nodes: Record<string, NodeHealth>
     try {
