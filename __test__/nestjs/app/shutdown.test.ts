@@ -180,7 +180,7 @@ async function shutDownDuringOrder(shutdownTimeout: number) {
     }
 
     @OncePerTick('lock:job')
-    async tick() {
+    async tick(): Promise<string | undefined> {
       return 'ran'
     }
 
