@@ -6,11 +6,11 @@
 // as the user's callback has ended. A later rejection would reach nobody, so `throwIfLost` is applied
 // here, and a later loss is reported as it is for any call without that option.
 
+import { LockLostError } from '../errors/classes'
 import { withResult } from '../errors/messages'
 import type { Emitter } from '../events/emitter'
 import { isObservable } from '../lock/lazy-result'
 import { Lock as OwnLock } from '../lock/lock'
-import { isInterrupted } from '../lock/signal'
 import type { LockCallback } from '../lock/source'
 import { getErrorMessage } from '../runtime/warnings'
 import type { Lock, WithLockOptions } from '../types'
@@ -71,13 +71,18 @@ function peekSignal(lock: Lock): AbortSignal {
 
 /** Applies `throwIfLost` at the end of the callback, which is the last moment at which the call can be rejected. */
 async function rejectIfLost<T>(lock: Lock, result: Promise<T>): Promise<T> {
+  const lease = OwnLock.getLease(lock)
+
   try {
     const value = await result
-    // Reading `lock.signal` counts as observing the loss, which is true only if the caller gets this error.
-    if (isInterrupted(peekSignal(lock))) throw withResult(lock.signal.reason, value)
-    return value
+    // A lock of a user's provider reports its loss only through its signal.
+    const loss = lease === undefined ? lock.signal.reason : lease.findLoss()
+    if (!(loss instanceof LockLostError)) return value
+
+    lease?.markObserved()
+    throw withResult(loss, value)
   } finally {
-    OwnLock.getLease(lock)?.resumeWarning()
+    lease?.resumeWarning()
   }
 }
 

@@ -227,9 +227,15 @@ export abstract class Lease implements Grant {
     const controller = this.#controller
     if (controller === null || controller.signal.aborted) return
 
-    this.#checkForLoss()
-    if (this.#lossError !== null) controller.abort(this.#lossError)
+    const loss = this.findLoss()
+    if (loss !== null) controller.abort(loss)
     else if (this.#state === RELEASED) controller.abort(new ReleasedError(this.key))
+  }
+
+  /** Returns the error of a loss that is known by now. The signal lacks it if it has aborted at the release. */
+  findLoss(): LockLostError | null {
+    this.#checkForLoss()
+    return this.#lossError
   }
 
   /** Looks for a loss now, since a blocked event loop delays the store's report of it. */
