@@ -49,7 +49,7 @@ class Contenders {
       const child = new Child(SCRIPT, {
         args: [JSON.stringify(all)],
         env: resolveSetting(env, i),
-        execArgv: ['--disable-warning=QUORLOCK_TTL'],
+        execArgv: ['--disable-warning=QUORLOCK_TTL', '--disable-warning=QUORLOCK_LOST'],
       })
       contenders.#children[i] = child
       contenders.#sections[i] = 0

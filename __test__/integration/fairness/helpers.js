@@ -96,7 +96,7 @@ class WaiterQueue {
       const waiters = Array.from({ length: count }, (_, i) => {
         return new Child(SCRIPT, {
           args: [JSON.stringify({ ...all, name: `waiter ${i}` })],
-          execArgv: ['--disable-warning=QUORLOCK_TTL'],
+          execArgv: ['--disable-warning=QUORLOCK_TTL', '--disable-warning=QUORLOCK_LOST'],
         })
       })
       t.after(() => Promise.all(waiters.map((waiter) => waiter.stop())))
