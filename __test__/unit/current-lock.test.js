@@ -6,7 +6,7 @@ const { runInLockContext, currentLock } = require('../../dist/nestjs/current-loc
 const { createRedlock, uniqueKey } = require('../helpers/quorlock')
 const { waitFor } = require('../../testbed/wait')
 
-test('currentLock() returns the innermost lock of the running method until that lock is released', async (t) => {
+test('currentLock() returns the innermost lock of the running method, whose signal stops work that outlives it', async (t) => {
   const redlock = createRedlock(t, 'memory')
   const [outer, inner] = await Promise.all([uniqueKey(), uniqueKey()].map((key) => redlock.acquire(key, 5000)))
   assert.equal(currentLock(), undefined)
@@ -16,14 +16,13 @@ test('currentLock() returns the innermost lock of the running method until that 
       await new Promise(setImmediate)
       assert.equal(currentLock(), inner)
       await inner.release()
-      assert.equal(currentLock(), undefined)
+      assert.equal(currentLock(), inner)
     })
     assert.equal(currentLock(), outer)
-    later = waitFor(() => !outer.isHeld).then(currentLock)
+    later = waitFor(() => !outer.isHeld).then(() => currentLock()?.signal.throwIfAborted())
   })
   assert.equal(currentLock(), undefined)
-  await outer.release()
-  assert.equal(await later, undefined)
+  await Promise.all([outer.release(), assert.rejects(later, { name: 'AbortError' })])
 })
 
 test('currentLock() still returns a lock after it has been lost', async (t) => {

@@ -2,7 +2,6 @@
 // innermost one, and self-deadlock.ts searches all of them for a lock that a call is about to wait for.
 
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { Lock as OwnLock } from '../lock/lock'
 import type { Lock, LockKey, LockOf, WithLockOptions } from '../types'
 
 /** Describes the call that acquired a lock. */
@@ -26,9 +25,9 @@ const storage = new AsyncLocalStorage<readonly EnclosingLock[]>()
  * Returns the innermost lock in the current async context: that of a method with `@WithLock`, `@TryWithLock` or
  * `@OncePerTick`, or that of a callback of {@link RedlockService} or another instance that `RedlockModule` has created.
  *
- * The result is undefined elsewhere, and once the lock has been released. A lock that was lost is still returned, so
- * check `lock.signal`. It never returns a lock from `acquire()`, or from a direct call to a `Redlock` or `TestRedlock`
- * that you have created yourself.
+ * The result is undefined elsewhere. Work that outlives its lock still gets that lock, whose signal has aborted, so
+ * that `currentLock()?.signal.throwIfAborted()` stops it. It never returns a lock from `acquire()`, or from a direct
+ * call to a `Redlock` or `TestRedlock` that you have created yourself.
  *
  * If the instance has `fencing: true`, write `currentLock<true>()` to get the type with `fencingToken`. Nothing checks
  * this type argument against the instance.
@@ -45,8 +44,7 @@ const storage = new AsyncLocalStorage<readonly EnclosingLock[]>()
  */
 export function currentLock<Fencing extends boolean = false>(): LockOf<Fencing> | undefined
 export function currentLock(): Lock | undefined {
-  const lock = getEnclosingLocks()[0]?.lock
-  return OwnLock.getLease(lock)?.isReleased ? undefined : lock
+  return getEnclosingLocks()[0]?.lock
 }
 
 /** Calls `fn` in an async context in which `currentLock()` returns `lock`. */

@@ -139,7 +139,7 @@ for (const fallback of [undefined, 'local'] as const) {
 
     await orders.pay(async () => {
       ticket = await currentLock()?.transfer(600_000)
-      assert.equal(currentLock(), undefined)
+      assert.equal(currentLock()?.signal.aborted, true)
     })
 
     await redlock.withLock('lock:order', ttl, (lock) => assert.equal(currentLock(), lock), { ticket, wait: 0 })
