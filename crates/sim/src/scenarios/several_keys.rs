@@ -63,6 +63,8 @@ fn prepare(rng: &mut Rng, plan: &mut Plan, invariant: &'static str) -> Time {
     plan.faults.clear();
     plan.latency.disable_slow_messages();
     plan.config.max_ttl = Duration::from_secs(2);
+    // The waits are counted in holders, so another process must not serve many of them in one turn.
+    plan.config.time_slice = Duration::from_millis(50);
     plan.failure_violates = Some(invariant);
     allow_long_holds(plan);
     synchronize_clocks(plan);
