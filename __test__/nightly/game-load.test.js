@@ -7,10 +7,10 @@ const assert = require('node:assert/strict')
 const { createRequire } = require('node:module')
 const { test } = require('node:test')
 const { stripVTControlCharacters } = require('node:util')
-const { sleep } = require('../../../testbed/wait')
-const { load } = require('./built')
+const { sleep } = require('../../testbed/wait')
+const { load } = require('../e2e/examples/built')
 
-const { Client } = createRequire(require.resolve('../../../examples/game/package.json'))('pg')
+const { Client } = createRequire(require.resolve('../../examples/game/package.json'))('pg')
 
 const VERDICTS = [
   /each player travelled once: {"id":"player-1",.*"trips":0/,

@@ -1,6 +1,6 @@
 // A process of the game in which every rule is broken, each in a way that the load test must notice.
 
-import { Tables1765000000000 as Tables } from '../../../../examples/game/dist/database/tables.js'
+import { Tables1765000000000 as Tables } from '../../../examples/game/dist/database/tables.js'
 
 const trigger = (name, when, body) => `
   CREATE FUNCTION ${name}() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN ${body}; RETURN NEW; END $$;
@@ -40,11 +40,11 @@ process.on('exit', () => {
 process.env.QUORLOCK_NODES = 'memory'
 
 // The payment that fails is given up at once, and not after ten retries.
-const { RewardsService } = await import('../../../../examples/game/dist/rewards/rewards.service.js')
+const { RewardsService } = await import('../../../examples/game/dist/rewards/rewards.service.js')
 const { send } = RewardsService.prototype
 RewardsService.prototype.send = async function (manager, combatId) {
   await send.call(this, manager, combatId)
   if (combatId === 1) await manager.query(`UPDATE pgboss.job SET retry_limit = 0 WHERE data = '{"combatId": 1}'`)
 }
 
-await import('../../../../examples/game/dist/main.js')
+await import('../../../examples/game/dist/main.js')
