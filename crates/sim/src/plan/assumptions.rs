@@ -34,10 +34,12 @@ impl Simulation {
             return true;
         }
 
+        // A server's `run` only advances when it is back, so one that is down has begun to restart too.
+        let has_never_restarted = |server: usize| self.servers[server].run == 0 && self.servers[server].is_up;
+
         match kind {
-            FaultKind::Crash { .. } => self.servers.iter().all(|server| server.run == 0 && server.is_up),
+            FaultKind::Crash { .. } => (0..self.servers.len()).all(has_never_restarted),
             FaultKind::Restart { server, .. } => {
-                let has_never_restarted = |other: usize| self.servers[other].run == 0;
                 let knows_all_servers = |process: usize| {
                     self.processes[process].incarnation == 0 || self.links_from(process).iter().all(|link| link.is_up)
                 };
