@@ -3,6 +3,7 @@
 //! While the intent lock of a key exists on a node, that node admits no new shared holders, but the present ones may
 //! finish. SQLite's `PENDING` lock works the same way.
 
+use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use crate::context::{CallContext, EngineContext, OrphanedLock};
@@ -22,18 +23,18 @@ const INTENT_TTL: Duration = Duration::from_secs(5);
 /// intent lock of another waiter keeps new shared holders out just as well.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct IntentLock {
-    /// `None` until a node reports shared holders, and after the release.
-    lock: Option<ReplicatedLock>,
+    /// By the index of the call's key. Only keys with shared holders have one, so the others stay open to readers.
+    locks: BTreeMap<usize, ReplicatedLock>,
 }
 
 impl IntentLock {
     /// Whether the intent lock has been requested from any node, and not been released since.
     pub(super) fn is_requested(&self) -> bool {
-        self.lock.is_some()
+        !self.locks.is_empty()
     }
 
-    /// Requests the intent lock for `keys` from `node`, if that node has reported shared `holders`. The TTL is at most
-    /// the time from the first such request until the call's `deadline`.
+    /// Requests the intent lock from `node` for each of the `keys` that has had shared `holders`. The TTL is at most the
+    /// time from the first such request until the call's `deadline`.
     pub(super) fn acquire_if_shared(
         &mut self,
         context: &mut CallContext<'_>,
@@ -46,16 +47,21 @@ impl IntentLock {
             return;
         }
 
-        let lock = self.lock.get_or_insert_with(|| {
-            let ttl = deadline.saturating_duration_since(context.now()).min(INTENT_TTL);
-            let intent_keys = keys.iter().map(|key| format!("{key}{INTENT_KEY_SUFFIX}").into()).collect();
-            context.new_lock(Keys::many(intent_keys), RequestMeta::default(), ttl)
-        });
-        lock.acquire(&mut context.common.redlock, node);
+        let ttl = deadline.saturating_duration_since(context.now()).min(INTENT_TTL);
+        for (index, key) in keys.iter().enumerate().filter(|(index, _)| holders.get(*index).is_some_and(is_shared)) {
+            self.locks.entry(index).or_insert_with(|| {
+                context.new_lock(Keys::one(&format!("{key}{INTENT_KEY_SUFFIX}")), RequestMeta::default(), ttl)
+            });
+        }
+
+        // A key whose readers have left stays closed, or readers could starve the call by taking turns on its keys.
+        for lock in self.locks.values_mut() {
+            lock.acquire(&mut context.common.redlock, node);
+        }
     }
 
     pub(super) fn release(&mut self, context: &mut EngineContext) {
-        if let Some(lock) = self.lock.take() {
+        while let Some((_, lock)) = self.locks.pop_first() {
             context.pending_releases.push(OrphanedLock { lock, origin_round: None });
         }
     }

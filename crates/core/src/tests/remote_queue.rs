@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::fixture::{Fixture, SeededPlatform, long_wait, ms};
+use super::fixture::{Fixture, SeededPlatform, long_wait, ms, multi_key};
 use super::node::TestNode;
 use crate::queue::remote::queue_node;
 use crate::{
@@ -680,6 +680,22 @@ fn an_exclusive_waiter_holds_the_intent_lock_for_as_long_as_it_waits() {
             assert!(processes.nodes.iter().all(has_intent_lock), "after {second} s");
         }
     }
+}
+
+#[test]
+fn a_call_that_waits_for_the_readers_of_one_key_admits_readers_to_its_other_keys() {
+    let reader = |key| AcquireParams { mode: LockMode::Shared, renew: true, ..long_wait(key) };
+    let mut processes = Processes::new(3);
+    processes.acquire(0, reader("book"));
+    processes.take_only_grant();
+
+    processes.acquire(1, multi_key(&["book", "pen"]));
+    processes.advance(ms(200));
+
+    processes.acquire(2, reader("book"));
+    assert_eq!(processes.take_grants(), []);
+    processes.acquire(2, reader("pen"));
+    processes.take_only_grant();
 }
 
 /// The process has lost its subscriptions without noticing. In addition, one node has lost the holder's key, and
