@@ -12,7 +12,7 @@ use super::settings::ClientConfig;
 #[napi(object)]
 pub struct ServerFacts {
     pub run_id: Option<String>,
-    pub uptime_seconds: Option<u32>,
+    pub uptime_seconds: Option<i64>,
     pub memberships: Vec<MembershipFacts>,
 }
 
@@ -63,6 +63,7 @@ pub fn forecast(config: ClientConfig, servers: Vec<Option<ServerFacts>>) -> Fore
 
 impl From<ServerFacts> for ObservedServer {
     fn from(ServerFacts { run_id, uptime_seconds, memberships }: ServerFacts) -> Self {
+        let uptime = uptime_seconds.map(ServerIdentity::assumed_uptime);
         let to_record = |facts: MembershipFacts| {
             let membership = Membership {
                 node_count: facts.node_count.try_into().ok()?,
@@ -74,13 +75,12 @@ impl From<ServerFacts> for ObservedServer {
             let record = MembershipRecord {
                 membership: membership.with_servers(facts.server_ids.iter().filter_map(|id| parse_server_id(id))),
                 run_id_prefix: parse_server_id(run_id.as_ref()?)?,
-                last_seen_s: uptime_seconds?.saturating_sub(facts.age_seconds.try_into().unwrap_or(0)),
+                last_seen_s: (uptime?.as_secs() as u32).saturating_sub(facts.age_seconds.try_into().unwrap_or(0)),
             };
             Some((facts.prefix, record))
         };
         let records = memberships.into_iter().filter_map(to_record).collect();
 
-        let uptime = uptime_seconds.map(|seconds| Duration::from_secs(seconds.into()));
         Self { identity: ServerIdentity { run_id: run_id.map(Into::into), uptime, ..Default::default() }, records }
     }
 }

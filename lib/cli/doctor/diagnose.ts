@@ -174,7 +174,10 @@ function describeQuarantine(node: ExaminedNode, votesInMs: number, { quarantine 
   if (node.warnings?.includes(STOPPED_CLOCK_MESSAGE)) return { state: 'quarantined', problem: STOPPED_CLOCK_MESSAGE }
 
   const uptimeMs = Number(node.info?.uptime_in_seconds) * 1000
-  const event = uptimeMs < quarantine ? `started ${formatDuration(uptimeMs)} ago` : 'is new to your services'
+  let event = 'is new to your services'
+  if (uptimeMs < 0) event = 'reports a negative uptime'
+  else if (uptimeMs < quarantine) event = `started ${formatDuration(uptimeMs)} ago`
+
   const deadline = `by ${formatTimeOfDay(votesInMs)} (in at most ${formatDuration(votesInMs)})`
   const problem = `${event} and may lack held locks. Its vote counts in full ${deadline}.`
   return { state: 'quarantined', problem, votesInMs }

@@ -28,6 +28,17 @@ pub struct ServerIdentity {
 }
 
 impl ServerIdentity {
+    /// The uptime to assume for a server that reports this many seconds.
+    ///
+    /// Redis derives its uptime from the wall clock. It is negative after that clock has been set back, and decades long
+    /// if the machine has booted in 1970. Such a server may have started at any time, including just now.
+    pub fn assumed_uptime(reported_s: i64) -> Duration {
+        const MAX_UPTIME_S: u64 = 25 * 365 * 86_400;
+
+        let seconds = u64::try_from(reported_s).ok().filter(|seconds| *seconds <= MAX_UPTIME_S);
+        seconds.map_or(Duration::ZERO, Duration::from_secs)
+    }
+
     /// Whether this server's data may differ from that of `previous`, because it is another server, has restarted, or
     /// has been a replica meanwhile. `None` if either hides its `run_id`.
     fn differs_from(&self, previous: &Self) -> Option<bool> {
