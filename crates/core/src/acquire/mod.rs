@@ -592,8 +592,8 @@ impl Acquisition {
 
         if result != VoteResult::Pending {
             let now = context.now();
-            let node_timeout = context.config().node_timeout;
-            context.common.admission.on_round_finished(now, self.round.sent_at(), node_timeout);
+            let timeout = context.config().round_timeout(self.params.ttl);
+            context.common.admission.on_round_finished(now, self.round.sent_at(), timeout);
         }
 
         match result {

@@ -104,9 +104,9 @@ impl Admission {
         self.in_flight.push_back(round);
     }
 
-    /// Adapts the window to the duration of a round. A round is fast if it took at most half of `node_timeout` or, for
+    /// Adapts the window to the duration of a round. A round is fast if it took at most half of its `timeout` or, for
     /// distant nodes, at most twice as long as the fastest round. A round that reached the timeout is never fast.
-    pub(crate) fn on_round_finished(&mut self, now: Instant, began: Instant, node_timeout: Duration) {
+    pub(crate) fn on_round_finished(&mut self, now: Instant, began: Instant, timeout: Duration) {
         let duration = now.saturating_duration_since(began);
         if duration.is_zero() {
             // No request could be sent, so the round has measured nothing.
@@ -114,7 +114,7 @@ impl Admission {
         }
         self.min_rtt = self.min_rtt.min(duration);
 
-        let is_fast = duration < node_timeout && duration <= (node_timeout / 2).max(self.min_rtt * 2);
+        let is_fast = duration < timeout && duration <= (timeout / 2).max(self.min_rtt * 2);
         if is_fast {
             self.window = MAX_WINDOW.min(self.window + 1);
         } else if self.halved_at.is_none_or(|at| began >= at) {
