@@ -127,7 +127,6 @@ export const mutantScopes = {
   RestoresBlindly: lateHolder,
   NewcomerTrustsBehindPartition: newcomer,
   ShortQuarantine: `${shortQuarantine} records=0`,
-  NoExtraVote: `${oneLostCopy} fencing=0`,
   TtlAgeIgnored: hastyRollout,
   FullRestartOnQuorum: fullRestart,
   NeverRepaired: 'late=1',

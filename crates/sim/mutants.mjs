@@ -261,7 +261,15 @@ export const mutants = {
   ],
   WideTokensOnQuorum: [
     'In a wide round, it is enough that a quorum records the fencing tokens.',
-    ['acquire/mod.rs', 'self.round.rule().votes_needed(context.config())', 'context.quorum()'],
+    ['acquire/mod.rs', 'self.round.tally().min_grant_count()', 'context.quorum()'],
+  ],
+  LastCopyOutvoted: [
+    'A wide round can win although a server refuses it.',
+    ['acquire/mod.rs', 'matches!(rule, RoundRule::Wide { .. })', 'false'],
+  ],
+  LastCopyNotAwaited: [
+    'A wide round wins as soon as it has enough votes, although a refusal may still be on its way.',
+    ['redlock/tally.rs', '!vote.replied && !is_down(*node)', 'false'],
   ],
   AllRestartedWait: [
     'After all servers have restarted, running processes wait until the servers are older than the ttl.',

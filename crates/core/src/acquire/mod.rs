@@ -168,8 +168,8 @@ pub(crate) struct Acquisition {
     pub(crate) round: Round,
     /// The number of rounds begun.
     pub(crate) rounds: u32,
-    /// A membership conflict was seen during this round, so a quorum is not enough. This stays set even if a node fails
-    /// meanwhile, because that node's vote may still count.
+    /// The round is a wide one, or a membership conflict was seen during it, so one refusal defeats it. This stays set
+    /// even if a node fails meanwhile, because that node's vote may still count.
     needs_all_nodes: bool,
     /// The last failed round, which may have been inherited from an earlier waiter in the local queue.
     last_failed_round: Option<FailedRound>,
@@ -515,7 +515,7 @@ impl Acquisition {
         self.round = Round::begin(&mut context.common.redlock, lock, self.params.ttl, rule);
         self.rounds += 1;
         self.tokens = TokenNegotiation::default();
-        self.needs_all_nodes = false;
+        self.needs_all_nodes = matches!(rule, RoundRule::Wide { .. });
         self.phase = Phase::Voting;
 
         // The round is lost already if too few nodes can vote.
@@ -585,7 +585,7 @@ impl Acquisition {
         let mut token_quorum = self.round.rule().votes_needed(context.config());
         self.needs_all_nodes |= context.common.membership.needs_all_nodes();
         if self.needs_all_nodes {
-            // Any node may be the only one that this process has in common with the conflicting membership.
+            // Any node may be the only one that remembers a lock, or that a conflicting membership has in common with ours.
             result = self.round.tally().unanimous_result(result, |node| context.nodes().error(node).is_some());
             token_quorum = self.round.tally().min_grant_count();
         }

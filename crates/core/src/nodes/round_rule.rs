@@ -16,7 +16,7 @@ pub enum RoundRule {
     ///
     /// Such a round shares two servers with the quorum of any held lock, so one of them still has the key after a
     /// single restart. And the elders have forgotten no valid lock with the same TTL, however many servers have
-    /// restarted.
+    /// restarted. A longer lock may be left on a single server, so the round also fails if any server refuses it.
     Wide { elders: NodeMask },
     /// All servers, which have started at about the same time.
     ///

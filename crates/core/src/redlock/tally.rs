@@ -138,7 +138,7 @@ impl Tally {
         Self { all_keys: self.all_keys, votes: nodes.iter().map(|node| self.votes[node].clone()).collect() }
     }
 
-    /// Tightens `quorum_result` for a membership conflict, in which another process's quorum may not intersect ours.
+    /// Tightens `quorum_result` for a wide round or a membership conflict, in which only one node may know a holder.
     /// A single refusal then rejects the lock, and a grant needs a reply from every node that is not down.
     pub(crate) fn unanimous_result(&self, quorum_result: VoteResult, is_down: impl Fn(usize) -> bool) -> VoteResult {
         let is_unresponsive = |(node, vote): &(usize, &TallyEntry)| match &vote.error {

@@ -45,7 +45,9 @@ impl Simulation {
                     return;
                 }
 
-                self.check_quorum_holds_key(index, &permit_key(key, permit));
+                if !self.plan.relies_on_last_copy {
+                    self.check_quorum_holds_key(index, &permit_key(key, permit));
+                }
             }
         }
     }

@@ -86,6 +86,7 @@ pub(crate) fn generate_plan(seed: u64) -> Plan {
         version_barrier_until: 0,
         heal_at,
         flaky_server: None,
+        relies_on_last_copy: false,
         forbids_lock_loss: false,
         failure_violates: None,
         minority_outage: None,

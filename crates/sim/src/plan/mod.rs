@@ -68,6 +68,8 @@ pub(crate) struct Plan {
     /// The only server that fails. It loses keys repeatedly, perhaps without any process noticing. See
     /// [`crate::scenarios::flaky_server`].
     pub(crate) flaky_server: Option<usize>,
+    /// Whether so many servers forget a lock that only the refusal of the last one protects it, and no quorum.
+    pub(crate) relies_on_last_copy: bool,
     /// Whether losing a lock counts as a violation.
     pub(crate) forbids_lock_loss: bool,
     /// The invariant that any failed call violates. Without one, only the final probes have to succeed.

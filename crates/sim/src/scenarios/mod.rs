@@ -26,7 +26,7 @@ use crate::rng::Rng;
 /// Turns some of the eligible plans into a scenario, and leaves the rest unchanged.
 pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let choice = rng.below(100);
-    if choice >= 59 || !is_eligible(plan) {
+    if choice >= 61 || !is_eligible(plan) {
         return;
     }
 
@@ -67,6 +67,7 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         56 if has_rivals => probation::restart_unrecorded_server(rng, plan, ops, servers),
         57 if has_rivals => probation::add_prefix_after_restart(rng, plan, ops, servers),
         58 if has_rivals && rng.percent(50) => probation::restart_quorum_together(rng, plan, ops, servers),
+        59..61 if has_rivals => young_servers::lose_all_copies_but_one(rng, plan, ops),
         _ => plan.is_scenario = false,
     }
 }

@@ -1,7 +1,8 @@
 //! Scenarios in which so many servers are young that locks need a wide round, or the votes of a full restart.
 //!
-//! Such rounds are safe if a lock has lost only one copy, or if all calls have the same ttl. Each scenario meets one of
-//! these two conditions, and avoids the other "Restarts that go unnoticed" of `docs/explanation/guarantees.md`.
+//! Such rounds are safe if a lock has lost only one copy, if all calls have the same ttl, or if rivals reach a server
+//! that still has the key. Each scenario meets one of these conditions, and avoids the other "Restarts that go
+//! unnoticed" of `docs/explanation/guarantees.md`.
 
 use std::time::Duration;
 
@@ -96,6 +97,25 @@ pub(super) fn lose_one_copy(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         replace_rivals(rng, plan);
     }
     cut_off_rivals(rng, plan);
+    draw_lock_modes(rng, plan, ops);
+}
+
+/// All servers but one restart under a suspended holder. Its rivals have a shorter ttl, but can reach that last server.
+pub(super) fn lose_all_copies_but_one(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+    use_long_quarantine(plan);
+    let servers = draw_servers(rng, plan);
+    synchronize_clocks(plan);
+    plan.relies_on_last_copy = true;
+
+    let ttl = 12 * SECOND;
+    plan.heal_at = ttl + 4 * SECOND;
+    plan.faults.push(pause(SECOND, 0, ttl));
+    plan.faults.extend(servers[1..].iter().map(|server| restart(SECOND + rng.below(2 * SECOND), *server, MS)));
+
+    *ops = vec![acquire_for(plan, 0, MS, ttl, ttl)];
+    for process in 1..plan.processes.len() {
+        ops.push(acquire_for(plan, process, rng.between(4 * SECOND, ttl), SECOND, MS));
+    }
     draw_lock_modes(rng, plan, ops);
 }
 
