@@ -435,7 +435,11 @@ export const mutants = {
   ],
   LockBeforeRecord: [
     'A process acquires locks before it has read which memberships are in use.',
-    ['membership/mod.rs', 'self.awaited_nodes.insert(node);', ''],
+    [
+      'membership/mod.rs',
+      'if self.is_initial_sync_open { progress.awaited_replies = progress.in_flight.len(); self.awaited_nodes.insert(node); }',
+      '',
+    ],
   ],
   VersionBarrierIgnored: [
     'A process acquires locks despite the version barrier of a newer protocol version.',

@@ -471,6 +471,7 @@ impl Engine {
             _ => None,
         };
 
+        membership.note_heard(now, node);
         let sent_at = membership.on_request_finished(node);
         let Some(run_and_uptime) = nodes.run_and_uptime(node, now) else { return };
         membership.on_reply(now, node, run_and_uptime, sent_at, records);

@@ -109,11 +109,13 @@ struct SyncProgress {
     new_keys: BTreeSet<Arc<str>>,
     /// When the last full write was sent to the node.
     last_full_write_at: Option<Instant>,
-    /// The requests in flight, oldest first. Each is the time at which it was sent, or `None` if it only covers new
+    /// The requests in flight, oldest first. Each is the time at which it was sent, or `None` if it only covers some
     /// keys.
     in_flight: VecDeque<Option<Instant>>,
     /// How many of the oldest requests in flight must finish before the initial sync with this node is complete.
     awaited_replies: usize,
+    /// When the node last connected or finished a request.
+    last_heard_at: Option<Instant>,
 }
 
 /// Schedules the membership traffic of one engine, and derives from the replies whether there is a conflict.
@@ -287,7 +289,8 @@ impl MembershipTracker {
     }
 
     /// Schedules a sync ahead of the first vote on a new connection. The old snapshot stays in use until the reply.
-    pub(crate) fn on_connected(&mut self, node: usize) {
+    pub(crate) fn on_connected(&mut self, now: Instant, node: usize) {
+        self.note_heard(now, node);
         if self.own.is_some() {
             self.full_write_due.insert(node);
         }
@@ -297,6 +300,39 @@ impl MembershipTracker {
     pub(crate) fn on_disconnected(&mut self, node: usize) {
         self.progress[node].awaited_replies = 0;
         self.awaited_nodes.remove(node);
+    }
+
+    pub(crate) fn note_heard(&mut self, now: Instant, node: usize) {
+        // No history of the model checker is long enough to miss a sync, so the time would only multiply its states.
+        if !cfg!(feature = "model-check") {
+            self.progress[node].last_heard_at = Some(now);
+        }
+    }
+
+    /// Whether the node has to reply before any record is written, because it has been silent for longer than a sync.
+    ///
+    /// A record says that its servers were running when it was written. But a process that was frozen or idle may have
+    /// missed a restart, and would make the old and the new run look like two servers, which is a conflict. A single node
+    /// is exempt, since its record can only reach the run that it names.
+    pub(crate) fn must_hear_from(&self, now: Instant, node: usize) -> bool {
+        let is_silent = self.progress[node].last_heard_at.is_some_and(|at| now > at + MISSED_SYNC_AFTER);
+        is_silent && self.progress.len() > 1
+    }
+
+    /// Makes calls wait until the node has replied. Unless a request is in flight already, returns the key whose records
+    /// the caller must read there.
+    pub(crate) fn await_reply(&mut self, node: usize) -> Option<Keys> {
+        let key = self.keys.keys().next()?;
+        let progress = &mut self.progress[node];
+        let needs_request = progress.in_flight.is_empty();
+        if needs_request {
+            progress.in_flight.push_back(None);
+        }
+
+        progress.awaited_replies = progress.in_flight.len();
+        self.awaited_nodes.insert(node);
+        self.is_initial_sync_open = true;
+        needs_request.then(|| Keys::One(key.clone()))
     }
 
     /// Returns the membership and the keys to write on the node, if a write is due there. The caller must send the

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::fixture::{Fixture, config, ms, params};
-use crate::{Command, Config, EngineInput, NodeStatus, ServerIdentity};
+use crate::{ClientEventKind, Command, Config, EngineInput, NodeErrorKind, NodeStatus, ServerIdentity};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -74,6 +74,26 @@ fn the_first_acquire_after_a_long_idle_period_waits_for_a_membership_sync() {
     fixture.count_requests_for(120);
 
     fixture.acquire(params("k", ms(5000)));
+    (0..3).for_each(|node| fixture.deliver(node));
+    assert_eq!(fixture.count_nodes_with("k"), 0);
+
     let commands = fixture.take_commands(0);
     assert!(matches!(commands[..], [Command::SyncMembership(_)]), "{commands:?}");
+}
+
+#[test]
+fn a_thawed_process_does_not_record_a_server_that_has_restarted_meanwhile() {
+    let mut fixture = Fixture::with_membership();
+    fixture.lock_once();
+
+    fixture.now = fixture.now + 30 * SECOND;
+    let slot = fixture.acquire(params("k", ms(5000)));
+    (1..3).for_each(|node| fixture.deliver(node));
+    fixture.report_down(0);
+    fixture.fail_requests(0, NodeErrorKind::Timeout);
+
+    let identity = ServerIdentity { run_id: Some("0000000a".into()), uptime: Some(29 * SECOND), ..Default::default() };
+    fixture.step(EngineInput::NodeStatusChanged { node: 0, status: NodeStatus::Up(identity) });
+    assert_eq!(fixture.run_until_event(slot, SECOND), ClientEventKind::Granted);
+    assert!(!fixture.engine.has_membership_conflict());
 }
