@@ -8,7 +8,6 @@ import { BaseLockProvider } from './calls/base-lock-provider'
 import type { CallContext } from './calls/context'
 import { Client } from './engine/client'
 import type { Engine } from './engine/engine'
-import { QuorumSource } from './engine/quorum-source'
 import { Router } from './engine/router'
 import { closedError } from './errors/messages'
 import { MAX_MS, validateInteger, validateKnownOptions, validateObject } from './errors/validate'
@@ -35,7 +34,7 @@ export function createParts(settings: Settings, emitter: Emitter): RedlockParts 
   // Nodes in memory have no shards, so all that `sharded` does there is to apply the rule for groups.
   const isInMemory = settings.fakeCluster !== null || settings.native.nodes[0]?.memory !== undefined
   const engine: Engine = settings.sharded && !isInMemory ? new Router(settings, emitter) : new Client(settings, emitter)
-  return { settings, emitter, engine, source: new QuorumSource(engine, settings) }
+  return { settings, emitter, engine, source: engine }
 }
 
 /** What a {@link Redlock} and a {@link FallbackLock} have in common: all calls that lock, and the queries about nodes. */

@@ -4,7 +4,7 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { decodeVotes, quorumNamesHolder } = require('../../dist/errors/votes')
+const { decodeVotes } = require('../../dist/errors/votes')
 
 const errors = { ...require('../../dist/errors/classes'), ...require('../../dist/errors/messages') }
 const { LockError, LockLostError, isLockError } = errors
@@ -40,38 +40,18 @@ test('error.votes does not reveal the value of a Redis key unless a lock client 
 const contended = (votes, memory, isOwn) => errors.contendedError('k', { attempts: 1, votes, isOwn }, 3, memory)
 const [granted, refused, faulted] = ['granted', 'refused', 'faulted'].map((vote) => ({ node: 'n0', vote }))
 
-test('a lock counts as held by another caller only if a quorum of nodes reports the same holder or shared holders', () => {
-  const [one, other] = ['0', '1'].map((digit) => digit.repeat(32))
-  for (const [holders, expected] of [
-    [[one, one, null], true],
-    [[one, `${one} orders@pod-7f9c:17`, null], false],
-    [[one, other, null], false], // this call has the vote of the third node
-    [['of another library', 'of another library', other], true],
-    [[`${one} shared`, `${other} orders@pod-7f9c:17 shared`, null], true],
-    [[`${one} shared`, other, null], false],
-    [[null, null, null], false], // the lock was released before the nodes were asked for its holder
-    [[], false],
-  ]) {
-    const votes = holders.map((holder) => ({ holder }))
-    assert.equal(quorumNamesHolder(votes, 2), expected, `${holders}`)
-  }
-})
-
-test('isConfirmedContention() is true only for errors that prove that another caller holds the lock', () => {
-  const held = { attempts: 1, votes: [refused, refused], isHeld: true }
+test('isContention() is true only for errors that say that another caller is in the way', () => {
+  const held = { attempts: 1, votes: [refused, refused] }
   for (const [error, expected] of [
     [errors.contendedError('k', held, 3), true],
     [errors.contendedError('k', { ...held, foreign: true }, 3), false],
-    [contended([refused, refused]), false],
-    [contended([refused, faulted]), false],
+    [errors.undecidedError('k', { attempts: 1, votes: [granted, refused, faulted] }, false), false],
     [new errors.LockContendedError('held, says a provider of the user', { key: 'k' }), true],
-    [contended([granted, faulted]), false],
-    [contended([]), false],
     [errors.lostBeforeUseError('k', 1), false],
     [errors.alreadyAcquiredError('k', 'holds it already'), false],
     [new errors.QuorumUnavailableError('no quorum', { key: 'k' }), false],
   ]) {
-    assert.equal(errors.isConfirmedContention(error), expected, error.message)
+    assert.equal(errors.isContention(error), expected, error.message)
   }
 })
 

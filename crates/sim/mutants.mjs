@@ -595,7 +595,7 @@ export const mutants = {
   ],
   ReceiverQueues: [
     'A receiver waits in the queues, behind calls that wait for its ticket to expire.',
-    ['acquire/mod.rs', '!self.params.retry.wait.is_zero() && !self.has_ticket()', '!self.params.retry.wait.is_zero()'],
+    ['acquire/ticket.rs', 'core::mem::replace(&mut params.retry, RetryPolicy::NO_WAIT)', 'params.retry'],
   ],
   UsedTicketStays: [
     'A used ticket is not released, so it stays on a node that has missed the round of the receiver.',

@@ -124,8 +124,8 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    * @param ttl How long the nodes keep the lock without a renewal, in milliseconds, from 10 to `maxTtl`.
    * @param fn The work to do under the lock.
    * @param options The same options as for `withLock`, except for `ticket`.
-   * @throws {LockContendedError} If the votes stayed split, or if the key holds something other than a lock.
-   * @throws {QuorumUnavailableError} If too few nodes could vote in time.
+   * @throws {LockContendedError} If the key holds something other than a lock.
+   * @throws {QuorumUnavailableError} If too few nodes could vote in time, or if the votes stayed split.
    * @throws The other errors of {@link Redlock.withLock}, including whatever `fn` throws.
    */
   tryWithLock<T>(

@@ -1,6 +1,6 @@
 // What all calls share: the parts of their instance, and the way in which they report their outcome.
 
-import { isConfirmedContention, LockContendedError, QuorumUnavailableError } from '../errors/classes'
+import { isContention, LockContendedError, QuorumUnavailableError } from '../errors/classes'
 import { AcquireTrace, channels } from '../events/diagnostics'
 import type { Emitter } from '../events/emitter'
 import type { LockSource } from '../lock/source'
@@ -31,7 +31,7 @@ export function reportFailure(
   const abortReason = request.signal?.reason
 
   if (abortReason instanceof ServedByBatch) trace?.granted(abortReason.lock)
-  else if (isExpected && isConfirmedContention(error)) trace?.skipped(error)
+  else if (isExpected && isContention(error)) trace?.skipped(error)
   else trace?.failed(error, request.signal)
 
   const isRefusal = error instanceof LockContendedError || error instanceof QuorumUnavailableError

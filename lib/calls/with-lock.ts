@@ -3,7 +3,7 @@
 //
 // This file is on the hot path, so the common case avoids closures and additional async functions.
 
-import { isConfirmedContention } from '../errors/classes'
+import { isContention } from '../errors/classes'
 import { closedError, lostBeforeUseError, ticketWastedError } from '../errors/messages'
 import { validateCallback } from '../errors/validate'
 import type { Grant, LockCallback } from '../lock/source'
@@ -83,7 +83,7 @@ export async function runWithLock<T>(
     }
   } catch (error) {
     reportFailure(context, request, trace, error)
-    if (isSkippable && isConfirmedContention(error)) return undefined
+    if (isSkippable && isContention(error)) return undefined
     throw error
   }
 

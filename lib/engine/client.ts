@@ -13,7 +13,7 @@ import { decodeVotes } from '../errors/votes'
 import type { Emitter } from '../events/emitter'
 import type { Lease, LeaseIssuer, ReleaseOutcome } from '../lock/lease'
 import type { Grant } from '../lock/source'
-import type { LockRequest, Settings } from '../options/options'
+import { getRetryPeriodMs, type LockRequest, type Settings } from '../options/options'
 import {
   type AbortSignalLike,
   type AbortSubscriber,
@@ -422,6 +422,7 @@ export class Client implements Engine, LeaseIssuer {
       case Completion.CONTENDED:
       case Completion.UNAVAILABLE:
       case Completion.TIMED_OUT:
+      case Completion.UNDECIDED:
       case Completion.CONNECT_FAILED:
       case Completion.INSPECTED:
         this.#finishCall(slot, kind, takeDetail(this.nativeClient, slot))
@@ -488,7 +489,7 @@ export class Client implements Engine, LeaseIssuer {
   }
 
   #settleCall(call: Call, kind: FailureKind | QueryResultKind, detail: binding.CallDetail): void {
-    if (kind === Completion.CONTENDED) markForeignData(detail, this.settings.native)
+    if (kind === Completion.CONTENDED || kind === Completion.UNDECIDED) markForeignData(detail, this.settings.native)
 
     if (kind === Completion.CONTENDED && call.kind === 'try' && !detail.foreign) {
       call.resolve(null)
@@ -597,9 +598,11 @@ function sendAcquire(client: Client, kind: CallKind, request: LockRequest): numb
 
   const { limit, maxHold, ticket } = rareOptions
   const hasRareRetry = retry !== null && (retry.outageWait !== undefined || retry.retryCount !== undefined)
-  if (typeof key !== 'string' || limit > 1 || maxHold !== undefined || ticket !== undefined || hasRareRetry) {
+  const overtime = request.method === 'tryWithLock' ? getOvertime(request, client.settings) : undefined
+  const hasRareOption = limit > 1 || maxHold !== undefined || ticket !== undefined || overtime !== undefined
+  if (typeof key !== 'string' || hasRareOption || hasRareRetry) {
     // The addon treats an undefined property as an absent one.
-    const config = { limit, maxHold, ticket: ticket && toTicketConfig(ticket) } as binding.CallConfig
+    const config = { limit, maxHold, overtime, ticket: ticket && toTicketConfig(ticket) } as binding.CallConfig
     return client.nativeClient.acquireWith(keys ?? [key].flat(), ttl, flags, retry ?? client.settings.retry, config)
   }
 
@@ -607,6 +610,12 @@ function sendAcquire(client: Client, kind: CallKind, request: LockRequest): numb
 
   const { wait, retryDelay, retryDelayMax } = retry
   return client.native.acquireWithRetry(client.id, key, ttl, flags, wait, retryDelay, retryDelayMax)
+}
+
+/** A call with a wait of its own has already spent that on any outage. */
+function getOvertime(request: LockRequest, settings: Settings): binding.OvertimeConfig {
+  const periodMs = getRetryPeriodMs(request, settings)
+  return { undecided: periodMs, outage: request.hasOwnWait ? 0 : periodMs }
 }
 
 /**

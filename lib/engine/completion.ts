@@ -35,6 +35,7 @@ export const Completion = Object.freeze({
   INSPECTED: 11,
   REPORTS: 12,
   TIMED_OUT: 13,
+  UNDECIDED: 14,
 
   // The CODE of a release to which too few nodes replied.
   UNKNOWN: 2,
@@ -51,6 +52,7 @@ export type FailureKind = (typeof Completion)[
   | 'CONTENDED'
   | 'UNAVAILABLE'
   | 'TIMED_OUT'
+  | 'UNDECIDED'
   | 'CANCELLED'
   | 'CONNECT_FAILED']
 

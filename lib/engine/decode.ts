@@ -11,8 +11,9 @@ import {
   notInTimeError,
   ticketLostError,
   unavailableError,
+  undecidedError,
 } from '../errors/messages'
-import { countVotes, decodeLocalHolder, decodeVotes, findMajorityHolder, quorumNamesHolder } from '../errors/votes'
+import { countVotes, decodeLocalHolder, decodeVotes, findMajorityHolder } from '../errors/votes'
 import { warnInternal } from '../runtime/warnings'
 import { parseLockValue } from '../storage/lock-value'
 import type { Inspection, LockKey, NodeStats, Stats } from '../types'
@@ -67,11 +68,12 @@ export function decodeFailure(client: Client, call: Call, kind: FailureKind, det
 
   if (kind === Completion.TIMED_OUT) return notInTimeError(key, failure)
 
-  if (call.request?.rareOptions.ticket !== undefined) return ticketLostError(key, failure)
+  const hasTicket = call.request?.rareOptions.ticket !== undefined
+  if (kind === Completion.UNDECIDED && (hasTicket || !foreign)) return undecidedError(key, failure, hasTicket)
+  if (hasTicket) return ticketLostError(key, failure)
 
   const behind = detail.blocker?.kind
   const localHolder = decodeLocalHolder(detail.blocker, key)
-  const isHeld = behind === 'holder' || behind === 'writer' || quorumNamesHolder(detail.votes, native.quorum)
   const { holder, shared } = localHolder ?? findMajorityHolder(votes) ?? {}
   const isOwn = client.findSlot(key, shared ? undefined : holder, shared) !== undefined
   const waited = client.clock.now() - call.startedAt
@@ -79,7 +81,7 @@ export function decodeFailure(client: Client, call: Call, kind: FailureKind, det
   // Blame the silent nodes only if none has refused. A holder that they named earlier is still the best explanation.
   if (behind === 'silent round' && countVotes(votes, 'refused') === 0) return noReplyError(key, failure, waited)
 
-  const contention = { ...failure, behind, localHolder, isHeld, isOwn, idTime, waited }
+  const contention = { ...failure, behind, localHolder, isOwn, idTime, waited }
   return contendedError(key, contention, names.length, native.nodes[0]?.memory, call.request?.rareOptions)
 }
 

@@ -226,30 +226,6 @@ export function isContention(error: unknown): error is Contention {
   return error instanceof LockContendedError && !error.reentrant && !error.foreign
 }
 
-/** Whether someone else is known to hold the lock, so that a caller who skips the work can rely on them to do it. */
-export function isConfirmedContention(error: unknown): error is Contention {
-  return isContention(error) && !isSplitVote(error)
-}
-
-const SPLIT_VOTE = Symbol.for('quorlock.splitVote')
-
-/**
- * Marks an error that proves neither a holder nor an outage, because the votes were split or because the lock was
- * granted too late to be used.
- */
-export function markSplitVote<E extends LockError>(error: E): E {
-  return Object.defineProperty(error, SPLIT_VOTE, { value: true, configurable: true })
-}
-
-export function isSplitVote(error: unknown): error is LockError {
-  return hasMark(error, SPLIT_VOTE)
-}
-
-/** Removes the mark, once a quorum of nodes has named a holder after all. */
-export function clearSplitVote(error: unknown): void {
-  if (error instanceof LockError) Reflect.deleteProperty(error, SPLIT_VOTE)
-}
-
 const HOLDER_ID = Symbol.for('quorlock.holderId')
 
 /** Notes the id of the lock that was in the call's way. The votes lack it if that lock belongs to this process. */
@@ -265,7 +241,7 @@ export function getHolderId(error: LockError): string | undefined {
 
 const UNPROVEN_OUTAGE = Symbol.for('quorlock.unprovenOutage')
 
-/** Marks an error that does not prove an outage, because the call's wait ended before the nodes replied or failed. */
+/** Marks an error that does not prove an outage, for example because the call's wait ended before the nodes replied. */
 export function markUnprovenOutage(error: QuorumUnavailableError): QuorumUnavailableError {
   return Object.defineProperty(error, UNPROVEN_OUTAGE, { value: true })
 }

@@ -15,7 +15,6 @@ import {
   type LockError,
   LockLostError,
   markHolder,
-  markSplitVote,
   markUnprovenOutage,
   QuorumUnavailableError,
   RedlockClosedError,
@@ -70,8 +69,6 @@ export interface ContentionDetails extends FailureDetails {
   behind?: BlockerDetail['kind'] | undefined
   /** That other call, if it holds the lock. */
   localHolder?: Holder | undefined
-  /** Whether the lock is known to be held, by this process or by a quorum's word. Otherwise the votes were split. */
-  isHeld?: boolean | undefined
   /**
    * Whether the holder is a lock of the caller's own client. The holder's name cannot prove that, because a container
    * keeps its host name and process id when it restarts.
@@ -95,7 +92,7 @@ export function contendedError(
   memoryName?: string,
   { limit = 1, shared = false }: LockMode = {},
 ): LockContendedError {
-  const { attempts, foreign, votes, waited, behind, localHolder, isHeld, isOwn, idTime, hasYoungVoters } = details
+  const { attempts, foreign, votes, waited, behind, localHolder, isOwn, idTime, hasYoungVoters } = details
   const refusals = countVotes(votes, 'refused')
   const holder = limit > 1 || foreign ? undefined : (localHolder ?? findMajorityHolder(votes))
   const holdsData = foreign || (refusals > 0 && countVotes(votes, 'refused', 'NOT_A_LOCK') === refusals)
@@ -119,13 +116,12 @@ export function contendedError(
   if (holdsData) hint = FOREIGN_VALUE_HINT
   else if (behind === 'writer') hint = NESTED_READER_HINT
   else hint = getHolderHint(holder, isOwn, memoryName)
-  if (hasYoungVoters && !isHeld) hint = YOUNG_VOTERS_HINT + hint
+  if (hasYoungVoters && refusals <= nodeCount / 2) hint = YOUNG_VOTERS_HINT + hint
 
   const explanation = `${problem}${formatAttempts(attempts, waited)}${hint}${formatVoteList(votes, holder)}`
 
   const error = new LockContendedError(couldNotLock(key, explanation), { key, attempts, votes, foreign })
-  markHolder(error, localHolder?.holder)
-  return isHeld || foreign ? error : markSplitVote(error)
+  return markHolder(error, localHolder?.holder)
 }
 
 function isExplainedRefusal({ vote, code, holder, remaining }: Vote): boolean {
@@ -250,14 +246,23 @@ export function noReplyError(
 export function notInTimeError(key: LockKey, { attempts, votes }: FailureDetails): QuorumUnavailableError {
   const explanation = `the lock was not granted in time${formatAttempts(attempts)}, although no node refused it`
   const message = couldNotLock(key, explanation + formatVoteList(votes))
-  return markSplitVote(markUnprovenOutage(new QuorumUnavailableError(message, { key, attempts, votes })))
+  return markUnprovenOutage(new QuorumUnavailableError(message, { key, attempts, votes }))
+}
+
+/** Some nodes have refused, but too few for `tryWithLock` to skip its work, or for a ticket to count as lost. */
+export function undecidedError(key: LockKey, details: FailureDetails, hasTicket: boolean): QuorumUnavailableError {
+  const { attempts, hasYoungVoters, votes } = details
+  const conclusion = hasTicket ? 'so the ticket may still be good' : 'and no quorum has named a holder'
+  const explanation = `the votes were split${formatAttempts(attempts)}, ${conclusion}`
+  const message = couldNotLock(key, explanation + (hasYoungVoters ? YOUNG_VOTERS_HINT : '') + formatVoteList(votes))
+  return markUnprovenOutage(new QuorumUnavailableError(message, { key, attempts, votes }))
 }
 
 /** The lock was lost before its callback started, for example to a blocked event loop, and no time is left to retry. */
 export function lostBeforeUseError(key: LockKey, attempts: number): QuorumUnavailableError {
   const explanation = `the lock was granted${formatAttempts(attempts)}, but lost before the callback could start`
   const error = new QuorumUnavailableError(couldNotLock(key, explanation), { key, attempts })
-  return markSplitVote(markUnprovenOutage(error))
+  return markUnprovenOutage(error)
 }
 
 export interface FailedNode {

@@ -100,20 +100,6 @@ export function countVotes(votes: readonly Vote[], kind: Vote['vote'], code?: Vo
   return votes.filter((vote) => vote.vote === kind && (code === undefined || vote.code === code)).length
 }
 
-/**
- * Whether a quorum of nodes names the same holder. Shared holders do not exclude each other, so they count as one.
- *
- * @param votes as the addon reports them, where `holder` is the whole value of the key
- */
-export function quorumNamesHolder(votes: readonly { holder?: string | null | undefined }[], quorum: number): boolean {
-  const holders = votes.flatMap(({ holder }) => {
-    if (holder == null) return []
-    return parseLockValue(holder)?.shared ? 'shared' : holder
-  })
-
-  return holders.some((holder) => holders.filter((other) => other === holder).length >= quorum)
-}
-
 /** Returns the holder that is named most often, or undefined if no vote names one. */
 export function findMajorityHolder(votes: readonly Vote[] = NO_VOTES): Holder | undefined {
   const named = votes.filter((vote): vote is Vote & Holder => vote.holder !== undefined)

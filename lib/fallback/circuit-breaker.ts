@@ -4,7 +4,7 @@
 // and calls go straight to the fallback, except that one call per second probes the primary first. As soon as a quorum
 // votes, whether for or against that call, the primary is in charge again.
 
-import { isConfirmedContention, isContention, isSplitVote, type QuorumUnavailableError } from '../errors/classes'
+import { isContention, isOutage, QuorumUnavailableError } from '../errors/classes'
 import { noMajorityError } from '../errors/messages'
 import { countVotes } from '../errors/votes'
 import type { Partition } from '../events/emitter'
@@ -89,12 +89,12 @@ export class CircuitBreaker {
     try {
       return await this.askPrimary({ ...withWait(request, this.#settings, 0), hasOwnWait: true })
     } catch (error) {
-      if (!isContention(error) && !isSplitVote(error)) throw error
+      if (!isContention(error) && !isInconclusive(error)) throw error
 
       // This process may have refused the call by itself, because it holds the key. That says nothing about the nodes,
       // but it is reason enough for `tryWithLock` to skip the work.
       const voteCount = error.votes.length - countVotes(error.votes, 'faulted')
-      const isSkipped = request.method === 'tryWithLock' && isConfirmedContention(error)
+      const isSkipped = request.method === 'tryWithLock' && isContention(error)
       if (voteCount < this.#settings.native.quorum && !isSkipped) throw outageError
 
       this.#close()
@@ -148,4 +148,9 @@ export class CircuitBreaker {
     const unavailable = nodes.filter(({ state }) => state !== 'up' && state !== 'connecting')
     return nodes.length - unavailable.length >= quorum ? null : unavailable
   }
+}
+
+/** Whether the attempt has shown neither a holder nor an outage. */
+function isInconclusive(error: unknown): error is QuorumUnavailableError {
+  return error instanceof QuorumUnavailableError && !isOutage(error)
 }

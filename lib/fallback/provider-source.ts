@@ -5,7 +5,7 @@
 // package take the same path, since users can subclass or wrap them.
 
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { clearSplitVote, LockLostError } from '../errors/classes'
+import { LockLostError } from '../errors/classes'
 import { closedError, notTransferableError } from '../errors/messages'
 import type { Emitter } from '../events/emitter'
 import { Lock as OwnLock } from '../lock/lock'
@@ -54,20 +54,14 @@ export class ProviderSource implements LockSource {
   async acquire(request: LockRequest): Promise<Grant> {
     if (this.isDraining) throw closedError('lock', request.key)
 
-    try {
-      return await this.#pending.run(request, async (signal, detach) => {
-        const grant = await this.#ask(request, signal)
+    return await this.#pending.run(request, async (signal, detach) => {
+      const grant = await this.#ask(request, signal)
 
-        // If the call has been cancelled in the meantime, nobody will receive the lock.
-        if (signal.aborted) await grant.discard(signal.reason)
-        detach()
-        return grant
-      })
-    } catch (error) {
-      // A provider need not have `tryWithLock`, so any contention that it reports counts as a reason to skip the work.
-      if (request.method === 'tryWithLock') clearSplitVote(error)
-      throw error
-    }
+      // If the call has been cancelled in the meantime, nobody will receive the lock.
+      if (signal.aborted) await grant.discard(signal.reason)
+      detach()
+      return grant
+    })
   }
 
   drain(): void {

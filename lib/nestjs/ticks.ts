@@ -3,7 +3,7 @@
 // That takes two steps. A process first claims the tick on the nodes, which only one can do, however late the others
 // are. It then takes the job's lock, which keeps the run from overlapping with an earlier tick or a manual call.
 
-import { isSplitVote, QuorumUnavailableError, RedlockClosedError } from '../errors/classes'
+import { isOutage, RedlockClosedError } from '../errors/classes'
 import { AcquireTrace, channels } from '../events/diagnostics'
 import { MAX_TTL_MS } from '../options/options'
 import { CLAIM, unwrapProxy } from '../runtime/symbols'
@@ -91,8 +91,7 @@ async function claimTick({ redlock, key, ttl }: JobCall, nextTickAt: number): Pr
     if (isClaimed === false) trace?.skipped()
     return isClaimed
   } catch (error) {
-    const areNodesUnavailable = error instanceof QuorumUnavailableError && !isSplitVote(error)
-    if (redlock.hasFallback === true && areNodesUnavailable) return undefined
+    if (redlock.hasFallback === true && isOutage(error)) return undefined
 
     trace?.failed(error, null)
     throw error

@@ -46,6 +46,7 @@ fn encode_kind(kind: ClientEventKind) -> (usize, i32) {
         ClientEventKind::Failed(AcquireFailure::Contended) => (CONTENDED, 0),
         ClientEventKind::Failed(AcquireFailure::Unavailable) => (UNAVAILABLE, 0),
         ClientEventKind::Failed(AcquireFailure::TimedOut) => (TIMED_OUT, 0),
+        ClientEventKind::Failed(AcquireFailure::Undecided) => (UNDECIDED, 0),
         ClientEventKind::Cancelled => (CANCELLED, 0),
         ClientEventKind::Extended { .. } => (EXTENDED, 0),
         ClientEventKind::ExtendFailed => (EXTEND_FAILED, 0),

@@ -37,6 +37,17 @@ pub struct AcquireParams {
     pub mode: LockMode,
     /// Takes over the key from this ticket, instead of waiting until it is free. Only for one exclusive key.
     pub ticket: Option<Ticket>,
+    /// Set for `tryWithLock`, which must not take a split vote for a holder.
+    pub overtime: Option<Overtime>,
+}
+
+/// For how long a call that needs a verdict keeps trying after its `wait`. `acquire/overtime.rs` has the rules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Overtime {
+    /// While the votes are split, or come too late.
+    pub undecided: Duration,
+    /// While too few nodes can vote.
+    pub outage: Duration,
 }
 
 /// What stands in for a lock while it passes from one process to another. `held/transfer.rs` has the protocol.
@@ -53,7 +64,17 @@ pub struct Ticket {
 impl AcquireParams {
     /// The arguments for an exclusive lock, without `maxHold`, `holdForTtl` or a ticket.
     pub fn new(keys: Keys, ttl: Duration, renew: bool, retry: RetryPolicy) -> Self {
-        Self { keys, ttl, renew, retry, max_hold: None, hold_for_ttl: false, mode: LockMode::Exclusive, ticket: None }
+        Self {
+            keys,
+            ttl,
+            renew,
+            retry,
+            max_hold: None,
+            hold_for_ttl: false,
+            mode: LockMode::Exclusive,
+            ticket: None,
+            overtime: None,
+        }
     }
 }
 
@@ -165,6 +186,8 @@ pub enum AcquireFailure {
     /// Nobody was in the way and a quorum could vote, but the call ran out of time. For example, the process was paused
     /// while the votes arrived, or the call spent its whole wait behind the rounds of other keys.
     TimedOut,
+    /// Some nodes have refused a call with [`Overtime`], but too few to show that the key is held or the ticket is gone.
+    Undecided,
 }
 
 /// How a release has ended.

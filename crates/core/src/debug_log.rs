@@ -134,6 +134,7 @@ fn explain_failure(failure: AcquireFailure) -> &'static str {
     match failure {
         AcquireFailure::Contended => "the key is taken",
         AcquireFailure::Unavailable => "too few nodes could vote",
+        AcquireFailure::Undecided => "the votes were split",
         AcquireFailure::TimedOut => "the lock was not granted in time",
     }
 }

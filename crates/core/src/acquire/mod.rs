@@ -41,7 +41,7 @@
 //!   the *delegate*, which waits in the remote queue on behalf of the others, its *followers*. The [`intent`] lock
 //!   keeps shared holders from starving an exclusive waiter.
 //! - A call for a *semaphore* first chooses the [`permit`] that its round requests.
-//! - A call with a [`ticket`] is non-blocking, but waits until its one round can win.
+//! - `tryWithLock` and a call with a [`ticket`] need a verdict, so they retry in [`overtime`] until they have one.
 //! - With [`fencing`], a round succeeds only once a quorum has also recorded its tokens.
 
 mod backfill;
@@ -49,6 +49,7 @@ mod deadlines;
 pub(crate) mod failure;
 mod fencing;
 mod intent;
+mod overtime;
 mod permit;
 mod remote_wait;
 mod ticket;
@@ -61,6 +62,7 @@ use self::backfill::Backfill;
 use self::deadlines::Deadlines;
 use self::fencing::{TokenDecision, TokenNegotiation};
 use self::intent::IntentLock;
+use self::overtime::OvertimeProgress;
 use self::permit::PermitSearch;
 use self::remote_wait::RemoteWait;
 use crate::api::{AcquireFailure, AcquireParams, FailureReport, LocalBlocker};
@@ -75,6 +77,7 @@ use crate::protocol::{Reply, RequestKind, RequestMeta};
 use crate::queue::local::QueueHandle;
 use crate::queue::time_slice::RemoteWaiters;
 use crate::redlock::lease::QuorumLease;
+use crate::redlock::replication::Redemption;
 use crate::redlock::round::Round;
 use crate::redlock::tally::{FailedRound, Tally, VoteResult};
 use crate::slab::SlotId;
@@ -133,6 +136,8 @@ enum Phase {
     Sleeping(SleepTimers),
     /// The final round has failed, and the call waits for the nodes to report the holders, which the error will name.
     ReadingHolders { deadline: Instant },
+    /// The call is between two attempts of its [`overtime`].
+    BackingOff { until: Instant },
     /// The call has the lock in this slot, but JavaScript has not accepted it yet.
     Granted { lock: SlotId },
     /// JavaScript did not accept the lock that was granted at `since`, because its event loop is blocked. The call
@@ -195,15 +200,20 @@ pub(crate) struct Acquisition {
     intent_lock: IntentLock,
     /// `None` unless the call may wait for several keys.
     backfill: Option<Backfill>,
+    /// `None` until the call goes into overtime.
+    overtime: Option<OvertimeProgress>,
 }
 
 impl Acquisition {
-    pub(crate) fn new(params: AcquireParams, client: ClientId, context: &mut EngineContext) -> Self {
-        // A ticket never waits for a holder. It yields only one grant, which must therefore survive a blocked event loop.
-        let (wait, time_to_accept) = match params.ticket {
-            Some(_) => (Duration::ZERO, context.config().stall_limit),
-            None => (params.retry.wait, ACCEPT_TIMEOUT),
-        };
+    pub(crate) fn new(mut params: AcquireParams, client: ClientId, context: &mut EngineContext) -> Self {
+        let mut time_to_accept = ACCEPT_TIMEOUT;
+        if let Some(ticket) = params.ticket {
+            ticket::convert_wait_to_overtime(&mut params, ticket);
+            // A ticket yields only one grant, which must therefore survive a blocked event loop.
+            time_to_accept = context.config().stall_limit;
+        }
+
+        let wait = params.retry.wait;
         let waits_for_several_keys = !wait.is_zero() && params.keys.single().is_none();
 
         Self {
@@ -228,6 +238,7 @@ impl Acquisition {
             tokens: TokenNegotiation::default(),
             intent_lock: IntentLock::default(),
             backfill: waits_for_several_keys.then(|| Backfill::new(context.now())),
+            overtime: None,
             params,
         }
     }
@@ -235,7 +246,7 @@ impl Acquisition {
     /// Whether the call waits for other holders. A non-blocking call enters no queue and fails when it is refused, but
     /// it does wait for connections.
     pub(crate) fn is_blocking(&self) -> bool {
-        !self.params.retry.wait.is_zero() && !self.has_ticket()
+        !self.params.retry.wait.is_zero()
     }
 
     pub(crate) fn is_queued_locally(&self) -> bool {
@@ -444,6 +455,7 @@ impl Acquisition {
             Phase::AwaitingAdmission if self.rounds == 0 => NextAction::GiveUp,
             Phase::AwaitingAdmission => self.fail(context.common),
             Phase::Sleeping(_) => self.wake(context),
+            Phase::BackingOff { .. } => self.end_backoff(context),
             Phase::ReadingHolders { .. } => {
                 self.retry_free_permit(context, true).unwrap_or_else(|| self.fail(context.common))
             }
@@ -457,6 +469,7 @@ impl Acquisition {
             Phase::QueuedLocally => self.deadlines.overall(),
             Phase::AwaitingAdmission => self.effective_deadline(),
             Phase::AwaitingConnection { deadline } | Phase::ReadingHolders { deadline } => Some(deadline),
+            Phase::BackingOff { until } => Some(until),
             Phase::Voting => Some(self.round.timer()),
             Phase::Sleeping(_) => self.sleep_timers().next_at(),
             Phase::Granted { .. } | Phase::Suspended { .. } => None,
@@ -489,8 +502,9 @@ impl Acquisition {
         if let Some(next) = self.follow_delegate(context) {
             return next;
         }
-        if let Some(next) = self.await_voters_for_ticket(context.common) {
-            return next;
+        // A round that cannot win would only put the ticket at risk.
+        if self.has_ticket() && !self.has_enough_voters(context.common) {
+            return self.fail(context.common);
         }
         self.deadlines.on_round_begun(context.now() + context.config().round_timeout(self.params.ttl));
 
@@ -508,8 +522,9 @@ impl Acquisition {
         let meta = RequestMeta { shared: self.params.mode.is_shared(), tokens, was_notified, ..RequestMeta::default() };
         let key_ttl = self.key_ttl(context.common);
         let mut lock = context.new_lock(self.keys.clone(), meta, key_ttl);
-        lock.redeemed_ticket = self.params.ticket.map(|ticket| ticket.id);
         let rule = self.choose_rule(context.common);
+        let needs_extra_votes = rule != RoundRule::Normal || context.common.membership.needs_all_nodes();
+        lock.redemption = self.params.ticket.map(|ticket| Redemption::new(ticket, needs_extra_votes));
         context.send_grant_marks(rule);
 
         self.round = Round::begin(&mut context.common.redlock, lock, self.params.ttl, rule);
@@ -570,8 +585,8 @@ impl Acquisition {
         let Some(FailedRound { tally, .. }) = &mut self.last_failed_round else { return };
         tally.record_vote(node, vote);
 
-        // A scan of the permits has already sent its request to this node.
-        if !vote.refused.is_empty() && !self.permits.is_scanning() {
+        // A witness has already been asked, and so has every node in a scan of the permits.
+        if !vote.refused.is_empty() && !self.permits.is_scanning() && !self.is_witness(context.common, node) {
             let kind = RequestKind::GetHolder { round: self.rounds };
             context.common.redlock.send_get_holder(node, context.call, kind, &self.keys);
         }
@@ -589,6 +604,7 @@ impl Acquisition {
             result = self.round.tally().unanimous_result(result, |node| context.nodes().error(node).is_some());
             token_quorum = self.round.tally().min_grant_count();
         }
+        result = self.round.result_with_ticket(result, context.quorum());
 
         if result != VoteResult::Pending {
             let now = context.now();
@@ -718,7 +734,7 @@ impl Acquisition {
         for (node, vote) in self.round.tally().votes().iter().enumerate() {
             // A node that granted one permit, or has not replied yet, still knows which other permits are free.
             let should_read = if should_scan { vote.error.is_none() } else { !vote.refused.is_empty() };
-            if should_read {
+            if should_read || self.is_witness(context.common, node) {
                 context.common.redlock.send_get_holder(node, context.call, kind, &keys);
             }
         }
@@ -731,7 +747,7 @@ impl Acquisition {
 
         let outage = match tally.failure_kind_by(rule, context.config()) {
             AcquireFailure::Unavailable => Some(self.record_outage(context)),
-            AcquireFailure::Contended | AcquireFailure::TimedOut => {
+            AcquireFailure::Contended | AcquireFailure::TimedOut | AcquireFailure::Undecided => {
                 context.outage.on_round_with_quorum();
                 None
             }
@@ -861,18 +877,26 @@ impl Acquisition {
         if self.local_blocker.as_ref().is_some_and(LocalBlocker::proves_holder) {
             return AcquireFailure::Contended;
         }
-        // Contention would tell the caller that its ticket is gone, which only a round can show.
+        if self.has_ticket() && self.round.is_ticket_gone() {
+            return AcquireFailure::Contended;
+        }
         if self.has_ticket() && self.failed_round().is_none() {
             return AcquireFailure::Unavailable;
         }
 
         let tally = self.tally_to_report(context);
-        let has_met_rival = self.contended || self.local_blocker.is_some() || tally.has_refusal();
+        // A call with a ticket can fail without a refusal or a delay, if too many of its votes are for a free key.
+        let is_ticket_in_doubt = self.has_ticket() && self.needs_all_nodes;
+        let has_met_rival = self.contended || self.local_blocker.is_some() || tally.has_refusal() || is_ticket_in_doubt;
         match tally.failure_kind_by(self.failed_rule(), context.config()) {
-            // A ticket is used up even by a round that ends too late.
-            AcquireFailure::Contended if !has_met_rival && !self.has_ticket() => AcquireFailure::TimedOut,
+            AcquireFailure::Contended if !has_met_rival => AcquireFailure::TimedOut,
+            AcquireFailure::Contended if !self.has_verdict(context, &tally) => AcquireFailure::Undecided,
             failure => failure,
         }
+    }
+
+    fn is_blocked_by_non_lock(&self, context: &EngineContext, tally: &Tally) -> bool {
+        tally.is_blocked_by_non_lock(self.failed_rule().votes_needed(context.config()), self.needs_all_nodes)
     }
 
     fn failed_rule(&self) -> RoundRule {
@@ -904,7 +928,7 @@ impl Acquisition {
             wait_cause: retry_at.and_then(|_| context.nodes().wait_cause(config, self.params.ttl, now)),
             is_connecting: is_unavailable && context.is_first_connect_pending(),
             local_blocker: self.local_blocker.clone(),
-            is_not_a_lock: tally.is_blocked_by_non_lock(self.failed_rule().votes_needed(config), self.needs_all_nodes),
+            is_not_a_lock: self.is_blocked_by_non_lock(context, &tally),
             has_young_voters: self.failed_rule() != RoundRule::Normal,
             votes: failure::report_votes(&tally, now),
         }

@@ -1,41 +1,33 @@
 //! The part of [`Acquisition`]'s state machine for a call with a ticket. [`transfer`](crate::held::transfer) explains
 //! the protocol.
 //!
-//! A node's vote uses up its copy of the ticket, whether or not the round wins. If three receivers get one vote each, all
-//! of them fail, and the key is free. The ticket is never written back, because it could then be redeemed twice.
+//! A node's vote uses up its copy of the ticket. A round that fails therefore puts the ticket back, and the call tries
+//! again in [`overtime`](super::overtime), unless so many nodes have lacked the ticket that no quorum can have it. That
+//! also happens if three receivers get one vote each: all of them fail, and the key is free.
 
-use super::{Acquisition, NextAction, Phase};
+use super::Acquisition;
+use crate::api::{AcquireParams, Overtime, Ticket};
+use crate::config::RetryPolicy;
 use crate::context::{EngineContext, OrphanedLock};
 use crate::nodes::mask::NodeMask;
 use crate::nodes::round_rule::RoundRule;
 use crate::redlock::lease::QuorumLease;
-use crate::time::earliest;
+
+/// A call with a ticket never waits for a holder, so it spends its wait in overtime, for as long as the ticket can last.
+pub(super) fn convert_wait_to_overtime(params: &mut AcquireParams, ticket: Ticket) {
+    let RetryPolicy { wait, outage_wait, .. } = core::mem::replace(&mut params.retry, RetryPolicy::NO_WAIT);
+    let limit = wait.min(ticket.ttl);
+    params.overtime.get_or_insert(Overtime { undecided: limit, outage: outage_wait.min(limit) });
+}
 
 impl Acquisition {
     pub(crate) fn has_ticket(&self) -> bool {
         self.params.ticket.is_some()
     }
 
-    /// Keeps a call from spending its ticket on a round in which too few nodes can vote. The call waits for the nodes as
-    /// long as a blocking call would, and then fails. Returns `None` if the round may begin.
-    pub(super) fn await_voters_for_ticket(&mut self, context: &EngineContext) -> Option<NextAction> {
-        if !self.has_ticket() || self.has_enough_voters(context) {
-            return None;
-        }
-
-        let (nodes, config, now) = (context.nodes(), context.config(), context.now());
-        let deadline = self.deadlines.began() + self.params.retry.wait.min(self.params.retry.outage_wait);
-        if now >= deadline {
-            return Some(self.fail(context));
-        }
-
-        self.phase = Phase::AwaitingConnection { deadline };
-        Some(NextAction::Wait(earliest([Some(deadline), nodes.quorum_expected_at(config, self.params.ttl, now)])))
-    }
-
     /// Whether a round that began now would ask enough nodes to win. Like the round, this goes by the last refresh of the
     /// node table, so a quarantine counts until the engine's timer has ended it.
-    fn has_enough_voters(&self, context: &EngineContext) -> bool {
+    pub(super) fn has_enough_voters(&self, context: &EngineContext) -> bool {
         let nodes = context.nodes();
         let rule = self.choose_rule(context);
         let is_too_young = |node| rule == RoundRule::Normal && nodes.young_voters().contains(node);

@@ -115,7 +115,9 @@ impl Acquisition {
     pub(super) fn knows_holders(&self, context: &EngineContext) -> bool {
         let Some(tally) = self.failed_tally() else { return true };
 
-        if !self.params.mode.is_semaphore() {
+        if self.awaits_witness(context, tally) {
+            false
+        } else if !self.params.mode.is_semaphore() {
             tally.has_all_holder_reports()
         } else if self.is_blocking() || self.permits.are_all_taken(context, &self.queues) {
             tally.has_quorum_of_holder_reports(context.quorum())
@@ -266,10 +268,10 @@ impl Acquisition {
         NextAction::Wait(self.timer())
     }
 
-    /// Whether the call sleeps, and this node could not vote in its last round.
+    /// Whether the call sleeps, and this node could not vote in its last round. In overtime, any node may be the one.
     pub(crate) fn lacks_vote_from(&self, node: usize) -> bool {
         let has_error = |tally: &Tally| tally.votes()[node].error.is_some();
-        self.is_asleep() && self.failed_tally().is_some_and(has_error)
+        self.is_backing_off() || (self.is_asleep() && self.failed_tally().is_some_and(has_error))
     }
 
     /// A node that could not vote in the last round can vote now.
@@ -280,6 +282,9 @@ impl Acquisition {
         }
 
         log_call!(context.call, &self.params.keys, WokenByNode);
+        if self.is_backing_off() {
+            return self.end_backoff(context);
+        }
         self.schedule_retry(context, Duration::ZERO)
     }
 }

@@ -563,7 +563,12 @@ impl Engine {
                 }
             }
             NextAction::Granted(quorum_lease) => self.grant(platform, call, quorum_lease),
-            NextAction::Failed(failure) => self.fail(call, failure),
+            NextAction::Failed(failure) => {
+                match acquisition.next_attempt(&mut self.context.for_call(call, platform), failure) {
+                    Some(next) => self.continue_in_overtime(call, next),
+                    None => self.fail(call, failure),
+                }
+            }
             NextAction::GiveUp => self.give_up(platform, call),
         }
     }
@@ -602,6 +607,16 @@ impl Engine {
 
         self.context.emit(call, ClientEventKind::Granted);
         self.release_if_stalled(lock);
+    }
+
+    /// Replaces an acquisition that has failed without a verdict by the `next` one of its call.
+    fn continue_in_overtime(&mut self, call: SlotId, next: Acquisition) {
+        let timer = next.timer();
+        let Some(failed) = self.end_acquisition(call, SlotState::Acquiring(Box::new(next))) else { return };
+        self.dequeue_local(call, &failed);
+
+        self.context.client(call).waiting += 1;
+        self.timers.set(call.slot, timer);
     }
 
     /// Ends an acquire call without a lock, and stores the report for [`Self::take_failure`].

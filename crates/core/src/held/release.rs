@@ -65,13 +65,17 @@ impl Release {
         Self { caller: Some(caller), ..Self::new(OrphanedLock { lock, origin_round: None }) }
     }
 
+    pub(crate) fn is_for_ticket(&self) -> bool {
+        self.lock.id().is_ticket()
+    }
+
     /// Sends the release to each node that may have the keys.
     pub(crate) fn start(&mut self, context: &mut EngineContext) {
         debug_assert!(self.caller.is_none() || self.origin_round.is_none(), "a failed round has no holder");
 
         // An intent lock has no queue. A ticket is only released beside a lock, whose own release notifies.
         let has_queue = |key: &str| !key.ends_with(INTENT_KEY_SUFFIX);
-        let was_held = self.origin_round.is_none() && !self.lock.id().is_ticket();
+        let was_held = self.origin_round.is_none() && !self.is_for_ticket();
         self.lock.meta.notifies_waiters = was_held && self.lock.keys.iter().any(has_queue);
         self.queue_nodes = self.lock.keys.iter().filter_map(|key| queue_node(context.nodes(), key)).collect();
 

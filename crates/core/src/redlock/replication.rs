@@ -66,8 +66,8 @@ pub(crate) struct ReplicatedLock {
     /// Unique among all locks, so that a delayed request cannot affect another lock.
     id: LockId,
     pub(crate) keys: Keys,
-    /// The id of the ticket from which the lock's round takes over the key.
-    pub(crate) redeemed_ticket: Option<LockId>,
+    /// Set if the lock's round takes over the key from a ticket. If it is still set at the release, the ticket is put back.
+    pub(crate) redemption: Option<Redemption>,
     /// The key of the [`GrantMark`] for the prefix of these keys.
     mark_key: Arc<str>,
     /// The lock mode, fencing tokens and queue data that are sent with the requests.
@@ -136,7 +136,7 @@ impl ReplicatedLock {
             id,
             slot: context.slots.allocate(None),
             keys,
-            redeemed_ticket: None,
+            redemption: None,
             mark_key,
             meta,
             target: Target::Held,
@@ -160,10 +160,13 @@ impl ReplicatedLock {
 
         let ttl_ms = context.config.server_ttl_ms(self.ttl);
         let command = if !self.maybe_held_on.contains(node) {
-            self.redeemed_ticket.map_or(Command::Acquire { ttl_ms }, |from| Command::Swap { from, ttl_ms })
+            self.ticket_on(node).map_or(Command::Acquire { ttl_ms }, |ticket| Command::Swap { from: ticket.id, ttl_ms })
         } else if self.seq > ACQUIRE_SEQ {
             // The node may have the keys from an earlier request, and lack only the new tokens.
             Command::RecordTokens { ttl_ms }
+        } else if self.redemption.is_some() {
+            // The node lacks the ticket, but can still cast an extra vote if the key is free.
+            Command::Acquire { ttl_ms }
         } else {
             // An intent lock is requested repeatedly. The node extends the keys, or sets them again if they are gone.
             Command::Repair { ttl_ms }
@@ -429,6 +432,11 @@ impl ReplicatedLock {
         self.progress[node].in_flight =
             Some(InFlight { kind, sent_at: context.now, valid_until, is_extension, is_shortening });
         self.maybe_held_on.insert(node);
+
+        if let Some(ticket) = self.ticket_on(node) {
+            debug_assert!(command.is_release(), "only a round that has failed puts its ticket back");
+            return self.swap_for_ticket(context, node, kind, ticket);
+        }
 
         let mark = if may_set_keys { self.mark_to_check(context, node) } else { None };
         context.send_unless_marked(node, self.slot, kind, command, self.request_body(), mark);
@@ -696,12 +704,33 @@ impl ReplicatedLock {
 
 // Tickets.
 
+/// What a round knows about the ticket that it redeems.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) struct Redemption {
+    ticket: Ticket,
+    /// The nodes that have refused the swap.
+    pub(super) missing_on: NodeMask,
+    /// The round needs more than a quorum. Only a quorum must have the ticket, so the other nodes may grant a free key.
+    pub(super) needs_extra_votes: bool,
+}
+
+impl Redemption {
+    pub(crate) fn new(ticket: Ticket, needs_extra_votes: bool) -> Self {
+        Self { ticket, missing_on: NodeMask::default(), needs_extra_votes }
+    }
+}
+
 impl ReplicatedLock {
+    /// The ticket whose place this lock takes on the node, unless the node is known to have lacked it.
+    fn ticket_on(&self, node: usize) -> Option<Ticket> {
+        self.redemption.filter(|redemption| !redemption.missing_on.contains(node)).map(|redemption| redemption.ticket)
+    }
+
     /// Has a node replace this lock's value with that of the ticket.
-    pub(crate) fn swap_for_ticket(&self, context: &mut RedlockContext, node: usize, ticket: Ticket) {
+    pub(crate) fn swap_for_ticket(&self, context: &mut RedlockContext, node: usize, kind: RequestKind, ticket: Ticket) {
         let command = Command::Swap { from: self.id, ttl_ms: context.config.server_ttl_ms(ticket.ttl) };
         let body = RequestBody { id: ticket.id, ..RequestBody::for_keys(&self.keys) };
-        context.send(node, self.slot, RequestKind::Transfer, command, body);
+        context.send(node, self.slot, kind, command, body);
     }
 
     /// Describes a ticket for this lock's key as a lock that may be on these nodes, so that it can be released there.

@@ -7,6 +7,7 @@
 use crate::api::AcquireFailure;
 use crate::config::Config;
 use crate::error::{NodeError, NodeErrorKind};
+use crate::id::is_shared_value;
 use crate::keys::KeyMask;
 use crate::nodes::mask::NodeMask;
 use crate::nodes::outage::Outage;
@@ -247,6 +248,17 @@ impl Tally {
         self.count_votes(|vote| vote.holders.is_some()) >= quorum.min(working_count)
     }
 
+    /// Whether a quorum has reported the same holder for one of the keys. Shared holders do not exclude each other, so they
+    /// count as one.
+    pub(crate) fn quorum_names_holder(&self, quorum: usize) -> bool {
+        let is_same = |one: &str, other: &str| one == other || (is_shared_value(one) && is_shared_value(other));
+
+        self.all_keys.iter().any(|key| {
+            let holders = || self.votes.iter().filter_map(|vote| vote.holder(key));
+            holders().any(|holder| holders().filter(|other| is_same(holder, other)).count() >= quorum)
+        })
+    }
+
     /// Whether each node that refused a key has also reported who holds the keys.
     pub(crate) fn has_all_holder_reports(&self) -> bool {
         self.votes.iter().all(|vote| vote.refused.is_empty() || vote.holders.is_some())
@@ -298,6 +310,12 @@ impl TallyEntry {
             latest = latest.max(Some(expiry));
         }
         latest
+    }
+
+    /// The value of the lock that holds the key with this index, if the node has reported one.
+    fn holder(&self, key: usize) -> Option<&str> {
+        let (_, states) = self.holders.as_deref()?;
+        if let KeyState::Held { value, .. } = states.get(key)? { Some(value) } else { None }
     }
 
     /// Whether the key with this index holds something that is not a lock.

@@ -19,6 +19,7 @@ mod keep;
 mod local_queue;
 mod node;
 mod outdated;
+mod overtime;
 mod probation;
 mod refusing;
 mod release;

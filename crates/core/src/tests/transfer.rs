@@ -229,3 +229,78 @@ fn a_receiver_with_a_blocked_event_loop_keeps_its_lock() {
     assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Granted)]);
     assert!(fixture.remaining(slot) > ms(0));
 }
+
+#[test]
+fn a_receiver_outlasts_a_stall_of_all_nodes() {
+    for (node_count, fencing) in [(1, false), (3, false), (3, true)] {
+        let mut fixture = Fixture::with_config(Config { fencing, ..config(node_count) });
+        fixture.put_in_transit();
+
+        let slot = fixture.acquire(receiver());
+        (0..100).for_each(|_| fixture.advance(ms(100)));
+        assert_eq!(fixture.run_until_event(slot, ms(1000)), ClientEventKind::Granted);
+
+        fixture.step(EngineInput::Release { slot });
+        fixture.settle();
+        assert_eq!(fixture.count_nodes_with("k"), 0);
+    }
+}
+
+#[test]
+fn a_receiver_that_times_out_or_is_cancelled_puts_the_ticket_back() {
+    for is_cancelled in [false, true] {
+        let mut fixture = Fixture::new(3);
+        fixture.put_in_transit();
+
+        let slot = fixture.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..receiver() });
+        (0..3).for_each(|node| fixture.drop_replies(node));
+        if is_cancelled {
+            fixture.step(EngineInput::Cancel { slot });
+        }
+        fixture.run_for(ms(120_000));
+        assert_eq!(fixture.count_tickets(), 3);
+    }
+}
+
+#[test]
+fn a_ticket_is_not_lost_while_a_node_that_may_have_it_cannot_vote() {
+    let mut fixture = Fixture::new(3);
+    fixture.put_in_transit();
+    fixture.nodes[0].delete("k");
+    fixture.report_down(2);
+
+    let once = AcquireParams { retry: RetryPolicy::NO_WAIT, ..receiver() };
+    assert_eq!(fixture.run_call(once), ClientEventKind::Failed(AcquireFailure::Undecided));
+    fixture.report_up(2);
+    assert_eq!(fixture.run_call(receiver()), ClientEventKind::Granted);
+}
+
+#[test]
+fn a_receiver_frees_the_last_copy_of_a_ticket_that_is_gone() {
+    let mut fixture = Fixture::new(3);
+    fixture.put_in_transit();
+    (1..3).for_each(|node| fixture.nodes[node].delete("k"));
+
+    assert_eq!(fixture.run_call(receiver()), USED);
+    assert_eq!(fixture.count_nodes_with("k"), 0);
+}
+
+#[test]
+fn a_ticket_that_is_put_back_late_is_removed_if_a_later_round_has_won() {
+    let mut fixture = Fixture::new(3);
+    fixture.put_in_transit();
+    let slot = fixture.acquire(receiver());
+    (0..3).for_each(|node| fixture.drop_replies(node));
+    fixture.report_down(2);
+
+    for _ in 0..3 {
+        fixture.advance(ms(250));
+        fixture.fail_requests(2, NodeErrorKind::Connect);
+        (0..2).for_each(|node| fixture.deliver(node));
+    }
+    assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Granted)]);
+
+    fixture.report_up(2);
+    fixture.settle();
+    assert_eq!(fixture.count_tickets(), 0);
+}

@@ -269,6 +269,8 @@ impl Simulation {
 
         // A round with young voters needs at least one more vote, and may depend on particular nodes, or on all.
         let agrees_with_votes = match report.is_some_and(|report| report.has_young_voters) {
+            // A few refusals can show that a ticket is gone, whatever has happened to the other nodes.
+            _ if failure == AcquireFailure::Contended && self.calls.all[index].ticket.is_some() => true,
             false => is_unavailable == is_outage(tolerated_errors),
             true if is_unavailable => is_outage(0),
             true => !is_outage(tolerated_errors.saturating_sub(1)),

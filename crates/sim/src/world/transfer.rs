@@ -1,6 +1,6 @@
 //! The part of the application that transfers locks, and delivers their tickets to the receivers.
 
-use quorlock_core::{EngineInput, LockId, ReleaseResult, Ticket};
+use quorlock_core::{Command, EngineInput, LockId, ReleaseResult, Reply, Request, RequestKind, Ticket};
 
 use super::call::KEYS;
 use crate::clock::Time;
@@ -19,7 +19,7 @@ pub(crate) struct TicketRecord {
     pub(crate) validity: Time,
     /// How many calls have started with this ticket.
     pub(crate) receiver_count: usize,
-    /// The servers that had the ticket when the first of those calls started.
+    /// The servers that had the ticket when the first of those calls started, unless it has been put back there since.
     pub(crate) stored_on: Vec<usize>,
     /// The call that has redeemed it, and the incarnation of that call's process.
     pub(crate) redeemed_by: Option<(usize, u32)>,
@@ -90,6 +90,19 @@ impl Simulation {
 
         self.trigger_faults(Trigger::TicketPresented { nth: index as u32 + 1 });
         Some(self.tickets[index].ticket)
+    }
+
+    /// Notes that a failed round has put a ticket back. The winner's release may have passed that server already, so
+    /// `docs/guide/passing-a-lock.md` allows such a copy to stay until it expires.
+    pub(crate) fn note_returned_ticket(&mut self, server: usize, request: &Request, reply: &Reply) {
+        let is_return =
+            request.request_id.kind == RequestKind::Release && matches!(request.command, Command::Swap { .. });
+        if is_return
+            && reply.vote().is_some_and(|vote| !vote.granted.is_empty())
+            && let Some(record) = self.tickets.iter_mut().find(|record| record.ticket.id == request.id)
+        {
+            record.stored_on.retain(|other| *other != server);
+        }
     }
 
     /// Returns the indices of the tickets that a server has stored, even if they have expired since its last request.

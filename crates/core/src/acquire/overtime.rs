@@ -1,0 +1,99 @@
+//! The part of [`Acquisition`]'s state machine for a call that needs a verdict, and retries until it has one.
+//!
+//! A refusal alone does not prove that anybody holds the lock. For example, three processes may each get the vote of one
+//! node, and if `tryWithLock` skipped the work in all three, it would never be done. So such a call only reports
+//! contention once a quorum names the same holder, and a call with a [`ticket`](super::ticket) once the ticket is gone.
+//!
+//! After any other failure, the call goes into [`Overtime`](crate::Overtime): it leaves all queues, and makes
+//! non-blocking attempts with exponential backoff and full jitter.
+
+use core::time::Duration;
+
+use super::deadlines::Deadlines;
+use super::{Acquisition, MIN_RETRY_DELAY, NextAction, Phase};
+use crate::api::{AcquireFailure, AcquireParams};
+use crate::config::RetryPolicy;
+use crate::context::{CallContext, EngineContext};
+use crate::redlock::tally::Tally;
+use crate::time::Instant;
+
+/// The longest delay between two attempts doubles from the first of these values to the second. The actual delay is
+/// random, so that one of the competing calls soon has the nodes to itself.
+const FIRST_BACKOFF: Duration = Duration::from_millis(4);
+const MAX_BACKOFF: Duration = Duration::from_millis(200);
+
+/// How far a call is into its overtime.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) struct OvertimeProgress {
+    began: Instant,
+    backoff: Duration,
+}
+
+impl Acquisition {
+    /// Returns the acquisition that takes this one's place after its `failure`, or `None` if that ends the call.
+    pub(crate) fn next_attempt(&self, context: &mut CallContext<'_>, failure: AcquireFailure) -> Option<Self> {
+        let overtime = self.params.overtime?;
+        let period = match failure {
+            AcquireFailure::Contended => return None,
+            AcquireFailure::Unavailable => overtime.outage,
+            AcquireFailure::TimedOut | AcquireFailure::Undecided => overtime.undecided,
+        };
+
+        let now = context.now();
+        let wait_end = if self.is_blocking() { now } else { self.deadlines.began() };
+        let progress = self.overtime.unwrap_or(OvertimeProgress { began: wait_end, backoff: FIRST_BACKOFF });
+        let deadline = progress.began + period;
+        if now >= deadline {
+            return None;
+        }
+
+        let until = (now + context.random_between(MIN_RETRY_DELAY, progress.backoff)).min(deadline);
+        let params = AcquireParams { retry: RetryPolicy::NO_WAIT, ..self.params.clone() };
+        Some(Self {
+            phase: Phase::BackingOff { until },
+            overtime: Some(OvertimeProgress { backoff: (2 * progress.backoff).min(MAX_BACKOFF), ..progress }),
+            rounds: self.rounds,
+            contended: self.contended,
+            ..Self::new(params, self.client, context.common)
+        })
+    }
+
+    pub(super) fn is_backing_off(&self) -> bool {
+        matches!(self.phase, Phase::BackingOff { .. })
+    }
+
+    pub(super) fn end_backoff(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        self.phase = Phase::QueuedLocally;
+        self.deadlines = Deadlines::new(context.now(), Duration::ZERO, context.config().connect_timeout);
+        self.start(context)
+    }
+
+    /// Whether the call may only report contention if a quorum names the holder.
+    pub(super) fn needs_named_holder(&self) -> bool {
+        self.params.overtime.is_some() && !self.has_ticket()
+    }
+
+    /// Whether the failed round with this `tally` shows that another attempt is pointless.
+    pub(super) fn has_verdict(&self, context: &EngineContext, tally: &Tally) -> bool {
+        if self.has_ticket() {
+            return self.round.is_ticket_gone();
+        }
+        !self.needs_named_holder()
+            || tally.quorum_names_holder(context.quorum())
+            || self.is_blocked_by_non_lock(context, tally)
+    }
+
+    /// Whether the call asks this node for the holder even without a refusal. The node may be slow or quarantined, and
+    /// still complete the quorum that names the holder.
+    pub(super) fn is_witness(&self, context: &EngineContext, node: usize) -> bool {
+        let tally = self.round.tally();
+        let may_know_holder = tally.has_refusal() && tally.votes()[node].granted.is_empty();
+        self.needs_named_holder() && !self.is_blocking() && may_know_holder && context.nodes().is_reachable(node)
+    }
+
+    /// Whether a witness has yet to reply, and the verdict depends on it.
+    pub(super) fn awaits_witness(&self, context: &EngineContext, tally: &Tally) -> bool {
+        let is_awaited = |node| self.is_witness(context, node) && tally.votes()[node].holders.is_none();
+        (0..self.round.tally().votes().len()).any(is_awaited) && !self.has_verdict(context, tally)
+    }
+}
