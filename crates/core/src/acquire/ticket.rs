@@ -13,6 +13,10 @@ use crate::nodes::mask::NodeMask;
 use crate::nodes::round_rule::RoundRule;
 use crate::redlock::lease::QuorumLease;
 
+/// While a node is down, this many releases of used tickets wait for it until the tickets expire. Later ones give up as
+/// soon as that of a lock does, since the node has probably missed their transfers too.
+const MAX_LASTING_RELEASES: usize = 1024;
+
 /// A call with a ticket never waits for a holder, so it spends its wait in overtime, for as long as the ticket can last.
 pub(super) fn convert_wait_to_overtime(params: &mut AcquireParams, ticket: Ticket) {
     let RetryPolicy { wait, outage_wait, .. } = core::mem::replace(&mut params.retry, RetryPolicy::NO_WAIT);
@@ -40,7 +44,10 @@ impl Acquisition {
     /// Releases a ticket that has been redeemed for `lease`. A node that has missed the round would otherwise be unable to
     /// vote on the key for as long as the ticket lasts, and the release log does the same for a promoted replica.
     pub(super) fn release_ticket(&self, context: &mut EngineContext, lease: &QuorumLease) {
-        let Some(ticket) = self.params.ticket else { return };
+        let Some(mut ticket) = self.params.ticket else { return };
+        if context.ticket_release_count >= MAX_LASTING_RELEASES {
+            ticket.ttl = ticket.ttl.min(self.params.ttl);
+        }
 
         let all_nodes = NodeMask::all(context.nodes().len());
         let lock = lease.lock().for_ticket(&mut context.redlock, ticket, all_nodes);

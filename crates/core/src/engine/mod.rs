@@ -757,6 +757,7 @@ impl Engine {
             "a lock is released only once, and only after its lease has ended"
         );
 
+        self.context.ticket_release_count += usize::from(release.is_for_ticket());
         self.slots.insert(lock, SlotState::Release(Box::new(release)));
         self.step_release(lock, Release::start);
     }
@@ -769,6 +770,7 @@ impl Engine {
         self.timers.set(lock.slot, release.timer());
 
         if release.is_done() {
+            self.context.ticket_release_count -= usize::from(release.is_for_ticket());
             self.free(lock);
         }
     }

@@ -304,3 +304,29 @@ fn a_ticket_that_is_put_back_late_is_removed_if_a_later_round_has_won() {
     fixture.settle();
     assert_eq!(fixture.count_tickets(), 0);
 }
+
+#[test]
+fn the_releases_of_used_tickets_do_not_pile_up_while_a_node_is_down() {
+    let mut fixture = Fixture::new(3);
+    fixture.report_down(2);
+    let deliver = |fixture: &mut Fixture| {
+        (0..2).for_each(|node| fixture.deliver(node));
+        fixture.fail_requests(2, NodeErrorKind::Connect);
+        fixture.drain_events()
+    };
+
+    for _ in 0..1500 {
+        (0..2).for_each(|node| fixture.nodes[node].set_forever("k", ticket().id));
+        let slot = fixture.acquire(receiver());
+        assert_eq!(deliver(&mut fixture), [(slot, ClientEventKind::Granted)]);
+        fixture.step(EngineInput::Release { slot });
+        deliver(&mut fixture);
+    }
+
+    fixture.advance(ms(6000));
+    assert_eq!(fixture.engine.resource_counts(), (1024, 0));
+
+    fixture.report_up(2);
+    fixture.settle();
+    assert_eq!((fixture.engine.resource_counts(), fixture.engine.context.ticket_release_count), ((0, 0), 0));
+}
