@@ -175,6 +175,35 @@ describe('a lock in transit', { concurrency: 3 }, () => {
     await waitUntilFree(cluster, key)
   })
 
+  test('the error of a transfer says why the nodes have refused the ticket', async (t) => {
+    const { cluster, redlock } = await setUp(t)
+    const lock = await redlock.acquire(uniqueKey(), 60_000)
+    await waitUntilOnAllNodes(cluster, lock.key)
+    await cluster.all('CONFIG', 'SET', 'maxmemory', 1)
+
+    const { message, votes } = await lock.transfer(EXPIRES_IN).then(assert.fail, (error) => error)
+
+    assert.match(message, /too few nodes confirmed.*OOM/)
+    assert.deepEqual(
+      votes.map(({ code }) => code),
+      ['OOM', 'OOM', 'OOM'],
+    )
+  })
+
+  test('a ticket can still be redeemed after a call for it has timed out on stalled servers', async (t) => {
+    const cluster = await startCluster(t)
+    const redlock = await connectAllNodes(t, cluster.urls, { restartGuard: false })
+    const key = uniqueKey()
+    const ticket = await transferOnAllNodes(redlock, cluster, key)
+
+    for (const server of cluster.servers) server.pause()
+    await assert.rejects(redlock.acquire(key, TTL, { ticket, wait: 0 }), { name: 'QuorumUnavailableError' })
+    for (const server of cluster.servers) server.resume()
+
+    await redlock.withLock(key, TTL, () => {}, { ...LONG_WAIT, ticket })
+    await waitUntilFree(cluster, key)
+  })
+
   test('the transfer of a lock whose key is gone rejects with a LockLostError, and leaves no ticket', async (t) => {
     const { cluster, nodes, redlock } = await setUp(t)
     const key = uniqueKey()

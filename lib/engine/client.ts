@@ -419,6 +419,9 @@ export class Client implements Engine, LeaseIssuer {
       case Completion.RELEASED:
         this.#handleReleased(slot, fields[offset + Completion.CODE] as number)
         break
+      case Completion.UNCONFIRMED:
+        this.#handleUnconfirmedTransfer(slot)
+        break
       case Completion.CONTENDED:
       case Completion.UNAVAILABLE:
       case Completion.TIMED_OUT:
@@ -472,6 +475,14 @@ export class Client implements Engine, LeaseIssuer {
       lease.finishRelease(code)
     }
     this.#completionArrived()
+  }
+
+  #handleUnconfirmedTransfer(slot: number): void {
+    const { votes } = takeDetail(this.nativeClient, slot)
+    const lease = this.leases[slot]
+    if (lease !== undefined) lease.transferVotes = decodeVotes(votes, this.names)
+
+    this.#handleReleased(slot, Completion.UNKNOWN)
   }
 
   /** Handles the final completion of a call that ends without a lock. */

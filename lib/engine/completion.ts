@@ -36,6 +36,7 @@ export const Completion = Object.freeze({
   REPORTS: 12,
   TIMED_OUT: 13,
   UNDECIDED: 14,
+  UNCONFIRMED: 15,
 
   // The CODE of a release to which too few nodes replied.
   UNKNOWN: 2,

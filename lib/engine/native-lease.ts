@@ -5,7 +5,7 @@ import { NO_VOTES } from '../errors/votes'
 import { Lease, type ReleaseOutcome, type Transfer, toReleaseResult } from '../lock/lease'
 import type { LockRequest } from '../options/options'
 import { createTicket, toTicketConfig } from '../storage/ticket'
-import type { ReleaseResult } from '../types'
+import type { ReleaseResult, Vote } from '../types'
 import type { Client } from './client'
 import { Completion } from './completion'
 
@@ -19,6 +19,8 @@ export class NativeLease extends Lease {
   /** The number by which the engine knows the call that acquired the lock. */
   declare readonly slot: number
   declare readonly permit: number
+  /** Set if too few nodes have confirmed a transfer. */
+  declare transferVotes?: readonly Vote[]
 
   readonly #client: Client
   readonly #id0: number
@@ -84,7 +86,8 @@ export class NativeLease extends Lease {
   protected transferInStore(expiresIn: number): Transfer {
     const redisKey = this.#client.toRedisKey(this.key as string)
     const ticket = createTicket(redisKey, expiresIn)
-    return { ticket, outcome: this.#client.transfer(this, toTicketConfig(ticket)) }
+    const outcome = this.#client.transfer(this, toTicketConfig(ticket))
+    return { ticket, outcome, getVotes: () => this.transferVotes ?? NO_VOTES }
   }
 
   protected extendInStore(ttl: number): void {

@@ -403,9 +403,13 @@ export function lostBeforeTransferError(loss: Loss): LockLostError {
   return new LockLostError(couldNotTransfer(key, explainLoss(loss)), { key, reason, attempts, votes })
 }
 
-export function transferUnconfirmedError(key: LockKey): QuorumUnavailableError {
+export function transferUnconfirmedError(key: LockKey, votes: readonly Vote[]): QuorumUnavailableError {
   const explanation = 'too few nodes confirmed the ticket, so the lock is being released instead'
-  return new QuorumUnavailableError(couldNotTransfer(key, explanation), { key, attempts: 1 })
+  return new QuorumUnavailableError(couldNotTransfer(key, explanation + formatVoteList(votes)), {
+    key,
+    attempts: 1,
+    votes,
+  })
 }
 
 /** A mistake in the caller's code, which leaves the lock as it is. */

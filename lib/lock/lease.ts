@@ -34,6 +34,8 @@ export type ReleaseOutcome = ReleaseResult | 'kept' | 'transferred'
 export interface Transfer {
   readonly ticket: string
   readonly outcome: Promise<ReleaseOutcome>
+  /** Explains the outcome `'unknown'`. */
+  getVotes(): readonly Vote[]
 }
 
 /** What a lease needs from the source that has granted it. */
@@ -379,7 +381,7 @@ export abstract class Lease implements Grant {
       throw this.#createTransferError(this.#state === RELEASED ? 'released' : 'expired')
     }
 
-    const { ticket, outcome } = this.transferInStore(expiresIn)
+    const { ticket, outcome, getVotes } = this.transferInStore(expiresIn)
     this.#state = RELEASED
     this.#isTransferred = true
     // A loss that turns up from now on rejects this call.
@@ -387,7 +389,7 @@ export abstract class Lease implements Grant {
 
     const result = await this.#recordOutcome(outcome)
     if (result === 'transferred') return ticket
-    throw result === 'unknown' ? transferUnconfirmedError(this.key) : this.#createTransferError('gone')
+    throw result === 'unknown' ? transferUnconfirmedError(this.key, getVotes()) : this.#createTransferError('gone')
   }
 
   /** @param inferredReason applies unless the store has reported a loss */

@@ -55,6 +55,7 @@ fn encode_kind(kind: ClientEventKind) -> (usize, i32) {
         ClientEventKind::Released(ReleaseResult::Unknown) => (RELEASED, UNKNOWN as i32),
         ClientEventKind::Released(ReleaseResult::Kept) => (RELEASED, 3),
         ClientEventKind::Released(ReleaseResult::Transferred) => (RELEASED, 4),
+        ClientEventKind::Released(ReleaseResult::Unconfirmed) => (UNCONFIRMED, 0),
         ClientEventKind::Lost(LossReason::Expired) => (LOST, 0),
         ClientEventKind::Lost(LossReason::QuorumLost) => (LOST, 1),
         ClientEventKind::Lost(LossReason::MaxHold) => (LOST, 2),

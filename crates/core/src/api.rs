@@ -172,7 +172,10 @@ pub enum ClientEventKind {
 impl ClientEventKind {
     /// Whether the call's slot is freed as soon as the client takes this event.
     pub fn is_final(self) -> bool {
-        matches!(self, Self::Cancelled | Self::Released(_) | Self::Connected)
+        match self {
+            Self::Released(result) => result != ReleaseResult::Unconfirmed,
+            _ => matches!(self, Self::Cancelled | Self::Connected),
+        }
     }
 }
 
@@ -203,6 +206,9 @@ pub enum ReleaseResult {
     Kept,
     /// A quorum has stored the ticket of a transfer. With any other result, the ticket is removed again.
     Transferred,
+    /// Too few nodes have confirmed the ticket of a transfer. [`Engine::take_failure`](crate::Engine::take_failure)
+    /// returns their votes.
+    Unconfirmed,
 }
 
 /// Why a lock was lost.

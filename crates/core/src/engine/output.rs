@@ -124,7 +124,7 @@ impl Engine {
         Some(grant)
     }
 
-    /// Returns why an acquire or a `connect()` call has failed, and frees its slot.
+    /// Returns why an acquire, a transfer or a `connect()` call has failed, and frees its slot.
     pub fn take_failure(&mut self, slot: SlotIndex) -> Option<FailureReport> {
         let call = self.slots.current_id(slot);
         let Some(SlotState::Failed(_)) = self.slots.get(call) else { return None };

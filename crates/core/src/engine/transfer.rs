@@ -47,6 +47,9 @@ impl Engine {
         if matches!(state, SlotState::Transfer(transfer) if transfer.is_over(&self.context))
             && let SlotState::Transfer(transfer) = core::mem::replace(state, SlotState::Finished)
         {
+            if let Some(report) = transfer.failure_report(&self.context) {
+                self.slots.insert(transfer.call, SlotState::Failed(Box::new(report)));
+            }
             transfer.end(&mut self.context);
         }
     }

@@ -18,10 +18,12 @@
 //! Points 3 and 4 assume that no node returns to an older state, as it can in a failover or with a snapshot. Point 4
 //! also assumes that no node executes both a failed acquire or repair and a failed swap after the lock has expired.
 
-use crate::api::{ReleaseResult, Ticket};
+use crate::api::{FailureReport, ReleaseResult, Ticket, VoteReport};
 use crate::context::{EngineContext, OrphanedLock};
+use crate::error::{NodeError, NodeErrorKind};
 use crate::held::release::{raise_missing_fences, report_missing_keys, report_result};
 use crate::nodes::mask::NodeMask;
+use crate::prelude::*;
 use crate::protocol::{ReplyEnvelope, RequestKind};
 use crate::redlock::lease::QuorumLease;
 use crate::slab::SlotId;
@@ -49,6 +51,8 @@ pub(crate) struct Transfer {
     refused: NodeMask,
     /// The nodes whose swap has failed or was confirmed too late. They may have the ticket, but do not count.
     failed: NodeMask,
+    /// Why each node was not asked, or has failed.
+    errors: Vec<Option<NodeError>>,
 }
 
 impl Transfer {
@@ -65,6 +69,9 @@ impl Transfer {
             stored: NodeMask::default(),
             refused: NodeMask::default(),
             failed: NodeMask::default(),
+            errors: (0..nodes.len())
+                .map(|node| nodes.error(node).filter(|_| !nodes.is_reachable(node)).cloned())
+                .collect(),
         };
         transfer.send_swaps(context);
         transfer
@@ -93,6 +100,8 @@ impl Transfer {
             return;
         }
 
+        self.errors[node] = envelope.reply.error().cloned();
+
         // Once the lease has ended, a delayed request may have set the key again after another holder has had it.
         let is_in_time = self.lease.is_valid(context.now());
         match envelope.reply.vote() {
@@ -118,8 +127,24 @@ impl Transfer {
         } else if self.refused.len() > context.nodes().len() - context.quorum() {
             ReleaseResult::Expired
         } else {
-            ReleaseResult::Unknown
+            ReleaseResult::Unconfirmed
         }
+    }
+
+    /// The votes for the call's error, if the transfer is unconfirmed and the call still waits.
+    pub(crate) fn failure_report(&self, context: &EngineContext) -> Option<FailureReport> {
+        if self.result(context) != ReleaseResult::Unconfirmed || self.is_abandoned(context) {
+            return None;
+        }
+
+        let report_vote = |(node, error): (usize, &Option<NodeError>)| match error {
+            Some(error) => VoteReport::Error(error.clone()),
+            None if self.stored.contains(node) => VoteReport::Granted,
+            None if self.refused.contains(node) => VoteReport::KeyMissing,
+            None => VoteReport::Error(NodeError::new(NodeErrorKind::Timeout, "the ticket was not confirmed in time")),
+        };
+        let votes = self.errors.iter().enumerate().map(report_vote).collect();
+        Some(FailureReport { rounds: 1, votes, ..FailureReport::default() })
     }
 
     /// Reports the result, and schedules the release of whatever must not stay on the nodes.

@@ -82,7 +82,10 @@ fn a_transfer_that_no_quorum_confirms_frees_the_key() {
     fixture.drop_replies(1);
     fixture.fail_requests(2, NodeErrorKind::Timeout);
 
-    assert_eq!(fixture.run_until_event(slot, ms(2000)), ClientEventKind::Released(ReleaseResult::Unknown));
+    assert_eq!(fixture.run_until_event(slot, ms(2000)), ClientEventKind::Released(ReleaseResult::Unconfirmed));
+    let votes = fixture.take_failure(slot).votes;
+    assert!(matches!(votes[..], [VoteReport::Granted, VoteReport::Error(_), VoteReport::Error(_)]), "{votes:?}");
+
     fixture.settle();
     assert_eq!(fixture.count_nodes_with("k"), 0);
 }
@@ -108,7 +111,7 @@ fn a_ticket_that_is_confirmed_after_the_lock_has_expired_does_not_count() {
     fixture.nodes[1].execute(fixture.now, &late_acquire);
     fixture.deliver(1);
 
-    assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Released(ReleaseResult::Unknown))]);
+    assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Released(ReleaseResult::Unconfirmed))]);
     fixture.settle();
     assert_eq!(fixture.count_nodes_with("k"), 0);
 }

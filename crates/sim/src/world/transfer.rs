@@ -62,6 +62,9 @@ impl Simulation {
     /// Ends a call that has released or transferred its lock. Only a successful transfer yields a ticket to deliver.
     pub(crate) fn on_released(&mut self, sender: usize, result: ReleaseResult) {
         self.calls.close(sender);
+        if result == ReleaseResult::Unconfirmed {
+            self.processes[self.calls.process(sender)].engine.take_failure(self.calls.all[sender].slot);
+        }
 
         let Some(ticket) = self.tickets.iter().position(|record| record.sender == sender) else { return };
         self.check_transfer(ticket, result);
