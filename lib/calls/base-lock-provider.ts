@@ -492,8 +492,8 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
   }
 
   /** @internal */
-  [CLAIM](keys: string[], ttl: number): Promise<boolean> {
-    return claim(this.#context, keys, ttl)
+  [CLAIM](keys: string[], ttl: number, guardedTtl: number): Promise<boolean> {
+    return claim(this.#context, keys, ttl, guardedTtl)
   }
 }
 

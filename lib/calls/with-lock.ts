@@ -41,14 +41,15 @@ export function withLock<T>(
 
 /**
  * Takes the keys for the whole of `ttl`, and resolves with false if somebody else has them. The keys are this
- * package's own, so only their group is validated, and `maxTtl` does not apply to them.
+ * package's own, so only their group is validated, and `maxTtl` does not apply to them. Restarted nodes grant them
+ * as soon as they would grant a lock with `guardedTtl`.
  */
-export async function claim(context: CallContext, keys: string[], ttl: number): Promise<boolean> {
+export async function claim(context: CallContext, keys: string[], ttl: number, guardedTtl: number): Promise<boolean> {
   if (context.settings.sharded) validateSameGroup(keys)
 
   const options = { hasOwnWait: false, retry: null, signal: null, renew: false }
   const rareOptions = { ...DEFAULT_RARE_OPTIONS, holdForTtl: true }
-  const request: LockRequest = { method: 'tryWithLock', key: keys, keys, ttl, ...options, rareOptions }
+  const request: LockRequest = { method: 'tryWithLock', key: keys, keys, ttl, guardedTtl, ...options, rareOptions }
 
   return (await runWithLock(context, request, () => true)) === true
 }

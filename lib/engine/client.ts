@@ -599,7 +599,7 @@ function isQuery({ kind }: Call): boolean {
  * `retry` is null if the call uses the policy of the instance, which the engine already knows.
  */
 function sendAcquire(client: Client, kind: CallKind, request: LockRequest): number {
-  const { key, keys, ttl, retry, renew, rareOptions } = request
+  const { key, keys, ttl, retry, renew, guardedTtl, rareOptions } = request
   const { RENEW, NO_WAIT, KEEP, SHARED } = Completion
   const flags =
     (renew ? RENEW : 0) +
@@ -613,7 +613,13 @@ function sendAcquire(client: Client, kind: CallKind, request: LockRequest): numb
   const hasRareOption = limit > 1 || maxHold !== undefined || ticket !== undefined || overtime !== undefined
   if (typeof key !== 'string' || hasRareOption || hasRareRetry) {
     // The addon treats an undefined property as an absent one.
-    const config = { limit, maxHold, overtime, ticket: ticket && toTicketConfig(ticket) } as binding.CallConfig
+    const config = {
+      limit,
+      maxHold,
+      overtime,
+      guardedTtl,
+      ticket: ticket && toTicketConfig(ticket),
+    } as binding.CallConfig
     return client.nativeClient.acquireWith(keys ?? [key].flat(), ttl, flags, retry ?? client.settings.retry, config)
   }
 

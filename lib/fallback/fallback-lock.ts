@@ -92,8 +92,8 @@ export class FallbackLock<out Fencing extends boolean = boolean> extends BaseRed
    *
    * @internal
    */
-  override [CLAIM](keys: string[], ttl: number): Promise<boolean> {
-    return this.#primary[CLAIM](keys, ttl)
+  override [CLAIM](keys: string[], ttl: number, guardedTtl: number): Promise<boolean> {
+    return this.#primary[CLAIM](keys, ttl, guardedTtl)
   }
 }
 

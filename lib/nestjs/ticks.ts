@@ -74,7 +74,7 @@ async function runAlone(call: JobCall, subject: string): Promise<unknown> {
  * if the tick cannot be recorded: the instance is a test's mock, or it has a fallback and too few nodes can vote.
  *
  * The claim is a lock that is held until the next run is due, and for another `ttl` because the clocks of the processes
- * differ. A restarted node may forget it, since its quarantine only covers ordinary locks, up to `maxTtl`.
+ * differ. Restarted nodes may forget it, since the restart guard protects it only as far as the job's own lock.
  *
  * @param nextTickAt When the next run is due, in milliseconds since the Unix epoch. This identifies the current run.
  */
@@ -87,7 +87,8 @@ async function claimTick({ redlock, key, ttl }: JobCall, nextTickAt: number): Pr
   const trace = channels.acquire.hasSubscribers ? new AcquireTrace(unwrapProxy(redlock), traced) : null
 
   try {
-    const isClaimed = await asRealRedlock(redlock)?.[CLAIM](keys, Math.min(nextTickAt - Date.now() + ttl, MAX_TTL_MS))
+    const claimTtl = Math.min(nextTickAt - Date.now() + ttl, MAX_TTL_MS)
+    const isClaimed = await asRealRedlock(redlock)?.[CLAIM](keys, claimTtl, ttl)
     if (isClaimed === false) trace?.skipped()
     return isClaimed
   } catch (error) {

@@ -109,6 +109,8 @@ export interface LockRequest extends CommonOptions {
    * case, because the instance's wait is not meant for calls that can do without the lock.
    */
   hasOwnWait: boolean
+  /** Only for the claim of a tick: the TTL by which the restart guard judges it, which is that of its job. */
+  guardedTtl?: number
   rareOptions: RareOptions
 }
 

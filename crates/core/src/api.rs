@@ -39,6 +39,9 @@ pub struct AcquireParams {
     pub ticket: Option<Ticket>,
     /// Set for `tryWithLock`, which must not take a split vote for a holder.
     pub overtime: Option<Overtime>,
+    /// The TTL that young servers must have outlasted to grant the lock, if that is less than `ttl`. The claim of a daily
+    /// job lasts for a day, but must be granted whenever the job's own lock would be.
+    pub guarded_ttl: Option<Duration>,
 }
 
 /// For how long a call that needs a verdict keeps trying after its `wait`. `acquire/overtime.rs` has the rules.
@@ -74,7 +77,12 @@ impl AcquireParams {
             mode: LockMode::Exclusive,
             ticket: None,
             overtime: None,
+            guarded_ttl: None,
         }
+    }
+
+    pub(crate) fn guarded_ttl(&self) -> Duration {
+        self.guarded_ttl.unwrap_or(self.ttl)
     }
 }
 

@@ -542,7 +542,10 @@ impl Acquisition {
         if context.nodes().young_voters().is_empty() {
             return RoundRule::Normal;
         }
-        context.nodes().round_rule(context.config(), self.params.ttl, context.now()).unwrap_or(RoundRule::Normal)
+        context
+            .nodes()
+            .round_rule(context.config(), self.params.guarded_ttl(), context.now())
+            .unwrap_or(RoundRule::Normal)
     }
 
     /// Whether the servers are too young for this call's TTL, although calls with a shorter TTL may get locks.
@@ -919,13 +922,16 @@ impl Acquisition {
         let config = context.config();
         let now = context.now();
         let is_unavailable = self.failure_kind(context) == AcquireFailure::Unavailable;
-        let retry_at =
-            if is_unavailable { context.nodes().quorum_expected_at(config, self.params.ttl, now) } else { None };
+        let retry_at = if is_unavailable {
+            context.nodes().quorum_expected_at(config, self.params.guarded_ttl(), now)
+        } else {
+            None
+        };
 
         FailureReport {
             rounds: self.rounds,
             retry_after: retry_at.map(|at| at.saturating_duration_since(now)),
-            wait_cause: retry_at.and_then(|_| context.nodes().wait_cause(config, self.params.ttl, now)),
+            wait_cause: retry_at.and_then(|_| context.nodes().wait_cause(config, self.params.guarded_ttl(), now)),
             is_connecting: is_unavailable && context.is_first_connect_pending(),
             local_blocker: self.local_blocker.clone(),
             is_not_a_lock: self.is_blocked_by_non_lock(context, &tally),
