@@ -29,7 +29,7 @@ impl Driver {
     pub(super) fn spawn(io: BoxFuture<'static, ()>) -> Self {
         let (finish, finished) = oneshot::channel();
         // tokio's cooperative scheduling makes a task yield after 128 operations. Replies that have arrived in time
-        // could then look overdue.
+        // could then look overdue. The stream yields instead, after a number of bytes (see `transport::metered`).
         Self { task: tokio::spawn(unconstrained(run(io, finished))), finish }
     }
 

@@ -15,6 +15,7 @@ use redis::{
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 
+use super::metered::{MeteredStream, ReadAllowance};
 use super::tcp::Stream;
 use super::tls;
 use crate::diagnosis::probe_foreign_protocol;
@@ -31,6 +32,7 @@ pub(crate) struct RawConnection {
     pub(crate) connection: MultiplexedConnection,
     /// Does the I/O of `connection`, which makes progress only while this future is polled.
     pub(crate) driver: BoxFuture<'static, ()>,
+    pub(crate) allowance: ReadAllowance,
     /// The replies to the latest pipeline, without that to `SELECT`.
     pub(crate) replies: Vec<Value>,
     /// RESP3 push messages, such as those of pub/sub.
@@ -42,6 +44,7 @@ pub(crate) struct RawConnection {
 impl RawConnection {
     /// Sends another pipeline and stores its replies. Returns `None` if the connection has failed.
     pub(crate) async fn query(mut self, commands: &Pipeline) -> Option<Self> {
+        self.allowance.renew(0);
         self.replies = send_pipeline(&mut self.connection, &mut self.driver, commands).await.ok()?;
         Some(self)
     }
@@ -115,8 +118,16 @@ async fn set_up(info: &RedisConnectionInfo, stream: impl Stream + 'static) -> Re
         config = config.set_push_sender(push_sender);
     }
 
+    let (stream, allowance) = MeteredStream::new(stream);
     let (connection, driver) = MultiplexedConnection::new_with_config(info, stream, config).await?;
-    Ok(RawConnection { connection, driver: Box::pin(driver), replies: Vec::new(), push_messages, resp3_refusal: None })
+    Ok(RawConnection {
+        connection,
+        driver: Box::pin(driver),
+        allowance,
+        replies: Vec::new(),
+        push_messages,
+        resp3_refusal: None,
+    })
 }
 
 /// Whether a server that has refused `HELLO 3` with this error may work with RESP2. It would not after a wrong
