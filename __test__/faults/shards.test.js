@@ -3,6 +3,8 @@
 // What an instance with `sharded: true` does and reports when shards fail, fail over, or exchange slots.
 
 const assert = require('node:assert/strict')
+const { readFileSync } = require('node:fs')
+const { join } = require('node:path')
 const { before, describe, test } = require('node:test')
 const { isDeepStrictEqual } = require('node:util')
 const { PARTITION_TAGS, getPartition } = require('../../dist/storage/partitions')
@@ -12,7 +14,8 @@ const { DEFAULT_TIMEOUTS } = require('../helpers/timeouts')
 const { moveSlot, startOneShard, startSharded } = require('../helpers/topologies')
 const { captureWarnings } = require('../helpers/warnings')
 const { RedisServer } = require('../../testbed/redis-server')
-const { waitFor } = require('../../testbed/wait')
+const { startRedisCluster } = require('../../testbed/redis-cluster')
+const { sleep, waitFor } = require('../../testbed/wait')
 
 const { connectAllNodes, connectRedlock, createRedlock, QuorumUnavailableError } = quorlock
 const TTL = 20_000
@@ -141,6 +144,54 @@ describe('a cluster of three shards', () => {
     assert.deepEqual(switches, [true, false])
     await waitForShards(strict, primaries)
   })
+})
+
+test('while one shard has stopped a whole cluster, only its keys fall back, and the partitions share their queries', async (t) => {
+  const cluster = await startRedisCluster({ shards: 3 })
+  t.after(() => cluster.stop())
+  const [first, second, failing] = cluster.servers
+  const redlock = await connectRedlock(t, first.url, { fallback: 'local' })
+  const isDegraded = (key, wait) => redlock.withLock(key, TTL, (lock) => lock.degraded, { wait })
+
+  await failing.kill()
+  for (const server of [first, second]) await server.command('CONFIG', 'SET', 'cluster-node-timeout', 500)
+  for (const server of [first, second]) {
+    await waitFor(async () => (await server.command('CLUSTER', 'INFO')).includes('cluster_state:fail'))
+  }
+
+  // This instance never gets a connection, so its calls show what discovery has found.
+  const latecomer = createRedlock(t, first.url, { fallback: 'local', maxTtl: 30_000 })
+  await assert.rejects(latecomer.withLock(findKey(7), TTL, assert.fail, { wait: 0 }), /CLUSTERDOWN/)
+  await assert.rejects(isDegraded(findKey(7), 2000), /CLUSTERDOWN/)
+  assert.equal(await isDegraded(findKey(15), 60_000), true)
+
+  const countConnections = async () =>
+    Number(/connections_received:(\d+)/.exec(await first.command('INFO', 'stats'))[1])
+  const startedAt = performance.now()
+  const before = await countConnections()
+  await sleep(2000)
+  const rate = ((await countConnections()) - before) / ((performance.now() - startedAt) / 1000)
+  assert.ok(rate < 60, `${rate} connections a second, where 22 partitions on their own would open over 100`)
+})
+
+test('the ACL in SECURITY.md allows everything that holders and waiters send', async (t) => {
+  const page = readFileSync(join(__dirname, '../../SECURITY.md'), 'utf8')
+  const [, base] = page.match(/^ACL SETUSER \S+ on >\S+ (.+)$/m)
+  const added = page.match(/^- (In a Redis Cluster|With \[`sharded).*/gm).flatMap((line) => line.match(/[+~&][^ `]+/g))
+  const server = await startOneShard(t)
+  for (const rule of ['on', '>secret', ...base.split(' '), ...added]) {
+    await server.command('ACL', 'SETUSER', 'app', rule).catch(() => {}) // older servers do not know all commands
+  }
+
+  const node = { url: server.url, username: 'app', password: 'secret' }
+  const [holder, waiter] = await Promise.all([30_000, 40_000].map((maxTtl) => connectRedlock(t, [node], { maxTtl })))
+  const lock = await holder.acquire('lock:a', TTL)
+  const waiting = waiter.withLock('lock:a', TTL, () => {})
+  await waitFor(async () => (await server.command('INFO', 'commandstats')).includes('cmdstat_zadd'))
+  await lock.release()
+  await waiting
+
+  assert.deepEqual(await server.command('ACL', 'LOG'), [])
 })
 
 test('a server that is not part of a cluster grants no locks, and the error says why', async (t) => {

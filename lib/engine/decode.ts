@@ -63,7 +63,9 @@ export function decodeFailure(client: Client, call: Call, kind: FailureKind, det
 
   if (kind === Completion.UNAVAILABLE) {
     const error = unavailableError(key, failure, names.length, native.quorum)
-    return detail.connecting ? markUnprovenOutage(error) : error
+    // Such a server keeps its locks while another shard fails over, so a fallback would give them second holders.
+    const isClusterDown = countVotes(votes, 'faulted', 'CLUSTERDOWN') > 0
+    return detail.connecting || isClusterDown ? markUnprovenOutage(error) : error
   }
 
   if (kind === Completion.TIMED_OUT) return notInTimeError(key, failure)

@@ -20,6 +20,7 @@ export const FAULTS: readonly VoteCode[] = [
   'OOM',
   'READONLY',
   'LOADING',
+  'CLUSTERDOWN',
   'DUPLICATE',
   'NOT_MASTER',
   'QUARANTINED',

@@ -140,10 +140,13 @@ export class CircuitBreaker {
     this.#cancelOutageTimer ??= this.#settings.clock.after(TIMING.fallbackAfter, abortWaitingCalls, { unref: true })
   }
 
-  /** Returns the nodes that are not up, or null if there is a quorum or the first connections may still make one. */
+  /**
+   * Returns the nodes that are not up, or null if there is a quorum or the first connections may still make one. A
+   * server that only waits for its cluster is no outage either.
+   */
   #detectOutage(): NodeStats[] | null {
     const { nodes, quorum, hasQuorum } = this.#partition.stats()
-    if (hasQuorum) return null
+    if (hasQuorum || nodes.some(({ error }) => error?.startsWith('CLUSTERDOWN '))) return null
 
     const unavailable = nodes.filter(({ state }) => state !== 'up' && state !== 'connecting')
     return nodes.length - unavailable.length >= quorum ? null : unavailable

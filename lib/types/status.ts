@@ -16,6 +16,7 @@
  * - `READONLY`: it does not accept writes.
  * - `NOT_MASTER`: it is a replica.
  * - `LOADING`: it is still starting.
+ * - `CLUSTERDOWN`: it is running, but its Redis Cluster is down.
  * - `DUPLICATE`: it is the same server as another node.
  * - `QUARANTINED`: it restarted recently, see {@link RedlockOptions.restartGuard}.
  * - `PROTOCOL`: it sent an invalid reply.
@@ -35,6 +36,7 @@ export type VoteCode =
   | 'OOM'
   | 'READONLY'
   | 'LOADING'
+  | 'CLUSTERDOWN'
   | 'DUPLICATE'
   | 'NOT_MASTER'
   | 'QUARANTINED'

@@ -27,8 +27,10 @@ pub enum NodeErrorKind {
     Oom,
     /// The server accepts no writes, for example because a snapshot has failed or it has too few replicas.
     ReadOnly,
-    /// The server is temporarily unable to serve, for example while it loads its data or its cluster is down.
+    /// The server is temporarily unable to serve, for example while it loads its data.
     Loading,
+    /// The server is running and keeps its locks, but refuses all keys because its cluster is down.
+    ClusterDown,
     /// Another node leads to the same server, which must not vote twice.
     Duplicate,
     /// The server is not the primary for the locks.
@@ -79,6 +81,7 @@ impl NodeErrorKind {
             Self::Oom => "OOM",
             Self::ReadOnly | Self::Demoted => "READONLY",
             Self::Loading => "LOADING",
+            Self::ClusterDown => "CLUSTERDOWN",
             Self::Duplicate => "DUPLICATE",
             Self::NotMaster => "NOT_MASTER",
             Self::Quarantined | Self::FailingOver => "QUARANTINED",
@@ -228,11 +231,11 @@ impl NodeError {
 
     /// Whether the server would reject any lock, and not only the one that was requested.
     pub(crate) fn rejects_all_writes(&self) -> bool {
-        use NodeErrorKind::{CommandFailed, Loading, NoPerm, Oom, ReadOnly};
+        use NodeErrorKind::{ClusterDown, CommandFailed, Loading, NoPerm, Oom, ReadOnly};
 
         // `Demoted` is left out because the client then reconnects, and the handshake reveals the server's new role.
         // `Protocol` is left out because it stands for a malformed reply, not for a refusal.
-        matches!(self.kind, NoPerm | Oom | Loading | ReadOnly | CommandFailed)
+        matches!(self.kind, NoPerm | Oom | Loading | ClusterDown | ReadOnly | CommandFailed)
     }
 
     /// Whether a retry will fail in the same way until somebody changes the settings of the client or the server.

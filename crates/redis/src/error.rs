@@ -125,6 +125,10 @@ pub(super) fn from_cluster(value: &Value) -> Option<NodeError> {
     matches!(error.code(), "MOVED" | "CLUSTERDOWN").then(|| from_server(error))
 }
 
+pub(super) fn cluster_down_error() -> NodeError {
+    NodeError::new(NodeErrorKind::ClusterDown, "the server is running, but says that its cluster is down")
+}
+
 /// The error for a sharded subscription that the cluster has ended.
 pub(super) fn hash_slot_moved_error() -> NodeError {
     NodeError::new(NodeErrorKind::NotMaster, "the slot of the locks has moved to another server")
@@ -207,7 +211,8 @@ fn classify(code: &str, details: &str) -> NodeErrorKind {
         // The server accepts no writes because it is a replica, a snapshot has failed, or it has too few replicas.
         "READONLY" | "MISCONF" | "NOREPLICAS" => NodeErrorKind::ReadOnly,
         // These conditions are transient.
-        "LOADING" | "BUSY" | "TRYAGAIN" | "CLUSTERDOWN" | "ASK" => NodeErrorKind::Loading,
+        "LOADING" | "BUSY" | "TRYAGAIN" | "ASK" => NodeErrorKind::Loading,
+        "CLUSTERDOWN" => NodeErrorKind::ClusterDown,
         // MASTERDOWN comes from a replica that has lost its primary.
         "MOVED" | "MASTERDOWN" => NodeErrorKind::NotMaster,
         _ => NodeErrorKind::Protocol,

@@ -6,6 +6,7 @@
 
 pub(crate) mod cluster;
 mod peers;
+mod recent;
 pub(crate) mod sentinel;
 
 use std::time::Duration;
