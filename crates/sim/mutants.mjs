@@ -597,6 +597,18 @@ export const mutants = {
     'A receiver waits in the queues, behind calls that wait for its ticket to expire.',
     ['acquire/ticket.rs', 'core::mem::replace(&mut params.retry, RetryPolicy::NO_WAIT)', 'params.retry'],
   ],
+  TicketNotPutBack: [
+    'A round that fails releases the key, and thereby destroys the ticket.',
+    ['redlock/round.rs', 'if self.is_ticket_gone { lock.redemption = None; }', 'lock.redemption = None;'],
+  ],
+  TicketNeedsExtraVote: [
+    'In a wide round, the extra vote must come from a server that has the ticket.',
+    ['redlock/round.rs', 'redemption.needs_extra_votes && !self.is_ticket_gone', 'false'],
+  ],
+  SplitVoteSkips: [
+    'Any refusal makes `tryWithLock` skip its work.',
+    ['acquire/overtime.rs', 'tally.quorum_names_holder(context.quorum())', 'true'],
+  ],
   UsedTicketStays: [
     'A used ticket is not released, so it stays on a node that has missed the round of the receiver.',
     ['acquire/mod.rs', 'self.release_ticket(context.common, &lease);', ''],

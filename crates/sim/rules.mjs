@@ -17,7 +17,9 @@ export const rules = {
   no_stranger_in_transit:
     'Nobody else acquires a key between its transfer and the redemption of the ticket, unless a server gets the ticket back from a snapshot.',
   ticket_honoured:
-    'Without faults, a valid lock can be transferred, and the only receiver of a fresh ticket redeems it.',
+    'Without faults, a valid lock can be transferred. The only receiver of a fresh ticket redeems it, also through a short stall or an orderly rollout.',
+  job_runs:
+    'Of several simultaneous calls of `tryWithLock`, one gets the lock and the others skip, even if the votes are split.',
   bounded_wait: 'Each call acquires its lock or fails within its wait time, plus a few round timeouts.',
   no_leaks: 'Each history ends, and leaves no call, slot, local queue, timer, lock key or used ticket behind.',
   cancel_is_final: 'A cancelled call never acquires the lock.',

@@ -24,6 +24,7 @@
 //! - [`simulation`] is the event loop, [`event`] lists its events, and [`trace`] records them.
 //! - [`world`] simulates the processes, servers and network, and injects the faults.
 //! - [`invariants`] checks the guarantees. `rules.mjs` describes each invariant in one sentence.
+//! - [`coverage`] checks that enough histories reach each part of the protocol.
 //! - [`clock`] and [`rng`] provide virtual time and seeded randomness.
 //! - [`differential`] is a separate test, which compares the in-memory server with a real Redis server. It inspects the
 //!   real server through [`admin_client`].
@@ -34,6 +35,7 @@
 
 mod admin_client;
 mod clock;
+mod coverage;
 mod differential;
 mod event;
 mod invariants;

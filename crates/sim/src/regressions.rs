@@ -49,6 +49,7 @@ fn check_scenario(seed_count: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Ve
             heal_at: generate_plan(seed).heal_at,
             flaky_server: None,
             relies_on_last_copy: false,
+            is_one_job: false,
             forbids_lock_loss: false,
             failure_violates: None,
             minority_outage: None,

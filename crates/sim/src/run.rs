@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
+use crate::coverage::Coverage;
 use crate::plan::generate::generate_plan;
 use crate::shrink::shrink;
 use crate::simulation::{Stats, Violation, run_seed, run_with_trace};
@@ -34,7 +35,7 @@ pub(crate) fn main(args: &[String]) -> ExitCode {
 fn run_seeds(first: u64, count: u64, threads: u64) -> ExitCode {
     #[expect(clippy::disallowed_methods, reason = "the real time is only printed, and affects no history")]
     let start = Instant::now();
-    let Summary { stats, histories, hash, failure } = search(first, count, threads);
+    let Summary { stats, coverage, histories, hash, failure } = search(first, count, threads);
     let seconds = start.elapsed().as_secs_f64();
 
     println!("{histories} histories in {seconds:.1} s, {:.0}/s; all traces {hash:016x}", histories as f64 / seconds);
@@ -44,11 +45,10 @@ fn run_seeds(first: u64, count: u64, threads: u64) -> ExitCode {
     );
     println!("{} wide rounds and {} full restarts were won", stats.wide_grants, stats.full_restart_grants);
     println!("{} locks were transferred and {} tickets redeemed", stats.transfers, stats.redemptions);
-    let percent_with_records = 100.0 * stats.histories_with_records as f64 / histories.max(1) as f64;
-    println!("{percent_with_records:.1} % of the histories use the membership records");
 
     match failure {
-        None => ExitCode::SUCCESS,
+        None if coverage.report(histories) => ExitCode::SUCCESS,
+        None => ExitCode::FAILURE,
         Some((seed, _)) => replay_seed(seed),
     }
 }
@@ -119,6 +119,7 @@ fn search(first: u64, count: u64, threads: u64) -> Summary {
 #[derive(Default)]
 struct Summary {
     stats: Stats,
+    coverage: Coverage,
     histories: u64,
     /// The XOR of all trace hashes, which does not depend on the order in which the seeds ran.
     hash: u64,
@@ -138,6 +139,7 @@ impl Summary {
         }
 
         self.stats.add(&outcome.stats);
+        self.coverage.add(&Coverage::of_history(&outcome.stats));
         self.histories += 1;
         self.hash ^= outcome.hash.rotate_left((seed % 64) as u32);
         if let Some(violation) = outcome.violation {
@@ -147,6 +149,7 @@ impl Summary {
 
     fn merge(&mut self, other: Self) {
         self.stats.add(&other.stats);
+        self.coverage.add(&other.coverage);
         self.histories += other.histories;
         self.hash ^= other.hash;
         self.failure = [self.failure.take(), other.failure].into_iter().flatten().min_by_key(|(seed, _)| *seed);

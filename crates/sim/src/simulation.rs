@@ -57,9 +57,13 @@ pub(crate) struct Violation {
 pub(crate) struct Stats {
     /// The histories in which the processes use the membership records.
     pub(crate) histories_with_records: u64,
+    pub(crate) histories_with_five_nodes: u64,
     pub(crate) events: u64,
     pub(crate) grants: u64,
-    /// The grants for which young servers have voted, by the rule of their round.
+    /// The requests that extend a lock on one node.
+    pub(crate) extensions: u64,
+    /// The grants by the rule of their round.
+    pub(crate) normal_grants: u64,
     pub(crate) wide_grants: u64,
     pub(crate) full_restart_grants: u64,
     /// The transfers that have yielded a ticket, and the grants for a ticket.
@@ -73,6 +77,9 @@ pub(crate) struct Stats {
 impl Stats {
     pub(crate) fn add(&mut self, other: &Self) {
         self.histories_with_records += other.histories_with_records;
+        self.histories_with_five_nodes += other.histories_with_five_nodes;
+        self.extensions += other.extensions;
+        self.normal_grants += other.normal_grants;
         self.events += other.events;
         self.grants += other.grants;
         self.wide_grants += other.wide_grants;
@@ -169,7 +176,11 @@ impl Simulation {
             has_fault_started: vec![false; plan.faults.len()],
             is_healed: false,
             trace,
-            stats: Stats { histories_with_records: plan.config.tracks_membership.into(), ..Stats::default() },
+            stats: Stats {
+                histories_with_records: plan.config.tracks_membership.into(),
+                histories_with_five_nodes: (plan.config.node_count == 5).into(),
+                ..Stats::default()
+            },
             young_rounds: BTreeMap::new(),
             violation: None,
             kept_until: BTreeMap::new(),

@@ -171,8 +171,10 @@ impl Simulation {
     /// Checks one half of `local_fairness` for a new holder: no earlier call of its process still waits for the key.
     pub(crate) fn check_local_order(&mut self, index: usize) {
         let call = &self.calls.all[index];
+        // A call with a ticket or in overtime is in no queue.
+        let needs_verdict = |call: &Call| call.ticket.is_some() || call.op.overtime.is_some();
         let uses_local_queue =
-            |call: &Call| !call.op.retry.wait.is_zero() && call.op.keys.count_ones() == 1 && call.ticket.is_none();
+            |call: &Call| !call.op.retry.wait.is_zero() && call.op.keys.count_ones() == 1 && !needs_verdict(call);
         if !uses_local_queue(call)
             || self.calls.has_multi_key_call()
             || self.plan.has_semaphores
@@ -228,7 +230,7 @@ impl Simulation {
 
         // A call that tries only once may also wait for its connections, and for the window to admit it after the round
         // of a call with a longer ttl. Other calls end at their deadline instead.
-        let tries_once = op.retry.wait.is_zero() || call.ticket.is_some();
+        let tries_once = op.retry.wait.is_zero() || call.ticket.is_some() || op.overtime.is_some();
         let connecting = if tries_once { config.connect_timeout } else { Duration::ZERO };
         let earlier_round = if tries_once { config.round_timeout(config.max_ttl) } else { round_timeout };
 
@@ -247,7 +249,10 @@ impl Simulation {
         let attempts = round_timeout * 2 * (1 + retry_count);
 
         let margin = Duration::from_micros(self.plan.latency.event_loop_us) + Duration::from_millis(20);
-        op.retry.wait + connecting + reclaim_period + earlier_round + attempts + margin
+        // Overtime begins after the last attempt of the wait, and ends with another one.
+        let overtime = op.overtime.map_or(Duration::ZERO, |overtime| overtime.undecided + 3 * round_timeout);
+
+        op.retry.wait + overtime + connecting + reclaim_period + earlier_round + attempts + margin
     }
 
     /// Checks `errors_explained` for a failed call: it reports a vote for each node, and its error agrees with the

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use quorlock_core::{Config, LockMode, RestartGuard, RetryPolicy, TOKEN_RANGE_LEN};
+use quorlock_core::{Config, LockMode, Overtime, RestartGuard, RetryPolicy, TOKEN_RANGE_LEN};
 
 use super::faults::draw_faults;
 use super::transfers::add_transfers;
@@ -87,6 +87,7 @@ pub(crate) fn generate_plan(seed: u64) -> Plan {
         heal_at,
         flaky_server: None,
         relies_on_last_copy: false,
+        is_one_job: false,
         forbids_lock_loss: false,
         failure_violates: None,
         minority_outage: None,
@@ -102,6 +103,7 @@ pub(crate) fn generate_plan(seed: u64) -> Plan {
     }
     if !plan.is_scenario {
         draw_lock_modes(rng, &mut plan, &mut ops);
+        draw_overtime(&mut Rng::new(seed, 5), &mut ops);
     }
     plan.ops = ops;
     add_transfers(&mut plan);
@@ -249,6 +251,16 @@ pub(super) fn draw_op(
         mode: LockMode::Exclusive,
         is_kept: false,
         transfer: None,
+        overtime: None,
+    }
+}
+
+/// Turns some calls of some plans into `tryWithLock`.
+fn draw_overtime(rng: &mut Rng, ops: &mut [Op]) {
+    let percent = rng.pick(&[0, 0, 0, 50]);
+    for op in ops.iter_mut().filter(|_| rng.percent(percent)) {
+        let outage = if op.retry.wait.is_zero() { ms(1000) } else { Duration::ZERO };
+        op.overtime = Some(Overtime { undecided: ms(1000), outage });
     }
 }
 

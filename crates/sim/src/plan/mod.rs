@@ -11,7 +11,7 @@ pub(crate) mod transfers;
 
 use std::time::Duration;
 
-use quorlock_core::{Config, LockMode, RestartGuard, RetryPolicy};
+use quorlock_core::{Config, LockMode, Overtime, RestartGuard, RetryPolicy};
 
 use crate::clock::{Clock, Time};
 use crate::rng::Rng;
@@ -70,6 +70,8 @@ pub(crate) struct Plan {
     pub(crate) flaky_server: Option<usize>,
     /// Whether so many servers forget a lock that only the refusal of the last one protects it, and no quorum.
     pub(crate) relies_on_last_copy: bool,
+    /// Whether all calls try to run the same job, which one of them must do.
+    pub(crate) is_one_job: bool,
     /// Whether losing a lock counts as a violation.
     pub(crate) forbids_lock_loss: bool,
     /// The invariant that any failed call violates. Without one, only the final probes have to succeed.
@@ -212,6 +214,8 @@ pub(crate) struct Op {
     pub(crate) ttl: Duration,
     pub(crate) renew: bool,
     pub(crate) retry: RetryPolicy,
+    /// Set for a call of `tryWithLock`.
+    pub(crate) overtime: Option<Overtime>,
     /// The time from the grant to the end of the holder's work.
     pub(crate) hold_for: Time,
     /// A manual extension: how long after the grant it happens, and the new ttl.

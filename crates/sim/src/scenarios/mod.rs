@@ -13,6 +13,7 @@ pub(crate) mod overload;
 pub(crate) mod probation;
 pub(crate) mod restarts;
 pub(crate) mod several_keys;
+pub(crate) mod verdicts;
 pub(crate) mod young_servers;
 
 use std::time::Duration;
@@ -26,7 +27,7 @@ use crate::rng::Rng;
 /// Turns some of the eligible plans into a scenario, and leaves the rest unchanged.
 pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let choice = rng.below(100);
-    if choice >= 61 || !is_eligible(plan) {
+    if choice >= 78 || !is_eligible(plan) {
         return;
     }
 
@@ -56,10 +57,10 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         40 | 41 if has_rivals => restarts::restart_all_servers(rng, plan, ops),
         42 => membership::wait_for_version_barrier(rng, plan, ops),
         43..48 => fairness::contend_in_remote_queue(rng, plan, ops, servers),
-        48..50 if has_rivals => young_servers::restart_hastily(rng, plan, ops),
-        50 if has_rivals => young_servers::lose_one_copy(rng, plan, ops),
+        48..50 | 70..75 if has_rivals => young_servers::restart_hastily(rng, plan, ops),
+        50 | 75 if has_rivals => young_servers::lose_one_copy(rng, plan, ops),
         51 if has_rivals && rng.percent(50) => young_servers::restart_in_turn(rng, plan, ops),
-        52 if has_rivals => young_servers::restart_after_full_restart(rng, plan, ops),
+        52 | 76 | 77 if has_rivals => young_servers::restart_after_full_restart(rng, plan, ops),
         53 if has_rivals => young_servers::change_nodes(rng, plan, ops),
         54 if has_rivals && rng.percent(50) => young_servers::lose_fence_before_wide_round(rng, plan, ops, servers),
         54 if has_rivals => young_servers::promote_during_silence(rng, plan, ops, servers),
@@ -68,6 +69,9 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         57 if has_rivals => probation::add_prefix_after_restart(rng, plan, ops, servers),
         58 if has_rivals && rng.percent(50) => probation::restart_quorum_together(rng, plan, ops, servers),
         59..61 if has_rivals => young_servers::lose_all_copies_but_one(rng, plan, ops),
+        61 => verdicts::split_vote(rng, plan, ops),
+        62..64 if has_rivals => verdicts::disturb_receiver(rng, plan, ops),
+        64..70 if has_rivals => verdicts::redeem_during_rollout(rng, plan, ops),
         _ => plan.is_scenario = false,
     }
 }
@@ -112,6 +116,7 @@ fn acquire(plan: &Plan, process: usize, at: Time, hold_for: Time) -> Op {
         mode: LockMode::Exclusive,
         is_kept: false,
         transfer: None,
+        overtime: None,
     }
 }
 

@@ -50,6 +50,7 @@ impl Simulation {
                 let nth = state.grant_count;
                 self.trigger_faults(Trigger::KeySet { server, nth });
             }
+            Command::Extend { .. } => self.stats.extensions += 1,
             Command::Release => {
                 state.release_count += 1;
                 let nth = state.release_count;

@@ -89,6 +89,7 @@ impl Simulation {
                     cancel: None,
                     is_kept: false,
                     transfer: None,
+                    overtime: None,
                     mode: LockMode::from_limit(first_op.map_or(1, |op| op.mode.permit_count())),
                     releases_on_loss: self.plan.ops.first().is_none_or(|op| op.releases_on_loss),
                 };

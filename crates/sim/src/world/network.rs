@@ -4,6 +4,8 @@
 //! engine's requests, sets its timer, and wakes the JavaScript thread. It also detects nodes that have stopped
 //! replying.
 
+use std::time::Duration;
+
 use quorlock_core::{
     Command, Config, EngineInput, NodeError, NodeErrorKind, NodeStatus, Reply, ReplyEnvelope, Request, RequestKind,
     RoundRule, SharedCommand,
@@ -141,14 +143,18 @@ impl Simulation {
 
     /// Remembers the rule of the round that a request belongs to, unless it is a normal one.
     fn note_round_rule(&mut self, process: usize, request: &Request) {
-        let (Command::Acquire { .. } | Command::Shared(SharedCommand::Acquire { .. })) = request.command else {
+        let (Command::Acquire { ttl_ms }
+        | Command::Swap { ttl_ms, .. }
+        | Command::Shared(SharedCommand::Acquire { ttl_ms })) = request.command
+        else {
             return;
         };
-        let state = &self.processes[process];
-        let Some(call) = state.call_by_slot.get(&request.request_id.slot) else { return };
+        let grace_ms = self.plan.config.server_ttl_ms(Duration::ZERO);
+        let ttl = Duration::from_millis(ttl_ms.saturating_sub(grace_ms));
 
+        let state = &self.processes[process];
         let nodes = (0..self.plan.nodes_used_by(process).len()).collect();
-        let rule = state.engine.winning_rule(state.clock.monotonic(self.now), self.calls.all[*call].op.ttl, nodes);
+        let rule = state.engine.winning_rule(state.clock.monotonic(self.now), ttl, nodes);
         if let Some(rule @ (RoundRule::Wide { .. } | RoundRule::FullRestart)) = rule {
             self.young_rounds.insert(*request.id.as_bytes(), rule);
         }

@@ -45,6 +45,7 @@ impl Simulation {
         let params = AcquireParams {
             ticket: self.present_ticket(index),
             mode: op.mode,
+            overtime: op.overtime,
             hold_for_ttl: op.is_kept,
             ..AcquireParams::new(keys, op.ttl, op.renew, op.retry)
         };
@@ -163,7 +164,7 @@ impl Simulation {
         match self.young_rounds.remove(id.as_bytes()) {
             Some(RoundRule::Wide { .. }) => self.stats.wide_grants += 1,
             Some(RoundRule::FullRestart) => self.stats.full_restart_grants += 1,
-            Some(RoundRule::Normal) | None => {}
+            Some(RoundRule::Normal) | None => self.stats.normal_grants += 1,
         }
 
         let call = &mut self.calls.all[index];
@@ -214,6 +215,12 @@ impl Simulation {
         }
 
         self.calls.close(index);
+        if self.plan.is_one_job && (failure != AcquireFailure::Contended || self.calls.open.is_empty()) {
+            self.violate(
+                "job_runs",
+                format!("call {index} ends with {failure:?}, and knows of nobody who runs the job"),
+            );
+        }
     }
 
     fn on_lost(&mut self, index: usize, reason: LossReason) {
