@@ -5,12 +5,13 @@
 
 use std::time::Duration;
 
-use quorlock_core::Config;
+use quorlock_core::{Config, LockMode, RetryPolicy};
 
 use crate::clock::{Clock, MS};
 use crate::plan::generate::generate_plan;
 use crate::plan::{FaultModel, Latency, Op, Plan};
 use crate::rng::Rng;
+use crate::scenarios::acquire;
 use crate::scenarios::fairness::contend_with_handovers;
 use crate::simulation::run;
 
@@ -72,5 +73,21 @@ fn the_final_probes_do_not_count_as_overtaken() {
         contend_with_handovers(rng, plan, ops);
         ops.iter_mut().for_each(|op| op.keys = 0b111);
         plan.heal_at = ops[0].at + 10 * MS;
+    });
+}
+
+/// The exclusive waiter ahead knows of one permit only, so the last call finds a free one with its next poll.
+#[test]
+fn a_waiter_with_a_larger_limit_than_the_one_ahead_may_have_to_poll() {
+    check_scenario(20, |_, plan, ops| {
+        plan.has_semaphores = true;
+        plan.heal_at = 5000 * MS;
+
+        let retry = RetryPolicy::new(Duration::from_secs(5), Duration::from_secs(2), Duration::from_secs(4));
+        *ops = vec![
+            acquire(plan, 0, MS, 500 * MS),
+            acquire(plan, 1, 100 * MS, 1500 * MS),
+            Op { mode: LockMode::Semaphore(2), retry, ..acquire(plan, 2, 480 * MS, MS) },
+        ];
     });
 }

@@ -159,7 +159,14 @@ impl Simulation {
             0
         };
 
-        eviction_timeout * round_count * (1 + unresponsive_count) + recovery_time
+        // A waiter for several keys keeps its turn for the free ones for one timeout, in case the others follow.
+        let reserved_time = if self.has_overlapping_keys() { eviction_timeout } else { 0 };
+
+        eviction_timeout * round_count * (1 + unresponsive_count) + reserved_time + recovery_time
+    }
+
+    fn has_overlapping_keys(&self) -> bool {
+        self.calls.has_multi_key_call() && self.plan.ops.iter().any(|op| op.keys != self.plan.ops[0].keys)
     }
 
     /// Returns when a server last failed, since that server may have had the queue.

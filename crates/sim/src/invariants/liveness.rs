@@ -37,7 +37,8 @@ impl Simulation {
 
             // Unless a notification is sure to succeed, a waiter may find the key only at its next poll.
             let mut limit = base_limit;
-            if !is_fault_free || !self.plan.can_notify || self.are_server_clocks_far_apart() {
+            if !is_fault_free || !self.plan.can_notify || self.are_server_clocks_far_apart() || self.do_limits_differ()
+            {
                 let poll_intervals =
                     self.waiters_for(1 << key).map(|call| 2 * call.op.retry.delay_max.as_nanos() as Time);
                 limit += poll_intervals.max().unwrap_or(0);
@@ -60,6 +61,12 @@ impl Simulation {
 
         // A waiter whose ttl is too short for the network may never win a round.
         is_free && self.has_running_waiter(1 << key) && self.waiters().all(|call| call.op.ttl >= self.min_viable_ttl())
+    }
+
+    /// Whether calls disagree about the number of permits, which the guarantees exclude. A holder that knows of fewer
+    /// permits does not tell the next waiter of the others.
+    fn do_limits_differ(&self) -> bool {
+        self.plan.ops.iter().any(|op| op.mode.permit_count() != self.plan.ops[0].mode.permit_count())
     }
 
     /// Returns for how long a key may be idle, not counting the poll interval.

@@ -101,7 +101,7 @@ fn clone_processes(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
 }
 
 /// Returns a call that acquires the first key exclusively, with the longest ttl, no renewal, and a wait of 30 s.
-fn acquire(plan: &Plan, process: usize, at: Time, hold_for: Time) -> Op {
+pub(crate) fn acquire(plan: &Plan, process: usize, at: Time, hold_for: Time) -> Op {
     Op {
         at,
         process,
