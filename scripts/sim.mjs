@@ -1,7 +1,7 @@
 // Builds and runs the deterministic simulator:
 //   npm run sim -- --seeds 20000 [--first 0] [--mutant Name]   runs a range of seeds (`--first any` starts at random)
 //   npm run sim -- --seed 4711 [--mutant Name]                 runs one seed, and shrinks and traces a failure
-//   npm run sim -- --mutants [--seeds 60000]                   runs each mutant until it is caught
+//   npm run sim -- --mutants                                   checks that the seeds of CI catch each mutant
 //   npm run sim -- --rules                                     lists the invariants that every run must satisfy
 //
 // `--mutants` skips the mutants that `npm run model-check -- --mutants` covers.
@@ -12,15 +12,15 @@ import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { mutantScopes } from '../crates/model/scopes.mjs'
-import { firstSeeds, mutants } from '../crates/sim/mutants.mjs'
+import { mutants } from '../crates/sim/mutants.mjs'
 import { rules } from '../crates/sim/rules.mjs'
 import { root } from './support/addon.mjs'
 import { runCommand } from './support/command.mjs'
 import { buildMutants } from './support/mutants.mjs'
 
 const defaultSeeds = 20_000
-/** This many seeds are enough to catch even the mutant that fails most rarely. */
-const mutantSeeds = 60_000
+/** `.ci/run` runs the seeds below this. A mutant that only a later seed exposes would have passed it. */
+const ciSeeds = 24_000
 const seedMax = 2 ** 53 - 1
 const threads = String(availableParallelism())
 
@@ -40,7 +40,7 @@ if (options.rules) {
   process.exit()
 }
 
-options.seeds ??= String(options.mutants ? mutantSeeds : defaultSeeds)
+options.seeds ??= String(options.mutants ? ciSeeds : defaultSeeds)
 
 const isMutant = options.mutants || options.mutant !== undefined
 if (options.mutant !== undefined && !Object.hasOwn(mutants, options.mutant)) {
@@ -63,7 +63,7 @@ async function checkMutants() {
   let survivors = 0
   for (const [name, [description]] of Object.entries(mutants)) {
     if (Object.hasOwn(mutantScopes, name)) continue
-    const args = ['find', String(firstSeeds[name] ?? 0), readInteger('seeds'), threads]
+    const args = ['find', '0', readInteger('seeds'), threads]
     const { code, output } = await runCommand(program, args, { env: { QUORLOCK_MUTANT: name } })
     process.stdout.write(`${name}\t${output.trim()}\t${description}\n`)
     survivors += code === 0 && !output.startsWith('survived') ? 0 : 1

@@ -614,18 +614,3 @@ export const mutants = {
     ['acquire/mod.rs', 'self.release_ticket(context.common, &lease);', ''],
   ],
 }
-
-/**
- * The seed at which the search for a rare mutant starts, which is the first seed known to expose it. If a search
- * becomes slow again, record the new seed here.
- */
-export const firstSeeds = {
-  CopiesAlike: 4221,
-  CutOffWaiterIgnored: 5517,
-  DeadWaiterNotified: 24_177,
-  EldersNeedNotGrant: 7018,
-  ExpiredCountsAsLost: 19_942,
-  FailoverIsFullRestart: 31_955,
-  OvertakenWaiterStays: 5517,
-  WideRoundOfAllNodes: 5057,
-}

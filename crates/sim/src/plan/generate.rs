@@ -3,7 +3,7 @@
 //! Each plan first draws its own parameters, such as the latency, the number of keys and the lock modes, so that
 //! histories differ in character and not only in timing. The weights favour small systems and edge cases.
 //!
-//! Adding, removing or reordering a draw changes the history of every seed, including `firstSeeds` in `mutants.mjs`.
+//! Adding, removing or reordering a draw changes the history of every seed.
 
 use std::time::Duration;
 
