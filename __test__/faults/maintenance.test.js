@@ -277,7 +277,8 @@ describe('locking while servers are restarted for maintenance', { concurrency: 2
       const { servers, urls } = await startCluster(t)
       const watcher = await connectAllNodes(t, urls, { ...options, restartGuard: 'strict' }) // It shortens no quarantine.
       const frozen = startProcess(t, 'frozen', { ...options, nodes: urls })
-      await frozen.do('connect')
+      // If the process read a reply only after its pause, the old server would seem to have run beside the new one.
+      await frozen.do('settle')
       const records = recordQuarantines(watcher)
 
       process.kill(frozen.child.pid, 'SIGSTOP')
