@@ -29,7 +29,7 @@ async function checkScopes() {
 
 /** Prints the invariant that each mutant violates. The exit code is 1 if any mutant survives. */
 async function checkMutants() {
-  const program = await buildMutants('model', 'search')
+  const program = await buildMutants('model')
   let survivors = 0
   for (const [name, scope] of Object.entries(mutantScopes)) {
     const { code, output } = await runCommand(program, [scope], { env: { QUORLOCK_MUTANT: name } })

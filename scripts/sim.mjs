@@ -46,7 +46,7 @@ const isMutant = options.mutants || options.mutant !== undefined
 if (options.mutant !== undefined && !Object.hasOwn(mutants, options.mutant)) {
   exitWithUsageError('mutant', options.mutant, `one of ${Object.keys(mutants).join(', ')}`)
 }
-const program = isMutant ? await buildMutants() : await build()
+const program = isMutant ? await buildMutants('sim') : await build()
 process.exitCode = await (options.mutants ? checkMutants() : simulate(buildArgs(), options.mutant))
 
 async function build() {

@@ -151,7 +151,7 @@ jobs:
   one-command:
     name: One command on a bare Debian 12
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
     container: rust:1.95-bookworm
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1

@@ -23,7 +23,8 @@ test('a Rust program and a Node.js process lose no updates when they increment a
   const [key, file] = [uniqueKey(), path.join(folder, 'count')]
   fs.writeFileSync(file, '0')
   const ports = cluster.ports.map(String)
-  const program = ['--package', 'quorlock-client', '--example', 'shared_counter']
+  // Without `--package`, cargo reuses what `cargo test` has built.
+  const program = ['--example', 'shared_counter']
   const child = spawn('cargo', ['run', '--quiet', ...program, '--', key, file, String(TIMES), ...ports], {
     cwd: path.join(__dirname, '../..'),
     stdio: 'inherit',

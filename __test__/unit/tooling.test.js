@@ -98,3 +98,8 @@ test('every npm script that a page about this repository or a workflow names exi
     for (const name of findScripts(read(file))) assert.ok(Object.hasOwn(scripts, name), `${file}: npm run ${name}`)
   }
 })
+
+test('every mutant still fits the code that it changes, so the nightly run can plant it', async () => {
+  const { plantMutants } = await import('../../scripts/support/mutants.mjs')
+  assert.doesNotThrow(plantMutants)
+})

@@ -24,24 +24,26 @@ fn is_mutant_active(name: &str) -> bool {
 // The mutants exist to show that the invariants of the simulator and the model checker catch each bug. The core's
 // debug assertions would often panic before an invariant gets to see it, so the copy is built without them.
 const withoutCoreAssertions = `
-[profile.dev.package.quorlock-core]
-debug-assertions = false
-
 [profile.search.package.quorlock-core]
 debug-assertions = false
 `
 
 /** Builds `crates/<crate>` with the mutants, and returns the program's path. Exits this process if the build fails. */
-export async function buildMutants(crate = 'sim', profile = 'dev') {
+export async function buildMutants(crate) {
   const copy = join(root, 'target', 'mutants')
-  for (const path of sources.flatMap((name) => listFiles(join(root, name)))) {
-    writeIfChanged(join(copy, relative(root, path)), transform(relative(root, path), readFileSync(path, 'utf8')))
-  }
-  const args = ['build', '--quiet', '--package', `quorlock-${crate}`, '--profile', profile]
+  for (const [path, text] of plantMutants()) writeIfChanged(join(copy, path), text)
+
+  const args = ['build', '--quiet', '--package', `quorlock-${crate}`, '--profile', 'search']
   args.push('--target-dir', join(root, 'target'))
   const { code } = await runCommand('cargo', args, { cwd: copy, stream: true })
   if (code !== 0) process.exit(code)
-  return join(root, 'target', profile === 'dev' ? 'debug' : profile, 'mutants')
+  return join(root, 'target', 'search', 'mutants')
+}
+
+/** Returns the path and the text of each file of the copy. Throws if a mutant's quote no longer fits the code. */
+export function plantMutants() {
+  const paths = sources.flatMap((name) => listFiles(join(root, name))).map((path) => relative(root, path))
+  return paths.map((path) => [path, transform(path, readFileSync(join(root, path), 'utf8'))])
 }
 
 const listFiles = (path) =>
