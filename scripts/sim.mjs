@@ -1,7 +1,7 @@
 // Builds and runs the deterministic simulator:
 //   npm run sim -- --seeds 20000 [--first 0] [--mutant Name]   runs a range of seeds (`--first any` starts at random)
 //   npm run sim -- --seed 4711 [--mutant Name]                 runs one seed, and shrinks and traces a failure
-//   npm run sim -- --mutants                                   checks that the seeds of CI catch each mutant
+//   npm run sim -- --mutants                                   checks that CI's seeds or a fixed test catch each mutant
 //   npm run sim -- --rules                                     lists the invariants that every run must satisfy
 //
 // `--mutants` skips the mutants that `npm run model-check -- --mutants` covers.
@@ -12,11 +12,11 @@ import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { mutantScopes } from '../crates/model/scopes.mjs'
-import { mutants } from '../crates/sim/mutants.mjs'
+import { mutants, mutantTests } from '../crates/sim/mutants.mjs'
 import { rules } from '../crates/sim/rules.mjs'
 import { root } from './support/addon.mjs'
 import { runCommand } from './support/command.mjs'
-import { buildMutants } from './support/mutants.mjs'
+import { buildMutants, isCaughtByTest } from './support/mutants.mjs'
 
 const defaultSeeds = 20_000
 /** `.ci/run` runs the seeds below this. A mutant that only a later seed exposes would have passed it. */
@@ -49,26 +49,37 @@ if (options.mutant !== undefined && !Object.hasOwn(mutants, options.mutant)) {
 const program = isMutant ? await buildMutants('sim') : await build()
 process.exitCode = await (options.mutants ? checkMutants() : simulate(buildArgs(), options.mutant))
 
+/** The optimised build is twice as fast, which is only worth its compilation for a long search. */
 async function build() {
-  const { code } = await runCommand('cargo', ['build', '--quiet', '--package', 'quorlock-sim'], {
+  const [profile, folder] = Number(options.seeds) > ciSeeds ? ['search', 'search'] : ['dev', 'debug']
+  const { code } = await runCommand('cargo', ['build', '--quiet', '--package', 'quorlock-sim', '--profile', profile], {
     stream: true,
     env: process.env.CI ? { CARGO_TERM_COLOR: 'never' } : {},
   })
   if (code !== 0) process.exit(code)
-  return join(root, 'target', 'debug', 'simulator')
+  return join(root, 'target', folder, 'simulator')
 }
 
-/** Prints the invariant that each mutant violates, and the seed that exposes it. Returns 1 if any mutant survives. */
+/** Prints what has caught each mutant: an invariant and a seed, or a test. Returns 1 if any mutant survives. */
 async function checkMutants() {
   let survivors = 0
   for (const [name, [description]] of Object.entries(mutants)) {
     if (Object.hasOwn(mutantScopes, name)) continue
-    const args = ['find', '0', readInteger('seeds'), threads]
-    const { code, output } = await runCommand(program, args, { env: { QUORLOCK_MUTANT: name } })
-    process.stdout.write(`${name}\t${output.trim()}\t${description}\n`)
-    survivors += code === 0 && !output.startsWith('survived') ? 0 : 1
+
+    const catcher = await findCatcher(name)
+    process.stdout.write(`${name}\t${catcher ?? 'survived'}\t${description}\n`)
+    if (catcher === undefined) survivors += 1
   }
   return survivors === 0 ? 0 : 1
+}
+
+async function findCatcher(name) {
+  const test = mutantTests[name]
+  if (test !== undefined) return (await isCaughtByTest(name, test)) ? test : undefined
+
+  const args = ['find', '0', readInteger('seeds'), threads]
+  const { code, output } = await runCommand(program, args, { env: { QUORLOCK_MUTANT: name } })
+  return code === 0 && !output.startsWith('survived') ? output.trim() : undefined
 }
 
 function buildArgs() {

@@ -613,4 +613,86 @@ export const mutants = {
     'A used ticket is not released, so it stays on a node that has missed the round of the receiver.',
     ['acquire/mod.rs', 'self.release_ticket(context.common, &lease);', ''],
   ],
+  WideRoundLeavesNoMark: [
+    'Young servers get no grant mark, even in a round in which they vote.',
+    [
+      'context.rs',
+      'rule == RoundRule::Normal && redlock.nodes.young_voters().contains(node)',
+      'redlock.nodes.young_voters().contains(node)',
+    ],
+  ],
+  StrictRunsWideRounds: [
+    'Young servers vote in wide rounds and full restarts under the strict guard too.',
+    [
+      'nodes/round_rule.rs',
+      'config.restart_guard != RestartGuard::Observed',
+      '!matches!(config.restart_guard, RestartGuard::Observed | RestartGuard::Strict)',
+    ],
+  ],
+  YoungVoterNotAwaited: [
+    'A wide round takes a young server for down, and does not wait for its vote.',
+    [
+      'acquire/mod.rs',
+      'self.round.tally().unanimous_result(result, |node| context.nodes().error(node).is_some())',
+      'self.round.tally().unanimous_result(result, |node| context.nodes().error_in_normal_round(node, context.now()).is_some())',
+    ],
+  ],
+  YoungVoteInNormalRound: [
+    'A call whose ttl is too long for a wide round counts the young voters in a normal round.',
+    ['redlock/round.rs', 'self.rule == RoundRule::Normal && context.nodes.young_voters().contains(node)', 'false'],
+  ],
+  ReclaimingServerVotes: [
+    'A server that was seen to restart votes in wide rounds during its reclaim period.',
+    [
+      'nodes/table.rs',
+      'entry.trust.at(at).state()',
+      'match entry.trust.at(at).state() { Trust::Reclaiming if !entry.trust.is_undecided() => Trust::Young, state => state }',
+    ],
+  ],
+  FreeVotesCountAsTicket: [
+    'Votes for a free key count towards the quorum that must have had the ticket.',
+    [
+      'redlock/round.rs',
+      'self.tally.nodes(|vote| !vote.granted.is_empty()) - redemption.missing_on',
+      'self.tally.nodes(|vote| !vote.granted.is_empty())',
+    ],
+  ],
+  TicketPutWhereMissing: [
+    'A failed round also puts the ticket back on a node that lacked it and granted the free key.',
+    ['redlock/replication.rs', '!redemption.missing_on.contains(node)', 'true'],
+  ],
+  TicketGoneOnBareQuorum: [
+    'A ticket counts as gone when exactly a quorum can still have it.',
+    [
+      'redlock/round.rs',
+      'self.tally.votes.len() - redemption.missing_on.len() < quorum',
+      'self.tally.votes.len() - redemption.missing_on.len() <= quorum',
+    ],
+  ],
+  TicketPutBackWithLockTtl: [
+    'A failed round puts the ticket back with the ttl of its own lock.',
+    [
+      'redlock/replication.rs',
+      'self.swap_for_ticket(context, node, kind, ticket)',
+      'self.swap_for_ticket(context, node, kind, Ticket { ttl: self.ttl, ..ticket })',
+    ],
+  ],
+  ReceiverStopsAtRefusal: [
+    'A receiver takes any refusal in a failed round as proof that the ticket is gone.',
+    ['acquire/overtime.rs', 'self.round.is_ticket_gone()', 'self.round.is_ticket_gone() || tally.has_refusal()'],
+  ],
+}
+
+/** The mutants that random histories expose too rarely, each with a part of the name of the core's test that catches it. */
+export const mutantTests = {
+  DeadWaiterNotified: 'waiters_of_processes_that_have_exited',
+  ExpiredCountsAsLost: 'a_late_reply_ends_a_lock_only_if',
+  FailoverIsFullRestart: 'if_all_addresses_resolve_to_other_servers',
+  FreeVotesCountAsTicket: 'in_a_wide_round_a_ticket_needs_a_quorum',
+  ReclaimingServerVotes: 'after_a_restart_of_all_nodes_the_reclaim_period',
+  StrictRunsWideRounds: 'after_a_restart_of_all_nodes_the_reclaim_period',
+  TicketPutBackWithLockTtl: 'a_receiver_that_times_out_or_is_cancelled',
+  TicketPutWhereMissing: 'in_a_wide_round_a_ticket_needs_a_quorum',
+  WideRoundLeavesNoMark: 'a_young_server_gets_the_grant_mark',
+  YoungVoterNotAwaited: 'young_servers_do_not_outvote',
 }

@@ -8,6 +8,7 @@ import { mutants } from '../../crates/sim/mutants.mjs'
 import { root } from './addon.mjs'
 import { runCommand } from './command.mjs'
 
+const copy = join(root, 'target', 'mutants')
 const core = 'crates/core/src'
 const sources = ['Cargo.toml', 'Cargo.lock', 'src', 'crates']
 const mutantSwitch = `
@@ -30,7 +31,6 @@ debug-assertions = false
 
 /** Builds `crates/<crate>` with the mutants, and returns the program's path. Exits this process if the build fails. */
 export async function buildMutants(crate) {
-  const copy = join(root, 'target', 'mutants')
   for (const [path, text] of plantMutants()) writeIfChanged(join(copy, path), text)
 
   const args = ['build', '--quiet', '--package', `quorlock-${crate}`, '--profile', 'search']
@@ -38,6 +38,14 @@ export async function buildMutants(crate) {
   const { code } = await runCommand('cargo', args, { cwd: copy, stream: true })
   if (code !== 0) process.exit(code)
   return join(root, 'target', 'search', 'mutants')
+}
+
+/** Whether a test of the core with `filter` in its name fails for this mutant. Call `buildMutants` first. */
+export async function isCaughtByTest(name, filter) {
+  const args = ['test', '--quiet', '--package', 'quorlock-core', '--lib', filter]
+  const env = { QUORLOCK_MUTANT: name, CARGO_PROFILE_DEV_OPT_LEVEL: '0' }
+  const { output } = await runCommand('cargo', args, { cwd: copy, env })
+  return output.includes('test result: FAILED')
 }
 
 /** Returns the path and the text of each file of the copy. Throws if a mutant's quote no longer fits the code. */
