@@ -166,3 +166,11 @@ test('new Redlock.Lock() throws when it is called to rebuild a lock from its ran
   const redlock = new Redlock(await connectIoredis(t, cluster.urls))
   assert.throws(() => new Redlock.Lock(redlock, ['key'], 'f'.repeat(32), [], Date.now() + TTL), /by its value/)
 })
+
+test('the signal of using() stays silent at the release, as that of redlock does', async (t) => {
+  const clients = await connectIoredis(t, cluster.urls)
+  for (const Library of [OldRedlock, Redlock]) {
+    const signal = await new Library(clients).using([uniqueKey()], TTL, async (signal) => signal)
+    assert.equal(signal.aborted, false)
+  }
+})
