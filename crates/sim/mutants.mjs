@@ -605,6 +605,10 @@ export const mutants = {
     'In a wide round, the extra vote must come from a server that has the ticket.',
     ['redlock/round.rs', 'redemption.needs_extra_votes && !self.is_ticket_gone', 'false'],
   ],
+  OwnRoundTakenForLoss: [
+    'A node counts as lacking the ticket although an earlier round of the call has yet to put it back there.',
+    ['redlock/round.rs', 'redemption.is_unreturned_on(context, node)', 'false'],
+  ],
   SplitVoteSkips: [
     'Any refusal makes `tryWithLock` skip its work.',
     ['acquire/overtime.rs', 'tally.quorum_names_holder(context.quorum())', 'true'],
@@ -689,6 +693,7 @@ export const mutantTests = {
   ExpiredCountsAsLost: 'a_late_reply_ends_a_lock_only_if',
   FailoverIsFullRestart: 'if_all_addresses_resolve_to_other_servers',
   FreeVotesCountAsTicket: 'in_a_wide_round_a_ticket_needs_a_quorum',
+  OwnRoundTakenForLoss: 'a_receiver_does_not_take_its_own_earlier_round',
   ReclaimingServerVotes: 'after_a_restart_of_all_nodes_the_reclaim_period',
   StrictRunsWideRounds: 'after_a_restart_of_all_nodes_the_reclaim_period',
   TicketPutBackWithLockTtl: 'a_receiver_that_times_out_or_is_cancelled',

@@ -252,6 +252,14 @@ pub(crate) struct RequestMeta {
 }
 
 impl Request {
+    /// The lock that this request removes from the node, whether by a release or by putting a ticket back in its place.
+    pub fn released_lock(&self) -> Option<LockId> {
+        match self.command {
+            Command::Swap { from, .. } if self.request_id.kind == RequestKind::Release => Some(from),
+            _ => self.command.is_release().then_some(self.id),
+        }
+    }
+
     /// Builds the request for `node`, with the parts of `meta` that apply to this command on that node.
     pub(crate) fn new(
         request_id: RequestId,

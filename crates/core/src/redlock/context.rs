@@ -3,6 +3,7 @@
 //! The core does no I/O, so to "send" a request is to append it to the node's buffer here. The engine's caller
 //! collects the buffers with [`RedlockContext::take_requests`], and writes them to the connections.
 
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 
 use crate::api::SlotIndex;
@@ -37,6 +38,9 @@ pub(crate) struct RedlockContext {
     /// The outgoing requests for each node, in the order in which they must be sent.
     requests: Vec<Vec<Request>>,
     pub(super) release_log: ReleaseLog,
+    /// Where a failed round has been unable to put its ticket back, and keeps trying: the ticket, the node and the
+    /// round's lock.
+    pub(super) unreturned_tickets: BTreeSet<(LockId, usize, LockId)>,
     /// The time of the engine's current step.
     pub(crate) now: Instant,
     /// A hash of all connections that this engine has had. See [`Self::generate_lock_id`], which is its only use.
@@ -55,10 +59,11 @@ impl core::hash::Hash for RedlockContext {
             slots,
             requests,
             release_log,
+            unreturned_tickets,
             id_entropy,
         } = self;
 
-        (nodes, slots, requests, release_log, id_entropy).hash(state);
+        (nodes, slots, requests, release_log, unreturned_tickets, id_entropy).hash(state);
     }
 }
 
@@ -70,6 +75,7 @@ impl RedlockContext {
             slots: SlotAllocator::default(),
             requests: vec![Vec::new(); node_count],
             release_log: ReleaseLog::default(),
+            unreturned_tickets: BTreeSet::new(),
             config,
             now: Instant::ZERO,
             id_entropy: 0,

@@ -398,6 +398,7 @@ impl ReplicatedLock {
             Target::Released { expiry } if context.now < expiry => {}
             Target::Released { .. } => {
                 // The keys have expired on all nodes, which completes the release.
+                self.maybe_held_on.iter().for_each(|node| self.set_unreturned(context, node, false));
                 let empty = self.empty_progress();
                 self.progress.fill(empty);
                 self.maybe_held_on = NodeMask::default();
@@ -718,12 +719,30 @@ impl Redemption {
     pub(crate) fn new(ticket: Ticket, needs_extra_votes: bool) -> Self {
         Self { ticket, missing_on: NodeMask::default(), needs_extra_votes }
     }
+
+    /// Whether an earlier round of this process has yet to put the ticket back on the node.
+    pub(super) fn is_unreturned_on(&self, context: &RedlockContext, node: usize) -> bool {
+        let next = context.unreturned_tickets.range((self.ticket.id, node, LockId::NIL)..).next();
+        next.is_some_and(|&(ticket, other_node, _)| (ticket, other_node) == (self.ticket.id, node))
+    }
 }
 
 impl ReplicatedLock {
     /// The ticket whose place this lock takes on the node, unless the node is known to have lacked it.
     fn ticket_on(&self, node: usize) -> Option<Ticket> {
         self.redemption.filter(|redemption| !redemption.missing_on.contains(node)).map(|redemption| redemption.ticket)
+    }
+
+    /// Notes whether this lock still owes the node its ticket, if it has one to put back there.
+    fn set_unreturned(&self, context: &mut RedlockContext, node: usize, is_unreturned: bool) {
+        let Some(ticket) = self.ticket_on(node) else { return };
+
+        let entry = (ticket.id, node, self.id);
+        if is_unreturned {
+            context.unreturned_tickets.insert(entry);
+        } else {
+            context.unreturned_tickets.remove(&entry);
+        }
     }
 
     /// Has a node replace this lock's value with that of the ticket.
@@ -773,6 +792,7 @@ impl ReplicatedLock {
     /// A failed release is retried with backoff. If the node is down, the retry waits for [`Self::on_node_available`].
     fn on_release_reply(&mut self, context: &mut RedlockContext, node: usize, has_succeeded: bool) {
         self.progress[node].schedule_retry(context, RELEASE_BACKOFF);
+        self.set_unreturned(context, node, !has_succeeded);
 
         if has_succeeded {
             self.maybe_held_on.remove(node);

@@ -333,3 +333,15 @@ fn the_releases_of_used_tickets_do_not_pile_up_while_a_node_is_down() {
     fixture.settle();
     assert_eq!((fixture.engine.resource_counts(), fixture.engine.context.ticket_release_count), ((0, 0), 0));
 }
+
+#[test]
+fn a_receiver_does_not_take_its_own_earlier_round_for_the_loss_of_the_ticket() {
+    let mut fixture = Fixture::new(3);
+    fixture.put_in_transit();
+    let slot = fixture.acquire(receiver());
+    (0..3).for_each(|node| fixture.drop_replies(node));
+
+    fixture.advance(ms(250));
+    (0..3).for_each(|node| fixture.fail_requests(node, NodeErrorKind::Oom));
+    assert_eq!(fixture.run_until_event(slot, ms(2000)), ClientEventKind::Granted);
+}
