@@ -172,6 +172,17 @@ test('while one shard has stopped a whole cluster, only its keys fall back, and 
   await sleep(2000)
   const rate = ((await countConnections()) - before) / ((performance.now() - startedAt) / 1000)
   assert.ok(rate < 60, `${rate} connections a second, where 22 partitions on their own would open over 100`)
+
+  // A key that has fallen back stops doing so when its server replies again, although the cluster stays down.
+  await second.command('CONFIG', 'SET', 'requirepass', 'unknown')
+  await waitFor(() => isDegraded(findKey(7), 0))
+  await second.command('CONFIG', 'SET', 'requirepass', '')
+  await waitFor(() =>
+    isDegraded(findKey(7), 0).then(
+      () => false,
+      ({ message }) => message.includes('CLUSTERDOWN'),
+    ),
+  )
 })
 
 test('the ACL in SECURITY.md allows everything that holders and waiters send', async (t) => {

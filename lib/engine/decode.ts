@@ -13,7 +13,7 @@ import {
   unavailableError,
   undecidedError,
 } from '../errors/messages'
-import { countVotes, decodeLocalHolder, decodeVotes, findMajorityHolder } from '../errors/votes'
+import { countLiveNodes, countVotes, decodeLocalHolder, decodeVotes, findMajorityHolder } from '../errors/votes'
 import { warnInternal } from '../runtime/warnings'
 import { parseLockValue } from '../storage/lock-value'
 import type { Inspection, LockKey, NodeStats, Stats } from '../types'
@@ -63,8 +63,7 @@ export function decodeFailure(client: Client, call: Call, kind: FailureKind, det
 
   if (kind === Completion.UNAVAILABLE) {
     const error = unavailableError(key, failure, names.length, native.quorum)
-    // Such a server keeps its locks while another shard fails over, so a fallback would give them second holders.
-    const isClusterDown = countVotes(votes, 'faulted', 'CLUSTERDOWN') > 0
+    const isClusterDown = countVotes(votes, 'faulted', 'CLUSTERDOWN') > 0 && countLiveNodes(votes) >= native.quorum
     return detail.connecting || isClusterDown ? markUnprovenOutage(error) : error
   }
 

@@ -101,6 +101,14 @@ export function countVotes(votes: readonly Vote[], kind: Vote['vote'], code?: Vo
   return votes.filter((vote) => vote.vote === kind && (code === undefined || vote.code === code)).length
 }
 
+/**
+ * Counts the nodes that are no reason to fall back. That includes a server whose cluster is down, because it keeps its
+ * locks while another shard fails over, and a fallback would give them second holders.
+ */
+export function countLiveNodes(votes: readonly Vote[]): number {
+  return votes.filter(({ vote, code }) => vote !== 'faulted' || code === 'CLUSTERDOWN').length
+}
+
 /** Returns the holder that is named most often, or undefined if no vote names one. */
 export function findMajorityHolder(votes: readonly Vote[] = NO_VOTES): Holder | undefined {
   const named = votes.filter((vote): vote is Vote & Holder => vote.holder !== undefined)

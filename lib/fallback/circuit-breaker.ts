@@ -6,7 +6,7 @@
 
 import { isContention, isOutage, QuorumUnavailableError } from '../errors/classes'
 import { noMajorityError } from '../errors/messages'
-import { countVotes } from '../errors/votes'
+import { countLiveNodes } from '../errors/votes'
 import type { Partition } from '../events/emitter'
 import type { Grant, LockSource } from '../lock/source'
 import { type LockRequest, type Settings, TIMING, withWait } from '../options/options'
@@ -93,15 +93,14 @@ export class CircuitBreaker {
 
       // This process may have refused the call by itself, because it holds the key. That says nothing about the nodes,
       // but it is reason enough for `tryWithLock` to skip the work.
-      const voteCount = error.votes.length - countVotes(error.votes, 'faulted')
       const isSkipped = request.method === 'tryWithLock' && isContention(error)
-      if (voteCount < this.#settings.native.quorum && !isSkipped) throw outageError
+      if (countLiveNodes(error.votes) < this.#settings.native.quorum && !isSkipped) throw outageError
 
       this.#close()
       if (isSkipped && !request.hasOwnWait) throw error
     }
 
-    // The nodes are back but the key is taken, so the call now waits for it like any other.
+    // The nodes are back, so the call now waits for its key like any other.
     return this.#waitForPrimary(request)
   }
 
@@ -146,9 +145,11 @@ export class CircuitBreaker {
    */
   #detectOutage(): NodeStats[] | null {
     const { nodes, quorum, hasQuorum } = this.#partition.stats()
-    if (hasQuorum || nodes.some(({ error }) => error?.startsWith('CLUSTERDOWN '))) return null
+    if (hasQuorum) return null
 
-    const unavailable = nodes.filter(({ state }) => state !== 'up' && state !== 'connecting')
+    const unavailable = nodes.filter(
+      ({ state, error }) => state !== 'up' && state !== 'connecting' && !error?.startsWith('CLUSTERDOWN '),
+    )
     return nodes.length - unavailable.length >= quorum ? null : unavailable
   }
 }
