@@ -59,6 +59,10 @@ impl Deadlines {
         self.wait_end().unwrap_or(self.connect)
     }
 
+    pub(super) fn limit_connection_wait(&mut self, wait: Duration) {
+        self.connect = self.connect.min(self.began + wait);
+    }
+
     /// When the call gives up if too few nodes have been able to vote since `since`.
     pub(super) fn outage_wait_end(&self, since: Instant, outage_wait: Duration) -> Option<Instant> {
         earliest([self.overall, Some(since.max(self.began) + outage_wait)])

@@ -389,6 +389,11 @@ impl Acquisition {
         next
     }
 
+    /// Keeps a call that was made non-blocking from awaiting connections for longer than the `wait` of its caller.
+    pub(crate) fn limit_connection_wait(&mut self, wait: Duration) {
+        self.deadlines.limit_connection_wait(wait);
+    }
+
     /// Postpones the call's deadlines by the reclaim period, in which servers that have just started grant no locks.
     fn discount_reclaim_period(&mut self, context: &EngineContext) {
         if let Some(period) = &context.reclaim_period

@@ -489,6 +489,7 @@ impl Engine {
 
         // Fail fast if the outage has already lasted longer than this call would wait, since the nodes are then
         // unlikely to return in time.
+        let requested_wait = params.retry.wait;
         if let Some(since) = self.context.outage.unreachable_since()
             && self.context.now() > since + params.retry.outage_wait
             && self.context.nodes().has_attempted_all_connects()
@@ -503,6 +504,9 @@ impl Engine {
         self.context.client(call).waiting += 1;
         let client = self.context.redlock.slots.client(call).expect("a call that is not over has a client");
         let mut acquisition = Box::new(Acquisition::new(params, client, &mut self.context));
+        if !requested_wait.is_zero() {
+            acquisition.limit_connection_wait(requested_wait);
+        }
 
         // A non-blocking call bypasses the local queues.
         let may_start = !acquisition.is_blocking() || self.context.local_queues.push_back(call, &acquisition.queues);

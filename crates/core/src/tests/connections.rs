@@ -2,10 +2,10 @@
 //!
 //! A lock id is derived from the connections on which it is sent, and is never used to acquire on a later connection.
 
-use super::fixture::{Fixture, UNAVAILABLE, ms, params};
+use super::fixture::{Fixture, UNAVAILABLE, config, ms, params};
 use crate::{
-    AcquireParams, ClientEventKind, Command, EngineInput, Keys, LockId, NodeError, NodeErrorKind, NodeStatus, Reply,
-    ReplyEnvelope, Request, RetryPolicy, ServerIdentity, SlotIndex,
+    AcquireParams, ClientEventKind, Command, Config, EngineInput, Keys, LockId, NodeError, NodeErrorKind, NodeStatus,
+    Reply, ReplyEnvelope, Request, RetryPolicy, ServerIdentity, SlotIndex,
 };
 
 fn no_wait(key: &str) -> AcquireParams {
@@ -44,6 +44,21 @@ fn a_call_whose_wait_ends_while_the_nodes_are_reconnecting_reports_an_outage_and
 
     let slot = fixture.acquire(AcquireParams { retry: RetryPolicy::new(ms(100), ms(50), ms(50)), ..no_wait("k") });
     assert_eq!(fixture.run_until_event(slot, ms(1000)), UNAVAILABLE);
+}
+
+#[test]
+fn a_call_during_a_long_outage_ends_with_its_wait_although_a_node_has_yet_to_send_its_records() {
+    let mut fixture = Fixture::unconnected(Config { tracks_membership: true, ..config(3) });
+    for (node, run_id) in ["00010000", "00020000", "00030000"].into_iter().enumerate() {
+        let identity = ServerIdentity { run_id: Some(run_id.into()), uptime: Some(ms(600_000)), ..Default::default() };
+        fixture.step(EngineInput::NodeStatusChanged { node, status: NodeStatus::Up(identity) });
+    }
+    (1..3).for_each(|node| fixture.report_down(node));
+    fixture.advance(ms(101));
+
+    let slot = fixture.acquire(AcquireParams { retry: RetryPolicy::new(ms(100), ms(50), ms(50)), ..no_wait("k") });
+    fixture.advance(ms(100));
+    assert_eq!(fixture.drain_events(), [(slot, UNAVAILABLE)]);
 }
 
 #[test]
