@@ -63,7 +63,8 @@ pub fn forecast(config: ClientConfig, servers: Vec<Option<ServerFacts>>) -> Fore
 
 impl From<ServerFacts> for ObservedServer {
     fn from(ServerFacts { run_id, uptime_seconds, memberships }: ServerFacts) -> Self {
-        let uptime = uptime_seconds.map(ServerIdentity::assumed_uptime);
+        let uptime = uptime_seconds.and_then(ServerIdentity::plausible_uptime);
+        let has_implausible_uptime = uptime_seconds.is_some() && uptime.is_none();
         let to_record = |facts: MembershipFacts| {
             let membership = Membership {
                 node_count: facts.node_count.try_into().ok()?,
@@ -81,7 +82,15 @@ impl From<ServerFacts> for ObservedServer {
         };
         let records = memberships.into_iter().filter_map(to_record).collect();
 
-        Self { identity: ServerIdentity { run_id: run_id.map(Into::into), uptime, ..Default::default() }, records }
+        Self {
+            identity: ServerIdentity {
+                run_id: run_id.map(Into::into),
+                uptime,
+                has_implausible_uptime,
+                ..Default::default()
+            },
+            records,
+        }
     }
 }
 

@@ -19,6 +19,9 @@ pub struct ServerIdentity {
     pub promoted_replid: Option<Arc<str>>,
     /// How long the server has been running, in whole seconds.
     pub uptime: Option<Duration>,
+    /// The server reports an uptime that makes no sense, so `uptime` is `None`. It counts as just started, but not as
+    /// having started together with any other server.
+    pub has_implausible_uptime: bool,
     /// Differs for each connection to any server. `None` if the server does not report a client id.
     pub connection_id: Option<u64>,
     /// The server is part of a Redis Cluster. All addresses of a cluster resolve to the one server that has the locks.
@@ -28,15 +31,15 @@ pub struct ServerIdentity {
 }
 
 impl ServerIdentity {
-    /// The uptime to assume for a server that reports this many seconds.
+    /// The uptime of a server that reports this many seconds, unless that makes no sense.
     ///
     /// Redis derives its uptime from the wall clock. It is negative after that clock has been set back, and decades long
     /// if the machine has booted in 1970. Such a server may have started at any time, including just now.
-    pub fn assumed_uptime(reported_s: i64) -> Duration {
+    pub fn plausible_uptime(reported_s: i64) -> Option<Duration> {
         const MAX_UPTIME_S: u64 = 25 * 365 * 86_400;
 
         let seconds = u64::try_from(reported_s).ok().filter(|seconds| *seconds <= MAX_UPTIME_S);
-        seconds.map_or(Duration::ZERO, Duration::from_secs)
+        seconds.map(Duration::from_secs)
     }
 
     /// Whether this server's data may differ from that of `previous`, because it is another server, has restarted, or

@@ -124,6 +124,7 @@ impl ServerTrust {
 
         // A server does not report when it was promoted, or since when it has been at its address.
         let is_suspect = match guard {
+            _ if identity.has_implausible_uptime => true,
             RestartGuard::Reclaim => was_down || identity.promoted_replid.is_some(),
             RestartGuard::Strict => identity.uptime.is_none(),
             RestartGuard::Observed | RestartGuard::Off => false,

@@ -129,6 +129,21 @@ fn a_new_server_is_trusted_although_two_old_ones_have_connected_first() {
 }
 
 #[test]
+fn an_uptime_that_makes_no_sense_is_no_evidence_of_a_cold_start() {
+    let mut fixture = new_process();
+    fixture.connect_with_uptimes([UNREACHABLE, Some(0)]);
+    let identity =
+        ServerIdentity { run_id: Some("00000003".into()), has_implausible_uptime: true, ..ServerIdentity::default() };
+    fixture.step(EngineInput::NodeStatusChanged { node: 2, status: NodeStatus::Up(identity) });
+
+    assert!(!fixture.try_lock());
+    assert!(fixture.is_quarantined(1) && fixture.is_quarantined(2));
+
+    fixture.run_for(ms(63_000));
+    assert!(fixture.try_lock());
+}
+
+#[test]
 fn a_cold_start_grants_locks_although_a_server_is_missing() {
     for uptimes in [[Some(0), Some(1), UNREACHABLE], [UNREACHABLE, Some(30), Some(32)]] {
         let mut fixture = new_process();

@@ -94,6 +94,7 @@ impl SimServer {
             connection_id: Some((index as u64) << 32 | self.connection_count),
             is_in_cluster: false,
             has_started_empty: self.has_started_empty,
+            has_implausible_uptime: false,
         }
     }
 
