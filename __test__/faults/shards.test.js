@@ -15,7 +15,7 @@ const { moveSlot, startOneShard, startSharded } = require('../helpers/topologies
 const { captureWarnings } = require('../helpers/warnings')
 const { RedisServer } = require('../../testbed/redis-server')
 const { startRedisCluster } = require('../../testbed/redis-cluster')
-const { sleep, waitFor } = require('../../testbed/wait')
+const { sleep, waitFor, withTimeout } = require('../../testbed/wait')
 
 const { connectAllNodes, connectRedlock, createRedlock, QuorumUnavailableError } = quorlock
 const TTL = 20_000
@@ -183,6 +183,12 @@ test('while one shard has stopped a whole cluster, only its keys fall back, and 
       ({ message }) => message.includes('CLUSTERDOWN'),
     ),
   )
+
+  // A call that waits without a limit falls back once its own server stops serving, although that was down already.
+  const waiting = isDegraded(findKey(7), Infinity)
+  await sleep(1500)
+  await second.command('CONFIG', 'SET', 'requirepass', 'unknown')
+  assert.equal(await withTimeout(20_000, waiting, 'the waiting call'), true)
 })
 
 test('the ACL in SECURITY.md allows everything that holders and waiters send', async (t) => {

@@ -23,6 +23,7 @@ export class CircuitBreaker {
   #outage = new AbortController()
   /** Cancels the timer that aborts `#outage`. Null unless that timer is running. */
   #cancelOutageTimer: (() => void) | null = null
+  #isWatchingCluster = false
   /** Why the breaker is open. Null while the primary grants the locks. */
   #outageError: QuorumUnavailableError | null = null
   /** While the breaker is open, the earliest time at which a call may probe the primary. */
@@ -123,6 +124,7 @@ export class CircuitBreaker {
     if (this.#detectOutage() === null) {
       this.#cancelOutageTimer?.()
       this.#cancelOutageTimer = null
+      this.#watchStoppedCluster()
       return
     }
 
@@ -130,6 +132,7 @@ export class CircuitBreaker {
       this.#cancelOutageTimer = null
 
       const unavailableNodes = this.#detectOutage()
+      if (unavailableNodes === null) this.#watchStoppedCluster()
       if (unavailableNodes === null || this.#primary.isDraining) return
 
       // A node that cannot vote has an `error`, unless a panic has closed its client.
@@ -137,6 +140,19 @@ export class CircuitBreaker {
       this.#outage.abort(noMajorityError(failedNodes, this.#partition.stats().nodes.length, 'lock'))
     }
     this.#cancelOutageTimer ??= this.#settings.clock.after(TIMING.fallbackAfter, abortWaitingCalls, { unref: true })
+  }
+
+  /** A node that waits for its cluster is down already, so no event would tell us if its server failed as well. */
+  #watchStoppedCluster(): void {
+    const { nodes, hasQuorum } = this.#partition.stats()
+    if (this.#isWatchingCluster || this.#primary.isDraining || hasQuorum || !nodes.some(awaitsCluster)) return
+
+    const lookAgain = () => {
+      this.#isWatchingCluster = false
+      this.handleNodeChange()
+    }
+    this.#isWatchingCluster = true
+    this.#settings.clock.after(TIMING.probeInterval, lookAgain, { unref: true })
   }
 
   /**
@@ -148,10 +164,14 @@ export class CircuitBreaker {
     if (hasQuorum) return null
 
     const unavailable = nodes.filter(
-      ({ state, error }) => state !== 'up' && state !== 'connecting' && !error?.startsWith('CLUSTERDOWN '),
+      (node) => node.state !== 'up' && node.state !== 'connecting' && !awaitsCluster(node),
     )
     return nodes.length - unavailable.length >= quorum ? null : unavailable
   }
+}
+
+function awaitsCluster({ error }: NodeStats): boolean {
+  return error?.startsWith('CLUSTERDOWN ') === true
 }
 
 /** Whether the attempt has shown neither a holder nor an outage. */
