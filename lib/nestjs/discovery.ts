@@ -70,7 +70,7 @@ interface Decorated {
  */
 export const runningApplications = new Set<WeakRef<ModulesContainer>>()
 
-/** The containers and the Redlocks of the applications that have begun to shut down. */
+/** The Redlocks of the applications that have begun to shut down. */
 export const closing = new WeakSet<object>()
 
 /** The Redlocks whose applications only finish their running work, and so begin no new tick. */
@@ -257,31 +257,6 @@ export function validateTtls(
   // Mark the warning as given, so that the first call of such a method does not repeat it.
   isFirstWarning('TTL')
   warn(`ttl is in milliseconds, and these are below a second: ${shortTtls.join(', ')}`)
-}
-
-/** The jobs that `warnOfDuplicateJobs` has already reported. */
-const reportedJobs = new Set<string>()
-
-/**
- * Warns of jobs that another application in this process runs too. That happens when nobody closes the old application
- * after a hot reload, and then its outdated code wins some of the ticks.
- */
-export function warnOfDuplicateJobs(container: ModulesContainer, warn: WriteLog): void {
-  const otherContainers = getRunningContainers().filter((other) => other !== container && !closing.has(other))
-  const otherJobs = new Set(otherContainers.flatMap(listJobNames))
-
-  for (const job of listJobNames(container)) {
-    if (!otherJobs.has(job) || reportedJobs.has(job)) continue
-
-    reportedJobs.add(job)
-    warn(`two applications in this process have the job ${job}, and each tick runs in one of them. Close the old one`)
-  }
-}
-
-function listJobNames(container: ModulesContainer): string[] {
-  return listDeclarations(container)
-    .filter(isOncePerTick)
-    .map(({ where, key }) => (key ? `${where} (${key})` : where))
 }
 
 /**

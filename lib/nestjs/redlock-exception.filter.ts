@@ -40,9 +40,6 @@ const GRPC_UNAVAILABLE = 14
 /** When clients may try again, unless the error has a `retryAfter` of its own. */
 const DEFAULT_RETRY_AFTER_MS = 1000
 
-/** The errors that a filter has received. */
-const answered = new WeakSet<LockError>()
-
 /**
  * Responds to requests that got no lock, without revealing keys or node names. `RedlockModule` registers it as a global
  * filter, unless you set `exceptionFilter: false`.
@@ -88,7 +85,6 @@ export class RedlockExceptionFilter {
    * ```
    */
   catch(error: LockError, host: ArgumentsHost): unknown {
-    answered.add(error)
     const body = error instanceof LockContendedError ? CONFLICT : UNAVAILABLE
 
     switch (host.getType<ContextType | 'graphql'>()) {
@@ -127,15 +123,6 @@ const HandledError: object = {
 }
 
 Catch(HandledError as Type)(RedlockExceptionFilter)
-
-/**
- * Whether the filter would handle this error, but has not received it.
- *
- * @internal
- */
-export function isUnanswered(error: LockError): boolean {
-  return !answered.has(error) && error instanceof (HandledError as Type)
-}
 
 type NodeResponse = ServerResponse | Http2ServerResponse
 

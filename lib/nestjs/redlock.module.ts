@@ -15,7 +15,7 @@ import {
   type OnModuleInit,
   type Provider,
 } from '@nestjs/common'
-import { ApplicationConfig, HttpAdapterHost, ModulesContainer } from '@nestjs/core'
+import { ApplicationConfig, ModulesContainer } from '@nestjs/core'
 import { DEFAULT_CLOSE_TIMEOUT_MS } from '../engine/close'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
 import {
@@ -31,17 +31,8 @@ import { Redlock } from '../redlock'
 import { now, systemClock } from '../runtime/clock'
 import { DRAIN, END_ELECTIONS, MANUAL_CLOCK, unwrapProxy } from '../runtime/symbols'
 import type { RedlockOptions } from '../types'
-import {
-  asRealRedlock,
-  closing,
-  finishing,
-  type ProvidedRedlock,
-  runningApplications,
-  validateTtls,
-  warnOfDuplicateJobs,
-} from './discovery'
+import { asRealRedlock, closing, finishing, type ProvidedRedlock, runningApplications, validateTtls } from './discovery'
 import { Elections, RedlockElectionsModule, RedlockElectionsShutdownModule } from './elections.module'
-import { warnOfFieldResolvers } from './graphql'
 import { createCandidates } from './leader-election.decorator'
 import { attachLogger, createLog, type InstanceLog } from './logger'
 import type {
@@ -62,7 +53,6 @@ import {
   getRedlockToken,
   validateInstanceName,
 } from './tokens'
-import { watchForUnfilteredHandlers } from './unfiltered-handlers'
 
 const EXPECTED_OPTIONS = "be an object with nodes, like { nodes: ['redis://localhost:6379'] }"
 const EXPECTED_ASYNC_OPTIONS = 'be an object with useFactory, useClass or useExisting'
@@ -188,9 +178,8 @@ function createDynamicModule(
 
   const instance: Provider = {
     provide: instanceToken,
-    useFactory: (settings: ModuleSettings, container: ModulesContainer, adapterHost: HttpAdapterHost) =>
-      createRedlock(name, settings, container, adapterHost),
-    inject: [getOptionsToken(name), ModulesContainer, HttpAdapterHost],
+    useFactory: (settings: ModuleSettings) => createRedlock(name, settings),
+    inject: [getOptionsToken(name)],
   }
 
   const lifecycle: Provider = {
@@ -243,18 +232,9 @@ function createOptionsProviders(name: string, options: RedlockModuleAsyncOptions
   ]
 }
 
-function createRedlock(
-  name: string,
-  { create, logger, exceptionFilter }: ModuleSettings,
-  container: ModulesContainer,
-  adapterHost: HttpAdapterHost,
-): Redlock {
+function createRedlock(name: string, { create, logger }: ModuleSettings): Redlock {
   const redlock = create()
-  if (logger === false) return redlock
-
-  const log = createLog(name, logger)
-  attachLogger(redlock, log)
-  if (exceptionFilter) watchForUnfilteredHandlers(redlock, container, adapterHost, log.warn)
+  if (logger !== false) attachLogger(redlock, createLog(name, logger))
   return redlock
 }
 
@@ -312,13 +292,9 @@ class Lifecycle
   }
 
   onApplicationBootstrap(): void {
-    const { warn } = this.#log
-
     runningApplications.add(this.#containerRef)
-    warnOfDuplicateJobs(this.#container, warn)
-    warnOfFieldResolvers(this.#container, warn)
 
-    const context = { redlock: this.#redlock, stopTimeoutMs: this.#shutdownTimeoutMs, warn }
+    const context = { redlock: this.#redlock, stopTimeoutMs: this.#shutdownTimeoutMs, warn: this.#log.warn }
     this.#elections.add(createCandidates(this.#container, this.#name, context))
   }
 
@@ -327,7 +303,6 @@ class Lifecycle
    */
   onModuleDestroy(): void {
     closing.add(unwrapProxy(this.#redlock))
-    closing.add(this.#container)
   }
 
   /** Nest is about to wait for its running requests, without a limit. The drain ends those that still wait for a lock. */

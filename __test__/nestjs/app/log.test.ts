@@ -5,7 +5,6 @@ import { strict as assert } from 'node:assert'
 import { AsyncLocalStorage, createHook } from 'node:async_hooks'
 import { test } from 'node:test'
 import { inspect } from 'node:util'
-import { SetMetadata } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
 import { RedlockModule, RedlockService } from 'quorlock/nestjs'
 import {
@@ -222,25 +221,6 @@ test("RedlockModule logs through Nest's logger under the instance's name by defa
   assert.match(first ?? '', /^log \[Redlock:orders\] node /)
   assert.match(second ?? '', /^log \[Redlock\] node /)
   assert.equal(logger.ours.length, 2)
-})
-
-test('RedlockModule warns about fieldResolverEnhancers when GraphQL field resolvers would bypass its exception filter', async (t) => {
-  // The token and the metadata are those of @nestjs/graphql 13.
-  class Carts {
-    @SetMetadata('graphql:resolve_property', true)
-    total() {}
-  }
-  const logsWarning = async (useValue: object, ...resolvers: (typeof Carts)[]) => {
-    const logger = new Recorder()
-    const providers = [{ provide: 'GqlModuleOptions', useValue }, ...resolvers]
-    await start(t, { imports: [RedlockModule.forRoot({ nodes: memory(), logger })], providers })
-    return logger.lines.some((line) => /in Carts, .* fieldResolverEnhancers: \['filters'\]/.test(line))
-  }
-
-  assert.equal(await logsWarning({}, Carts), true)
-  assert.equal(await logsWarning({ fieldResolverEnhancers: ['guards'] }, Carts), true)
-  assert.equal(await logsWarning({ fieldResolverEnhancers: ['filters'] }, Carts), false)
-  assert.equal(await logsWarning({}), false)
 })
 
 test('the timer that throttles the log does not run in the async context of a refused request, which it would keep alive', async (t) => {

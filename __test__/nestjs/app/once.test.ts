@@ -6,7 +6,7 @@ import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Injectable } from '@nestjs/common'
 import { OncePerTick, RedlockModule } from 'quorlock/nestjs'
-import { memory, Recorder, start, withTimeout } from './support.js'
+import { memory, start, withTimeout } from './support.js'
 
 let runs: string[] = []
 
@@ -72,22 +72,4 @@ test('an application refuses to start if the ttl of a @OncePerTick job exceeds m
       /^ttl of Hourly\.send must be .* 60000 \(maxTtl\), .* got 3600000\. To hold a lock for that long, raise maxTtl/,
   })
   await start(t, { imports: [RedlockModule.forRoot({ ...options, maxTtl: 3_600_000 })], providers: [Hourly] })
-})
-
-test('after a hot reload, a warning names the @OncePerTick job that the old application still runs', async (t) => {
-  const logger = new Recorder()
-  const reload = () => {
-    class Digest {
-      @OncePerTick('lock:digest', { ttl: 1000 })
-      async send() {}
-    }
-    return start(t, { imports: [RedlockModule.forRoot({ nodes: memory(), logger })], providers: [Digest] })
-  }
-  const warnings = () => logger.lines.filter((line) => line.includes('the job Digest.send'))
-  await (await reload()).close()
-  await reload()
-  assert.equal(warnings().length, 0)
-  await reload()
-  await reload()
-  assert.equal(warnings().length, 1)
 })
