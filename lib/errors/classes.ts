@@ -69,11 +69,10 @@ export class LockContendedError extends LockError {
   declare readonly code: 'ERR_LOCK_CONTENDED'
   /**
    * True if the caller itself held the lock, which is a mistake in your code. Either a `DistributedLock` already holds
-   * or is acquiring the lock, or, in NestJS, it is held by a `@WithLock` method around the call or by an earlier call
-   * in the same transaction.
+   * or is acquiring the lock, or, in NestJS, it is held by a locked method or callback around the call.
    *
-   * It is not set for a plain `withLock` that is nested in another plain one for the same key, even in NestJS. Such a
-   * call fails like any other contended call, although its message says that this process holds the lock.
+   * A plain `Redlock` does not set it for a nested call, which fails like any other contended call, although its
+   * message says that this process holds the lock.
    */
   declare readonly reentrant?: boolean
   /**

@@ -6,10 +6,9 @@
 import { createBatch } from '../calls/batch'
 import type { Redlock } from '../redlock'
 import { PARTS, unwrapProxy } from '../runtime/symbols'
-import type { LockKey, TransferableLock, WithLockOptions } from '../types'
+import type { LockKey, TransferableLock } from '../types'
 import { type LockCall, runInLockContext } from './current-lock'
 import { watchForSelfDeadlock } from './self-deadlock'
-import { warnInTransaction } from './transactions'
 
 /**
  * Marks a callback that already has its context. A decorator provides the context itself, because its Redlock may be a
@@ -31,9 +30,9 @@ export function callWithLockContext<T, Result>(
 ): Promise<Result> {
   if (!isValidCallback(callback) || callback[HAS_CONTEXT]) return start(callback)
 
-  return watchForSelfDeadlock(call, callback, (onGranted) => {
+  return watchForSelfDeadlock(call, (onGranted) => {
     const run: Callback<T> = (lock) => {
-      onGranted?.(lock)
+      onGranted?.()
       return runInLockContext(lock, () => callback(lock), call)
     }
     run[HAS_CONTEXT] = true
@@ -58,15 +57,11 @@ export function addLockContext({ prototype }: { prototype: MethodsWithCallback }
 
   const overrides: MethodsWithCallback & ThisType<Redlock> = {
     withLock(key, ttl, fn, options) {
-      warnOfEarlyRelease(key, options)
-
       const call = { redlock: this, key, options, where: 'withLock()' }
       return callWithLockContext(call, fn, (run) => base.withLock.bind(this)(key, ttl, run, options))
     },
 
     tryWithLock(key, ttl, fn, options) {
-      warnOfEarlyRelease(key, options)
-
       const call = { redlock: this, key, options, where: 'tryWithLock()' }
       return callWithLockContext(call, fn, (run) => base.tryWithLock.bind(this)(key, ttl, run, options))
     },
@@ -97,9 +92,4 @@ export function addLockContext({ prototype }: { prototype: MethodsWithCallback }
   for (const [name, value] of Object.entries(overrides)) {
     Object.defineProperty(prototype, name, { value, writable: true, configurable: true })
   }
-}
-
-/** Warns if the lock ends as soon as its callback has finished, although a transaction around the call goes on. */
-function warnOfEarlyRelease(key: LockKey, options: WithLockOptions | undefined): void {
-  if (options?.deferRelease === undefined && options?.holdForTtl !== true) warnInTransaction(key)
 }

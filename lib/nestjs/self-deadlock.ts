@@ -1,5 +1,4 @@
-// Detects calls that wait for a lock which their own caller holds. The holder is either a locked method or callback
-// around the call, or an earlier call in the same transaction that has deferred its release.
+// Detects calls that wait for a lock which their own caller holds, in a locked method or callback around the call.
 //
 // Locks are not reentrant, so if the holder awaits such a call, the call can only time out. We cannot know whether the
 // holder does, though, and a call that is not awaited is legal: it simply gets the lock next. So the call is never
@@ -10,62 +9,43 @@ import { isContention } from '../errors/classes'
 import { formatKeys, selfDeadlockError } from '../errors/messages'
 import { systemClock } from '../runtime/clock'
 import { unwrapProxy } from '../runtime/symbols'
-import { isFirstWarning, warnThrough } from '../runtime/warnings'
-import type { Lock } from '../types'
+import { warnThrough } from '../runtime/warnings'
 import { type EnclosingLock, getEnclosingLocks, type LockCall } from './current-lock'
-import { getCurrentTransaction } from './transactions'
 
 const WARN_AFTER_MS = 1000
 
-/** A lock that the caller of the running code may hold. */
-interface CallerLock extends EnclosingLock {
-  /** Whether the lock stays held until its transaction ends. */
-  isDeferred?: boolean
-}
-
-/** For each transaction, the locks that stay held until it ends. */
-const deferredLocks = new WeakMap<object, CallerLock[]>()
+/** For each Redlock, the explanations that its log already has. */
+const loggedExplanations = new WeakMap<object, Set<string>>()
 
 /**
  * Starts a call, and watches it if it may be waiting for itself.
  *
- * @param callback the function that is to run under the lock, which tells apart calls with the same `where`
- * @param start starts the call. If it receives `onGranted`, it must call that before `callback`
+ * @param start starts the call. If it receives `onGranted`, it must call that before the user's callback
  */
 export function watchForSelfDeadlock<Result>(
   call: LockCall,
-  callback: object,
-  start: (onGranted?: (lock: Lock) => void) => Promise<Result>,
+  start: (onGranted?: () => void) => Promise<Result>,
 ): Promise<Result> {
-  const transaction = getCurrentTransaction()
-  const holders: CallerLock[] = [...getEnclosingLocks(), ...getDeferredLocks(transaction)]
-  const holder = holders.find((candidate) => blocks(candidate, call))
-  const isDeferred = transaction !== undefined && call.options?.deferRelease !== undefined
-  if (holder === undefined && !isDeferred) return start()
+  const holder = getEnclosingLocks().find((candidate) => blocks(candidate, call))
+  if (holder === undefined) return start()
 
   let isGranted = false
-  const cancelWarning =
-    holder && systemClock.after(WARN_AFTER_MS, () => warnOfWait(call, callback, holder), { unref: true })
-  const onGranted = (lock: Lock): void => {
+  const cancelWarning = systemClock.after(WARN_AFTER_MS, () => warnOfWait(call, holder), { unref: true })
+  const onGranted = (): void => {
     isGranted = true
-    cancelWarning?.()
-    if (isDeferred) deferredLocks.set(transaction, [...getDeferredLocks(transaction), { lock, call, isDeferred }])
+    cancelWarning()
   }
 
   return Promise.resolve(start(onGranted))
     .catch((error: unknown) => {
-      const isSelfDeadlock = !isGranted && isContention(error) && holder?.lock?.isHeld
+      const isSelfDeadlock = !isGranted && isContention(error) && holder.lock?.isHeld
       throw isSelfDeadlock ? selfDeadlockError(error, explainDeadlock(call, holder)) : error
     })
     .finally(cancelWarning)
 }
 
-function getDeferredLocks(transaction: object | undefined): CallerLock[] {
-  return (transaction && deferredLocks.get(transaction)) ?? []
-}
-
 /** Whether the call cannot be granted for as long as the holder keeps its lock. */
-function blocks({ lock, call: holderCall }: CallerLock, { redlock, key, options }: LockCall): boolean {
+function blocks({ lock, call: holderCall }: EnclosingLock, { redlock, key, options }: LockCall): boolean {
   if (!lock?.isHeld || holderCall.redlock === undefined) return false
   if (unwrapProxy(holderCall.redlock) !== unwrapProxy(redlock)) return false
 
@@ -76,21 +56,18 @@ function blocks({ lock, call: holderCall }: CallerLock, { redlock, key, options 
   return [holderCall.key].flat().some((heldKey) => requestedKeys.includes(heldKey))
 }
 
-/**
- * Warns once for each place in the code. All calls of `withLock()` have the same `where`, so the source text of the
- * callback stands for the place. The key would not do, because an application may have any number of them.
- */
-function warnOfWait(call: LockCall, callback: object, holder: CallerLock): void {
-  const source = Function.prototype.toString.call(callback)
-  if (!holder.lock?.isHeld || !isFirstWarning(`REENTRANT ${call.where} ${holder.call.where} ${source}`)) return
+/** Warns once for each pair of methods. Once for each key would not do, because there may be any number of keys. */
+function warnOfWait(call: LockCall, holder: EnclosingLock): void {
+  const redlock = unwrapProxy(call.redlock)
+  const logged = loggedExplanations.get(redlock) ?? new Set()
+  const explanation = explainDeadlock(call, holder)
+  if (!holder.lock?.isHeld || logged.has(explanation)) return
 
-  const message = `a call has waited a second for the lock ${formatKeys(call.key)}: ${explainDeadlock(call, holder)}`
-  warnThrough(call.redlock, 'REENTRANT', message)
+  loggedExplanations.set(redlock, logged.add(explanation))
+  warnThrough(redlock, 'REENTRANT', `a call has waited a second for the lock ${formatKeys(call.key)}: ${explanation}`)
 }
 
-function explainDeadlock({ where }: LockCall, holder: CallerLock): string {
-  const situation = holder.isDeferred
-    ? `${holder.call.where} holds it until the end of the transaction in which ${where} wants it`
-    : `${where} was called from within ${holder.call.where}, which holds it`
+function explainDeadlock({ where }: LockCall, holder: EnclosingLock): string {
+  const situation = `${where} was called from within ${holder.call.where}, which holds it`
   return `${situation}. Locks are not reentrant, so if the holder awaits that call, it waits for itself. Lock the key only once`
 }

@@ -74,8 +74,7 @@ export type UnspecifiedMethod = (...args: AnyArgs) => Promise<never>
  * lock. The method keeps its metadata, its `name` and its `length`.
  *
  * Put this decorator above `@Transactional()`, or the lock ends before the commit. If the transaction begins earlier,
- * or if the method returns a stream, use the option `deferRelease`. With `typeorm-transactional` and
- * `@nestjs-cls/transactional`, the warning `QUORLOCK_TRANSACTION` tells you when that option is missing.
+ * or if the method returns a stream, use the option `deferRelease`.
  *
  * When the application shuts down, calls that are still waiting reject, except that those of `@Cron`, `@Interval` and
  * `@Timeout` methods resolve with `undefined`.

@@ -113,19 +113,6 @@ describe('the Prisma recipe', () => {
     })
   }
 
-  test('a transaction that begins before the lock causes the warning QUORLOCK_TRANSACTION', async (t) => {
-    const { app, checkout } = await startShop(t)
-    const codes = []
-    const note = ({ code }) => codes.push(code)
-    process.on('warning', note)
-    t.after(() => process.off('warning', note))
-
-    const { TransactionHost } = recipe.require('@nestjs-cls/transactional')
-    await app.get(TransactionHost).withTransaction(() => checkout.checkOut('novel'))
-
-    await waitFor(() => codes.includes('QUORLOCK_TRANSACTION'))
-  })
-
   test("waiting for a lock inside Prisma's $transaction counts towards the timeout of the transaction", async (t) => {
     const { prisma, redlock } = await startShop(t)
     const holder = await redlock.acquire(KEY, 60_000)

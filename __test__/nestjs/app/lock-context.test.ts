@@ -93,9 +93,9 @@ for (const [method, call] of Object.entries(calls)) {
   })
 }
 
-test("the warning about waiting for one's own lock is logged only once for each place in the code", async (t) => {
+test("the warning about waiting for one's own lock is logged only once for each pair of methods", async (t) => {
   const { redlock, warnings } = await startApp(t)
-  const callbacks = [() => 'ship', () => 'ship', () => 'archive']
+  const callbacks = [() => 'ship', () => 'archive']
 
   await redlock.withLock('lock:order', ttl, () =>
     Promise.all(
@@ -104,7 +104,7 @@ test("the warning about waiting for one's own lock is logged only once for each 
       ),
     ),
   )
-  assert.equal(warnings().length, 2)
+  assert.equal(warnings().length, 1)
 })
 
 test('the signal of currentLock() aborts inside a withLock() callback when the lock is lost', async (t) => {

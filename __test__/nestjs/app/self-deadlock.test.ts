@@ -1,4 +1,4 @@
-// A locked method calls for its own key. `transactions.test.ts` has the same within a transaction.
+// A locked method calls for its own key.
 
 import { strict as assert } from 'node:assert'
 import { type TestContext, test } from 'node:test'

@@ -3,7 +3,7 @@
 // Cases from other projects: Papooch/nestjs-cls#401, redisson/redisson#2183
 
 import { strict as assert } from 'node:assert'
-import { after, before, describe, type TestContext, test } from 'node:test'
+import { after, before, describe, test } from 'node:test'
 import { Global, Injectable, Module } from '@nestjs/common'
 import { ClsPluginTransactional, Transactional as TransactionalByCls, TransactionHost } from '@nestjs-cls/transactional'
 import { TransactionalAdapterTypeOrm } from '@nestjs-cls/transactional-adapter-typeorm'
@@ -49,17 +49,6 @@ async function countOversoldRounds(buy: () => Promise<unknown>, rounds = ROUNDS)
     if (count > 1) wrong += 1
   }
   return wrong
-}
-
-/** Those about transactions. */
-function captureTransactionWarnings(t: TestContext) {
-  const warnings: Error[] = []
-  const recordWarning = (warning: Error & { code?: string }) => {
-    if (warning.code === 'QUORLOCK_TRANSACTION') warnings.push(warning)
-  }
-  process.on('warning', recordWarning)
-  t.after(() => process.off('warning', recordWarning))
-  return warnings
 }
 
 @Module({})
@@ -181,27 +170,19 @@ describe('within a transaction', () => {
       assert.notEqual(await countOversoldRounds(() => repeatableRead(shop, read, insertOnly)), 0, 'each adds a row')
     })
 
-    test('locking the same key twice in one transaction fails with an error that explains the self-deadlock', async (t) => {
+    test('locking the same key twice in one transaction fails with an error that says so', async (t) => {
       const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })], providers: [Shop] })
       const shop = app.get(Shop)
       const again = () => shop.redlock.withLock(LOCK, 5000, () => {}, { deferRelease, wait: 10 })
       await assert.rejects(
         runInTransaction(() => shop.locked().then(again)),
-        { reentrant: true, message: /Shop\.locked holds it until the end of the transaction/ },
+        { code: 'ERR_LOCK_CONTENDED', message: /this process/ },
       )
     })
 
-    test('without deferRelease, a lock inside typeorm-transactional lets the last book be sold twice, and a warning shows the fix', async (t) => {
+    test('without deferRelease, a lock inside typeorm-transactional lets the last book be sold twice', async (t) => {
       const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })], providers: [Shop] })
-      const warnings = captureTransactionWarnings(t)
-      const keep = () => app.get(RedlockService).withLock('lock:kept', 5000, () => {}, { holdForTtl: true })
-      await runInTransaction(keep) // the lock lasts for longer than the transaction
       assert.notEqual(await countOversoldRounds(() => app.get(Shop).wrong()), 0)
-      assert.equal(warnings.length, 1)
-      assert.match(
-        `${warnings[0]}`,
-        /withLock\(lock:book\) .* deferRelease: \(release\) => runOnTransactionComplete\(release\)\./,
-      )
     })
   })
 
@@ -260,16 +241,10 @@ describe('within a transaction', () => {
       await waitFor(() => app.get(RedlockService).stats().held === 0)
     })
 
-    test('without deferRelease, a lock inside @nestjs-cls/transactional lets the last book be sold twice, and a warning shows the fix', async (t) => {
+    test('without deferRelease, a lock inside @nestjs-cls/transactional lets the last book be sold twice', async (t) => {
       const imports = [database, cls(), RedlockModule.forRoot({ nodes: memory() })]
       const app = await start(t, { imports, providers: [Shop] })
-      const warnings = captureTransactionWarnings(t)
       assert.notEqual(await countOversoldRounds(() => app.get(Shop).wrong()), 0)
-      assert.equal(warnings.length, 1)
-      assert.match(
-        `${warnings[0]}`,
-        /transaction of @nestjs-cls\/transactional.* Put @WithLock\(\) above the outermost @Transactional\(\)/,
-      )
     })
   })
 })
