@@ -5,7 +5,7 @@
 // also finds the mocks of a testing module. In the other direction, each decorator leaves a declaration on its class,
 // so that the application can find all of them at start-up and reject those that could never work.
 
-import { Inject, type OnModuleInit, Optional } from '@nestjs/common'
+import { Inject, Optional } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
 import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
 import { SUSPICIOUS_TTL_MS, validateInteger, validateTtl } from '../errors/validate'
@@ -90,7 +90,6 @@ export function injectContainer(prototype: object): void {
       if (!(container instanceof ModulesContainer)) return
 
       Object.defineProperty(this, CONTAINER, { value: container, writable: true, configurable: true })
-      addStartupValidator(container)
     },
     configurable: true,
   })
@@ -141,10 +140,14 @@ export function resolveRedlock(object: object | undefined, name: string, subject
   }
 
   const redlock = findRedlock(container, name)
-  if (redlock !== undefined) return redlock
+  if (redlock === undefined) {
+    const isProvided = hasProvider(container, name)
+    throw new Error(`${subject}: ${isProvided ? NO_SHARED_INSTANCE_MESSAGE : missingInstanceMessage(name)}`)
+  }
 
-  const isProvided = hasProvider(container, name)
-  throw new Error(`${subject}: ${isProvided ? NO_SHARED_INSTANCE_MESSAGE : missingInstanceMessage(name)}`)
+  // An application that provides its Redlocks without RedlockModule has had no check at start-up.
+  validateInstances(container)
+  return redlock
 }
 
 /** Returns the ttl of a decorator, or else the `defaultTtl` of its instance, which a test's mock may lack. */
@@ -263,28 +266,32 @@ export function validateTtls(
  * Keeps an application from starting if a decorator has no Redlock, or if `@OncePerTick` cannot run a job once per
  * tick. A test that only calls `compile()` is not affected, because Nest calls no lifecycle hooks then.
  */
-class StartupValidator implements OnModuleInit {
-  readonly #container: ModulesContainer
-
-  constructor(container: ModulesContainer) {
-    this.#container = container
-  }
-
-  onModuleInit(): void {
-    for (const { decorator, name, where, isEnabled } of listDeclarations(this.#container)) {
-      if (isEnabled() && !hasProvider(this.#container, name)) {
-        throw new Error(`${decorator} on ${where}: ${missingInstanceMessage(name)}`)
-      }
+export function validateDeclarations(container: ModulesContainer): void {
+  for (const { decorator, name, where, isEnabled } of listDeclarations(container)) {
+    if (isEnabled() && !hasProvider(container, name)) {
+      throw new Error(`${decorator} on ${where}: ${missingInstanceMessage(name)}`)
     }
-
-    const enabled = listDeclarations(this.#container).filter(({ isEnabled }) => isEnabled())
-    for (const name of new Set(enabled.map(({ name }) => name))) validateSingleInstance(this.#container, name)
-
-    const tickMethods = [...walkDeclarations(this.#container)].filter(
-      (found): found is TickMethod => isOncePerTick(found.declaration) && found.declaration.isEnabled(),
-    )
-    validateJobs(tickMethods)
   }
+
+  validateInstances(container)
+  validateJobs(listTickMethods(container))
+}
+
+export function listTickMethods(container: ModulesContainer): TickMethod[] {
+  return [...walkDeclarations(container)].filter(
+    (found): found is TickMethod => isOncePerTick(found.declaration) && found.declaration.isEnabled(),
+  )
+}
+
+/** The applications that have passed `validateInstances`. */
+const validatedContainers = new WeakSet<ModulesContainer>()
+
+function validateInstances(container: ModulesContainer): void {
+  if (validatedContainers.has(container)) return
+
+  const enabled = listDeclarations(container).filter(({ isEnabled }) => isEnabled())
+  for (const name of new Set(enabled.map(({ name }) => name))) validateSingleInstance(container, name)
+  validatedContainers.add(container)
 }
 
 /**
@@ -309,19 +316,4 @@ function validateSingleInstance(container: ModulesContainer, name: string): void
   const hint = 'Keep either RedlockModule or your own provider. In a test, replace it with overrideProvider()'
   if (realInstances.size > 1) throw new Error(`${problem}. ${hint}`)
   warnThrough(used, 'PROVIDER', `${problem}. ${hint}`)
-}
-
-/** The applications that have a StartupValidator. */
-const validatedContainers = new WeakSet<ModulesContainer>()
-
-/**
- * The mistake may be that RedlockModule is missing, so it is the first object of a decorated class that adds the
- * validator.
- */
-function addStartupValidator(container: ModulesContainer): void {
-  if (validatedContainers.has(container)) return
-  validatedContainers.add(container)
-
-  const [firstModule] = container.values()
-  firstModule?.addProvider({ provide: StartupValidator, useValue: new StartupValidator(container) })
 }

@@ -9,7 +9,7 @@ import { validateKey } from '../options/keys'
 import { MAX_TTL_MS } from '../options/options'
 import type { Lock } from '../types'
 import { Candidate, type CandidateContext } from './candidate'
-import { type BaseDeclaration, getOwnDeclarations, injectContainer, type ProvidedRedlock } from './discovery'
+import { type BaseDeclaration, getOwnDeclarations, type ProvidedRedlock } from './discovery'
 import { DEFAULT_NAME, validateInstanceName } from './tokens'
 import { type AnyArgs, isLockingEnabled } from './with-lock.decorator'
 
@@ -74,7 +74,7 @@ const elections = new WeakMap<object, Election>()
  *
  * If a hook fails, the module logs the error, ends the term, and campaigns again a second later. The application does
  * not start if the provider is not a singleton, or lacks `onLeadershipAcquired`. While {@link WithLock.enabled} is
- * false, there is no election, and the hooks are not called.
+ * false, or without {@link RedlockModule}, there is no election, and the hooks are not called.
  *
  * @param key The lock that the leader holds.
  * @throws {TypeError | RangeError} When the class is declared, if the key or an option is invalid.
@@ -120,8 +120,7 @@ export function LeaderElection(
     }
     elections.set(type.prototype, election)
 
-    // These let the application check the instance and the ttl at start-up, as it does for locked methods.
-    injectContainer(type.prototype)
+    // This lets the application check the instance and the ttl at start-up, as it does for locked methods.
     getOwnDeclarations(type.prototype).push(election)
   }
 }

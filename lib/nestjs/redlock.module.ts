@@ -31,7 +31,15 @@ import { Redlock } from '../redlock'
 import { now, systemClock } from '../runtime/clock'
 import { DRAIN, END_ELECTIONS, MANUAL_CLOCK, unwrapProxy } from '../runtime/symbols'
 import type { RedlockOptions } from '../types'
-import { asRealRedlock, closing, finishing, type ProvidedRedlock, runningApplications, validateTtls } from './discovery'
+import {
+  asRealRedlock,
+  closing,
+  finishing,
+  type ProvidedRedlock,
+  runningApplications,
+  validateDeclarations,
+  validateTtls,
+} from './discovery'
 import { Elections, RedlockElectionsModule, RedlockElectionsShutdownModule } from './elections.module'
 import { createCandidates } from './leader-election.decorator'
 import { attachLogger, createLog, type InstanceLog } from './logger'
@@ -288,6 +296,7 @@ class Lifecycle
   }
 
   onModuleInit(): void {
+    validateDeclarations(this.#container)
     validateTtls(this.#container, this.#name, this.#redlock, this.#log.warn)
   }
 

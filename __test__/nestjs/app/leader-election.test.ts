@@ -245,5 +245,6 @@ test('an application refuses to start if a @LeaderElection provider is request-s
 
   await assert.rejects(startApp(t, PerRequest), /must be a singleton/)
   await assert.rejects(startApp(t, Deaf), /needs the method onLeadershipAcquired/)
-  await assert.rejects(start(t, { providers: [Relay] }), /@LeaderElection\(\) on Relay: found no Redlock/)
+  const imports = [RedlockModule.forRoot({ nodes: memory(), name: 'other' })]
+  await assert.rejects(start(t, { imports, providers: [Relay] }), /@LeaderElection\(\) on Relay: found no Redlock/)
 })

@@ -166,6 +166,24 @@ test('an application whose decorators and injected RedlockService would be two i
   }
 })
 
+test('without RedlockModule, a decorated method rejects if two modules provide different instances', async (t) => {
+  class Desk {
+    @WithLock('lock:desk')
+    async work() {}
+  }
+  const provide = () => {
+    const useValue = new Redlock({ nodes: memory() })
+    t.after(() => useValue.close())
+    return { provide: RedlockService, useValue }
+  }
+  const module = await Test.createTestingModule({
+    imports: [{ module: class Other {}, providers: [provide()] }],
+    providers: [Desk, provide()],
+  }).compile()
+
+  await assert.rejects(module.get(Desk).work(), /RedlockService is provided more than once/)
+})
+
 test('a mock of RedlockService beside RedlockModule causes a warning, because the decorators do not use it', async (t) => {
   const logger = new Recorder()
   const module = await Test.createTestingModule({

@@ -163,14 +163,14 @@ class Reports {
   async once() {}
 }
 
-test('without RedlockModule, a class with @WithLock compiles in a testing module but stops a real application from starting', async (t) => {
+test('without RedlockModule, a method with @WithLock rejects instead of running unlocked', async (t) => {
   const expected =
     '@WithLock() on Shop.fixed: found no Redlock with the name "default". In an application, import ' +
     'RedlockModule.forRoot({ nodes }). In a unit test, switch the locks off with `WithLock.enabled = false`, or provide ' +
     'a mock of RedlockService'
   const module = await Test.createTestingModule({ providers: [Shop] }).compile()
   await assert.rejects(module.get(Shop).fixed(), { message: expected })
-  await assert.rejects(start(t, { providers: [Shop] }), { message: expected })
+  await assert.rejects((await start(t, { providers: [Shop] })).get(Shop).fixed(), { message: expected })
   t.after(() => Object.assign(WithLock, { enabled: true }))
   WithLock.enabled = false
   assert.equal(await (await start(t, { providers: [Shop] })).get(Shop).fixed(), undefined)
