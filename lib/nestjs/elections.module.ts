@@ -12,16 +12,26 @@
 import { Module, type OnApplicationBootstrap, type OnModuleDestroy, type Type } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
 import type { Candidate } from './candidate'
+import { listTickMethods } from './discovery'
+import { validateJobNames } from './schedule'
 
 /** The candidates of one application, on all of its Redlocks. */
 export class Elections implements OnApplicationBootstrap, OnModuleDestroy {
+  readonly #container: ModulesContainer
   readonly #candidates: Candidate[] = []
+
+  constructor(container: ModulesContainer) {
+    this.#container = container
+  }
 
   add(candidates: readonly Candidate[]): void {
     this.#candidates.push(...candidates)
   }
 
   onApplicationBootstrap(): void {
+    // This is the last reason for which the start can fail, because the scheduler registers its jobs in the same hook.
+    validateJobNames(this.#container, listTickMethods(this.#container))
+
     for (const candidate of this.#candidates) candidate.start()
   }
 
@@ -39,7 +49,7 @@ Module({
       provide: Elections,
       useFactory: (container: ModulesContainer) => {
         setDistance(container, RedlockElectionsModule, -Infinity)
-        return new Elections()
+        return new Elections(container)
       },
       inject: [ModulesContainer],
     },

@@ -50,16 +50,14 @@ interface Tick {
   isLate: boolean
 }
 
-/** The most recent tick that was seen at a call of a method. Both times are in milliseconds since 1970. */
-interface LastTick {
-  firedAt: number
-  nextTickAt: number | undefined
-}
+/** When each job had last fired at the previous call of its method, in milliseconds since 1970. */
+const seenFirings = new WeakMap<CronJob, number>()
 
-const NO_TICK: LastTick = { firedAt: 0, nextTickAt: undefined }
-
-/** For each object, the last tick of each of its methods. */
-const lastTicks = new WeakMap<object, Map<PropertyKey, LastTick>>()
+/**
+ * For each application, the jobs without a name, by their schedule. They are remembered, because the application
+ * may add a job with the same schedule later.
+ */
+const unnamedJobs = new WeakMap<SchedulerRegistry, Map<unknown, CronJob>>()
 
 /** Returns the mark that `@Cron`, `@Interval` or `@Timeout` has left on a method, or undefined for other methods. */
 export function getSchedulerType(method: unknown): number | undefined {
@@ -85,37 +83,39 @@ export function identifyTrigger(
   if (registry === undefined) return { kind: 'unknown' }
 
   // Nest registers its jobs late in the start-up. Until any job has fired, the caller cannot be one.
-  const jobs = findCronJobs(registry, method as object)
-  if (jobs.length === 0) return { kind: hasAnyJobFired(registry) ? 'unknown' : 'manual' }
+  const job = findCronJob(registry, object, property)
+  if (job === undefined) return { kind: hasAnyJobFired(registry) ? 'unknown' : 'manual' }
 
-  const firedAt = Math.max(...jobs.map((job) => job.lastDate()?.getTime() ?? 0))
-  const firedJob = jobs.find((job) => job.lastDate()?.getTime() === firedAt)
-  if (firedAt === 0 || firedJob === undefined) return { kind: 'manual' }
+  const firedAt = job.lastDate()?.getTime() ?? 0
+  if (firedAt === (seenFirings.get(job) ?? 0)) return { kind: 'manual' }
 
-  const nextTickAt = firedJob.nextDate().toMillis()
-  const ticks = lastTicks.get(object) ?? new Map<PropertyKey, LastTick>()
-  const last = ticks.get(property) ?? NO_TICK
-  const isFirstCall = firedAt > last.firedAt
-  ticks.set(property, { firedAt, nextTickAt: isFirstCall ? nextTickAt : last.nextTickAt })
-  lastTicks.set(object, ticks)
-
-  // A job without a name can only be recognized by its schedule. If several jobs have the same one, another of them may
-  // call this method just before its own job does. Both calls then count as the tick, because a tick must never run
-  // twice.
-  const isLate = Date.now() - firedAt >= MAX_CALL_DELAY_MS
-  const isTick = jobs.length === 1 ? isFirstCall : !isLate || (isFirstCall && nextTickAt !== last.nextTickAt)
-  return isTick ? { kind: 'tick', nextTickAt, isLate } : { kind: 'manual' }
+  seenFirings.set(job, firedAt)
+  return { kind: 'tick', nextTickAt: job.nextDate().toMillis(), isLate: Date.now() - firedAt >= MAX_CALL_DELAY_MS }
 }
 
-/** Returns the recurring jobs of `@Cron` that may belong to this method. */
-function findCronJobs(registry: SchedulerRegistry, method: object): CronJob[] {
-  const options: CronOptions = Reflect.getOwnMetadata('SCHEDULE_CRON_OPTIONS', method)
-  const jobs: CronJob[] = []
-  for (const [name, job] of registry.getCronJobs()) {
-    const isMatch = options.name === undefined ? job.cronTime.source === options.cronTime : name === options.name
-    if (isMatch && !job.cronTime.realDate) jobs.push(job)
+/**
+ * Returns the recurring job of a method with `@Cron`, if Nest has registered it.
+ *
+ * @throws {Error} if the job has no name, and its schedule does not tell it from the others
+ */
+function findCronJob(registry: SchedulerRegistry, object: object, property: PropertyKey): CronJob | undefined {
+  const method = getMethod(object, property) as object
+  const { name, cronTime }: CronOptions = Reflect.getOwnMetadata('SCHEDULE_CRON_OPTIONS', method)
+  const recurring = new Map([...registry.getCronJobs()].filter(([, job]) => !job.cronTime.realDate))
+  if (name !== undefined) return recurring.get(name)
+
+  const known = unnamedJobs.get(registry) ?? new Map<unknown, CronJob>()
+  if (known.has(cronTime)) return known.get(cronTime)
+
+  const [job, anotherJob] = [...recurring.values()].filter((candidate) => candidate.cronTime.source === cronTime)
+  if (anotherJob !== undefined) {
+    const where = `${object.constructor.name}.${String(property)}`
+    const hint = `Give it a name, like @Cron('${cronTime}', { name: '${where}' })`
+    throw new Error(`@OncePerTick() on ${where}: another job has the same schedule, and this one has no name. ${hint}`)
   }
-  return jobs
+
+  if (job !== undefined) unnamedJobs.set(registry, known.set(cronTime, job))
+  return job
 }
 
 function hasAnyJobFired(registry: SchedulerRegistry): boolean {
@@ -179,5 +179,17 @@ export function validateJobs(methods: TickMethod[]): void {
       )
     }
     jobsByKey.set(id, where)
+  }
+}
+
+/** Throws if the job of one of these methods needs a name. Nest must have registered its jobs by now. */
+export function validateJobNames(container: ModulesContainer, methods: TickMethod[]): void {
+  const registry = findSchedulerRegistry(container)
+  if (registry === undefined) return
+
+  for (const { declaration, provider, prototype } of methods) {
+    const method = getMethod(prototype, declaration.property)
+    const isOverridden = method !== getMethod(provider.metatype?.prototype, declaration.property)
+    if (getSchedulerType(method) === CRON && !isOverridden) findCronJob(registry, prototype, declaration.property)
   }
 }

@@ -8,6 +8,7 @@ import { type TestContext, test } from 'node:test'
 import { type INestApplicationContext, Inject, type Type } from '@nestjs/common'
 import { NestFactory, REQUEST } from '@nestjs/core'
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule'
+import { Test } from '@nestjs/testing'
 import { type AcquireMessage, Redlock } from 'quorlock'
 import { OncePerTick, RedlockModule, RedlockService, TryWithLock, WithLock } from 'quorlock/nestjs'
 import {
@@ -236,30 +237,47 @@ test('a cron tick or a manual call is skipped and logged while the same job is s
   assert.match(second.skipped().join('\n'), /a tick of Report\.send .*\n.*a direct call of Report\.send /)
 })
 
-test('a @OncePerTick job runs at most once per tick even if another cron job with the same schedule also calls it', async (t) => {
-  const runs: number[] = []
-  class Jobs {
-    @Cron('* * * * * *')
-    async first() {
-      await this.report()
-    }
+test('a @OncePerTick job needs a name if another job has the same schedule', async (t) => {
+  const startWith = async (options: { name?: string }) => {
+    class Jobs {
+      @Cron('0 0 1 1 *')
+      async tidy() {}
 
-    @Cron('* * * * * *')
-    @OncePerTick('lock:report', { ttl: 60_000 })
-    async report() {
-      runs.push(Date.now())
+      @Cron('0 0 1 1 *', options)
+      @OncePerTick('lock:report', { ttl: 60_000 })
+      async report() {}
     }
+    const imports = [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes: memory(), logger: false })]
+    const module = await Test.createTestingModule({ imports, providers: [Jobs] }).compile()
+
+    // An application that has failed to start cannot be closed.
+    t.after(async () => {
+      for (const job of module.get(SchedulerRegistry).getCronJobs().values()) job.stop()
+      await module.close().catch(() => {})
+    })
+    await module.init()
   }
 
-  const nodes = memory()
-  const since = Date.now()
-  const imports = () => [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes, logger: false })]
-  const apps = await Promise.all([1, 2].map(() => start(t, { imports: imports(), providers: [Jobs] })))
-  for (const app of apps) restartCronJobs(app)
-  await waitFor(() => runs.length >= 4)
-  await Promise.all(apps.map((app) => app.close()))
-  const ticks = Math.floor(Date.now() / 1000) - Math.floor(since / 1000)
-  assert.ok(runs.length <= ticks, `${runs.length} runs in ${ticks} ticks`)
+  await assert.rejects(startWith({}), /on Jobs\.report: another job has the same schedule, .* { name: 'Jobs\.report' }/)
+  await startWith({ name: 'report' })
+})
+
+test('a job without a name goes on running after the application has added another with the same schedule', async (t) => {
+  let runs = 0
+  class Job {
+    @Cron('* * * * * *')
+    @OncePerTick('lock:job', { ttl: 60_000 })
+    async run() {
+      runs += 1
+    }
+  }
+  const scheduler = await startScheduler(t, Job)
+  const [job] = scheduler.getCronJobs().values()
+  const CronJob = job?.constructor as Type
+  scheduler.addCronJob('added', new CronJob('* * * * * *', () => {}))
+
+  const before = runs
+  await waitFor(() => runs >= before + 2, { what: 'two more ticks have run' })
 })
 
 const getStartupError = async (t: TestContext, ...providers: Type[]) =>
@@ -308,17 +326,13 @@ test('an application refuses to start if a @OncePerTick job uses @Interval, is r
   assert.match(await getStartupError(t, Sales, Stock), /^@OncePerTick\(\) on Stock\.run: Sales\.run has the same key/)
 
   class Own extends Base {
-    @Cron('0 0 3 * * *')
+    @Cron('0 0 4 * * *')
     @OncePerTick('lock:own', { ttl: 1000 })
     override async run() {}
     @OncePerTick('lock:own', { ttl: 1000 })
     async callManually() {}
   }
-  const twice = moduleOf({ providers: [Base] })
-  await start(t, {
-    imports: [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes: memory() }), twice],
-    providers: [Base, Own],
-  })
+  await startScheduler(t, Base, Own)
 })
 
 test('a call of a job during the start-up is a manual one, which does not keep its lock against the first tick', async (t) => {
