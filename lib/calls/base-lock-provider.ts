@@ -8,11 +8,11 @@
 // with an overload or a cast in between.
 
 import { EventEmitter } from 'node:events'
-import { MAX_MS, validateInteger, validateKnownOptions, validateObject } from '../errors/validate'
+import { MAX_MS, validateCallback, validateInteger, validateKnownOptions, validateObject } from '../errors/validate'
 import { validateSubscription } from '../events/emitter'
 import type { RedlockEvents } from '../events/types'
 import type { LockCallback } from '../lock/source'
-import { CLAIM, DEFAULT_TTL, DRAIN, END_ELECTIONS, MANUAL_CLOCK, TARGET, WARN } from '../runtime/symbols'
+import { CLAIM, DEFAULT_TTL, DRAIN, END_ELECTIONS, LOCK_CONTEXT, MANUAL_CLOCK, TARGET, WARN } from '../runtime/symbols'
 import type {
   AcquireOptions,
   BatchOptions,
@@ -31,6 +31,7 @@ import { type BatchCallback, createBatch } from './batch'
 import type { CallContext } from './context'
 import { createLock } from './create-lock'
 import { Campaigns } from './leader-election'
+import { type LockCall, type LockContext, NO_LOCK_CONTEXT } from './lock-context'
 import { claim, withLock } from './with-lock'
 
 /**
@@ -100,7 +101,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
     fn: (lock: LockOf<Fencing>) => T | PromiseLike<T>,
     options?: WithLockOptions,
   ): Promise<T> {
-    return withLock(this.#context, 'withLock', key, ttl, fn as LockCallback<T>, options) as Promise<T>
+    return this.#withLock('withLock', { redlock: this, key, options, where: 'withLock()' }, ttl, fn) as Promise<T>
   }
 
   /**
@@ -134,7 +135,18 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
     fn: (lock: LockOf<Fencing>) => T | PromiseLike<T>,
     options?: Omit<WithLockOptions, 'ticket'>,
   ): Promise<T | undefined> {
-    return withLock(this.#context, 'tryWithLock', key, ttl, fn as LockCallback<T>, options)
+    return this.#withLock('tryWithLock', { redlock: this, key, options, where: 'tryWithLock()' }, ttl, fn)
+  }
+
+  #withLock<T>(
+    method: 'withLock' | 'tryWithLock',
+    call: LockCall,
+    ttl: number,
+    fn: (lock: LockOf<Fencing>) => T | PromiseLike<T>,
+  ): Promise<T | undefined> {
+    return this[LOCK_CONTEXT].aroundCall(call, fn as LockCallback<T>, (run) =>
+      withLock(this.#context, method, call.key, ttl, run, call.options),
+    )
   }
 
   /**
@@ -236,7 +248,10 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
       signal?: AbortSignal | undefined
     } = {},
   ): Promise<void> {
-    return this.#campaigns.run(key, ttl, fn as LockCallback<unknown>, options)
+    const call = { redlock: this, key, options, where: 'runAsLeader()' }
+    return this[LOCK_CONTEXT].aroundCall(call, fn as LockCallback<unknown>, (run) =>
+      this.#campaigns.run(key, ttl, run, options),
+    )
   }
 
   /**
@@ -279,8 +294,18 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
     fn: (items: readonly Item[], lock: LockOf<Fencing>) => readonly Result[] | PromiseLike<readonly Result[]>,
     options?: BatchOptions,
   ): (item: Item, options?: Pick<AcquireOptions, 'wait' | 'signal'>) => Promise<Exclude<Awaited<Result>, Error>> {
-    const serve = fn as BatchCallback<Lock, Item, Result>
-    return createBatch(this.#context.settings, baseWithLock.bind(this), { key, ttl, fn: serve, options })
+    validateCallback(fn)
+    const caller = { redlock: this, where: 'batch()' }
+
+    // A subclass that overrides `withLock()` must not see these calls as the user's.
+    const lockForCaller = <T>(key: string, ttl: number, serve: LockCallback<T>, options: WithLockOptions) =>
+      this.#withLock('withLock', { ...caller, key, options }, ttl, serve) as Promise<T>
+
+    // Each caller waits in its own async context, but `fn` runs in that of `batch()`, and needs the lock added there.
+    const serve: BatchCallback<Lock, Item, Result> = (items, lock) =>
+      this[LOCK_CONTEXT].run(lock, () => fn(items, lock as LockOf<Fencing>), { ...caller, key: lock.key, options })
+
+    return createBatch(this.#context.settings, lockForCaller, { key, ttl, fn: serve, options })
   }
 
   /**
@@ -465,6 +490,11 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
   }
 
   /** @internal */
+  get [LOCK_CONTEXT](): LockContext {
+    return NO_LOCK_CONTEXT
+  }
+
+  /** @internal */
   get [DEFAULT_TTL](): number {
     return this.#context.settings.defaultTtl
   }
@@ -496,6 +526,3 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
     return claim(this.#context, keys, ttl, guardedTtl)
   }
 }
-
-/** `batch()` bypasses an overridden `withLock()`, so that a subclass does not see our own calls as the user's. */
-const baseWithLock = BaseLockProvider.prototype.withLock

@@ -7,7 +7,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { isNativeError } from 'node:util/types'
 import { invalidArgValue } from '../errors/arguments'
-import { validateAbortSignal, validateCallback, validateKnownOptions, validateObject } from '../errors/validate'
+import { validateAbortSignal, validateKnownOptions, validateObject } from '../errors/validate'
 import { Lock as OwnLock } from '../lock/lock'
 import { validateKey } from '../options/keys'
 import { parseRequest, type Settings } from '../options/options'
@@ -33,7 +33,7 @@ type BatchFunction<Item, Result> = (
 /** The outcome for one item of a batch. */
 type Outcome<Result> = PromiseSettledResult<Awaited<Result>>
 
-/** The arguments of `batch()`, not yet validated. */
+/** The arguments of `batch()`, of which only `fn` has been validated. */
 interface BatchArguments<L, Item, Result> {
   key: string | ((item: Item) => string)
   ttl: number
@@ -75,7 +75,6 @@ export function createBatch<L extends Lock, Item, Result>(
   withLock: <T>(key: string, ttl: number, fn: (lock: L) => Promise<T>, options: WithLockOptions) => Promise<T>,
   { key, ttl, fn, options }: BatchArguments<L, Item, Result>,
 ): BatchFunction<Item, Result> {
-  validateCallback(fn)
   if (typeof key !== 'function') validateKey(key)
 
   // The key may depend on the item, so a placeholder stands in for it while the TTL and the options are validated.

@@ -5,9 +5,10 @@ import { createHash } from 'node:crypto'
 import { argError, invalidArgType } from '../errors/arguments'
 import { describeValue } from '../errors/describe'
 import { Emitter } from '../events/emitter'
+import type { LockCallback } from '../lock/source'
 import { parseOptions, type Settings } from '../options/options'
 import { BaseRedlock, createParts, Redlock } from '../redlock'
-import { CLAIM, FAKE_CLUSTER, PARTS, TARGET } from '../runtime/symbols'
+import { CLAIM, FAKE_CLUSTER, LOCK_CONTEXT, PARTS, TARGET } from '../runtime/symbols'
 import type { Fallback, FallbackProvider, LockOf, Stats } from '../types'
 import { FallbackSource } from './fallback-source'
 import { ProviderSource } from './provider-source'
@@ -74,7 +75,10 @@ export class FallbackLock<out Fencing extends boolean = boolean> extends BaseRed
     fn: (lock: LockOf<Fencing>) => unknown,
     options?: Parameters<Redlock['runAsLeader']>[3],
   ): Promise<void> {
-    return this.#primary.runAsLeader(key, ttl, fn, options)
+    const call = { redlock: this, key, options, where: 'runAsLeader()' }
+    return this[LOCK_CONTEXT].aroundCall(call, fn as LockCallback<unknown>, (run) =>
+      this.#primary.runAsLeader(key, ttl, run, options),
+    )
   }
 
   /** @internal */

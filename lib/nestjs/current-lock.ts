@@ -2,16 +2,8 @@
 // innermost one, and self-deadlock.ts searches all of them for a lock that a call is about to wait for.
 
 import { AsyncLocalStorage } from 'node:async_hooks'
-import type { Lock, LockKey, LockOf, WithLockOptions } from '../types'
-
-/** Describes the call that acquired a lock. */
-export interface LockCall {
-  redlock: object
-  key: LockKey
-  options: WithLockOptions | undefined
-  /** Names the caller in messages. */
-  where: string
-}
+import type { LockCall } from '../calls/lock-context'
+import type { Lock, LockOf } from '../types'
 
 export interface EnclosingLock {
   /** Undefined if a test's mock of `withLock` passes no lock to its callback. */

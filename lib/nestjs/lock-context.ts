@@ -1,13 +1,10 @@
 // Gives lock calls an async context: `currentLock()` works in their callbacks (current-lock.ts), and a call that waits
 // for its own caller is detected (self-deadlock.ts). The decorators and the instances of RedlockModule both do that
-// through callWithLockContext(). A plain Redlock does not, because tracking async context slows down every promise of
-// the process in older versions of Node.js.
+// through callWithLockContext().
 
-import { createBatch } from '../calls/batch'
-import type { Redlock } from '../redlock'
-import { PARTS, unwrapProxy } from '../runtime/symbols'
-import type { LockKey, TransferableLock } from '../types'
-import { type LockCall, runInLockContext } from './current-lock'
+import type { LockCall, LockContext } from '../calls/lock-context'
+import type { LockCallback } from '../lock/source'
+import { runInLockContext } from './current-lock'
 import { watchForSelfDeadlock } from './self-deadlock'
 
 /**
@@ -16,7 +13,9 @@ import { watchForSelfDeadlock } from './self-deadlock'
  */
 const HAS_CONTEXT = Symbol('hasContext')
 
-type Callback<T> = ((lock: TransferableLock) => T) & { [HAS_CONTEXT]?: true }
+type Callback<T> = LockCallback<T> & { [HAS_CONTEXT]?: true }
+
+export const ASYNC_LOCK_CONTEXT: LockContext = { aroundCall: callWithLockContext, run: runInLockContext }
 
 /**
  * Starts a call whose callback runs in the context of its lock.
@@ -44,52 +43,4 @@ export function callWithLockContext<T, Result>(
 function isValidCallback(callback: unknown): boolean {
   if (typeof callback !== 'function') return false
   return !String(Reflect.get(callback, Symbol.toStringTag)).endsWith('GeneratorFunction')
-}
-
-type MethodsWithCallback = Pick<Redlock, 'withLock' | 'tryWithLock' | 'runAsLeader' | 'batch'>
-
-/**
- * Overrides the methods that take a callback, in a subclass of Redlock or of FallbackLock. Each override only adds the
- * context, and leaves the call to the base class. A mixin would show in the public type of RedlockService.
- */
-export function addLockContext({ prototype }: { prototype: MethodsWithCallback }): void {
-  const base: MethodsWithCallback = Object.getPrototypeOf(prototype)
-
-  const overrides: MethodsWithCallback & ThisType<Redlock> = {
-    withLock(key, ttl, fn, options) {
-      const call = { redlock: this, key, options, where: 'withLock()' }
-      return callWithLockContext(call, fn, (run) => base.withLock.bind(this)(key, ttl, run, options))
-    },
-
-    tryWithLock(key, ttl, fn, options) {
-      const call = { redlock: this, key, options, where: 'tryWithLock()' }
-      return callWithLockContext(call, fn, (run) => base.tryWithLock.bind(this)(key, ttl, run, options))
-    },
-
-    runAsLeader(key, ttl, fn, options) {
-      const call = { redlock: this, key, options, where: 'runAsLeader()' }
-      return callWithLockContext(call, fn, (run) => base.runAsLeader.call(this, key, ttl, run, options))
-    },
-
-    batch(key, ttl, fn, options) {
-      const describe = (key: LockKey): LockCall => ({ redlock: this, key, options, where: 'batch()' })
-
-      // Each caller waits in its own async context, but `fn` runs in that of `batch()`, and needs the lock added there.
-      const withLock: Redlock['withLock'] = (key, ttl, serve, options) =>
-        callWithLockContext(describe(key), serve, (run) => base.withLock.bind(this)(key, ttl, run, options))
-      const run: typeof fn = (items, lock) => runInLockContext(lock, () => fn(items, lock), describe(lock.key))
-
-      return createBatch(unwrapProxy(this)[PARTS]().settings, withLock, {
-        key,
-        ttl,
-        fn: isValidCallback(fn) ? run : fn,
-        options,
-      })
-    },
-  }
-
-  // Like the methods of a class, these are not enumerable.
-  for (const [name, value] of Object.entries(overrides)) {
-    Object.defineProperty(prototype, name, { value, writable: true, configurable: true })
-  }
 }

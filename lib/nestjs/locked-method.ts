@@ -4,13 +4,13 @@
 // A decorator first validates its arguments with parseDecoratorArguments(), and then passes the result to
 // createLockDecorator().
 
+import type { LockCall } from '../calls/lock-context'
 import { invalidArgType } from '../errors/arguments'
 import { MIN_TTL_MS, validateFunction, validateInteger, validateKnownOptions, validateObject } from '../errors/validate'
 import { rejectLazyResult } from '../lock/lazy-result'
 import { validateLockKey } from '../options/keys'
 import { allowedOptions, MAX_TTL_MS, validateCallOptions } from '../options/options'
 import type { LockKey, WithLockOptions } from '../types'
-import type { LockCall } from './current-lock'
 import {
   type BaseDeclaration,
   findContainers,

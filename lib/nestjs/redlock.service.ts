@@ -2,9 +2,11 @@
 // differs from a plain Redlock in that its calls have an async context (lock-context.ts).
 
 import { Inject } from '@nestjs/common'
+import type { LockContext } from '../calls/lock-context'
 import { FallbackLock } from '../fallback/fallback-lock'
 import { Redlock } from '../redlock'
-import { addLockContext } from './lock-context'
+import { LOCK_CONTEXT } from '../runtime/symbols'
+import { ASYNC_LOCK_CONTEXT } from './lock-context'
 import { getRedlockToken } from './tokens'
 
 /** If a module lists the class among its own providers, Nest calls the constructor without arguments. */
@@ -36,18 +38,23 @@ export class RedlockService<out Fencing extends boolean = boolean> extends Redlo
 
     super(...args)
   }
-}
 
-addLockContext(RedlockService)
+  /** @internal */
+  override get [LOCK_CONTEXT](): LockContext {
+    return ASYNC_LOCK_CONTEXT
+  }
+}
 
 /**
  * What the module provides in place of a RedlockService if it has the option `fallback`.
  *
  * @internal
  */
-export class FallbackService extends FallbackLock<boolean> {}
-
-addLockContext(FallbackService)
+export class FallbackService extends FallbackLock<boolean> {
+  override get [LOCK_CONTEXT](): LockContext {
+    return ASYNC_LOCK_CONTEXT
+  }
+}
 
 /**
  * Injects the {@link Redlock} with this name into a constructor parameter or a property.

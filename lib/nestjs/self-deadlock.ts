@@ -5,12 +5,13 @@
 // rejected up front. Instead, it causes a warning after a second, and if it does time out, its error is marked as a
 // mistake in the code.
 
+import type { LockCall } from '../calls/lock-context'
 import { isContention } from '../errors/classes'
 import { formatKeys, selfDeadlockError } from '../errors/messages'
 import { systemClock } from '../runtime/clock'
 import { unwrapProxy } from '../runtime/symbols'
 import { warnThrough } from '../runtime/warnings'
-import { type EnclosingLock, getEnclosingLocks, type LockCall } from './current-lock'
+import { type EnclosingLock, getEnclosingLocks } from './current-lock'
 
 const WARN_AFTER_MS = 1000
 

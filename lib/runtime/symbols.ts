@@ -39,6 +39,9 @@ export const CLAIM: unique symbol = Symbol.for('quorlock.claim')
  */
 export const PARTS: unique symbol = Symbol('parts')
 
+/** A getter for the hook of calls/lock-context.ts, which the instances of the NestJS module override. */
+export const LOCK_CONTEXT: unique symbol = Symbol('lockContext')
+
 /** The private constructor option through which a `TestRedlock` passes its `FakeCluster`. */
 export const FAKE_CLUSTER: unique symbol = Symbol('fakeCluster')
 
