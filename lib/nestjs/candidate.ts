@@ -9,8 +9,9 @@ import type { Redlock } from '../redlock'
 import { systemClock, withTimeout } from '../runtime/clock'
 import { getErrorMessage } from '../runtime/warnings'
 import type { Lock } from '../types'
+import type { Election } from './declarations'
+import type { LeadershipHooks } from './decorator-types'
 import { type ProvidedRedlock, resolveTtl } from './discovery'
-import type { Election, LeadershipHooks } from './leader-election.decorator'
 import type { WriteLog } from './logger'
 
 /** What a candidate needs from the registration of its Redlock. */

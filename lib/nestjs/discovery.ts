@@ -13,11 +13,10 @@ import { DEFAULT_TTL_MS } from '../options/options'
 import type { Redlock } from '../redlock'
 import { DEFAULT_TTL, TARGET, unwrapProxy } from '../runtime/symbols'
 import { isFirstWarning, warnThrough } from '../runtime/warnings'
-import type { Election } from './leader-election.decorator'
-import type { LockedMethod } from './locked-method'
+import type { BaseDeclaration, Declaration, LockedMethod, TickMethod } from './declarations'
 import type { WriteLog } from './logger'
 import { RedlockService } from './redlock.service'
-import { type TickMethod, validateJobs } from './schedule'
+import { validateJobs } from './schedule'
 import { DEFAULT_NAME, getRedlockToken } from './tokens'
 
 /**
@@ -37,22 +36,6 @@ export interface ProvidedRedlock
 export function asRealRedlock(redlock: ProvidedRedlock): Redlock | undefined {
   return typeof redlock[TARGET] === 'object' ? (redlock as Redlock) : undefined
 }
-
-/** What all decorators record about their use. */
-export interface BaseDeclaration {
-  /** Names the decorator in messages, as in `@WithLock()`. */
-  decorator: string
-  /** Names the decorated method or class in messages, as in `OrdersService.place`. */
-  where: string
-  /** The name of the Redlock instance. */
-  name: string
-  /** Undefined stands for the `defaultTtl` of the instance. */
-  ttl: number | undefined
-  /** Returns the current value of `WithLock.enabled`. */
-  isEnabled(): boolean
-}
-
-type Declaration = LockedMethod | Election
 
 const CONTAINER = Symbol('quorlock.container')
 const DECLARATIONS = Symbol('quorlock.declarations')

@@ -12,10 +12,11 @@ export type {
 } from './module-options'
 export { RedlockService, InjectRedlock } from './redlock.service'
 export { getRedlockToken } from './tokens'
-export { WithLock, TryWithLock, type WithLockDecoratorOptions, type WithLockDecorator } from './with-lock.decorator'
+export { WithLock, TryWithLock, type WithLockDecorator } from './with-lock.decorator'
 export { currentLock } from './current-lock'
 export { OncePerTick, type OncePerTickOptions } from './once-per-tick.decorator'
-export { LeaderElection, type LeaderElectionOptions, type LeadershipHooks } from './leader-election.decorator'
+export { LeaderElection, type LeaderElectionOptions } from './leader-election.decorator'
+export type { WithLockDecoratorOptions, LeadershipHooks } from './decorator-types'
 export { RequestSignal } from './request-signal.decorator'
 export { RedlockExceptionFilter } from './redlock-exception.filter'
 export type { LockKey } from '../types'
@@ -23,9 +24,9 @@ export type { LockKey } from '../types'
 // The parts of which the types above are made
 
 export type { ModuleOptions, NoNodes, RegistrationOptions } from './module-options'
+export type { AnyArgs } from './decorator-types'
 export type {
   AddUndefined,
-  AnyArgs,
   AsyncMethod,
   LockedMethodDescriptor,
   SkippableTarget,

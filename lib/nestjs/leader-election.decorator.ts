@@ -7,11 +7,12 @@ import { invalidArgType } from '../errors/arguments'
 import { MIN_TTL_MS, validateInteger, validateKnownOptions, validateObject } from '../errors/validate'
 import { validateKey } from '../options/keys'
 import { MAX_TTL_MS } from '../options/options'
-import type { Lock } from '../types'
 import { Candidate, type CandidateContext } from './candidate'
-import { type BaseDeclaration, getOwnDeclarations, type ProvidedRedlock } from './discovery'
+import type { Election } from './declarations'
+import type { AnyArgs, LeadershipHooks } from './decorator-types'
+import { getOwnDeclarations, type ProvidedRedlock } from './discovery'
 import { DEFAULT_NAME, validateInstanceName } from './tokens'
-import { type AnyArgs, isLockingEnabled } from './with-lock.decorator'
+import { isLockingEnabled } from './with-lock.decorator'
 
 const DECORATOR = '@LeaderElection()'
 
@@ -30,35 +31,6 @@ export interface LeaderElectionOptions {
    * @default 'default'
    */
   name?: string | undefined
-}
-
-/**
- * The methods of a provider with {@link LeaderElection}. At the end of a term, the lock is released when both have
- * settled, or at the latest after the module's `shutdownTimeout`. Your own `lock.release()` waits for neither.
- */
-export interface LeadershipHooks {
-  /**
-   * Called when this process has become the leader. If the hook takes long, check `lock.signal` before you start any
-   * work.
-   */
-  onLeadershipAcquired(lock: Lock): unknown
-
-  /**
-   * Called when the term is over, because the lock was lost, the application is shutting down, or
-   * `onLeadershipAcquired` has failed. `lock.signal` has aborted by then. It is called once for each term, and
-   * immediately, even if `onLeadershipAcquired` is still running.
-   */
-  onLeadershipLost?(): unknown
-}
-
-/**
- * What the decorator records about its class.
- *
- * @internal
- */
-export interface Election extends BaseDeclaration {
-  kind: 'election'
-  key: string
 }
 
 /** The election of each decorated class, by the prototype of that class. */

@@ -11,40 +11,13 @@ import { rejectLazyResult } from '../lock/lazy-result'
 import { validateLockKey } from '../options/keys'
 import { allowedOptions, MAX_TTL_MS, validateCallOptions } from '../options/options'
 import type { LockKey, WithLockOptions } from '../types'
-import {
-  type BaseDeclaration,
-  findContainers,
-  getOwnDeclarations,
-  injectContainer,
-  resolveRedlock,
-  resolveTtl,
-} from './discovery'
+import type { BaseDeclaration } from './declarations'
+import type { WithLockDecoratorOptions } from './decorator-types'
+import { findContainers, getOwnDeclarations, injectContainer, resolveRedlock, resolveTtl } from './discovery'
 import { callWithLockContext } from './lock-context'
 import { getMethod, getSchedulerType, identifyTrigger } from './schedule'
 import { isShutdown, runOncePerTick } from './ticks'
 import { DEFAULT_NAME, validateInstanceName } from './tokens'
-import type { WithLockDecoratorOptions } from './with-lock.decorator'
-
-/**
- * What a decorator records about a method that it has wrapped.
- *
- * The record is kept on the prototype of the method's class, where the application finds it at start-up (discovery.ts).
- * The application then checks that the Redlock exists and accepts the ttl, and that a job can run once per tick. The
- * wrapper itself does not read it.
- */
-export interface LockedMethod extends BaseDeclaration {
-  kind: 'method'
-  property: string | symbol
-  /** Undefined if a function computes the key for each call. */
-  key: LockKey | undefined
-  wait: number | undefined
-  isOncePerTick: boolean
-  /**
-   * Whether the lock must last for its whole ttl, which changes the advice for a ttl above `maxTtl`. This is a function
-   * because `@Cron` may be applied after our decorator.
-   */
-  needsWholeTtl(): boolean
-}
 
 /** A user's method, or a function that is called with the same `this` and arguments. */
 type Method<Result = unknown> = (this: object, ...args: unknown[]) => Result

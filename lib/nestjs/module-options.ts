@@ -2,7 +2,7 @@
 
 import type { DynamicModule, LoggerService } from '@nestjs/common'
 import type { Fallback, RedlockOptions } from '../types'
-import type { AnyArgs } from './with-lock.decorator'
+import type { AnyArgs } from './decorator-types'
 
 /** The options of `RedlockModule.forRoot()`. */
 export type RedlockModuleOptions = RedlockSettings & RegistrationOptions

@@ -4,8 +4,9 @@
 import { MIN_TTL_MS, validateInteger, validateKnownOptions, validateObject } from '../errors/validate'
 import { MAX_TTL_MS } from '../options/options'
 import type { LockKey } from '../types'
+import type { AnyArgs } from './decorator-types'
 import { createLockDecorator, parseDecoratorArguments } from './locked-method'
-import { type AnyArgs, isLockingEnabled, type WithLockDecorator } from './with-lock.decorator'
+import { isLockingEnabled, type WithLockDecorator } from './with-lock.decorator'
 
 const DECORATOR = '@OncePerTick()'
 const KNOWN_OPTIONS = ['ttl', 'wait', 'maxHold', 'name']

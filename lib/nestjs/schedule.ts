@@ -3,8 +3,7 @@
 // write, and its registry of jobs.
 
 import type { ModulesContainer } from '@nestjs/core'
-import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
-import type { LockedMethod } from './locked-method'
+import type { TickMethod } from './declarations'
 
 /** Two values of the package's enum `SchedulerType`. */
 const CRON = 1
@@ -134,14 +133,6 @@ function findSchedulerRegistry(container: ModulesContainer | undefined): Schedul
 
 function hasCronJobs(instance: unknown): instance is SchedulerRegistry {
   return typeof (instance as Partial<SchedulerRegistry> | undefined)?.getCronJobs === 'function'
-}
-
-/** A method with `@OncePerTick`, as one provider of the application has it. */
-export interface TickMethod {
-  declaration: LockedMethod
-  provider: InstanceWrapper
-  /** The prototype that declares the method, which may be that of a base class of the provider. */
-  prototype: object
 }
 
 /** Throws if one of these methods is a job that `@OncePerTick` cannot run once per tick. */

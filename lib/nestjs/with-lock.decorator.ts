@@ -1,38 +1,9 @@
 // The decorators @WithLock and @TryWithLock, and the types with which the compiler checks a decorated method. The work
 // is done in locked-method.ts.
 
-import type { LockKey, WithLockOptions } from '../types'
+import type { LockKey } from '../types'
+import type { AnyArgs, WithLockDecoratorOptions } from './decorator-types'
 import { createLockDecorator, parseDecoratorArguments } from './locked-method'
-
-/**
- * The arguments of any function. With `unknown[]`, a function that declares the types of its parameters would not fit.
- */
-// biome-ignore lint/suspicious/noExplicitAny: see above
-export type AnyArgs = any[]
-
-/** The options of `@WithLock` and `@TryWithLock`. */
-export interface WithLockDecoratorOptions extends Omit<WithLockOptions, 'signal' | 'ticket'> {
-  /**
-   * How long the nodes keep the lock without a renewal, in milliseconds, from 10 to `maxTtl`.
-   *
-   * @default the module's `defaultTtl`
-   */
-  ttl?: number | undefined
-
-  /**
-   * The name of the Redlock instance to lock with.
-   *
-   * @default 'default'
-   */
-  name?: string | undefined
-
-  /**
-   * A function that receives the method's arguments, and returns a signal that ends the wait for the lock.
-   *
-   * @default none
-   */
-  signal?: ((...args: AnyArgs) => AbortSignal | undefined) | undefined
-}
 
 /**
  * A decorator for a method that returns a promise, and whose parameters begin with `Args`, the parameters of the key

@@ -1,0 +1,52 @@
+// The public types that the decorators share with the code behind them.
+
+import type { Lock, WithLockOptions } from '../types'
+
+/**
+ * The arguments of any function. With `unknown[]`, a function that declares the types of its parameters would not fit.
+ */
+// biome-ignore lint/suspicious/noExplicitAny: see above
+export type AnyArgs = any[]
+
+/** The options of `@WithLock` and `@TryWithLock`. */
+export interface WithLockDecoratorOptions extends Omit<WithLockOptions, 'signal' | 'ticket'> {
+  /**
+   * How long the nodes keep the lock without a renewal, in milliseconds, from 10 to `maxTtl`.
+   *
+   * @default the module's `defaultTtl`
+   */
+  ttl?: number | undefined
+
+  /**
+   * The name of the Redlock instance to lock with.
+   *
+   * @default 'default'
+   */
+  name?: string | undefined
+
+  /**
+   * A function that receives the method's arguments, and returns a signal that ends the wait for the lock.
+   *
+   * @default none
+   */
+  signal?: ((...args: AnyArgs) => AbortSignal | undefined) | undefined
+}
+
+/**
+ * The methods of a provider with {@link LeaderElection}. At the end of a term, the lock is released when both have
+ * settled, or at the latest after the module's `shutdownTimeout`. Your own `lock.release()` waits for neither.
+ */
+export interface LeadershipHooks {
+  /**
+   * Called when this process has become the leader. If the hook takes long, check `lock.signal` before you start any
+   * work.
+   */
+  onLeadershipAcquired(lock: Lock): unknown
+
+  /**
+   * Called when the term is over, because the lock was lost, the application is shutting down, or
+   * `onLeadershipAcquired` has failed. `lock.signal` has aborted by then. It is called once for each term, and
+   * immediately, even if `onLeadershipAcquired` is still running.
+   */
+  onLeadershipLost?(): unknown
+}
