@@ -259,8 +259,7 @@ export class Redlock<out Fencing extends boolean = boolean> extends BaseRedlock<
    *
    * 1. `QUORLOCK_NODES`: comma-separated URLs, or `memory`.
    * 2. `REDIS_NODE1_HOST` and `REDIS_NODE1_PORT` (6379 by default), `REDIS_NODE2_HOST` and so on, for up to 15 nodes
-   *    numbered without gaps. `REDIS_PASSWORD` applies to all of them. The form that Kubernetes sets for a Service,
-   *    `REDIS_NODE1_PORT=tcp://10.0.0.1:6379` without a host variable, works too.
+   *    numbered without gaps. `REDIS_PASSWORD` applies to all of them.
    * 3. `REDIS_URL`, in the same format as `QUORLOCK_NODES`.
    *
    * @example

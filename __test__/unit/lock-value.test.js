@@ -1,7 +1,5 @@
 'use strict'
 
-// Cases from other projects: Unitech/pm2#66
-
 const assert = require('node:assert/strict')
 const { execFileSync } = require('node:child_process')
 const fs = require('node:fs')
@@ -41,24 +39,15 @@ test("the client name uses 'unknown' as the host if the runtime denies access to
   assert.equal(parseLockValue(`${'f'.repeat(32)} ${heldBy}`).heldBy, heldBy)
 })
 
-test('the default client name comes from OTEL_SERVICE_NAME, PM2, npm or the package.json of the application', (t) => {
+test('the default client name comes from OTEL_SERVICE_NAME, or else from the main script', (t) => {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), 'quorlock-name-'))
   t.after(() => fs.rmSync(folder, { recursive: true }))
-  const write = (name, text) => fs.writeFileSync(path.join(folder, name), text)
-  fs.mkdirSync(path.join(folder, 'dist'))
-  write('package.json', '{ "name": "@acme/shop" }')
-  write('dist/package.json', '{ "type": "commonjs" }')
-  const value = JSON.stringify(path.join(__dirname, '..', '..', 'dist', 'storage', 'client-name.js'))
-  write('dist/main.js', `process.stdout.write(require(${value}).createClientName())`)
-  write('starter.js', 'require(process.env.pm_exec_path)') // as PM2 does
+  const script = path.join(folder, 'billing.js')
+  const module = JSON.stringify(require.resolve('../../dist/storage/client-name'))
+  fs.writeFileSync(script, `process.stdout.write(require(${module}).createClientName())`)
 
-  const main = path.join(folder, 'dist', 'main.js')
-  const { OTEL_SERVICE_NAME, npm_package_name, ...env } = process.env
-  const nameOf = (script, more) => execFileSync(process.execPath, [script], { env: { ...env, ...more } }).toString()
-  const inPm2 = (name) => nameOf(path.join(folder, 'starter.js'), { pm_exec_path: main, name })
-  assert.match(nameOf(main), /^acme-shop@/)
-  assert.match(nameOf(main, { npm_package_name: 'site' }), /^site@/)
-  assert.match(inPm2('billing'), /^billing@/)
-  assert.match(inPm2('main'), /^acme-shop@/)
-  assert.match(nameOf(main, { OTEL_SERVICE_NAME: 'orders' }), /^orders@/)
+  const nameWith = (OTEL_SERVICE_NAME) =>
+    execFileSync(process.execPath, [script], { env: { ...process.env, OTEL_SERVICE_NAME } }).toString()
+  assert.match(nameWith(''), /^billing@/)
+  assert.match(nameWith('orders'), /^orders@/)
 })

@@ -16,12 +16,10 @@ export interface NumberedNode {
   password?: string
 }
 
-/**
- * For a Service named redis-node1, Kubernetes sets REDIS_NODE1_PORT=tcp://10.0.0.1:6379 in every container, and Docker
- * links do the same. We accept this form, but once the user has set any REDIS_NODE<n>_HOST, only nodes with such a
- * variable count, so that creating a Service does not add a node.
- */
-const SERVICE_LINK = /^tcp:\/\/(?<host>.+):(?<port>\d+)$/
+/** For a Service named redis-node1, Kubernetes sets REDIS_NODE1_PORT=tcp://10.0.0.1:6379 in every container. */
+const SERVICE_LINK_HINT =
+  'and not a tcp:// address. Kubernetes sets such a variable for a Service with a matching name, so set ' +
+  'QUORLOCK_NODES instead, or give the pod enableServiceLinks: false'
 
 /** Like `findNodes`, but throws if no variable names a node. */
 export function nodesFromEnv(env: unknown): EnvNodes {
@@ -55,29 +53,23 @@ function readUrlList(env: UnknownObject, name: string): string | string[] | unde
 
 function readNumberedNodes(env: UnknownObject): NumberedNode[] | undefined {
   const password = readVariable(env, 'REDIS_PASSWORD')
-  const hosts = Array.from({ length: MAX_NODES }, (_, i) => readVariable(env, `REDIS_NODE${i + 1}_HOST`)?.trim())
-  const hasExplicitHost = hosts.some((host) => host !== undefined)
 
   const nodes: NumberedNode[] = []
   for (let n = 1; n <= MAX_NODES; n += 1) {
+    const hostVariable = `REDIS_NODE${n}_HOST`
     const portVariable = `REDIS_NODE${n}_PORT`
-    const portValue = readVariable(env, portVariable)?.trim()
-    const link = SERVICE_LINK.exec(portValue ?? '')?.groups
-    const host = hasExplicitHost ? hosts[n - 1] : link?.host
-    const port = link?.port ?? portValue
+    const host = readVariable(env, hostVariable)?.trim()
+    const port = readPort(env, portVariable)
 
     if (host === undefined) {
-      if (port !== undefined && link === undefined) throw missingVariableError(`REDIS_NODE${n}_HOST`, portVariable)
+      if (port !== undefined) throw missingVariableError(hostVariable, portVariable)
       continue
     }
 
     // A gap in the numbers means that a variable was forgotten, and this process would use other nodes than its peers.
-    if (nodes.length < n - 1) {
-      const setVariable = hasExplicitHost ? `REDIS_NODE${n}_HOST` : portVariable
-      throw missingVariableError(`REDIS_NODE${nodes.length + 1}_HOST`, setVariable)
-    }
+    if (nodes.length < n - 1) throw missingVariableError(`REDIS_NODE${nodes.length + 1}_HOST`, hostVariable)
 
-    const node: NumberedNode = { host, port: port === undefined ? DEFAULT_PORT : parsePort(portVariable, port) }
+    const node: NumberedNode = { host, port: port ?? DEFAULT_PORT }
     if (password !== undefined) node.password = password
     nodes.push(node)
   }
@@ -87,7 +79,11 @@ function readNumberedNodes(env: UnknownObject): NumberedNode[] | undefined {
   return nodes
 }
 
-function parsePort(name: string, value: string): number {
+function readPort(env: UnknownObject, name: string): number | undefined {
+  const value = readVariable(env, name)?.trim()
+  if (value === undefined) return undefined
+  if (value.startsWith('tcp://')) throw invalidArgRedacted(name, `be a port, ${SERVICE_LINK_HINT}`)
+
   const port = /^\d{1,5}$/.test(value) ? Number(value) : 0
   if (port < 1 || port > MAX_PORT) throw invalidArgRedacted(name, `be a port between 1 and ${MAX_PORT}`)
   return port

@@ -1,7 +1,6 @@
 // Builds the name of this process, such as `orders@pod-7f9c:17`. It names the connections and is stored in the value of
 // each lock (see `lock-value.ts`), so that error messages and operators can tell who holds a key.
 
-import { readFileSync } from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
 
@@ -11,7 +10,7 @@ const HOST_HEAD_CHARS = 8
 const HOST_TAIL_CHARS = 36
 
 /** Returns `service@host:pid`. */
-export function createClientName(service: string = detectServiceName(process.env)): string {
+export function createClientName(service: string = getDefaultServiceName()): string {
   const host = shortenHost(sanitize(readHostName()))
   const shortService = sanitize(service.replace(/^@/, '')).slice(0, MAX_SERVICE_CHARS)
   return `${shortService}@${host}:${process.pid}`
@@ -38,34 +37,6 @@ function shortenHost(hostname: string): string {
   return host.slice(0, HOST_HEAD_CHARS) + host.slice(HOST_HEAD_CHARS).slice(-HOST_TAIL_CHARS)
 }
 
-/** Finds the name by which operators are most likely to know this process. */
-function detectServiceName(env: NodeJS.ProcessEnv): string {
-  // Under PM2, `argv[1]` is a wrapper that loads the application.
-  const mainFile = env.pm_exec_path ?? process.argv[1] ?? ''
-  const scriptName = path.parse(mainFile).name
-
-  // PM2 names a process after its script by default, so only a different name was chosen by the user.
-  const pm2Name = env.pm_exec_path !== undefined && env.name !== scriptName ? env.name : undefined
-
-  return (
-    env.OTEL_SERVICE_NAME ||
-    pm2Name ||
-    env.npm_package_name ||
-    findPackageName(path.dirname(mainFile)) ||
-    scriptName ||
-    'node'
-  )
-}
-
-/** The name in the nearest package.json that has one. Build tools sometimes write a package.json without a name. */
-function findPackageName(directory: string): string | undefined {
-  try {
-    const { name }: { name?: unknown } = JSON.parse(readFileSync(path.join(directory, 'package.json'), 'utf8'))
-    if (typeof name === 'string' && name !== '') return name
-  } catch {
-    // The file is missing or is not valid JSON, so keep looking.
-  }
-
-  const parent = path.dirname(directory)
-  return parent === directory ? undefined : findPackageName(parent)
+function getDefaultServiceName(): string {
+  return process.env.OTEL_SERVICE_NAME || path.parse(process.argv[1] ?? '').name || 'node'
 }

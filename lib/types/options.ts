@@ -183,7 +183,7 @@ export interface RedlockOptions<Fencing extends boolean = boolean> {
    * The name of this service in {@link Vote.heldBy} and in Redis's `CLIENT LIST`. Only the first 32 characters are
    * used, and anything other than ASCII letters, digits, `.` and `_` is replaced with `-`.
    *
-   * @default the variable `OTEL_SERVICE_NAME`, or else the name in PM2, in `package.json`, or of the main script
+   * @default the variable `OTEL_SERVICE_NAME`, or else the name of the main script
    */
   clientName?: string | undefined
 }

@@ -509,7 +509,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.deepEqual([code, nodes[0].name, nodes[0].state], [0, GROUP, 'up'])
     const key = uniqueKey()
     await redlock.acquire(key, 60_000)
-    assert.match((await quorlock([url], 'inspect', key)).stdout, /^HELD by quorlock@/)
+    assert.match((await quorlock([url], 'inspect', key)).stdout, /^HELD by doctor\.test@/)
     await replica.kill()
     const hasWarning = async () =>
       /no replica that could take over/.test(textsOf((await runForJson([url], 'doctor')).warnings))
@@ -530,7 +530,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.equal(code, 2, stdout)
     assert.match(stdout, /is part of a Redis Cluster: pass [\s\S]* --prefix '\{locks\}:'/)
     assert.equal((await runForJson(urls, 'doctor', '--prefix', prefix)).code, 0)
-    assert.match((await quorlock(urls, 'inspect', key, '--prefix', prefix)).stdout, /^HELD by quorlock@/)
+    assert.match((await quorlock(urls, 'inspect', key, '--prefix', prefix)).stdout, /^HELD by doctor\.test@/)
     assert.match((await quorlock(urls, 'list')).stdout, /part of a Redis Cluster.* pass .* --prefix '\{locks\}:'/)
     const all = await runForJson(urls, 'list', '--prefix', prefix)
     assert.deepEqual([all.locks.length, all.isLimited], [1, false])
