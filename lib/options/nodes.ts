@@ -14,7 +14,6 @@ import {
   isObject,
   type UnknownObject,
   validateInteger,
-  validateKnownOptions,
   validateNonEmptyString,
   validateObject,
 } from '../errors/validate'
@@ -29,8 +28,9 @@ import {
   validateHostName,
   validatePort,
 } from './hosts'
+import { ADDRESS_OPTIONS, NODE_OPTIONS, SENTINEL_OPTIONS } from './node-options'
 import { parseUrl } from './node-urls'
-import { type ForeignClient, findIoredisOption, fromClient, fromIoredisOptions, isRedisClient } from './redis-clients'
+import { type ForeignClient, fromClient, fromPlainObject, isRedisClient } from './redis-clients'
 import { parseTls } from './tls'
 
 /** Each list has one entry for each node, in the order in which the user gave the nodes. */
@@ -82,23 +82,7 @@ const MAX_DB = 65_535
 const MAX_NAME_CHARS = 128
 const DEFAULT_SENTINEL_PORT = 26_379
 
-const ADDRESS_OPTIONS = ['host', 'port', 'path', 'sentinels', 'cluster'] as const
-const SENTINEL_OPTIONS = ['group', 'sentinelUsername', 'sentinelPassword', 'sentinelTLS'] as const
-
 const CREDENTIAL_OPTIONS = ['password', 'tls', 'sentinelPassword'] as const
-
-const NODE_OPTIONS: readonly NodeOptionName[] = [
-  'url',
-  ...ADDRESS_OPTIONS,
-  'family',
-  'username',
-  'password',
-  'db',
-  'tls',
-  'natMap',
-  'name',
-  ...SENTINEL_OPTIONS,
-]
 
 /** The options that may be given either in a URL or beside it, but not in both places. */
 const URL_OR_OBJECT_OPTIONS: readonly NodeOptionName[] = [
@@ -113,7 +97,15 @@ const URL_OR_OBJECT_OPTIONS: readonly NodeOptionName[] = [
 ]
 
 const NUMERIC_OPTIONS = ['port', 'db', 'family']
-const UNSET_IF_EMPTY_OPTIONS = [...NUMERIC_OPTIONS, 'username', 'password', 'sentinelUsername', 'sentinelPassword']
+const UNSET_IF_EMPTY_OPTIONS = [
+  ...NUMERIC_OPTIONS,
+  'url',
+  'path',
+  'username',
+  'password',
+  'sentinelUsername',
+  'sentinelPassword',
+]
 
 const EXPECTED_NODES =
   "be 'memory', a URL like redis://host:6379, or an array of URLs or objects like { host, port } (there is no " +
@@ -204,12 +196,10 @@ function parseNode(label: string, node: unknown): ParsedNode {
   }
 
   const object = validateObject(label, node, 'be a URL or an object like { host, port }')
-  return parseNodeOptions(label, findIoredisOption(object) === undefined ? object : fromIoredisOptions(label, object))
+  return parseNodeOptions(label, fromPlainObject(label, object))
 }
 
 function parseNodeOptions(label: string, object: UnknownObject, client?: ForeignClient): ParsedNode {
-  validateKnownOptions(label, object, NODE_OPTIONS)
-
   const input = normalizeNode(object)
   const fields = input.url === undefined ? parseAddressOptions(label, input) : parseUrlOption(label, input)
   return buildNodeConfig(label, mergeOptions(label, fields, input), input, client)
@@ -229,7 +219,7 @@ function parseMemoryNode(label: string, node: string): ParsedNode {
 
 /**
  * Options often come from environment variables, so this converts numeric strings to numbers. It also drops null and,
- * as ioredis does, treats an empty number, user name or password as not set.
+ * as ioredis does, treats an empty number, address, user name or password as not set.
  */
 function normalizeNode(node: UnknownObject): NodeInput {
   const normalized: UnknownObject = {}
@@ -317,7 +307,9 @@ function buildNodeConfig(label: string, fields: NodeFields, input: NodeInput = {
 
   Object.assign(config, toLogin(username, password))
 
-  if (input.tls !== undefined) {
+  if (input.tls === false) {
+    if (tls) throw invalidArgRedacted(`${label}.tls`, 'not disable TLS for a rediss:// URL')
+  } else if (input.tls !== undefined) {
     if (path !== undefined) throw invalidArgRedacted(`${label}.tls`, 'be absent for a socket path')
     assertNoOtherAddress(`${label}.tls`, input.tls, fields)
     config.tls = parseTls(`${label}.tls`, typeof input.tls === 'function' ? true : input.tls)

@@ -1,6 +1,6 @@
-// Lets users give a node as a client of ioredis or node-redis, or as ioredis options such as BullMQ's `connection`.
-// This file translates their settings into our own node options, which nodes.ts then validates. It never uses the
-// client to send anything, because quorlock opens its own connections.
+// Lets users give a node as a client of ioredis or node-redis. This file translates the client's settings into our own
+// node options, which nodes.ts then validates. It never uses the client to send anything, because quorlock opens its own
+// connections.
 //
 // Each library has its own reader, because the same names mean different things in each. A reader arrives where that
 // library would, or throws. Whatever the library would hand to Node.js for TLS is passed on whole, so that tls.ts
@@ -12,6 +12,7 @@ import { invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/a
 import { quote } from '../errors/describe'
 import { isObject, type UnknownObject, validateBoolean, validateKnownOptions, validateObject } from '../errors/validate'
 import type { NodeOptions } from '../types'
+import { NODE_OPTIONS } from './node-options'
 import { parseUrl, type UrlFields } from './node-urls'
 import { ACCEPTED_TLS_OPTIONS, SOCKET_TUNING_OPTIONS } from './tls'
 
@@ -52,7 +53,7 @@ export function fromClient(label: string, client: ForeignClient): TranslatedOpti
   }
 
   if ('isOpen' in client) return fromNodeRedisClient(label, options)
-  if (!('defineCommand' in client)) return fromIoredisOptions(`${label}.options`, options) // we know only its options
+  if (!('defineCommand' in client)) return fromPlainObject(`${label}.options`, options) // we know only its options
   return startupNodes === undefined ? fromIoredis(label, options) : fromIoredisCluster(label, startupNodes, options)
 }
 
@@ -76,28 +77,6 @@ export function assertNoClientPrefix(nodes: unknown): void {
 }
 
 // -- ioredis
-
-/** The options that both we and ioredis have. BullMQ adds `url` to those of ioredis. */
-const SHARED_OPTIONS = [
-  'url',
-  'host',
-  'port',
-  'path',
-  'family',
-  'username',
-  'password',
-  'db',
-  'tls',
-  'name',
-  'natMap',
-  'sentinels',
-  'sentinelUsername',
-  'sentinelPassword',
-  'sentinelTLS',
-]
-
-/** The options that only ioredis has, and that say where or how to connect. We follow or refuse each of them. */
-const IOREDIS_CONNECTION_OPTIONS = ['Connector', 'enableTLSForSentinelMode', 'role', 'updateSentinels']
 
 /** The options of ioredis and BullMQ that we can ignore. Some are for a cluster, but are often copied to other clients. */
 const IOREDIS_TUNING_OPTIONS = [
@@ -158,49 +137,35 @@ const IOREDIS_TUNING_OPTIONS = [
   'stringNumbers',
 ]
 
-const IOREDIS_ONLY_OPTIONS = [...IOREDIS_CONNECTION_OPTIONS, ...IOREDIS_TUNING_OPTIONS]
-const IOREDIS_OPTIONS = [...SHARED_OPTIONS, ...IOREDIS_ONLY_OPTIONS]
-
 /** The URLs that ioredis reads as we do: a socket path, `host:port`, or a Redis URL with at most these parameters. */
 const IOREDIS_URL = /^(\/[^?]*|[^/?]*|rediss?:\/\/[^?]*(\?((db|family)=\d+&?)*)?)$/
 
-/** Returns the name of an option which shows that the object is written for ioredis. */
-export function findIoredisOption(node: UnknownObject): string | undefined {
-  return IOREDIS_ONLY_OPTIONS.find((name) => name in node)
+/**
+ * A plain object always means what our own options mean. So that it can double as BullMQ's `connection`, this drops the
+ * options of ioredis that only tune a client, or that ask for what we do anyway, and refuses those that do not.
+ */
+export function fromPlainObject(label: string, node: UnknownObject): TranslatedOptions {
+  assertSupported(label, node)
+  if (node.sentinels && node.tls && node.enableTLSForSentinelMode === false) {
+    throw invalidArgRedacted(`${label}.tls`, 'be absent with enableTLSForSentinelMode: false')
+  }
+
+  const ignored = [...TUNING_OPTIONS, 'Connector', 'enableTLSForSentinelMode', 'role', 'updateSentinels']
+  validateKnownOptions(label, omit(node, ignored), NODE_OPTIONS)
+  return node
 }
 
-/** Reads an object that is written for ioredis, and refuses it if any part of it is not. */
-export function fromIoredisOptions(label: string, source: UnknownObject): TranslatedOptions {
-  const ownOption = findQuorlockOption(source)
-  if (ownOption !== undefined) {
-    const theirs = findIoredisOption(source) ?? 'a client'
-    throw invalidArgRedacted(
-      label,
-      `have the options of either quorlock (${ownOption}) or ioredis (${theirs}), not both`,
-    )
+/** Refuses the options by which ioredis would connect to other servers than we do. */
+function assertSupported(label: string, { Connector, sentinels, role, updateSentinels }: UnknownObject): void {
+  if (Connector) throw unsupportedError(label, 'Connector', 'name the node { host, port }')
+  if (!sentinels) return
+
+  if (role != null && role !== 'master') {
+    throw invalidArgRedacted(`${label}.role`, "be 'master', since a replica grants no locks")
   }
-  validateKnownOptions(label, omit(source, TUNING_OPTIONS), IOREDIS_OPTIONS)
-
-  const { url, ...options } = Object.fromEntries(IOREDIS_OPTIONS.map((name) => [name, source[name]]))
-  if (!url) return fromIoredis(label, options)
-
-  // A URL overrides all other options except `tls`.
-  const { tls, ...fields } = parseIoredisUrl(`${label}.url`, url)
-  if (options.sentinels) throw invalidArgRedacted(label, 'have either a url or sentinels, not both')
-  if (tls && options.tls !== undefined && !options.tls) {
-    throw invalidArgRedacted(`${label}.tls`, 'not disable TLS for a rediss:// URL')
+  if (updateSentinels === false) {
+    throw unsupportedError(label, 'updateSentinels: false', 'quorlock also asks the Sentinels that yours report')
   }
-  return fromIoredis(label, { ...options, ...fields, tls: options.tls ?? tls })
-}
-
-/** Names an option that we would follow, but that ioredis would ignore or misread. */
-function findQuorlockOption(options: UnknownObject): string | undefined {
-  const { sentinels, tls, natMap, enableTLSForSentinelMode } = options
-  if (sentinels && tls && !enableTLSForSentinelMode) return 'tls with sentinels, but without enableTLSForSentinelMode'
-  if (natMap && !sentinels) return 'natMap without sentinels'
-
-  const provider = ['password', 'sentinelPassword', 'tls'].find((name) => typeof options[name] === 'function')
-  return provider ? `a function as ${provider}` : ['group', 'cluster'].find((name) => options[name] !== undefined)
 }
 
 function parseIoredisUrl(label: string, url: unknown): UrlFields {
@@ -215,7 +180,7 @@ function parseIoredisUrl(label: string, url: unknown): UrlFields {
 }
 
 function fromIoredis(label: string, options: UnknownObject): TranslatedOptions {
-  if (options.Connector) throw unsupportedError(label, 'Connector', 'name the node { host, port }')
+  assertSupported(label, options)
   if (options.sentinels) return fromIoredisSentinel(label, options)
 
   // ioredis lets `tls` override the address.
@@ -229,13 +194,7 @@ function fromIoredis(label: string, options: UnknownObject): TranslatedOptions {
 }
 
 function fromIoredisSentinel(label: string, options: UnknownObject): TranslatedOptions {
-  const { name, role, family, natMap, sentinelUsername, sentinelPassword } = options
-  if (role != null && role !== 'master') {
-    throw invalidArgRedacted(`${label}.role`, "be 'master', since a replica grants no locks")
-  }
-  if (options.updateSentinels === false) {
-    throw unsupportedError(label, 'updateSentinels: false', 'quorlock also asks the Sentinels that yours report')
-  }
+  const { name, family, natMap, sentinelUsername, sentinelPassword } = options
 
   const sentinels = readList(`${label}.sentinels`, options.sentinels).map((entry, i) => {
     const sentinel = validateObject(`${label}.sentinels[${i}]`, entry, 'be an object like { host, port }')
