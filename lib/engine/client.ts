@@ -9,25 +9,19 @@ import { rejectWithAsyncStack } from '../errors/classes'
 import { LOST_REASONS } from '../errors/lost-reasons'
 import { closedError, panicError, startupError, wrongTicketError } from '../errors/messages'
 import { SUSPICIOUS_TTL_MS } from '../errors/validate'
-import { decodeVotes } from '../errors/votes'
+import { decodeVotes, NO_VOTES } from '../errors/votes'
 import type { Emitter } from '../events/emitter'
-import type { Lease, LeaseIssuer, ReleaseOutcome } from '../lock/lease'
+import type { Lease, ReleaseOutcome } from '../lock/lease'
 import type { Grant } from '../lock/source'
 import { getRetryPeriodMs, type LockRequest, type Settings } from '../options/options'
-import {
-  type AbortSignalLike,
-  type AbortSubscriber,
-  getAbortReason,
-  listenForAbort,
-  stopListeningForAbort,
-} from '../runtime/abort-listeners'
-import type { Clock } from '../runtime/clock'
+import { getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
+import { type Clock, now, sleep } from '../runtime/clock'
 import { isFirstWarning, warnInternal } from '../runtime/warnings'
 import { isTicketFor, toTicketConfig } from '../storage/ticket'
 import type { CloseOptions, HeldLock, Inspection, LockKey, LostReason, Stats } from '../types'
-import { closeClient, DEFAULT_CLOSE_TIMEOUT_MS, disconnect, watchExit } from './close'
+import { Call, type CallKind, isQuery, OPERATION_NAMES, type Operation, type Settle } from './call'
 import { Completion, type FailureKind, type QueryResultKind } from './completion'
-import { type CompletionQueue, openCompletionQueue, type Route } from './completion-queue'
+import { type CompletionQueue, openCompletionQueue, type Recipient, type Route } from './completion-queue'
 import { startDebugLog } from './debug-log'
 import {
   decodeFailure,
@@ -39,16 +33,21 @@ import {
   toClosedStats,
 } from './decode'
 import type { Engine } from './engine'
-import { NativeLease } from './native-lease'
-import { createReportReader, NodeAnnouncer, type NodeListener } from './node-reports'
+import { watchExit } from './exit'
+import { NativeLease, type NativeLeaseIssuer } from './native-lease'
+import { createReportHandler, NodeAnnouncer, type NodeListener, type Report } from './node-reports'
 
-/** Contention rejects a call of the kind `acquire`, whereas it resolves one of the kind `try` with null. */
-type CallKind = 'acquire' | 'try' | 'connect' | 'inspect'
+/** How long `close()` waits for holders by default. It is below the 5 s after which Jest and Vitest abort a hook. */
+export const DEFAULT_CLOSE_TIMEOUT_MS = 4000
 
-/** What a call was trying to do, as error messages put it. */
-const OPERATION_NAMES = { acquire: 'lock', try: 'lock', connect: 'connect', inspect: 'inspect' } as const
+/**
+ * The engine completes a release within `nodeTimeout`, and a transfer within twice that. `close()` waits this much longer
+ * before it gives up.
+ */
+const RELEASE_GRACE_MS = 1000
 
-type Operation = (typeof OPERATION_NAMES)[CallKind]
+/** How often `close()` checks whether the slowest nodes have replied. */
+const REPLY_POLL_INTERVAL_MS = 2
 
 /** A longer burst of calls is flushed in parts, so that its first call does not have to wait for its last. */
 const MAX_UNSENT_CALLS = 1024
@@ -57,8 +56,6 @@ const MAX_UNSENT_CALLS = 1024
 const NO_SLOT = 0xffffffff
 
 const RESOLVED = Promise.resolve()
-
-type Settle = (value: unknown) => void
 
 // `new Promise(captureResolvers)` leaves the promise's resolvers in these two variables, which is cheaper than a new
 // executor closure for every promise. Call `clearResolvers()` as soon as you have taken them, because they refer to the
@@ -74,43 +71,6 @@ const captureResolvers = (resolve: (value: never) => void, reject: Settle): void
 
 const clearResolvers = (): void => captureResolvers(noop, noop)
 
-/** A call that waits for its completion. Its fields use `declare`, so that each is written only once. */
-export class Call implements AbortSubscriber {
-  declare readonly kind: CallKind
-  /** Undefined only for `connect`. */
-  declare readonly key: LockKey | undefined
-  /** The TTL of the lock, or the timeout of `connect`, in milliseconds. */
-  declare readonly ttl: number
-  declare readonly resolve: Settle
-  declare readonly reject: Settle
-  /** Null for a query. */
-  declare readonly request: LockRequest | null
-  /** Whether the call was already rejected by its signal or by `close()`, so that nobody awaits its completion. */
-  declare abandoned: boolean
-  /** When the call's burst began, by the client's clock. */
-  declare startedAt: number
-  declare signal: AbortSignalLike | null
-
-  constructor(
-    kind: CallKind,
-    key: LockKey | undefined,
-    ttl: number,
-    resolve: Settle,
-    reject: Settle,
-    request: LockRequest | null,
-  ) {
-    this.kind = kind
-    this.key = key
-    this.ttl = ttl
-    this.resolve = resolve
-    this.reject = reject
-    this.request = request
-    this.abandoned = false
-    this.startedAt = 0
-    this.signal = null
-  }
-}
-
 /**
  * Connects a Redlock to one native client, and issues its leases.
  *
@@ -123,36 +83,36 @@ export class Call implements AbortSubscriber {
  * The client counts the completions that it still expects in `route.pending`. That count keeps the event loop alive and
  * tells `close()` when it may disconnect, so every `#expectCompletion()` needs exactly one `#completionArrived()`.
  */
-export class Client implements Engine, LeaseIssuer {
+export class Client implements Engine, NativeLeaseIssuer, Recipient {
   declare readonly settings: Settings
-  declare readonly clock: Clock
+  readonly #clock: Clock
   declare readonly emitter: Emitter
   /** Whether the client belongs to a TestRedlock, whose clock is manual. */
-  declare readonly usesFakeCluster: boolean
+  readonly #usesFakeCluster: boolean
 
   /** The addon. The hot path calls its free functions with `id`, and everything else goes through `nativeClient`. */
-  declare readonly native: typeof binding
-  declare readonly nativeClient: binding.NativeClient
-  declare readonly id: number
-  declare readonly completionQueue: CompletionQueue
-  declare readonly route: Route
+  readonly #native: typeof binding
+  readonly #nativeClient: binding.NativeClient
+  readonly #id: number
+  readonly #completionQueue: CompletionQueue
+  readonly #route: Route
 
-  calls: (Call | undefined)[] = []
-  readonly leases: (NativeLease | undefined)[] = []
+  #calls: (Call | undefined)[] = []
+  readonly #leases: (NativeLease | undefined)[] = []
   /** The number of granted locks whose release has not completed, even if their caller has gone. */
-  heldCount = 0
+  #heldCount = 0
   /**
    * The leases whose `withLock` callback is running. This also protects the call from garbage collection: if the
    * callback waits only for `lock.signal`, nothing else refers to the lock or to the call.
    */
-  readonly running = new Set<Lease>()
+  readonly #running = new Set<Lease>()
 
   /** Whether the client has been drained, so that it grants no more locks. */
-  isDraining = false
+  #isDraining = false
   /** Whether the client has disconnected. */
-  isClosed = false
+  #isClosed = false
   /** Set while `close()` waits, and called whenever a completion arrives or a lock ends. */
-  onProgress: (() => void) | null = null
+  #onProgress: (() => void) | null = null
 
   #isFlushScheduled = false
   /** All calls of a burst share this start time, because reading the clock for each call would be too slow. */
@@ -161,31 +121,34 @@ export class Client implements Engine, LeaseIssuer {
   /** Whether a flush, perhaps one in the middle of a burst, has produced completions that nobody has collected. */
   #hasCompletions = false
   readonly #runScheduledFlush = () => this.#flushAndCollect()
-  readonly #readReports: () => void
+  readonly #handleReport: (report: Report) => void
   /** The statistics at the time of closing, after which the native client can no longer provide them. */
   #finalStats: Stats | null = null
 
   constructor(settings: Settings, emitter: Emitter, nodeListener: NodeListener = new NodeAnnouncer(emitter)) {
     const { native, completionQueue } = openCompletionQueue()
-    this.completionQueue = completionQueue
+    this.#completionQueue = completionQueue
     this.settings = settings
-    this.clock = settings.clock
-    this.usesFakeCluster = settings.fakeCluster !== null
+    this.#clock = settings.clock
+    this.#usesFakeCluster = settings.fakeCluster !== null
     this.emitter = emitter
 
     startDebugLog(native, settings.names)
-    this.native = native
-    this.nativeClient = openNativeClient(native, settings, completionQueue)
-    this.id = this.nativeClient.id
-    this.route = completionQueue.addRoute(this.id, this, !this.usesFakeCluster)
-    this.#readReports = createReportReader(this, nodeListener)
+    this.#native = native
+    this.#nativeClient = openNativeClient(native, settings, completionQueue)
+    this.#id = this.#nativeClient.id
+    this.#route = completionQueue.addRoute(this.#id, this, !this.#usesFakeCluster)
+    this.#handleReport = createReportHandler(settings, this.#nativeClient, nodeListener, {
+      onStateChange: () => emitter.reportPartitionChange(this),
+      onPanic: (message) => this.#handlePanic(message),
+    })
     watchExit()
   }
 
   /** The names of the nodes. That of a partition is the address of its server, once the cluster has named one. */
   get names(): readonly string[] {
     const { sharded, names } = this.settings
-    return sharded ? names.map((name, node) => this.nativeClient.shard(node) ?? name) : names
+    return sharded ? names.map((name, node) => this.#nativeClient.shard(node) ?? name) : names
   }
 
   toRedisKey(key: string): string {
@@ -211,11 +174,11 @@ export class Client implements Engine, LeaseIssuer {
   }
 
   connect(timeoutMs: number): Promise<void> {
-    return this.#track('connect', undefined, timeoutMs, this.nativeClient.connect(timeoutMs), null)
+    return this.#track('connect', undefined, timeoutMs, this.#nativeClient.connect(timeoutMs), null)
   }
 
   inspect(key: string): Promise<Inspection[]> {
-    return this.#track('inspect', key, 0, this.nativeClient.inspect(key), null)
+    return this.#track('inspect', key, 0, this.#nativeClient.inspect(key), null)
   }
 
   inspectEverywhere(key: string): Promise<Inspection[]> {
@@ -223,35 +186,16 @@ export class Client implements Engine, LeaseIssuer {
   }
 
   stats(): Stats {
-    return this.#finalStats ?? decodeStats(this.nativeClient.stats(), this)
+    return this.#finalStats ?? decodeStats(this.#nativeClient.stats(), this)
   }
 
   heldLocks(): HeldLock[] {
-    return this.#finalStats === null ? this.nativeClient.locks() : []
+    return this.#finalStats === null ? this.#nativeClient.locks() : []
   }
 
   probeWrites(): void {
-    this.nativeClient.probeWrites()
+    this.#nativeClient.probeWrites()
     this.#scheduleFlush()
-  }
-
-  drain(): void {
-    this.isDraining = true
-    this.rejectCalls(closedError, ({ request }) => request !== null && this.#mayDiscardTicket(request))
-  }
-
-  async close({ timeout = DEFAULT_CLOSE_TIMEOUT_MS }: CloseOptions): Promise<void> {
-    try {
-      await closeClient(this, timeout)
-    } finally {
-      this.finishClosing()
-    }
-  }
-
-  /** The last step of `close()`, which a `Router` takes for all its clients together. */
-  finishClosing(): void {
-    this.#finalStats = toClosedStats(this.stats())
-    disconnect(this)
   }
 
   // -- Calls
@@ -263,11 +207,48 @@ export class Client implements Engine, LeaseIssuer {
     if (ticket !== undefined && !isTicketFor(ticket, this.toRedisKey(key as string))) {
       return Promise.reject(wrongTicketError(key))
     }
-    if (this.isDraining && !this.#mayDiscardTicket(request)) return Promise.reject(closedError('lock', key))
+    if (this.#isDraining && !this.#mayDiscardTicket(request)) return Promise.reject(closedError('lock', key))
     if (signal?.aborted) return Promise.reject(getAbortReason(signal))
     if (ttl < SUSPICIOUS_TTL_MS) this.#warnAboutShortTtl(ttl)
 
-    return this.#track(kind, key, ttl, sendAcquire(this, kind, request), request)
+    return this.#track(kind, key, ttl, this.#sendAcquire(kind, request), request)
+  }
+
+  /**
+   * Queues an acquire in the addon, and returns its slot. Every argument that crosses into native code costs time, so
+   * this picks the native function with the fewest arguments that can express the call.
+   *
+   * `retry` is null if the call uses the policy of the instance, which the engine already knows.
+   */
+  #sendAcquire(kind: CallKind, request: LockRequest): number {
+    const { key, keys, ttl, retry, renew, guardedTtl, rareOptions } = request
+    const { RENEW, NO_WAIT, KEEP, SHARED } = Completion
+    const flags =
+      (renew ? RENEW : 0) +
+      (kind === 'try' ? NO_WAIT : 0) +
+      (rareOptions.holdForTtl ? KEEP : 0) +
+      (rareOptions.shared ? SHARED : 0)
+
+    const { limit, maxHold, ticket } = rareOptions
+    const hasRareRetry = retry !== null && (retry.outageWait !== undefined || retry.retryCount !== undefined)
+    const overtime = request.method === 'tryWithLock' ? getOvertime(request, this.settings) : undefined
+    const hasRareOption = limit > 1 || maxHold !== undefined || ticket !== undefined || overtime !== undefined
+    if (typeof key !== 'string' || hasRareOption || hasRareRetry) {
+      // The addon treats an undefined property as an absent one.
+      const config = {
+        limit,
+        maxHold,
+        overtime,
+        guardedTtl,
+        ticket: ticket && toTicketConfig(ticket),
+      } as binding.CallConfig
+      return this.#nativeClient.acquireWith(keys ?? [key].flat(), ttl, flags, retry ?? this.settings.retry, config)
+    }
+
+    if (retry === null) return this.#native.acquire(this.#id, key, ttl, flags)
+
+    const { wait, retryDelay, retryDelayMax } = retry
+    return this.#native.acquireWithRetry(this.#id, key, ttl, flags, wait, retryDelay, retryDelayMax)
   }
 
   /** Stores a call that the addon has accepted under its slot, and returns the promise that its completion settles. */
@@ -284,7 +265,7 @@ export class Client implements Engine, LeaseIssuer {
     const call = new Call(kind, key, ttl, capturedResolve, capturedReject, request)
     clearResolvers()
 
-    this.calls[slot] = call
+    this.#calls[slot] = call
     const signal = request?.signal
     if (signal) listenForAbort(signal, call, () => this.#abandonCall(slot, call, getAbortReason(signal)))
     this.#expectCompletion()
@@ -297,7 +278,7 @@ export class Client implements Engine, LeaseIssuer {
     createError: (operation: Operation, key: LockKey | undefined) => Error,
     isExempt?: (call: Call) => boolean,
   ): void {
-    this.calls.forEach((call, slot) => {
+    this.#calls.forEach((call, slot) => {
       if (call === undefined || call.abandoned || isExempt?.(call)) return
       this.#abandonCall(slot, call, createError(OPERATION_NAMES[call.kind], call.key))
     })
@@ -308,8 +289,8 @@ export class Client implements Engine, LeaseIssuer {
    * which must be able to take back a ticket that it could not send.
    */
   #mayDiscardTicket({ key, rareOptions }: LockRequest): boolean {
-    if (rareOptions.ticket === undefined || this.isClosed) return false
-    return [...this.running].some((lease) => lease.isTransferred && lease.key === key)
+    if (rareOptions.ticket === undefined || this.#isClosed) return false
+    return [...this.#running].some((lease) => lease.isTransferred && lease.key === key)
   }
 
   /** Rejects a call at once. The engine then releases whatever the nodes have granted to it, and frees the slot. */
@@ -319,7 +300,7 @@ export class Client implements Engine, LeaseIssuer {
     stopListeningForAbort(call)
     call.reject(reason)
 
-    this.nativeClient.cancel(slot)
+    this.#nativeClient.cancel(slot)
     // A query holds nothing on the nodes, so close() need not wait for its completion.
     if (isQuery(call)) this.#completionArrived()
     this.#scheduleFlush()
@@ -330,10 +311,10 @@ export class Client implements Engine, LeaseIssuer {
    * If `shared` is given, it must be a shared (true) or an exclusive (false) lock.
    */
   findSlot(key: LockKey, id?: string, shared?: boolean): number | undefined {
-    const slots = [key].flat().map((name) => this.nativeClient.holder(name, shared))
+    const slots = [key].flat().map((name) => this.#nativeClient.holder(name, shared))
 
     return slots.find((slot): slot is number => {
-      const lease = slot === null ? undefined : this.leases[slot]
+      const lease = slot === null ? undefined : this.#leases[slot]
       return lease?.isHeld === true && (id === undefined || lease.id === id)
     })
   }
@@ -349,43 +330,43 @@ export class Client implements Engine, LeaseIssuer {
   // -- Serving the leases (see NativeLease)
 
   onRunStart(lease: Lease): void {
-    this.running.add(lease)
+    this.#running.add(lease)
   }
 
   onRunEnd(lease: Lease): void {
-    this.running.delete(lease)
+    this.#running.delete(lease)
     // `close()` may be waiting for this callback. A lost lock is already released, so no completion would wake it.
-    this.onProgress?.()
+    this.#onProgress?.()
   }
 
   remaining(slot: number): number {
-    return this.native.remaining(this.id, slot)
+    return this.#native.remaining(this.#id, slot)
   }
 
   poll(): void {
-    this.native.tick(this.id)
-    this.completionQueue.collectNow()
+    this.#native.tick(this.#id)
+    this.#completionQueue.collectNow()
   }
 
   extend(slot: number, ttl: number): void {
     if (ttl < SUSPICIOUS_TTL_MS) this.#warnAboutShortTtl(ttl)
 
-    this.nativeClient.extend(slot, ttl)
+    this.#nativeClient.extend(slot, ttl)
     this.#expectCompletion()
   }
 
   release(lease: NativeLease): Promise<ReleaseOutcome> {
-    return this.#sendRelease(lease, this.native.release)
+    return this.#sendRelease(lease, this.#native.release)
   }
 
   /** The engine keeps the lock only if its call had `holdForTtl: true`, and releases it otherwise. */
   keep(lease: NativeLease): Promise<ReleaseOutcome> {
-    return this.#sendRelease(lease, this.native.finish)
+    return this.#sendRelease(lease, this.#native.finish)
   }
 
   /** To the client, a transfer is a release with one more outcome. */
   transfer(lease: NativeLease, ticket: binding.TicketConfig): Promise<ReleaseOutcome> {
-    return this.#sendRelease(lease, (_clientId, slot) => this.nativeClient.transfer(slot, ticket))
+    return this.#sendRelease(lease, (_clientId, slot) => this.#nativeClient.transfer(slot, ticket))
   }
 
   #sendRelease(lease: NativeLease, send: (clientId: number, slot: number) => void): Promise<ReleaseOutcome> {
@@ -396,7 +377,7 @@ export class Client implements Engine, LeaseIssuer {
 
     this.#expectCompletion()
     try {
-      send(this.id, slot)
+      send(this.#id, slot)
     } catch (error) {
       // Throwing would replace the result of the user's callback.
       warnInternal('a lock could not be released', error)
@@ -407,7 +388,6 @@ export class Client implements Engine, LeaseIssuer {
 
   // -- Completions
 
-  /** Handles the completion that starts at `fields[offset]`. It must not run user code (see `afterBatch`). */
   dispatch(fields: Int32Array, offset: number): void {
     const slot = fields[offset + Completion.SLOT] as number
     const kind = fields[offset + Completion.KIND]
@@ -428,7 +408,7 @@ export class Client implements Engine, LeaseIssuer {
       case Completion.UNDECIDED:
       case Completion.CONNECT_FAILED:
       case Completion.INSPECTED:
-        this.#finishCall(slot, kind, takeDetail(this.nativeClient, slot))
+        this.#finishCall(slot, kind, takeDetail(this.#nativeClient, slot))
         break
       case Completion.CANCELLED:
       case Completion.CONNECTED:
@@ -453,21 +433,21 @@ export class Client implements Engine, LeaseIssuer {
 
   #handleGranted(slot: number, fields: Int32Array, offset: number): void {
     // Only a call for a lock is ever granted, and it stays in its slot until now.
-    const call = this.calls[slot] as Call & { request: LockRequest }
-    this.calls[slot] = undefined
-    this.heldCount += 1
+    const call = this.#calls[slot] as Call & { request: LockRequest }
+    this.#calls[slot] = undefined
+    this.#heldCount += 1
     this.#completionArrived()
     if (call.signal !== null) stopListeningForAbort(call)
 
     const lease = new NativeLease(this, call.request, fields, offset)
-    this.leases[slot] = lease
+    this.#leases[slot] = lease
     call.resolve(lease)
   }
 
   #handleReleased(slot: number, code: number): void {
-    const lease = this.leases[slot]
-    this.leases[slot] = undefined
-    this.heldCount -= 1
+    const lease = this.#leases[slot]
+    this.#leases[slot] = undefined
+    this.#heldCount -= 1
 
     if (lease !== undefined) {
       // This is the slot's final completion, so an extension in flight will not get one of its own.
@@ -478,8 +458,8 @@ export class Client implements Engine, LeaseIssuer {
   }
 
   #handleUnconfirmedTransfer(slot: number): void {
-    const { votes } = takeDetail(this.nativeClient, slot)
-    const lease = this.leases[slot]
+    const { votes } = takeDetail(this.#nativeClient, slot)
+    const lease = this.#leases[slot]
     if (lease !== undefined) lease.transferVotes = decodeVotes(votes, this.names)
 
     this.#handleReleased(slot, Completion.UNKNOWN)
@@ -487,8 +467,8 @@ export class Client implements Engine, LeaseIssuer {
 
   /** Handles the final completion of a call that ends without a lock. */
   #finishCall(slot: number, kind: FailureKind | QueryResultKind, detail: binding.CallDetail): void {
-    const call = this.calls[slot]
-    this.calls[slot] = undefined
+    const call = this.#calls[slot]
+    this.#calls[slot] = undefined
     if (call === undefined) return
 
     const isAlreadyCounted = isQuery(call) && call.abandoned // by #abandonCall()
@@ -515,7 +495,7 @@ export class Client implements Engine, LeaseIssuer {
 
   /** `ttl` is null if the extension failed. */
   #finishExtension(slot: number, ttl: number | null): void {
-    const lease = this.leases[slot]
+    const lease = this.#leases[slot]
     if (lease === undefined || !lease.isExtending) return
 
     this.#completionArrived()
@@ -524,21 +504,158 @@ export class Client implements Engine, LeaseIssuer {
   }
 
   #handleLost(slot: number, reason: LostReason): void {
-    const lease = this.leases[slot]
+    const lease = this.#leases[slot]
     if (lease === undefined) return
 
     // After a release, the engine may already have given the slot to another call, whose details we must not take.
-    const { votes } = lease.isReleased ? NO_DETAIL : takeDetail(this.nativeClient, slot)
+    const { votes } = lease.isReleased ? NO_DETAIL : takeDetail(this.#nativeClient, slot)
     if (!lease.markLost(reason, decodeVotes(votes, this.names))) return
 
-    this.completionQueue.afterBatch(() => {
+    this.#completionQueue.afterBatch(() => {
       lease.reportLoss(reason)
 
       // Release the lock without waiting for its holder, which may hang, because the nodes may still keep the key for
       // the longer TTL of an earlier holder. The holder is informed first, since the release lets the next one in.
       lease.releaseInStore()
     })
-    if (this.onProgress !== null) this.onProgress()
+    if (this.#onProgress !== null) this.#onProgress()
+  }
+
+  /** Reports are handled after the current batch of completions, because handling them runs user code. */
+  #readReports(): void {
+    for (;;) {
+      const report = this.#nativeClient.takeReport() as Report | null
+      if (report === null) return
+      this.#completionQueue.afterBatch(() => this.#handleReport(report))
+    }
+  }
+
+  /**
+   * After a panic, the engine sends no more completions, so this ends all locks and rejects all calls in its place. It
+   * runs user code, namely the listeners of the locks' signals and of the `lost` event.
+   */
+  #handlePanic(message: string): void {
+    const lostLeases: NativeLease[] = []
+    for (const lease of this.#leases.splice(0)) {
+      if (lease === undefined) continue
+
+      if (!lease.isReleased && lease.markLost('broken', NO_VOTES)) lostLeases.push(lease)
+      lease.release()
+      lease.finishRelease(Completion.UNKNOWN)
+    }
+
+    this.#rejectCalls(panicError)
+    this.#calls = []
+    this.#heldCount = 0
+    this.#route.pending = 0
+    this.#onProgress?.()
+
+    const hint = 'Its locks are lost. Create a new Redlock, and report this with what stderr says of the panic'
+    this.emitter.warn('INTERNAL', `native code has panicked, which ends this Redlock: ${message}. ${hint}`)
+    for (const lease of lostLeases) lease.reportLoss('broken')
+  }
+
+  // -- Closing
+
+  get isDraining(): boolean {
+    return this.#isDraining
+  }
+
+  /** An idle client that holds locks must not be garbage-collected, unless it belongs to a test. */
+  get isCollectable(): boolean {
+    return this.#usesFakeCluster || this.#heldCount === 0
+  }
+
+  drain(): void {
+    this.#isDraining = true
+    this.#rejectCalls(closedError, ({ request }) => request !== null && this.#mayDiscardTicket(request))
+  }
+
+  async close({ timeout = DEFAULT_CLOSE_TIMEOUT_MS }: CloseOptions): Promise<void> {
+    try {
+      await this.endLocks(timeout)
+    } finally {
+      this.disconnect()
+    }
+  }
+
+  /** Waits up to `timeoutMs` for the holders of a drained client, revokes their locks, and waits for the releases. */
+  async endLocks(timeoutMs: number): Promise<void> {
+    const { nodeTimeout } = this.settings.native
+    const startedAt = this.#clock.now()
+
+    await this.#waitForHolders(timeoutMs)
+    for (const lease of this.#leases) lease?.revoke()
+
+    const isSettled = () => this.#heldCount === 0 && this.#route.pending === 0
+    const remainingMs = timeoutMs - (this.#clock.now() - startedAt)
+    await this.#waitFor(isSettled, Math.max(remainingMs, 2 * nodeTimeout + RELEASE_GRACE_MS))
+    if (this.#usesFakeCluster) return
+
+    // A release completes as soon as a quorum has replied, so the other nodes may still be working on it.
+    const deadline = now() + nodeTimeout
+    while (!this.#nativeClient.isQuiet() && now() < deadline) await sleep(REPLY_POLL_INTERVAL_MS)
+  }
+
+  /** Ends the connections. Releases that are still in flight resolve with `'unknown'`. */
+  disconnect(): void {
+    this.#finalStats = toClosedStats(this.stats())
+    this.#isClosed = true
+    try {
+      this.#nativeClient.close()
+    } catch (error) {
+      warnInternal('a native client could not be closed', error)
+    }
+    this.#completionQueue.removeRoute(this.#route)
+
+    for (const lease of this.#leases.splice(0)) lease?.finishRelease(Completion.UNKNOWN)
+    for (const call of this.#calls.splice(0)) call?.reject(closedError('lock', call.key))
+  }
+
+  shutDown(timeoutMs: number): void {
+    this.#nativeClient.shutdown(timeoutMs)
+  }
+
+  /**
+   * Waits until no lock is held and no `withLock` callback is running. A drained client grants new locks only to such
+   * callbacks, so each check resumes at the slot where the previous one stopped, instead of scanning all slots again.
+   */
+  #waitForHolders(timeoutMs: number): Promise<void> {
+    let slot = 0
+
+    return this.#waitFor(() => {
+      while (slot < this.#leases.length && !this.#leases[slot]?.isHeld) slot += 1
+      return slot >= this.#leases.length && !this.#hasRunningCallback()
+    }, timeoutMs)
+  }
+
+  /**
+   * A callback whose lock was lost counts, because it may still be cleaning up. A callback that has released its lock
+   * itself does not, unless it has transferred the lock: a ticket that it fails to send would block the key.
+   */
+  #hasRunningCallback(): boolean {
+    for (const lease of this.#running) {
+      if (!lease.isReleased || lease.isTransferred) return true
+    }
+    return false
+  }
+
+  /** Resolves once `isDone()` is true, or after `timeoutMs`. The condition is checked after each completion or loss. */
+  #waitFor(isDone: () => boolean, timeoutMs: number): Promise<void> {
+    if (isDone()) return Promise.resolve()
+
+    return new Promise((resolve) => {
+      const finish = () => {
+        cancelTimer()
+        this.#onProgress = null
+        resolve()
+      }
+
+      const cancelTimer = this.#clock.after(timeoutMs, finish)
+      this.#onProgress = () => {
+        if (isDone()) finish()
+      }
+    })
   }
 
   // -- Flushing, and counting what is in flight
@@ -548,21 +665,21 @@ export class Client implements Engine, LeaseIssuer {
     this.#unsentCount += 1
     if (this.#unsentCount >= MAX_UNSENT_CALLS) this.#flush()
 
-    const { route } = this
+    const route = this.#route
     route.pending += 1
-    if (route.pending === 1) this.completionQueue.retain(route, this)
+    if (route.pending === 1) this.#completionQueue.retain(route, this)
   }
 
   #completionArrived(): void {
-    this.route.pending -= 1
-    if (this.onProgress !== null) this.onProgress()
+    this.#route.pending -= 1
+    if (this.#onProgress !== null) this.#onProgress()
   }
 
   #scheduleFlush(): void {
     if (this.#isFlushScheduled) return
 
     this.#isFlushScheduled = true
-    this.#burstStartedAt = this.clock.now()
+    this.#burstStartedAt = this.#clock.now()
     RESOLVED.then(this.#runScheduledFlush)
   }
 
@@ -572,61 +689,19 @@ export class Client implements Engine, LeaseIssuer {
     if (!this.#hasCompletions) return
 
     this.#hasCompletions = false
-    this.completionQueue.collect()
+    this.#completionQueue.collect()
   }
 
   #flush(): void {
     this.#unsentCount = 0
-    if (this.isClosed) return
+    if (this.#isClosed) return
 
     try {
-      if (this.native.flush(this.id)) this.#hasCompletions = true
+      if (this.#native.flush(this.#id)) this.#hasCompletions = true
     } catch (error) {
       warnInternal('calls could not be sent', error)
     }
   }
-}
-
-/** Whether the call only asks the nodes something, as opposed to acquiring a lock. */
-function isQuery({ kind }: Call): boolean {
-  return kind === 'connect' || kind === 'inspect'
-}
-
-/**
- * Queues an acquire in the addon, and returns its slot. Every argument that crosses into native code costs time, so
- * this picks the native function with the fewest arguments that can express the call.
- *
- * `retry` is null if the call uses the policy of the instance, which the engine already knows.
- */
-function sendAcquire(client: Client, kind: CallKind, request: LockRequest): number {
-  const { key, keys, ttl, retry, renew, guardedTtl, rareOptions } = request
-  const { RENEW, NO_WAIT, KEEP, SHARED } = Completion
-  const flags =
-    (renew ? RENEW : 0) +
-    (kind === 'try' ? NO_WAIT : 0) +
-    (rareOptions.holdForTtl ? KEEP : 0) +
-    (rareOptions.shared ? SHARED : 0)
-
-  const { limit, maxHold, ticket } = rareOptions
-  const hasRareRetry = retry !== null && (retry.outageWait !== undefined || retry.retryCount !== undefined)
-  const overtime = request.method === 'tryWithLock' ? getOvertime(request, client.settings) : undefined
-  const hasRareOption = limit > 1 || maxHold !== undefined || ticket !== undefined || overtime !== undefined
-  if (typeof key !== 'string' || hasRareOption || hasRareRetry) {
-    // The addon treats an undefined property as an absent one.
-    const config = {
-      limit,
-      maxHold,
-      overtime,
-      guardedTtl,
-      ticket: ticket && toTicketConfig(ticket),
-    } as binding.CallConfig
-    return client.nativeClient.acquireWith(keys ?? [key].flat(), ttl, flags, retry ?? client.settings.retry, config)
-  }
-
-  if (retry === null) return client.native.acquire(client.id, key, ttl, flags)
-
-  const { wait, retryDelay, retryDelayMax } = retry
-  return client.native.acquireWithRetry(client.id, key, ttl, flags, wait, retryDelay, retryDelayMax)
 }
 
 /** A call with a wait of its own has already spent that on any outage. */

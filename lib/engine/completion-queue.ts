@@ -5,7 +5,6 @@ import type * as binding from '../../src/binding/binding'
 import { setImmediate } from '../runtime/clock'
 import { loadNative } from '../runtime/load-native'
 import { warnInternal } from '../runtime/warnings'
-import type { Client } from './client'
 import { Completion } from './completion'
 
 /** How many completions fit into the buffer. A larger batch is read in several parts. */
@@ -34,20 +33,30 @@ const QUEUE = Symbol.for('quorlock.completionQueue')
 
 const RESOLVED = Promise.resolve()
 
+/** What the queue needs from a client. */
+export interface Recipient {
+  /** Whether the client may be garbage-collected while it expects no completion. */
+  readonly isCollectable: boolean
+  /** Handles the completion that starts at `fields[offset]`. It must not run user code (see `afterBatch`). */
+  dispatch(fields: Int32Array, offset: number): void
+  /** For the exit of the process: releases all locks, and blocks until the nodes have replied. */
+  shutDown(timeoutMs: number): void
+}
+
 /** The queue's entry for one client. */
 export class Route {
   declare readonly id: number
   /** Whether pending completions of this client keep the event loop alive. */
   declare readonly keepsAlive: boolean
-  declare readonly weakClient: WeakRef<Client>
+  declare readonly weakClient: WeakRef<Recipient>
   /** A strong reference while the client has work, so that only an idle client can be garbage-collected. */
-  declare client: Client | null
+  declare client: Recipient | null
   /** Whether the route is in the queue's set of busy routes. */
   declare isBusy: boolean
   /** How many completions the client still expects. */
   declare pending: number
 
-  constructor(id: number, client: Client, keepsAlive: boolean) {
+  constructor(id: number, client: Recipient, keepsAlive: boolean) {
     this.id = id
     this.keepsAlive = keepsAlive
     this.weakClient = new WeakRef(client)
@@ -106,7 +115,7 @@ export class CompletionQueue {
 
   // -- Clients
 
-  addRoute(id: number, client: Client, keepsAlive: boolean): Route {
+  addRoute(id: number, client: Recipient, keepsAlive: boolean): Route {
     const route = new Route(id, client, keepsAlive)
     this.#routes.set(id, route)
     this.#finalizer.register(client, id)
@@ -124,7 +133,7 @@ export class CompletionQueue {
   }
 
   /** Returns all clients that have been neither closed nor garbage-collected. */
-  clients(): Client[] {
+  clients(): Recipient[] {
     return [...this.#routes.values()]
       .map(({ client, weakClient }) => client ?? weakClient.deref())
       .filter((client) => client !== undefined)
@@ -208,7 +217,7 @@ export class CompletionQueue {
   // -- Lifetimes
 
   /** Keeps a client and the event loop alive. The client calls this when it begins to wait for a completion. */
-  retain(route: Route, client: Client): void {
+  retain(route: Route, client: Recipient): void {
     route.client = client
     if (!route.isBusy) this.#markBusy(route)
 
@@ -252,7 +261,7 @@ export class CompletionQueue {
 
       this.#busyRoutes.delete(route)
       route.isBusy = false
-      if (route.client !== null && isCollectable(route.client)) route.client = null
+      if (route.client?.isCollectable) route.client = null
     }
 
     if (this.#holdsEventLoop && !needsEventLoop) {
@@ -260,11 +269,6 @@ export class CompletionQueue {
       this.#native.unrefEventLoop(this.number)
     }
   }
-}
-
-/** Whether an idle client may be garbage-collected. One that holds locks may not, unless it belongs to a test. */
-function isCollectable(client: Client): boolean {
-  return client.usesFakeCluster || client.heldCount === 0
 }
 
 /** Returns the addon and the completion queue of this thread. The first call creates the queue. */

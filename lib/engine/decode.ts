@@ -14,11 +14,19 @@ import {
   undecidedError,
 } from '../errors/messages'
 import { countLiveNodes, countVotes, decodeLocalHolder, decodeVotes, findMajorityHolder } from '../errors/votes'
+import type { Settings } from '../options/options'
 import { warnInternal } from '../runtime/warnings'
 import { parseLockValue } from '../storage/lock-value'
 import type { Inspection, LockKey, NodeStats, Stats } from '../types'
-import type { Call, Client } from './client'
+import type { Call } from './call'
 import { Completion, type FailureKind } from './completion'
+
+/** What the client knows beyond the addon's report. */
+interface ClientView {
+  readonly settings: Settings
+  readonly names: readonly string[]
+  findSlot(key: LockKey, id?: string, shared?: boolean): number | undefined
+}
 
 /** Stands in for the details of a completion that has none, or whose details cannot be read. */
 export const NO_DETAIL: binding.CallDetail = {
@@ -46,7 +54,7 @@ export function takeDetail(nativeClient: binding.NativeClient, slot: number): bi
 }
 
 /** Creates the error with which a failed call rejects. */
-export function decodeFailure(client: Client, call: Call, kind: FailureKind, detail: binding.CallDetail): Error {
+export function decodeFailure(client: ClientView, call: Call, kind: FailureKind, detail: binding.CallDetail): Error {
   if (kind === Completion.CANCELLED) return closedError('lock', call.key)
 
   const { names } = client
@@ -77,7 +85,7 @@ export function decodeFailure(client: Client, call: Call, kind: FailureKind, det
   const localHolder = decodeLocalHolder(detail.blocker, key)
   const { holder, shared } = localHolder ?? findMajorityHolder(votes) ?? {}
   const isOwn = client.findSlot(key, shared ? undefined : holder, shared) !== undefined
-  const waited = client.clock.now() - call.startedAt
+  const waited = client.settings.clock.now() - call.startedAt
 
   // Blame the silent nodes only if none has refused. A holder that they named earlier is still the best explanation.
   if (behind === 'silent round' && countVotes(votes, 'refused') === 0) return noReplyError(key, failure, waited)
@@ -130,7 +138,7 @@ export function decodeInspections(details: binding.InspectionDetail[], names: re
   })
 }
 
-export function decodeStats(detail: binding.StatsDetail, { names, settings }: Client): Stats {
+export function decodeStats(detail: binding.StatsDetail, { names, settings }: ClientView): Stats {
   const stats: Stats = {
     held: detail.held,
     waiting: detail.waiting,

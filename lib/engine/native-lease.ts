@@ -1,18 +1,30 @@
 // A lease on Redis nodes. The native engine renews it and watches its validity, and the `Client` passes on what the
 // engine reports about it.
 
+import type { TicketConfig } from '../../src/binding/binding'
 import { NO_VOTES } from '../errors/votes'
-import { Lease, type ReleaseOutcome, type Transfer, toReleaseResult } from '../lock/lease'
-import type { LockRequest } from '../options/options'
+import { Lease, type LeaseIssuer, type ReleaseOutcome, type Transfer, toReleaseResult } from '../lock/lease'
+import type { LockRequest, Settings } from '../options/options'
 import { createTicket, toTicketConfig } from '../storage/ticket'
 import type { ReleaseResult, Vote } from '../types'
-import type { Client } from './client'
 import { Completion } from './completion'
 
 /** Indexed by the code of a RELEASED completion, so the order must match src/binding/completion.rs. */
 const RELEASE_OUTCOMES: readonly ReleaseOutcome[] = ['released', 'expired', 'unknown', 'kept', 'transferred']
 
 const UINT32_RANGE = 2 ** 32
+
+/** What a lease asks of the client that has issued it. */
+export interface NativeLeaseIssuer extends LeaseIssuer {
+  readonly settings: Settings
+  toRedisKey(key: string): string
+  remaining(slot: number): number
+  poll(): void
+  extend(slot: number, ttl: number): void
+  release(lease: NativeLease): Promise<ReleaseOutcome>
+  keep(lease: NativeLease): Promise<ReleaseOutcome>
+  transfer(lease: NativeLease, ticket: TicketConfig): Promise<ReleaseOutcome>
+}
 
 /** One of these is created for every acquisition, so the constructor only copies numbers. */
 export class NativeLease extends Lease {
@@ -22,7 +34,7 @@ export class NativeLease extends Lease {
   /** Set if too few nodes have confirmed a transfer. */
   declare transferVotes?: readonly Vote[]
 
-  readonly #client: Client
+  readonly #client: NativeLeaseIssuer
   readonly #id0: number
   readonly #id1: number
   readonly #id2: number
@@ -33,7 +45,7 @@ export class NativeLease extends Lease {
   #resolveRelease: ((outcome: ReleaseOutcome) => void) | null = null
 
   /** The GRANTED completion starts at `fields[offset]`. Its values are copied, because the buffer is reused. */
-  constructor(client: Client, request: LockRequest, fields: Int32Array, offset: number) {
+  constructor(client: NativeLeaseIssuer, request: LockRequest, fields: Int32Array, offset: number) {
     const token = client.settings.native.fencing ? readToken(fields, offset) : undefined
     super(client, request, fields[offset + Completion.TTL] as number, fields[offset + Completion.CODE] as number, token)
 

@@ -3,21 +3,17 @@
 // has panicked.
 
 import type * as binding from '../../src/binding/binding'
-import { panicError } from '../errors/messages'
-import { NO_VOTES } from '../errors/votes'
 import { channels, publishNode } from '../events/diagnostics'
 import type { Emitter } from '../events/emitter'
 import type { NodeMessage } from '../events/types'
 import { requestCredentials } from '../options/credentials'
 import type { CredentialProviders } from '../options/nodes'
+import type { Settings } from '../options/options'
 import { warnInternal } from '../runtime/warnings'
 import type { VoteCode } from '../types'
-import type { Client } from './client'
-import { Completion } from './completion'
-import type { NativeLease } from './native-lease'
 
 /** The shapes that the addon's loosely typed `ReportDetail` can take. src/binding/detail.rs creates them. */
-type Report =
+export type Report =
   | WarningReport
   | { type: 'moved'; node: number; shard: string }
   | { type: 'broken'; node: number; message: string }
@@ -55,25 +51,19 @@ export interface NodeListener {
 
 type NodeError = Error & { code: VoteCode }
 
-/**
- * Returns a function that takes all of the client's waiting reports from the addon. They are handled after the current
- * batch of completions, because handling them runs user code.
- */
-export function createReportReader(client: Client, listener: NodeListener): () => void {
-  const { nativeClient, completionQueue } = client
-  const handleReport = createReportHandler(client, listener)
-
-  return () => {
-    for (;;) {
-      const report = nativeClient.takeReport() as Report | null
-      if (report === null) return
-      completionQueue.afterBatch(() => handleReport(report))
-    }
-  }
+/** The reports that concern the client itself. */
+interface ClientListener {
+  onStateChange(): void
+  onPanic(message: string): void
 }
 
-function createReportHandler(client: Client, listener: NodeListener): (report: Report) => void {
-  const { settings, emitter, nativeClient } = client
+/** Returns the function that handles each report of one native client. It runs user code. */
+export function createReportHandler(
+  settings: Settings,
+  nativeClient: binding.NativeClient,
+  listener: NodeListener,
+  client: ClientListener,
+): (report: Report) => void {
   // Unlike `client.names`, these are the names that the nodes had at the time of the report.
   const names = [...settings.names]
 
@@ -89,7 +79,7 @@ function createReportHandler(client: Client, listener: NodeListener): (report: R
         listener.onMove?.(report.shard)
         break
       case 'broken':
-        handlePanic(client, report.message)
+        client.onPanic(report.message)
         break
       case 'credentials':
         supplyCredentials(
@@ -100,7 +90,7 @@ function createReportHandler(client: Client, listener: NodeListener): (report: R
         )
         break
       default:
-        emitter.reportPartitionChange(client)
+        client.onStateChange()
         listener.onStatus({ node: name, state: report.type, failure: report.failure })
     }
   }
@@ -188,7 +178,7 @@ function formatStartHint(port: number): string {
  * user has dropped could not be garbage-collected.
  */
 async function supplyCredentials(
-  nativeClient: Client['nativeClient'],
+  nativeClient: binding.NativeClient,
   providers: CredentialProviders,
   node: number,
   name: string,
@@ -201,31 +191,4 @@ async function supplyCredentials(
   } catch (error) {
     warnInternal('credentials could not be passed on', error)
   }
-}
-
-// -- Panics
-
-/**
- * After a panic, the engine sends no more completions, so this ends all locks and rejects all calls in its place. It
- * runs user code, namely the listeners of the locks' signals and of the `lost` event.
- */
-function handlePanic(client: Client, message: string): void {
-  const lostLeases: NativeLease[] = []
-  for (const lease of client.leases.splice(0)) {
-    if (lease === undefined) continue
-
-    if (!lease.isReleased && lease.markLost('broken', NO_VOTES)) lostLeases.push(lease)
-    lease.release()
-    lease.finishRelease(Completion.UNKNOWN)
-  }
-
-  client.rejectCalls(panicError)
-  client.calls = []
-  client.heldCount = 0
-  client.route.pending = 0
-  if (client.onProgress !== null) client.onProgress()
-
-  const hint = 'Its locks are lost. Create a new Redlock, and report this with what stderr says of the panic'
-  client.emitter.warn('INTERNAL', `native code has panicked, which ends this Redlock: ${message}. ${hint}`)
-  for (const lease of lostLeases) lease.reportLoss('broken')
 }

@@ -7,8 +7,7 @@ import type { Grant } from '../lock/source'
 import { getPartitionSettings, type LockRequest, type Settings } from '../options/options'
 import { getPartition } from '../storage/partitions'
 import type { CloseOptions, HeldLock, Inspection, LockKey, Stats } from '../types'
-import { Client } from './client'
-import { closeClient, DEFAULT_CLOSE_TIMEOUT_MS, disconnect } from './close'
+import { Client, DEFAULT_CLOSE_TIMEOUT_MS } from './client'
 import type { Engine } from './engine'
 import { NodeAnnouncer } from './node-reports'
 import { mergeInspections, mergeStats, ShardEvents } from './shards'
@@ -24,7 +23,7 @@ export class Router implements Engine {
         this.partitions.push(new Client(partition, emitter, events.addPartition()))
       }
     } catch (error) {
-      for (const client of this.partitions) disconnect(client)
+      for (const client of this.partitions) client.disconnect()
       throw error
     }
   }
@@ -76,11 +75,11 @@ export class Router implements Engine {
   }
 
   async close({ timeout = DEFAULT_CLOSE_TIMEOUT_MS }: CloseOptions): Promise<void> {
-    const closings = this.partitions.map((client) => closeClient(client, timeout))
+    const closings = this.partitions.map((client) => client.endLocks(timeout))
 
     // No partition disconnects before the last is done, or its shard would count as closed while it still has holders.
     await Promise.allSettled(closings)
-    for (const client of this.partitions) client.finishClosing()
+    for (const client of this.partitions) client.disconnect()
     await Promise.all(closings)
   }
 

@@ -16,7 +16,7 @@ import {
   type Provider,
 } from '@nestjs/common'
 import { ApplicationConfig, ModulesContainer } from '@nestjs/core'
-import { DEFAULT_CLOSE_TIMEOUT_MS } from '../engine/close'
+import { DEFAULT_CLOSE_TIMEOUT_MS } from '../engine/client'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
 import {
   MAX_MS,

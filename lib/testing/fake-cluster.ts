@@ -3,7 +3,7 @@
 
 import type { ClientConfig, NativeClient, NativeTestHarness } from '../../src/binding/binding'
 import type { Client } from '../engine/client'
-import { revokeAll } from '../engine/close'
+import { revokeAll } from '../engine/client'
 import { type CompletionQueue, openCompletionQueue } from '../engine/completion-queue'
 import { resetError } from '../errors/messages'
 import type { ParsedNodes } from '../options/nodes'

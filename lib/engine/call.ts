@@ -1,0 +1,57 @@
+// A call that the addon has accepted, and whose completion the client awaits.
+
+import type { LockRequest } from '../options/options'
+import type { AbortSignalLike, AbortSubscriber } from '../runtime/abort-listeners'
+import type { LockKey } from '../types'
+
+/** Contention rejects a call of the kind `acquire`, whereas it resolves one of the kind `try` with null. */
+export type CallKind = 'acquire' | 'try' | 'connect' | 'inspect'
+
+/** What a call was trying to do, as error messages put it. */
+export const OPERATION_NAMES = { acquire: 'lock', try: 'lock', connect: 'connect', inspect: 'inspect' } as const
+
+export type Operation = (typeof OPERATION_NAMES)[CallKind]
+
+export type Settle = (value: unknown) => void
+
+/** A call that waits for its completion. Its fields use `declare`, so that each is written only once. */
+export class Call implements AbortSubscriber {
+  declare readonly kind: CallKind
+  /** Undefined only for `connect`. */
+  declare readonly key: LockKey | undefined
+  /** The TTL of the lock, or the timeout of `connect`, in milliseconds. */
+  declare readonly ttl: number
+  declare readonly resolve: Settle
+  declare readonly reject: Settle
+  /** Null for a query. */
+  declare readonly request: LockRequest | null
+  /** Whether the call was already rejected by its signal or by `close()`, so that nobody awaits its completion. */
+  declare abandoned: boolean
+  /** When the call's burst began, by the client's clock. */
+  declare startedAt: number
+  declare signal: AbortSignalLike | null
+
+  constructor(
+    kind: CallKind,
+    key: LockKey | undefined,
+    ttl: number,
+    resolve: Settle,
+    reject: Settle,
+    request: LockRequest | null,
+  ) {
+    this.kind = kind
+    this.key = key
+    this.ttl = ttl
+    this.resolve = resolve
+    this.reject = reject
+    this.request = request
+    this.abandoned = false
+    this.startedAt = 0
+    this.signal = null
+  }
+}
+
+/** Whether the call only asks the nodes something, as opposed to acquiring a lock. */
+export function isQuery({ kind }: Call): boolean {
+  return kind === 'connect' || kind === 'inspect'
+}
