@@ -7,7 +7,7 @@ import { listLocks } from './admin/scan'
 import { BaseLockProvider } from './calls/base-lock-provider'
 import type { CallContext } from './calls/context'
 import { Client } from './engine/client'
-import type { Engine } from './engine/engine'
+import type { RedisSource } from './engine/redis-source'
 import { Router } from './engine/router'
 import { closedError } from './errors/messages'
 import { MAX_MS, validateInteger, validateKnownOptions, validateObject } from './errors/validate'
@@ -22,7 +22,7 @@ const DEFAULT_CONNECT_TIMEOUT_MS = 10_000
 
 /** @internal */
 export interface RedlockParts extends CallContext {
-  readonly engine: Engine
+  readonly redis: RedisSource
 }
 
 /**
@@ -33,22 +33,23 @@ export interface RedlockParts extends CallContext {
 export function createParts(settings: Settings, emitter: Emitter): RedlockParts {
   // Nodes in memory have no shards, so all that `sharded` does there is to apply the rule for groups.
   const isInMemory = settings.fakeCluster !== null || settings.native.nodes[0]?.memory !== undefined
-  const engine: Engine = settings.sharded && !isInMemory ? new Router(settings, emitter) : new Client(settings, emitter)
-  return { settings, emitter, engine, source: engine }
+  const redis: RedisSource =
+    settings.sharded && !isInMemory ? new Router(settings, emitter) : new Client(settings, emitter)
+  return { settings, emitter, redis, source: redis }
 }
 
 /** What a {@link Redlock} and a {@link FallbackLock} have in common: all calls that lock, and the queries about nodes. */
 export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends BaseLockProvider<Fencing> {
   readonly #parts: RedlockParts
   readonly #settings: Settings
-  readonly #engine: Engine
+  readonly #redis: RedisSource
 
   /** @internal */
   constructor(parts: RedlockParts) {
     super(parts)
     this.#parts = parts
     this.#settings = parts.settings
-    this.#engine = parts.engine
+    this.#redis = parts.redis
   }
 
   /**
@@ -72,8 +73,8 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
       const { timeout = DEFAULT_CONNECT_TIMEOUT_MS } = options
       validateInteger('timeout', timeout, 0, MAX_MS)
 
-      if (this.#engine.isDraining) throw closedError('connect')
-      return this.#engine.connect(timeout)
+      if (this.#redis.isDraining) throw closedError('connect')
+      return this.#redis.connect(timeout)
     } catch (error) {
       return Promise.reject(error)
     }
@@ -112,8 +113,8 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
     const { limit = 1 } = options
     validateInteger('limit', limit, 1, MAX_LIMIT, { unit: '' })
 
-    if (this.#engine.isDraining) throw closedError('inspect', key)
-    return isLocked(this.#engine, this.#settings.names, key, limit)
+    if (this.#redis.isDraining) throw closedError('inspect', key)
+    return isLocked(this.#redis, this.#settings.names, key, limit)
   }
 
   /**
@@ -135,8 +136,8 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
     try {
       validateKey(key)
 
-      if (this.#engine.isDraining) throw closedError('inspect', key)
-      return this.#engine.inspect(key)
+      if (this.#redis.isDraining) throw closedError('inspect', key)
+      return this.#redis.inspect(key)
     } catch (error) {
       return Promise.reject(error)
     }
@@ -152,7 +153,7 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
    * ```
    */
   heldLocks(): HeldLock[] {
-    return this.#engine.heldLocks()
+    return this.#redis.heldLocks()
   }
 
   /**
@@ -178,7 +179,7 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
   async listLocks(pattern = '*'): Promise<FoundLock[]> {
     validateKey(pattern, 'pattern')
 
-    if (this.#engine.isDraining) throw closedError('list the locks')
+    if (this.#redis.isDraining) throw closedError('list the locks')
     return listLocks(this.#settings, pattern)
   }
 
@@ -193,7 +194,7 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
    * ```
    */
   stats(): Stats {
-    return this.#engine.stats()
+    return this.#redis.stats()
   }
 
   /** @internal */
@@ -203,12 +204,12 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
 
   /** @internal */
   [INSPECT_EVERYWHERE](key: string): Promise<Inspection[]> {
-    return this.#engine.isDraining ? Promise.reject(closedError('inspect', key)) : this.#engine.inspectEverywhere(key)
+    return this.#redis.isDraining ? Promise.reject(closedError('inspect', key)) : this.#redis.inspectEverywhere(key)
   }
 
   /** @internal */
   [PROBE_WRITES](): void {
-    if (!this.#engine.isDraining) this.#engine.probeWrites()
+    if (!this.#redis.isDraining) this.#redis.probeWrites()
   }
 }
 

@@ -1,7 +1,7 @@
 // Implements `isLocked()`, which reads from the nodes whether any process holds a key. It uses the engine's own
 // connections, since it needs nothing more than `inspect`.
 
-import type { Engine } from '../engine/engine'
+import type { RedisSource } from '../engine/redis-source'
 import { type FailedNode, formatKeys, noMajorityError } from '../errors/messages'
 import { PERMIT_INFIX } from '../storage/key-layout'
 import type { Inspection } from '../types'
@@ -10,9 +10,14 @@ import type { Inspection } from '../types'
  * Whether any of the first `limit` permits of the key is held. A lock counts if it may exist on a majority of the
  * nodes, so what a refused call has left behind on fewer nodes does not.
  */
-export async function isLocked(engine: Engine, names: readonly string[], key: string, limit: number): Promise<boolean> {
+export async function isLocked(
+  redis: RedisSource,
+  names: readonly string[],
+  key: string,
+  limit: number,
+): Promise<boolean> {
   const permitKeys = Array.from({ length: limit }, (_, permit) => (permit === 0 ? key : key + PERMIT_INFIX + permit))
-  const byPermit: Inspection[][] = await Promise.all(permitKeys.map((permitKey) => engine.inspect(permitKey)))
+  const byPermit: Inspection[][] = await Promise.all(permitKeys.map((permitKey) => redis.inspect(permitKey)))
 
   const failedNodes: FailedNode[] = []
   let freeNodes = 0

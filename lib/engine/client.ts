@@ -1,4 +1,4 @@
-// The JavaScript half of a Redlock's engine: it sends calls to the native addon, and settles their promises when the
+// The client of the engine: it sends calls to the native addon, and settles their promises when the
 // completions come back through completion-queue.ts.
 //
 // Acquiring and releasing are the hot path, which the benchmarks measure. Each of the two costs one native call, one
@@ -32,10 +32,10 @@ import {
   takeDetail,
   toClosedStats,
 } from './decode'
-import type { Engine } from './engine'
 import { watchExit } from './exit'
 import { NativeLease, type NativeLeaseIssuer } from './native-lease'
 import { createReportHandler, NodeAnnouncer, type NodeListener, type Report } from './node-reports'
+import type { RedisSource } from './redis-source'
 
 /** How long `close()` waits for holders by default. It is below the 5 s after which Jest and Vitest abort a hook. */
 export const DEFAULT_CLOSE_TIMEOUT_MS = 4000
@@ -83,7 +83,7 @@ const clearResolvers = (): void => captureResolvers(noop, noop)
  * The client counts the completions that it still expects in `route.pending`. That count keeps the event loop alive and
  * tells `close()` when it may disconnect, so every `#expectCompletion()` needs exactly one `#completionArrived()`.
  */
-export class Client implements Engine, NativeLeaseIssuer, Recipient {
+export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   declare readonly settings: Settings
   readonly #clock: Clock
   declare readonly emitter: Emitter
@@ -155,7 +155,7 @@ export class Client implements Engine, NativeLeaseIssuer, Recipient {
     return this.settings.native.keyPrefix + key
   }
 
-  // -- The engine (see Engine)
+  // -- The source (see RedisSource)
 
   get partitions(): readonly Client[] {
     return [this]

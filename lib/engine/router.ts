@@ -1,4 +1,4 @@
-// The engine of an instance with `sharded: true`. It has an ordinary client for each partition (storage/partitions.ts),
+// The source of an instance with `sharded: true`. It has an ordinary client for each partition (storage/partitions.ts),
 // and passes each call to the client of its key. Redis Cluster decides which shard has which partition, and shards.ts
 // sums up the partitions of each shard, because users know only those.
 
@@ -8,11 +8,11 @@ import { getPartitionSettings, type LockRequest, type Settings } from '../option
 import { getPartition } from '../storage/partitions'
 import type { CloseOptions, HeldLock, Inspection, LockKey, Stats } from '../types'
 import { Client, DEFAULT_CLOSE_TIMEOUT_MS } from './client'
-import type { Engine } from './engine'
 import { NodeAnnouncer } from './node-reports'
+import type { RedisSource } from './redis-source'
 import { mergeInspections, mergeStats, ShardEvents } from './shards'
 
-export class Router implements Engine {
+export class Router implements RedisSource {
   readonly partitions: Client[] = []
 
   constructor(settings: Settings, emitter: Emitter) {

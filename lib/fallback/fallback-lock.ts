@@ -52,14 +52,14 @@ export class FallbackLock<out Fencing extends boolean = boolean> extends BaseRed
   constructor(redlock: Redlock<Fencing> & { hasFallback?: never }, fallback: Fallback) {
     if (!(redlock instanceof Redlock)) throw invalidArgType('the first argument', 'be a Redlock', redlock)
 
-    const { settings, engine, emitter: primaryEmitter } = redlock[PARTS]()
+    const { settings, redis, emitter: primaryEmitter } = redlock[PARTS]()
     const provider = fallback === 'local' ? new LocalFallback(settings) : validateProvider(fallback, redlock.maxTtl)
 
     const emitter = new Emitter()
     primaryEmitter.addFollower(emitter)
     const source = new FallbackSource(redlock, new ProviderSource(provider, settings, emitter), emitter)
 
-    super({ settings, engine, emitter, source })
+    super({ settings, redis, emitter, source })
     this.#primary = redlock
     this.#source = source
   }

@@ -7,7 +7,7 @@
 // refused, and so does one whose wait ends before the first connections are made, because other processes may well be
 // holding locks on these nodes.
 
-import type { Engine } from '../engine/engine'
+import type { RedisSource } from '../engine/redis-source'
 import { isLockError, isOutage, QuorumUnavailableError } from '../errors/classes'
 import { closedError, fallbackFailedError } from '../errors/messages'
 import type { Emitter, Partition } from '../events/emitter'
@@ -24,7 +24,7 @@ export class FallbackSource implements LockSource {
   readonly #redlock: Redlock
   readonly #primary: LockSource
   readonly #fallback: ProviderSource
-  readonly #engine: Engine
+  readonly #redis: RedisSource
   readonly #settings: Settings
   readonly #emitter: Emitter
 
@@ -34,15 +34,15 @@ export class FallbackSource implements LockSource {
 
   /** @param emitter that of the `FallbackLock`, which also receives the events of `redlock` */
   constructor(redlock: Redlock, fallback: ProviderSource, emitter: Emitter) {
-    const { source, engine, settings, emitter: primaryEmitter } = redlock[PARTS]()
+    const { source, redis, settings, emitter: primaryEmitter } = redlock[PARTS]()
     this.#redlock = redlock
     this.#primary = source
     this.#fallback = fallback
-    this.#engine = engine
+    this.#redis = redis
     this.#settings = settings
     this.#emitter = emitter
 
-    for (const partition of engine.partitions) {
+    for (const partition of redis.partitions) {
       this.#breakers.set(partition, new CircuitBreaker(source, partition, settings, () => this.#handleVote()))
     }
     primaryEmitter.observe('partitionChange', (partition) => this.#getBreaker(partition).handleNodeChange())
@@ -53,7 +53,7 @@ export class FallbackSource implements LockSource {
   }
 
   async acquire(request: LockRequest): Promise<Grant> {
-    const breaker = this.#getBreaker(this.#engine.getPartition(request.key))
+    const breaker = this.#getBreaker(this.#redis.getPartition(request.key))
     const { limit, ticket } = request.rareOptions
     const canFallBack = ticket === undefined && (limit === 1 || this.#fallback.takesAllOptions)
     if (!canFallBack) return breaker.askPrimary(request)

@@ -6,8 +6,8 @@ import type { LockRequest } from '../options/options'
 import type { HeldLock, Inspection, LockKey, Stats } from '../types'
 
 /** A source whose locks are on Redis nodes, and which can report on these nodes. `Client` and `Router` implement it. */
-export interface Engine extends LockSource {
-  /** The parts that fail independently of each other. Without `sharded`, the engine itself is the only one. */
+export interface RedisSource extends LockSource {
+  /** The parts that fail independently of each other. Without `sharded`, the source itself is the only one. */
   readonly partitions: readonly Partition[]
 
   getPartition(key: LockKey): Partition
