@@ -8,7 +8,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { isNativeError } from 'node:util/types'
 import { invalidArgValue } from '../errors/arguments'
 import { validateAbortSignal, validateKnownOptions, validateObject } from '../errors/validate'
-import { Lock as OwnLock } from '../lock/lock'
+import { LockHandle } from '../lock/handle'
 import { validateKey } from '../options/keys'
 import { parseRequest, type Settings } from '../options/options'
 import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
@@ -125,7 +125,7 @@ function createBatchFunction<L extends Lock, Item, Result>(
     // The holder may have been cancelled since the grant.
     holder.controller.signal.throwIfAborted()
 
-    const lease = OwnLock.getLease(lock)
+    const lease = LockHandle.getLease(lock)
     if (lease !== undefined) lease.owner = 'a batch'
 
     const served = [...new Set([holder, ...(queues.get(holder.key) ?? [])])].slice(0, maxBatchSize)

@@ -9,8 +9,8 @@
 import { LockLostError } from '../errors/classes'
 import { withResult } from '../errors/messages'
 import type { Emitter } from '../events/emitter'
+import { LockHandle } from '../lock/handle'
 import { isObservable } from '../lock/lazy-result'
-import { Lock as OwnLock } from '../lock/lock'
 import type { LockCallback } from '../lock/source'
 import { getErrorMessage } from '../runtime/warnings'
 import type { Lock, WithLockOptions } from '../types'
@@ -46,7 +46,7 @@ export function withDeferredRelease<T>(
       // The hook runs first, so that `fn` is never called if the hook throws.
       const result = createDeferred<T>()
       const hookResult = deferRelease(release, result.promise)
-      if (throwIfLost) OwnLock.getLease(lock)?.suspendWarning()
+      if (throwIfLost) LockHandle.getLease(lock)?.suspendWarning()
       result.resolve((async () => fn(lock))())
 
       const checkedResult = throwIfLost ? rejectIfLost(lock, result.promise) : result.promise
@@ -66,12 +66,12 @@ export function withDeferredRelease<T>(
 
 /** Returns the signal of a lock without counting that as the user watching for a loss. */
 function peekSignal(lock: Lock): AbortSignal {
-  return (OwnLock.getLease(lock) ?? lock).signal
+  return (LockHandle.getLease(lock) ?? lock).signal
 }
 
 /** Applies `throwIfLost` at the end of the callback, which is the last moment at which the call can be rejected. */
 async function rejectIfLost<T>(lock: Lock, result: Promise<T>): Promise<T> {
-  const lease = OwnLock.getLease(lock)
+  const lease = LockHandle.getLease(lock)
 
   try {
     const value = await result

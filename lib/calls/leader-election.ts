@@ -13,8 +13,8 @@ import {
   validateObject,
   validateTtl,
 } from '../errors/validate'
+import { LockHandle } from '../lock/handle'
 import type { Lease } from '../lock/lease'
-import { Lock as OwnLock } from '../lock/lock'
 import { isInterrupted } from '../lock/signal'
 import type { LockCallback } from '../lock/source'
 import { validateKey } from '../options/keys'
@@ -128,7 +128,7 @@ async function campaign(context: CallContext, candidate: Candidate, fn: LockCall
 /** Runs `fn` as the leader. Resolves with true if `fn` has resigned, by returning or by releasing the lock. */
 async function serveTerm(lock: Lock, fn: (lock: Lock) => unknown, stop: AbortSignal, clock: Clock): Promise<boolean> {
   // An election never uses a fallback, so the lock is one of ours.
-  const lease = OwnLock.getLease(lock) as Lease
+  const lease = LockHandle.getLease(lock) as Lease
   lease.owner = 'a leader election'
 
   const subscription = { signal: null }

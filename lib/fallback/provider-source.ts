@@ -8,7 +8,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { LockLostError } from '../errors/classes'
 import { closedError, notTransferableError } from '../errors/messages'
 import type { Emitter } from '../events/emitter'
-import { Lock as OwnLock } from '../lock/lock'
+import { LockHandle } from '../lock/handle'
 import { PendingCalls } from '../lock/pending-calls'
 import type { Grant, LockCallback, LockSource } from '../lock/source'
 import { hasCallback, type LockRequest, type Settings } from '../options/options'
@@ -118,7 +118,7 @@ export class ProviderSource implements LockSource {
     // The nodes' fencing tokens are positive, so every store refuses this one.
     if (this.#settings.native.fencing) Object.defineProperty(lock, 'fencingToken', { value: -1 })
 
-    const lease = OwnLock.getLease(lock)
+    const lease = LockHandle.getLease(lock)
     if (lease !== undefined) lease.borrower = this.#emitter
     else if (this.#emitter.isLossWatched) this.#watchSignal(lock)
     return lock
@@ -175,7 +175,7 @@ function grantFromWithLock(withLock: (callback: LockCallback<unknown>) => Promis
         resolve({
           lock,
           get hasEnded() {
-            return OwnLock.getLease(lock)?.hasEnded === true
+            return LockHandle.getLease(lock)?.hasEnded === true
           },
           run<T>(fn: LockCallback<T>) {
             work = fn

@@ -22,8 +22,8 @@ import { now, setTimeout } from '../runtime/clock'
 import { isFirstWarning } from '../runtime/warnings'
 import { MAX_EXPIRES_IN_MS } from '../storage/ticket'
 import type { LockKey, LostReason, ReleaseResult, Vote } from '../types'
+import { FencedLockHandle, LockHandle } from './handle'
 import { rejectLazyResult } from './lazy-result'
-import { FencedLock, Lock } from './lock'
 import { checkBeforeThrowing, ReleasedError } from './signal'
 import type { Grant, LockCallback } from './source'
 
@@ -74,7 +74,7 @@ type LeaseState = typeof HELD | typeof LOST | typeof RELEASED
  * them. For the same reason, the fields that the constructor sets use `declare`, so that each is written only once.
  */
 export abstract class Lease implements Grant {
-  declare readonly lock: Lock
+  declare readonly lock: LockHandle
   declare readonly key: LockKey
   declare readonly attempts: number
   /** The TTL with which the lock was granted or last extended. */
@@ -103,11 +103,11 @@ export abstract class Lease implements Grant {
   #canThrowLoss: boolean | null = null
 
   /** Settles the extension in flight. */
-  #resolveExtension: ((result: Lock | Promise<never>) => void) | null = null
+  #resolveExtension: ((result: LockHandle | Promise<never>) => void) | null = null
   /** Whether the lock was meant to outlive its first TTL: it is renewed, or `extend()` was called in time. */
   #expectsExtension: boolean
   /** The tail of the queue of `extend()` calls, which run one at a time. */
-  #lastExtension: Promise<Lock> | null = null
+  #lastExtension: Promise<LockHandle> | null = null
 
   /** What `release()` returns, once it has been called. */
   #releasePromise: Promise<ReleaseResult> | null = null
@@ -121,7 +121,7 @@ export abstract class Lease implements Grant {
     this.key = request.key
     this.attempts = attempts
     this.ttl = ttl
-    this.lock = fencingToken === undefined ? new Lock(this) : new FencedLock(this, fencingToken)
+    this.lock = fencingToken === undefined ? new LockHandle(this) : new FencedLockHandle(this, fencingToken)
   }
 
   // -- The store
@@ -250,7 +250,7 @@ export abstract class Lease implements Grant {
 
   // -- Extending
 
-  extend(ttl: number): Promise<Lock> {
+  extend(ttl: number): Promise<LockHandle> {
     try {
       validateTtl(ttl, this.#issuer.settings.maxTtl)
     } catch (error) {
@@ -284,7 +284,7 @@ export abstract class Lease implements Grant {
     this.#settleExtension(rejectWithAsyncStack(() => this.#createExtendError()))
   }
 
-  #startExtension(ttl: number): Promise<Lock> {
+  #startExtension(ttl: number): Promise<LockHandle> {
     if (this.#state !== HELD) return rejectWithAsyncStack(() => this.#createExtendError())
 
     return new Promise((resolve) => {
@@ -295,7 +295,7 @@ export abstract class Lease implements Grant {
     })
   }
 
-  #settleExtension(result: Lock | Promise<never>): void {
+  #settleExtension(result: LockHandle | Promise<never>): void {
     const resolve = this.#resolveExtension
     this.#resolveExtension = null
     resolve?.(result)

@@ -2,10 +2,10 @@
 // nothing but the documented members. The public interfaces and their documentation are in types/lock.ts.
 
 import type { InspectOptions, inspect as nodeInspect } from 'node:util'
-import type { LockKey, FencedLock as PublicFencedLock, ReleaseResult, TransferableLock } from '../types'
+import type { FencedLock, LockKey, ReleaseResult, TransferableLock } from '../types'
 import type { Lease } from './lease'
 
-export class Lock implements TransferableLock {
+export class LockHandle implements TransferableLock {
   readonly #lease: Lease
 
   constructor(lease: Lease) {
@@ -74,13 +74,13 @@ export class Lock implements TransferableLock {
   [Symbol.for('nodejs.util.inspect.custom')](_depth: number, options: InspectOptions, inspect: typeof nodeInspect) {
     const { key, id, ttl, isHeld, remaining, degraded } = this
     const token = 'fencingToken' in this && { fencingToken: this.fencingToken }
-    const name = token ? 'FencedLock' : 'Lock' // a minifier may have renamed the class
+    const name = token ? 'FencedLock' : 'Lock'
     return `${name} ${inspect({ key, id, ...token, ttl, isHeld, remaining, degraded }, options)}`
   }
 }
 
 /** A lock of an instance with `fencing: true`. */
-export class FencedLock extends Lock implements PublicFencedLock {
+export class FencedLockHandle extends LockHandle implements FencedLock {
   readonly #token: number
 
   constructor(lease: Lease, token: number) {
