@@ -10,7 +10,7 @@ import { invalidArgValue } from '../errors/arguments'
 import { validateAbortSignal, validateKnownOptions, validateObject } from '../errors/validate'
 import { LockHandle } from '../lock/handle'
 import { validateKey } from '../options/keys'
-import { parseRequest, type Settings } from '../options/options'
+import { DEFAULT_BATCH_SIZE, parseRequest, type Settings } from '../options/options'
 import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
 import type { AcquireOptions, BatchOptions, Lock, WithLockOptions } from '../types'
 
@@ -78,14 +78,14 @@ export function createBatch<L extends Lock, Item, Result>(
   if (typeof key !== 'function') validateKey(key)
 
   // The key may depend on the item, so a placeholder stands in for it while the TTL and the options are validated.
-  const { rareOptions } = parseRequest(settings, 'withLock', 'any', ttl, options, settings.optionNames.batch)
-  const { max: _max, ...lockOptions } = options ?? {}
+  parseRequest(settings, 'withLock', 'any', ttl, options, settings.optionNames.batch)
+  const { max = DEFAULT_BATCH_SIZE, ...lockOptions } = options ?? {}
 
   return createBatchFunction<L, Item, Result>(
     (itemKey, callback, callerOptions) => withLock(itemKey, ttl, callback, { ...lockOptions, ...callerOptions }),
     typeof key === 'function' ? key : () => key,
     fn,
-    rareOptions.max,
+    max,
   )
 }
 

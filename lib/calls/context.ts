@@ -15,9 +15,9 @@ export interface CallContext {
 }
 
 /** Returns null unless somebody has subscribed. */
-export function startTrace({ emitter }: CallContext, { key, ttl, rareOptions }: LockRequest): AcquireTrace | null {
+export function startTrace({ emitter }: CallContext, { key, ttl, holdOptions }: LockRequest): AcquireTrace | null {
   if (!channels.acquire.hasSubscribers) return null
-  return new AcquireTrace(emitter.subject, { key, ttl, limit: rareOptions.limit, shared: rareOptions.shared })
+  return new AcquireTrace(emitter.subject, { key, ttl, limit: holdOptions.limit, shared: holdOptions.shared })
 }
 
 /** Reports a call that has ended without its lock, to the diagnostics channel and to the log of its instance. */

@@ -8,7 +8,7 @@ import { closedError, lostBeforeUseError, ticketWastedError } from '../errors/me
 import { validateCallback } from '../errors/validate'
 import type { Grant, LockCallback } from '../lock/source'
 import { validateSameGroup } from '../options/keys'
-import { DEFAULT_RARE_OPTIONS, getRetryPeriodMs, type LockRequest, parseRequest, withWait } from '../options/options'
+import { DEFAULT_HOLD_OPTIONS, getRetryPeriodMs, type LockRequest, parseRequest, withWait } from '../options/options'
 import { getAbortReason } from '../runtime/abort-listeners'
 import type { LockKey, WithLockOptions } from '../types'
 import { type CallContext, reportFailure, startTrace } from './context'
@@ -27,11 +27,11 @@ export function withLock<T>(
     validateCallback(fn)
     const request = parseRequest(context.settings, method, key, ttl, options)
 
-    const { deferRelease, throwIfLost } = request.rareOptions
+    const { deferRelease, throwIfLost } = request.holdOptions
     if (deferRelease === undefined) return runWithLock(context, request, fn)
 
     // The caller has its result before the lock ends, so `withDeferredRelease` applies `throwIfLost` itself.
-    const holding = { ...request, rareOptions: { ...request.rareOptions, throwIfLost: false } }
+    const holding = { ...request, holdOptions: { ...request.holdOptions, throwIfLost: false } }
     const hold = (callback: LockCallback<void>) => runWithLock(context, holding, callback)
     return withDeferredRelease(hold, fn, { deferRelease, throwIfLost }, context.emitter)
   } catch (error) {
@@ -48,8 +48,8 @@ export async function claim(context: CallContext, keys: string[], ttl: number, g
   if (context.settings.sharded) validateSameGroup(keys)
 
   const options = { hasOwnWait: false, retry: null, signal: null, renew: false }
-  const rareOptions = { ...DEFAULT_RARE_OPTIONS, holdForTtl: true }
-  const request: LockRequest = { method: 'tryWithLock', key: keys, keys, ttl, guardedTtl, ...options, rareOptions }
+  const holdOptions = { ...DEFAULT_HOLD_OPTIONS, holdForTtl: true }
+  const request: LockRequest = { method: 'tryWithLock', key: keys, keys, ttl, guardedTtl, ...options, holdOptions }
 
   return (await runWithLock(context, request, () => true)) === true
 }
@@ -104,7 +104,7 @@ async function replaceStaleGrant(
 
   if (signal?.aborted) throw getAbortReason(signal)
   if (source.isDraining) throw closedError('lock', key)
-  if (request.rareOptions.ticket !== undefined) throw ticketWastedError(key, attempts)
+  if (request.holdOptions.ticket !== undefined) throw ticketWastedError(key, attempts)
 
   // Nobody else is known to do the work, so `tryWithLock` keeps trying beyond its wait, as it does after a split vote.
   const overtimeMs = method === 'tryWithLock' ? getRetryPeriodMs(request, settings) : 0

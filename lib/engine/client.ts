@@ -202,7 +202,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 
   #requestLock<T>(kind: 'acquire' | 'try', request: LockRequest): Promise<T> {
     const { key, ttl, signal } = request
-    const { ticket } = request.rareOptions
+    const { ticket } = request.holdOptions
     // Only the client knows the whole prefix, which for a partition has a hash tag.
     if (ticket !== undefined && !isTicketFor(ticket, this.toRedisKey(key as string))) {
       return Promise.reject(wrongTicketError(key))
@@ -221,15 +221,15 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
    * `retry` is null if the call uses the policy of the instance, which the engine already knows.
    */
   #sendAcquire(kind: CallKind, request: LockRequest): number {
-    const { key, keys, ttl, retry, renew, guardedTtl, rareOptions } = request
+    const { key, keys, ttl, retry, renew, guardedTtl, holdOptions } = request
     const { RENEW, NO_WAIT, KEEP, SHARED } = Completion
     const flags =
       (renew ? RENEW : 0) +
       (kind === 'try' ? NO_WAIT : 0) +
-      (rareOptions.holdForTtl ? KEEP : 0) +
-      (rareOptions.shared ? SHARED : 0)
+      (holdOptions.holdForTtl ? KEEP : 0) +
+      (holdOptions.shared ? SHARED : 0)
 
-    const { limit, maxHold, ticket } = rareOptions
+    const { limit, maxHold, ticket } = holdOptions
     const hasRareRetry = retry !== null && (retry.outageWait !== undefined || retry.retryCount !== undefined)
     const overtime = request.method === 'tryWithLock' ? getOvertime(request, this.settings) : undefined
     const hasRareOption = limit > 1 || maxHold !== undefined || ticket !== undefined || overtime !== undefined
@@ -288,8 +288,8 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
    * Whether the call has a ticket for a key that a running callback has transferred. `close()` waits for such a callback,
    * which must be able to take back a ticket that it could not send.
    */
-  #mayDiscardTicket({ key, rareOptions }: LockRequest): boolean {
-    if (rareOptions.ticket === undefined || this.#isClosed) return false
+  #mayDiscardTicket({ key, holdOptions }: LockRequest): boolean {
+    if (holdOptions.ticket === undefined || this.#isClosed) return false
     return [...this.#running].some((lease) => lease.isTransferred && lease.key === key)
   }
 

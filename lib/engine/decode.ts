@@ -77,7 +77,7 @@ export function decodeFailure(client: ClientView, call: Call, kind: FailureKind,
 
   if (kind === Completion.TIMED_OUT) return notInTimeError(key, failure)
 
-  const hasTicket = call.request?.rareOptions.ticket !== undefined
+  const hasTicket = call.request?.holdOptions.ticket !== undefined
   if (kind === Completion.UNDECIDED && (hasTicket || !foreign)) return undecidedError(key, failure, hasTicket)
   if (hasTicket) return ticketLostError(key, failure)
 
@@ -91,7 +91,7 @@ export function decodeFailure(client: ClientView, call: Call, kind: FailureKind,
   if (behind === 'silent round' && countVotes(votes, 'refused') === 0) return noReplyError(key, failure, waited)
 
   const contention = { ...failure, behind, localHolder, isOwn, idTime, waited }
-  return contendedError(key, contention, names.length, native.nodes[0]?.memory, call.request?.rareOptions)
+  return contendedError(key, contention, names.length, native.nodes[0]?.memory, call.request?.holdOptions)
 }
 
 /**

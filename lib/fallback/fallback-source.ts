@@ -54,7 +54,7 @@ export class FallbackSource implements LockSource {
 
   async acquire(request: LockRequest): Promise<Grant> {
     const breaker = this.#getBreaker(this.#redis.getPartition(request.key))
-    const { limit, ticket } = request.rareOptions
+    const { limit, ticket } = request.holdOptions
     const canFallBack = ticket === undefined && (limit === 1 || this.#fallback.takesAllOptions)
     if (!canFallBack) return breaker.askPrimary(request)
 

@@ -75,26 +75,26 @@ export class ProviderSource implements LockSource {
   }
 
   async #ask(request: LockRequest, signal: AbortSignal): Promise<Grant> {
-    const { key, ttl, method, rareOptions } = request
+    const { key, ttl, method, holdOptions } = request
     const options = this.#createOptions(request, signal)
     if (!hasCallback(method))
       return this.#adoptOrDiscard(grantFromAcquire(await this.#provider.acquire(key, ttl, options)))
 
-    const { throwIfLost, holdForTtl } = rareOptions
+    const { throwIfLost, holdForTtl } = holdOptions
     return grantFromWithLock((callback) =>
       this.#provider.withLock(key, ttl, (lock) => callback(this.#adopt(lock)), { throwIfLost, holdForTtl, ...options }),
     )
   }
 
   /** A provider may reject an option that it does not know, so it gets each optional one only if it matters. */
-  #createOptions({ retry, renew, rareOptions }: LockRequest, signal: AbortSignal): FallbackCallOptions {
+  #createOptions({ retry, renew, holdOptions }: LockRequest, signal: AbortSignal): FallbackCallOptions {
     const { wait } = retry ?? this.#settings.retry
     const options: FallbackCallOptions & Pick<AcquireOptions, 'maxHold' | 'limit'> = { wait, renew, signal }
-    if (rareOptions.shared) options.shared = true
+    if (holdOptions.shared) options.shared = true
 
     if (this.takesAllOptions) {
-      options.maxHold = rareOptions.maxHold
-      if (rareOptions.limit > 1) options.limit = rareOptions.limit
+      options.maxHold = holdOptions.maxHold
+      if (holdOptions.limit > 1) options.limit = holdOptions.limit
     }
     return options
   }

@@ -17,7 +17,7 @@ import { MIN_TTL_MS, validateInteger, validateTtl } from '../errors/validate'
 import { NO_VOTES } from '../errors/votes'
 import { channels, traceRelease } from '../events/diagnostics'
 import type { Emitter } from '../events/emitter'
-import { findTicketConflict, type LockRequest, type RareOptions, TIMING } from '../options/options'
+import { findTicketConflict, type HoldOptions, type LockRequest, TIMING } from '../options/options'
 import { now, setTimeout } from '../runtime/clock'
 import { isFirstWarning } from '../runtime/warnings'
 import { MAX_EXPIRES_IN_MS } from '../storage/ticket'
@@ -88,7 +88,7 @@ export abstract class Lease implements Grant {
   owner: 'a batch' | 'a leader election' | null = null
 
   readonly #issuer: LeaseIssuer
-  readonly #options: RareOptions
+  readonly #options: HoldOptions
   /** Undefined if the `release` channel had no subscriber at that time. */
   readonly #grantedAt = channels.release.hasSubscribers ? now() : undefined
 
@@ -116,7 +116,7 @@ export abstract class Lease implements Grant {
 
   constructor(issuer: LeaseIssuer, request: LockRequest, ttl: number, attempts: number, fencingToken?: number) {
     this.#issuer = issuer
-    this.#options = request.rareOptions
+    this.#options = request.holdOptions
     this.#expectsExtension = request.renew
     this.key = request.key
     this.attempts = attempts

@@ -94,8 +94,8 @@ export type LockMethod = 'acquire' | 'tryAcquire' | 'withLock' | 'tryWithLock'
 /**
  * The validated arguments of a call that locks.
  *
- * The options that many calls use are properties of the request itself. The rare ones are grouped in `rareOptions`, so
- * that most requests can share the frozen `DEFAULT_RARE_OPTIONS` instead of allocating an object for them.
+ * The options that many calls use are properties of the request itself. Those that say how the lock is held are
+ * grouped in `holdOptions`, so that most requests can share the frozen `DEFAULT_HOLD_OPTIONS`.
  */
 export interface LockRequest extends CommonOptions {
   method: LockMethod
@@ -111,7 +111,7 @@ export interface LockRequest extends CommonOptions {
   hasOwnWait: boolean
   /** Only for the claim of a tick: the TTL by which the restart guard judges it, which is that of its job. */
   guardedTtl?: number
-  rareOptions: RareOptions
+  holdOptions: HoldOptions
 }
 
 /** The options that many calls use, with their defaults applied. */
@@ -122,8 +122,8 @@ interface CommonOptions {
   renew: boolean
 }
 
-/** The options that few calls use, with their defaults applied. */
-export interface RareOptions {
+/** How a call comes by its lock, with whom it holds it, and how that ends. The defaults have been applied. */
+export interface HoldOptions {
   /** Undefined if the call uses the `maxHold` of its instance. */
   readonly maxHold: number | undefined
   readonly limit: number
@@ -132,7 +132,6 @@ export interface RareOptions {
   readonly holdForTtl: boolean
   readonly deferRelease: OptionValue<'deferRelease'> | undefined
   readonly ticket: string | undefined
-  readonly max: number
 }
 
 /** The part of the settings that the options of a call depend on. */
@@ -145,6 +144,9 @@ export const MAX_TTL_MS = 86_400_000
 
 /** The default of `defaultTtl`. */
 export const DEFAULT_TTL_MS = 5000
+
+/** The default of `max`. If the process crashes during a batch, this many callers may not know whether they were served. */
+export const DEFAULT_BATCH_SIZE = 1000
 
 /** The most permits that a semaphore can have. */
 export const MAX_LIMIT = 128
@@ -299,8 +301,12 @@ const OPTIONS: OptionTable = {
   holdForTtl: { methods: { withLock: true, batch: true }, postgres: true, validate: validateBoolean, default: false },
   deferRelease: { methods: { withLock: true }, postgres: true, validate: validateDeferRelease },
   ticket: { methods: { acquire: true, withLock: true }, validate: validateTicket },
-  // If the process crashes during a batch, up to this many callers do not know whether they were served.
-  max: { methods: { batch: true }, postgres: true, validate: count(1, Number.MAX_SAFE_INTEGER), default: 1000 },
+  max: {
+    methods: { batch: true },
+    postgres: true,
+    validate: count(1, Number.MAX_SAFE_INTEGER),
+    default: DEFAULT_BATCH_SIZE,
+  },
 }
 
 /** The names of the options that a method takes, on a `Redlock` or on a `PostgresLockProvider`. */
@@ -473,8 +479,8 @@ function applyDefaults(options: UnknownObject, nodeCount: number): InstanceValue
 
 // -- The options of a call
 
-/** The defaults of `RareOptions`. This stays unfrozen for copying, because V8 copies frozen objects slowly. */
-const RARE_DEFAULTS = {
+/** The defaults of `HoldOptions`. This stays unfrozen for copying, because V8 copies frozen objects slowly. */
+const HOLD_DEFAULTS = {
   maxHold: undefined,
   limit: OPTIONS.limit.default,
   shared: OPTIONS.shared.default,
@@ -482,11 +488,10 @@ const RARE_DEFAULTS = {
   holdForTtl: OPTIONS.holdForTtl.default,
   deferRelease: undefined,
   ticket: undefined,
-  max: OPTIONS.max.default,
-} as RareOptions
+} as HoldOptions
 
-/** The `rareOptions` that all calls share which use none of the rare options. */
-export const DEFAULT_RARE_OPTIONS: RareOptions = Object.freeze({ ...RARE_DEFAULTS })
+/** The `holdOptions` that all calls share which use none of these options. */
+export const DEFAULT_HOLD_OPTIONS: HoldOptions = Object.freeze({ ...HOLD_DEFAULTS })
 
 /**
  * Validates all arguments of a call before anything is sent. `names` lists the options that the call takes, if they
@@ -522,17 +527,17 @@ export function parseRequest(
       retry: null,
       signal: null,
       renew: renewDefault,
-      rareOptions: DEFAULT_RARE_OPTIONS,
+      holdOptions: DEFAULT_HOLD_OPTIONS,
     }
   }
 
-  const { retry, signal, renew, rareOptions } = parseCallOptions(options, settings, renewDefault, names)
-  if (keys !== null && rareOptions.limit > 1) throw invalidArgType('key', 'be a string if there is a limit', key)
-  if (rareOptions.ticket !== undefined) validateCallWithTicket(method, key, rareOptions)
+  const { retry, signal, renew, holdOptions } = parseCallOptions(options, settings, renewDefault, names)
+  if (keys !== null && holdOptions.limit > 1) throw invalidArgType('key', 'be a string if there is a limit', key)
+  if (holdOptions.ticket !== undefined) validateCallWithTicket(method, key, holdOptions)
 
   const { wait, retryCount } = options as RetryOptions
   const hasOwnWait = wait !== undefined || retryCount !== undefined
-  return { method, key: ownKey, keys, ttl, hasOwnWait, retry, signal, renew, rareOptions }
+  return { method, key: ownKey, keys, ttl, hasOwnWait, retry, signal, renew, holdOptions }
 }
 
 /** Whether the lock lasts as long as a callback runs, as opposed to being returned to the caller. */
@@ -550,27 +555,27 @@ export function parseCallOptions(
   settings: CallSettings,
   renewDefault: boolean,
   names: readonly CallOptionName[] = REDLOCK_OPTION_NAMES.acquire,
-): CommonOptions & Pick<LockRequest, 'rareOptions'> {
+): CommonOptions & Pick<LockRequest, 'holdOptions'> {
   const options = validateObject('options', input)
   validateKnownOptions('options', options, names)
 
   // Reading every allowed name is slower than reading the own keys, but it also finds inherited options.
   const isPlain = Object.getPrototypeOf(options) === Object.prototype
-  let rareOptions = DEFAULT_RARE_OPTIONS
+  let holdOptions = DEFAULT_HOLD_OPTIONS
   for (const name of isPlain ? (Object.keys(options) as CallOptionName[]) : names) {
     const value = options[name]
     if (value === undefined) continue
     OPTIONS[name].validate(name, value)
 
-    if (!isRareOption(name) || value === DEFAULT_RARE_OPTIONS[name]) continue
-    if (rareOptions === DEFAULT_RARE_OPTIONS) rareOptions = { ...RARE_DEFAULTS }
-    const writable: Partial<Record<CallOptionName, unknown>> = rareOptions
+    if (!isHoldOption(name) || value === DEFAULT_HOLD_OPTIONS[name]) continue
+    if (holdOptions === DEFAULT_HOLD_OPTIONS) holdOptions = { ...HOLD_DEFAULTS }
+    const writable: Partial<Record<CallOptionName, unknown>> = holdOptions
     writable[name] = value
   }
-  if (rareOptions.shared) validateShared(options, settings.native?.fencing)
+  if (holdOptions.shared) validateShared(options, settings.native?.fencing)
 
   const { signal = null, renew = renewDefault } = options as AcquireOptions
-  return { retry: resolveRetry(options, settings.retry), signal, renew, rareOptions }
+  return { retry: resolveRetry(options, settings.retry), signal, renew, holdOptions }
 }
 
 /** Validates options for later calls on an instance that is not known yet, as far as they do not depend on it. */
@@ -578,8 +583,8 @@ export function validateCallOptions(options: unknown, names: readonly CallOption
   parseCallOptions(options, { retry: DEFAULT_RETRY }, true, names)
 }
 
-function isRareOption(name: CallOptionName): name is CallOptionName & keyof RareOptions {
-  return name in DEFAULT_RARE_OPTIONS
+function isHoldOption(name: CallOptionName): name is CallOptionName & keyof HoldOptions {
+  return name in DEFAULT_HOLD_OPTIONS
 }
 
 /** Rejects the options that cannot be combined with `shared: true`. */
@@ -601,7 +606,7 @@ function validateShared({ limit, holdForTtl }: UnknownObject, fencing: boolean |
 }
 
 /** Tickets are for one exclusive key. If a lock is anything else, returns what makes it so, as messages name it. */
-export function findTicketConflict(key: LockKey, { shared, limit, holdForTtl }: RareOptions): string | undefined {
+export function findTicketConflict(key: LockKey, { shared, limit, holdForTtl }: HoldOptions): string | undefined {
   if (typeof key !== 'string') return 'an array of keys'
   if (shared) return 'shared: true'
   if (limit > 1) return 'a limit'
@@ -609,7 +614,7 @@ export function findTicketConflict(key: LockKey, { shared, limit, holdForTtl }: 
   return undefined
 }
 
-function validateCallWithTicket(method: LockMethod, key: LockKey, options: RareOptions): void {
+function validateCallWithTicket(method: LockMethod, key: LockKey, options: HoldOptions): void {
   // These methods skip the work because somebody else is doing it, which a ticket that has expired does not prove.
   if (expectsContention(method)) {
     throw invalidArgRedacted('ticket', `be passed to withLock or acquire, and not to ${method}`)

@@ -99,7 +99,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     if (this.isDraining) return Promise.reject(closedError(lockRequest.key))
 
     const request = this.#toPostgresRequest(lockRequest)
-    const { ttl, renew, retry, rareOptions } = request
+    const { ttl, renew, retry, holdOptions } = request
     const deadline = now() + retry.wait
 
     return this.#pending.run(request, async (signal, markGranted) => {
@@ -108,7 +108,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
       let granted: Granted | null = null
       try {
         granted = await this.#pollPostgres(request, deadline, signal)
-        const ttlLock = await this.#lockInMemory(localLock.id, ttl, { renew, maxHold: rareOptions.maxHold })
+        const ttlLock = await this.#lockInMemory(localLock.id, ttl, { renew, maxHold: holdOptions.maxHold })
         const lease = new PostgresLease(this, request, { ...granted, ttlLock, localLock })
 
         // If the call was aborted just as the lock was granted, nobody will receive the lock.
@@ -138,7 +138,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     const { namespace, retry } = this.settings
     const ids = [request.keys ?? request.key].flat().map((key) => hashKey(namespace, key))
 
-    return { ...request, advisoryLocks: { ids, shared: request.rareOptions.shared }, retry: request.retry ?? retry }
+    return { ...request, advisoryLocks: { ids, shared: request.holdOptions.shared }, retry: request.retry ?? retry }
   }
 
   async #lockInMemory(key: api.LockKey, ttl: number, options: api.AcquireOptions): Promise<api.Lock> {
