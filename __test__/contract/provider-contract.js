@@ -134,7 +134,7 @@ function describeProviderContract(name, { open, isDegraded = false, hasTickets =
       assert.equal(await locks.tryAcquire(key, TTL), null)
       assert.deepEqual(
         published.map(({ outcome }) => outcome),
-        ['kept'],
+        ['heldForTtl'],
       )
     })
 

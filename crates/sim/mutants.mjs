@@ -123,9 +123,9 @@ export const mutants = {
     'A new round reuses a lock id for which a release has already been sent.',
     ['redlock/context.rs', 'LockId::from_bits(high_bits, low_bits)', 'LockId::from_bits(0, self.id_entropy)'],
   ],
-  KeptReleasedAtOnce: [
+  HoldForTtlIgnored: [
     'A lock that should be kept until its ttl has passed is released at once.',
-    ['engine/handover.rs', '!lease.must_be_kept(self.context.now())', 'true'],
+    ['engine/handover.rs', '!lease.must_be_held_for_ttl(self.context.now())', 'true'],
   ],
   SamePermitTwice: [
     'A call requests a permit that another call in its process is using.',

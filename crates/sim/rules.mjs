@@ -1,7 +1,7 @@
 // The invariants that the simulator checks in each history. When a history violates one, the simulator prints its name.
 //
 // In 3 of 10 histories, the faults go beyond Redlock's assumptions: the clocks of servers jump, and keys are deleted. A key may
-// then have two holders, so `quorum_holds_key`, `mutual_exclusion`, `tokens_increase` and `keep_honoured` are not checked, nor is
+// then have two holders, so `quorum_holds_key`, `mutual_exclusion`, `tokens_increase` and `ttl_held` are not checked, nor is
 // `no_stranger_in_transit` for a transfer that ends after such a fault. In a third of those histories, servers also lose their
 // fences, so `tokens_unique` is not checked either.
 
@@ -28,7 +28,7 @@ export const rules = {
   errors_explained: 'A failed call reports the vote of each node, and its error agrees with those votes.',
   loss_detected:
     'Once the replies show that too few nodes hold the key for a quorum, the holder knows that the lock is lost.',
-  keep_honoured: 'Nobody acquires a kept lock (`holdForTtl`) until its ttl has passed since the grant.',
+  ttl_held: 'Nobody acquires a kept lock (`holdForTtl`) until its ttl has passed since the grant.',
   reclaim_keeps_locks:
     'No lock is lost because the only node restarts, because nodes reply later than `nodeTimeout`, or because an exclusive waiter sets an intent lock.',
   expires_after_crash:

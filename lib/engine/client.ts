@@ -222,11 +222,11 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
    */
   #sendAcquire(kind: CallKind, request: LockRequest): number {
     const { key, keys, ttl, retry, renew, guardedTtl, holdOptions } = request
-    const { RENEW, NO_WAIT, KEEP, SHARED } = Completion
+    const { RENEW, NO_WAIT, HOLD_FOR_TTL, SHARED } = Completion
     const flags =
       (renew ? RENEW : 0) +
       (kind === 'try' ? NO_WAIT : 0) +
-      (holdOptions.holdForTtl ? KEEP : 0) +
+      (holdOptions.holdForTtl ? HOLD_FOR_TTL : 0) +
       (holdOptions.shared ? SHARED : 0)
 
     const { limit, maxHold, ticket } = holdOptions
@@ -360,8 +360,8 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   }
 
   /** The engine keeps the lock only if its call had `holdForTtl: true`, and releases it otherwise. */
-  keep(lease: NativeLease): Promise<ReleaseOutcome> {
-    return this.#sendRelease(lease, this.#native.finish)
+  holdForTtl(lease: NativeLease): Promise<ReleaseOutcome> {
+    return this.#sendRelease(lease, this.#native.holdForTtl)
   }
 
   /** To the client, a transfer is a release with one more outcome. */

@@ -44,7 +44,7 @@ export const Completion = Object.freeze({
   // The bit flags that JavaScript passes to the engine with an acquire.
   RENEW: 1,
   NO_WAIT: 2,
-  KEEP: 4,
+  HOLD_FOR_TTL: 4,
   SHARED: 8,
 })
 

@@ -10,7 +10,7 @@ import type { ReleaseResult, Vote } from '../types'
 import { Completion } from './completion'
 
 /** Indexed by the code of a RELEASED completion, so the order must match src/binding/completion.rs. */
-const RELEASE_OUTCOMES: readonly ReleaseOutcome[] = ['released', 'expired', 'unknown', 'kept', 'transferred']
+const RELEASE_OUTCOMES: readonly ReleaseOutcome[] = ['released', 'expired', 'unknown', 'heldForTtl', 'transferred']
 
 const UINT32_RANGE = 2 ** 32
 
@@ -22,7 +22,7 @@ export interface NativeLeaseIssuer extends LeaseIssuer {
   poll(): void
   extend(slot: number, ttl: number): void
   release(lease: NativeLease): Promise<ReleaseOutcome>
-  keep(lease: NativeLease): Promise<ReleaseOutcome>
+  holdForTtl(lease: NativeLease): Promise<ReleaseOutcome>
   transfer(lease: NativeLease, ticket: TicketConfig): Promise<ReleaseOutcome>
 }
 
@@ -68,7 +68,7 @@ export class NativeLease extends Lease {
     const reason = this.isHeld ? 'closed' : 'expired'
     const isNewLoss = !this.isReleased && this.markLost(reason, NO_VOTES)
 
-    if (!this.isReleased) this.recordRelease(this.keepInStore().then(toReleaseResult))
+    if (!this.isReleased) this.recordRelease(this.holdForTtlInStore().then(toReleaseResult))
     if (isNewLoss) this.reportLoss(reason)
   }
 
@@ -87,12 +87,12 @@ export class NativeLease extends Lease {
   }
 
   releaseInStore(): Promise<ReleaseResult> {
-    // The other outcomes come from keepInStore() and transferInStore(), after which nobody reads this method's result.
+    // The other outcomes come from holdForTtlInStore() and transferInStore(), after which nobody reads this method's result.
     return (this.#sentRelease ?? this.#client.release(this)) as Promise<ReleaseResult>
   }
 
-  protected keepInStore(): Promise<ReleaseOutcome> {
-    return this.#sentRelease ?? this.#client.keep(this)
+  protected holdForTtlInStore(): Promise<ReleaseOutcome> {
+    return this.#sentRelease ?? this.#client.holdForTtl(this)
   }
 
   protected transferInStore(expiresIn: number): Transfer {

@@ -27,8 +27,8 @@ import { rejectLazyResult } from './lazy-result'
 import { checkBeforeThrowing, ReleasedError } from './signal'
 import type { Grant, LockCallback } from './source'
 
-/** How a lock ended. `'kept'` means that it stays taken for the rest of its TTL, because of `holdForTtl`. */
-export type ReleaseOutcome = ReleaseResult | 'kept' | 'transferred'
+/** How a lock ended. `'heldForTtl'` means that it stays taken for the rest of its TTL, because of `holdForTtl`. */
+export type ReleaseOutcome = ReleaseResult | 'heldForTtl' | 'transferred'
 
 /** A transfer that the store has begun. The ticket is only good if the outcome, which never rejects, is `'transferred'`. */
 export interface Transfer {
@@ -135,7 +135,7 @@ export abstract class Lease implements Grant {
   /** Never rejects. */
   protected abstract releaseInStore(): Promise<ReleaseResult>
   /** Like `releaseInStore`, but nobody else gets the lock until its TTL has passed since the grant. */
-  protected abstract keepInStore(): Promise<ReleaseOutcome>
+  protected abstract holdForTtlInStore(): Promise<ReleaseOutcome>
   /** Begins to exchange the lock for a ticket, or throws if the store has no tickets. */
   protected abstract transferInStore(expiresIn: number): Transfer
 
@@ -186,7 +186,7 @@ export abstract class Lease implements Grant {
       this.#isRunning = false
 
       // Neither promise ever rejects, so an error of the callback cannot be replaced here.
-      const outcome = await (holdForTtl ? this.#keep() : this.release())
+      const outcome = await (holdForTtl ? this.#holdForTtl() : this.release())
       if (outcome === 'expired') this.warnIfUnobserved()
       this.#issuer.onRunEnd?.(this)
     }
@@ -346,12 +346,12 @@ export abstract class Lease implements Grant {
   }
 
   /** Ends the lock for `holdForTtl`: the holder is done, but the key stays taken for the rest of the TTL. */
-  #keep(): Promise<ReleaseOutcome> {
+  #holdForTtl(): Promise<ReleaseOutcome> {
     this.#updateSignal()
     if (this.#state !== HELD) return this.release()
 
     this.#markReleased()
-    return this.#recordOutcome(this.keepInStore())
+    return this.#recordOutcome(this.holdForTtlInStore())
   }
 
   /** Like {@link recordRelease}, for an outcome that only the diagnostics channel tells from a release. */
@@ -503,5 +503,5 @@ export abstract class Lease implements Grant {
 
 /** To its holder, a lock that is kept for the rest of its TTL, or transferred, counts as released. */
 export function toReleaseResult(outcome: ReleaseOutcome): ReleaseResult {
-  return outcome === 'kept' || outcome === 'transferred' ? 'released' : outcome
+  return outcome === 'heldForTtl' || outcome === 'transferred' ? 'released' : outcome
 }

@@ -96,7 +96,7 @@ export class PostgresLease extends Lease {
   }
 
   /** Implements `holdForTtl` by postponing the release until one TTL after the grant. */
-  protected async keepInStore(): Promise<ReleaseOutcome> {
+  protected async holdForTtlInStore(): Promise<ReleaseOutcome> {
     this.poll()
 
     const remainingMs = this.#keepUntil - now()
@@ -104,7 +104,7 @@ export class PostgresLease extends Lease {
 
     this.#isKept = true
     setTimeout(() => this.releaseInStore(), remainingMs).unref()
-    return 'kept'
+    return 'heldForTtl'
   }
 
   protected transferInStore(): never {

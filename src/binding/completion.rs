@@ -53,7 +53,7 @@ fn encode_kind(kind: ClientEventKind) -> (usize, i32) {
         ClientEventKind::Released(ReleaseResult::Valid) => (RELEASED, 0),
         ClientEventKind::Released(ReleaseResult::Expired) => (RELEASED, 1),
         ClientEventKind::Released(ReleaseResult::Unknown) => (RELEASED, UNKNOWN as i32),
-        ClientEventKind::Released(ReleaseResult::Kept) => (RELEASED, 3),
+        ClientEventKind::Released(ReleaseResult::HeldForTtl) => (RELEASED, 3),
         ClientEventKind::Released(ReleaseResult::Transferred) => (RELEASED, 4),
         ClientEventKind::Released(ReleaseResult::Unconfirmed) => (UNCONFIRMED, 0),
         ClientEventKind::Lost(LossReason::Expired) => (LOST, 0),

@@ -44,11 +44,11 @@ pub fn release(client: u32, slot: u32) -> Result<()> {
     Ok(())
 }
 
-/// Like `release`, unless the lock was acquired with the flag `KEEP`. Such a lock is kept until its ttl has passed
+/// Like `release`, unless the lock was acquired with the flag `HOLD_FOR_TTL`. Such a lock is kept until its ttl has passed
 /// since the grant.
 #[napi]
-pub fn finish(client: u32, slot: u32) -> Result<()> {
-    find_client(client)?.send_event(EngineInput::ReleaseOrKeep { slot });
+pub fn hold_for_ttl(client: u32, slot: u32) -> Result<()> {
+    find_client(client)?.send_event(EngineInput::HoldForTtl { slot });
     Ok(())
 }
 

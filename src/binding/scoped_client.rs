@@ -8,7 +8,7 @@ use std::rc::Rc;
 use quorlock_core::{AcquireParams, EngineInput, Keys, LockMode, RetryPolicy};
 
 use super::settings::duration_from_ms;
-use super::table::{KEEP, NO_WAIT, RENEW, SHARED};
+use super::table::{HOLD_FOR_TTL, NO_WAIT, RENEW, SHARED};
 use quorlock_client::Client;
 
 /// A client with its key prefix and its default retry policy.
@@ -56,7 +56,7 @@ pub(super) fn to_acquire_params(keys: Keys, ttl_ms: f64, flags: u32, retry: Retr
     let retry = if has_flag(NO_WAIT) { RetryPolicy::NO_WAIT } else { retry };
 
     AcquireParams {
-        hold_for_ttl: has_flag(KEEP),
+        hold_for_ttl: has_flag(HOLD_FOR_TTL),
         mode: if has_flag(SHARED) { LockMode::Shared } else { LockMode::Exclusive },
         ..AcquireParams::new(keys, duration_from_ms(ttl_ms), has_flag(RENEW), retry)
     }

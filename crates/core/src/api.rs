@@ -101,7 +101,7 @@ pub enum EngineInput {
     Release { slot: SlotIndex },
     /// The holder is done, or must stop. A lock with `holdForTtl` is kept until its ttl has passed since the grant, and
     /// any other lock is released.
-    ReleaseOrKeep { slot: SlotIndex },
+    HoldForTtl { slot: SlotIndex },
     /// Ends a held lock on one exclusive key, and leaves the ticket in its place.
     Transfer { slot: SlotIndex, ticket: Ticket },
     /// Waits until a quorum of the nodes can vote, for at most `timeout`.
@@ -139,7 +139,7 @@ impl EngineInput {
             | Self::Cancel { slot }
             | Self::Extend { slot, .. }
             | Self::Release { slot }
-            | Self::ReleaseOrKeep { slot }
+            | Self::HoldForTtl { slot }
             | Self::Transfer { slot, .. }
             | Self::Connect { slot, .. }
             | Self::Inspect { slot, .. } => Some(*slot),
@@ -211,7 +211,7 @@ pub enum ReleaseResult {
     /// Too few nodes have replied. The engine retries on the remaining nodes in the background, until the keys expire.
     Unknown,
     /// The lock was not released but kept, and expires with its ttl (`holdForTtl`).
-    Kept,
+    HeldForTtl,
     /// A quorum has stored the ticket of a transfer. With any other result, the ticket is removed again.
     Transferred,
     /// Too few nodes have confirmed the ticket of a transfer. [`Engine::take_failure`](crate::Engine::take_failure)

@@ -154,7 +154,7 @@ fn describe_release(result: ReleaseResult) -> &'static str {
         ReleaseResult::Valid => "released",
         ReleaseResult::Expired => "released, but it was already lost",
         ReleaseResult::Unknown => "released, but too few nodes have confirmed it, so the key may stay until it expires",
-        ReleaseResult::Kept => "finished, and stays taken until its ttl has passed (holdForTtl)",
+        ReleaseResult::HeldForTtl => "finished, and stays taken until its ttl has passed (holdForTtl)",
         ReleaseResult::Unconfirmed => "released, because too few nodes have confirmed its ticket",
         ReleaseResult::Transferred => "exchanged for a ticket",
     }

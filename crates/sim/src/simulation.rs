@@ -126,8 +126,8 @@ pub(crate) struct Simulation {
     /// The first violation.
     pub(crate) violation: Option<Violation>,
 
-    /// For `keep_honoured`: until when nobody may acquire a kept lock, by permit index.
-    pub(crate) kept_until: BTreeMap<usize, Time>,
+    /// For `ttl_held`: until when nobody may acquire a kept lock, by permit index.
+    pub(crate) hold_until: BTreeMap<usize, Time>,
     /// For `tokens_increase` and `tokens_unique`: the fencing tokens of all holders so far, by permit index.
     pub(crate) tokens: BTreeMap<usize, BTreeSet<u64>>,
     /// For `progress`: since when each key has been free although a call waits for it.
@@ -183,7 +183,7 @@ impl Simulation {
             },
             young_rounds: BTreeMap::new(),
             violation: None,
-            kept_until: BTreeMap::new(),
+            hold_until: BTreeMap::new(),
             tokens: BTreeMap::new(),
             idle_since: [None; 3],
             free_since: [0; 8],

@@ -562,7 +562,7 @@ impl Acquisition {
     /// a margin for the duration of the round and for clock drift.
     fn key_ttl(&self, context: &EngineContext) -> Duration {
         let AcquireParams { ttl, hold_for_ttl, .. } = self.params;
-        if hold_for_ttl { context.config().kept_ttl(ttl) + context.config().drift(ttl) } else { ttl }
+        if hold_for_ttl { context.config().ttl_from_grant(ttl) + context.config().drift(ttl) } else { ttl }
     }
 
     /// Handles a node's reply to the round in flight.

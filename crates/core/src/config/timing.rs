@@ -10,7 +10,7 @@
 //! |-- ttl ------------------------|               what the call has requested
 //! |-- server_ttl_ms -----------------|            the nodes store the keys: the TTL plus a grace period
 //! |-- max_key_lifetime -----------------|         the keys have expired by any clock: longer by the drift
-//! |-- kept_ttl -------------------------------|   with `holdForTtl`: the TTL plus the round's timeout
+//! |-- ttl_from_grant -------------------------------|   with `holdForTtl`: the TTL plus the round's timeout
 //! ```
 
 use core::time::Duration;
@@ -54,7 +54,7 @@ impl Config {
 
     /// How long a lock with `holdForTtl` must last, counted from the request. Its TTL begins only with the grant, which
     /// may take a whole round.
-    pub fn kept_ttl(&self, ttl: Duration) -> Duration {
+    pub fn ttl_from_grant(&self, ttl: Duration) -> Duration {
         ttl + self.round_timeout(ttl)
     }
 

@@ -202,7 +202,7 @@ impl Engine {
             self.slots.iter().map(|(call, _)| call).filter(|call| self.is_owned_by(*call, client)).collect();
         for call in calls {
             self.cancel(platform, call);
-            self.finish(platform, call);
+            self.hold_for_ttl(platform, call);
             self.free(call);
         }
         for lock in self.scan_slots(|state| matches!(state, SlotState::Transfer(_))) {
@@ -247,7 +247,7 @@ impl Engine {
             EngineInput::Cancel { slot } => self.cancel(platform, self.slots.current_id(slot)),
             EngineInput::Extend { slot, ttl } => self.extend(platform, self.slots.current_id(slot), ttl),
             EngineInput::Release { slot } => self.release(platform, self.slots.current_id(slot)),
-            EngineInput::ReleaseOrKeep { slot } => self.finish(platform, self.slots.current_id(slot)),
+            EngineInput::HoldForTtl { slot } => self.hold_for_ttl(platform, self.slots.current_id(slot)),
             EngineInput::Transfer { slot, ticket } => self.transfer(platform, self.slots.current_id(slot), ticket),
             EngineInput::Connect { slot, timeout } => {
                 let call = self.slots.current_id(slot);
@@ -315,8 +315,8 @@ impl Engine {
     fn on_timer(&mut self, platform: &mut dyn Platform, slot_id: SlotId) {
         match self.slots.get_mut(slot_id) {
             Some(SlotState::Acquiring(_)) => self.step_acquisition(platform, slot_id, Acquisition::tick),
-            Some(SlotState::Lease(lease)) if lease.is_keep_expired(self.context.now()) => {
-                lease.report_kept(&mut self.context);
+            Some(SlotState::Lease(lease)) if lease.has_hold_ended(self.context.now()) => {
+                lease.report_held_for_ttl(&mut self.context);
                 self.drop_lease(slot_id);
             }
             Some(SlotState::Lease(lease)) => {

@@ -45,7 +45,7 @@ pub(crate) fn to_millis(duration: Duration) -> u32 {
 /// - **Held.** The holder may rely on the lock until the deadline, which renewals and `extend()` move. When the holder
 ///   is done, [`hand_over`](Self::hand_over) makes the lease unaccepted again for the next local waiter, or
 ///   [`into_release`](Self::into_release) or [`into_transfer`](Self::into_transfer) ends it.
-/// - **Kept.** The holder is done, but has chosen `holdForTtl`. The lease is no longer renewed or handed over, and the
+/// - **Held for its ttl.** The holder is done, but has chosen `holdForTtl`. The lease is no longer renewed or handed over, and the
 ///   engine releases it once the ttl has passed.
 /// - **Lost.** The deadline has passed, or too few nodes have the keys. A lost lease never becomes valid again. It
 ///   stays in its slot until the holder releases it, because the holder may still be working.
@@ -66,7 +66,7 @@ pub(crate) struct LocalLease {
     accept_timeout: Duration,
 
     /// While the nodes shorten the keys of a kept lock: when the holder's call ends even without their replies.
-    keep_report_deadline: Option<Instant>,
+    hold_report_deadline: Option<Instant>,
 
     /// The keys as the user gave them. For a semaphore, the key on the nodes is that of the permit.
     pub(crate) call_keys: Keys,
@@ -80,7 +80,7 @@ impl LocalLease {
     /// Creates the unaccepted lease for an acquisition that has won its round, and schedules the first renewal.
     pub(crate) fn new(mut quorum_lease: QuorumLease, acquisition: &Acquisition, context: &mut CallContext<'_>) -> Self {
         if acquisition.params.hold_for_ttl {
-            quorum_lease.set_keep_until(Some(context.now() + quorum_lease.ttl()));
+            quorum_lease.set_hold_until(Some(context.now() + quorum_lease.ttl()));
         }
 
         let mut lease = Self {
@@ -89,7 +89,7 @@ impl LocalLease {
             is_accepted: false,
             accept_deadline: context.now() + acquisition.time_to_accept(),
             accept_timeout: acquisition.time_to_accept(),
-            keep_report_deadline: None,
+            hold_report_deadline: None,
             call_keys: acquisition.params.keys.clone(),
             queues: acquisition.queues.clone(),
             rounds: acquisition.rounds,
@@ -108,8 +108,8 @@ impl LocalLease {
     }
 
     /// Whether the holder is done and the lock is kept until its ttl has passed.
-    pub(crate) fn is_kept(&self) -> bool {
-        self.quorum_lease.lock().is_kept()
+    pub(crate) fn is_held_for_ttl(&self) -> bool {
+        self.quorum_lease.lock().is_held_for_ttl()
     }
 
     /// How much longer the holder may rely on the lock.
@@ -128,8 +128,8 @@ impl LocalLease {
         client.counters.acquired += 1;
 
         self.is_accepted = true;
-        if self.quorum_lease.lock().keep_until.is_some() {
-            self.quorum_lease.set_keep_until(Some(context.now() + self.quorum_lease.ttl()));
+        if self.quorum_lease.lock().hold_until.is_some() {
+            self.quorum_lease.set_hold_until(Some(context.now() + self.quorum_lease.ttl()));
         }
     }
 
@@ -150,7 +150,7 @@ impl LocalLease {
         let was_lost = self.is_lost();
         let Some(effect) = self.quorum_lease.on_reply(&mut context.common.redlock, node, envelope) else { return };
 
-        if !self.is_kept() {
+        if !self.is_held_for_ttl() {
             // During a membership conflict, this node may be the only one that we have in common with another process.
             // If the node keeps refusing, that process holds the lock.
             let has_other_holder = effect.taken_for >= FAILED_ROUND_GRACE + context.nodes().quorum_rtt() * 3;
@@ -164,7 +164,7 @@ impl LocalLease {
             }
         }
 
-        self.report_kept(context.common);
+        self.report_held_for_ttl(context.common);
         self.send_due_requests(context.common);
     }
 
@@ -179,12 +179,12 @@ impl LocalLease {
     }
 
     pub(crate) fn tick(&mut self, context: &mut CallContext<'_>) {
-        if !self.is_kept() {
+        if !self.is_held_for_ttl() {
             self.expire_if_due(context);
             self.renew_if_due(context);
         }
 
-        self.report_kept(context.common);
+        self.report_held_for_ttl(context.common);
         self.send_due_requests(context.common);
     }
 
@@ -195,17 +195,17 @@ impl LocalLease {
             return accept_deadline;
         }
 
-        let end_or_renewal = if self.is_kept() {
-            self.quorum_lease.lock().keep_until
+        let end_or_renewal = if self.is_held_for_ttl() {
+            self.quorum_lease.lock().hold_until
         } else {
             earliest([Some(self.quorum_lease.deadline()), self.renewal.next_at])
         };
-        earliest([end_or_renewal, self.quorum_lease.lock().timer(), accept_deadline, self.keep_report_deadline])
+        earliest([end_or_renewal, self.quorum_lease.lock().timer(), accept_deadline, self.hold_report_deadline])
     }
 
     /// Marks the lease as lost if its deadline has passed.
     pub(crate) fn expire_if_due(&mut self, context: &mut CallContext<'_>) {
-        debug_assert!(!self.is_kept(), "a kept lease has no holder who could lose it");
+        debug_assert!(!self.is_held_for_ttl(), "a kept lease has no holder who could lose it");
 
         if !self.is_lost() && context.now() >= self.quorum_lease.deadline() {
             self.quorum_lease.mark_lost(self.renewal.stop_reason().unwrap_or(LossReason::Expired));
@@ -235,7 +235,10 @@ impl LocalLease {
     /// Ends the lease, valid or not, because the holder has released it. The holder's call waits for the result of the
     /// returned [`Release`].
     pub(crate) fn into_release(self, context: &mut CallContext<'_>) -> Release {
-        debug_assert!(self.is_accepted && !self.is_kept(), "only a lease that has a holder is released by a call");
+        debug_assert!(
+            self.is_accepted && !self.is_held_for_ttl(),
+            "only a lease that has a holder is released by a call"
+        );
 
         let is_valid = self.is_valid(context.now());
         if !self.is_lost() {
@@ -279,46 +282,46 @@ impl LocalLease {
 
 impl LocalLease {
     /// Whether the lock is still valid, and must outlast its holder because its ttl has not passed since the grant.
-    pub(crate) fn must_be_kept(&self, now: Instant) -> bool {
-        self.is_valid(now) && self.quorum_lease.lock().keep_until.is_some_and(|keep_until| now < keep_until)
+    pub(crate) fn must_be_held_for_ttl(&self, now: Instant) -> bool {
+        self.is_valid(now) && self.quorum_lease.lock().hold_until.is_some_and(|hold_until| now < hold_until)
     }
 
     /// Begins to keep the lock, because the holder is done. Renewals stop, and no other call gets the lock before its
     /// ttl has passed.
-    pub(crate) fn keep(&mut self, context: &mut CallContext<'_>) {
+    pub(crate) fn hold_for_ttl(&mut self, context: &mut CallContext<'_>) {
         debug_assert!(self.is_accepted, "only a holder that has accepted its lock can finish");
-        debug_assert!(self.must_be_kept(context.now()), "only a valid lease within its ttl is kept");
+        debug_assert!(self.must_be_held_for_ttl(context.now()), "only a valid lease within its ttl is kept");
 
-        self.quorum_lease.keep(&context.common.redlock);
+        self.quorum_lease.hold_for_ttl(&context.common.redlock);
         self.send_due_requests(context.common);
 
         self.stop_holding(context);
         context.client().counters.released += 1;
 
         // Allow for two requests, because a node may have to reply to a renewal before it can shorten the keys.
-        self.keep_report_deadline = Some(context.now() + 2 * context.config().node_timeout);
-        self.report_kept(context.common);
+        self.hold_report_deadline = Some(context.now() + 2 * context.config().node_timeout);
+        self.report_held_for_ttl(context.common);
     }
 
     /// Ends the holder's call once the nodes have shortened the keys of a kept lock, or have taken too long. The call
     /// waits for the nodes because the process may exit as soon as it ends.
-    pub(crate) fn report_kept(&mut self, context: &mut EngineContext) {
-        let Some(deadline) = self.keep_report_deadline else { return };
-        debug_assert!(self.is_kept(), "only a kept lease is reported as kept");
+    pub(crate) fn report_held_for_ttl(&mut self, context: &mut EngineContext) {
+        let Some(deadline) = self.hold_report_deadline else { return };
+        debug_assert!(self.is_held_for_ttl(), "only a kept lease is reported as kept");
 
-        let may_wait = context.now() < deadline && !self.is_keep_expired(context.now());
+        let may_wait = context.now() < deadline && !self.has_hold_ended(context.now());
         if may_wait && self.quorum_lease.lock().is_shortening(&context.redlock) {
             return;
         }
 
-        self.keep_report_deadline = None;
-        log_call!(self.holder, &self.call_keys, Released(ReleaseResult::Kept));
-        context.emit(self.holder, ClientEventKind::Released(ReleaseResult::Kept));
+        self.hold_report_deadline = None;
+        log_call!(self.holder, &self.call_keys, Released(ReleaseResult::HeldForTtl));
+        context.emit(self.holder, ClientEventKind::Released(ReleaseResult::HeldForTtl));
     }
 
     /// Whether the lock is kept and its ttl has passed.
-    pub(crate) fn is_keep_expired(&self, now: Instant) -> bool {
-        self.is_kept() && is_due(self.quorum_lease.lock().keep_until, now)
+    pub(crate) fn has_hold_ended(&self, now: Instant) -> bool {
+        self.is_held_for_ttl() && is_due(self.quorum_lease.lock().hold_until, now)
     }
 }
 
@@ -348,7 +351,7 @@ impl LocalLease {
     /// Grants the lease to the `next` waiter, to which `context` belongs. A renewal in flight continues, and with
     /// fencing the new holder gets the next token of the lease's range.
     pub(crate) fn hand_over(&mut self, context: &mut CallContext<'_>, next: &mut Acquisition) {
-        debug_assert!(!self.is_lost() && !self.is_kept(), "a lost or kept lease is never handed over");
+        debug_assert!(!self.is_lost() && !self.is_held_for_ttl(), "a lost or kept lease is never handed over");
 
         let call = context.call;
         next.on_granted(context.common, call, self.quorum_lease.lock().slot);
@@ -364,7 +367,7 @@ impl LocalLease {
         self.renewal = Renewal::new(&next.params, context.common);
 
         self.quorum_lease.hand_over(&context.common.redlock, next.params.ttl);
-        self.quorum_lease.set_keep_until(None);
+        self.quorum_lease.set_hold_until(None);
         if let Some(tokens) = &mut self.quorum_lease.meta_mut().tokens {
             debug_assert!(tokens.first < tokens.last, "each holder's token must lie within the recorded range");
             tokens.first += 1;

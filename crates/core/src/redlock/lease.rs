@@ -15,7 +15,7 @@ use crate::time::Instant;
 /// A granted lock with its deadline.
 ///
 /// A lease starts out *valid*, and stops being valid in one of three ways. It is *lost* if its deadline passes before a
-/// quorum has acknowledged an extension, or if too many nodes lose its keys. It is *kept* if the holder is done but the
+/// quorum has acknowledged an extension, or if too many nodes lose its keys. It is *held for its ttl* if the holder is done but the
 /// keys must stay until their TTL ends (`holdForTtl`). Or the holder releases it, which consumes the lease through
 /// [`Self::into_lock`]. A lease that is lost or kept never becomes valid again, whatever replies arrive later.
 ///
@@ -63,7 +63,7 @@ impl QuorumLease {
     /// Whether the holder may rely on the lock.
     pub(crate) fn is_valid(&self, now: Instant) -> bool {
         self.assert_invariants();
-        self.lost.is_none() && !self.lock.is_kept() && now < self.deadline
+        self.lost.is_none() && !self.lock.is_held_for_ttl() && now < self.deadline
     }
 
     /// Gives read-only access to the lock. Releasing it requires ending the lease first, with [`Self::into_lock`].
@@ -99,17 +99,17 @@ impl QuorumLease {
     }
 
     /// Sets the time until which the keys must stay on the nodes, even if the holder is done earlier.
-    pub(crate) fn set_keep_until(&mut self, keep_until: Option<Instant>) {
-        self.lock.keep_until = keep_until;
+    pub(crate) fn set_hold_until(&mut self, hold_until: Option<Instant>) {
+        self.lock.hold_until = hold_until;
     }
 
     pub(crate) fn meta_mut(&mut self) -> &mut RequestMeta {
         &mut self.lock.meta
     }
 
-    /// Ends the holder's validity, but leaves the keys on the nodes until the time given to [`Self::set_keep_until`].
-    pub(crate) fn keep(&mut self, context: &RedlockContext) {
-        self.lock.keep(context, self.ttl);
+    /// Ends the holder's validity, but leaves the keys on the nodes until the time given to [`Self::set_hold_until`].
+    pub(crate) fn hold_for_ttl(&mut self, context: &RedlockContext) {
+        self.lock.hold_for_ttl(context, self.ttl);
     }
 
     /// Ends the lease, and returns the lock so that it can be released.
@@ -140,7 +140,7 @@ impl QuorumLease {
     ) -> Option<ReplyEffect> {
         let effect = self.lock.on_reply(context, node, envelope)?;
 
-        if effect.has_lost_keys && self.lost.is_none() && !self.lock.is_kept() {
+        if effect.has_lost_keys && self.lost.is_none() && !self.lock.is_held_for_ttl() {
             // Nodes that were repaired since this request do not count. See rule 4 in `replication`.
             if self.lock.quorum_expiry(context, Some(effect.seq)) <= context.now {
                 let is_revoked = envelope.reply.vote().is_some_and(|vote| vote.is_revoked);
@@ -213,7 +213,7 @@ impl QuorumLease {
 
     fn assert_invariants(&self) {
         debug_assert!(
-            self.lock.is_kept() || self.deadline <= self.lock.quorum_valid_until,
+            self.lock.is_held_for_ttl() || self.deadline <= self.lock.quorum_valid_until,
             "a lease's deadline must not exceed the quorum's validity"
         );
         debug_assert_eq!(self.lost.is_none(), self.lock.is_held(), "a lock is replicated until its lease is lost");

@@ -82,7 +82,7 @@ pub(crate) struct ReplicatedLock {
     /// A quorum has the keys at least until then, whichever call of this process holds the lock.
     pub(crate) quorum_valid_until: Instant,
     /// With `holdForTtl`, the keys must stay on the nodes until then, even if the holder is done earlier.
-    pub(crate) keep_until: Option<Instant>,
+    pub(crate) hold_until: Option<Instant>,
     /// The sequence number of the latest requests. A reply carries the number of its request.
     pub(crate) seq: u32,
     /// The sequence number of the latest extension, or of the grant before the first extension. A node whose
@@ -145,7 +145,7 @@ impl ReplicatedLock {
             tally: Tally::new(0, KeyMask::NONE),
             progress: Vec::new(),
             quorum_valid_until: Instant::ZERO,
-            keep_until: None,
+            hold_until: None,
             seq: ACQUIRE_SEQ,
             extension_seq: Some(ACQUIRE_SEQ),
             was_extended: false,
@@ -247,8 +247,8 @@ impl ReplicatedLock {
         self.target == Target::Held
     }
 
-    /// Whether the holder is done, and the keys stay until `keep_until`.
-    pub(crate) fn is_kept(&self) -> bool {
+    /// Whether the holder is done, and the keys stay until `hold_until`.
+    pub(crate) fn is_held_for_ttl(&self) -> bool {
         self.extension_seq.is_none()
     }
 
@@ -302,19 +302,19 @@ impl ReplicatedLock {
         self.ttl = ttl;
     }
 
-    /// Stops extending the lock, and makes the keys expire at `keep_until`.
+    /// Stops extending the lock, and makes the keys expire at `hold_until`.
     ///
     /// The keys must not last longer either, because this process may exit before it can release them. A pending
     /// renewal cannot undo the shortening, since a node gets its next request only after it has replied to the last.
-    pub(crate) fn keep(&mut self, context: &RedlockContext, ttl: Duration) {
-        debug_assert!(self.keep_until.is_some(), "only a lock with `keep_until` can be kept");
-        let Some(keep_until) = self.keep_until else { return };
+    pub(crate) fn hold_for_ttl(&mut self, context: &RedlockContext, ttl: Duration) {
+        debug_assert!(self.hold_until.is_some(), "only a lock with `hold_until` can be kept");
+        let Some(hold_until) = self.hold_until else { return };
 
         self.extension_seq = None;
 
-        // If the keys would expire too early, a repair makes them last until `keep_until`.
+        // If the keys would expire too early, a repair makes them last until `hold_until`.
         let covered_until = self.quorum_valid_until + context.config.drift(ttl) + context.config.round_timeout(ttl);
-        if keep_until > covered_until {
+        if hold_until > covered_until {
             for progress in &mut self.progress {
                 progress.needs_repair = true;
                 progress.next_send_at = Some(context.now);
@@ -323,11 +323,11 @@ impl ReplicatedLock {
 
         // This is the only case in which a key's life is shortened. It is safe because nobody relies on a kept lock.
         if self.was_extended {
-            self.quorum_valid_until = self.quorum_valid_until.min(keep_until);
+            self.quorum_valid_until = self.quorum_valid_until.min(hold_until);
             for progress in &mut self.progress {
-                progress.valid_until = progress.valid_until.map(|until| until.min(keep_until));
+                progress.valid_until = progress.valid_until.map(|until| until.min(hold_until));
                 if let Some(request) = &mut progress.in_flight {
-                    request.valid_until = request.valid_until.map(|until| until.min(keep_until));
+                    request.valid_until = request.valid_until.map(|until| until.min(hold_until));
                 }
                 progress.must_shorten = !progress.is_excluded();
                 progress.next_send_at = Some(context.now);
@@ -390,7 +390,7 @@ impl ReplicatedLock {
     /// Sends the next request to each node that is due and has no request in flight.
     pub(crate) fn send_due_requests(&mut self, context: &mut RedlockContext) {
         let needed_until =
-            if self.is_kept() { self.keep_until } else { self.keep_until.max(Some(self.quorum_valid_until)) };
+            if self.is_held_for_ttl() { self.hold_until } else { self.hold_until.max(Some(self.quorum_valid_until)) };
         let remaining = needed_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(context.now));
 
         match self.target {
@@ -470,7 +470,7 @@ impl ReplicatedLock {
                 ))
             }
             Target::Held if is_reachable && progress.needs_repair => Some(self.build_repair(context, node, remaining)),
-            Target::Held if is_reachable && !self.is_kept() => {
+            Target::Held if is_reachable && !self.is_held_for_ttl() => {
                 let ttl_ms = config.server_ttl_ms(self.ttl);
                 Some((Command::Extend { ttl_ms }, Some(context.now + config.validity(self.ttl))))
             }
@@ -850,7 +850,7 @@ pub(crate) struct Progress {
     refusals: Option<Range<Instant>>,
     /// The node may lack keys or tokens, so it gets a repair instead of a plain extension.
     needs_repair: bool,
-    /// The keys may outlast `keep_until` on this node, because the lock was extended before its holder was done.
+    /// The keys may outlast `hold_until` on this node, because the lock was extended before its holder was done.
     must_shorten: bool,
     continuity: Continuity,
     /// The node has at some time lacked a key that it had before.

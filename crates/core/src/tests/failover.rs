@@ -97,7 +97,7 @@ fn a_lock_that_was_handed_over_or_kept_has_no_release_to_repeat() {
     let kept = fixture.hold_lock(AcquireParams { hold_for_ttl: true, ..params("kept", TTL) });
 
     fixture.step(EngineInput::Release { slot: first });
-    fixture.step(EngineInput::ReleaseOrKeep { slot: kept });
+    fixture.step(EngineInput::HoldForTtl { slot: kept });
     fixture.run_for(ms(10));
     assert!(fixture.event_log.contains(&(second, ClientEventKind::Granted)));
 

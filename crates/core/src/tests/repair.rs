@@ -170,7 +170,7 @@ fn a_kept_lock_is_repaired_on_every_node_before_the_engine_is_drained() {
     let slot = fixture.hold_lock(AcquireParams { hold_for_ttl: true, ..params("k", ms(30_000)) });
     fixture.settle();
 
-    fixture.step(EngineInput::ReleaseOrKeep { slot });
+    fixture.step(EngineInput::HoldForTtl { slot });
     fixture.settle();
     assert!(!fixture.engine.is_drained());
 

@@ -230,7 +230,7 @@ fn a_waiter_gets_a_kept_permit_when_its_ttl_ends() {
     let next = fixture.acquire(semaphore(2));
     assert_eq!(fixture.collect_grants(), []);
 
-    fixture.step(EngineInput::ReleaseOrKeep { slot });
+    fixture.step(EngineInput::HoldForTtl { slot });
     let start = fixture.now;
     assert_eq!(fixture.collect_grants(), []);
 

@@ -305,7 +305,11 @@ impl Simulation {
         let call = &self.calls.all[index];
         let Some(hold) = &call.hold else { return };
         let op = &call.op;
-        if !self.plan.faults.is_empty() || self.plan.latency.slow_per_mille > 0 || op.is_kept || op.mode.is_shared() {
+        if !self.plan.faults.is_empty()
+            || self.plan.latency.slow_per_mille > 0
+            || op.is_held_for_ttl
+            || op.mode.is_shared()
+        {
             return;
         }
 
@@ -333,9 +337,9 @@ impl Simulation {
             .max()
     }
 
-    /// Records for `keep_honoured` until when nobody else may acquire a lock that its holder now keeps. Locks that may
+    /// Records for `ttl_held` until when nobody else may acquire a lock that its holder now keeps. Locks that may
     /// have been extended are not checked.
-    pub(crate) fn note_kept(&mut self, index: usize) {
+    pub(crate) fn note_held_for_ttl(&mut self, index: usize) {
         let call = &self.calls.all[index];
         let Some(hold) = &call.hold else { return };
         if call.op.renew || call.op.extend.is_some() {
@@ -349,18 +353,18 @@ impl Simulation {
         let permit = permit_index(call.op.keys.trailing_zeros() as usize, hold.permit);
 
         if self.is_valid(index) {
-            self.kept_until.insert(permit, self.validity_end(index).min(ttl_end));
+            self.hold_until.insert(permit, self.validity_end(index).min(ttl_end));
         }
     }
 
-    /// Checks `keep_honoured` for a new holder: none of its keys is still kept by an earlier holder.
-    pub(crate) fn check_keep_honoured(&mut self, index: usize) {
+    /// Checks `ttl_held` for a new holder: none of its keys is still kept by an earlier holder.
+    pub(crate) fn check_ttl_held(&mut self, index: usize) {
         let call = &self.calls.all[index];
         let permit = call.hold.as_ref().map_or(0, |hold| hold.permit);
-        let is_kept = |key| self.kept_until.get(&permit_index(key, permit)).is_some_and(|end| self.now < *end);
+        let is_held_for_ttl = |key| self.hold_until.get(&permit_index(key, permit)).is_some_and(|end| self.now < *end);
 
-        if self.plan.fault_model == FaultModel::WithinAssumptions && key_indices(call.op.keys).any(is_kept) {
-            self.violate("keep_honoured", format!("call {index} has acquired a lock that is still kept"));
+        if self.plan.fault_model == FaultModel::WithinAssumptions && key_indices(call.op.keys).any(is_held_for_ttl) {
+            self.violate("ttl_held", format!("call {index} has acquired a lock that is still kept"));
         }
     }
 

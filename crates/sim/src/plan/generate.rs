@@ -249,7 +249,7 @@ pub(super) fn draw_op(
         cancel,
         releases_on_loss: false,
         mode: LockMode::Exclusive,
-        is_kept: false,
+        is_held_for_ttl: false,
         transfer: None,
         overtime: None,
     }
@@ -295,7 +295,7 @@ fn draw_limits(rng: &mut Rng, ops: &mut [Op]) {
 
     for op in ops.iter_mut().filter(|op| op.keys.count_ones() == 1) {
         op.mode = LockMode::from_limit(if calls_agree { limit } else { rng.between(1, 5) as usize });
-        op.is_kept = rng.percent(30);
+        op.is_held_for_ttl = rng.percent(30);
     }
 }
 

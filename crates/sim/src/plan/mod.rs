@@ -222,7 +222,7 @@ pub(crate) struct Op {
     pub(crate) extend: Option<(Time, Duration)>,
     pub(crate) cancel: Option<Cancel>,
     /// Whether the holder keeps the lock until its ttl ends (`holdForTtl`), instead of releasing it after the work.
-    pub(crate) is_kept: bool,
+    pub(crate) is_held_for_ttl: bool,
     pub(crate) mode: LockMode,
     /// Whether the holder releases the lock as soon as it learns that the lock is lost.
     pub(crate) releases_on_loss: bool,

@@ -19,7 +19,7 @@ pub(crate) fn add_transfers(plan: &mut Plan) {
 
     for index in 0..plan.ops.len() {
         let op = &plan.ops[index];
-        if op.keys.count_ones() == 1 && op.mode.is_exclusive() && !op.is_kept && rng.percent(60) {
+        if op.keys.count_ones() == 1 && op.mode.is_exclusive() && !op.is_held_for_ttl && rng.percent(60) {
             plan.ops[index].transfer = Some(draw_transfer(rng, plan, op, true));
         }
     }

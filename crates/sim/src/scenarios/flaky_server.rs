@@ -46,8 +46,8 @@ pub(super) fn lose_keys_repeatedly(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec
             let keys =
                 if is_multi_key { rng.between(1, (1 << key_count) - 1) as u8 } else { 1 << rng.below(key_count) };
             let renew = rng.percent(30);
-            let is_kept = !is_multi_key && rng.percent(10);
-            Op { keys, mode, renew, is_kept, ..acquire(plan, process, at, rng.below(max_hold)) }
+            let is_held_for_ttl = !is_multi_key && rng.percent(10);
+            Op { keys, mode, renew, is_held_for_ttl, ..acquire(plan, process, at, rng.below(max_hold)) }
         })
         .collect();
     ops.sort_by_key(|op| op.at);
@@ -139,9 +139,9 @@ pub(super) fn lose_fence_after_release(
 /// later.
 pub(crate) fn settling_time(plan: &Plan) -> Time {
     let has_crash = plan.faults.iter().any(|fault| matches!(fault.kind, FaultKind::Crash { .. }));
-    let may_have_stale_key = has_crash || plan.ops.iter().any(|op| op.is_kept);
+    let may_have_stale_key = has_crash || plan.ops.iter().any(|op| op.is_held_for_ttl);
     let stale_key_lifetime = if may_have_stale_key {
-        plan.config.max_key_lifetime(plan.config.kept_ttl(plan.config.max_ttl)).as_nanos() as u64
+        plan.config.max_key_lifetime(plan.config.ttl_from_grant(plan.config.max_ttl)).as_nanos() as u64
     } else {
         0
     };

@@ -236,7 +236,7 @@ pub(super) fn restart_under_kept_lock(
     let rival_start = restart_at + 4 * SECOND + rng.below(10 * SECOND);
     plan.heal_at = start + 3 * ttl;
     *ops = vec![
-        Op { is_kept: true, ..acquire(plan, 0, start, MS) },
+        Op { is_held_for_ttl: true, ..acquire(plan, 0, start, MS) },
         acquire(plan, 1, rival_start + rng.below(SECOND), MS),
     ];
 

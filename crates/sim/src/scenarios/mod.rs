@@ -114,7 +114,7 @@ pub(crate) fn acquire(plan: &Plan, process: usize, at: Time, hold_for: Time) -> 
         cancel: None,
         releases_on_loss: false,
         mode: LockMode::Exclusive,
-        is_kept: false,
+        is_held_for_ttl: false,
         transfer: None,
         overtime: None,
     }

@@ -87,7 +87,7 @@ impl Simulation {
                     hold_for: MS,
                     extend: None,
                     cancel: None,
-                    is_kept: false,
+                    is_held_for_ttl: false,
                     transfer: None,
                     overtime: None,
                     mode: LockMode::from_limit(first_op.map_or(1, |op| op.mode.permit_count())),

@@ -46,7 +46,7 @@ impl Simulation {
             ticket: self.present_ticket(index),
             mode: op.mode,
             overtime: op.overtime,
-            hold_for_ttl: op.is_kept,
+            hold_for_ttl: op.is_held_for_ttl,
             ..AcquireParams::new(keys, op.ttl, op.renew, op.retry)
         };
         self.trace.record(self.now, [10, process as u64, index as u64], || {
@@ -187,7 +187,7 @@ impl Simulation {
 
         self.check_redemption(index, permit);
         self.check_local_order(index);
-        self.check_keep_honoured(index);
+        self.check_ttl_held(index);
         self.check_expires_after_crash(index);
         self.check_time_slice(index, id);
         self.check_token(index, token);
@@ -265,9 +265,9 @@ impl Simulation {
 
     /// Releases a call's lock, transfers it, or lets the engine keep it until its ttl ends.
     fn release_call(&mut self, index: usize) {
-        let is_kept = self.calls.all[index].op.is_kept;
-        if is_kept {
-            self.note_kept(index);
+        let is_held_for_ttl = self.calls.all[index].op.is_held_for_ttl;
+        if is_held_for_ttl {
+            self.note_held_for_ttl(index);
         }
         let transfer = self.begin_transfer(index);
 
@@ -279,7 +279,7 @@ impl Simulation {
         self.calls.clear_hold(index);
 
         self.trace.record(self.now, [16, process as u64, index as u64], || format!("call {index} releases"));
-        let release = if is_kept { EngineInput::ReleaseOrKeep { slot } } else { EngineInput::Release { slot } };
+        let release = if is_held_for_ttl { EngineInput::HoldForTtl { slot } } else { EngineInput::Release { slot } };
         self.step(process, transfer.unwrap_or(release));
     }
 

@@ -4,7 +4,7 @@
 use super::fixture::{Fixture, config, long_wait, ms, params};
 use crate::{AcquireParams, ClientEventKind, Config, EngineInput, LockId, ReleaseResult, RetryPolicy, SlotIndex};
 
-const KEPT: ClientEventKind = ClientEventKind::Released(ReleaseResult::Kept);
+const KEPT: ClientEventKind = ClientEventKind::Released(ReleaseResult::HeldForTtl);
 
 fn kept(ttl_ms: u64) -> AcquireParams {
     AcquireParams { hold_for_ttl: true, ..params("k", ms(ttl_ms)) }
@@ -12,8 +12,8 @@ fn kept(ttl_ms: u64) -> AcquireParams {
 
 impl Fixture {
     /// Reports that the holder's function has finished, and delivers the resulting requests.
-    fn finish(&mut self, slot: SlotIndex) {
-        self.step(EngineInput::ReleaseOrKeep { slot });
+    fn hold_for_ttl(&mut self, slot: SlotIndex) {
+        self.step(EngineInput::HoldForTtl { slot });
         self.settle();
     }
 
@@ -34,7 +34,7 @@ fn a_kept_lock_has_no_holder_but_stays_taken_until_its_ttl_has_passed() {
     let slot = fixture.hold_lock(kept(1000));
     fixture.run_timers_for(100);
 
-    fixture.finish(slot);
+    fixture.hold_for_ttl(slot);
     assert_eq!(fixture.drain_events(), [(slot, KEPT)]);
     assert_eq!((fixture.remaining(slot), fixture.engine.held(0)), (ms(0), 0));
 
@@ -70,7 +70,7 @@ fn the_ttl_of_a_kept_lock_begins_when_its_holder_accepts_the_grant() {
         fixture.run_timers_for(accept_delay);
         assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Granted)]);
 
-        fixture.finish(slot);
+        fixture.hold_for_ttl(slot);
         fixture.drain_events();
         fixture.run_timers_for(995);
         assert_eq!(fixture.count_nodes_with("k"), 3, "{reply_delay} {accept_delay}");
@@ -90,7 +90,7 @@ fn a_kept_lock_lasts_its_whole_ttl_however_late_its_holder_accepts_the_grant() {
         fixture.run_timers_for(accept_delay);
 
         if fixture.drain_events() == [(slot, ClientEventKind::Granted)] {
-            fixture.finish(slot);
+            fixture.hold_for_ttl(slot);
             fixture.run_timers_for(TTL - 5);
             assert_eq!(fixture.count_nodes_with("k"), 3, "after {accept_delay} ms");
         }
@@ -103,7 +103,7 @@ fn a_lock_that_finishes_after_its_ttl_is_released_at_once() {
     let slot = fixture.hold_lock(AcquireParams { renew: true, ..kept(1000) });
     fixture.run_timers_for(1500);
 
-    fixture.finish(slot);
+    fixture.hold_for_ttl(slot);
     assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Released(ReleaseResult::Valid))]);
     assert_eq!(fixture.count_nodes_with("k"), 0);
 }
@@ -114,7 +114,7 @@ fn a_renewed_lock_is_kept_only_until_its_original_ttl_ends() {
     let slot = fixture.hold_lock(AcquireParams { renew: true, ..kept(1000) });
     fixture.run_timers_for(900);
 
-    fixture.finish(slot);
+    fixture.hold_for_ttl(slot);
     fixture.drain_events();
     fixture.run_timers_for(110);
     assert_eq!(fixture.count_nodes_with("k"), 0, "the keys must go although renewals have extended them");
@@ -124,7 +124,7 @@ fn a_renewed_lock_is_kept_only_until_its_original_ttl_ends() {
 fn a_local_call_can_acquire_a_kept_lock_whose_key_was_deleted() {
     let mut fixture = Fixture::new(3);
     let slot = fixture.hold_lock(kept(100_000));
-    fixture.finish(slot);
+    fixture.hold_for_ttl(slot);
     fixture.drain_events();
 
     fixture.nodes.iter_mut().for_each(|node| node.delete("k"));
@@ -135,7 +135,7 @@ fn a_local_call_can_acquire_a_kept_lock_whose_key_was_deleted() {
 fn a_kept_lock_does_not_take_its_key_back_from_a_later_holder() {
     let mut fixture = Fixture::new(3);
     let slot = fixture.hold_lock(kept(100_000));
-    fixture.finish(slot);
+    fixture.hold_for_ttl(slot);
 
     let next = LockId::from_bits(9, 9);
     let expiry = fixture.now + ms(100_000);
@@ -156,7 +156,7 @@ fn the_next_holder_of_a_kept_lock_also_keeps_it_for_a_whole_ttl() {
     let first = fixture.hold_lock(kept(1000));
     let next = fixture.acquire(AcquireParams { hold_for_ttl: true, ..long_wait("k") });
 
-    fixture.finish(first);
+    fixture.hold_for_ttl(first);
     assert_eq!(fixture.drain_events(), [(first, KEPT)]);
 
     fixture.run_timers_for(990);
@@ -166,7 +166,7 @@ fn the_next_holder_of_a_kept_lock_also_keeps_it_for_a_whole_ttl() {
     assert_eq!(fixture.run_until_event(next, ms(350)), ClientEventKind::Granted);
 
     let granted_at = fixture.now;
-    fixture.finish(next);
+    fixture.hold_for_ttl(next);
     fixture.drain_events();
     fixture.run_timers_for(4980);
     assert_eq!(fixture.count_nodes_with("k"), 3, "{:?} after {granted_at:?}", fixture.now);
@@ -181,7 +181,7 @@ fn closing_a_client_leaves_its_kept_lock_taken_even_if_the_job_is_still_running(
         let mut fixture = Fixture::new(3);
         let slot = fixture.hold_lock(kept(1000));
         if is_done {
-            fixture.finish(slot);
+            fixture.hold_for_ttl(slot);
             fixture.drain_events();
         }
 
@@ -205,7 +205,7 @@ fn a_renewed_key_is_shortened_after_the_renewal_in_flight_and_before_the_call_en
     let renewal = fixture.take_requests(0);
     fixture.settle();
 
-    fixture.finish(slot);
+    fixture.hold_for_ttl(slot);
     assert_eq!(fixture.drain_events(), [], "node 0 has not shortened its key yet");
 
     fixture.execute(0, &renewal[0]);
@@ -229,7 +229,7 @@ fn an_unresponsive_node_delays_the_call_of_a_kept_lock_by_at_most_two_timeouts()
     let slot = fixture.hold_lock(AcquireParams { renew: true, ..kept(5000) });
     fixture.run_timers_for(2000);
 
-    fixture.step(EngineInput::ReleaseOrKeep { slot });
+    fixture.step(EngineInput::HoldForTtl { slot });
     fixture.take_requests(0);
     fixture.run_timers_for(500);
     assert_eq!(fixture.drain_events(), [(slot, KEPT)]);
