@@ -5,8 +5,15 @@
 
 use std::io::Write;
 
-use quorlock_core::{LOCK_ID_HEX_LEN, LockId, SHARED_VALUE_SUFFIX, TICKET_VALUE_SUFFIX, WaiterId};
+use quorlock_core::{LOCK_ID_HEX_LEN, LockId, Request, SHARED_VALUE_SUFFIX, TICKET_VALUE_SUFFIX, WaiterId};
 use redis::{RedisWrite, ToRedisArgs};
+
+/// One key of a request.
+#[derive(Clone, Copy)]
+pub(super) struct RequestKey<'a> {
+    pub(super) request: &'a Request,
+    pub(super) key: &'a str,
+}
 
 /// The maximum length of a [`LockValue`], in bytes.
 pub(crate) const MAX_LOCK_VALUE_LEN: usize = 128;

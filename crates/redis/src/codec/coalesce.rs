@@ -9,6 +9,7 @@
 use quorlock_core::{Command, Request, SharedCommand};
 use redis::Pipeline;
 
+use super::args::RequestKey;
 use super::script::SendMode;
 use super::{command, fencing};
 
@@ -20,13 +21,6 @@ const MAX_KEYS_PER_EVAL: usize = 64;
 pub(crate) struct GroupSize {
     pub(crate) requests: usize,
     pub(crate) values: usize,
-}
-
-/// One key of a request.
-#[derive(Clone, Copy)]
-pub(super) struct RequestKey<'a> {
-    pub(super) request: &'a Request,
-    pub(super) key: &'a str,
 }
 
 /// An operation whose script takes a list of [`RequestKey`]s, and returns an array with a vote on each.

@@ -12,8 +12,7 @@ use quorlock_core::{
 };
 use redis::{Cmd, Pipeline, Value};
 
-use super::args::{LockValue, MAX_LOCK_VALUE_LEN, SuffixedKey, WaiterIdArg};
-use super::coalesce::RequestKey;
+use super::args::{LockValue, MAX_LOCK_VALUE_LEN, RequestKey, SuffixedKey, WaiterIdArg};
 use super::script::{ENQUEUE, EXTEND, NOTIFY_NEXT, RELEASE, SHARED_LOCK, SendMode};
 use super::{fencing, membership};
 use crate::error;

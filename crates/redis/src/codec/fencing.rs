@@ -7,8 +7,7 @@
 use quorlock_core::{Command, KeyReply, LOCK_ID_HEX_LEN, TOKEN_RANGE_LEN, TokenRejection};
 use redis::{Cmd, Value};
 
-use super::args::{LockValue, SuffixedKey};
-use super::coalesce::RequestKey;
+use super::args::{LockValue, RequestKey, SuffixedKey};
 use super::script::{ACQUIRE_FENCED, LuaScript, RECORD_TOKENS, REPAIR, SWAP, SendMode};
 
 const FENCE_KEY_SUFFIX: &str = ":quorlock:token";
