@@ -482,8 +482,8 @@ export const mutants = {
     'An intent lock also refuses the requests of existing shared holders.',
     [
       'memory_server.rs',
-      'respects_intent && self.locks.contains_key(&*format!("{key}{INTENT_KEY_SUFFIX}"))',
-      'self.locks.contains_key(&*format!("{key}{INTENT_KEY_SUFFIX}"))',
+      'respects_intent && self.locks.contains_key(&*format!("{key}{INTENT_SUFFIX}"))',
+      'self.locks.contains_key(&*format!("{key}{INTENT_SUFFIX}"))',
     ],
   ],
   GivesUpSilently: [

@@ -3,7 +3,7 @@
 
 import type { RedisSource } from '../engine/redis-source'
 import { type FailedNode, formatKeys, noMajorityError } from '../errors/messages'
-import { PERMIT_INFIX } from '../storage/key-layout'
+import { loadNative } from '../runtime/load-native'
 import type { Inspection } from '../types'
 
 /**
@@ -16,7 +16,9 @@ export async function isLocked(
   key: string,
   limit: number,
 ): Promise<boolean> {
-  const permitKeys = Array.from({ length: limit }, (_, permit) => (permit === 0 ? key : key + PERMIT_INFIX + permit))
+  const permitKeys = Array.from({ length: limit }, (_, permit) =>
+    permit === 0 ? key : key + loadNative().PERMIT_INFIX + permit,
+  )
   const byPermit: Inspection[][] = await Promise.all(permitKeys.map((permitKey) => redis.inspect(permitKey)))
 
   const failedNodes: FailedNode[] = []

@@ -12,14 +12,8 @@ import { noMajorityError } from '../errors/messages'
 import { requestCredentials } from '../options/credentials'
 import type { Settings } from '../options/options'
 import { now, withTimeout } from '../runtime/clock'
-import {
-  INTENT_SUFFIX,
-  KEY_PERMISSION_ERROR,
-  PERMIT_INFIX,
-  PROBE_INFIX,
-  SHARED_SUFFIX,
-  TICK_INFIX,
-} from '../storage/key-layout'
+import { loadNative } from '../runtime/load-native'
+import { KEY_PERMISSION_ERROR, TICK_INFIX } from '../storage/key-layout'
 import { computeHeldFor, type LockValue, parseLockValue } from '../storage/lock-value'
 import { getPartitionPrefix } from '../storage/partitions'
 import type { FoundLock } from '../types'
@@ -284,7 +278,7 @@ async function scanNode(node: AdminNode, { match, prefixes, toShownKey }: Search
 
     // SCAN silently misses the keys that have left for another shard. A command for a missing key fails in that case,
     // with ASK while the slot is moving and with MOVED afterwards.
-    if (node.hasHashTag) await sendForEach(node, prefixes, (prefix) => ['PTTL', prefix + PROBE_INFIX])
+    if (node.hasHashTag) await sendForEach(node, prefixes, (prefix) => ['PTTL', prefix + loadNative().PROBE_INFIX])
   } catch (error) {
     return { ...scan, error: getFailureMessage(error) }
   }
@@ -295,7 +289,7 @@ async function scanNode(node: AdminNode, { match, prefixes, toShownKey }: Search
 /** Yields the names of the strings that match the pattern, and of their further permits, one page at a time. */
 async function* scanPages(node: AdminConnection, pattern: string): AsyncGenerator<{ keys: string[]; isLast: boolean }> {
   // The keys of further permits begin with the lock's key, so a pattern that ends with `*` already finds them.
-  const patterns = /(?<!\\)\*$/.test(pattern) ? [pattern] : [pattern, `${pattern}${PERMIT_INFIX}*`]
+  const patterns = /(?<!\\)\*$/.test(pattern) ? [pattern] : [pattern, `${pattern}${loadNative().PERMIT_INFIX}*`]
 
   for (const match of patterns) {
     let cursor = '0'
@@ -312,7 +306,7 @@ async function* scanPages(node: AdminConnection, pattern: string): AsyncGenerato
 
 /** Reads the expiry of those keys that may hold locks, and that the Redis user is allowed to read. */
 async function readCandidates(node: AdminConnection, keys: readonly string[]): Promise<Candidate[]> {
-  const possible = keys.filter((key) => !key.endsWith(INTENT_SUFFIX) && !key.includes(TICK_INFIX))
+  const possible = keys.filter((key) => !key.endsWith(loadNative().INTENT_SUFFIX) && !key.includes(TICK_INFIX))
   const ttls = await sendForEach(node, possible, (key) => ['PTTL', key])
 
   return possible.flatMap((key, i) => {
@@ -367,7 +361,13 @@ export async function addSharedHolders<Stored extends StoredLock>(
   // The set can still have holders that have expired. Their score is a time in the past.
   const [time] = await send(node, ['TIME'])
   const serverTime = Math.floor(parseTimeReply(time) ?? 0)
-  const commands = sharedLocks.map((lock) => ['ZRANGE', getKey(lock) + SHARED_SUFFIX, serverTime, '+inf', 'BYSCORE'])
+  const commands = sharedLocks.map((lock) => [
+    'ZRANGE',
+    getKey(lock) + loadNative().SHARED_SUFFIX,
+    serverTime,
+    '+inf',
+    'BYSCORE',
+  ])
   const replies = await send(node, ...commands)
 
   for (const [i, lock] of sharedLocks.entries()) {
@@ -403,7 +403,7 @@ function sortByAge(locks: ScannedLock[]): ScannedLock[] {
 }
 
 function parsePermitKey(redisKey: string): { key: string; permit: number } {
-  const [key = redisKey, permit = 0] = redisKey.split(PERMIT_INFIX)
+  const [key = redisKey, permit = 0] = redisKey.split(loadNative().PERMIT_INFIX)
   return { key, permit: Number(permit) }
 }
 

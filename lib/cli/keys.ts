@@ -11,7 +11,7 @@ import {
   toRemainingMs,
 } from '../admin/scan'
 import { MAX_LIMIT } from '../options/options'
-import { INTENT_SUFFIX, PERMIT_INFIX } from '../storage/key-layout'
+import { loadNative } from '../runtime/load-native'
 import { parseLockValue } from '../storage/lock-value'
 
 /** The reply to `PTTL` for a key that does not exist. */
@@ -41,7 +41,7 @@ export interface KeyState {
 
 /** A key with a `limit` has one Redis key for each permit. Permit 0 uses the key itself. */
 export function getPermitKey(key: string, permit: number): string {
-  return permit === 0 ? key : `${key}${PERMIT_INFIX}${permit}`
+  return permit === 0 ? key : `${key}${loadNative().PERMIT_INFIX}${permit}`
 }
 
 /** Whether `list` would treat this name as a pattern. It may still be literal, since keys can contain `*` and `?`. */
@@ -84,7 +84,7 @@ async function readKeyState(node: AdminNode, key: string): Promise<KeyState> {
   // The nodes do not know the key's limit, so we look for every permit that it could have.
   const [intent, ...ttls] = await send(
     node,
-    ['GETRANGE', `${key}${INTENT_SUFFIX}`, 0, MAX_VALUE_BYTES - 1],
+    ['GETRANGE', `${key}${loadNative().INTENT_SUFFIX}`, 0, MAX_VALUE_BYTES - 1],
     ...Array.from({ length: MAX_LIMIT }, (_, permit) => ['PTTL', getPermitKey(key, permit)]),
   )
   if (isErrorReply(ttls[0])) throw new Error(ttls[0].error)

@@ -1,23 +1,10 @@
 // Reads the memberships that processes report to the nodes. For each key prefix, a membership says how many nodes a
 // process uses, with which quorum and `maxTtl`. `crates/redis/src/codec/membership.rs` describes the stored format.
 
+import type { MembershipField } from '../../src/binding/binding'
 import { type AdminNode, parseInfoFields, send } from '../admin/connection'
+import { loadNative } from '../runtime/load-native'
 import { parsePartitionPrefix } from '../storage/partitions'
-
-/** Follows the key prefix in the name of the hash that holds the memberships. */
-const MEMBERSHIP_SUFFIX = ':quorlock:nodes'
-
-/**
- * Follows the key prefix in the name of the version barrier. While that key exists, this version must not acquire new
- * locks, because the locks of a newer version would not respect them.
- */
-const VERSION_BARRIER_SUFFIX = ':quorlock:newer-than:1'
-
-/**
- * The name of a hash field that describes a membership: node count, quorum, `maxTtl`, the ids of the servers, the id of
- * the server that stores it, and whether the servers are trusted. Later versions may add fields of other forms.
- */
-const MEMBERSHIP_FIELD = /^(\d+)\/(\d+)\/(\d+)\/([\da-f,]*)\/([\da-f]{8})(\/trusted)?$/
 
 /** How long a membership counts as in use after its last report. This is long because idle processes report rarely. */
 const IN_USE_SECONDS = 660
@@ -26,18 +13,10 @@ const IN_USE_SECONDS = 660
 const SCAN_TIMEOUT_MS = 300
 
 /** A membership, as one node stores it. */
-export interface Membership {
+export interface Membership extends MembershipField {
   /** The node on which it was found. */
   nodeName: string
   prefix: string
-  nodeCount: number
-  quorum: number
-  /** In milliseconds. */
-  maxTtl: number
-  /** The servers that the processes reach, in the form that `toServerId` returns. */
-  serverIds: string[]
-  /** Whether the processes count the votes of all these servers in full. */
-  areTrusted: boolean
   /** The time since a process last reported this membership. */
   ageSeconds: number
   isInUse: boolean
@@ -48,11 +27,6 @@ type HashField = [name: string, value: string]
 export interface MembershipNode extends AdminNode {
   /** Whether a newer version has set its version barrier on this node. `readMemberships` fills this in. */
   hasVersionBarrier?: boolean
-}
-
-/** Memberships identify a server by the beginning of its `run_id`, which changes with each restart. */
-export function toServerId(runId: string): string {
-  return runId.slice(0, 8)
 }
 
 /** Quotes the key prefix that the processes were given, which is the same for all partitions of a sharded cluster. */
@@ -74,18 +48,21 @@ async function readFromNode(node: MembershipNode, onlyPrefixes: string[] | undef
   const prefixes = onlyPrefixes ?? (await findPrefixes(node))
   if (prefixes.length === 0) return []
 
-  const barrierTtls = await send(node, ...prefixes.map((prefix) => ['PTTL', `${prefix}${VERSION_BARRIER_SUFFIX}`]))
+  const barrierTtls = await send(
+    node,
+    ...prefixes.map((prefix) => ['PTTL', `${prefix}${loadNative().VERSION_BARRIER_SUFFIX}`]),
+  )
   node.hasVersionBarrier = barrierTtls.some((ttl) => typeof ttl === 'number' && (ttl > 0 || ttl === -1))
 
   const [info, ...hashes] = await send(
     node,
     ['INFO', 'server'],
-    ...prefixes.map((prefix) => ['HGETALL', `${prefix}${MEMBERSHIP_SUFFIX}`]),
+    ...prefixes.map((prefix) => ['HGETALL', `${prefix}${loadNative().MEMBERSHIP_SUFFIX}`]),
   )
   const { run_id: runId, uptime_in_seconds: uptime } = parseInfoFields(info)
   if (runId === undefined) return []
 
-  const server = { id: toServerId(runId), uptimeSeconds: Number(uptime) }
+  const server = { runId, uptimeSeconds: Number(uptime) }
   return prefixes.flatMap((prefix, i) => {
     const hash = hashes[i]
     if (!Array.isArray(hash)) return []
@@ -98,24 +75,16 @@ async function readFromNode(node: MembershipNode, onlyPrefixes: string[] | undef
 /** The values of the fields are points in time, in seconds of the server's uptime. */
 function parseMemberships(
   fields: HashField[],
-  server: { id: string; uptimeSeconds: number },
+  server: { runId: string; uptimeSeconds: number },
 ): Omit<Membership, 'nodeName' | 'prefix'>[] {
   return fields.flatMap(([name, reportedAt]) => {
-    const [, nodeCount, quorum, maxTtl, serverIds = '', storedBy, trustedSuffix] = MEMBERSHIP_FIELD.exec(name) ?? []
-    if (storedBy !== server.id) return []
+    const field = loadNative().parseMembershipField(name)
+    if (field === null || !server.runId.startsWith(field.storedBy)) return []
 
     const ageSeconds = server.uptimeSeconds - Number(reportedAt)
-    if (Number.isNaN(ageSeconds) || ageSeconds > IN_USE_SECONDS + Number(maxTtl) / 1000) return []
+    if (Number.isNaN(ageSeconds) || ageSeconds > IN_USE_SECONDS + field.maxTtl / 1000) return []
 
-    return {
-      nodeCount: Number(nodeCount),
-      quorum: Number(quorum),
-      maxTtl: Number(maxTtl),
-      serverIds: serverIds.split(',').filter(Boolean),
-      areTrusted: trustedSuffix !== undefined,
-      ageSeconds,
-      isInUse: ageSeconds <= IN_USE_SECONDS,
-    }
+    return { ...field, ageSeconds, isInUse: ageSeconds <= IN_USE_SECONDS }
   })
 }
 
@@ -126,7 +95,7 @@ async function findPrefixes(node: AdminNode): Promise<string[]> {
   let cursor = '0'
 
   do {
-    const [reply] = await send(node, ['SCAN', cursor, 'MATCH', `*${MEMBERSHIP_SUFFIX}`, 'COUNT', 10_000])
+    const [reply] = await send(node, ['SCAN', cursor, 'MATCH', `*${loadNative().MEMBERSHIP_SUFFIX}`, 'COUNT', 10_000])
     // The user of a service may lack the permission to scan, but can read its own key. Try the default, empty prefix.
     if (!Array.isArray(reply)) return ['']
 
@@ -135,5 +104,5 @@ async function findPrefixes(node: AdminNode): Promise<string[]> {
     keys.push(...page)
   } while (cursor !== '0' && performance.now() < deadline)
 
-  return keys.map((key) => key.slice(0, -MEMBERSHIP_SUFFIX.length))
+  return keys.map((key) => key.slice(0, -loadNative().MEMBERSHIP_SUFFIX.length))
 }

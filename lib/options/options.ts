@@ -22,6 +22,7 @@ import {
 } from '../errors/validate'
 import type { AbortSignalLike } from '../runtime/abort-listeners'
 import { type Clock, systemClock } from '../runtime/clock'
+import { loadNative } from '../runtime/load-native'
 import { FAKE_CLUSTER } from '../runtime/symbols'
 import { createClientName } from '../storage/client-name'
 import { getPartitionPrefix, PARTITION_TAGS } from '../storage/partitions'
@@ -556,6 +557,15 @@ export function parseCallOptions(
   renewDefault: boolean,
   names: readonly CallOptionName[] = REDLOCK_OPTION_NAMES.acquire,
 ): CommonOptions & Pick<LockRequest, 'holdOptions'> {
+  const holdOptions = validateCallOptions(input, names, settings.native?.fencing)
+
+  const options = input as AcquireOptions
+  const { signal = null, renew = renewDefault } = options
+  return { retry: resolveRetry(options, settings.retry), signal, renew, holdOptions }
+}
+
+/** Validates all options of a call, and returns its `HoldOptions`. A decorator does not know `fencing` yet. */
+export function validateCallOptions(input: unknown, names: readonly CallOptionName[], fencing?: boolean): HoldOptions {
   const options = validateObject('options', input)
   validateKnownOptions('options', options, names)
 
@@ -572,15 +582,9 @@ export function parseCallOptions(
     const writable: Partial<Record<CallOptionName, unknown>> = holdOptions
     writable[name] = value
   }
-  if (holdOptions.shared) validateShared(options, settings.native?.fencing)
+  if (holdOptions.shared) validateShared(options, fencing)
 
-  const { signal = null, renew = renewDefault } = options as AcquireOptions
-  return { retry: resolveRetry(options, settings.retry), signal, renew, holdOptions }
-}
-
-/** Validates options for later calls on an instance that is not known yet, as far as they do not depend on it. */
-export function validateCallOptions(options: unknown, names: readonly CallOptionName[]): void {
-  parseCallOptions(options, { retry: DEFAULT_RETRY }, true, names)
+  return holdOptions
 }
 
 function isHoldOption(name: CallOptionName): name is CallOptionName & keyof HoldOptions {
@@ -642,26 +646,11 @@ function resolveRetry({ wait, retryCount, retryDelay }: RetryOptions, base: Retr
   const retryDelayMax = Math.max(base.retryDelayMax, delay)
 
   if (retryCount !== undefined) {
-    const timeout = wait ?? sumOfDelays(retryCount, { retryDelay: delay, retryDelayMax })
+    const timeout = wait ?? loadNative().sumOfDelays(retryCount, delay, retryDelayMax)
     return { retryDelay: delay, retryDelayMax, retryCount, wait: timeout }
   }
   if (wait !== undefined) return { retryDelay: delay, retryDelayMax, wait }
   return { ...base, retryDelay: delay, retryDelayMax }
-}
-
-/** The total of the first `retryCount` delays of the exponential backoff, in milliseconds and without jitter. */
-export function sumOfDelays(
-  retryCount: number,
-  { retryDelay, retryDelayMax }: Pick<RetryPolicy, 'retryDelay' | 'retryDelayMax'>,
-): number {
-  let sum = 0
-  let delay = retryDelay
-  for (let retry = 0; retry < retryCount; retry += 1) {
-    if (delay >= retryDelayMax) return sum + (retryCount - retry) * retryDelayMax
-    sum += delay
-    delay *= 2
-  }
-  return sum
 }
 
 /** Returns a copy of the request that waits for `wait` milliseconds. */

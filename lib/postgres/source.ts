@@ -28,9 +28,9 @@ import {
   parseRequest,
   type RetryPolicy,
   type Settings,
-  sumOfDelays,
 } from '../options/options'
 import { now, setTimeout } from '../runtime/clock'
+import { loadNative } from '../runtime/load-native'
 import type * as api from '../types'
 import { LOSS_MESSAGES, PostgresLease } from './lease'
 import { type AdvisoryLocks, type BlockingWait, Transaction } from './transaction'
@@ -177,7 +177,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     let sharedByOthers: string | null = null
 
     // With a `retryCount`, the last retry makes up for the time that jitter has taken off the earlier delays.
-    const lastRetryAt = now() + sumOfDelays(retry.retryCount ?? 0, retry)
+    const lastRetryAt = now() + loadNative().sumOfDelays(retry.retryCount ?? 0, retry.retryDelay, retry.retryDelayMax)
 
     for (let attempts = 1; ; attempts += 1) {
       let failure: CodedError | null = null

@@ -4,6 +4,7 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 
 use crate::api::ClientEvent;
+use crate::key_layout::GRANT_MARK_SUFFIX;
 use crate::nodes::mask::NodeMask;
 use crate::nodes::status::NodeChange;
 use crate::nodes::table::NodeTable;
@@ -83,7 +84,7 @@ impl ClientState {
             node_changes: nodes.changes(now),
             key_prefix: key_prefix.into(),
             record_key,
-            mark_key: format!("{key_prefix}:quorlock:granting").into(),
+            mark_key: format!("{key_prefix}{GRANT_MARK_SUFFIX}").into(),
             ..Self::empty(now)
         }
     }

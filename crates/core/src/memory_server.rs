@@ -15,12 +15,13 @@ use core::time::Duration;
 use crate::error::{NodeError, NodeErrorKind};
 use crate::fencing::{MAX_TOKEN_SKEW_US, TokenRange};
 use crate::id::{ChannelId, LOCK_ID_HEX_LEN, LockId, SHARED_VALUE_SUFFIX, TICKET_VALUE_SUFFIX, WaiterId};
+use crate::key_layout::INTENT_SUFFIX;
 use crate::keys::Keys;
 use crate::membership::record::MembershipRecord;
 use crate::prelude::*;
 use crate::protocol::{
-    Command, INTENT_KEY_SUFFIX, KeyReply, KeyState, MembershipReply, NotALockReason, QueueAction, QueueStatus, Reply,
-    Request, SharedCommand, TokenRejection,
+    Command, KeyReply, KeyState, MembershipReply, NotALockReason, QueueAction, QueueStatus, Reply, Request,
+    SharedCommand, TokenRejection,
 };
 use crate::queue::local::parse_permit_key;
 
@@ -362,7 +363,7 @@ impl MemoryServer {
         }
 
         let respects_intent = matches!(command, SharedCommand::Acquire { .. }) && !bypasses_intent;
-        if respects_intent && self.locks.contains_key(&*format!("{key}{INTENT_KEY_SUFFIX}")) {
+        if respects_intent && self.locks.contains_key(&*format!("{key}{INTENT_SUFFIX}")) {
             self.shared_holders.insert(key.clone(), shared_holders);
             return KeyReply::Refused;
         }
@@ -438,7 +439,7 @@ impl MemoryServer {
 
         // Free permits go to the waiters in the order of the queue. A shared waiter may also join the holders of a
         // shared lock at once, unless there is an intent lock.
-        let intent = if shared { self.locks.get(&*format!("{key}{INTENT_KEY_SUFFIX}")) } else { None };
+        let intent = if shared { self.locks.get(&*format!("{key}{INTENT_SUFFIX}")) } else { None };
         let intent_expiry = intent.and_then(|intent| intent.expiry);
         let mut unserved_ahead = ahead;
         let is_available = |key: &str| match self.locks.get(key) {

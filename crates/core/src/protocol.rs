@@ -153,10 +153,6 @@ pub struct GrantMark {
     pub incarnation: Arc<str>,
 }
 
-/// Appended to a lock's key to form the key of its intent lock. While an exclusive waiter holds the intent lock, the
-/// node admits no new shared holders, so that they cannot starve the waiter.
-pub const INTENT_KEY_SUFFIX: &str = ":quorlock:intent";
-
 impl Command {
     /// Whether the command acquires a new lock, in either mode, or stores a new ticket.
     pub fn is_acquire(&self) -> bool {

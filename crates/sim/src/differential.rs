@@ -15,10 +15,11 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorlock_core::key_layout::INTENT_SUFFIX;
 use quorlock_core::{
-    ChannelId, Command, GrantMark, INTENT_KEY_SUFFIX, Instant, Keys, LockId, MAX_TOKEN_SKEW_US, Membership,
-    MembershipRecord, MemoryServer, QueueAction, Reply, ReplyEnvelope, Request, RequestId, RequestKind,
-    SHARED_VALUE_SUFFIX, SharedCommand, StoredKey, StoredValue, TICKET_VALUE_SUFFIX, TokenRange, Vote, WaiterId,
+    ChannelId, Command, GrantMark, Instant, Keys, LockId, MAX_TOKEN_SKEW_US, Membership, MembershipRecord,
+    MemoryServer, QueueAction, Reply, ReplyEnvelope, Request, RequestId, RequestKind, SHARED_VALUE_SUFFIX,
+    SharedCommand, StoredKey, StoredValue, TICKET_VALUE_SUFFIX, TokenRange, Vote, WaiterId,
 };
 use quorlock_redis::{Address, Options, RedisNode, connect};
 use tokio::time::timeout;
@@ -477,7 +478,7 @@ fn draw_mark(rng: &mut Rng) -> GrantMark {
 fn draw_derived_keys(rng: &mut Rng, command: &Command, is_fenced: bool) -> Option<Keys> {
     match command {
         Command::Acquire { .. } if !is_fenced && rng.percent(10) => {
-            Some(Keys::one(&format!("{}{INTENT_KEY_SUFFIX}", rng.pick(&KEYS))))
+            Some(Keys::one(&format!("{}{INTENT_SUFFIX}", rng.pick(&KEYS))))
         }
         Command::Enqueue { .. } | Command::NotifyNext { .. } => {
             let key = rng.pick(&KEYS);

@@ -4,7 +4,7 @@
 import type { ClientConfig, ForecastDetail, NodeFailure, ServerFacts } from '../../../src/binding/binding'
 import { MAX_TTL_MS, parseOptions } from '../../options/options'
 import { loadNative } from '../../runtime/load-native'
-import { type Membership, toServerId } from '../membership'
+import type { Membership } from '../membership'
 import { CLUSTER_HINT } from '../nodes'
 import { formatDuration, formatTimeOfDay } from '../print'
 import { classifyFailure, type ErrorState, type ExaminedNode, formatFailure, STOPPED_CLOCK_MESSAGE } from './examine'
@@ -164,7 +164,7 @@ function toServerFacts(node: ExaminedNode, memberships: Membership[], replacemen
   return {
     runId,
     // The processes count the age of a replacement from when they found it, which was before their report.
-    uptimeSeconds: replacements.get(toServerId(runId)) ?? uptimeSeconds,
+    uptimeSeconds: replacements.get(runId.slice(0, 8)) ?? uptimeSeconds,
     memberships: memberships.filter(({ nodeName }) => nodeName === node.name),
   }
 }

@@ -8,9 +8,10 @@ use core::time::Duration;
 
 use crate::context::{CallContext, EngineContext, OrphanedLock};
 use crate::id::is_shared_value;
+use crate::key_layout::INTENT_SUFFIX;
 use crate::keys::Keys;
 use crate::prelude::*;
-use crate::protocol::{INTENT_KEY_SUFFIX, KeyState, RequestMeta};
+use crate::protocol::{KeyState, RequestMeta};
 use crate::redlock::replication::ReplicatedLock;
 use crate::time::Instant;
 
@@ -50,7 +51,7 @@ impl IntentLock {
         let ttl = deadline.saturating_duration_since(context.now()).min(INTENT_TTL);
         for (index, key) in keys.iter().enumerate().filter(|(index, _)| holders.get(*index).is_some_and(is_shared)) {
             self.locks.entry(index).or_insert_with(|| {
-                context.new_lock(Keys::one(&format!("{key}{INTENT_KEY_SUFFIX}")), RequestMeta::default(), ttl)
+                context.new_lock(Keys::one(&format!("{key}{INTENT_SUFFIX}")), RequestMeta::default(), ttl)
             });
         }
 

@@ -8,10 +8,11 @@ use crate::api::{ClientEventKind, LossReason, ReleaseResult};
 use crate::context::{EngineContext, OrphanedLock};
 use crate::debug_log::log_call;
 use crate::id::WaiterId;
+use crate::key_layout::INTENT_SUFFIX;
 use crate::keys::KeyMask;
 use crate::nodes::mask::NodeMask;
 use crate::prelude::*;
-use crate::protocol::{INTENT_KEY_SUFFIX, Reply, ReplyEnvelope, RequestKind};
+use crate::protocol::{Reply, ReplyEnvelope, RequestKind};
 use crate::queue::remote::queue_node;
 use crate::redlock::replication::{RecoveryKind, ReplicatedLock};
 use crate::redlock::tally::{Tally, VoteResult};
@@ -74,7 +75,7 @@ impl Release {
         debug_assert!(self.caller.is_none() || self.origin_round.is_none(), "a failed round has no holder");
 
         // An intent lock has no queue. A ticket is only released beside a lock, whose own release notifies.
-        let has_queue = |key: &str| !key.ends_with(INTENT_KEY_SUFFIX);
+        let has_queue = |key: &str| !key.ends_with(INTENT_SUFFIX);
         let was_held = self.origin_round.is_none() && !self.is_for_ticket();
         self.lock.meta.notifies_waiters = was_held && self.lock.keys.iter().any(has_queue);
         self.queue_nodes = self.lock.keys.iter().filter_map(|key| queue_node(context.nodes(), key)).collect();

@@ -24,6 +24,7 @@ use core::cmp::Reverse;
 use core::time::Duration;
 
 use crate::config::{Config, RestartGuard};
+use crate::key_layout::MEMBERSHIP_SUFFIX;
 use crate::keys::Keys;
 use crate::membership::record::{Membership, MembershipRecord};
 use crate::nodes::mask::NodeMask;
@@ -211,7 +212,7 @@ impl MembershipTracker {
 
     /// Registers a client with this key prefix, and returns the key of the prefix's records.
     pub(crate) fn add_prefix(&mut self, prefix: &str) -> Arc<str> {
-        let key: Arc<str> = Arc::from(format!("{prefix}:quorlock:nodes"));
+        let key: Arc<str> = Arc::from(format!("{prefix}{MEMBERSHIP_SUFFIX}"));
         if let Some(clients) = self.keys.get_mut(&key) {
             *clients += 1;
         } else if self.own.is_some() {

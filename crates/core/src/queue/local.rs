@@ -19,6 +19,7 @@ use alloc::sync::Arc;
 use core::ops::RangeBounds;
 
 use crate::api::AcquireParams;
+use crate::key_layout::PERMIT_INFIX;
 use crate::keys::{KeyMask, Keys};
 use crate::mode::{LockMode, MAX_PERMITS};
 use crate::prelude::*;
@@ -27,23 +28,20 @@ use crate::redlock::tally::FailedRound;
 use crate::slab::SlotId;
 use crate::time::Instant;
 
-const PERMIT_KEY_INFIX: &str = ":quorlock:permit";
 /// How many queues are cached after their last call has ended, so that the next call for the same key continues the
 /// time slice instead of getting a new one.
 const IDLE_QUEUE_CACHE_LEN: usize = if cfg!(feature = "model-check") { 0 } else { 64 };
 
 /// The Redis key of a permit. Permit 0 is the user's key itself, so it conflicts with exclusive and shared locks.
 fn permit_key(base: &Arc<str>, permit: usize) -> Arc<str> {
-    if permit == 0 { base.clone() } else { format!("{base}{PERMIT_KEY_INFIX}:{permit}").into() }
+    if permit == 0 { base.clone() } else { format!("{base}{PERMIT_INFIX}{permit}").into() }
 }
 
 /// Splits a Redis key into the user's key and the index of the permit, which is 0 for an ordinary key.
 pub fn parse_permit_key(key: &str) -> (&str, usize) {
     // This runs for each grant, and finding the last colon is faster than searching for the whole infix.
-    let parsed = key
-        .rsplit_once(':')
-        .and_then(|(rest, permit)| Some((rest.strip_suffix(PERMIT_KEY_INFIX)?, permit.parse().ok()?)));
-    parsed.unwrap_or((key, 0))
+    let (rest, permit) = key.split_at(key.rfind(':').map_or(0, |colon| colon + 1));
+    rest.strip_suffix(PERMIT_INFIX).and_then(|base| Some((base, permit.parse().ok()?))).unwrap_or((key, 0))
 }
 
 /// How this process uses one permit of a key. Shared holders are tracked apart, in [`LocalQueue::shared_holders`].

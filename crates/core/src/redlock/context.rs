@@ -11,6 +11,7 @@ use crate::config::Config;
 use crate::error::NodeError;
 use crate::fencing::TokenRange;
 use crate::id::LockId;
+use crate::key_layout::PROBE_INFIX;
 use crate::keys::Keys;
 use crate::nodes::table::NodeTable;
 use crate::platform::Platform;
@@ -121,7 +122,7 @@ impl RedlockContext {
 
     /// Acquires a key of its own for a millisecond, with the same command as this engine's exclusive locks.
     pub(crate) fn send_write_probe(&mut self, node: usize, key_prefix: &str) {
-        let keys = Keys::One(format!("{key_prefix}:quorlock:probe:write").into());
+        let keys = Keys::One(format!("{key_prefix}{PROBE_INFIX}write").into());
         // A node does not record a token this far from its clock, so no fence is left behind.
         let tokens = self.config.fencing.then(|| TokenRange::starting_at(1));
 

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use super::fixture::{Fixture, SeededPlatform, long_wait, ms, multi_key};
 use super::node::TestNode;
+use crate::key_layout::INTENT_SUFFIX;
 use crate::queue::remote::queue_node;
 use crate::{
-    AcquireParams, ChannelId, ClientEventKind, Command, EngineInput, INTENT_KEY_SUFFIX, Instant, Keys, LockId,
-    LockMode, NodeErrorKind, Notification, Request, RetryPolicy, SlotIndex, WaiterId,
+    AcquireParams, ChannelId, ClientEventKind, Command, EngineInput, Instant, Keys, LockId, LockMode, NodeErrorKind,
+    Notification, Request, RetryPolicy, SlotIndex, WaiterId,
 };
 
 /// Several engines that share three nodes. Requests, replies and notifications take no time.
@@ -676,7 +677,7 @@ fn an_exclusive_waiter_holds_the_intent_lock_for_as_long_as_it_waits() {
         for _ in 0..10 {
             processes.advance(ms(100));
             let has_intent_lock =
-                |node: &TestNode| node.holder(processes.fixtures[0].now, &format!("k{INTENT_KEY_SUFFIX}")).is_some();
+                |node: &TestNode| node.holder(processes.fixtures[0].now, &format!("k{INTENT_SUFFIX}")).is_some();
             assert!(processes.nodes.iter().all(has_intent_lock), "after {second} s");
         }
     }

@@ -4,10 +4,11 @@
 use std::time::Duration;
 
 use super::fixture::{CONTENDED, Fixture, OTHER_LOCK, config, ms, params};
+use crate::key_layout::INTENT_SUFFIX;
 use crate::{
-    AcquireParams, ClientEventKind, Command, Config, EngineInput, INTENT_KEY_SUFFIX, Keys, LockId, LockMode,
-    LossReason, MAX_NODES, Membership, MembershipRecord, NodeStatus, QueueAction, Request, RequestId, RequestKind,
-    RetryPolicy, ServerIdentity, SlotIndex,
+    AcquireParams, ClientEventKind, Command, Config, EngineInput, Keys, LockId, LockMode, LossReason, MAX_NODES,
+    Membership, MembershipRecord, NodeStatus, QueueAction, Request, RequestId, RequestKind, RetryPolicy,
+    ServerIdentity, SlotIndex,
 };
 
 fn rival_lock() -> LockId {
@@ -57,7 +58,7 @@ fn a_lock_is_repaired_on_the_last_node_once_its_key_is_free_there_even_without_r
 #[test]
 fn a_shared_lock_is_repaired_despite_the_intent_lock_of_a_dead_process() {
     let mut fixture = Fixture::new(3);
-    fixture.nodes[2].set(&format!("k{INTENT_KEY_SUFFIX}"), rival_lock(), fixture.now + ms(5000));
+    fixture.nodes[2].set(&format!("k{INTENT_SUFFIX}"), rival_lock(), fixture.now + ms(5000));
 
     fixture.hold_lock(AcquireParams { mode: LockMode::Shared, ..params("k", ms(30_000)) });
     run_in_ms_steps(&mut fixture, 50);

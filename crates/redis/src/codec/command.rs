@@ -6,9 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorlock_core::key_layout::{INTENT_SUFFIX, QUEUE_SUFFIX, SHARED_SUFFIX};
 use quorlock_core::{
-    ChannelId, Command, INTENT_KEY_SUFFIX, KeyReply, KeyState, MEMBERSHIP_TTL, NodeError, NodeErrorKind,
-    NotALockReason, QueueAction, QueueStatus, Reply, Request, SharedCommand, WaiterId, parse_permit_key,
+    ChannelId, Command, KeyReply, KeyState, MEMBERSHIP_TTL, NodeError, NodeErrorKind, NotALockReason, QueueAction,
+    QueueStatus, Reply, Request, SharedCommand, WaiterId, parse_permit_key,
 };
 use redis::{Cmd, Pipeline, Value};
 
@@ -17,14 +18,12 @@ use super::script::{ENQUEUE, EXTEND, NOTIFY_NEXT, RELEASE, SHARED_LOCK, SendMode
 use super::{fencing, membership};
 use crate::error;
 
-/// Names the sorted set of a shared lock's holders.
-const HOLDERS_KEY_SUFFIX: &str = ":quorlock:shared";
 /// The id of all zeros, which stands for "no waiter".
 const NO_WAITER: WaiterId = WaiterId::new(ChannelId::UNUSED, "", 0, 0);
 
 /// The key of a lock's remote queue. All permits of a semaphore have the same queue.
 pub(crate) fn queue_key(key: &str) -> SuffixedKey<'_> {
-    SuffixedKey(parse_permit_key(key).0, ":quorlock:queue")
+    SuffixedKey(parse_permit_key(key).0, QUEUE_SUFFIX)
 }
 
 /// The queue action that is sent with a request. A request that is resent unbatched after an error goes without its
@@ -122,7 +121,7 @@ fn encode_enqueue(request: &Request, waiter: WaiterId, waited_us: u64, shared: b
 
     // A request has at least one key.
     let first_key = request.keys.iter().next().unwrap_or_default();
-    cmd.arg(queue_key(first_key)).arg(SuffixedKey(parse_permit_key(first_key).0, INTENT_KEY_SUFFIX));
+    cmd.arg(queue_key(first_key)).arg(SuffixedKey(parse_permit_key(first_key).0, INTENT_SUFFIX));
     for key in request.keys.iter() {
         cmd.arg(key);
     }
@@ -164,7 +163,7 @@ pub(super) fn encode_shared(
 
     let (operation, third_key) = match command {
         SharedCommand::Acquire { .. } if action == QueueAction::BypassIntent => ("acquire", None),
-        SharedCommand::Acquire { .. } => ("acquire", Some(SuffixedKey(key, INTENT_KEY_SUFFIX))),
+        SharedCommand::Acquire { .. } => ("acquire", Some(SuffixedKey(key, INTENT_SUFFIX))),
         SharedCommand::Extend { .. } => ("extend", mark.map(|mark| SuffixedKey(&mark.key, ""))),
         SharedCommand::Release => ("release", action.may_notify().then(|| queue_key(key))),
     };
@@ -172,7 +171,7 @@ pub(super) fn encode_shared(
     let mut cmd = SHARED_LOCK.eval(mode, 2 + usize::from(third_key.is_some()), capacity);
 
     // KEYS. An option that is `None` adds no argument.
-    cmd.arg(key).arg(SuffixedKey(key, HOLDERS_KEY_SUFFIX)).arg(third_key);
+    cmd.arg(key).arg(SuffixedKey(key, SHARED_SUFFIX)).arg(third_key);
 
     // ARGV
     cmd.arg(operation).arg(holders.len());

@@ -4,13 +4,12 @@
 //! One eval serves any number of locks. It gets the key of each lock's fence, which holds the highest token that the
 //! node has recorded for it.
 
+use quorlock_core::key_layout::FENCE_SUFFIX;
 use quorlock_core::{Command, KeyReply, LOCK_ID_HEX_LEN, TOKEN_RANGE_LEN, TokenRejection};
 use redis::{Cmd, Value};
 
 use super::args::{LockValue, RequestKey, SuffixedKey};
 use super::script::{ACQUIRE_FENCED, LuaScript, RECORD_TOKENS, REPAIR, SWAP, SendMode};
-
-const FENCE_KEY_SUFFIX: &str = ":quorlock:token";
 
 /// Encodes one eval of `acquire_fenced.lua`.
 pub(super) fn encode_acquire(locks: &[RequestKey<'_>], mode: SendMode, process_name: &str) -> Cmd {
@@ -54,13 +53,13 @@ fn encode(
 ) -> Cmd {
     let mark = locks[0].request.unless_marked.as_deref();
 
-    let overhead_per_key = FENCE_KEY_SUFFIX.len() + LOCK_ID_HEX_LEN + process_name.len() + 64;
+    let overhead_per_key = FENCE_SUFFIX.len() + LOCK_ID_HEX_LEN + process_name.len() + 64;
     let capacity = locks.iter().map(|lock| 2 * lock.key.len() + overhead_per_key).sum();
     let mut cmd = script.eval(mode, 2 * locks.len() + usize::from(mark.is_some()), capacity);
 
     // KEYS
     for &RequestKey { key, .. } in locks {
-        cmd.arg(key).arg(SuffixedKey(key, FENCE_KEY_SUFFIX));
+        cmd.arg(key).arg(SuffixedKey(key, FENCE_SUFFIX));
     }
     if let Some(mark) = mark {
         cmd.arg(&*mark.key);

@@ -28,13 +28,14 @@
 //! exists, whatever its value, this version acquires no new locks on that server, but goes on holding those it has. It
 //! reads the key before its first lock, and then every 20 s while it holds or waits for locks.
 //!
-//! A future version whose locks an earlier version would not respect must raise [`PROTOCOL_VERSION`], and set the
+//! A future version whose locks an earlier version would not respect must raise that number, and set the
 //! barrier on each server for every incompatible protocol. It writes those keys with a TTL of 60 s, renews them every
 //! 20 s, and requests its first lock from a server only once they have been there for 30 s. After a rollback, the
 //! earlier version resumes locking when the keys have expired.
 
 use std::time::Duration;
 
+use quorlock_core::key_layout::{MEMBERSHIP_SUFFIX, VERSION_BARRIER_SUFFIX};
 use quorlock_core::{
     Command, MAX_NODES, MEMBERSHIP_TTL, Membership, MembershipRecord, MembershipReply, NodeError, NodeErrorKind, Reply,
     Request,
@@ -43,8 +44,6 @@ use redis::{Pipeline, Value};
 
 use crate::error;
 
-/// The version of the keys and values that this code writes and respects.
-const PROTOCOL_VERSION: u32 = 1;
 /// The number of commands for each key that write this process's record.
 const WRITES_PER_KEY: usize = 2;
 /// The number of commands for each key that read the records and the version barrier.
@@ -76,8 +75,8 @@ pub(crate) fn encode(request: &Request, pipeline: &mut Pipeline) {
         }
 
         pipeline.cmd("HGETALL").arg(key);
-        let prefix = key.strip_suffix("nodes").unwrap_or(key);
-        pipeline.cmd("PTTL").arg(format!("{prefix}newer-than:{PROTOCOL_VERSION}"));
+        let prefix = key.strip_suffix(MEMBERSHIP_SUFFIX).unwrap_or(key);
+        pipeline.cmd("PTTL").arg(format!("{prefix}{VERSION_BARRIER_SUFFIX}"));
     }
     pipeline.cmd("TIME");
 }
@@ -147,7 +146,7 @@ fn as_str(value: &Value) -> Option<&str> {
 /// Decodes the fields of the hash into sorted records, and skips every field that is not a record.
 fn decode_records<'a>(fields: impl Iterator<Item = (&'a Value, &'a Value)>) -> Vec<MembershipRecord> {
     let decode_record = |(name, value)| {
-        let (membership, run_id_prefix) = decode_field_name(as_str(name)?)?;
+        let (membership, run_id_prefix) = decode_membership_field(as_str(name)?)?;
         Some(MembershipRecord { membership, run_id_prefix, last_seen_s: as_str(value)?.parse().ok()? })
     };
 
@@ -156,8 +155,8 @@ fn decode_records<'a>(fields: impl Iterator<Item = (&'a Value, &'a Value)>) -> V
     records
 }
 
-/// The inverse of [`encode_field_name`]. Returns the membership and the prefix of the storing server's `run_id`.
-fn decode_field_name(name: &str) -> Option<(Membership, u32)> {
+/// Decodes the name of a field into the membership and the prefix of the storing server's `run_id`.
+pub fn decode_membership_field(name: &str) -> Option<(Membership, u32)> {
     let without_suffix = name.strip_suffix(TRUSTED_SUFFIX);
     let parts: Vec<&str> = without_suffix.unwrap_or(name).split('/').collect();
     let [node_count, quorum, max_ttl_ms, servers, run_id_prefix] = parts[..] else { return None };

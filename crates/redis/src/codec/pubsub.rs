@@ -6,6 +6,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 
+use quorlock_core::key_layout::{NOTIFY_INFIX, PERMIT_INFIX};
 use quorlock_core::{ChannelId, NodeError, NodeErrorKind, Notification, WaiterId};
 use redis::{Pipeline, PushInfo, PushKind, Value};
 
@@ -14,7 +15,7 @@ use crate::options::Options;
 
 /// The longest key in a valid notification, in bytes. `lib/` limits a key to 1024 bytes, of which half may be the
 /// prefix, and the key of a permit adds a suffix.
-const MAX_KEY_LEN: usize = 1024 + ":quorlock:permit:127".len();
+const MAX_KEY_LEN: usize = 1024 + PERMIT_INFIX.len() + "127".len();
 
 /// A channel id consists of this many random bits, and [`SHARDED_FLAG`].
 const RANDOM_BITS: u32 = 48;
@@ -40,7 +41,7 @@ pub(crate) fn is_sharded(id: ChannelId) -> bool {
 /// The name begins with the prefix, so an ACL pattern for the prefix covers it, and in a cluster it has the same hash
 /// slot as the locks.
 pub(crate) fn channel(id: ChannelId, key_prefix: &str) -> String {
-    format!("{key_prefix}:quorlock:notify:{:016x}", id.with_prefix_len(key_prefix))
+    format!("{key_prefix}{NOTIFY_INFIX}{:016x}", id.with_prefix_len(key_prefix))
 }
 
 /// The command that tests whether a cluster's server has sharded pub/sub, which came with Redis 7.0. It is preferable

@@ -3,7 +3,7 @@
 //! `order` and `starvation` bound how often a waiting process is overtaken: the first without faults, the second in
 //! general. `succession` bounds how long a key stays free between two holders.
 
-use quorlock_core::INTENT_KEY_SUFFIX;
+use quorlock_core::key_layout::INTENT_SUFFIX;
 
 use super::key_indices;
 use crate::clock::{MS, Time};
@@ -207,7 +207,7 @@ impl Simulation {
     /// may always be free, and a semaphore counts as free only if all of them are.
     fn is_in_use(&self, key: usize, permit_count: usize) -> bool {
         let has_intent_lock =
-            self.plan.has_shared_locks && self.exists_on_any_server(&format!("{}{INTENT_KEY_SUFFIX}", KEYS[key]));
+            self.plan.has_shared_locks && self.exists_on_any_server(&format!("{}{INTENT_SUFFIX}", KEYS[key]));
         has_intent_lock || (0..permit_count).any(|permit| self.exists_on_any_server(&permit_key(key, permit)))
     }
 
