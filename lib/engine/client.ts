@@ -5,30 +5,33 @@
 // promise and a few small objects, so think twice before you add a closure or an allocation to them.
 
 import type * as binding from '../../src/binding/binding'
+import { AcquireFlag, Field, type LossCode, RecordKind, type ReleaseCode } from '../../src/binding/binding'
 import { rejectWithAsyncStack } from '../errors/classes'
-import { LOST_REASONS } from '../errors/lost-reasons'
-import { closedError, panicError, startupError, wrongTicketError } from '../errors/messages'
+import { closedError, panicError, resetError, startupError, wrongTicketError } from '../errors/messages'
 import { SUSPICIOUS_TTL_MS } from '../errors/validate'
 import { decodeVotes, NO_VOTES } from '../errors/votes'
 import type { Emitter } from '../events/emitter'
 import type { Lease, ReleaseOutcome } from '../lock/lease'
 import type { Grant } from '../lock/source'
-import { getRetryPeriodMs, type LockRequest, type Settings } from '../options/options'
+import { getRetryPeriodMs, type LockRequest, type RetryPolicy, type Settings } from '../options/options'
 import { getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
 import { type Clock, now, sleep } from '../runtime/clock'
 import { isFirstWarning, warnInternal } from '../runtime/warnings'
 import { isTicketFor, toTicketConfig } from '../storage/ticket'
 import type { CloseOptions, HeldLock, Inspection, LockKey, LostReason, Stats } from '../types'
 import { Call, type CallKind, isQuery, OPERATION_NAMES, type Operation, type Settle } from './call'
-import { Completion, type FailureKind, type QueryResultKind } from './completion'
 import { type CompletionQueue, openCompletionQueue, type Recipient, type Route } from './completion-queue'
 import { startDebugLog } from './debug-log'
 import {
   decodeFailure,
   decodeInspections,
   decodeStats,
+  type FailureKind,
   markForeignData,
   NO_DETAIL,
+  OUTCOMES_BY_CODE,
+  type QueryResultKind,
+  REASONS_BY_CODE,
   takeDetail,
   toClosedStats,
 } from './decode'
@@ -215,40 +218,33 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   }
 
   /**
-   * Queues an acquire in the addon, and returns its slot. Every argument that crosses into native code costs time, so
-   * this picks the native function with the fewest arguments that can express the call.
-   *
-   * `retry` is null if the call uses the policy of the instance, which the engine already knows.
+   * Queues an acquire in the addon, and returns its slot. Passing objects to native code is slow, so the usual call
+   * for one key has a function of its own, which takes only numbers and the key.
    */
   #sendAcquire(kind: CallKind, request: LockRequest): number {
     const { key, keys, ttl, retry, renew, guardedTtl, holdOptions } = request
-    const { RENEW, NO_WAIT, HOLD_FOR_TTL, SHARED } = Completion
-    const flags =
-      (renew ? RENEW : 0) +
-      (kind === 'try' ? NO_WAIT : 0) +
-      (holdOptions.holdForTtl ? HOLD_FOR_TTL : 0) +
-      (holdOptions.shared ? SHARED : 0)
-
-    const { limit, maxHold, ticket } = holdOptions
-    const hasRareRetry = retry !== null && (retry.outageWait !== undefined || retry.retryCount !== undefined)
+    const { holdForTtl, shared, limit, maxHold, ticket } = holdOptions
     const overtime = request.method === 'tryWithLock' ? getOvertime(request, this.settings) : undefined
-    const hasRareOption = limit > 1 || maxHold !== undefined || ticket !== undefined || overtime !== undefined
-    if (typeof key !== 'string' || hasRareOption || hasRareRetry) {
-      // The addon treats an undefined property as an absent one.
-      const config = {
-        limit,
-        maxHold,
-        overtime,
-        guardedTtl,
-        ticket: ticket && toTicketConfig(ticket),
-      } as binding.CallConfig
-      return this.#nativeClient.acquireWith(keys ?? [key].flat(), ttl, flags, retry ?? this.settings.retry, config)
+    const flags =
+      (renew ? AcquireFlag.Renew : 0) +
+      (kind === 'try' ? AcquireFlag.NoWait : 0) +
+      (holdForTtl ? AcquireFlag.HoldForTtl : 0) +
+      (shared ? AcquireFlag.Shared : 0)
+
+    const needsConfig = limit > 1 || maxHold !== undefined || ticket !== undefined || overtime !== undefined
+    if (typeof key === 'string' && !needsConfig && (retry === null || isPlainWait(retry, this.settings.retry))) {
+      return this.#native.acquire(this.#id, key, ttl, flags, retry?.wait)
     }
 
-    if (retry === null) return this.#native.acquire(this.#id, key, ttl, flags)
-
-    const { wait, retryDelay, retryDelayMax } = retry
-    return this.#native.acquireWithRetry(this.#id, key, ttl, flags, wait, retryDelay, retryDelayMax)
+    // The addon treats an undefined property as an absent one.
+    const config = {
+      limit,
+      maxHold,
+      overtime,
+      guardedTtl,
+      ticket: ticket && toTicketConfig(ticket),
+    } as binding.CallConfig
+    return this.#nativeClient.acquireWith(keys ?? [key].flat(), ttl, flags, retry ?? this.settings.retry, config)
   }
 
   /** Stores a call that the addon has accepted under its slot, and returns the promise that its completion settles. */
@@ -274,7 +270,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   }
 
   /** Rejects all waiting calls that are not exempt. */
-  rejectCalls(
+  #rejectCalls(
     createError: (operation: Operation, key: LockKey | undefined) => Error,
     isExempt?: (call: Call) => boolean,
   ): void {
@@ -381,7 +377,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     } catch (error) {
       // Throwing would replace the result of the user's callback.
       warnInternal('a lock could not be released', error)
-      this.#handleReleased(slot, Completion.UNKNOWN)
+      this.#handleReleased(slot, 'unknown')
     }
     return promise
   }
@@ -389,45 +385,45 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   // -- Completions
 
   dispatch(fields: Int32Array, offset: number): void {
-    const slot = fields[offset + Completion.SLOT] as number
-    const kind = fields[offset + Completion.KIND]
+    const slot = fields[offset + Field.Slot] as number
+    const kind = fields[offset + Field.Kind] as RecordKind
 
     switch (kind) {
-      case Completion.GRANTED:
+      case RecordKind.Granted:
         this.#handleGranted(slot, fields, offset)
         break
-      case Completion.RELEASED:
-        this.#handleReleased(slot, fields[offset + Completion.CODE] as number)
+      case RecordKind.Released:
+        this.#handleReleased(slot, OUTCOMES_BY_CODE[fields[offset + Field.Code] as ReleaseCode])
         break
-      case Completion.UNCONFIRMED:
+      case RecordKind.Unconfirmed:
         this.#handleUnconfirmedTransfer(slot)
         break
-      case Completion.CONTENDED:
-      case Completion.UNAVAILABLE:
-      case Completion.TIMED_OUT:
-      case Completion.UNDECIDED:
-      case Completion.CONNECT_FAILED:
-      case Completion.INSPECTED:
+      case RecordKind.Contended:
+      case RecordKind.Unavailable:
+      case RecordKind.TimedOut:
+      case RecordKind.Undecided:
+      case RecordKind.ConnectFailed:
+      case RecordKind.Inspected:
         this.#finishCall(slot, kind, takeDetail(this.#nativeClient, slot))
         break
-      case Completion.CANCELLED:
-      case Completion.CONNECTED:
+      case RecordKind.Cancelled:
+      case RecordKind.Connected:
         this.#finishCall(slot, kind, NO_DETAIL)
         break
-      case Completion.EXTENDED:
-        this.#finishExtension(slot, fields[offset + Completion.TTL] as number)
+      case RecordKind.Extended:
+        this.#finishExtension(slot, fields[offset + Field.Ttl] as number)
         break
-      case Completion.EXTEND_FAILED:
+      case RecordKind.ExtendFailed:
         this.#finishExtension(slot, null)
         break
-      case Completion.LOST:
-        this.#handleLost(slot, LOST_REASONS[fields[offset + Completion.CODE] as number] as LostReason)
+      case RecordKind.Lost:
+        this.#handleLost(slot, REASONS_BY_CODE[fields[offset + Field.Code] as LossCode])
         break
-      case Completion.REPORTS:
+      case RecordKind.Reports:
         this.#readReports()
         break
       default:
-        throw new Error(`unknown kind of record ${kind}`)
+        throw new Error(`unknown kind of record ${kind satisfies never}`)
     }
   }
 
@@ -444,7 +440,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     call.resolve(lease)
   }
 
-  #handleReleased(slot: number, code: number): void {
+  #handleReleased(slot: number, outcome: ReleaseOutcome): void {
     const lease = this.#leases[slot]
     this.#leases[slot] = undefined
     this.#heldCount -= 1
@@ -452,7 +448,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     if (lease !== undefined) {
       // This is the slot's final completion, so an extension in flight will not get one of its own.
       if (lease.isExtending) this.#completionArrived()
-      lease.finishRelease(code)
+      lease.finishRelease(outcome)
     }
     this.#completionArrived()
   }
@@ -462,7 +458,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     const lease = this.#leases[slot]
     if (lease !== undefined) lease.transferVotes = decodeVotes(votes, this.names)
 
-    this.#handleReleased(slot, Completion.UNKNOWN)
+    this.#handleReleased(slot, 'unknown')
   }
 
   /** Handles the final completion of a call that ends without a lock. */
@@ -480,13 +476,13 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   }
 
   #settleCall(call: Call, kind: FailureKind | QueryResultKind, detail: binding.CallDetail): void {
-    if (kind === Completion.CONTENDED || kind === Completion.UNDECIDED) markForeignData(detail, this.settings.native)
+    if (kind === RecordKind.Contended || kind === RecordKind.Undecided) markForeignData(detail, this.settings.native)
 
-    if (kind === Completion.CONTENDED && call.kind === 'try' && !detail.foreign) {
+    if (kind === RecordKind.Contended && call.kind === 'try' && !detail.foreign) {
       call.resolve(null)
-    } else if (kind === Completion.CONNECTED) {
+    } else if (kind === RecordKind.Connected) {
       call.resolve(undefined)
-    } else if (kind === Completion.INSPECTED) {
+    } else if (kind === RecordKind.Inspected) {
       call.resolve(decodeInspections(detail.inspections ?? [], this.names))
     } else {
       call.resolve(rejectWithAsyncStack(() => decodeFailure(this, call, kind, detail)))
@@ -541,7 +537,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 
       if (!lease.isReleased && lease.markLost('broken', NO_VOTES)) lostLeases.push(lease)
       lease.release()
-      lease.finishRelease(Completion.UNKNOWN)
+      lease.finishRelease('unknown')
     }
 
     this.#rejectCalls(panicError)
@@ -608,8 +604,14 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     }
     this.#completionQueue.removeRoute(this.#route)
 
-    for (const lease of this.#leases.splice(0)) lease?.finishRelease(Completion.UNKNOWN)
+    for (const lease of this.#leases.splice(0)) lease?.finishRelease('unknown')
     for (const call of this.#calls.splice(0)) call?.reject(closedError('lock', call.key))
+  }
+
+  /** For `TestRedlock.reset()`: ends all calls and locks, but stays open. */
+  reset(): void {
+    this.#rejectCalls(resetError)
+    for (const lease of this.#leases) lease?.revoke()
   }
 
   shutDown(timeoutMs: number): void {
@@ -702,6 +704,11 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
       warnInternal('calls could not be sent', error)
     }
   }
+}
+
+/** Whether a call's policy consists of nothing but its `wait` and the delays of its instance. */
+function isPlainWait({ outageWait, retryCount, retryDelay }: RetryPolicy, instance: RetryPolicy): boolean {
+  return outageWait === undefined && retryCount === undefined && retryDelay === instance.retryDelay
 }
 
 /** A call with a wait of its own has already spent that on any outage. */

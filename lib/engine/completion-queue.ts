@@ -2,10 +2,10 @@
 // may exit, and when a client may be garbage-collected.
 
 import type * as binding from '../../src/binding/binding'
+import { Field } from '../../src/binding/binding'
 import { setImmediate } from '../runtime/clock'
 import { loadNative } from '../runtime/load-native'
 import { warnInternal } from '../runtime/warnings'
-import { Completion } from './completion'
 
 /** How many completions fit into the buffer. A larger batch is read in several parts. */
 const BUFFER_CAPACITY = 1024
@@ -84,7 +84,7 @@ export class CompletionQueue {
   batches = 0
 
   readonly #native: typeof binding
-  readonly #buffer = new Int32Array(BUFFER_CAPACITY * Completion.WORDS)
+  readonly #buffer = new Int32Array(BUFFER_CAPACITY * Field.End)
   readonly #afterBatchTasks: (() => void)[] = []
 
   readonly #routes = new Map<number, Route>()
@@ -177,8 +177,8 @@ export class CompletionQueue {
         count = this.#native.takeRecords(this.number, this.#buffer)
         if (count > 0) this.batches += 1
 
-        const end = count * Completion.WORDS
-        for (let offset = 0; offset < end; offset += Completion.WORDS) this.#dispatch(offset)
+        const end = count * Field.End
+        for (let offset = 0; offset < end; offset += Field.End) this.#dispatch(offset)
       } while (count === BUFFER_CAPACITY)
     } catch (error) {
       warnInternal('answers could not be read', error)
@@ -190,7 +190,7 @@ export class CompletionQueue {
 
   #dispatch(offset: number): void {
     // The client may have been closed or garbage-collected in the meantime.
-    const route = this.#routes.get(this.#buffer[offset + Completion.CLIENT] as number)
+    const route = this.#routes.get(this.#buffer[offset + Field.Client] as number)
     if (route === undefined) return
     const client = route.client ?? route.weakClient.deref()
     if (client === undefined) return

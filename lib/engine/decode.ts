@@ -1,7 +1,8 @@
 // Turns the plain values that the addon reports into what users see: the errors of failed calls, the results of
-// `inspectLock()`, and `stats()`. A successful acquire or release needs none of this.
+// `inspectLock()`, and `stats()`.
 
 import type * as binding from '../../src/binding/binding'
+import { LossCode, RecordKind, ReleaseCode } from '../../src/binding/binding'
 import { markUnprovenOutage } from '../errors/classes'
 import {
   closedError,
@@ -14,12 +15,40 @@ import {
   undecidedError,
 } from '../errors/messages'
 import { countLiveNodes, countVotes, decodeLocalHolder, decodeVotes, findMajorityHolder } from '../errors/votes'
+import type { ReleaseOutcome } from '../lock/lease'
 import type { Settings } from '../options/options'
 import { warnInternal } from '../runtime/warnings'
 import { parseLockValue } from '../storage/lock-value'
-import type { Inspection, LockKey, NodeStats, Stats } from '../types'
+import type { Inspection, LockKey, LostReason, NodeStats, Stats } from '../types'
 import type { Call } from './call'
-import { Completion, type FailureKind } from './completion'
+
+/** The kinds of completion with which a call fails. */
+export type FailureKind =
+  | RecordKind.Contended
+  | RecordKind.Unavailable
+  | RecordKind.TimedOut
+  | RecordKind.Undecided
+  | RecordKind.Cancelled
+  | RecordKind.ConnectFailed
+
+/** The kinds of completion with which `connect` and `inspect` succeed. */
+export type QueryResultKind = RecordKind.Connected | RecordKind.Inspected
+
+export const OUTCOMES_BY_CODE: Record<ReleaseCode, ReleaseOutcome> = {
+  [ReleaseCode.Released]: 'released',
+  [ReleaseCode.Expired]: 'expired',
+  [ReleaseCode.Unknown]: 'unknown',
+  [ReleaseCode.HeldForTtl]: 'heldForTtl',
+  [ReleaseCode.Transferred]: 'transferred',
+}
+
+export const REASONS_BY_CODE: Record<LossCode, LostReason> = {
+  [LossCode.Expired]: 'expired',
+  [LossCode.Gone]: 'gone',
+  [LossCode.MaxHold]: 'maxHold',
+  [LossCode.Stalled]: 'stalled',
+  [LossCode.Revoked]: 'revoked',
+}
 
 /** What the client knows beyond the addon's report. */
 interface ClientView {
@@ -55,7 +84,7 @@ export function takeDetail(nativeClient: binding.NativeClient, slot: number): bi
 
 /** Creates the error with which a failed call rejects. */
 export function decodeFailure(client: ClientView, call: Call, kind: FailureKind, detail: binding.CallDetail): Error {
-  if (kind === Completion.CANCELLED) return closedError('lock', call.key)
+  if (kind === RecordKind.Cancelled) return closedError('lock', call.key)
 
   const { names } = client
   const { native } = client.settings
@@ -64,21 +93,21 @@ export function decodeFailure(client: ClientView, call: Call, kind: FailureKind,
   const votes = decodeVotes(detail.votes, names, call.key)
   const failure = { attempts, retryAfter, waitCause, hasYoungVoters, foreign, votes }
 
-  if (kind === Completion.CONNECT_FAILED) return connectTimeoutError(call.ttl, failure, names.length, native.quorum)
+  if (kind === RecordKind.ConnectFailed) return connectTimeoutError(call.ttl, failure, names.length, native.quorum)
 
   // The remaining kinds belong to calls for a lock, which have a key.
   const key = call.key as LockKey
 
-  if (kind === Completion.UNAVAILABLE) {
+  if (kind === RecordKind.Unavailable) {
     const error = unavailableError(key, failure, names.length, native.quorum)
     const isClusterDown = countVotes(votes, 'faulted', 'CLUSTERDOWN') > 0 && countLiveNodes(votes) >= native.quorum
     return detail.connecting || isClusterDown ? markUnprovenOutage(error) : error
   }
 
-  if (kind === Completion.TIMED_OUT) return notInTimeError(key, failure)
+  if (kind === RecordKind.TimedOut) return notInTimeError(key, failure)
 
   const hasTicket = call.request?.holdOptions.ticket !== undefined
-  if (kind === Completion.UNDECIDED && (hasTicket || !foreign)) return undecidedError(key, failure, hasTicket)
+  if (kind === RecordKind.Undecided && (hasTicket || !foreign)) return undecidedError(key, failure, hasTicket)
   if (hasTicket) return ticketLostError(key, failure)
 
   const behind = detail.blocker?.kind

@@ -1,16 +1,12 @@
 // A lease on Redis nodes. The native engine renews it and watches its validity, and the `Client` passes on what the
 // engine reports about it.
 
-import type { TicketConfig } from '../../src/binding/binding'
+import { Field, type TicketConfig } from '../../src/binding/binding'
 import { NO_VOTES } from '../errors/votes'
 import { Lease, type LeaseIssuer, type ReleaseOutcome, type Transfer, toReleaseResult } from '../lock/lease'
 import type { LockRequest, Settings } from '../options/options'
 import { createTicket, toTicketConfig } from '../storage/ticket'
 import type { ReleaseResult, Vote } from '../types'
-import { Completion } from './completion'
-
-/** Indexed by the code of a RELEASED completion, so the order must match src/binding/completion.rs. */
-const RELEASE_OUTCOMES: readonly ReleaseOutcome[] = ['released', 'expired', 'unknown', 'heldForTtl', 'transferred']
 
 const UINT32_RANGE = 2 ** 32
 
@@ -44,18 +40,18 @@ export class NativeLease extends Lease {
   #sentRelease: Promise<ReleaseOutcome> | null = null
   #resolveRelease: ((outcome: ReleaseOutcome) => void) | null = null
 
-  /** The GRANTED completion starts at `fields[offset]`. Its values are copied, because the buffer is reused. */
+  /** The record of the grant starts at `fields[offset]`. Its values are copied, because the buffer is reused. */
   constructor(client: NativeLeaseIssuer, request: LockRequest, fields: Int32Array, offset: number) {
     const token = client.settings.native.fencing ? readToken(fields, offset) : undefined
-    super(client, request, fields[offset + Completion.TTL] as number, fields[offset + Completion.CODE] as number, token)
+    super(client, request, fields[offset + Field.Ttl] as number, fields[offset + Field.Code] as number, token)
 
-    this.slot = fields[offset + Completion.SLOT] as number
-    this.permit = fields[offset + Completion.PERMIT] as number
+    this.slot = fields[offset + Field.Slot] as number
+    this.permit = fields[offset + Field.Permit] as number
     this.#client = client
-    this.#id0 = fields[offset + Completion.ID] as number
-    this.#id1 = fields[offset + Completion.ID + 1] as number
-    this.#id2 = fields[offset + Completion.ID + 2] as number
-    this.#id3 = fields[offset + Completion.ID + 3] as number
+    this.#id0 = fields[offset + Field.Id] as number
+    this.#id1 = fields[offset + Field.Id + 1] as number
+    this.#id2 = fields[offset + Field.Id + 2] as number
+    this.#id3 = fields[offset + Field.Id + 3] as number
   }
 
   get id(): string {
@@ -78,10 +74,10 @@ export class NativeLease extends Lease {
     this.#resolveRelease = resolve
   }
 
-  /** Resolves the release with the code of its completion, and rejects an extension that is still in flight. */
-  finishRelease(code: number): void {
+  /** Resolves the release, and rejects an extension that is still in flight. */
+  finishRelease(outcome: ReleaseOutcome): void {
     // biome-ignore lint/style/noNonNullAssertion: `beginRelease` always comes first; fail loudly if it did not
-    this.#resolveRelease!(RELEASE_OUTCOMES[code] as ReleaseOutcome)
+    this.#resolveRelease!(outcome)
     this.#resolveRelease = null
     if (this.isExtending) this.failExtension()
   }
@@ -116,8 +112,8 @@ export class NativeLease extends Lease {
 }
 
 function readToken(fields: Int32Array, offset: number): number {
-  const low = fields[offset + Completion.TOKEN] as number
-  const high = fields[offset + Completion.TOKEN + 1] as number
+  const low = fields[offset + Field.Token] as number
+  const high = fields[offset + Field.Token + 1] as number
   return high * UINT32_RANGE + (low >>> 0)
 }
 

@@ -2,7 +2,6 @@
 
 import type { LostReason } from '../types'
 
-/** Indexed by the code that the addon reports. */
 export const LOST_REASONS: readonly Exclude<LostReason, 'released' | 'ticket'>[] = [
   'expired',
   'gone',

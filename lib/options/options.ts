@@ -4,7 +4,7 @@
 // The constructor calls `parseOptions` once, which yields the frozen `Settings` that all other files read. A call that
 // locks passes its arguments to `parseRequest`, which yields a `LockRequest`.
 
-import type { ClientConfig, NativeClient } from '../../src/binding/binding'
+import type { ClientConfig, GuardConfig, NativeClient } from '../../src/binding/binding'
 import { invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
 import {
   MAX_MS,
@@ -195,9 +195,6 @@ export const DEFAULT_RETRY = Object.freeze({
   retryDelayMax: 1000,
 }) satisfies RetryPolicy
 
-/** The addon takes the restart guard as an index into this list. */
-const RESTART_GUARDS = [false, 'observed', 'strict', 'reclaim'] as const
-
 // -- The table of options
 
 /** The public options of each method. `Redlock` is the constructor, and `@WithLock` takes those of `withLock`. */
@@ -292,7 +289,7 @@ const OPTIONS: OptionTable = {
   fencing: { methods: INSTANCE, validate: validateBoolean, default: false },
   restartGuard: {
     methods: INSTANCE,
-    validate: oneOf(...RESTART_GUARDS.slice(1), false),
+    validate: oneOf<OptionValue<'restartGuard'>>('observed', 'strict', 'reclaim', false),
     default: ({ nodeCount }) => (nodeCount >= 3 ? 'observed' : 'reclaim'),
   },
   clientName: { methods: INSTANCE, validate: validateClientName },
@@ -427,7 +424,7 @@ export function parseOptions(input: unknown): Settings {
     stallLimit: TIMING.stallLimit,
     handoverLimit: TIMING.handoverLimit,
     fencing: values.fencing,
-    restartGuard: RESTART_GUARDS.indexOf(values.restartGuard),
+    restartGuard: (values.restartGuard || 'off') satisfies `${GuardConfig}` as GuardConfig,
     process: createClientName(clientName),
     isNamed: clientName !== undefined,
   }

@@ -2,10 +2,8 @@
 // addon. This file adds the timers of the JavaScript side, and makes each step of a test wait for its effects.
 
 import type { ClientConfig, NativeClient, NativeTestHarness } from '../../src/binding/binding'
-import type { Client } from '../engine/client'
-import { revokeAll } from '../engine/client'
+import { Client } from '../engine/client'
 import { type CompletionQueue, openCompletionQueue } from '../engine/completion-queue'
-import { resetError } from '../errors/messages'
 import type { ParsedNodes } from '../options/nodes'
 import type { TestCluster } from '../options/options'
 import { setImmediate } from '../runtime/clock'
@@ -140,10 +138,7 @@ export class FakeCluster implements TestCluster {
     return this.#enqueueStep(() => {
       this.#native.fail(0)
 
-      for (const client of this.#getClients()) {
-        client.rejectCalls(resetError)
-        revokeAll(client)
-      }
+      for (const client of this.#getClients()) client.reset()
 
       for (const key of this.#native.keysInTransit()) this.#native.forget(key)
     })
@@ -220,11 +215,14 @@ export class FakeCluster implements TestCluster {
   #getClients(): Client[] {
     const clusters = this.#getClusters()
     const usesOurNodes = ({ settings }: Client) => clusters.some((cluster) => cluster === settings.fakeCluster)
-    return this.#completionQueue.clients().filter(usesOurNodes)
+    return this.#completionQueue
+      .clients()
+      .filter((client) => client instanceof Client)
+      .filter(usesOurNodes)
   }
 
   #createNotHeldError(key: string): Error {
-    const heldKeys = this.#getClients().flatMap(({ nativeClient }) => nativeClient.locks().map((lock) => lock.key))
+    const heldKeys = this.#getClients().flatMap((client) => client.heldLocks().map((lock) => lock.key))
     const list = [...new Set(heldKeys)].map((heldKey) => JSON.stringify(heldKey)).join(', ')
     const hint = heldKeys.length === 0 ? 'nothing is held' : `held are ${list}`
     return new Error(`loseLock: nobody holds ${JSON.stringify(key)}; ${hint}`)

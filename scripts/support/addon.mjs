@@ -20,7 +20,7 @@ export function isDebugBuild(contents) {
   return contents.includes('panicIn')
 }
 
-const sources = ['src', 'crates', 'Cargo.toml', 'Cargo.lock', 'lib/engine/completion.ts']
+const sources = ['src', 'crates', 'Cargo.toml', 'Cargo.lock']
 
 export function addonPath() {
   return join(root, 'native', `quorlock.${platformName()}.node`)

@@ -5,36 +5,28 @@
 
 use napi::Result;
 use napi_derive::napi;
-use quorlock_core::EngineInput;
+use quorlock_core::{EngineInput, RetryPolicy};
 
 use super::detail::to_ms;
 use super::environment::find_client;
 use super::key::KeyText;
 use super::scoped_client::to_acquire_params;
-use super::settings::RetryConfig;
+use super::settings::duration_from_ms;
 
-/// Starts to acquire one key with the client's default retry settings, and returns the call's slot. `ttl` is in
-/// milliseconds, and `flags` combines the bit flags of `lib/engine/completion.ts`.
+/// Starts to acquire one key, and returns the call's slot. `flags` combines values of `AcquireFlag`. Without a `wait`,
+/// the call has the client's retry policy, and with one, only its delays. Durations are in milliseconds.
 #[napi]
-pub fn acquire(client: u32, #[napi(ts_arg_type = "string")] key: KeyText, ttl: f64, flags: u32) -> Result<u32> {
-    let client = find_client(client)?;
-    Ok(client.acquire(to_acquire_params(client.prefixed_key(key.as_str()), ttl, flags, client.retry())))
-}
-
-/// Like `acquire`, but with retry settings for this call, in milliseconds.
-#[napi]
-pub fn acquire_with_retry(
+pub fn acquire(
     client: u32,
     #[napi(ts_arg_type = "string")] key: KeyText,
     ttl: f64,
     flags: u32,
-    wait: f64,
-    retry_delay: f64,
-    retry_delay_max: f64,
+    wait: Option<f64>,
 ) -> Result<u32> {
     let client = find_client(client)?;
-    let retry = RetryConfig { wait, outage_wait: None, retry_count: None, retry_delay, retry_delay_max };
-    Ok(client.acquire(to_acquire_params(client.prefixed_key(key.as_str()), ttl, flags, retry.into())))
+    let default = client.retry();
+    let retry = wait.map_or(default, |wait| RetryPolicy::new(duration_from_ms(wait), default.delay, default.delay_max));
+    Ok(client.acquire(to_acquire_params(client.prefixed_key(key.as_str()), ttl, flags, retry)))
 }
 
 /// Releases the lock in this slot.
@@ -44,7 +36,7 @@ pub fn release(client: u32, slot: u32) -> Result<()> {
     Ok(())
 }
 
-/// Like `release`, unless the lock was acquired with the flag `HOLD_FOR_TTL`. Such a lock is kept until its ttl has passed
+/// Like `release`, unless the lock was acquired with the flag `HoldForTtl`. Such a lock is kept until its ttl has passed
 /// since the grant.
 #[napi]
 pub fn hold_for_ttl(client: u32, slot: u32) -> Result<()> {

@@ -7,8 +7,7 @@ use std::rc::Rc;
 
 use quorlock_core::{AcquireParams, EngineInput, Keys, LockMode, RetryPolicy};
 
-use super::settings::duration_from_ms;
-use super::table::{HOLD_FOR_TTL, NO_WAIT, RENEW, SHARED};
+use super::settings::{AcquireFlag, duration_from_ms};
 use quorlock_client::Client;
 
 /// A client with its key prefix and its default retry policy.
@@ -50,14 +49,14 @@ impl ScopedClient {
     }
 }
 
-/// The arguments that every acquire has. `flags` combines the bit flags of `lib/engine/completion.ts`.
+/// The arguments that every acquire has. `flags` combines values of `AcquireFlag`.
 pub(super) fn to_acquire_params(keys: Keys, ttl_ms: f64, flags: u32, retry: RetryPolicy) -> AcquireParams {
-    let has_flag = |flag: usize| flags & flag as u32 != 0;
-    let retry = if has_flag(NO_WAIT) { RetryPolicy::NO_WAIT } else { retry };
+    let has_flag = |flag: AcquireFlag| flags & flag as u32 != 0;
+    let retry = if has_flag(AcquireFlag::NoWait) { RetryPolicy::NO_WAIT } else { retry };
 
     AcquireParams {
-        hold_for_ttl: has_flag(HOLD_FOR_TTL),
-        mode: if has_flag(SHARED) { LockMode::Shared } else { LockMode::Exclusive },
-        ..AcquireParams::new(keys, duration_from_ms(ttl_ms), has_flag(RENEW), retry)
+        hold_for_ttl: has_flag(AcquireFlag::HoldForTtl),
+        mode: if has_flag(AcquireFlag::Shared) { LockMode::Shared } else { LockMode::Exclusive },
+        ..AcquireParams::new(keys, duration_from_ms(ttl_ms), has_flag(AcquireFlag::Renew), retry)
     }
 }
