@@ -13,6 +13,7 @@ use super::settings::ClientConfig;
 pub struct ServerFacts {
     pub run_id: Option<String>,
     pub uptime_seconds: Option<i64>,
+    pub is_in_cluster: bool,
     pub memberships: Vec<MembershipFacts>,
 }
 
@@ -33,6 +34,8 @@ pub struct MembershipFacts {
 pub struct ForecastDetail {
     /// For each node, the time until its quarantine ends, or 0.
     pub quarantines: Vec<f64>,
+    /// For each node, the client's message if it is the same server as an earlier one.
+    pub duplicates: Vec<Option<String>>,
     /// The longest ttl for which a lock is granted now, or 0 if none is.
     pub longest_ttl: f64,
     /// How many nodes must grant such a lock.
@@ -54,6 +57,7 @@ pub fn forecast(config: ClientConfig, servers: Vec<Option<ServerFacts>>) -> Fore
     let (longest_ttl, votes_needed) = forecast.longest_ttl_and_votes.unwrap_or((Duration::ZERO, config.quorum));
     ForecastDetail {
         quarantines: forecast.quarantines.into_iter().map(|left| left.map_or(0.0, to_ms)).collect(),
+        duplicates: forecast.duplicates.into_iter().map(|error| Some(error?.message.to_string())).collect(),
         longest_ttl: to_ms(longest_ttl),
         votes_needed: votes_needed as u32,
         short_ttl_wait: forecast.short_ttl_wait.map(to_ms),
@@ -62,7 +66,7 @@ pub fn forecast(config: ClientConfig, servers: Vec<Option<ServerFacts>>) -> Fore
 }
 
 impl From<ServerFacts> for ObservedServer {
-    fn from(ServerFacts { run_id, uptime_seconds, memberships }: ServerFacts) -> Self {
+    fn from(ServerFacts { run_id, uptime_seconds, is_in_cluster, memberships }: ServerFacts) -> Self {
         let uptime = uptime_seconds.and_then(ServerIdentity::plausible_uptime);
         let has_implausible_uptime = uptime_seconds.is_some() && uptime.is_none();
         let to_record = |facts: MembershipFacts| {
@@ -87,6 +91,7 @@ impl From<ServerFacts> for ObservedServer {
                 run_id: run_id.map(Into::into),
                 uptime,
                 has_implausible_uptime,
+                is_in_cluster,
                 ..Default::default()
             },
             records,

@@ -10,7 +10,7 @@ const { existsSync, mkdirSync, readFileSync, symlinkSync } = require('node:fs')
 const { join } = require('node:path')
 const { after, before, describe, test } = require('node:test')
 const { startCluster } = require('../../faults/fault')
-const { Clock, getClockSkipReason } = require('../../helpers/clock-shim')
+const { getClockSkipReason } = require('../../helpers/clock-shim')
 const { startServersWithClocks } = require('../../helpers/clocked-servers')
 const { useCluster } = require('../../../testbed/cluster')
 const { makeCertificates } = require('../../helpers/pem')
@@ -127,7 +127,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     await server.failSnapshot()
     assert.equal(textsOf((await runForJson(urls, 'doctor')).warnings), '', 'it saves each command')
     await server.command('REPLICAOF', '127.0.0.1', ports[1])
-    await followAdvice(/ is a replica of 127\.0\.0\.1:\d+, /, 'REPLICAOF', 'NO', 'ONE')
+    await followAdvice(/ is a replica of 127\.0\.0\.1:\d+: /, 'REPLICAOF', 'NO', 'ONE')
   })
 
   const hasFull = existsSync('/dev/full') && !isBeforeRedis7()
@@ -171,7 +171,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     const { urls, servers, ports } = await startCluster(t, 2)
     await servers[0].command('REPLICAOF', '127.0.0.1', ports[1])
     const { stdout } = await quorlock([urls[0]], 'doctor')
-    assert.ok(stdout.includes(`is a replica of 127.0.0.1:${ports[1]}, `), stdout)
+    assert.ok(stdout.includes(`is a replica of 127.0.0.1:${ports[1]}: `), stdout)
     assert.match(stdout, /\nDo +list only primaries in nodes\.\n/)
   })
 
@@ -182,35 +182,20 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(stdout, /\nDo +bring .* back if your services cannot connect either\.\n/)
   })
 
-  test('doctor advises more memory and noeviction for a full server that evicts keys, and passes once that is done', async (t) => {
-    const { urls, servers } = await startCluster(t, 1)
-    const [server] = servers
-    await server.command('CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru')
-    await server.command('CONFIG', 'SET', 'maxmemory', '1')
-    const { stdout } = await quorlock(urls, 'doctor')
-    assert.match(stdout, /Otherwise\s+raise\s+maxmemory,\s+then\s+CONFIG\s+SET\s+maxmemory-policy\s+noeviction/)
-    // It would soon be full, and refuse what the application caches.
-    assert.match(stdout, /If\s+it\s+is\s+a\s+cache,\s+give\s+locks\s+another\s+server/)
-    await server.command('CONFIG', 'SET', 'maxmemory', '100mb')
-    await server.command('CONFIG', 'SET', 'maxmemory-policy', 'noeviction')
-    assert.equal((await runForJson(urls, 'doctor')).code, 0)
-  })
-
-  test('doctor reports an eviction policy as a note while memory is ample, and as a warning when it is nearly full', async (t) => {
+  test("doctor reports the client's warning about an eviction policy as a note, with advice", async (t) => {
     const { urls, servers } = await startCluster(t, 1)
     const [server] = servers
     await server.command('CONFIG', 'SET', 'maxmemory-policy', 'volatile-lru')
     await server.command('CONFIG', 'SET', 'maxmemory', '1gb')
-    const ample = await runForJson(urls, 'doctor')
-    assert.deepEqual([ample.code, ample.warnings], [0, []])
-    assert.match(textsOf(ample.notes), /may evict locks if it fills up \(volatile-lru, 0 % of maxmemory in use, 0 keys/)
+    const { code, warnings, notes } = await runForJson(urls, 'doctor')
+    assert.deepEqual([code, warnings], [0, []])
+    assert.match(
+      textsOf(notes),
+      /^the server evicts keys when it is full \(maxmemory-policy volatile-lru\).* noeviction/,
+    )
 
-    await server.command('SETRANGE', 'cache:large', 50_000_000, 'x')
-    const [, used] = /used_memory:(\d+)/.exec(await server.command('INFO', 'memory'))
-    await server.command('CONFIG', 'SET', 'maxmemory', Math.round(used / 0.9))
-    const short = await runForJson(urls, 'doctor')
-    assert.deepEqual([short.code, short.notes], [1, []])
-    assert.match(textsOf(short.warnings), /may evict locks \(volatile-lru, [89]\d % of maxmemory in use, 0 keys/)
+    await server.command('CONFIG', 'SET', 'maxmemory-policy', 'noeviction')
+    assert.deepEqual((await runForJson(urls, 'doctor')).notes, [])
   })
 
   test('doctor omits the count of client processes, without a warning, for servers that forbid CLIENT or CLIENT SETNAME', async (t) => {
@@ -245,7 +230,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.equal(code, 1, stdout)
     assert.match(
       stdout,
-      /^Locks are granted by 2 of 3 nodes[\s\S]* is the same server as 127\.0\.0\.1:[\s\S]*\nDo +list each server only once /,
+      /^Locks are granted by 2 of 3 nodes[\s\S]* is the same server as node 1[\s\S]*\nDo +list each server only once /,
     )
     assert.match(stdout, /\nLocks do not survive the loss of one more server\.\n$/)
   })
@@ -353,34 +338,6 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.doesNotMatch(textsOf(warnings), /different/)
   })
 
-  test('doctor reports a node as quarantined when its address leads to a new server, even one with a long uptime', {
-    skip: getClockSkipReason(),
-  }, async (t) => {
-    const { cluster, clocks } = await startServersWithClocks(t)
-    const { urls, ports } = cluster
-    const clock = new Clock()
-    const other = await RedisServer.start({ env: clock.env })
-    const proxy = await TcpProxy.start(ports[2])
-    t.after(async () => {
-      proxy.stop()
-      await other.stop()
-      clock.stop()
-    })
-    for (const each of [...clocks, clock]) each.step(600_000)
-    const nodes = [urls[0], urls[1], proxy.url]
-    const redlock = await connectAllNodes(t, nodes)
-    assert.equal((await runForJson(nodes, 'doctor')).nodes[2].state, 'up')
-    proxy.target = other.port
-    proxy.reset()
-    await waitFor(() => redlock.stats().nodes[2].state === 'quarantined')
-    const { code, nodes: found } = await waitFor(async () => {
-      const report = await runForJson(nodes, 'doctor')
-      return report.nodes[2].state !== 'up' && report
-    })
-    assert.deepEqual([code, found[2].state], [1, 'quarantined'])
-    assert.match((await quorlock(nodes, 'doctor')).stdout, /is new to your services and may lack held locks/)
-  })
-
   test('doctor advises checking DNS, and does not report the servers as down, when their host names do not resolve', async () => {
     const nodes = ['a', 'b', 'c'].map((name) => `redis://${name}.invalid`)
     const { code, stdout } = await quorlock(nodes, 'doctor')
@@ -460,7 +417,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     clocks[2].step(60_000)
     const { code, warnings } = await runForJson(cluster.urls, 'doctor')
     assert.equal(code, 1)
-    assert.match(textsOf(warnings), /its clock is 60 s ahead/)
+    assert.match(textsOf(warnings), /the server's clock is [\d.]+ s ahead/)
     clocks[1].run(0)
     assert.match(textsOf((await runForJson(cluster.urls, 'doctor')).warnings), /has a stopped clock/)
     await (await connectAllNodes(t, cluster.urls)).withLock(uniqueKey(), 5000, () => {})
@@ -536,16 +493,13 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.deepEqual([all.locks.length, all.isLimited], [1, false])
   })
 
-  test('doctor says what it cannot check when its Redis user lacks permissions, without printing the password', async (t) => {
+  test('doctor says which permission its Redis user lacks, without printing the password', async (t) => {
     const { urls, servers } = await startCluster(t, 1)
     await servers[0].command('ACL', 'SETUSER', 'ops', 'on', '>secret', '~*', '&*', '-@all', '+time', '+client|list')
     const url = urls[0].replace('//', '//ops:secret@')
     const { code, stdout } = await quorlock([url], 'doctor')
     assert.equal(code, 2, stdout)
-    assert.match(
-      stdout,
-      /^NO LOCKS with these credentials: [\s\S]*run_id\s+\(INFO\)[\s\S]*can\s+give\s+a\s+lock\s+two\s+holders/,
-    )
+    assert.match(stdout, /^NO LOCKS with these credentials: [\s\S]*refuses\s+EVAL/)
     assert.doesNotMatch(stdout, /secret/)
   })
 })

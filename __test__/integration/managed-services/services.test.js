@@ -30,8 +30,8 @@ describe('managed services', { concurrency: 2 }, () => {
 
       const polls = Boolean(service.unknown?.includes('HELLO 3'))
       assert.equal(/so they poll/.test(screen), polls, screen)
-      assert.equal(/may evict locks/.test(screen), Boolean(service.evicts), screen)
-      assert.equal(/hides its run_id/.test(screen), Boolean(service.hiddenInfo?.includes('run_id')))
+      assert.equal(/evicts keys when it is full/.test(screen), Boolean(service.evicts), screen)
+      assert.equal(/does not tell the server.s run_id/.test(screen), Boolean(service.hiddenInfo?.includes('run_id')))
 
       const [holder, waiter] = [
         await connectRedlock(t, url, { keyPrefix }),

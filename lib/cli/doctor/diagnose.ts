@@ -1,5 +1,5 @@
-// The second step of `quorlock doctor`: decides from the collected facts whether each node can vote, and if not, why.
-// What the restart guard makes of the servers is left to the engine, which runs in virtual time for that.
+// The second step of `quorlock doctor`: gives each node its state. The client's own code has judged each server with a
+// test lock, and the engine, in virtual time, judges them together.
 
 import type { ClientConfig, ForecastDetail, NodeFailure, ServerFacts } from '../../../src/binding/binding'
 import { MAX_TTL_MS, parseOptions } from '../../options/options'
@@ -85,39 +85,31 @@ export function isUnreachable({ state }: DiagnosedNode): boolean {
 }
 
 export function diagnoseNodes(examined: ExaminedNode[], rules: Rules, memberships: Membership[]): Diagnosis {
-  const faults = examined.map((node) => findFault(node, examined))
+  const faults = examined.map(describeError)
 
   const config = { ...createConfig(rules.maxTtl, rules.quarantine > 0 && 'observed'), quorum: rules.quorum }
-  const replacements = findReplacements(examined, rules, memberships)
-  const servers = examined.map((node, i) => (faults[i] ? null : toServerFacts(node, memberships, replacements)))
+  const servers = examined.map((node, i) => (faults[i] ? null : toServerFacts(node, memberships)))
   const forecast = loadNative().forecast(config, servers)
 
   const nodes = examined.map((node, i): DiagnosedNode => {
-    const problem = faults[i] ?? describeQuarantine(node, forecast.quarantines[i] ?? 0, rules)
+    const duplicate = forecast.duplicates[i]
+    if (duplicate) return { ...node, state: 'duplicate', problem: `is ${duplicate}` }
+
+    const problem = faults[i] ?? describeQuarantine(node, forecast.quarantines[i] ?? 0)
     return { ...node, ...(problem ?? { state: 'up' }) }
   })
   return { nodes, forecast }
 }
 
-/** Looks for a problem with the connection, the topology or the server's settings. */
-function findFault(node: ExaminedNode, nodes: ExaminedNode[]): Unhealthy | undefined {
-  const { error, failure, info = {}, lockError } = node
+/** Describes the error that keeps a client from locking on the node, if there is one. */
+function describeError(node: ExaminedNode): Unhealthy | undefined {
+  const { error, failure, lockError } = node
   if (error !== undefined) return { state: classifyFailure(failure), problem: error, cause: failure }
+  if (lockError?.code === 'NOT_MASTER') return { state: 'replica', problem: lockError.message }
 
-  const original = nodes.find((other) => info.run_id !== undefined && other.info?.run_id === info.run_id)
-  if (original !== undefined && original !== node) {
-    const relation = node.isInCluster ? 'in the same Redis Cluster' : 'the same server'
-    return { state: 'duplicate', problem: `is ${relation} as ${original.name}, and votes once` }
-  }
-
-  // With a hash tag, any server of a cluster leads to the right primary.
-  const isSharded = node.isInCluster || lockError?.symptom === 'sharded'
-  if (isSharded && !node.hasHashTag) return { state: 'cluster', problem: `is part of a Redis Cluster: ${CLUSTER_HINT}` }
-
-  if (info.role !== undefined && info.role !== 'master') {
-    const primary = info.master_host === undefined ? '' : ` of ${info.master_host}:${info.master_port}`
-    return { state: 'replica', problem: `is a replica${primary}, and only a primary can vote` }
-  }
+  // The client's message names its options, whereas this command takes flags.
+  if (lockError?.symptom === 'sharded')
+    return { state: 'cluster', problem: `is part of a Redis Cluster: ${CLUSTER_HINT}` }
 
   if (lockError !== undefined && !isKeyPermissionError(lockError)) {
     return { state: 'refusing', problem: `refuses locks: ${formatFailure(lockError)}`, cause: lockError }
@@ -131,52 +123,20 @@ function findFault(node: ExaminedNode, nodes: ExaminedNode[]): Unhealthy | undef
   return undefined
 }
 
-/** The seconds since the processes last reported that they distrust a server, by the server's id. */
-type Replacements = Map<string, number>
+function toServerFacts({ name, info, isInCluster = false }: ExaminedNode, memberships: Membership[]): ServerFacts {
+  const facts: ServerFacts = { isInCluster, memberships: memberships.filter(({ nodeName }) => nodeName === name) }
+  if (info?.run_id === undefined) return facts
 
-/**
- * Finds the servers that the processes distrust although their uptime gives no reason for it. That happens when a host
- * name leads them to a different server, and only their reports show it.
- */
-function findReplacements(nodes: ExaminedNode[], { quarantine }: Rules, memberships: Membership[]): Replacements {
-  const wasOld = (id: string, secondsAgo: number) =>
-    nodes.some(
-      ({ info }) => info?.run_id?.startsWith(id) && (Number(info.uptime_in_seconds) - secondsAgo) * 1000 > quarantine,
-    )
-  const trustedIds = new Set(memberships.flatMap(({ serverIds, areTrusted }) => (areTrusted ? serverIds : [])))
-
-  const replacements: Replacements = new Map()
-  for (const { serverIds, ageSeconds } of memberships) {
-    if (!serverIds.every((id) => wasOld(id, ageSeconds))) continue
-
-    for (const id of serverIds.filter((id) => !trustedIds.has(id))) {
-      replacements.set(id, Math.min(Math.max(0, ageSeconds), replacements.get(id) ?? Infinity))
-    }
-  }
-  return replacements
+  const uptimeSeconds = Number(info.uptime_in_seconds)
+  return { ...facts, runId: info.run_id, ...(!Number.isNaN(uptimeSeconds) && { uptimeSeconds }) }
 }
 
-function toServerFacts(node: ExaminedNode, memberships: Membership[], replacements: Replacements): ServerFacts {
-  const runId = node.info?.run_id
-  const uptimeSeconds = Number(node.info?.uptime_in_seconds)
-  if (runId === undefined || Number.isNaN(uptimeSeconds)) return { memberships: [] }
-
-  return {
-    runId,
-    // The processes count the age of a replacement from when they found it, which was before their report.
-    uptimeSeconds: replacements.get(runId.slice(0, 8)) ?? uptimeSeconds,
-    memberships: memberships.filter(({ nodeName }) => nodeName === node.name),
-  }
-}
-
-function describeQuarantine(node: ExaminedNode, votesInMs: number, { quarantine }: Rules): Unhealthy | undefined {
+function describeQuarantine(node: ExaminedNode, votesInMs: number): Unhealthy | undefined {
   if (votesInMs === 0) return undefined
   if (node.warnings?.includes(STOPPED_CLOCK_MESSAGE)) return { state: 'quarantined', problem: STOPPED_CLOCK_MESSAGE }
 
   const uptimeMs = Number(node.info?.uptime_in_seconds) * 1000
-  let event = 'is new to your services'
-  if (uptimeMs < 0) event = 'reports a negative uptime'
-  else if (uptimeMs < quarantine) event = `started ${formatDuration(uptimeMs)} ago`
+  const event = uptimeMs < 0 ? 'reports a negative uptime' : `started ${formatDuration(uptimeMs)} ago`
 
   const deadline = `by ${formatTimeOfDay(votesInMs)} (in at most ${formatDuration(votesInMs)})`
   const problem = `${event} and may lack held locks. Its vote counts in full ${deadline}.`

@@ -1,6 +1,6 @@
 // The first step of `quorlock doctor`: collects facts about a node, by querying the server and by trying a lock on it.
 
-import type { NodeFailure } from '../../../src/binding/binding'
+import type { NodeFailure, ServerWarning } from '../../../src/binding/binding'
 import {
   getFailure,
   getFailureMessage,
@@ -14,7 +14,7 @@ import { getSlot } from '../../storage/partitions'
 import type { MembershipNode } from '../membership'
 import { type ConnectedProcesses, parseConnectedProcesses } from '../processes'
 
-const INFO_SECTIONS = ['server', 'replication', 'memory', 'persistence', 'stats', 'keyspace']
+const INFO_SECTIONS = ['server', 'replication', 'memory', 'persistence', 'keyspace']
 
 /** How many more connections we open to find out whether the address is a load balancer in front of several servers. */
 const EXTRA_CONNECTIONS = 3
@@ -34,8 +34,6 @@ const SEVERAL_SERVERS_MESSAGE =
 export interface ExaminedNode extends MembershipNode {
   /** Empty if the server rejects `INFO`. */
   info?: InfoFields
-  /** True if the connection failed before `info` was read, so an empty `info` says nothing about permissions. */
-  isInfoMissing?: boolean
   isInCluster?: boolean
   rttMs?: number
   /** How far the server's clock is ahead of ours. Negative if it is behind. */
@@ -47,6 +45,8 @@ export interface ExaminedNode extends MembershipNode {
   slotSizes?: SlotSize[]
   /** The warnings that came up during the examination. */
   warnings?: string[]
+  /** What a client warns of when it connects. */
+  clientWarnings?: ServerWarning[]
   /** Why a lock could not be acquired, extended or released. */
   lockError?: NodeFailure | undefined
   /** Why waiters would get no notifications, and would have to poll. */
@@ -83,7 +83,8 @@ export async function examineNode(node: ExaminedNode, prefixes: string[]): Promi
 
   try {
     for (const prefix of prefixes) {
-      const { refusal, polling, fencing } = await node.check(prefix)
+      const { refusal, polling, fencing, warnings } = await node.check(prefix)
+      node.clientWarnings = warnings
       node.lockError = refusal
       node.notifyError ??= polling
       node.fencingError ??= fencing
@@ -96,7 +97,6 @@ export async function examineNode(node: ExaminedNode, prefixes: string[]): Promi
       node.warnings = [`grants locks, but some diagnostic commands failed, so checks were skipped: ${node.error}`]
       node.error = undefined
       node.failure = undefined
-      node.isInfoMissing = node.info === undefined
       node.info ??= {}
     }
   } catch (error) {

@@ -1,21 +1,18 @@
-// The third step of `quorlock doctor`: finds risks that do not keep a node from voting, such as an eviction policy or
-// processes that disagree about the nodes.
+// The third step of `quorlock doctor`: lists the risks that do not keep a node from voting. Those are the client's own
+// warnings, and what no single client can see, such as processes that disagree about the nodes.
 
-import type { InfoFields } from '../../admin/connection'
 import { formatPrefix, type Membership } from '../membership'
 import { formatDuration, formatNames, pluralize } from '../print'
 import { getProcessLabel } from '../processes'
 import { type DiagnosedNode, isKeyPermissionError, type Rules, usesQuarantine } from './diagnose'
 import { formatFailure } from './examine'
 
-/** We warn about a server whose clock differs from ours by more than this. */
-const MAX_CLOCK_OFFSET_MS = 5000
-
 /** We warn about a server that slow commands have blocked for longer than this during the last minute. */
 const MAX_BLOCKED_MS = 3000
 
-/** We warn about a server that evicts keys once it uses this share of its `maxmemory`. */
-const MAX_MEMORY_SHARE = 0.8
+const EVICTION_HINT =
+  'If it is a cache, give locks another server. Otherwise raise maxmemory, then CONFIG SET maxmemory-policy ' +
+  'noeviction. If you cannot, monitor its memory.'
 
 /** We warn about a slot with more keys than this, because locks are not renewed while it moves to another shard. */
 const MAX_KEYS_IN_SLOT = 20_000
@@ -36,6 +33,7 @@ export interface Finding {
 export function findNodeWarnings(nodes: DiagnosedNode[], { nodeTimeout }: Rules): Finding[] {
   return nodes.flatMap((node) => {
     const messages = [
+      ...(node.clientWarnings ?? []).flatMap(({ isEviction, message }) => (isEviction ? [] : message)),
       ...(node.warnings ?? []),
       ...checkTiming(node, nodeTimeout),
       ...checkConfiguration(node),
@@ -46,7 +44,7 @@ export function findNodeWarnings(nodes: DiagnosedNode[], { nodeTimeout }: Rules)
 }
 
 function checkTiming(node: DiagnosedNode, nodeTimeoutMs: number): string[] {
-  const { state, rttMs, clockOffsetMs, slowCommands = [] } = node
+  const { state, rttMs, slowCommands = [] } = node
   const messages: string[] = []
 
   const blocking = slowCommands.filter(({ durationMs }) => durationMs >= nodeTimeoutMs)
@@ -65,26 +63,11 @@ function checkTiming(node: DiagnosedNode, nodeTimeoutMs: number): string[] {
     )
   }
 
-  if (clockOffsetMs !== undefined && Math.abs(clockOffsetMs) > MAX_CLOCK_OFFSET_MS) {
-    messages.push(
-      `its clock is ${formatDuration(Math.abs(clockOffsetMs))} ${clockOffsetMs > 0 ? 'ahead' : 'behind'}. ` +
-        'If a clock jumps forward, locks expire too early, so let NTP slew it.',
-    )
-  }
-
   return messages
 }
 
 function checkConfiguration({ info = {}, hasSentinels }: DiagnosedNode): string[] {
   const messages: string[] = []
-
-  if (evictsWhenFull(info) && isShortOfMemory(info)) {
-    messages.push(
-      `may evict locks (${describeEviction(info)}). ` +
-        'If it is a cache, give locks another server. Otherwise raise maxmemory, then CONFIG SET maxmemory-policy ' +
-        'noeviction. Raise it first, because a full server refuses locks under that policy.',
-    )
-  }
 
   if (info.redis_version !== undefined && Number.parseFloat(info.redis_version) < MIN_REDIS_VERSION) {
     messages.push(`is Redis ${info.redis_version}. Locks need ${MIN_REDIS_VERSION} or later.`)
@@ -102,55 +85,17 @@ function checkConfiguration({ info = {}, hasSentinels }: DiagnosedNode): string[
   return messages
 }
 
-/**
- * Notes the servers that would evict locks, but have enough memory for now. These are not warnings, because some managed
- * services do not let their users change the policy.
- */
+/** Eviction is only a note, because some managed services do not let their users change the policy. */
 export function findEvictionNotes(nodes: DiagnosedNode[]): Finding[] {
-  return nodes.flatMap(({ name, info = {} }) => {
-    if (!evictsWhenFull(info) || isShortOfMemory(info)) return []
-
-    const advice = 'Set maxmemory-policy noeviction if you can, and otherwise monitor its memory.'
-    return { about: name, text: `may evict locks if it fills up (${describeEviction(info)}). ${advice}` }
-  })
+  return nodes.flatMap(({ name, clientWarnings = [] }) =>
+    clientWarnings.flatMap(({ isEviction, message }) =>
+      isEviction ? { about: name, text: `${message}. ${EVICTION_HINT}` } : [],
+    ),
+  )
 }
 
-function evictsWhenFull({ maxmemory_policy: policy, maxmemory }: InfoFields): boolean {
-  return policy !== undefined && policy !== 'noeviction' && maxmemory !== '0'
-}
-
-/** If a server hides how full it is, the only evidence is that it has evicted keys before. */
-function isShortOfMemory(info: InfoFields): boolean {
-  const share = getMemoryShare(info)
-  return share === undefined ? Number(info.evicted_keys) > 0 : share >= MAX_MEMORY_SHARE
-}
-
-function getMemoryShare({ used_memory: used, maxmemory }: InfoFields): number | undefined {
-  return used === undefined || maxmemory === undefined ? undefined : Number(used) / Number(maxmemory)
-}
-
-function describeEviction(info: InfoFields): string {
-  const facts = [info.maxmemory_policy]
-
-  const share = getMemoryShare(info)
-  if (share !== undefined) facts.push(`${Math.floor(share * 100)} % of maxmemory in use`)
-  if (info.evicted_keys !== undefined) facts.push(`${pluralize(Number(info.evicted_keys), 'key')} evicted`)
-
-  return facts.join(', ')
-}
-
-function checkPermissions(node: DiagnosedNode): string[] {
-  const { state, info, isInfoMissing, lockError, notifyError, fencingError } = node
+function checkPermissions({ state, lockError, notifyError, fencingError }: DiagnosedNode): string[] {
   const messages: string[] = []
-
-  // A server that is busy with a script rejects INFO too, whatever the user's permissions are.
-  const isBusy = lockError?.symptom === 'busy'
-  if (info !== undefined && info.run_id === undefined && !isBusy && !isInfoMissing) {
-    messages.push(
-      'hides its run_id (INFO) from this user. If it also hides it from your services, they cannot detect its ' +
-        'restarts, and one restart without its data can give a lock two holders.',
-    )
-  }
 
   if (lockError !== undefined && isKeyPermissionError(lockError)) {
     messages.push(`may refuse locks. This user could not acquire a test lock: ${formatFailure(lockError)}`)

@@ -38,6 +38,8 @@ pub struct ObservedServer {
 pub struct Forecast {
     /// For each node with a quarantined server, the time until its vote counts in full.
     pub quarantines: Vec<Option<Duration>>,
+    /// The error of each node that is the same server as an earlier one.
+    pub duplicates: Vec<Option<NodeError>>,
     /// The longest TTL for which a lock is granted now, and the votes that this takes. `None` if no lock is granted.
     pub longest_ttl_and_votes: Option<(Duration, usize)>,
     /// The time until locks with a short TTL are granted. `None` if they already are, or if waiting does not help.
@@ -58,12 +60,14 @@ impl Forecast {
             let trust = nodes.trust(node);
             (!trust.is_trusted()).then(|| since_start(trust.outlasts_ttl_from(config, config.max_ttl)))
         };
+        let duplicate = |node| nodes.error(node).filter(|_| nodes.is_duplicate(node)).cloned();
         let grant = |ttl| Some((ttl, nodes.round_rule(config, ttl, now)?.votes_needed(config)));
         let shorter_ttls = (1..).map(|steps| TTL_STEP * steps).take_while(|ttl| *ttl < config.max_ttl);
         let wait = |ttl| nodes.quorum_expected_at(config, ttl, now).map(since_start);
 
         Self {
             quarantines: (0..servers.len()).map(quarantine).collect(),
+            duplicates: (0..servers.len()).map(duplicate).collect(),
             longest_ttl_and_votes: grant(config.max_ttl).or_else(|| shorter_ttls.map_while(grant).last()),
             short_ttl_wait: wait(TTL_STEP.min(config.max_ttl)),
             max_ttl_wait: wait(config.max_ttl),
