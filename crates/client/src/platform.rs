@@ -4,6 +4,8 @@
 //! a test harness, they come from a seeded generator instead. The wall clock is corrected to the servers' time.
 
 use quorlock_core::Platform;
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng};
 
 use crate::clock;
 use crate::clock::ManualClock;
@@ -61,8 +63,8 @@ pub(super) struct OsPlatform {
     /// A batch of random numbers, of which the first `unused_words` are still available.
     words: [u64; RANDOM_BUFFER_WORDS],
     unused_words: usize,
-    /// The state of the SplitMix64 generator, if it replaces the operating system's randomness.
-    generator_state: Option<u64>,
+    /// Replaces the operating system's randomness in a test harness.
+    generator: Option<SplitMix64>,
     /// Replaces the operating system's wall clock in a test harness.
     manual_clock: Option<ManualClock>,
     pub(super) clock_offsets: ClockOffsets,
@@ -73,7 +75,7 @@ impl OsPlatform {
         Self {
             words: [0; RANDOM_BUFFER_WORDS],
             unused_words: 0,
-            generator_state: None,
+            generator: None,
             manual_clock: None,
             clock_offsets: ClockOffsets::new(server_count),
         }
@@ -81,7 +83,7 @@ impl OsPlatform {
 
     /// Creates a deterministic platform, whose numbers depend only on `seed` and whose time follows the manual clock.
     pub(super) fn seeded(seed: u64, manual_clock: ManualClock) -> Self {
-        Self { generator_state: Some(splitmix64(seed)), manual_clock: Some(manual_clock), ..Self::new(0) }
+        Self { generator: Some(SplitMix64::seed_from_u64(seed)), manual_clock: Some(manual_clock), ..Self::new(0) }
     }
 
     /// The uncorrected local clock, in microseconds since the Unix epoch.
@@ -98,11 +100,8 @@ impl OsPlatform {
         debug_assert_eq!(self.unused_words, 0, "the buffer is refilled only when it is used up");
         self.unused_words = RANDOM_BUFFER_WORDS;
 
-        if let Some(state) = &mut self.generator_state {
-            for word in &mut self.words {
-                *state = state.wrapping_add(GOLDEN_GAMMA);
-                *word = splitmix64(*state);
-            }
+        if let Some(generator) = &mut self.generator {
+            self.words.fill_with(|| generator.next_u64());
             return;
         }
 
@@ -113,16 +112,6 @@ impl OsPlatform {
             *word = u64::from_ne_bytes(*chunk);
         }
     }
-}
-
-/// The increment of SplitMix64 (Steele, Lea and Flood, "Fast Splittable Pseudorandom Number Generators").
-const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
-
-/// The output function of SplitMix64.
-const fn splitmix64(state: u64) -> u64 {
-    let word = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    word ^ (word >> 31)
 }
 
 impl Platform for OsPlatform {

@@ -6,11 +6,11 @@
 //! which no message or timer is due, and only by their 64-bit fingerprint, as in the TLA+ model checker TLC.
 
 use std::collections::{HashMap, VecDeque};
-use std::hash::BuildHasherDefault;
 use std::rc::Rc;
 
+use foldhash::quality::FixedState;
+
 use crate::action::{Action, Budget};
-use crate::hasher::FoldHasher;
 use crate::scope::Scope;
 use crate::ticket::TicketState;
 use crate::world::World;
@@ -37,7 +37,7 @@ pub(crate) struct Violation {
 #[derive(Default)]
 pub(crate) struct Search<'a> {
     /// The fingerprint of each visited state, and the budget that remained at its latest visit.
-    pub(crate) visited: HashMap<u64, Budget, BuildHasherDefault<FoldHasher>>,
+    pub(crate) visited: HashMap<u64, Budget, FixedState>,
     /// The quiescent states whose successors have yet to be explored.
     frontier: VecDeque<(World<'a>, History)>,
     /// How many actions have been applied, in all histories together.

@@ -1,11 +1,11 @@
 //! A part of a state that several states share.
 
 use std::cell::OnceCell;
-use std::hash::{Hash, Hasher};
+use std::hash::{BuildHasher, Hash, Hasher};
 use std::ops::Deref;
 use std::rc::Rc;
 
-use crate::hasher::FoldHasher;
+use foldhash::quality::FixedState;
 
 /// A value that is copied only when it is changed, and hashed only once for all states that share it.
 #[derive(Clone)]
@@ -35,11 +35,7 @@ impl<T> Deref for Shared<T> {
 impl<T: Hash> Hash for Shared<T> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let (value, hash) = &*self.0;
-        let hash = hash.get_or_init(|| {
-            let mut hasher = FoldHasher::default();
-            value.hash(&mut hasher);
-            hasher.finish()
-        });
+        let hash = hash.get_or_init(|| FixedState::default().hash_one(value));
         state.write_u64(*hash);
     }
 }

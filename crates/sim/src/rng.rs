@@ -1,25 +1,22 @@
 //! The simulator's only source of randomness. A seed gives the same numbers on every machine.
 
-/// The SplitMix64 generator (Steele, Lea and Flood, "Fast Splittable Pseudorandom Number Generators", 2014).
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng};
+
 #[derive(Clone, Debug)]
-pub(crate) struct Rng(u64);
+pub(crate) struct Rng(SplitMix64);
 
 impl Rng {
     /// Creates one of the seed's independent streams. The plan, the event loop, each process and each link have their
     /// own stream, so that an extra draw in one of them does not shift the numbers of the rest.
     pub(crate) fn new(seed: u64, stream: u64) -> Self {
-        let mut rng = Self(seed ^ stream.wrapping_mul(0xD6E8_FEB8_6659_FD93));
+        let mut rng = SplitMix64::seed_from_u64(seed ^ stream.wrapping_mul(0xD6E8_FEB8_6659_FD93));
         rng.next_u64();
-        Self(rng.next_u64())
+        Self(SplitMix64::seed_from_u64(rng.next_u64()))
     }
 
     pub(crate) fn next_u64(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-
-        let mut bits = self.0;
-        bits = (bits ^ (bits >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        bits ^ (bits >> 31)
+        self.0.next_u64()
     }
 
     /// Draws uniformly from `0..limit`. If `limit` is 0, returns 0 without advancing the stream.

@@ -5,6 +5,9 @@
 
 use std::time::Duration;
 
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng};
+
 use super::node::{TestNode, WALL_CLOCK_START_US, wall_clock_us};
 use crate::{
     AcquireFailure, AcquireParams, ClientEvent, ClientEventKind, Command, Config, Engine, EngineInput, FailureReport,
@@ -48,24 +51,19 @@ pub(super) fn multi_key(keys: &[&str]) -> AcquireParams {
 /// A deterministic [`Platform`]: the SplitMix64 generator, and a wall clock that the test sets.
 #[derive(Clone, Debug)]
 pub(super) struct SeededPlatform {
-    state: u64,
+    generator: SplitMix64,
     wall_clock_us: u64,
 }
 
 impl SeededPlatform {
     pub(super) fn new(seed: u64) -> Self {
-        Self { state: seed, wall_clock_us: WALL_CLOCK_START_US }
+        Self { generator: SplitMix64::seed_from_u64(seed), wall_clock_us: WALL_CLOCK_START_US }
     }
 }
 
 impl Platform for SeededPlatform {
     fn random_u64(&mut self) -> u64 {
-        self.state = self.state.wrapping_add(0x9E37_79B9_7F4A_7C15);
-
-        let mut bits = self.state;
-        bits = (bits ^ (bits >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        bits ^ (bits >> 31)
+        self.generator.next_u64()
     }
 
     fn unix_micros(&mut self) -> u64 {
