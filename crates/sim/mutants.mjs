@@ -190,8 +190,8 @@ export const mutants = {
     ['redlock/round.rs', 'context.nodes.next_quarantine_end().is_some()', 'false'],
     [
       'redlock/context.rs',
-      'command.is_acquire() && self.nodes.is_barred_from_granting(node)',
-      `if command.is_acquire() && self.nodes.is_barred_from_granting(node) {
+      'command.is_acquire() && self.nodes.role(node) == Role::Quarantined',
+      `if command.is_acquire() && self.nodes.role(node) == Role::Quarantined {
         self.send(node, slot_id, kind, command, body);
         return None;
       }

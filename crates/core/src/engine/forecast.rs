@@ -14,6 +14,7 @@ use crate::engine::Engine;
 use crate::error::NodeError;
 use crate::membership::record::MembershipRecord;
 use crate::nodes::identity::ServerIdentity;
+use crate::nodes::role::Role;
 use crate::nodes::status::NodeStatus;
 use crate::platform::Platform;
 use crate::prelude::*;
@@ -60,7 +61,7 @@ impl Forecast {
             let trust = nodes.trust(node);
             (!trust.is_trusted()).then(|| since_start(trust.outlasts_ttl_from(config, config.max_ttl)))
         };
-        let duplicate = |node| nodes.error(node).filter(|_| nodes.is_duplicate(node)).cloned();
+        let duplicate = |node| nodes.error(node).filter(|_| nodes.role(node) == Role::Duplicate).cloned();
         let grant = |ttl| Some((ttl, nodes.round_rule(config, ttl, now)?.votes_needed(config)));
         let shorter_ttls = (1..).map(|steps| TTL_STEP * steps).take_while(|ttl| *ttl < config.max_ttl);
         let wait = |ttl| nodes.quorum_expected_at(config, ttl, now).map(since_start);

@@ -5,12 +5,13 @@
 //! and so forget locks, while the node stays the same.
 //!
 //! The runtime reports each connection's [`status`], which includes the server's [`identity`]. From these reports, the
-//! [`table`] works out which nodes vote, using the [`trust`] in each server, and which
+//! [`table`] works out each node's [`role`], using the [`trust`] in each server, and which
 //! [`round_rule`] applies. [`outage`] measures for how long too few have voted, and a [`mask`] is a set of nodes.
 
 pub(crate) mod identity;
 pub(crate) mod mask;
 pub(crate) mod outage;
+pub(crate) mod role;
 pub(crate) mod round_rule;
 pub(crate) mod status;
 pub(crate) mod table;

@@ -11,6 +11,7 @@ use crate::config::{Config, RestartGuard};
 use crate::error::{NodeError, NodeErrorKind};
 use crate::nodes::identity::ServerIdentity;
 use crate::nodes::mask::NodeMask;
+use crate::nodes::role::{ConnectWait, Role};
 use crate::nodes::round_rule::{Electorate, RoundRule};
 use crate::nodes::status::{NodeChange, NodeState, NodeStatus, WaitCause};
 use crate::nodes::trust::{Encounter, ServerTrust, Trust};
@@ -29,23 +30,13 @@ const SLOW_RTT_MIN: Duration = Duration::from_millis(10);
 
 /// The state of all nodes, by their index in the configuration.
 ///
-/// A node is in one of three conditions, which follow from its [error](Self::error):
-///
-/// - A *voting* node has no error, and gets all requests. This includes a young server while too few are trusted, but
-///   clients see that node as quarantined, and it only counts in rounds whose [`RoundRule`] allows it.
-/// - A *quarantined* node is reachable, but gets no acquires. It still repairs, extends and releases held locks. The
-///   cause is the [`Trust`] in its server, or one of its [`Vetoes`].
-/// - Any other node is *unreachable*. It is down, has never been connected, or is the same server as an earlier node.
-///
-/// The errors are cached, and only [`Self::refresh_all`] recomputes them. So a quarantine does not end by itself: the
+/// Each node has a [`Role`], which only [`Self::refresh_all`] recomputes. So a quarantine does not end by itself: the
 /// engine refreshes the table at [`Self::next_quarantine_end`].
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct NodeTable {
     entries: Vec<NodeEntry>,
     pub(crate) quorum: usize,
     next_quarantine_end: Option<Instant>,
-    /// The young servers that vote, because too few servers are trusted.
-    young_voters: NodeMask,
     /// A quorum has been able to vote at some time.
     has_had_quorum: bool,
     /// When each node last replied. A connection may have been dead for a long time before this process notices.
@@ -66,7 +57,6 @@ impl NodeTable {
             entries: (0..node_count).map(|_| NodeEntry::new()).collect(),
             quorum,
             next_quarantine_end: None,
-            young_voters: NodeMask::default(),
             has_had_quorum: false,
             last_reply_at: vec![None; node_count],
             write_refusals: vec![None; node_count],
@@ -146,7 +136,9 @@ impl NodeTable {
 
             let entry = &mut self.entries[node];
             entry.trust.on_new_prefix(now);
-            entry.error = entry.error.take().or_else(|| entry.quarantine_error(now));
+            if entry.role == Role::Voter {
+                (entry.role, entry.error) = entry.judge(now);
+            }
 
             // The engine's next tick refreshes the table, and then requests the records.
             self.next_quarantine_end = Some(now);
@@ -168,12 +160,9 @@ impl NodeTable {
         self.entries[node].vetoes.failover_until = is_pending.then(|| now + FAILOVER_TIMEOUT);
     }
 
-    /// Recomputes each node's error as of `now`, and everything that depends on the errors. Returns the changes to
+    /// Recomputes each node's role as of `now`, and everything that depends on the roles. Returns the changes to
     /// report.
     pub(crate) fn refresh_all(&mut self, config: &Config, now: Instant) -> Vec<NodeChange> {
-        // A young voter counts as reachable, so the last result must not enter into the next.
-        self.young_voters = NodeMask::default();
-
         let changes = (0..self.len()).filter_map(|node| self.refresh(node, now)).collect();
 
         let have_all_changed = self.entries.iter().all(|entry| entry.trust.is_young_after_change());
@@ -181,16 +170,18 @@ impl NodeTable {
             self.entries.iter_mut().for_each(|entry| entry.trust.on_full_restart());
         }
 
-        let quarantined = self.entries.iter().filter(|entry| entry.is_quarantined());
+        let quarantined = self.entries.iter().filter(|entry| entry.role.is_restricted());
         let ends = quarantined.flat_map(|entry| [entry.trust.next_change_at(), entry.vetoes.end_after(now)]);
         self.next_quarantine_end = earliest(ends).and_then(Instant::finite);
 
         // Whether a round can really win also depends on its TTL.
         let electorate = self.electorate(config, now);
-        self.young_voters = match electorate.choose_rule(config, electorate.young) {
-            None | Some(RoundRule::Normal) => NodeMask::default(),
-            Some(RoundRule::Wide { .. } | RoundRule::FullRestart) => electorate.young,
-        };
+        if let Some(RoundRule::Wide { .. } | RoundRule::FullRestart) = electorate.choose_rule(config, electorate.young)
+        {
+            for node in electorate.young.iter() {
+                self.entries[node].role = Role::YoungVoter;
+            }
+        }
         self.has_had_quorum |= self.voter_count() >= self.quorum;
 
         changes
@@ -199,16 +190,17 @@ impl NodeTable {
     fn refresh(&mut self, node: usize, now: Instant) -> Option<NodeChange> {
         self.entries[node].trust = self.entries[node].trust.at(now);
 
-        let error = match &self.entries[node].status {
+        let (role, error) = match &self.entries[node].status {
             // The result of the attempt to connect will decide. Until then, only a quarantine may begin or end.
             NodeStatus::Connecting if !self.is_reachable(node) => return None,
-            NodeStatus::Down(error) => Some(error.clone()),
+            NodeStatus::Down(error) => (Role::Down, Some(error.clone())),
             NodeStatus::Up(_) | NodeStatus::Recovered | NodeStatus::Connecting => match self.find_duplicated_node(node)
             {
-                Some(original) => Some(self.duplicate_error(node, original)),
-                None => self.entries[node].quarantine_error(now),
+                Some(original) => (Role::Duplicate, Some(self.duplicate_error(node, original))),
+                None => self.entries[node].judge(now),
             },
         };
+        self.entries[node].role = role;
         self.entries[node].error = error;
 
         // The error may differ with each attempt to connect, but clients only get an event if the state changes.
@@ -249,9 +241,13 @@ impl NodeTable {
 // Queries about one node.
 
 impl NodeTable {
+    pub(crate) fn role(&self, node: usize) -> Role {
+        self.entries[node].role
+    }
+
     /// Why the node does not vote, as of the last refresh. `None` if it does.
     pub(crate) fn error(&self, node: usize) -> Option<&NodeError> {
-        if self.young_voters.contains(node) { None } else { self.entries[node].error.as_ref() }
+        if self.role(node) == Role::YoungVoter { None } else { self.entries[node].error.as_ref() }
     }
 
     /// Like [`Self::error`], but the error of a quarantine states the time that remains at `now`.
@@ -263,7 +259,7 @@ impl NodeTable {
     pub(crate) fn error_in_normal_round(&self, node: usize, now: Instant) -> Option<NodeError> {
         let entry = &self.entries[node];
         let cached = entry.error.as_ref()?;
-        let current = if entry.is_quarantined() { entry.quarantine_error(now) } else { None };
+        let current = if entry.role.is_restricted() { entry.quarantine_error(now) } else { None };
         Some(current.unwrap_or_else(|| cached.clone()))
     }
 
@@ -286,12 +282,7 @@ impl NodeTable {
 
     /// Whether requests can be sent to the node, even if it does not vote.
     pub(crate) fn is_reachable(&self, node: usize) -> bool {
-        self.error(node).is_none() || self.is_barred_from_granting(node)
-    }
-
-    /// Whether the node grants no new locks, but still repairs, extends and releases held ones.
-    pub(crate) fn is_barred_from_granting(&self, node: usize) -> bool {
-        self.entries[node].is_quarantined() && !self.young_voters.contains(node)
+        !matches!(self.role(node), Role::Duplicate | Role::Down)
     }
 
     /// Whether a vote that the node has already cast must no longer count, because its server has changed or a veto
@@ -299,12 +290,7 @@ impl NodeTable {
     pub(crate) fn has_withdrawn_vote(&self, node: usize, now: Instant) -> bool {
         let entry = &self.entries[node];
         let has_changed = entry.trust.state() == Trust::Reclaiming && !entry.trust.is_undecided();
-        entry.is_quarantined() && (has_changed || entry.vetoes.end_after(now).is_some())
-    }
-
-    /// Whether the node is the same server as an earlier node. Only the earlier node counts towards a quorum.
-    pub(crate) fn is_duplicate(&self, node: usize) -> bool {
-        self.error(node).is_some_and(|error| error.kind == NodeErrorKind::Duplicate)
+        entry.role.is_restricted() && (has_changed || entry.vetoes.end_after(now).is_some())
     }
 
     /// Whether the node counts for an extension that is sent now, even if it grants no new locks.
@@ -321,7 +307,7 @@ impl NodeTable {
 
     /// Whether a newly reached node is quarantined for its reclaim period or its probation, which end in a moment.
     fn is_briefly_quarantined(&self, node: usize) -> bool {
-        self.entries[node].is_quarantined() && self.trust(node).is_undecided()
+        self.entries[node].role.is_restricted() && self.trust(node).is_undecided()
     }
 
     /// The identity of the node's latest server, as it was when the connection was made.
@@ -371,7 +357,7 @@ impl NodeTable {
     }
 
     pub(crate) fn young_voters(&self) -> NodeMask {
-        self.young_voters
+        (0..self.len()).filter(|node| self.role(*node) == Role::YoungVoter).collect()
     }
 
     /// The rule by which a round with this TTL can win if it begins `at` that time. `None` if it cannot.
@@ -440,28 +426,24 @@ impl NodeTable {
         self.next_quarantine_end
     }
 
-    /// Whether a quorum would be reachable if all attempts to connect that are in progress succeeded.
-    fn may_reach_quorum(&self, quorum: usize) -> bool {
-        (0..self.len()).filter(|node| self.is_reachable(*node) || self.is_connecting(*node)).count() >= quorum
-    }
-
-    /// Whether too few nodes vote, but reconnects are in progress that may restore the quorum.
-    pub(crate) fn is_reconnecting_quorum(&self, quorum: usize) -> bool {
+    pub(crate) fn connect_wait(&self) -> ConnectWait {
+        let may_be_reached = |node: &usize| self.is_reachable(*node) || self.is_connecting(*node);
         let is_reconnecting = |node: usize| self.is_connecting(node) && self.last_reported[node].is_some();
-        self.voter_count() < quorum && self.may_reach_quorum(quorum) && (0..self.len()).any(is_reconnecting)
+
+        if self.has_attempted_all_connects() || (0..self.len()).filter(may_be_reached).count() < self.quorum {
+            ConnectWait::Over
+        } else if self.voter_count() >= self.quorum {
+            ConnectWait::Stragglers
+        } else if (0..self.len()).any(is_reconnecting) {
+            ConnectWait::Reconnect
+        } else {
+            ConnectWait::FirstQuorum
+        }
     }
 
     /// Whether the attempt to connect has succeeded or failed for every node.
     pub(crate) fn has_attempted_all_connects(&self) -> bool {
         (0..self.len()).all(|node| !self.is_connecting(node))
-    }
-
-    /// Whether calls should stop waiting for connections, because all attempts have ended or too many have failed.
-    /// Unless the caller `awaits_stragglers`, a voting quorum is enough as well.
-    pub(crate) fn is_connect_wait_over(&self, quorum: usize, awaits_stragglers: bool) -> bool {
-        self.has_attempted_all_connects()
-            || !self.may_reach_quorum(quorum)
-            || (!awaits_stragglers && self.voter_count() >= quorum)
     }
 
     /// Whether too few nodes vote, but the [briefly quarantined](Self::is_briefly_quarantined) nodes may complete a
@@ -547,7 +529,7 @@ impl NodeTable {
                 refusal => (NodeState::Refusing, refusal.clone()),
             },
             error if self.is_briefly_quarantined(node) => (NodeState::Connecting, error),
-            error if self.entries[node].is_quarantined() => (NodeState::Quarantined, error),
+            error if self.entries[node].role.is_restricted() => (NodeState::Quarantined, error),
             // Only the first attempt is shown as connecting. During later attempts, the node remains down.
             error if *self.status(node) == NodeStatus::Connecting && self.last_reported[node].is_none() => {
                 (NodeState::Connecting, error)
@@ -600,7 +582,8 @@ struct NodeEntry {
     identified_at: Instant,
     trust: ServerTrust,
     vetoes: Vetoes,
-    /// Why the node does not vote in a normal round, or `None` if it does.
+    role: Role,
+    /// Why the node is no [`Role::Voter`].
     error: Option<NodeError>,
     /// The smoothed round-trip time. Zero before the first reply.
     srtt: Duration,
@@ -614,16 +597,16 @@ impl NodeEntry {
             identified_at: Instant::ZERO,
             trust: ServerTrust::MATURE,
             vetoes: Vetoes::default(),
+            role: Role::Down,
             error: Some(NodeError::still_connecting()),
             srtt: Duration::ZERO,
         }
     }
 
-    /// Whether the node is reachable, but does not vote in a normal round.
-    fn is_quarantined(&self) -> bool {
-        self.error.as_ref().is_some_and(|error| {
-            matches!(error.kind, NodeErrorKind::Quarantined | NodeErrorKind::Outdated | NodeErrorKind::FailingOver)
-        })
+    /// The role of a node that is reachable, and the reason for it.
+    fn judge(&self, now: Instant) -> (Role, Option<NodeError>) {
+        let error = self.quarantine_error(now);
+        (if error.is_some() { Role::Quarantined } else { Role::Voter }, error)
     }
 
     fn run_id(&self) -> Option<&str> {
@@ -760,16 +743,15 @@ mod tests {
         let mut nodes = NodeTable::new(3, 2);
         let down = || NodeStatus::Down(NodeError::new(NodeErrorKind::Connect, "refused"));
         update(&mut nodes, 0, up("a"));
-        assert!(!nodes.is_connect_wait_over(2, false));
+        assert_eq!(nodes.connect_wait(), ConnectWait::FirstQuorum);
 
         update(&mut nodes, 1, up("b"));
-        assert!(!nodes.is_connect_wait_over(2, true));
-        assert!(nodes.is_connect_wait_over(2, false));
+        assert_eq!(nodes.connect_wait(), ConnectWait::Stragglers);
 
         update(&mut nodes, 1, down());
-        assert!(!nodes.is_connect_wait_over(2, false));
+        assert_eq!(nodes.connect_wait(), ConnectWait::FirstQuorum);
 
         update(&mut nodes, 2, down());
-        assert!(nodes.is_connect_wait_over(2, true));
+        assert_eq!(nodes.connect_wait(), ConnectWait::Over);
     }
 }

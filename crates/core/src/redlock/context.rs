@@ -13,6 +13,7 @@ use crate::fencing::TokenRange;
 use crate::id::LockId;
 use crate::key_layout::PROBE_INFIX;
 use crate::keys::Keys;
+use crate::nodes::role::Role;
 use crate::nodes::table::NodeTable;
 use crate::platform::Platform;
 use crate::prelude::*;
@@ -162,7 +163,7 @@ impl RedlockContext {
             return error.or_else(|| Some(NodeError::connection_ended()));
         }
 
-        let is_barred = command.is_acquire() && self.nodes.is_barred_from_granting(node);
+        let is_barred = command.is_acquire() && self.nodes.role(node) == Role::Quarantined;
         if self.nodes.is_reachable(node) && !is_barred {
             self.send(node, slot_id, kind, command, body);
         }

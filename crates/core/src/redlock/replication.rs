@@ -31,6 +31,7 @@ use crate::error::{NodeError, NodeErrorKind};
 use crate::id::LockId;
 use crate::keys::{KeyMask, Keys};
 use crate::nodes::mask::{MAX_NODES, NodeMask};
+use crate::nodes::role::Role;
 use crate::platform::Platform;
 use crate::prelude::*;
 use crate::protocol::{Command, GrantMark, ReplyEnvelope, RequestKind, RequestMeta, Vote};
@@ -651,7 +652,7 @@ impl ReplicatedLock {
             let mut expiries = [None; MAX_NODES];
             for (node, (progress, vote)) in self.progress.iter().zip(self.tally.votes()).enumerate() {
                 let has_key = vote.granted.contains(key) && before_seq.is_none_or(|seq| progress.held_since_seq < seq);
-                if has_key && !context.nodes.is_duplicate(node) {
+                if has_key && context.nodes.role(node) != Role::Duplicate {
                     expiries[node] = progress.valid_until;
                 }
             }
@@ -669,7 +670,7 @@ impl ReplicatedLock {
         let has_quorum = |key: usize| {
             let has_acked = |node: &usize| {
                 let has_key = self.tally.votes()[*node].granted.contains(key);
-                has_key && self.progress[*node].acked_seq >= seq && !context.nodes.is_duplicate(*node)
+                has_key && self.progress[*node].acked_seq >= seq && context.nodes.role(*node) != Role::Duplicate
             };
             (0..self.progress.len()).filter(has_acked).count() >= context.quorum()
         };
