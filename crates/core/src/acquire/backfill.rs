@@ -17,6 +17,7 @@
 use core::time::Duration;
 
 use super::{Acquisition, Phase};
+use crate::api::AcquireParams;
 use crate::context::EngineContext;
 use crate::keys::KeyMask;
 use crate::prelude::*;
@@ -37,8 +38,9 @@ pub(super) struct Backfill {
 }
 
 impl Backfill {
-    pub(super) fn new(now: Instant) -> Self {
-        Self::after(FIRST_DELAY, now)
+    pub(super) fn new(params: &AcquireParams, now: Instant) -> Option<Self> {
+        let waits_for_several_keys = !params.retry.wait.is_zero() && params.keys.single().is_none();
+        waits_for_several_keys.then(|| Self::after(FIRST_DELAY, now))
     }
 
     fn after(delay: Duration, now: Instant) -> Self {
@@ -49,7 +51,7 @@ impl Backfill {
 impl Acquisition {
     /// Whether the call has several keys, and is waiting rather than trying to get them.
     pub(crate) fn may_backfill(&self) -> bool {
-        self.backfill.is_some() && matches!(self.phase, Phase::QueuedLocally | Phase::Sleeping(_))
+        self.variations.backfill.is_some() && matches!(self.phase, Phase::QueuedLocally | Phase::Sleeping(_))
     }
 
     /// Leaves the queues that the call holds up, or returns to them if its turn has come. The waiters that may then be
@@ -61,7 +63,7 @@ impl Acquisition {
         runnable: &mut Vec<SlotId>,
     ) -> Option<Instant> {
         let now = context.now();
-        let Some(mut backfill) = self.backfill else { return self.timer() };
+        let Some(mut backfill) = self.variations.backfill else { return self.timer() };
 
         if now >= backfill.starts_at {
             let local_queues = &mut context.local_queues;
@@ -73,7 +75,7 @@ impl Acquisition {
             } else if !self.queues.left.is_empty() {
                 local_queues.rejoin(call, &mut self.queues);
                 backfill = Backfill::after(backfill.delay * DELAY_GROWTH, now);
-                self.backfill = Some(backfill);
+                self.variations.backfill = Some(backfill);
             }
         }
 

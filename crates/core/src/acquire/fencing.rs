@@ -9,9 +9,11 @@
 //! later tokens would be smaller once the fences are gone. So a proposal follows the median of the clocks, and only has
 //! to exceed the fences of a quorum.
 
+use super::{Acquisition, NextAction};
+use crate::context::CallContext;
 use crate::fencing::{MAX_TOKEN_SKEW_US, TokenRange};
 use crate::prelude::*;
-use crate::protocol::{Reply, TokenRejection};
+use crate::protocol::{Reply, RequestMeta, TokenRejection};
 use crate::redlock::round::Round;
 use crate::redlock::tally::Tally;
 
@@ -129,5 +131,22 @@ impl TokenNegotiation {
 
         let first = median_clock.max(quorum_fence.max(plausible_fence).saturating_add(1));
         (TokenRange::starting_at(first), is_clock_reliable && is_fence_reliable)
+    }
+}
+
+impl Acquisition {
+    /// A quorum has granted the lock, but fewer than `token_quorum` nodes have recorded its fencing tokens. Replies to
+    /// different proposals never count together.
+    pub(super) fn negotiate_tokens(&mut self, context: &mut CallContext<'_>, token_quorum: usize) -> NextAction {
+        match self.variations.tokens.decide(&self.round, token_quorum) {
+            TokenDecision::Wait => NextAction::Wait(self.timer()),
+            TokenDecision::FailRound => self.fail_round(context),
+            TokenDecision::Propose(tokens) => {
+                let shared = self.params.mode.is_shared();
+                let meta = RequestMeta { shared, tokens: Some(tokens), ..RequestMeta::default() };
+                self.round.resend_with_tokens(&mut context.common.redlock, meta);
+                self.decide(context)
+            }
+        }
     }
 }

@@ -48,6 +48,7 @@ mod backfill;
 mod deadlines;
 pub(crate) mod failure;
 mod fencing;
+mod grant;
 mod intent;
 mod overtime;
 mod permit;
@@ -55,29 +56,29 @@ mod remote_wait;
 mod ticket;
 mod waiting;
 
-use alloc::borrow::Cow;
 use core::time::Duration;
 
 use self::backfill::Backfill;
 use self::deadlines::Deadlines;
-use self::fencing::{TokenDecision, TokenNegotiation};
+use self::fencing::TokenNegotiation;
+use self::grant::Acceptance;
 use self::intent::IntentLock;
 use self::overtime::OvertimeProgress;
 use self::permit::PermitSearch;
 use self::remote_wait::RemoteWait;
-use crate::api::{AcquireFailure, AcquireParams, FailureReport, LocalBlocker};
+use self::waiting::Retries;
+use crate::api::{AcquireFailure, AcquireParams, LocalBlocker};
 use crate::context::{CallContext, EngineContext, OrphanedLock};
 use crate::debug_log::log_call;
 use crate::fencing::TokenRange;
-use crate::id::{ClientId, WaiterId};
-use crate::keys::{KeyMask, Keys};
+use crate::id::ClientId;
+use crate::keys::Keys;
 use crate::nodes::outage::Outage;
 use crate::nodes::round_rule::RoundRule;
 use crate::protocol::{Reply, RequestKind, RequestMeta};
 use crate::queue::local::QueueHandle;
 use crate::queue::time_slice::RemoteWaiters;
 use crate::redlock::lease::QuorumLease;
-use crate::redlock::replication::Redemption;
 use crate::redlock::round::Round;
 use crate::redlock::tally::{FailedRound, Tally, VoteResult};
 use crate::slab::SlotId;
@@ -86,8 +87,6 @@ use crate::time::{Instant, earliest, is_due};
 
 /// The shortest sleep between two rounds, which prevents a busy loop whatever the retry policy says.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(1);
-/// How long a grant waits for a heartbeat from JavaScript before the lock is released for others to use.
-const ACCEPT_TIMEOUT: Duration = Duration::from_millis(300);
 /// The longest random delay between a key's expiry and the retry, so that waiters do not all retry at the same instant.
 const EXPIRY_JITTER: Duration = Duration::from_millis(1);
 
@@ -156,9 +155,8 @@ enum Phase {
 /// request or release from an earlier round cannot affect a later one. The requests that follow a round carry its
 /// number, and their replies are ignored once another round has begun.
 ///
-/// Only this type changes the [`Phase`]. Each feature beyond plain Redlock keeps its state in a part of its own, which
-/// knows neither the phase nor the other parts: [`RemoteWait`], [`PermitSearch`], [`TokenNegotiation`],
-/// [`IntentLock`] and [`Backfill`]. The rounds are in this file, and the time between them is in [`waiting`].
+/// The rounds are in this file, the time between them is in [`waiting`], and the two ways to end are in [`grant`] and
+/// [`failure`]. Each of the [`Variations`] has a file of its own, whose methods do nothing for other calls.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Acquisition {
     pub(crate) params: AcquireParams,
@@ -183,21 +181,20 @@ pub(crate) struct Acquisition {
     /// The call has found a key taken, by this process or another.
     pub(crate) contended: bool,
 
-    /// How often the call has polled, which determines its backoff.
-    polls: u32,
-    /// The rounds after the first that no notification caused. [`max_retries`](crate::RetryPolicy) limits them.
-    retries: u32,
-    /// The call is a shared waiter that has been waiting behind the delegate of its local queue.
-    is_follower: bool,
-
-    /// How many grants JavaScript did not accept in time.
-    missed_grants: u32,
-    time_to_accept: Duration,
-
     remote: RemoteWait,
+    retries: Retries,
+    acceptance: Acceptance,
+    variations: Variations,
+}
+
+/// The state that only the [variations](self#variations) need. `withLock` on a plain mutex can do without it.
+#[derive(Clone, Debug, Default, Hash)]
+struct Variations {
     permits: PermitSearch,
     tokens: TokenNegotiation,
     intent_lock: IntentLock,
+    /// The call is a shared waiter that has been waiting behind the delegate of its local queue.
+    is_follower: bool,
     /// `None` unless the call may wait for several keys.
     backfill: Option<Backfill>,
     /// `None` until the call goes into overtime.
@@ -206,21 +203,13 @@ pub(crate) struct Acquisition {
 
 impl Acquisition {
     pub(crate) fn new(mut params: AcquireParams, client: ClientId, context: &mut EngineContext) -> Self {
-        let mut time_to_accept = ACCEPT_TIMEOUT;
-        if let Some(ticket) = params.ticket {
-            ticket::convert_wait_to_overtime(&mut params, ticket);
-            // A ticket yields only one grant, which must therefore survive a blocked event loop.
-            time_to_accept = context.config().stall_limit;
-        }
-
-        let wait = params.retry.wait;
-        let waits_for_several_keys = !wait.is_zero() && params.keys.single().is_none();
+        ticket::convert_wait_to_overtime(&mut params);
 
         Self {
             client,
             queues: context.local_queues.add_ref(&params),
             phase: Phase::QueuedLocally,
-            deadlines: Deadlines::new(context.now(), wait, context.config().connect_timeout),
+            deadlines: Deadlines::new(context.now(), params.retry.wait, context.config().connect_timeout),
             keys: params.keys.clone(),
             round: Round::default(),
             rounds: 0,
@@ -228,17 +217,10 @@ impl Acquisition {
             last_failed_round: None,
             local_blocker: None,
             contended: false,
-            polls: 0,
-            retries: 0,
-            is_follower: false,
-            missed_grants: 0,
-            time_to_accept,
             remote: RemoteWait::new(client, context.now()),
-            permits: PermitSearch::default(),
-            tokens: TokenNegotiation::default(),
-            intent_lock: IntentLock::default(),
-            backfill: waits_for_several_keys.then(|| Backfill::new(context.now())),
-            overtime: None,
+            retries: Retries::default(),
+            acceptance: Acceptance::new(&params, context.config()),
+            variations: Variations { backfill: Backfill::new(&params, context.now()), ..Variations::default() },
             params,
         }
     }
@@ -322,7 +304,7 @@ impl Acquisition {
         let call = context.call;
 
         self.discount_reclaim_period(context.common);
-        if self.missed_grants == 0 && !self.is_follower {
+        if !self.acceptance.has_missed_grant && !self.variations.is_follower {
             self.remote.begin_waiting(context.now());
         }
         if self.params.mode.is_exclusive() && self.is_blocking() {
@@ -337,21 +319,11 @@ impl Acquisition {
             return next;
         }
 
-        // A writer that waits for local readers sends nothing, and so has no intent lock with which the nodes would
-        // turn new readers away. A blocking reader queues behind that writer, and a non-blocking one must give up.
-        let is_non_blocking_reader = self.params.mode.is_shared() && !self.is_blocking();
-        if is_non_blocking_reader && context.common.local_queues.has_writer_behind_readers(&self.queues) {
+        if self.is_reader_behind_writer(context.common) {
             self.contended = true;
             return NextAction::GiveUp;
         }
-
-        // A follower that starts without having become the delegate does so because the delegate has got the lock. The
-        // delegate has waited in the remote queue on its behalf, so the follower need not wait there again.
-        let was_follower = core::mem::take(&mut self.is_follower);
-        let skips_remote_queue = was_follower && !context.common.local_queues.is_delegate(call, &self.queues);
-        if skips_remote_queue {
-            self.remote.inherit_notification();
-        }
+        let skips_remote_queue = self.stop_following(context);
 
         let mut time_slice = context.common.local_queues.time_slice(&self.queues);
         if time_slice.owes_yield && self.is_blocking() {
@@ -453,7 +425,7 @@ impl Acquisition {
             }
 
             // A delegate that has to poll may not have tried since the key became free, so its follower tries itself.
-            Phase::QueuedLocally if self.is_follower && !self.may_be_notified(context.common) => {
+            Phase::QueuedLocally if self.variations.is_follower && !self.may_be_notified(context.common) => {
                 self.try_final_round(context)
             }
             Phase::QueuedLocally => NextAction::GiveUp,
@@ -507,19 +479,13 @@ impl Acquisition {
         if let Some(next) = self.follow_delegate(context) {
             return next;
         }
-        // A round that cannot win would only put the ticket at risk.
-        if self.has_ticket() && !self.has_enough_voters(context.common) {
+        if self.would_waste_ticket(context.common) {
             return self.fail(context.common);
         }
         self.deadlines.on_round_begun(context.now() + context.config().round_timeout(self.params.ttl));
 
-        if self.params.mode.is_semaphore() {
-            let Some(key) = self.permits.reserve(context, &mut self.queues) else {
-                // Other calls of this process use all permits within this call's limit.
-                log_call!(context.call, &self.params.keys, HasNoFreePermit);
-                return if self.may_retry(context.common) { self.sleep(context) } else { NextAction::GiveUp };
-            };
-            self.keys = key;
+        if let Some(next) = self.reserve_permit(context) {
+            return next;
         }
 
         let tokens = context.config().fencing.then(|| TokenRange::starting_at(context.platform.unix_micros()));
@@ -528,13 +494,12 @@ impl Acquisition {
         let key_ttl = self.key_ttl(context.common);
         let mut lock = context.new_lock(self.keys.clone(), meta, key_ttl);
         let rule = self.choose_rule(context.common);
-        let needs_extra_votes = rule != RoundRule::Normal || context.common.membership.needs_all_nodes();
-        lock.redemption = self.params.ticket.map(|ticket| Redemption::new(ticket, needs_extra_votes));
+        lock.redemption = self.redemption(context.common, rule);
         context.send_grant_marks(rule);
 
         self.round = Round::begin(&mut context.common.redlock, lock, self.params.ttl, rule);
         self.rounds += 1;
-        self.tokens = TokenNegotiation::default();
+        self.variations.tokens = TokenNegotiation::default();
         self.needs_all_nodes = matches!(rule, RoundRule::Wide { .. });
         self.phase = Phase::Voting;
 
@@ -577,7 +542,7 @@ impl Acquisition {
             return NextAction::Wait(self.timer());
         }
 
-        self.tokens.on_reply(node, reply);
+        self.variations.tokens.on_reply(node, reply);
         self.decide(context)
     }
 
@@ -594,7 +559,8 @@ impl Acquisition {
         tally.record_vote(node, vote);
 
         // A witness has already been asked, and so has every node in a scan of the permits.
-        if !vote.refused.is_empty() && !self.permits.is_scanning() && !self.is_witness(context.common, node) {
+        if !vote.refused.is_empty() && !self.variations.permits.is_scanning() && !self.is_witness(context.common, node)
+        {
             let kind = RequestKind::GetHolder { round: self.rounds };
             context.common.redlock.send_get_holder(node, context.call, kind, &self.keys);
         }
@@ -636,21 +602,6 @@ impl Acquisition {
                 }
                 None => self.fail_round(context),
             },
-        }
-    }
-
-    /// A quorum has granted the lock, but fewer than `token_quorum` nodes have recorded its fencing tokens. Replies to
-    /// different proposals never count together.
-    fn negotiate_tokens(&mut self, context: &mut CallContext<'_>, token_quorum: usize) -> NextAction {
-        match self.tokens.decide(&self.round, token_quorum) {
-            TokenDecision::Wait => NextAction::Wait(self.timer()),
-            TokenDecision::FailRound => self.fail_round(context),
-            TokenDecision::Propose(tokens) => {
-                let shared = self.params.mode.is_shared();
-                let meta = RequestMeta { shared, tokens: Some(tokens), ..RequestMeta::default() };
-                self.round.resend_with_tokens(&mut context.common.redlock, meta);
-                self.decide(context)
-            }
         }
     }
 
@@ -727,16 +678,7 @@ impl Acquisition {
 
     /// After a failed round, reads from the nodes who holds the keys.
     fn read_holders(&mut self, context: &mut CallContext<'_>) {
-        // A remote queue would name a free permit, so only a call that cannot be in one scans the permits.
-        let is_unqueued_after_retry = self.rounds > 1 && !self.remote.is_queued();
-        let can_enqueue = || {
-            self.is_blocking()
-                && !is_unqueued_after_retry
-                && self.remote.is_subscribed(context.common, &self.params.keys)
-        };
-        let should_scan = self.params.mode.is_semaphore() && !can_enqueue();
-        self.permits.on_round_failed(should_scan);
-
+        let should_scan = self.begin_permit_scan(context.common);
         let keys = if should_scan { context.common.local_queues.permit_keys(&self.queues) } else { self.keys.clone() };
         let kind = RequestKind::GetHolder { round: self.rounds };
         for (node, vote) in self.round.tally().votes().iter().enumerate() {
@@ -776,172 +718,5 @@ impl Acquisition {
         // the engine's clock.
         let known = self.failed_round().and_then(|round| round.outage);
         Outage { since: known.unwrap_or(outage).since, ..outage }
-    }
-}
-
-// The grant, until JavaScript accepts it.
-
-impl Acquisition {
-    /// The call has got the lock in the slot `lock`, through its own round or a handover.
-    pub(crate) fn on_granted(&mut self, context: &mut EngineContext, call: SlotId, lock: SlotId) {
-        debug_assert!(self.round.lock().is_none(), "a call that has its lock has no round in flight");
-
-        self.phase = Phase::Granted { lock };
-        self.queues.left = KeyMask::NONE;
-        self.release_intent(context);
-        self.dequeue_remote(context, call);
-    }
-
-    /// Passes the call's entry in the remote queue on to its lock. See [`RemoteWait::transfer_waiter_id`].
-    pub(crate) fn transfer_waiter_id(&mut self, context: &EngineContext, call: SlotId) -> Option<(usize, WaiterId)> {
-        self.remote.transfer_waiter_id(context, call, &self.params)
-    }
-
-    /// Removes the call from the remote queues.
-    pub(crate) fn dequeue_remote(&mut self, context: &mut EngineContext, call: SlotId) {
-        self.remote.dequeue(context, call, &self.params, &self.queues, &self.round);
-    }
-
-    /// Releases the intent lock, because the call has the keys or waits no longer.
-    pub(crate) fn release_intent(&mut self, context: &mut EngineContext) {
-        self.intent_lock.release(context);
-    }
-
-    /// How long JavaScript has to accept a grant. An event loop that has missed a grant will probably be as slow again,
-    /// so after a miss this is at least twice as long as the loop was blocked.
-    pub(crate) fn time_to_accept(&self) -> Duration {
-        self.time_to_accept
-    }
-
-    /// Suspends the call, because JavaScript did not accept its grant in time.
-    pub(crate) fn suspend(&mut self, granted_at: Instant) {
-        debug_assert!(self.granted_lock().is_some(), "only a call with a grant can miss it");
-
-        self.missed_grants += 1;
-        self.phase = Phase::Suspended { since: granted_at };
-    }
-
-    /// Resumes the call after a heartbeat from JavaScript, with as much time left as it had at the missed grant.
-    /// Returns false if the call was not suspended.
-    pub(crate) fn resume(&mut self, now: Instant) -> bool {
-        let Phase::Suspended { since } = self.phase else { return false };
-        let blocked_for = now.saturating_duration_since(since);
-
-        self.phase = Phase::QueuedLocally;
-        self.deadlines.postpone(blocked_for);
-        self.deadlines.allow_another_round();
-        self.time_to_accept = 2 * blocked_for.max(self.time_to_accept);
-        true
-    }
-
-    /// The lease ended before JavaScript accepted it, which counts as a round that failed with this `tally`.
-    pub(crate) fn on_grant_expired(&mut self, context: &mut CallContext<'_>, tally: Tally) -> NextAction {
-        debug_assert!(self.granted_lock().is_some(), "only a call with a grant can lose it");
-        log_call!(context.call, &self.params.keys, NotAccepted);
-
-        // After a handover, the call may not have run a round of its own.
-        self.rounds = self.rounds.max(1);
-        self.round.set_failed_tally(tally);
-        self.phase = Phase::Voting;
-        self.fail_round(context)
-    }
-}
-
-// Giving up.
-
-impl Acquisition {
-    /// Fails the call after [`NextAction::GiveUp`], with the call that was in its way and the `earlier_round` of
-    /// another call for the same keys.
-    pub(crate) fn fail_behind(
-        &mut self,
-        context: &EngineContext,
-        blocker: Option<LocalBlocker>,
-        earlier_round: Option<FailedRound>,
-    ) -> NextAction {
-        self.rounds = self.rounds.max(1);
-        self.local_blocker = blocker;
-        self.last_failed_round = earlier_round;
-        self.fail(context)
-    }
-
-    /// Fails the call, but first waits for outstanding replies about the holders, so that the error can name them.
-    fn fail_after_reading_holders(&mut self, context: &EngineContext) -> NextAction {
-        let deadline = self.round.sent_at() + context.config().round_timeout(self.params.ttl);
-        if context.now() >= deadline || self.knows_holders(context) {
-            return self.fail(context);
-        }
-
-        self.phase = Phase::ReadingHolders { deadline };
-        NextAction::Wait(Some(deadline))
-    }
-
-    fn fail(&self, context: &EngineContext) -> NextAction {
-        NextAction::Failed(self.failure_kind(context))
-    }
-
-    /// A call that has waited for a local holder reports contention even if no quorum can vote, because that holder is
-    /// what it has waited for.
-    fn failure_kind(&self, context: &EngineContext) -> AcquireFailure {
-        if self.local_blocker.as_ref().is_some_and(LocalBlocker::proves_holder) {
-            return AcquireFailure::Contended;
-        }
-        if self.has_ticket() && self.round.is_ticket_gone() {
-            return AcquireFailure::Contended;
-        }
-        if self.has_ticket() && self.failed_round().is_none() {
-            return AcquireFailure::Unavailable;
-        }
-
-        let tally = self.tally_to_report(context);
-        // A call with a ticket can fail without a refusal or a delay, if too many of its votes are for a free key.
-        let is_ticket_in_doubt = self.has_ticket() && self.needs_all_nodes;
-        let has_met_rival = self.contended || self.local_blocker.is_some() || tally.has_refusal() || is_ticket_in_doubt;
-        match tally.failure_kind_by(self.failed_rule(), context.config()) {
-            AcquireFailure::Contended if !has_met_rival => AcquireFailure::TimedOut,
-            AcquireFailure::Contended if !self.has_verdict(context, &tally) => AcquireFailure::Undecided,
-            failure => failure,
-        }
-    }
-
-    fn is_blocked_by_non_lock(&self, context: &EngineContext, tally: &Tally) -> bool {
-        tally.is_blocked_by_non_lock(self.failed_rule().votes_needed(context.config()), self.needs_all_nodes)
-    }
-
-    fn failed_rule(&self) -> RoundRule {
-        self.failed_round().map_or(RoundRule::Normal, |round| round.rule)
-    }
-
-    /// The tally of the last failed round or, if there is none, a tally that only shows which nodes cannot vote.
-    fn tally_to_report(&self, context: &EngineContext) -> Cow<'_, Tally> {
-        match self.failed_tally() {
-            Some(tally) => Cow::Borrowed(tally),
-            // If young servers could have voted for a call with a ticket, it would have begun a round. So its error lists
-            // them among the nodes that cannot vote.
-            None => Cow::Owned(context.tally_of_errors(&self.keys, self.has_ticket())),
-        }
-    }
-
-    /// The details for the error of a call that has failed.
-    pub(crate) fn failure_report(&self, context: &EngineContext) -> FailureReport {
-        let tally = self.tally_to_report(context);
-        let config = context.config();
-        let now = context.now();
-        let is_unavailable = self.failure_kind(context) == AcquireFailure::Unavailable;
-        let retry_at = if is_unavailable {
-            context.nodes().quorum_expected_at(config, self.params.guarded_ttl(), now)
-        } else {
-            None
-        };
-
-        FailureReport {
-            rounds: self.rounds,
-            retry_after: retry_at.map(|at| at.saturating_duration_since(now)),
-            wait_cause: retry_at.and_then(|_| context.nodes().wait_cause(config, self.params.guarded_ttl(), now)),
-            is_connecting: is_unavailable && context.is_first_connect_pending(),
-            local_blocker: self.local_blocker.clone(),
-            is_not_a_lock: self.is_blocked_by_non_lock(context, &tally),
-            has_young_voters: self.failed_rule() != RoundRule::Normal,
-            votes: failure::report_votes(&tally, now),
-        }
     }
 }

@@ -10,7 +10,7 @@
 use core::time::Duration;
 
 use super::deadlines::Deadlines;
-use super::{Acquisition, MIN_RETRY_DELAY, NextAction, Phase};
+use super::{Acquisition, MIN_RETRY_DELAY, NextAction, Phase, Variations};
 use crate::api::{AcquireFailure, AcquireParams};
 use crate::config::RetryPolicy;
 use crate::context::{CallContext, EngineContext};
@@ -41,17 +41,18 @@ impl Acquisition {
 
         let now = context.now();
         let wait_end = if self.is_blocking() { now } else { self.deadlines.began() };
-        let progress = self.overtime.unwrap_or(OvertimeProgress { began: wait_end, backoff: FIRST_BACKOFF });
+        let progress = self.variations.overtime.unwrap_or(OvertimeProgress { began: wait_end, backoff: FIRST_BACKOFF });
         let deadline = progress.began + period;
         if now >= deadline {
             return None;
         }
 
         let until = (now + context.random_between(MIN_RETRY_DELAY, progress.backoff)).min(deadline);
+        let progress = OvertimeProgress { backoff: (2 * progress.backoff).min(MAX_BACKOFF), ..progress };
         let params = AcquireParams { retry: RetryPolicy::NO_WAIT, ..self.params.clone() };
         Some(Self {
             phase: Phase::BackingOff { until },
-            overtime: Some(OvertimeProgress { backoff: (2 * progress.backoff).min(MAX_BACKOFF), ..progress }),
+            variations: Variations { overtime: Some(progress), ..Variations::default() },
             rounds: self.rounds,
             contended: self.contended,
             ..Self::new(params, self.client, context.common)

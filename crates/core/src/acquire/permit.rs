@@ -18,7 +18,9 @@
 //!
 //! What steps 2 and 3 find is only a *hint*, because another process may take the permit first. The round decides.
 
+use super::{Acquisition, NextAction};
 use crate::context::{CallContext, EngineContext};
+use crate::debug_log::log_call;
 use crate::keys::Keys;
 use crate::prelude::*;
 use crate::protocol::KeyState;
@@ -165,6 +167,34 @@ impl PermitSearch {
     /// The call polls, so the next scan may lead to an immediate retry again.
     pub(super) fn on_poll(&mut self) {
         self.retried.clear();
+    }
+}
+
+impl Acquisition {
+    /// Chooses the permit that a semaphore's next round requests. Returns what to do instead of that round if other
+    /// calls of this process use all permits within the call's limit.
+    pub(super) fn reserve_permit(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
+        if !self.params.mode.is_semaphore() {
+            return None;
+        }
+
+        let Some(key) = self.variations.permits.reserve(context, &mut self.queues) else {
+            log_call!(context.call, &self.params.keys, HasNoFreePermit);
+            return Some(if self.may_retry(context.common) { self.sleep(context) } else { NextAction::GiveUp });
+        };
+        self.keys = key;
+        None
+    }
+
+    /// After a failed round, returns whether the call reads all permits of a semaphore.
+    pub(super) fn begin_permit_scan(&mut self, context: &EngineContext) -> bool {
+        // A remote queue would name a free permit, so only a call that cannot be in one scans the permits.
+        let is_unqueued_after_retry = self.rounds > 1 && !self.remote.is_queued();
+        let can_enqueue =
+            || self.is_blocking() && !is_unqueued_after_retry && self.remote.is_subscribed(context, &self.params.keys);
+        let should_scan = self.params.mode.is_semaphore() && !can_enqueue();
+        self.variations.permits.on_round_failed(should_scan);
+        should_scan
     }
 }
 

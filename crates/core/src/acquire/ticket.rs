@@ -6,19 +6,22 @@
 //! also happens if three receivers get one vote each: all of them fail, and the key is free.
 
 use super::Acquisition;
-use crate::api::{AcquireParams, Overtime, Ticket};
+use crate::api::{AcquireParams, Overtime};
 use crate::config::RetryPolicy;
 use crate::context::{EngineContext, OrphanedLock};
 use crate::nodes::mask::NodeMask;
 use crate::nodes::round_rule::RoundRule;
 use crate::redlock::lease::QuorumLease;
+use crate::redlock::replication::Redemption;
 
 /// While a node is down, this many releases of used tickets wait for it until the tickets expire. Later ones give up as
 /// soon as that of a lock does, since the node has probably missed their transfers too.
 const MAX_LASTING_RELEASES: usize = 1024;
 
 /// A call with a ticket never waits for a holder, so it spends its wait in overtime, for as long as the ticket can last.
-pub(super) fn convert_wait_to_overtime(params: &mut AcquireParams, ticket: Ticket) {
+pub(super) fn convert_wait_to_overtime(params: &mut AcquireParams) {
+    let Some(ticket) = params.ticket else { return };
+
     let RetryPolicy { wait, outage_wait, .. } = core::mem::replace(&mut params.retry, RetryPolicy::NO_WAIT);
     let limit = wait.min(ticket.ttl);
     params.overtime.get_or_insert(Overtime { undecided: limit, outage: outage_wait.min(limit) });
@@ -29,9 +32,21 @@ impl Acquisition {
         self.params.ticket.is_some()
     }
 
+    /// A round that cannot win would only put the call's ticket at risk.
+    pub(super) fn would_waste_ticket(&self, context: &EngineContext) -> bool {
+        self.has_ticket() && !self.has_enough_voters(context)
+    }
+
+    /// How a round with this rule redeems the call's ticket, if it has one.
+    pub(super) fn redemption(&self, context: &EngineContext, rule: RoundRule) -> Option<Redemption> {
+        let ticket = self.params.ticket?;
+        let needs_extra_votes = rule != RoundRule::Normal || context.membership.needs_all_nodes();
+        Some(Redemption::new(ticket, needs_extra_votes))
+    }
+
     /// Whether a round that began now would ask enough nodes to win. Like the round, this goes by the last refresh of the
     /// node table, so a quarantine counts until the engine's timer has ended it.
-    pub(super) fn has_enough_voters(&self, context: &EngineContext) -> bool {
+    fn has_enough_voters(&self, context: &EngineContext) -> bool {
         let nodes = context.nodes();
         let rule = self.choose_rule(context);
         let is_too_young = |node| rule == RoundRule::Normal && nodes.young_voters().contains(node);

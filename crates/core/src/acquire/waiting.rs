@@ -20,6 +20,15 @@ const QUEUE_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// A call that was notified of a permit beyond its limit enqueues itself again after this time.
 const REENQUEUE_DELAY: Duration = Duration::from_millis(20);
 
+/// How often a call has tried again.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(super) struct Retries {
+    /// How often the call has polled, which determines its backoff.
+    polls: u32,
+    /// The rounds after the first that no notification caused. [`max_retries`](crate::RetryPolicy) limits them.
+    unprompted_rounds: u32,
+}
+
 impl Acquisition {
     /// The timers that can wake the call, including its deadline. Empty unless it sleeps.
     pub(super) fn sleep_timers(&self) -> SleepTimers {
@@ -64,9 +73,9 @@ impl Acquisition {
             return self.poll_remote_queues(context);
         }
 
-        self.polls = self.polls.saturating_add(1);
+        self.retries.polls = self.retries.polls.saturating_add(1);
         // The hint names a permit that has yet to expire, and another permit may be free sooner.
-        self.permits.clear_hint();
+        self.variations.permits.clear_hint();
         self.retry(context)
     }
 
@@ -91,10 +100,10 @@ impl Acquisition {
         if let Some(wait_end) = self.deadlines.wait_end()
             && self.params.mode.is_exclusive()
         {
-            self.intent_lock.acquire_if_shared(context, node, &states, &self.params.keys, wait_end);
+            self.variations.intent_lock.acquire_if_shared(context, node, &states, &self.params.keys, wait_end);
         }
 
-        let states = self.permits.record_scan(states, self.queues.permit);
+        let states = self.variations.permits.record_scan(states, self.queues.permit);
         let Some(FailedRound { tally, .. }) = &mut self.last_failed_round else {
             return NextAction::Wait(self.timer());
         };
@@ -119,7 +128,7 @@ impl Acquisition {
             false
         } else if !self.params.mode.is_semaphore() {
             tally.has_all_holder_reports()
-        } else if self.is_blocking() || self.permits.are_all_taken(context, &self.queues) {
+        } else if self.is_blocking() || self.variations.permits.are_all_taken(context, &self.queues) {
             tally.has_quorum_of_holder_reports(context.quorum())
         } else {
             self.has_all_scan_replies()
@@ -143,7 +152,7 @@ impl Acquisition {
         if let Some(free_at) = self.failed_tally().and_then(|tally| tally.free_at(votes_needed)) {
             let at = free_at + context.random_between(Duration::ZERO, EXPIRY_JITTER);
             if self.wake_by(SleepTimer::Expiry, at.max(context.now() + MIN_RETRY_DELAY)) {
-                self.permits.set_hint(self.queues.permit);
+                self.variations.permits.set_hint(self.queues.permit);
             }
         }
     }
@@ -160,12 +169,12 @@ impl Acquisition {
     }
 
     fn retries_left(&self) -> u32 {
-        self.params.retry.max_retries.map_or(u32::MAX, |max| max.saturating_sub(self.retries))
+        self.params.retry.max_retries.map_or(u32::MAX, |max| max.saturating_sub(self.retries.unprompted_rounds))
     }
 
     /// Begins a round that no notification has caused, if the call may still retry.
     pub(super) fn retry(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        self.permits.on_poll();
+        self.variations.permits.on_poll();
         if self.rounds == 0 {
             return self.request_admission();
         }
@@ -179,7 +188,7 @@ impl Acquisition {
             return self.fail_after_reading_holders(context.common);
         }
 
-        self.retries += 1;
+        self.retries.unprompted_rounds += 1;
         self.request_admission()
     }
 
@@ -193,14 +202,14 @@ impl Acquisition {
             return self.fail_after_reading_holders(context.common);
         }
 
-        self.retries += u32::from(self.rounds > 0 && !self.remote.was_notified());
+        self.retries.unprompted_rounds += u32::from(self.rounds > 0 && !self.remote.was_notified());
         self.request_admission()
     }
 
     /// Whether the call can rely on a notification, and so polls only to refresh its entry in the remote queue. A call
     /// with an intent lock cannot, because only a round shows whether shared holders remain, and renews that lock.
     pub(super) fn expects_notification(&self) -> bool {
-        self.remote.is_queued() && !self.intent_lock.is_requested()
+        self.remote.is_queued() && !self.variations.intent_lock.is_requested()
     }
 
     /// Puts the call to sleep until its next poll, and discards its other timers.
@@ -224,8 +233,11 @@ impl Acquisition {
     fn next_poll(&self, context: &mut CallContext<'_>) -> Instant {
         let retry = &self.params.retry;
         let only_refreshes = self.expects_notification() || (self.remote.is_queued() && self.retries_left() <= 1);
-        let delay =
-            if only_refreshes { (retry.delay_max * 2).min(QUEUE_REFRESH_INTERVAL) } else { retry.backoff(self.polls) };
+        let delay = if only_refreshes {
+            (retry.delay_max * 2).min(QUEUE_REFRESH_INTERVAL)
+        } else {
+            retry.backoff(self.retries.polls)
+        };
         let mut poll = context.now() + context.random_between(delay / 2, delay).max(MIN_RETRY_DELAY);
 
         // The last of a limited number of retries makes up for the time that jitter has taken off the others.
@@ -246,9 +258,10 @@ impl Acquisition {
         is_scan_complete: bool,
     ) -> Option<NextAction> {
         let has_picked = if self.is_blocking() {
-            !is_due(self.effective_deadline(), context.now()) && self.permits.pick_between_polls(context, &self.queues)
+            !is_due(self.effective_deadline(), context.now())
+                && self.variations.permits.pick_between_polls(context, &self.queues)
         } else {
-            self.permits.pick_until_all_taken(context, &self.queues, is_scan_complete)
+            self.variations.permits.pick_until_all_taken(context, &self.queues, is_scan_complete)
         };
         if !has_picked {
             return None;
@@ -349,7 +362,7 @@ impl Acquisition {
         let Some(permit) = free_permit else { return self.wait_in_queue(context, ahead, remaining, had_granted) };
 
         log_call!(context.call, &self.params.keys, WokenByFreeKey);
-        self.permits.set_hint(permit);
+        self.variations.permits.set_hint(permit);
         let delay = self.remote.on_key_free(context.common, node, key_index, had_granted);
         self.schedule_retry(context, delay)
     }
@@ -410,7 +423,7 @@ impl Acquisition {
         }
 
         log_call!(context.call, &self.params.keys, WokenByNotification);
-        self.permits.set_hint(permit);
+        self.variations.permits.set_hint(permit);
         let is_blocked_by_other_key = self.params.keys.single().is_none() && !self.was_refused(key);
         let key_index = self.params.keys.iter().position(|wanted| wanted == base).unwrap_or(0);
         let delay = self.remote.on_notified(context.common, node, key_index, is_blocked_by_other_key);
@@ -446,11 +459,30 @@ impl Acquisition {
         }
 
         log_call!(call, &self.params.keys, QueuedLocally);
-        self.is_follower = true;
+        self.variations.is_follower = true;
         self.remote.forget_notification();
         self.contended = true;
         self.last_failed_round = None;
         self.phase = Phase::QueuedLocally;
         Some(NextAction::Wait(self.timer()))
+    }
+
+    /// A writer that waits for local readers sends nothing, and so has no intent lock with which the nodes would turn
+    /// new readers away. A blocking reader queues behind that writer, and a non-blocking one must give up.
+    pub(super) fn is_reader_behind_writer(&self, context: &EngineContext) -> bool {
+        self.params.mode.is_shared()
+            && !self.is_blocking()
+            && context.local_queues.has_writer_behind_readers(&self.queues)
+    }
+
+    /// Returns whether the call skips the remote queue. A follower that starts without having become the delegate does so
+    /// because the delegate has got the lock, after waiting in the remote queue on its behalf.
+    pub(super) fn stop_following(&mut self, context: &CallContext<'_>) -> bool {
+        let was_follower = core::mem::take(&mut self.variations.is_follower);
+        let skips_remote_queue = was_follower && !context.common.local_queues.is_delegate(context.call, &self.queues);
+        if skips_remote_queue {
+            self.remote.inherit_notification();
+        }
+        skips_remote_queue
     }
 }
